@@ -10,13 +10,13 @@ from typing import TYPE_CHECKING, TypeVar
 from headrace.registry import formats, names
 from headrace.registry.content import Content, Reference
 from headrace.registry.errors import INVALID_SCHEMA, TOO_LARGE, RegistryError
-from headrace.registry.formats import InvalidSchemaError, Parsed, Referenced
+from headrace.registry.formats import InvalidSchemaError, Parsed, Referenced, Source
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
 
     from headrace.registry.models import ReferenceModel
-    from headrace.registry.state import State
+    from headrace.registry.state import State, Version
 
 T = TypeVar("T")
 
@@ -74,6 +74,12 @@ class Reader:
     def close(self) -> None:
         """Waits for nothing."""
         self._threads.shutdown(wait=False, cancel_futures=True)
+
+
+def source_of(state: State, version: Version) -> Source:
+    """Return a stored schema with the texts of its references. Raise RegistryError."""
+    content = version.content
+    return Source(content.type, content.text, tuple(_referenced(state, content.references)))
 
 
 def resolved(

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections import OrderedDict
+from dataclasses import dataclass
 from importlib import import_module
 from typing import TYPE_CHECKING
 
@@ -15,7 +17,52 @@ JSON = "JSON"
 PROTOBUF = "PROTOBUF"
 TYPES = (JSON, PROTOBUF, AVRO)
 
-__all__ = ["AVRO", "JSON", "PROTOBUF", "TYPES", "InvalidSchemaError", "Parsed", "Referenced"]
+__all__ = [
+    "AVRO",
+    "JSON",
+    "PROTOBUF",
+    "TYPES",
+    "InvalidSchemaError",
+    "Parsed",
+    "Referenced",
+    "Source",
+]
+
+# A parsed schema takes up to 30 bytes per character, so the cache is bounded by size.
+CACHE_CHARS_MAX = 2_000_000
+CACHE_ENTRIES_MAX = 64
+
+
+@dataclass(frozen=True, slots=True)
+class Source:
+    """Everything needed to parse a schema, in a form that can be sent to a worker process."""
+
+    type: str
+    text: str
+    # Direct and indirect references, dependencies first.
+    references: tuple[Referenced, ...] = ()
+
+    @property
+    def size_chars(self) -> int:
+        """The length of the schema and its references."""
+        return len(self.text) + sum(len(reference.text) for reference in self.references)
+
+    def parse(self) -> Parsed:
+        """Parse as an existing schema, using a per-process cache. Raise InvalidSchemaError."""
+        parsed = _cache.pop(self, None)
+        if parsed is not None:
+            _cache[self] = parsed
+            return parsed
+        parsed = _cache[self] = parse(self.type, self.text, self.references)
+        while (
+            len(_cache) > CACHE_ENTRIES_MAX
+            or sum(source.size_chars for source in _cache) > CACHE_CHARS_MAX
+        ):
+            _cache.popitem(last=False)
+        return parsed
+
+
+_cache: OrderedDict[Source, Parsed] = OrderedDict()
 
 
 def parse(

@@ -67,8 +67,9 @@ class JsonParsed(Parsed):
         known = specification_with(DIALECT)
         self.specification = specification_with(dialect, default=known)
         root = self.specification.create_resource(tree)
-        home = urljoin(HOME, root.id() or "")
-        self.place = self._registry(home).with_resource(home, root).resolver(home)
+        self.home = urljoin(HOME, root.id() or "")
+        self.registry = self._registry(self.home).with_resource(self.home, root)
+        self.place = self.registry.resolver(self.home)
         if is_new:
             _check(tree, dialect)
             self._check_references()
