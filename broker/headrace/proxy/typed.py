@@ -51,13 +51,28 @@ class Writer:
         self._known: dict[tuple[str, bool, Named], tuple[int, Encode]] = {}
 
     async def report(self, record: Any) -> dict[str, Any]:
-        """What became of a record."""
-        try:
-            return await self._write(record)
-        except ProxyError as error:
-            return {"error_code": error.code, "message": error.message}
+        """Produce one record and return its delivery report."""
+        return (await self.reports([record]))[0]
 
-    async def _write(self, record: Any) -> dict[str, Any]:
+    async def reports(self, records: list[Any]) -> list[dict[str, Any]]:
+        """Produce the records in order and return a delivery report for each."""
+        reports: list[dict[str, Any]] = []
+        rows = {}
+        for index, record in enumerate(records):
+            try:
+                rows[index], report = await self._prepare(record)
+            except ProxyError as error:
+                report = _failure(error)
+            reports.append(report)
+        try:
+            results = await self._kafka.produce(self._topic, list(rows.values())) if rows else []
+        except ProxyError as error:
+            return [_failure(error) if i in rows else report for i, report in enumerate(reports)]
+        for index, result in zip(rows, results, strict=True):
+            reports[index] = self._report(result, reports[index])
+        return reports
+
+    async def _prepare(self, record: Any) -> tuple[list[Any], dict[str, Any]]:
         if not isinstance(record, dict):
             raise ProxyError(INVALID, "A record is an object.")
         if unknown := record.keys() - RECORD:
@@ -74,14 +89,14 @@ class Writer:
             about, encoded = await self._encode(part, record.get(part))
             data.append(encoded)
             shown |= {part: about} if about else {}
-        written = (
-            await self._kafka.produce(self._topic, [[partition, *data, headers, timestamp]])
-        )[0]
+        return [partition, *data, headers, timestamp], shown
+
+    def _report(self, written: dict[str, Any], shown: dict[str, Any]) -> dict[str, Any]:
         if "offset" not in written:
             refused = KafkaError(written["error"], written["message"], self._topic)
             if written["again"]:
                 refused.code = FAILED_FOR_NOW
-            raise refused
+            return _failure(refused)
         at = datetime.fromtimestamp(written["timestamp"] / 1000, UTC)
         return {
             "error_code": WRITTEN,
@@ -149,6 +164,10 @@ class Writer:
         value = given.get("data")
         about = {"type": type_, "schema_id": id_}
         return about, None if value is None else encode(value)
+
+
+def _failure(error: ProxyError) -> dict[str, Any]:
+    return {"error_code": error.code, "message": error.message}
 
 
 def _timestamp(value: Any) -> int | None:
