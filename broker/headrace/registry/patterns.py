@@ -1,0 +1,65 @@
+"""JSON Schema's regular expressions (ECMA-262). Matching is unbounded: a node uses a worker."""
+
+from __future__ import annotations
+
+from functools import lru_cache
+
+import regex
+
+ESCAPE = (
+    r"\\(?:u[dD][89abAB][0-9a-fA-F]{2}\\u[dD][c-fC-F][0-9a-fA-F]{2}"
+    r"|[ux]\{[0-9a-fA-F]+\}|c[A-Za-z]|k<\w+>|Q.*?\\E|.)"
+)
+ESCAPES = regex.compile(ESCAPE, regex.DOTALL)
+TOKENS = regex.compile(rf"{ESCAPE}|\[(?:\\.|\[:\w+:\]|[^]\\])*+\]|\$", regex.DOTALL)
+# Unlike in Python, these classes are limited to ASCII.
+CLASSES = {
+    r"\d": "0-9",
+    r"\D": r"\x00-/:-\U0010ffff",
+    r"\w": "_0-9A-Za-z",
+    r"\W": r"\x00-/:-@\[-\^`{-\U0010ffff",
+}
+OUTSIDE_CLASS = {
+    **{escape: f"[{ranges}]" for escape, ranges in CLASSES.items()},
+    # Python's `$` also matches before a trailing newline.
+    "$": r"\Z",
+    "[^]": r"[\s\S]",
+    "[]": "(?!)",
+}
+
+
+def search(pattern: str, text: str) -> bool:
+    """Return whether the pattern matches anywhere in the text. Raise ValueError if it's invalid."""
+    return _compile(pattern).search(text) is not None
+
+
+@lru_cache(maxsize=512)
+def _compile(pattern: str) -> regex.Pattern[str]:
+    try:
+        return regex.compile(TOKENS.sub(_translate, pattern))
+    except (regex.error, OverflowError) as error:
+        raise ValueError(f"invalid regular expression {pattern[:100]!r}: {error}") from None
+
+
+def _translate(token: regex.Match[str]) -> str:
+    translated: str = OUTSIDE_CLASS.get(token[0]) or ESCAPES.sub(_translate_escape, token[0])
+    return translated
+
+
+def _translate_escape(match: regex.Match[str]) -> str:
+    escape: str = match[0]
+    letter, rest = escape[1], escape[2:]
+    if not rest:
+        return CLASSES.get(escape, escape)
+    if letter == "k":
+        return rf"\g{rest}"
+    if letter == "Q":
+        # Java's quoting, which Confluent's serializers accept.
+        return str(regex.escape(rest[:-2]))
+    if letter == "c":
+        code = ord(rest) % 32
+    elif rest[0] == "{":
+        code = int(rest[1:-1], 16)
+    else:
+        code = ord(bytes.fromhex(escape.replace(r"\u", "")).decode("utf-16-be"))
+    return rf"\U{code:08x}"
