@@ -4,7 +4,7 @@
 //! leader does. Records of transactions that were given up are left out on request.
 
 use std::cell::OnceCell;
-use std::collections::HashSet;
+use std::collections::{BTreeMap, HashSet};
 use std::time::Duration;
 
 use base64::prelude::{Engine as _, BASE64_STANDARD};
@@ -14,11 +14,11 @@ use headrace_wire::aborted::Aborted;
 use headrace_wire::messages::fetch::{FetchPartition, FetchTopic, PartitionData};
 use headrace_wire::messages::FetchRequest;
 use headrace_wire::records::{batches, Record, RecordIter};
-use headrace_wire::{DecodeError, ErrorCode, Str};
+use headrace_wire::{DecodeError, ErrorCode, Records, Str};
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use tokio::task::JoinSet;
-use tokio::time::Instant;
+use tokio::time::{timeout_at, Instant};
 
 use super::filter::{Looked, Part};
 use super::mask::{hide, Masks};
@@ -28,6 +28,22 @@ use super::{Deputy, User};
 /// The last version that names topics.
 const VERSION: i16 = 12;
 const RETRY_AFTER: Duration = Duration::from_millis(50);
+/// How long available records are held back for a broker that is slow to respond.
+const SLOW_BROKER_WAIT: Duration = Duration::from_secs(2);
+/// Tiny records cost the control plane far more than their bytes.
+const RECORDS_MAX: usize = 100_000;
+
+/// Partitions that have records or an error, by their index in the request.
+type Responses = BTreeMap<usize, PartitionData>;
+/// The partitions to fetch from each broker, with their index in the request.
+type Routes = BTreeMap<NodeId, Vec<(usize, Wanted)>>;
+
+/// What still fits into a response. Its first record is exempt from the byte limit.
+struct Budget {
+    bytes: usize,
+    records: usize,
+    is_untouched: bool,
+}
 
 /// Where to read on.
 #[derive(Clone, Debug, Deserialize)]
@@ -49,6 +65,8 @@ impl Wanted {
 #[serde(deny_unknown_fields)]
 pub struct HowToFetch {
     max_bytes: i32,
+    #[serde(default)]
+    max_records: Option<usize>,
     min_bytes: i32,
     wait_ms: u64,
     read_committed: bool,
@@ -57,7 +75,7 @@ pub struct HowToFetch {
 impl HowToFetch {
     /// Committed records, as soon as there are some.
     pub(super) fn committed(max_bytes: i32, wait_ms: u64) -> HowToFetch {
-        HowToFetch { max_bytes, min_bytes: 1, wait_ms, read_committed: true }
+        HowToFetch { max_bytes, max_records: None, min_bytes: 1, wait_ms, read_committed: true }
     }
 }
 
@@ -156,76 +174,102 @@ impl Deputy {
     /// the time is up; those that have nothing are left out.
     pub async fn fetch(&self, user: &User, wanted: &[Wanted], how: HowToFetch) -> Vec<Fetched> {
         let until = Instant::now() + Duration::from_millis(how.wait_ms);
+        // The first partitions can use up `max_bytes`; a fixed order would starve the others.
+        let mut order: Vec<usize> = (0..wanted.len()).collect();
+        order.sort_by_cached_key(|_| self.broker.env.random.next_u64());
         let mut behind = HashSet::new();
         loop {
-            let mut asked = self.ask_replicas(user, wanted, how, until, &behind);
-            let mut found = Vec::new();
-            while let Some(answer) = asked.join_next().await {
-                found.extend(answer.unwrap_or_default());
-                if !found.is_empty() {
-                    // others that are ready, too
-                    while let Some(answer) = asked.try_join_next() {
-                        found.extend(answer.unwrap_or_default());
+            let (mut routes, mut responses) = (Routes::new(), Responses::new());
+            for &index in &order {
+                let position = &wanted[index];
+                match self.nearest(&position.topic, position.partition, behind.contains(&index)) {
+                    Ok(node) => routes.entry(node).or_default().push((index, position.clone())),
+                    Err(ErrorCode::LeaderNotAvailable) => {}
+                    Err(code) => {
+                        let data = PartitionData { error_code: code.code(), ..Default::default() };
+                        responses.insert(index, data);
                     }
-                    break;
                 }
             }
-            let moved = ErrorCode::NotLeaderOrFollower.code();
-            let (gone, found): (Vec<_>, Vec<_>) =
-                found.into_iter().partition(|one| one.error == moved);
-            behind.extend(gone.into_iter().map(|one| (one.topic, one.partition)));
-            if !found.is_empty() || Instant::now() >= until {
-                return found;
+            self.poll_brokers(user, &routes, how, until, &mut responses).await;
+            let mut budget = Budget {
+                bytes: usize::try_from(how.max_bytes).unwrap_or(0),
+                records: how.max_records.unwrap_or(RECORDS_MAX),
+                is_untouched: true,
+            };
+            let mut fetched = BTreeMap::new();
+            for (index, data) in order.iter().filter_map(|index| responses.remove_entry(index)) {
+                if data.error_code == ErrorCode::NotLeaderOrFollower.code() {
+                    behind.insert(index);
+                } else {
+                    fetched.insert(index, Fetched::read(&wanted[index], data, &mut budget));
+                }
+            }
+            fetched.retain(|index, partition| partition.goes_beyond(&wanted[*index]));
+            if !fetched.is_empty() || Instant::now() >= until {
+                return fetched.into_values().collect();
             }
             // an election takes a moment
             tokio::time::sleep_until(until.min(Instant::now() + RETRY_AFTER)).await;
         }
     }
 
-    /// One request to each node that is asked.
-    fn ask_replicas(
+    /// Collects what every broker has now; if that is too little, waits for the first with more.
+    async fn poll_brokers(
         &self,
         user: &User,
-        wanted: &[Wanted],
+        routes: &Routes,
         how: HowToFetch,
         until: Instant,
-        behind: &HashSet<(String, i32)>,
-    ) -> JoinSet<Vec<Fetched>> {
-        let mut by_node: Vec<(NodeId, Vec<Wanted>)> = Vec::new();
-        let mut asked = JoinSet::new();
-        for one in wanted {
-            let is_behind = behind.contains(&(one.topic.clone(), one.partition));
-            match self.nearest(&one.topic, one.partition, is_behind) {
-                Ok(node) => match by_node.iter_mut().find(|(known, _)| *known == node) {
-                    Some((_, of_node)) => of_node.push(one.clone()),
-                    None => by_node.push((node, vec![one.clone()])),
-                },
-                Err(ErrorCode::LeaderNotAvailable) => {}
-                Err(code) => {
-                    let failed = Fetched::failed(one, code);
-                    asked.spawn(async move { vec![failed] });
-                }
+        responses: &mut Responses,
+    ) {
+        // Long polls alone are a race that the nearest broker with a backlog always wins.
+        if routes.len() > 1 || !responses.is_empty() {
+            let mut requests = self.send_fetches(user, routes, how, Duration::ZERO);
+            let deadline = Instant::now() + SLOW_BROKER_WAIT;
+            while let Ok(Some(response)) = timeout_at(deadline, requests.join_next()).await {
+                responses.extend(response.unwrap_or_default());
+            }
+            let bytes: usize = responses.values().map(record_bytes).sum();
+            let has_error = responses.values().any(|data| data.error_code != 0);
+            if has_error || bytes >= usize::try_from(how.min_bytes).unwrap_or(0) {
+                return;
             }
         }
         let wait = until.saturating_duration_since(Instant::now());
-        for (node, wanted) in by_node {
+        let mut requests = self.send_fetches(user, routes, how, wait);
+        while let Some(response) = requests.join_next().await {
+            let response = response.unwrap_or_default();
+            if !response.is_empty() {
+                responses.extend(response);
+                return;
+            }
+        }
+    }
+
+    /// Sends one Fetch request to each broker.
+    fn send_fetches(
+        &self,
+        user: &User,
+        routes: &Routes,
+        how: HowToFetch,
+        wait: Duration,
+    ) -> JoinSet<Responses> {
+        let mut requests = JoinSet::new();
+        for (&node, partitions) in routes {
             let (deputy, user) = (self.clone(), user.clone());
-            asked.spawn(async move {
-                let request = request(&wanted, how, wait);
-                let Ok(answer) = deputy.ask(Some(&user), node, VERSION, &request).await else {
-                    return Vec::new();
+            let request = request(partitions, how, wait);
+            let indexes: Vec<usize> = partitions.iter().map(|(index, _)| *index).collect();
+            requests.spawn(async move {
+                let Ok(response) = deputy.ask(Some(&user), node, VERSION, &request).await else {
+                    return Responses::new();
                 };
-                let mut left = usize::try_from(how.max_bytes).unwrap_or(0);
-                let partitions = answer.responses.into_iter().flat_map(|topic| topic.partitions);
-                let found = wanted.iter().zip(partitions);
-                let found = found.map(|(one, data)| (one, Fetched::read(one, data, &mut left)));
-                found
-                    .filter(|(one, found)| found.goes_beyond(one))
-                    .map(|(_, found)| found)
-                    .collect()
+                let partitions = response.responses.into_iter().flat_map(|topic| topic.partitions);
+                let indexed = indexes.into_iter().zip(partitions);
+                indexed.filter(|(_, data)| data.error_code != 0 || record_bytes(data) > 0).collect()
             });
         }
-        asked
+        requests
     }
 
     fn nearest(&self, topic: &str, partition: i32, is_behind: bool) -> Result<NodeId, ErrorCode> {
@@ -240,9 +284,13 @@ impl Deputy {
     }
 }
 
+fn record_bytes(data: &PartitionData) -> usize {
+    data.records.as_ref().map_or(0, Records::len)
+}
+
 /// An entry for each partition, so that answers come in the same order.
-fn request(wanted: &[Wanted], how: HowToFetch, wait: Duration) -> FetchRequest {
-    let topics = wanted.iter().map(|one| {
+fn request(wanted: &[(usize, Wanted)], how: HowToFetch, wait: Duration) -> FetchRequest {
+    let topics = wanted.iter().map(|(_, one)| {
         let partition = FetchPartition {
             partition: one.partition,
             fetch_offset: one.offset,
@@ -280,9 +328,8 @@ impl Fetched {
         self
     }
 
-    fn failed(wanted: &Wanted, code: ErrorCode) -> Fetched {
+    fn empty(wanted: &Wanted, error: i16) -> Fetched {
         let Wanted { topic, partition, offset } = wanted.clone();
-        let error = code.code();
         let (damage, records) = (None, Vec::new());
         Fetched { topic, partition, error, damage, next: offset, start: -1, end: -1, records }
     }
@@ -292,15 +339,14 @@ impl Fetched {
         self.error != 0 || self.damage.is_some() || self.next > wanted.offset
     }
 
-    /// Takes records up to `left` bytes, and the first one whatever its size.
-    fn read(wanted: &Wanted, data: PartitionData, left: &mut usize) -> Fetched {
-        let mut fetched = Fetched::failed(wanted, ErrorCode::None);
-        fetched.error = data.error_code;
+    /// Takes the records that fit into the budget.
+    fn read(wanted: &Wanted, data: PartitionData, budget: &mut Budget) -> Fetched {
+        let mut fetched = Fetched::empty(wanted, data.error_code);
         (fetched.start, fetched.end) = (data.log_start_offset, data.high_watermark);
         let aborted = data.aborted_transactions.unwrap_or_default().into_iter();
         let mut aborted = Aborted::new(aborted.map(|one| (one.first_offset, one.producer_id)));
         let records = data.records.unwrap_or_default().into_bytes();
-        if let Err(error) = fetched.take(records, &mut aborted, left) {
+        if let Err(error) = fetched.take(records, &mut aborted, budget) {
             fetched.damage = Some(error.to_string());
         }
         fetched
@@ -310,7 +356,7 @@ impl Fetched {
         &mut self,
         records: Bytes,
         aborted: &mut Aborted,
-        left: &mut usize,
+        budget: &mut Budget,
     ) -> Result<(), DecodeError> {
         for item in batches(records) {
             let (header, batch) =
@@ -323,11 +369,14 @@ impl Fetched {
                         continue;
                     }
                     let sized = |data: &Option<Bytes>| data.as_ref().map_or(0, Bytes::len);
-                    let size = sized(&record.key) + sized(&record.value);
-                    if size > *left && !self.records.is_empty() {
+                    let headers = record.headers.iter().map(|h| h.key.len() + sized(&h.value));
+                    let size = sized(&record.key) + sized(&record.value) + headers.sum::<usize>();
+                    if budget.records == 0 || (size > budget.bytes && !budget.is_untouched) {
                         return Ok(());
                     }
-                    *left = left.saturating_sub(size);
+                    budget.bytes = budget.bytes.saturating_sub(size);
+                    budget.records -= 1;
+                    budget.is_untouched = false;
                     self.next = record.offset + 1;
                     self.records.push(record.into());
                 }
