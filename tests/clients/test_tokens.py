@@ -240,3 +240,14 @@ def test_without_a_token_nobody_gets_in(cluster):
 
     with pytest.raises(KafkaException):
         AdminClient(with_token(cluster, none)).list_topics(timeout=3)
+
+
+def test_an_event_stream_ends_when_its_token_expires(cluster, provider, monkeypatch):
+    node = cluster.node(0)
+    monkeypatch.setenv("HEADRACE_CLIENT_CONFIG", cluster.info["client"])
+    headrace("acl", "create", "eve", "read", f"topic:{TOPIC}", "--admin", node["admin"])
+    trusted = ssl.create_default_context(cafile=cluster.folder / "secured/ca.crt")
+    query = {"topic": TOPIC, "access_token": provider.token(5, preferred_username="eve")}
+    response = httpx.get(f"{node['proxy']}/events", params=query, verify=trusted, timeout=60)
+    assert response.status_code == 200
+    assert '"error_code":40101' in response.text

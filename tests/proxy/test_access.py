@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import json
 import ssl
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -109,3 +110,46 @@ def test_quotas_hold_up_who_writes_by_http(secured, as_user):
         ann.write(TOPIC, {"value": "x" * 50_000})
     assert throttled() > before
     headrace("quota", "delete", "user:ann", "--admin", admin)
+
+
+@pytest.mark.parametrize("change", ["delete", "password"])
+def test_streams_and_consumers_end_with_their_credentials(secured, superuser, as_user, change):
+    name, admin = f"user-{change}", secured.node(0)["admin"]
+    users = f"{admin}/v1/security/users"
+    superuser.http.post(users, json={"username": name, "password": PASSWORD}).raise_for_status()
+    for resource in (f"topic:{TOPIC}", f"group:{name}"):
+        headrace("acl", "create", name, "all", resource, "--admin", admin)
+    user, rotated = as_user((name, PASSWORD)), as_user((name, "a new password"))
+    cluster = superuser.get("/v3/clusters")["data"][0]["metadata"]["self"]
+    consumers = [user.consumer(name, TOPIC) for _ in range(2)]
+
+    def members() -> int:
+        response = superuser.ask("GET", f"{cluster}/consumer-groups/{name}/consumers")
+        return len(response.json().get("data", []))
+
+    eventually(lambda: members() == 2, "both consumers join")
+    with user.http.stream("GET", f"{user.urls[0]}/events?topic={TOPIC}") as events:
+        lines = events.iter_lines()
+
+        def body() -> Iterator[bytes]:
+            yield b'{"value": {"type": "JSON", "data": "before"}}'
+            assert "before" in next(line for line in lines if line.startswith("data:"))
+            user.get(f"{consumers[0]}/subscription")
+            if change == "delete":
+                superuser.http.delete(f"{users}/{name}").raise_for_status()
+            else:
+                update = {"password": "a new password"}
+                superuser.http.put(f"{users}/{name}", json=update).raise_for_status()
+                rotated.get(f"{consumers[0]}/subscription")
+            yield b'{"value": {"type": "JSON", "data": "after"}}'
+
+        reports = user.http.post(f"{cluster}/topics/{TOPIC}/records", content=body()).text
+        assert [json.loads(line)["error_code"] for line in reports.splitlines()] == [200, 40101]
+        superuser.write(TOPIC, {"value": "secret"})
+        last = next(line for line in lines if line.startswith("data:"))
+        assert json.loads(last[5:])["error_code"] == 40101
+        assert not any(lines)
+    remaining = 0 if change == "delete" else 1
+    eventually(lambda: members() == remaining, "consumers with revoked credentials leave")
+    if remaining:
+        rotated.done("DELETE", consumers[0])

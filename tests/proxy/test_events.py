@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import json
+from itertools import islice
 from typing import TYPE_CHECKING, Any
 
 import httpx
 from confluent_kafka import Producer
+from confluent_kafka.admin import NewPartitions
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -84,3 +86,42 @@ def test_what_makes_no_sense_is_refused(proxy, topic):
     assert proxy.refusal("GET", f"/events?topic={topic}&from=yesterday")[0] == 422
     headers = {"last-event-id": "7"}
     assert proxy.refusal("GET", f"/events?topic={topic}", headers=headers)[0] == 40002
+
+
+def test_streams_read_added_partitions_and_end_with_their_topic(dev_cluster, proxy, admin, topic):
+    urls = [
+        f"{proxy.urls[0]}/events?topic={topic}",
+        f"{dev_cluster.node(0)['console']}/topics/{topic}/follow",
+    ]
+    with proxy.http.stream("GET", urls[0]) as first, proxy.http.stream("GET", urls[1]) as second:
+        streams = [islice(response.iter_lines(), 200) for response in (first, second)]
+        for lines in streams:
+            assert next(lines).startswith("retry:")
+        admin.create_partitions([NewPartitions(topic, 2)])[topic].result(60)
+        proxy.wait_for_partitions(topic, 2)
+        proxy.write(topic, {"value": 1, "partition": 1})
+        for lines in streams:
+            record = json.loads(next(line[5:] for line in lines if line.startswith("data:")))
+            assert (record["partition"], record["offset"]) == (1, 0)
+        admin.delete_topics([topic])[topic].result(60)
+        assert "event: error" in list(streams[0])
+        assert "event: ended" in list(streams[1])
+
+
+def test_a_wide_stream_resumes_from_plain_and_compact_ids(proxy, make_topic):
+    # Long names make the ids long without hundreds of partitions.
+    topics = [make_topic(partitions=2, replicas=1) for _ in range(8)]
+    for topic in topics:
+        proxy.write(topic, *({"value": n, "partition": n % 2} for n in range(6)))
+    last_id = ";".join(f"{topic}:0=1,1=1" for topic in topics)
+    received = []
+    for url, count in zip(proxy.urls * 2, (1, 4, 3, 7, 8, 9), strict=True):
+        stream = events(
+            f"{url}/events", params={"topic": topics}, headers={"last-event-id": last_id}
+        )
+        for event in islice(stream, count):
+            record, last_id = json.loads(event["data"]), event["id"]
+            received.append((record["topic"], record["value"]))
+            assert last_id.startswith("~")
+        stream.close()
+    assert sorted(received) == sorted((topic, n) for topic in topics for n in range(2, 6))

@@ -177,3 +177,61 @@ def test_a_batch_tells_of_each_entry(proxy, cluster, topic):
 def test_another_cluster_is_not_found(proxy, cluster):
     other = f"{cluster.rpartition('/')[0]}/other/topics"
     assert proxy.refusal("GET", other)[0] == 404
+
+
+def test_lags_and_assignments_link_to_themselves(proxy, cluster, topic, group):
+    proxy.write(topic, {"value": 1})
+    consumer = proxy.consumer(group, topic)
+    proxy.read(consumer, 1)
+    assert proxy.ask("POST", f"{consumer}/offsets").status_code == 200
+    base = f"{cluster}/consumer-groups/{group}"
+    (member,) = proxy.get(f"{base}/consumers")["data"]
+    for collection in (f"{base}/lags", member["assignments"]["related"]):
+        (item,) = proxy.get(collection)["data"]
+        assert item["metadata"]["self"].endswith(f"/{topic}/partitions/0")
+        assert proxy.http.get(item["metadata"]["self"]).json() == item
+        assert proxy.refusal("GET", f"{collection}/{topic}/partitions/1")[0] == 404
+    proxy.done("DELETE", consumer)
+
+
+def test_configs_of_several_resources(proxy, cluster, topic):
+    configs = proxy.get(f"{cluster}/brokers/-/configs")["data"]
+    assert len({config["broker_id"] for config in configs}) == 3
+    path = f"{cluster}/topics/-/configs:alter"
+
+    def change(name: str, config: str) -> dict:
+        return {"topic_name": name, "configs": [{"name": config, "value": "7654321"}]}
+
+    proxy.done("POST", path, {"data": [change(topic, "retention.bytes")], "validate_only": True})
+    changes = [change("missing", "retention.ms"), change(topic, "retention.ms")]
+    response = proxy.ask("POST", path, {"data": changes})
+    assert response.status_code == 207
+    assert [failure["topic_name"] for failure in response.json()["failures"]] == ["missing"]
+
+    def altered() -> list[str]:
+        configs = proxy.get(f"{cluster}/topics/{topic}/configs")["data"]
+        return [config["name"] for config in configs if config["value"] == "7654321"]
+
+    assert eventually(altered, "the change is applied") == ["retention.ms"]
+
+
+def test_records_are_stored_in_request_order(proxy, cluster, topic):
+    path = f"{cluster}/topics/{topic}/records"
+    # A schema lookup must not let later records overtake.
+    types = [{"type": "AVRO", "schema": '"int"'}, {"type": "JSON"}]
+    records = [{"value": {**types[n % 2], "data": n}} for n in range(2_500)]
+    body = "".join(map(json.dumps, records)) + "}"
+    *reports, last = map(json.loads, proxy.ask("POST", path, content=body).text.splitlines())
+    assert last["error_code"] == 400
+    entries = [{"id": str(n), **records[n]} for n in range(10)]
+    for _ in range(10):
+        reports += proxy.ask("POST", f"{path}:batch", {"entries": entries}).json()["successes"]
+    assert [report["offset"] for report in reports] == list(range(2_600))
+
+
+def test_a_trailing_slash_is_ignored(proxy, cluster, topic):
+    for path in ("/", "/topics/", f"/topics/{topic}/partitions/", "/v3/clusters/", f"{cluster}/"):
+        proxy.get(path)
+    assert proxy.write(f"{topic}/", {"value": 1})["offsets"][0]["offset"] == 0
+    record = {"value": {"type": "JSON", "data": 2}}
+    assert proxy.ask("POST", f"{cluster}/topics/{topic}/records/", record).json()["offset"] == 1

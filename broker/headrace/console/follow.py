@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 from headrace.proxy.errors import ProxyError
 from headrace.proxy.kafka import LATEST, Place
+from headrace.proxy.positions import METADATA_MAX_AGE_S, recover, with_new_partitions
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
@@ -30,11 +31,15 @@ async def follow(kafka: Kafka, reader: Reader, places: list[Place]) -> AsyncIter
     """From now on, for a quarter of an hour."""
     at = await kafka.offsets(dict.fromkeys(places, LATEST))
     until = time.monotonic() + LONGEST_S
+    refreshed_at = time.monotonic()
     second, shown, passed = 0, 0, 0
     yield "retry: 3600000\n\n"
     while time.monotonic() < until:
         try:
+            if time.monotonic() - refreshed_at >= METADATA_MAX_AGE_S:
+                at, refreshed_at = await with_new_partitions(kafka, at), time.monotonic()
             answers = await kafka.fetch(at, wait_s=WAIT_S, read_committed=True)
+            reset = await recover(kafka, answers)
         except ProxyError as error:
             yield _event(error.message, "ended")
             return
@@ -59,7 +64,7 @@ async def follow(kafka: Kafka, reader: Reader, places: list[Place]) -> AsyncIter
                         "size": key.size + value.size,
                     }
                 )
-            at[place] = one["next"]
+            at[place] = reset.get(place, one["next"])
         if passed:
             yield _event(passed, "passed")
     yield _event("a quarter of an hour is over", "ended")

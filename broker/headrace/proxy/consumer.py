@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import math
 import time
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
@@ -52,17 +53,19 @@ class Position:
     """How far a partition was read."""
 
     next: int
-    # Behind the last record that was handed out, and what is stored of that.
+    # The offset after the last record that was returned to the client.
     returned: int | None = None
+    # `returned` as of the client's latest poll: it has finished with everything before this.
+    processed: int | None = None
     committed: int | None = None
 
 
-def _unstored(positions: dict[Place, Position]) -> dict[Place, int]:
-    """Where to go on, in partitions of which that is not stored yet."""
+def _uncommitted(positions: dict[Place, Position]) -> dict[Place, int]:
+    """Return the processed offsets that are not committed yet."""
     return {
-        place: one.returned
-        for place, one in positions.items()
-        if one.returned is not None and one.returned != one.committed
+        place: position.processed
+        for place, position in positions.items()
+        if position.processed is not None and position.processed != position.committed
     }
 
 
@@ -80,6 +83,8 @@ class Consumer:
         self._positions: dict[Place, Position] = {}
         self._member: Member | None = None
         self._topics: list[str] = []
+        # Of each topic, when the consumer subscribed.
+        self._partition_counts: dict[str, int] = {}
         self._is_assigned = False
         self._turn = asyncio.Lock()
         self._changed = asyncio.Event()
@@ -89,6 +94,9 @@ class Consumer:
 
     async def subscribe(self, topics: list[str], pattern: str | None) -> None:
         """Joins the group. Raises ProxyError."""
+        names = [{"name": topic} for topic in topics] if pattern is None else None
+        request = {"topics": names, "allow_auto_topic_creation": False}
+        metadata = (await self.kafka.call("Metadata", request))["topics"]
         if self._is_assigned:
             why = "Subscription to topics, partitions and pattern are mutually exclusive."
             raise ProxyError(WRONG_STATE, why)
@@ -100,15 +108,25 @@ class Consumer:
         else:
             fields = {"subscribed_topic_regex": pattern, "subscribed_topic_names": []}
         self._topics = topics
+        self._partition_counts = {
+            topic["name"]: len(topic["partitions"]) for topic in metadata if not topic["error_code"]
+        }
         self._member = Member(self.kafka, self.group, fields, self._take)
 
     async def unsubscribe(self) -> None:
         """Leaves the group, and forgets its partitions."""
+        await self.close(is_done=True)
+
+    async def close(self, *, is_done: bool) -> None:
+        """Leave the group. `is_done`: the client has processed every record that it received."""
+        if is_done:
+            self._mark_processed()
+        await self._settle(self._positions)
         if self._member is not None:
-            await self._settle(self._positions)
             member, self._member = self._member, None
             await member.leave()
         self._positions, self._topics, self._is_assigned = {}, [], False
+        self._partition_counts = {}
 
     def subscription(self) -> list[str]:
         """The topics that it reads as a member of its group."""
@@ -121,6 +139,7 @@ class Consumer:
         if self._member is not None:
             why = "Subscription to topics, partitions and pattern are mutually exclusive."
             raise ProxyError(WRONG_STATE, why)
+        self._mark_processed()
         await self._take(set(places))
         self._is_assigned = True
 
@@ -144,6 +163,11 @@ class Consumer:
             place: Position(one["committed_offset"], committed=one["committed_offset"])
             for place, one in stored.items()
         }
+        if self.options.reset in RESET:
+            # Every record of a partition that was added later is newer than the subscription.
+            for place in places:
+                if place.partition >= self._partition_counts.get(place.topic, math.inf):
+                    begun.setdefault(place, Position(0))
         rest = [place for place in places if place not in begun]
         return begun | await self._reset(rest)
 
@@ -166,6 +190,7 @@ class Consumer:
         limit = self.options.timeout_ms
         wait_s = (limit if timeout_ms is None else min(limit, timeout_ms)) / 1000
         until = time.monotonic() + wait_s
+        self._mark_processed()
         async with self._turn:
             await self._commit_now_and_then()
             while True:
@@ -194,42 +219,53 @@ class Consumer:
             min_bytes=self.options.min_bytes,
             read_committed=self.options.read_committed,
         )
-        records: list[dict[str, Any]] = []
-        for answer in found:
-            place = Place(answer["topic"], answer["partition"])
-            position = self._positions.get(place)
-            # given back meanwhile, or moved by somebody
-            if position is None or position.next != positions[place]:
-                continue
-            try:
-                await self._read(place, position, answer, records)
-            except ProxyError:
-                if not records:
-                    raise
-                # it is told when nothing stands before it
-                break
-        return records
+        return await self._deliver(found, positions)
 
-    async def _read(
-        self,
-        place: Place,
-        position: Position,
-        answer: dict[str, Any],
-        records: list[dict[str, Any]],
-    ) -> None:
-        """Adds a partition's records. Raises ProxyError at one that cannot be read."""
-        if answer["error"]:
-            error = KafkaError(answer["error"], about=f"{place.topic}-{place.partition}")
-            if error.name == "OFFSET_OUT_OF_RANGE":
-                position.next = (await self._reset([place]))[place].next
-            elif not error.is_passing:
-                raise error
+    async def _deliver(
+        self, responses: list[dict[str, Any]], offsets: dict[Place, int]
+    ) -> list[dict[str, Any]]:
+        """Decode the responses to a fetch at `offsets` and advance. Raises ProxyError."""
+        decoded: dict[Place, list[dict[str, Any]]] = {}
+        advanced: dict[Place, int] = {}
+        out_of_range: list[Place] = []
+        for response in responses:
+            place = Place(response["topic"], response["partition"])
+            try:
+                if response["error"]:
+                    error = KafkaError(response["error"], about=f"{place.topic}-{place.partition}")
+                    if error.name == "OFFSET_OUT_OF_RANGE":
+                        out_of_range.append(place)
+                    elif not error.is_passing:
+                        raise error
+                    continue
+                async for record in readable(place, response, self._decode):
+                    decoded.setdefault(place, []).append(record)
+                    advanced[place] = record["offset"] + 1
+                advanced[place] = response["next"]
+            except ProxyError:
+                # It is reported once no record precedes it.
+                if not decoded:
+                    raise
+        advanced |= {key: reset.next for key, reset in (await self._reset(out_of_range)).items()}
+        if responses and all(response["error"] for response in responses):
             await asyncio.sleep(RETRY_S)
-            return
-        async for record in readable(place, answer, self._decode):
-            records.append(record)
-            position.next = position.returned = record["offset"] + 1
-        position.next = answer["next"]
+        return self._advance(offsets, advanced, decoded)
+
+    def _advance(
+        self, offsets: dict[Place, int], advanced: dict[Place, int], decoded: dict[Place, list[Any]]
+    ) -> list[Any]:
+        """Move all positions in one step, so that none passes a record that is not returned."""
+        records = []
+        for place, offset in advanced.items():
+            position = self._positions.get(place)
+            if position is None or position.next != offsets[place]:
+                # revoked or repositioned during the fetch
+                continue
+            position.next = offset
+            if place in decoded:
+                position.returned = offset
+                records += decoded[place]
+        return records
 
     # -- positions --
 
@@ -237,7 +273,9 @@ class Consumer:
         """Reads on from there. Raises ProxyError where it does not read at all."""
         self._check_has(offsets)
         for place, offset in offsets.items():
-            self._positions[place].next = offset
+            # Commits follow the seek; otherwise they would skip records that are to be reread.
+            position = self._positions[place]
+            position.next = position.returned = position.processed = offset
 
     async def seek_to(self, times: dict[Place, int]) -> None:
         """The same by time; where no record is as late as that, at the end. Raises ProxyError."""
@@ -253,22 +291,37 @@ class Consumer:
                 why = f"No current assignment for partition {place.topic}-{place.partition}"
                 raise ProxyError(WRONG_STATE, why)
 
-    async def commit(self, offsets: dict[Place, int] | None = None) -> None:
-        """Stores where to go on: behind all records that were handed out, or as told."""
+    def _mark_processed(self) -> None:
+        for position in self._positions.values():
+            position.processed = position.returned
+
+    async def commit(
+        self, offsets: dict[Place, int] | None = None, metadata: dict[Place, str] | None = None
+    ) -> None:
+        """Commit the given offsets, or else all returned records. Raises ProxyError."""
         if offsets is None:
-            offsets = _unstored(self._positions)
+            self._mark_processed()
+            offsets = _uncommitted(self._positions)
+        await self._commit(offsets, metadata)
+        for place in offsets.keys() & self._positions.keys():
+            # A rebalance must not overwrite this commit with an older position.
+            self._positions[place].processed = None
+
+    async def _commit(
+        self, offsets: dict[Place, int], metadata: dict[Place, str] | None = None
+    ) -> None:
         if not offsets:
             return
         member = self._member
         try:
             id_, epoch = (member.id, member.epoch) if member is not None else ("", -1)
-            await self.kafka.commit(self.group, offsets, id_, epoch)
+            await self.kafka.commit(self.group, offsets, id_, epoch, metadata)
         except KafkaError as error:
             if error.name != "STALE_MEMBER_EPOCH" or member is None:
                 raise
             # the group has moved on a moment ago
             await asyncio.sleep(RETRY_S)
-            await self.kafka.commit(self.group, offsets, member.id, member.epoch)
+            await self.kafka.commit(self.group, offsets, member.id, member.epoch, metadata)
         for place, offset in offsets.items():
             if place in self._positions:
                 self._positions[place].committed = offset
@@ -278,21 +331,14 @@ class Consumer:
         """Who comes back has done with what it got before."""
         is_due = time.monotonic() - self._committed_at >= AUTO_COMMIT_S
         if self.options.auto_commit and is_due:
-            await self.commit()
+            await self._commit(_uncommitted(self._positions))
 
     async def _settle(self, given_back: dict[Place, Position]) -> None:
-        """Stores how far partitions were read that it is about to lose."""
+        """Auto-commit the processed records of partitions that are being revoked."""
         if not self.options.auto_commit:
             return
         try:
-            await self.commit(_unstored(given_back))
+            await self._commit(_uncommitted(given_back))
         except ProxyError as error:
             # whoever gets them next reads some records again
             log.info("offsets of group %s are not stored: %s", self.group, error)
-
-    async def close(self, *, is_done: bool) -> None:
-        """Leaves. `is_done`: the client says so, and has dealt with all that it got."""
-        if not is_done:
-            for position in self._positions.values():
-                position.returned = None
-        await self.unsubscribe()

@@ -7,11 +7,12 @@ the client chose all nodes are asked. Questions go over the connections between 
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import logging
 import re
 import secrets
 import time
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from headrace.errors import EngineError
 from headrace.proxy.consumer import Consumer, Options
@@ -19,14 +20,16 @@ from headrace.proxy.errors import (
     CONSUMER_EXISTS,
     NO_CONSUMER,
     TOO_MANY,
+    UNAUTHENTICATED,
     KafkaError,
     ProxyError,
     no_consumer,
 )
 from headrace.proxy.kafka import Kafka, Place, User
+from headrace.proxy.logins import IDLE_CHECK_S, Login
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import AsyncIterator, Callable
 
     from headrace.node.engine import EngineApi
     from headrace.node.neighbours import Neighbours
@@ -41,8 +44,18 @@ PORT = "http_proxy"
 PATIENCE_S = 15.0
 OWN_NAME = re.compile(r"rest-(\d+)-[\w-]{22}")
 CLOSING_S = 3.0
+SEARCH_S = 2.0
+CLAIM_RETRY_S = 0.02
 
 Key = tuple[str, str]
+
+
+class Use(NamedTuple):
+    """The latest request for a consumer that came in through this node."""
+
+    owner: int
+    login: Login
+    finished_at: float
 
 
 class Consumers:
@@ -62,8 +75,10 @@ class Consumers:
         self._decoder = decoder
         self._most = most
         self._here: dict[Key, Consumer] = {}
-        # Where consumers with names of their own were found.
-        self._elsewhere: dict[Key, int] = {}
+        # Names that this node is in the process of creating.
+        self._claims: set[Key] = set()
+        # Entries expire like their consumers.
+        self._recent: dict[Key, Use] = {}
 
     def __len__(self) -> int:
         return len(self._here)
@@ -71,30 +86,89 @@ class Consumers:
     def _node(self) -> int:
         return int(self.engine.status()["node_id"])
 
-    async def create(self, user: User, group: str, name: str | None, options: Options) -> str:
+    async def create(self, login: Login, group: str, name: str | None, options: Options) -> str:
         """A new consumer of this node; returns its name. Raises ProxyError."""
-        if len(self._here) >= self._most:
+        if len(self._here) + len(self._claims) >= self._most:
             raise ProxyError(TOO_MANY, f"This node has {self._most} consumers, which is the most.")
         if name is None:
             name = f"rest-{self._node()}-{secrets.token_urlsafe(16)}"
-        elif await self._search((group, name)) is not None:
+        elif not await self._claim((group, name)):
             why = f"Consumer with specified consumer ID already exists in group {group}."
             raise ProxyError(CONSUMER_EXISTS, why)
-        kafka = Kafka(self.engine, user)
-        decode = self._decoder(user, options.format)
+        kafka = Kafka(self.engine, login.user)
+        decode = self._decoder(login.user, options.format)
         self._here[group, name] = Consumer(kafka, group, options, decode)
+        self._recent[group, name] = Use(self._node(), login, time.monotonic())
         return name
 
+    async def _claim(self, key: Key) -> bool:
+        """Return whether this node may create the consumer, which it must do before any await.
+
+        A node records its claim before it queries its peers, so of two concurrent claims at least
+        one sees the other. The higher node id yields; the lower one waits for the outcome.
+        """
+        if key in self._here or key in self._claims:
+            return False
+        self._claims.add(key)
+        try:
+            deadline = time.monotonic() + PATIENCE_S
+            while time.monotonic() < deadline:
+                peers = await self._neighbours.ask_all(PORT, {"has": key}, SEARCH_S)
+                if any(response["result"] for response in peers.values()):
+                    return False
+                rivals = [node for node, response in peers.items() if response.get("claimed")]
+                if not rivals or min(rivals) < self._node():
+                    return not rivals
+                await asyncio.sleep(CLAIM_RETRY_S)
+            return False
+        finally:
+            self._claims.remove(key)
+
     async def ask(
-        self, user: User, group: str, name: str, action: str, wait_ms: int = 0, **arguments: Any
+        self, login: Login, group: str, name: str, action: str, wait_ms: int = 0, **arguments: Any
     ) -> Any:
         """Has a consumer do something, wherever it lives. Raises ProxyError."""
         key = (group, name)
+        async for owner in self._owners(key):
+            try:
+                result = await self._send(owner, login.user, key, action, wait_ms, **arguments)
+            except ProxyError as error:
+                if error.code == NO_CONSUMER:
+                    continue
+                self._recent[key] = Use(owner, login, time.monotonic())
+                raise
+            if action == "delete":
+                self._recent.pop(key, None)
+            else:
+                self._recent[key] = Use(owner, login, time.monotonic())
+            return result
+        raise no_consumer(name)
+
+    async def _owners(self, key: Key) -> AsyncIterator[int]:
+        """Yield the node that had the consumer, then any node on which it was recreated."""
         if key in self._here:
+            yield self._node()
+            return
+        expected = None
+        if key in self._recent:
+            expected = self._recent[key].owner
+        elif generated := OWN_NAME.fullmatch(key[1]):
+            expected = int(generated[1])
+        if expected is not None:
+            yield expected
+        peers = await self._neighbours.ask_all(PORT, {"has": key}, SEARCH_S)
+        for node, response in peers.items():
+            if response["result"] and node != expected:
+                yield node
+
+    async def _send(
+        self, owner: int, user: User, key: Key, action: str, wait_ms: int = 0, **arguments: Any
+    ) -> Any:
+        """Run an action on the node `owner`. Raises ProxyError."""
+        if owner == self._node():
             return await self._do(user, key, action, arguments)
-        owner = await self._owner(key)
-        if owner is None or owner == self._node():
-            raise no_consumer(name)
+        if "metadata" in arguments and not await Kafka(self.engine, user).is_upgraded():
+            del arguments["metadata"]
         question = {"user": [user.names, user.host], "key": key, "do": action, **arguments}
         try:
             patience = wait_ms / 1000 + PATIENCE_S
@@ -104,42 +178,20 @@ class Consumers:
             log.info("a consumer's node %s does not answer: %s", owner, error)
             answer = None
         if answer is None:
-            self._elsewhere.pop(key, None)
-            raise no_consumer(name)
+            raise no_consumer(key[1])
         if "error" in answer:
-            code, message = answer["error"]
-            if code == NO_CONSUMER:
-                # another may have its name tomorrow
-                self._elsewhere.pop(key, None)
-            raise ProxyError(code, message)
+            raise ProxyError(*answer["error"])
         return answer["result"]
-
-    async def _owner(self, key: Key) -> int | None:
-        """The node that has a consumer, or would."""
-        if key in self._here:
-            return self._node()
-        if found := OWN_NAME.fullmatch(key[1]):
-            return int(found[1])
-        if (known := self._elsewhere.get(key)) is not None:
-            return known
-        return await self._search(key)
-
-    async def _search(self, key: Key) -> int | None:
-        """Asks all nodes for a consumer."""
-        if key in self._here:
-            return self._node()
-        for node, answer in (await self._neighbours.ask_all(PORT, {"has": key}, 2)).items():
-            if answer["result"]:
-                self._elsewhere[key] = node
-                return node
-        return None
 
     # -- what this node's consumers do --
 
     async def _do(self, user: User, key: Key, action: str, arguments: dict[str, Any]) -> Any:
-        consumer = self._here[key]
-        if consumer.kafka.user.names[0] != user.names[0]:
+        consumer = self._here.get(key)
+        if consumer is None or consumer.kafka.user.names[0] != user.names[0]:
             raise no_consumer(key[1])
+        if action == "revoke":
+            # A later request, through any node, came with newer credentials.
+            return await self._close_if_idle(key, arguments["idle_s"])
         consumer.busy += 1
         try:
             return await getattr(self, f"_{action}")(consumer, key, **arguments)
@@ -176,8 +228,16 @@ class Consumers:
     ) -> list[dict[str, Any]]:
         return await consumer.records(timeout_ms, max_bytes)
 
-    async def _commit(self, consumer: Consumer, _: Key, offsets: list[Any] | None) -> None:
-        await consumer.commit(None if offsets is None else _by_place(offsets))
+    async def _commit(
+        self,
+        consumer: Consumer,
+        _: Key,
+        offsets: list[Any] | None,
+        metadata: list[Any] | None = None,
+    ) -> None:
+        await consumer.commit(
+            None if offsets is None else _by_place(offsets), _by_place(metadata or [])
+        )
 
     async def _committed(self, consumer: Consumer, _: Key, places: list[Any]) -> list[Any]:
         asked = [Place(*place) for place in places] or consumer.assignment()
@@ -198,7 +258,8 @@ class Consumers:
     async def _answer(self, question: dict[str, Any]) -> dict[str, Any]:
         """To another node."""
         if "has" in question:
-            return {"result": tuple(question["has"]) in self._here}
+            key = tuple(question["has"])
+            return {"result": key in self._here, "claimed": key in self._claims}
         return await self._answer_for(**question)
 
     async def _answer_for(
@@ -206,9 +267,6 @@ class Consumers:
     ) -> dict[str, Any]:
         names, host = user
         group, name = key
-        if (group, name) not in self._here:
-            missing = no_consumer(name)
-            return {"error": [missing.code, missing.message]}
         try:
             asked = User(tuple(names), host)
             return {"result": await self._do(asked, (group, name), do, arguments)}
@@ -222,12 +280,43 @@ class Consumers:
         """Closes those that nobody has asked for anything so long: their clients are gone."""
         while True:
             await asyncio.sleep(LOOK_EVERY_S)
+            for key in list(self._here):
+                await self._close_if_idle(key, idle_s)
             oldest = time.monotonic() - idle_s
-            for key, consumer in list(self._here.items()):
-                if not consumer.busy and consumer.used < oldest:
-                    log.info("consumer %s of group %s expired", key[1], key[0])
-                    del self._here[key]
-                    await self._close(consumer)
+            self._recent = {
+                key: use for key, use in self._recent.items() if use.finished_at > oldest
+            }
+
+    async def _close_if_idle(self, key: Key, idle_s: float) -> None:
+        consumer = self._here.get(key)
+        if consumer and not consumer.busy and time.monotonic() - consumer.used >= idle_s:
+            log.info("consumer %s of group %s expired", key[1], key[0])
+            del self._here[key]
+            await self._close(consumer)
+
+    async def watch_logins(self) -> None:
+        """Close idle consumers whose credentials are no longer valid, releasing their partitions.
+
+        The node that received the credentials checks them, so they never travel between nodes.
+        """
+        while True:
+            await asyncio.sleep(IDLE_CHECK_S)
+            for key, use in list(self._recent.items()):
+                if time.monotonic() - use.finished_at < IDLE_CHECK_S:
+                    continue
+                try:
+                    await use.login.verify()
+                except ProxyError as error:
+                    if error.code == UNAUTHENTICATED and self._recent.get(key) is use:
+                        await self._revoke(key)
+
+    async def _revoke(self, key: Key) -> None:
+        owner, login, finished_at = self._recent.pop(key)
+        # If the owner is unreachable or too old, the consumer still expires when idle.
+        with contextlib.suppress(ProxyError):
+            if owner == self._node() or await Kafka(self.engine, login.user).is_upgraded():
+                idle_s = time.monotonic() - finished_at
+                await self._send(owner, login.user, key, "revoke", idle_s=idle_s)
 
     async def close(self) -> None:
         """Has all leave their groups, which others of these need not wait for then."""
@@ -244,6 +333,6 @@ class Consumers:
             log.info("a consumer of group %s did not leave well: %s", consumer.group, error)
 
 
-def _by_place(entries: list[Any]) -> dict[Place, int]:
-    """Topic, partition and a number each."""
-    return {Place(topic, partition): number for topic, partition, number in entries}
+def _by_place(entries: list[Any]) -> dict[Place, Any]:
+    """Index (topic, partition, value) triples by partition."""
+    return {Place(topic, partition): value for topic, partition, value in entries}

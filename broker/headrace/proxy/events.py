@@ -8,19 +8,21 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import re
 import time
 from typing import TYPE_CHECKING
 
 from headrace.proxy.errors import INVALID, ProxyError
-from headrace.proxy.kafka import EARLIEST, LATEST, Place
+from headrace.proxy.eventids import from_id, to_id
+from headrace.proxy.kafka import EARLIEST, LATEST, Kafka
+from headrace.proxy.positions import METADATA_MAX_AGE_S, partitions_of, with_new_partitions
 from headrace.proxy.tails import FETCH_S, event
 
 if TYPE_CHECKING:
     from starlette.types import Receive, Scope, Send
 
-    from headrace.proxy.kafka import Kafka, User
-    from headrace.proxy.tails import Positions, Tails
+    from headrace.proxy.logins import Login
+    from headrace.proxy.positions import Positions
+    from headrace.proxy.tails import Tails
 
 HEARTBEAT_S = 15.0
 # Browsers wait so long before they come back.
@@ -32,51 +34,37 @@ HEADERS = [
     # proxies on the way are to pass each event on
     (b"x-accel-buffering", b"no"),
 ]
-TOPIC_ID = r"[\w.-]+:\d+=\d+(?:,\d+=\d+)*"
-ID = re.compile(f"{TOPIC_ID}(?:;{TOPIC_ID})*")
 
 
-def from_id(text: str) -> Positions:
-    """What an id says. Raises ProxyError."""
-    if not ID.fullmatch(text):
-        raise ProxyError(INVALID, "Last-Event-ID is no id of an event of this port.")
-    found = {}
-    for part in text.split(";"):
-        topic, _, entries = part.partition(":")
-        for entry in filter(None, entries.split(",")):
-            partition, _, offset = entry.partition("=")
-            found[Place(topic, int(partition))] = int(offset)
-    return found
+def _check_size(partitions: int) -> None:
+    if partitions > PARTITIONS_MAX:
+        why = f"These topics have {partitions} partitions; a stream reads at most {PARTITIONS_MAX}."
+        raise ProxyError(INVALID, why)
 
 
 async def positions(kafka: Kafka, topics: list[str], last_id: str, begin: int) -> Positions:
     """Where to begin in each partition: behind the last event, else by time. Raises ProxyError."""
-    places = [
-        Place(topic["name"], partition["partition_index"])
-        for topic in await kafka.topics(topics)
-        for partition in topic["partitions"]
-    ]
-    if len(places) > PARTITIONS_MAX:
-        why = f"These topics have {len(places)} partitions, and a stream reads {PARTITIONS_MAX}."
-        raise ProxyError(INVALID, why)
+    places = await partitions_of(kafka, topics)
+    _check_size(len(places))
     known = from_id(last_id) if last_id else {}
     # a partition that came since is read from its first record
     rest = {place: EARLIEST if known else begin for place in places if place not in known}
     found = await kafka.offsets(rest) if rest else {}
     if late := {place: LATEST for place, offset in found.items() if offset < 0}:
         found |= await kafka.offsets(late)
-    return {place: known.get(place, found.get(place, 0)) for place in sorted(places)}
+    return {place: known.get(place, found.get(place, 0)) for place in places}
 
 
 class Events:
     """An answer that has no end."""
 
     def __init__(
-        self, tails: Tails, who: tuple[User, str], begun: Positions, stopping: asyncio.Event
+        self, tails: Tails, login: Login, form: str, begun: Positions, stopping: asyncio.Event
     ) -> None:
-        """`who`: for whom, and in which format. `begun` says where each partition is read on."""
+        """Stream records in the format `form`, starting at the positions `begun`."""
         self._tails = tails
-        self._who = who
+        self._login = login
+        self._form = form
         self._positions = begun
         self._stopping = stopping
 
@@ -100,7 +88,7 @@ class Events:
             if not isinstance(error, ProxyError):
                 raise error
             refusal = {"error_code": error.code, "message": error.message}
-            last = event(refusal, self._positions, "error")
+            last = event(refusal, to_id(self._positions, compact=self._tails.compact_ids), "error")
         with contextlib.suppress(OSError):
             await send({"type": "http.response.body", "body": last})
 
@@ -108,9 +96,17 @@ class Events:
         """Raises ProxyError with what ends the stream."""
         body = f"retry: {RETRY_MS}\n\n".encode()
         await send({"type": "http.response.body", "body": body, "more_body": True})
-        sent_at = time.monotonic()
+        kafka = Kafka(self._login.engine, self._login.user)
+        sent_at = refreshed_at = time.monotonic()
         while True:
-            events, self._positions = await self._tails.read(*self._who, self._positions)
+            if time.monotonic() - refreshed_at >= METADATA_MAX_AGE_S:
+                refreshed = await with_new_partitions(kafka, self._positions)
+                _check_size(len(refreshed))
+                self._positions, refreshed_at = refreshed, time.monotonic()
+            events, advanced = await self._tails.read(kafka.user, self._form, self._positions)
+            # After the fetch, so that no record produced after a revocation is sent.
+            await self._login.verify()
+            self._positions = advanced
             if not events and time.monotonic() - sent_at > HEARTBEAT_S - FETCH_S:
                 # whoever closes what is idle sees that this is not
                 events = b": \n\n"

@@ -97,7 +97,7 @@ class Frame:
         if scope["type"] != "http":
             await self.app(scope, receive, send)
             return
-        scope["path"] = path_as_sent(scope)
+        scope["path"] = path_as_sent(scope).rstrip("/") or "/"
         scope["headers"] = [
             (name, PLAIN.encode() if name == b"content-type" and value == UNSAID else value)
             for name, value in scope["headers"]

@@ -21,6 +21,8 @@ PATIENCE_S = 10.0
 PAUSE_S = 0.1
 MOVING = frozenset({"COORDINATOR_LOAD_IN_PROGRESS", "COORDINATOR_NOT_AVAILABLE", "NOT_COORDINATOR"})
 LATEST, EARLIEST = -1, -2
+# From this feature level on, every node runs version 0.3 or later.
+UPGRADED_LEVEL = 3
 
 
 class Place(NamedTuple):
@@ -59,6 +61,9 @@ class Kafka:
 
     async def _engine(self, operation: str, timeout_s: float = 30.0, **arguments: Any) -> Any:
         arguments["user"] = self._user
+        return await self._operation(operation, arguments, timeout_s)
+
+    async def _operation(self, operation: str, arguments: dict[str, Any], timeout_s: float) -> Any:
         try:
             return await self.engine.call(operation, arguments, timeout_s)
         except InvalidArgumentError as error:
@@ -68,6 +73,11 @@ class Kafka:
             raise ProxyError(code, str(error)) from error
         except EngineError as error:
             raise ProxyError(500, str(error)) from error
+
+    async def is_upgraded(self) -> bool:
+        """Whether all nodes understand compact event ids and this node's consumer requests."""
+        cluster = await self._operation("cluster_info", {}, PATIENCE_S)
+        return bool(cluster["feature_level"] >= UPGRADED_LEVEL)
 
     async def call(
         self,
@@ -188,12 +198,21 @@ class Kafka:
         }
 
     async def commit(
-        self, group: str, offsets: dict[Place, int], member: str = "", epoch: int = -1
+        self,
+        group: str,
+        offsets: dict[Place, int],
+        member: str = "",
+        epoch: int = -1,
+        metadata: dict[Place, str] | None = None,
     ) -> None:
         """Stores offsets for a group. Raises ProxyError."""
         by_topic: dict[str, list[dict[str, Any]]] = {}
         for place, offset in offsets.items():
-            entry = {"partition_index": place.partition, "committed_offset": offset}
+            entry = {
+                "partition_index": place.partition,
+                "committed_offset": offset,
+                "committed_metadata": (metadata or {}).get(place, ""),
+            }
             by_topic.setdefault(place.topic, []).append(entry)
         request = {
             "group_id": group,

@@ -51,6 +51,8 @@ class Member:
         self._subscription = subscription
         self._change = change
         self._has: dict[str, list[int]] = {}
+        # The coordinator sends an assignment once; it is kept until applying it succeeds.
+        self._target: dict[str, list[int]] = {}
         self._names: dict[str, str] = {}
         self._begun = time.monotonic()
         self._task = asyncio.create_task(self._run())
@@ -95,14 +97,15 @@ class Member:
             error = KafkaError(number, answer["error_message"], self._group)
             if error.name not in LOST:
                 raise error
-            self.epoch, self._has = JOIN, {}
+            self.epoch, self._has, self._target = JOIN, {}, {}
             await self._change(set())
             return 0
         self.epoch = answer["member_epoch"]
         assignment = answer["assignment"]
-        given = self._has
         if assignment is not None:
-            given = {one["topic_id"]: one["partitions"] for one in assignment["topic_partitions"]}
+            topics = assignment["topic_partitions"]
+            self._target = {topic["topic_id"]: topic["partitions"] for topic in topics}
+        given = self._target
         if given == self._has:
             is_eager = not given and time.monotonic() - self._begun < EAGER_FOR_S
             return EAGER_S if is_eager else float(answer["heartbeat_interval_ms"] / 1000)

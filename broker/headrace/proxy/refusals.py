@@ -18,6 +18,8 @@ SERVER_ERROR = 500
 
 def answer(code: int, message: str, headers: Any = None) -> JSONResponse:
     """A refusal; its status is the code's first three digits."""
+    # The message may quote a lone surrogate from the request, which UTF-8 cannot encode.
+    message = message.encode(errors="backslashreplace").decode()
     body = {"error_code": code, "message": message}
     return JSONResponse(body, status_code=int(str(code)[:3]), headers=headers)
 

@@ -4,16 +4,20 @@ from __future__ import annotations
 
 import asyncio
 import json
+import time
 from typing import TYPE_CHECKING, Any
 
 import ijson
 
-from headrace.proxy.errors import TOO_LARGE
+from headrace.proxy.errors import TOO_LARGE, ProxyError
+from headrace.proxy.logins import IDLE_CHECK_S
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Awaitable, Callable
 
-    from starlette.types import Receive, Scope, Send
+    from starlette.types import Message, Receive, Scope, Send
+
+    from headrace.proxy.logins import Login
 
 # Records of one connection whose reports are not written yet; more are not read.
 UNDER_WAY = 1_000
@@ -27,64 +31,65 @@ Report = dict[str, Any]
 class Reports:
     """Answers each record as soon as it is stored, in the order in which they came."""
 
-    def __init__(self, write: Callable[[Any], Awaitable[Report]]) -> None:
-        """`write` makes a report of a record."""
+    def __init__(self, write: Callable[[list[Any]], Awaitable[list[Report]]], login: Login) -> None:
+        """`write` produces a list of records in order and returns their reports."""
         self._write = write
+        self._login = login
+        self._deadline = time.monotonic() + LONGEST_S
 
     async def __call__(self, _: Scope, receive: Receive, send: Send) -> None:
         """Reads records until the client ends its body, or sends what is no JSON."""
         await send({"type": "http.response.start", "status": 200, "headers": HEADERS})
-        queue: asyncio.Queue[asyncio.Future[Report] | None] = asyncio.Queue(UNDER_WAY)
-        reading = asyncio.create_task(self._read(receive, queue))
         try:
-            while (report := await queue.get()) is not None:
-                text = json.dumps(await report, ensure_ascii=False, separators=(",", ":"))
-                body = text.encode() + b"\r\n"
-                await send({"type": "http.response.body", "body": body, "more_body": True})
-            await send({"type": "http.response.body", "body": b""})
-        finally:
-            reading.cancel()
+            # One write at a time preserves the order; what arrives during it forms the next one.
+            async for records in _records(lambda: self._receive(receive)):
+                for start in range(0, len(records), UNDER_WAY):
+                    for report in await self._write(records[start : start + UNDER_WAY]):
+                        await _send(send, report)
+        except ProxyError as error:
+            await _send(send, {"error_code": error.code, "message": error.message})
+        await send({"type": "http.response.body", "body": b""})
 
-    async def _read(
-        self, receive: Receive, queue: asyncio.Queue[asyncio.Future[Report] | None]
-    ) -> None:
-        last: Report | None = None
-        try:
-            async with asyncio.timeout(LONGEST_S):
-                async for record in _records(receive):
-                    await queue.put(asyncio.ensure_future(self._write(record)))
-        except TimeoutError:
-            last = {"error_code": 408, "message": "A stream ends after a day: open another."}
-        except ijson.JSONError as error:
-            # there is nothing to find the next record by
-            last = {"error_code": 400, "message": f"Malformed JSON: {error}".strip()}
-        except OverflowError as error:
-            last = {"error_code": TOO_LARGE, "message": str(error)}
-        if last is not None:
-            told: asyncio.Future[Report] = asyncio.get_running_loop().create_future()
-            told.set_result(last)
-            await queue.put(told)
-        await queue.put(None)
+    async def _receive(self, receive: Receive) -> Message:
+        """Wait for more of the body. Raises ProxyError once the login or the stream has expired."""
+        while time.monotonic() < self._deadline:
+            try:
+                async with asyncio.timeout(IDLE_CHECK_S):
+                    message = await receive()
+            except TimeoutError:
+                await self._login.verify()
+            else:
+                await self._login.verify()
+                return message
+        raise ProxyError(408, "A stream ends after a day: open another.")
 
 
-async def _records(receive: Receive) -> AsyncIterator[Any]:
-    """Raises JSONError, or OverflowError for a record without an end."""
-    found = ijson.sendable_list()
-    parser = ijson.items_coro(found, "", multiple_values=True, use_float=True)
+async def _send(send: Send, report: Report) -> None:
+    # Clients rely on one HTTP chunk per report.
+    body = json.dumps(report, separators=(",", ":")).encode() + b"\r\n"
+    await send({"type": "http.response.body", "body": body, "more_body": True})
+
+
+async def _records(receive: Receive) -> AsyncIterator[list[Any]]:
+    """Yield the records that each chunk completes. Raises ProxyError at malformed input."""
+    records = ijson.sendable_list()
+    parser = ijson.items_coro(records, "", multiple_values=True, use_float=True)
     more, size = True, 0
     while more:
         message = await receive()
         if message["type"] == "http.disconnect":
             return
         body, more = message.get("body", b""), message.get("more_body", False)
-        size += len(body)
-        if body:
-            parser.send(body)
-        if found:
-            size = 0
-        elif size > RECORD_MAX_BYTES:
-            raise OverflowError(f"a record has at most {RECORD_MAX_BYTES} bytes")
-        for record in found:
-            yield record
-        del found[:]
-    parser.close()
+        try:
+            if body:
+                parser.send(body)
+            if not more:
+                parser.close()
+        except ijson.JSONError as error:
+            yield records
+            raise ProxyError(400, f"Malformed JSON: {error}".strip()) from None
+        size = 0 if records else size + len(body)
+        if size > RECORD_MAX_BYTES:
+            raise ProxyError(TOO_LARGE, f"a record has at most {RECORD_MAX_BYTES} bytes")
+        yield records
+        records.clear()

@@ -37,10 +37,12 @@ class ProxyServer:
         """Serves until `stop`."""
         idle_s = self.proxy.settings.consumer_idle_s
         expiring = asyncio.create_task(self.proxy.consumers.expire(idle_s))
+        watching = asyncio.create_task(self.proxy.consumers.watch_logins())
         try:
             await self._port.serve()
         finally:
             expiring.cancel()
+            watching.cancel()
 
     async def stop(self) -> None:
         """Has consumers leave their groups, and lets requests in work finish, for a moment."""

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 
 from headrace.proxy.consumers import Consumers
 from headrace.proxy.formats import Schemas, as_base64, as_json
+from headrace.proxy.singleflight import SingleFlight
 from headrace.proxy.tails import Tails
 from headrace.proxy.together import Together
 from headrace.registry.access import Caller
@@ -38,6 +39,7 @@ class Proxy:
         self.consumers = Consumers(engine, neighbours, self.decoder, settings.consumers_max)
         self.together = Together(engine)
         self.tails = Tails(engine, self.decoder)
+        self.login_checks: SingleFlight[list[str]] = SingleFlight()
         # How many, by the first digit of their status.
         self.answers: Counter[int] = Counter()
         self.counts: Counter[str] = Counter()

@@ -6,9 +6,12 @@ import asyncio
 import json
 from typing import TYPE_CHECKING, Any
 
-from headrace.proxy.errors import NO_TOPIC, KafkaError, ProxyError
+from headrace.proxy.errors import ProxyError
+from headrace.proxy.eventids import ids_for, to_id
 from headrace.proxy.formats import NotReadableError, shown
-from headrace.proxy.kafka import EARLIEST, Kafka, Place
+from headrace.proxy.kafka import Kafka, Place
+from headrace.proxy.positions import recover
+from headrace.proxy.singleflight import SingleFlight
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable
@@ -16,28 +19,21 @@ if TYPE_CHECKING:
     from headrace.node.engine import EngineApi
     from headrace.proxy.formats import Decoder
     from headrace.proxy.kafka import User
+    from headrace.proxy.positions import Positions
 
-# Where each partition is read on.
-Positions = dict[Place, int]
 # A deleted topic is noticed after this at the latest.
 FETCH_S = 5.0
 FETCH_BYTES = 1 << 20
-RETRY_S = 0.2
+# Ids and field names of one fetch's events, which can far outweigh the records.
+OVERHEAD_BYTES = 2 << 20
+FIELD_BYTES = 128
 
 
-def to_id(positions: Positions) -> str:
-    """`orders:0=15,1=20;payments:0=3`."""
-    by_topic: dict[str, list[str]] = {}
-    for place, offset in positions.items():
-        by_topic.setdefault(place.topic, []).append(f"{place.partition}={offset}")
-    return ";".join(f"{topic}:{','.join(found)}" for topic, found in by_topic.items())
-
-
-def event(data: Any, positions: Positions, name: str = "") -> bytes:
+def event(data: Any, event_id: str, name: str = "") -> bytes:
     """An event as browsers read it."""
     text = json.dumps(data, ensure_ascii=False, separators=(",", ":"))
     lines = [f"event: {name}"] if name else []
-    return "\n".join([*lines, f"id: {to_id(positions)}", f"data: {text}", "", ""]).encode()
+    return "\n".join([*lines, f"id: {event_id}", f"data: {text}", "", ""]).encode()
 
 
 class Tails:
@@ -47,53 +43,47 @@ class Tails:
         """`decoder` makes what reads a format for a user."""
         self._engine = engine
         self._decoder = decoder
-        self._open: dict[Any, asyncio.Task[tuple[bytes, Positions]]] = {}
+        self._reads: SingleFlight[tuple[bytes, Positions]] = SingleFlight()
+        # Whether every node can resume from a compact id.
+        self.compact_ids = False
 
     async def read(self, user: User, form: str, positions: Positions) -> tuple[bytes, Positions]:
         """The next events, or none after a while, and where to read on. Raises ProxyError."""
         key = (user, form, tuple(positions.items()))
-        reading = self._open.get(key)
-        if reading is None:
-            reading = self._open[key] = asyncio.create_task(self._read(user, form, positions))
-            reading.add_done_callback(lambda done: self._ended(key, done))
-        # one that goes away leaves the others theirs
-        return await asyncio.shield(reading)
-
-    def _ended(self, key: Any, reading: asyncio.Task[Any]) -> None:
-        del self._open[key]
-        if not reading.cancelled():
-            # all that waited may be gone
-            reading.exception()
+        return await self._reads.run(key, lambda: self._read(user, form, positions))
 
     async def _read(self, user: User, form: str, before: Positions) -> tuple[bytes, Positions]:
         kafka, decode = Kafka(self._engine, user), self._decoder(user, form)
-        found = await kafka.fetch(before, wait_s=FETCH_S, max_bytes=FETCH_BYTES)
-        positions = dict(before)
-        parts = [part for one in found async for part in _events(kafka, one, decode, positions)]
-        return b"".join(parts), positions
+        compact = self.compact_ids = self.compact_ids or await kafka.is_upgraded()
+        max_records = OVERHEAD_BYTES // (len(to_id(before, compact=compact)) + FIELD_BYTES)
+        responses = await kafka.fetch(
+            before, wait_s=FETCH_S, max_bytes=FETCH_BYTES, max_records=max_records
+        )
+        positions = before | await recover(kafka, responses)
+        events = []
+        for response in responses:
+            if response["error"]:
+                continue
+            partition = Place(response["topic"], response["partition"])
+            id_at = ids_for(positions, partition, compact=compact)
+            events += [text async for text in _events(response, decode, id_at)]
+            positions[partition] = response["next"]
+            # Encoding the ids of a thousand partitions must not block other requests.
+            await asyncio.sleep(0)
+        return b"".join(events), positions
 
 
 async def _events(
-    kafka: Kafka, answer: dict[str, Any], decode: Decoder, positions: Positions
+    response: dict[str, Any], decode: Decoder, id_at: Callable[[int], str]
 ) -> AsyncIterator[bytes]:
-    """Those of a partition; `positions` moves on with them. Raises ProxyError."""
-    place = Place(answer["topic"], answer["partition"])
-    if answer["error"]:
-        error = KafkaError(answer["error"], about=f"{place.topic}-{place.partition}")
-        if error.name == "OFFSET_OUT_OF_RANGE":
-            # what stood there was deleted
-            positions.update(await kafka.offsets({place: EARLIEST}))
-        elif error.code == NO_TOPIC or not error.is_passing:
-            raise error
-        await asyncio.sleep(RETRY_S)
-        return
-    for record in answer["records"]:
-        positions[place] = record[0] + 1
+    """Yield the events of one partition. Raises ProxyError if its next batch is corrupt."""
+    place = Place(response["topic"], response["partition"])
+    if response["damage"] and not response["records"]:
+        raise ProxyError(500, f"{place.topic}-{place.partition}: {response['damage']}")
+    for record in response["records"]:
+        event_id = id_at(record[0] + 1)
         try:
-            yield event(await shown(place, record, decode), positions)
+            yield event(await shown(place, record, decode), event_id)
         except NotReadableError as error:
             known = {"topic": place.topic, "partition": place.partition, "offset": record[0]}
-            yield event({**known, "message": str(error)}, positions, "unreadable")
-    positions[place] = answer["next"]
-    if answer["damage"]:
-        raise ProxyError(500, f"{place.topic}-{place.partition}: {answer['damage']}")
+            yield event({**known, "message": str(error)}, event_id, "unreadable")

@@ -9,6 +9,7 @@ from pydantic import BaseModel, ConfigDict
 
 from headrace.proxy.errors import NO_PARTITION, ProxyError
 from headrace.proxy.kafka import Kafka, User
+from headrace.proxy.logins import Login
 from headrace.web.login import names_of
 
 if TYPE_CHECKING:
@@ -38,19 +39,28 @@ async def known_user(proxy: Proxy, host: str, login: str) -> User:
     return User(tuple(await names_of(login, host, proxy.engine)), host)
 
 
-async def user_of(request: Request, token: str | None = None) -> User:
-    """Who calls, by the header or a token. Raises HTTPException if nobody knows them."""
-    host = request.client.host if request.client else ""
-    login = request.headers.get("authorization") or (f"Bearer {token}" if token else "")
-    return await known_user(proxy_of(request), host, login)
+async def login_of(request: Request, token: str | None = None) -> Login:
+    """Authenticate the request by its header, or by `token`. Raises HTTPException."""
+    proxy, host = proxy_of(request), request.client.host if request.client else ""
+    header = request.headers.get("authorization") or (f"Bearer {token}" if token else "")
+    user = await known_user(proxy, host, header)
+    return Login(user, header if proxy.settings.login else None, proxy.engine, proxy.login_checks)
 
 
-async def _who(request: Request) -> User:
-    return await user_of(request)
+async def user_of(request: Request) -> User:
+    """Return the authenticated user. Raises HTTPException."""
+    return (await login_of(request)).user
 
 
-async def _kafka(request: Request) -> Kafka:
-    return Kafka(proxy_of(request).engine, await user_of(request))
+async def _login(request: Request) -> Login:
+    return await login_of(request)
+
+
+Authenticated = Annotated[Login, Depends(_login)]
+
+
+async def _kafka(login: Authenticated) -> Kafka:
+    return Kafka(login.engine, login.user)
 
 
 def base_url(request: Request) -> str:
@@ -59,7 +69,7 @@ def base_url(request: Request) -> str:
     return told.rstrip("/") if told else f"{request.url.scheme}://{request.url.netloc}"
 
 
-Who = Annotated[User, Depends(_who)]
+Who = Annotated[User, Depends(user_of)]
 AsUser = Annotated[Kafka, Depends(_kafka)]
 TopicName = Annotated[str, Path(description="The topic.")]
 PartitionNumber = Annotated[int, Path(description="The partition's number.", ge=0, le=INT_MAX)]

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 from typing import TYPE_CHECKING, Annotated, Any, Literal
 from urllib.parse import quote
 
@@ -12,12 +13,12 @@ from headrace.proxy.consumer import Options
 from headrace.proxy.errors import INVALID, OTHER_FORMAT, ProxyError
 from headrace.proxy.frame import WANTED
 from headrace.proxy.kafka import EARLIEST, LATEST
-from headrace.proxy.routes import INT_MAX, LONG_MAX, Model, Who, base_url, proxy_of
+from headrace.proxy.routes import INT_MAX, LONG_MAX, Authenticated, Model, base_url, proxy_of
 from headrace.web.numbers import NUMBER
 
 if TYPE_CHECKING:
     from headrace.proxy.consumers import Consumers
-    from headrace.proxy.kafka import User
+    from headrace.proxy.logins import Login
 
 router = APIRouter(prefix="/consumers/{group:quoted}", tags=["v2: consumers"])
 
@@ -131,18 +132,18 @@ Name = Annotated[str, Path(description="The consumer's `instance_id`.", min_leng
 class Asked:
     """A consumer that a request is about."""
 
-    def __init__(self, consumers: Consumers, user: User, group: str, name: str) -> None:
+    def __init__(self, consumers: Consumers, login: Login, group: str, name: str) -> None:
         """It may live on another node."""
         self._consumers = consumers
-        self._who = (user, group, name)
+        self._who = (login, group, name)
 
     async def to(self, action: str, wait_ms: int = 0, **arguments: Any) -> Any:
         """Has it do something. Raises ProxyError."""
         return await self._consumers.ask(*self._who, action, wait_ms, **arguments)
 
 
-def _asked(request: Request, who: Who, group: Group, instance: Name) -> Asked:
-    return Asked(proxy_of(request).consumers, who, group, instance)
+def _asked(request: Request, login: Authenticated, group: Group, instance: Name) -> Asked:
+    return Asked(proxy_of(request).consumers, login, group, instance)
 
 
 One = Annotated[Asked, Depends(_asked)]
@@ -151,7 +152,7 @@ INSTANCE = "/instances/{instance:quoted}"
 
 @router.post("", summary="Make a consumer")
 async def create(
-    request: Request, who: Who, group: Group, body: NewConsumer | None = None
+    request: Request, login: Authenticated, group: Group, body: NewConsumer | None = None
 ) -> dict[str, str]:
     """It lives on this node and is reached through every one; unused for five minutes, it ends."""
     given = body or NewConsumer()
@@ -163,7 +164,7 @@ async def create(
         given.timeout_ms,
         given.isolation == "read_committed",
     )
-    name = await proxy_of(request).consumers.create(who, group, given.name, options)
+    name = await proxy_of(request).consumers.create(login, group, given.name, options)
     at = f"/consumers/{quote(group, safe='')}/instances/{quote(name, safe='')}"
     return {"instance_id": name, "base_uri": base_url(request) + at}
 
@@ -211,6 +212,7 @@ async def assignments(one: One) -> dict[str, list[dict[str, Any]]]:
 async def records(
     request: Request,
     one: One,
+    login: Authenticated,
     wait_ms: Annotated[
         int | None,
         Query(alias="timeout", description="Wait less than usual, in ms.", ge=0, le=INT_MAX),
@@ -229,17 +231,35 @@ async def records(
     found: list[dict[str, Any]] = await one.to(
         "records", about["timeout_ms"], timeout_ms=wait_ms, max_bytes=most
     )
+    try:
+        # The credentials may have been revoked during the long poll.
+        await login.verify()
+    except ProxyError:
+        await _rewind(one, found)
+        raise
+    if await request.is_disconnected():
+        await _rewind(one, found)
     return found
+
+
+async def _rewind(consumer: Asked, undelivered: list[dict[str, Any]]) -> None:
+    """Seek back to records that will not reach the client, so that they are not committed."""
+    first = {(row["topic"], row["partition"]): row["offset"] for row in reversed(undelivered)}
+    for partition, offset in first.items():
+        # A revoked partition resumes from its committed offset anyway.
+        with contextlib.suppress(ProxyError):
+            await consumer.to("seek", offsets=[(*partition, offset)], times=[])
 
 
 @router.post(f"{INSTANCE}/offsets", summary="Store offsets")
 async def commit(one: One, body: Offsets | None = None) -> dict[str, Any]:
     """Of the last records that were dealt with; without a body, of all that were read."""
-    offsets = None
+    offsets, metadata = None, []
     if body is not None:
         # what is stored is where to go on
         offsets = [(entry.topic, entry.partition, entry.offset + 1) for entry in body.offsets]
-    await one.to("commit", offsets=offsets)
+        metadata = [(entry.topic, entry.partition, entry.metadata or "") for entry in body.offsets]
+    await one.to("commit", offsets=offsets, metadata=metadata)
     return {}
 
 

@@ -11,7 +11,7 @@ from pydantic import AfterValidator
 from headrace.proxy.errors import TOO_MANY, ProxyError
 from headrace.proxy.events import Events, positions
 from headrace.proxy.kafka import EARLIEST, LATEST, Kafka
-from headrace.proxy.routes import LONG_MAX, proxy_of, user_of
+from headrace.proxy.routes import LONG_MAX, login_of, proxy_of
 
 router = APIRouter(tags=["events"])
 STREAM: dict[int | str, dict[str, Any]] = {
@@ -71,8 +71,8 @@ async def follow(
     if proxy.counts["streams"] >= proxy.settings.streams_max:
         most = proxy.settings.streams_max
         raise ProxyError(TOO_MANY, f"This node has {most} event streams open, which is the most.")
-    user = await user_of(request, access_token)
-    kafka = Kafka(proxy.engine, user)
+    login = await login_of(request, access_token)
+    kafka = Kafka(proxy.engine, login.user)
     where = TIMES[begin] if begin in TIMES else int(begin)
     begun = await positions(kafka, topic, last_event_id, where)
-    return Stream(request, Events(proxy.tails, (user, form), begun, proxy.stopping))
+    return Stream(request, Events(proxy.tails, login, form, begun, proxy.stopping))

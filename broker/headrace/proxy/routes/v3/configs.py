@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Annotated, Any, Literal, NamedTuple
 
-from fastapi import APIRouter, Path
+from fastapi import APIRouter, Path, Response
+from fastapi.responses import JSONResponse
 from pydantic import BeforeValidator, Field
 
 from headrace.proxy.errors import KafkaError, ProxyError
@@ -57,6 +58,20 @@ class Changes(Model):
     """Changes that are made together, or not at all."""
 
     data: list[Change] = Field(max_length=1_000)
+    validate_only: bool = False
+
+
+class TopicChanges(Model):
+    """Configuration changes for one topic."""
+
+    topic_name: str
+    configs: list[Change] = Field(max_length=1_000)
+
+
+class TopicsChanges(Model):
+    """Configuration changes for several topics."""
+
+    data: list[TopicChanges] = Field(max_length=1_000)
     validate_only: bool = False
 
 
@@ -189,6 +204,15 @@ async def reset_for_cluster(cluster: Named, name: Config) -> None:
     await alter(cluster, _of_cluster(), _change(name, None, "DELETE"))
 
 
+@router.get(f"{PREFIX}/brokers/-/configs", summary="List the configuration of all brokers")
+async def of_brokers(cluster: Named) -> dict[str, Any]:
+    """Return the configuration of every live broker."""
+    configs: list[dict[str, Any]] = []
+    for broker in cluster.about["brokers"]:
+        configs += await _read(cluster, _of_broker(cluster, broker["broker_id"]))
+    return cluster.items("BrokerConfig", ["brokers", "-", "configs"], configs)
+
+
 @router.get(f"{PREFIX}/brokers/{{broker_id}}/configs", summary="A broker's settings")
 async def of_broker(cluster: Named, broker_id: BrokerId) -> dict[str, Any]:
     """As that broker has them."""
@@ -233,6 +257,26 @@ async def of_topics(cluster: Named) -> dict[str, Any]:
         if not topic["is_internal"]:
             found += await _read(cluster, _of_topic(topic["name"]))
     return cluster.items("TopicConfig", ["topics", "-", "configs"], found)
+
+
+@router.post(
+    f"{PREFIX}/topics/-/configs:alter",
+    status_code=204,
+    summary="Alter the configuration of several topics",
+    responses={207: {"description": "`failures` lists the topics that were not altered."}},
+)
+async def alter_topics(cluster: Named, body: TopicsChanges) -> Response:
+    """Alter each topic atomically, independently of the others."""
+    failures = []
+    for topic in body.data:
+        changes = Changes(data=topic.configs, validate_only=body.validate_only)
+        try:
+            await alter(cluster, _of_topic(topic.topic_name), changes)
+        except ProxyError as error:
+            failures.append(
+                {"topic_name": topic.topic_name, "error_code": error.code, "message": error.message}
+            )
+    return JSONResponse({"failures": failures}, 207) if failures else Response(status_code=204)
 
 
 @router.get(f"{PREFIX}/topics/{{topic:quoted}}/configs", summary="A topic's settings")

@@ -9,6 +9,7 @@ from fastapi import APIRouter, Path
 
 from headrace.proxy.errors import NO_GROUP, KafkaError, ProxyError
 from headrace.proxy.kafka import LATEST, Place
+from headrace.proxy.routes import PartitionNumber, TopicName
 from headrace.proxy.routes.v3.cluster import PREFIX, Named
 
 if TYPE_CHECKING:
@@ -16,6 +17,7 @@ if TYPE_CHECKING:
 
 router = APIRouter(tags=["v3: consumer groups"])
 GROUP = f"{PREFIX}/consumer-groups/{{group:quoted}}"
+PARTITION = "{topic:quoted}/partitions/{partition}"
 Group = Annotated[str, Path(description="The group.")]
 Consumer = Annotated[str, Path(description="The member.")]
 
@@ -180,17 +182,38 @@ async def assignments(cluster: Named, group: Group, consumer: Consumer) -> dict[
     shown = [
         cluster.item(
             "ConsumerAssignment",
-            [*at, place.topic, place.partition],
+            [*at, place.topic, "partitions", place.partition],
             f"consumer-group={group}/consumer={consumer}/assignment={'-'.join(map(str, place))}",
             consumer_group_id=group,
             consumer_id=consumer,
             topic_name=place.topic,
             partition_id=place.partition,
             partition=cluster.related("topics", place.topic, "partitions", place.partition),
+            lag=cluster.related(*at[:2], "lags", place.topic, "partitions", place.partition),
         )
         for place in sorted(member.places)
     ]
     return cluster.items("ConsumerAssignment", at, shown)
+
+
+@router.get(
+    f"{GROUP}/consumers/{{consumer:quoted}}/assignments/{PARTITION}", summary="Get an assignment"
+)
+async def assignment(
+    cluster: Named, group: Group, consumer: Consumer, topic: TopicName, partition: PartitionNumber
+) -> dict[str, Any]:
+    """Return one partition of a consumer's assignment."""
+    items = (await assignments(cluster, group, consumer))["data"]
+    return _select(items, topic, partition, f"Consumer {consumer} has no assignment")
+
+
+def _select(
+    items: list[dict[str, Any]], topic: str, partition: int, missing: str
+) -> dict[str, Any]:
+    for item in items:
+        if (item["topic_name"], item["partition_id"]) == (topic, partition):
+            return item
+    raise ProxyError(404, f"{missing} for {topic}-{partition}.")
 
 
 async def _lags(cluster: Cluster, group: str) -> list[dict[str, Any]]:
@@ -232,13 +255,22 @@ async def lags(cluster: Named, group: Group) -> dict[str, Any]:
     shown = [
         cluster.item(
             "ConsumerLag",
-            [*at, lag["topic_name"], lag["partition_id"]],
+            [*at, lag["topic_name"], "partitions", lag["partition_id"]],
             f"consumer-group={group}/lag={lag['topic_name']}-{lag['partition_id']}",
             **lag,
         )
         for lag in await _lags(cluster, group)
     ]
     return cluster.items("ConsumerLag", at, shown)
+
+
+@router.get(f"{GROUP}/lags/{PARTITION}", summary="Get the lag on a partition")
+async def partition_lag(
+    cluster: Named, group: Group, topic: TopicName, partition: PartitionNumber
+) -> dict[str, Any]:
+    """Return the group's committed offset and lag on one partition."""
+    items = (await lags(cluster, group))["data"]
+    return _select(items, topic, partition, f"Consumer group {group} has no committed offset")
 
 
 @router.get(f"{GROUP}/lag-summary", summary="How far behind a group is at most")

@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-import asyncio
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from fastapi import APIRouter, Request, Response
 from fastapi.responses import JSONResponse
@@ -11,9 +10,12 @@ from pydantic import ConfigDict, Field
 
 from headrace.proxy.errors import INVALID, ProxyError
 from headrace.proxy.reports import Reports
-from headrace.proxy.routes import Model, TopicName, proxy_of
+from headrace.proxy.routes import Authenticated, Model, TopicName, proxy_of
 from headrace.proxy.routes.v3.cluster import PREFIX, Cluster, Named
 from headrace.proxy.typed import WRITTEN, Writer
+
+if TYPE_CHECKING:
+    from headrace.proxy.logins import Login
 
 router = APIRouter(tags=["v3: records"])
 TOPIC = f"{PREFIX}/topics/{{topic:quoted}}"
@@ -54,21 +56,22 @@ class Entries(Model):
 class Stream(Response):
     """Reports of records while they come."""
 
-    def __init__(self, writer: Writer, counts: Any) -> None:
+    def __init__(self, writer: Writer, counts: Any, login: Login) -> None:
         """Reads nothing yet."""
         super().__init__()
         self._writer = writer
         self._counts = counts
+        self._login = login
 
-    async def _write(self, record: Any) -> dict[str, Any]:
-        report = await self._writer.report(record)
-        self._counts["records"] += 1
-        self._counts["failed_records"] += report["error_code"] != WRITTEN
-        return report
+    async def _write(self, records: list[Any]) -> list[dict[str, Any]]:
+        reports = await self._writer.reports(records)
+        self._counts["records"] += len(reports)
+        self._counts["failed_records"] += sum(report["error_code"] != WRITTEN for report in reports)
+        return reports
 
     async def __call__(self, scope: Any, receive: Any, send: Any) -> None:
         """Writes what comes."""
-        await Reports(self._write)(scope, receive, send)
+        await Reports(self._write, self._login)(scope, receive, send)
 
 
 async def _writer(request: Request, cluster: Cluster, topic: str) -> Writer:
@@ -80,13 +83,15 @@ async def _writer(request: Request, cluster: Cluster, topic: str) -> Writer:
 
 
 @router.post(f"{TOPIC}/records", summary="Write records", openapi_extra=BODY)
-async def write(request: Request, cluster: Named, topic: TopicName) -> Response:
+async def write(
+    request: Request, cluster: Named, topic: TopicName, login: Authenticated
+) -> Response:
     """One JSON object after another, each answered by a report.
 
     The connection may stay open. The status is 200 also if some were refused: look at `error_code`
     of each report, which is 200 for a record that is stored.
     """
-    return Stream(await _writer(request, cluster, topic), proxy_of(request).counts)
+    return Stream(await _writer(request, cluster, topic), proxy_of(request).counts, login)
 
 
 @router.post(f"{TOPIC}/records:batch", status_code=SOME_WRITTEN, summary="Write a few records")
@@ -96,7 +101,7 @@ async def write_some(request: Request, cluster: Named, topic: TopicName, body: E
     if len(set(ids)) < len(ids):
         raise ProxyError(INVALID, "entries: two have the same id.")
     writer = await _writer(request, cluster, topic)
-    reports = await asyncio.gather(*(writer.report(entry.model_extra) for entry in body.entries))
+    reports = await writer.reports([entry.model_extra for entry in body.entries])
     told: dict[str, list[dict[str, Any]]] = {"successes": [], "failures": []}
     for id_, report in zip(ids, reports, strict=True):
         kind = "successes" if report["error_code"] == WRITTEN else "failures"
