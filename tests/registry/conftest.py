@@ -6,12 +6,11 @@ import itertools
 from typing import TYPE_CHECKING, Any
 
 import pytest
+from devcluster import DevCluster
 from registryclient import RegistryClient
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
-
-    from devcluster import DevCluster
 
 SERIAL = itertools.count()
 
@@ -21,6 +20,17 @@ def registry(dev_cluster: DevCluster) -> Iterator[RegistryClient]:
     """Each request goes to the next node: what one has written, another must know."""
     with RegistryClient([node["registry"] for node in dev_cluster.info["nodes"]]) as client:
         yield client
+
+
+@pytest.fixture(scope="module")
+def own_registry(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RegistryClient]:
+    """A single node, for tests that change global settings or need a second registry."""
+    cluster = DevCluster.up(tmp_path_factory.mktemp("registry") / "cluster", 1)
+    try:
+        with RegistryClient([cluster.node(0)["registry"]]) as client:
+            yield client
+    finally:
+        cluster.down()
 
 
 @pytest.fixture

@@ -123,3 +123,15 @@ def test_what_counts_everywhere_needs_a_right_to_the_registry(ann):
 
 def test_new_clients_find_no_associations_without_any_right(ann):
     assert ann.get("/associations/resources/-/orders?resourceType=topic").json() == []
+
+
+def test_implicit_reads_need_read_permission(ann):
+    allow(ann, "write", "subject::.private:ledger")
+    allow(ann, "read", "subject:ledger")
+    path = "/subjects/:.private:ledger/versions"
+    assert ann.post(path, json=BODY).status_code == 200
+    assert ann.post(path, json={"metadata": {}}).status_code == 403
+    assert ann.get("/subjects/ledger/versions/1").status_code == 404
+    assert ann.post("/subjects/ledger", json=BODY).status_code == 404
+    allow(ann, "read", "subject::.private:ledger")
+    assert ann.get("/subjects/ledger/versions/1").status_code == 200

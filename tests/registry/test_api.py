@@ -241,7 +241,7 @@ def test_json_that_is_none_is_400(registry):
 def test_a_subject_that_does_not_exist_takes_any_schema(registry):
     at = "/compatibility/subjects/none/versions"
     assert registry.ask("POST", f"{at}/latest", AVRO_STRING).json() == {"is_compatible": True}
-    assert registry.refusal("POST", f"{at}/3", AVRO_STRING)[0] in {40401, 40402}
+    assert registry.refusal("POST", f"{at}/3", AVRO_STRING)[0] == 40402
 
 
 @pytest.mark.parametrize(

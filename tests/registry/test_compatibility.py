@@ -235,11 +235,11 @@ PROTOBUF_CASES = [
     ),
     ("a string repeated", message("string a = 1;"), message("repeated string a = 1;"), True),
     ("bytes no longer repeated", message("repeated bytes a = 1;"), message("bytes a = 1;"), True),
-    ("a number repeated", message("int32 a = 1;"), message("repeated int32 a = 1;"), False),
+    ("a number repeated", message("int32 a = 1;"), message("repeated int32 a = 1;"), True),
     (
         "a number no longer repeated",
         message("repeated int32 a = 1;"),
-        message("int32 a = 1;"),
+        message("optional int32 a = 1;"),
         False,
     ),
     (
@@ -289,7 +289,7 @@ PROTOBUF_CASES = [
         "a field moved out of a oneof",
         message("oneof x { int32 a = 1; int32 b = 2; }"),
         message("int32 b = 2; oneof x { int32 a = 1; }"),
-        True,
+        False,
     ),
     (
         "one field into a new oneof",

@@ -2,12 +2,22 @@
 
 from __future__ import annotations
 
+import gc
 import json
+import weakref
 
 import pytest
 
 from headrace.registry.content import Content, Reference
-from headrace.registry.formats import AVRO, JSON, PROTOBUF, InvalidSchemaError, Referenced, parse
+from headrace.registry.formats import (
+    AVRO,
+    JSON,
+    PROTOBUF,
+    InvalidSchemaError,
+    Referenced,
+    Source,
+    parse,
+)
 
 # As Java's `Schema.toString` prints it.
 USER = (
@@ -15,10 +25,10 @@ USER = (
     '[{"name":"id","type":{"type":"long","logicalType":"timestamp-millis"},"default":0},'
     '{"name":"kind","type":["null",{"type":"enum","name":"Kind","symbols":["A","B"]}],'
     '"default":null},'
-    '{"name":"next","type":["null","User"]}],"size":1.0E10,"aliases":["Old","c.D"]}'
+    '{"name":"next","type":["null","User"]}],"weight":1.0E10,"aliases":["Old","c.D"]}'
 )
 AS_WRITTEN = """\ufeff// people comment
-{"size": 1e10, "aliases": ["a.b.Old", "c.D"], "namespace": "a.b", "name": "User", "doc": "x",
+{"weight": 1e10, "aliases": ["a.b.Old", "c.D"], "namespace": "a.b", "name": "User", "doc": "x",
  "fields": [
    {"default": 0, "type": {"logicalType": "timestamp-millis", "type": "long"}, "name": "id"},
    {"name": "kind", "order": "Ascending", "default": null,
@@ -140,6 +150,14 @@ def test_a_guid_is_the_digest_that_clients_carry_in_headers():
         (AVRO, "[" * 10_000 + "]" * 10_000, "nested too deeply"),
         (AVRO, '{"type":"array","items":' * 300 + '"int"' + "}" * 300, "nested more than"),
         (JSON, '{"type":"strin"}', "strin"),
+        (AVRO, '[{"type":"fixed","name":"F","size":1},"F"]', "already in Union"),
+        (AVRO, '["int",["long"]]', "cannot contain other unions"),
+        (AVRO, '{"type":"fixed","name":"F","size":"1"}', "non-negative integer"),
+        (AVRO, '{"type":"enum","name":"E","symbols":[1]}', "list of strings"),
+        (AVRO, '{"type":"int","x":"\\ud800"}', "unpaired surrogate"),
+        (JSON, '{"$id":5}', "not of type 'string'"),
+        (JSON, '{"items":{"$id":[]}}', "items"),
+        (JSON, '{"$id":"http://["}', "malformed"),
         (JSON, "5", "an object, or true or false"),
         (JSON, '{"not":' * 10_000 + "{}" + "}" * 10_000, "nested too deeply"),
         (JSON, '{"not":' * 300 + "{}" + "}" * 300, "nested"),
@@ -155,8 +173,81 @@ def test_what_is_no_schema_is_refused_with_the_reason(kind, text, why):
 
 def test_a_comparison_that_would_take_long_is_refused():
     def branches(kind):
-        named = ({"type": "object", "required": [f"{kind}{at}"]} for at in range(1_000))
+        named = ({"const": f"{kind}{at}"} for at in range(1_000))
         return parse(JSON, json.dumps({"anyOf": list(named)}))
 
     with pytest.raises(InvalidSchemaError, match="too large to be compared"):
         branches("a").reads(branches("b"))
+
+
+def avro_record(*types, name="R", **more):
+    fields = [{"name": f"f{index}", "type": kind} for index, kind in enumerate(types)]
+    return {"type": "record", "name": name, "fields": fields, **more}
+
+
+def test_avro_type_may_be_defined_again_only_identically():
+    currency = {"type": "enum", "name": "Currency", "symbols": ["EUR"]}
+    money = avro_record("long", ["null", currency], name="a.Money")
+    twice = parse(AVRO, json.dumps(avro_record(money, money)), is_new=True)
+    assert twice.text == parse(AVRO, json.dumps(avro_record(money, "a.Money"))).text
+    for other in (("int", ["null", currency]), ("long", ["null", {**currency, "symbols": []}])):
+        with pytest.raises(InvalidSchemaError, match="Can't redefine"):
+            parse(AVRO, json.dumps(avro_record(money, avro_record(*other, name="a.Money"))))
+
+
+@pytest.mark.parametrize("namespace", ["", "a", "b"])
+def test_inlined_avro_reference_keeps_its_namespace(namespace):
+    inner, name = avro_record(name="Inner", namespace=namespace), f"{namespace}.Inner".lstrip(".")
+    references = [Referenced(name, json.dumps(inner))]
+    outer = parse(AVRO, json.dumps(avro_record(name, name="a.Outer")), references)
+    inlined = parse(AVRO, json.dumps(avro_record(inner, name="a.Outer")))
+    assert outer.formatted("resolved") == inlined.text
+
+
+@pytest.mark.parametrize(
+    ("logical_type", "order"), [("uuid", "logicalType a z"), ("custom", "a logicalType z")]
+)
+def test_normalization_puts_only_known_logical_types_first(logical_type, order):
+    text = json.dumps({"type": "string", "z": 1, "logicalType": logical_type, "a": 2})
+    assert list(json.loads(parse(AVRO, text).normalized().text)) == ["type", *order.split()]
+
+
+@pytest.mark.parametrize("opening", ["/* ", '\\"', "// /*"])
+def test_unterminated_comments_and_strings_are_scanned_once(opening):
+    with pytest.raises(InvalidSchemaError, match="no JSON"):
+        parse(JSON, "/**/" + opening * 300_000)
+
+
+@pytest.mark.parametrize("value", ["1.5", "inf", "-inf", "nan"])
+@pytest.mark.parametrize("scalar", ["float", "double"])
+@pytest.mark.parametrize(
+    ("owner", "usage"),
+    [
+        ("File", "option %s;"),
+        ("Message", "message M { option %s; }"),
+        ("Field", "message M { int32 limit = 1 [%s]; int32 a = 2; }"),
+        ("Oneof", "message M { oneof o { option %s; int32 x = 1; } }"),
+        ("EnumValue", "enum E { Z = 0 [%s]; }"),
+        ("Service", "service S { option %s; }"),
+    ],
+)
+def test_protobuf_keeps_options_defined_in_the_same_file(owner, usage, scalar, value):
+    header = 'syntax = "proto3"; package a; import "google/protobuf/descriptor.proto";'
+    extension = f"extend google.protobuf.{owner}Options {{ {scalar} limit = 50000; }}"
+    schema = parse(PROTOBUF, header + extension + usage % f"(.a.limit) = {value}")
+    assert f"limit) = {value}" in schema.text
+    assert parse(PROTOBUF, schema.text).text == schema.text
+    assert parse(PROTOBUF, schema.formatted("serialized")).text == schema.text
+
+
+def test_protobuf_variant_type_is_built_in():
+    text = 'import "confluent/type/variant.proto"; message M { optional %s v = 1; }'
+    assert "Variant v" in parse(PROTOBUF, text % "confluent.type.Variant").text
+
+
+def test_parse_cache_is_bounded_by_size():
+    sources = [Source(JSON, json.dumps({"title": letter * 800_000})) for letter in "abc"]
+    parsed = [weakref.ref(source.parse()) for source in sources]
+    gc.collect()
+    assert parsed[0]() is None
+    assert parsed[2]() is sources[2].parse()

@@ -58,3 +58,22 @@ def test_what_is_too_large_is_refused_while_health_checks_are_answered(
     assert answer.status_code == 422, answer.text[:500]
     assert answer.json()["error_code"] in {42201, 42209}
     assert set(answers) == {200}
+
+
+def test_backtracking_pattern_ends_at_its_cpu_limit(registry, subject):
+    patterns = {"patternProperties": {"^(a|aa)+$": {"type": "string"}}}
+    registry.register(subject, patterns, schemaType="JSON")
+    schema = {"properties": {"a" * 80 + "!": {"type": "string"}}}
+    body = {"schema": json.dumps(schema), "schemaType": "JSON"}
+    code, message = registry.refusal("POST", f"/subjects/{subject}/versions", body)
+    assert code == 409
+    assert "CPU time" in message
+
+
+def test_pattern_that_exhausts_the_worker_is_rejected(registry, subject):
+    patterns = {"patternProperties": {"(((a{999}b){999}c){999}d){999}": {"type": "string"}}}
+    registry.register(subject, patterns, schemaType="JSON")
+    body = {"schema": '{"properties":{"a":{"type":"string"}}}', "schemaType": "JSON"}
+    code, message = registry.refusal("POST", f"/subjects/{subject}/versions", body)
+    assert code == 409
+    assert "exceeded the limit" in message

@@ -124,4 +124,5 @@ def test_contexts_count_their_own_ids():
     state = after(schema("a", 1, 1), schema(":.x:a", 1, 1, '"long"'))
     assert state.holders(".", 1)[0].content.text == '"int"'
     assert state.holders(".x", 1)[0].content.text == '"long"'
-    assert state.scopes(":.x:a") == [":.x:a", ":.x:", ":.__GLOBAL:", ""]
+    assert state.scopes(":.x:a") == [":.x:a", ":.x:", ":.__GLOBAL:"]
+    assert state.scopes("a") == ["a", "", ":.__GLOBAL:"]

@@ -61,7 +61,8 @@ ScopeArgument = Annotated[
     str | None,
     typer.Argument(
         metavar="[SUBJECT]",
-        help="A subject, or :.NAME: for a context. Without: what counts everywhere.",
+        help="A subject, :.NAME: for a context, or :.__GLOBAL: for all contexts. "
+        "Default: the default context.",
         show_default=False,
     ),
 ]
@@ -301,7 +302,7 @@ def _settings(group: typer.Typer, kind: str, sent: str, given: str, words: str) 
         found = api(registry, timeout).get(_path(kind, subject), **query)
         emit(form, found, found[given])
 
-    @group.command("set", help="Change it for a subject, or for everything.")
+    @group.command("set", help="Change it for a subject or a context.")
     def set_(
         value: Annotated[str, typer.Argument(metavar=sent.upper(), help=words)],
         subject: ScopeArgument = None,
@@ -315,7 +316,7 @@ def _settings(group: typer.Typer, kind: str, sent: str, given: str, words: str) 
         else:
             client.put(path, {sent: value})
         done = {"subject": subject, sent: value.upper()}
-        emit(form, done, f"{subject or 'everything'}: {value.upper()}")
+        emit(form, done, f"{subject or 'default context'}: {value.upper()}")
 
 
 _settings(

@@ -20,6 +20,7 @@ from headrace.registry.errors import RegistryError
 from headrace.registry.formats import AVRO, JSON, PROTOBUF
 from headrace.registry.models import SchemaBody
 from headrace.registry.names import DEFAULT
+from headrace.registry.reading import source_of
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable
@@ -110,11 +111,7 @@ class Schemas:
                 why = f"schema {version.id} is {version.content.type}, not {BY_SCHEMA[name]}"
                 raise ProxyError(INVALID_SCHEMA, why)
             state = registry.log.state
-            write = await registry.reader.run(
-                lambda: encoder(
-                    version.content.type, registry.reader.stored(state, version.content)
-                )
-            )
+            write = encoder(version.content.type, source_of(state, version).parse())
         except RegistryError as error:
             raise _refused(error) from error
         head = bytes([MAGIC]) + version.id.to_bytes(HEAD_BYTES - 1, "big")
@@ -174,13 +171,12 @@ class Schemas:
     async def _reader(self, name: str, id_: int) -> Callable[[bytes], Any]:
         registry = self._service()
         try:
-            content = (await self._by_id(registry, id_)).content
+            version = await self._by_id(registry, id_)
+            content = version.content
             if content.type != BY_SCHEMA[name]:
                 raise NotReadableError(f"schema {id_} is {content.type}, not {BY_SCHEMA[name]}")
             state = registry.log.state
-            return await registry.reader.run(
-                lambda: decoder(content.type, registry.reader.stored(state, content), tagged=True)
-            )
+            return decoder(content.type, source_of(state, version).parse(), tagged=True)
         except RegistryError as error:
             raise NotReadableError(error.message) from error
 

@@ -14,6 +14,7 @@ from headrace.errors import DeadlineError, EngineError, UnavailableError
 from headrace.registry.errors import (
     INVALID_LEVEL,
     INVALID_MODE,
+    INVALID_RULES,
     INVALID_SCHEMA,
     NOT_NOW,
     TOO_LARGE,
@@ -101,6 +102,8 @@ async def _invalid(request: Request, error: Exception) -> Response:
         return _answer(400, f"Malformed JSON: {problems(error)}")
     if any(one["loc"][0] != "body" for one in found):
         return _answer(400, problems(error))
+    if all(problem["loc"][1:2] == ("ruleSet",) for problem in found):
+        return _answer(INVALID_RULES, f"Invalid rule set: {problems(error)}")
     kind = request.url.path.strip("/").partition("/")[0]
     return _answer(INVALID.get(kind, INVALID_SCHEMA), f"Invalid schema: {problems(error)}")
 

@@ -4,13 +4,14 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from headrace.registry.formats import InvalidSchemaError
-from headrace.registry.formats.base import TooComplexError
+from headrace.registry import jobs
+from headrace.registry.errors import INVALID_SCHEMA, RegistryError
+from headrace.registry.reading import source_of
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from headrace.registry.formats import Parsed
+    from headrace.registry.formats import Source
     from headrace.registry.reading import Reader
     from headrace.registry.state import State, Version
 
@@ -46,20 +47,19 @@ def _property(metadata: dict[str, Any] | None, name: str) -> str | None:
     return found
 
 
-def problems(
-    reader: Reader, state: State, subject: str, new: tuple[str, Parsed], versions: Sequence[Version]
+async def problems(
+    reader: Reader, state: State, subject: str, new: Source, versions: Sequence[Version]
 ) -> list[str]:
     """What keeps a new schema from its place: nothing if it gets on with all versions."""
     level = level_of(state, subject)
     if level == "NONE":
         return []
     lenient = state.setting(subject, "compatibilityPolicy") == "LENIENT"
-    type_, parsed = new
     for version in versions:
-        if version.content.type != type_:
+        if version.content.type != new.type:
             found = ["Incompatible because of different schema type"]
         else:
-            found = _differences(reader, state, parsed, version, level, lenient=lenient)
+            found = await _differences(reader, state, new, version, level, lenient=lenient)
         if found:
             text = version.content.text
             shown = text if len(text) <= SHOWN_CHARS else f"{text[:SHOWN_CHARS]}…"
@@ -72,19 +72,14 @@ def problems(
     return []
 
 
-def _differences(
-    reader: Reader, state: State, new: Parsed, version: Version, level: str, *, lenient: bool
+async def _differences(
+    reader: Reader, state: State, new: Source, version: Version, level: str, *, lenient: bool
 ) -> list[str]:
     try:
-        old = reader.stored(state, version.content)
-    except InvalidSchemaError as error:
-        return [f"version {version.number} cannot be read: {error}"]
-    try:
-        found = []
-        if level.startswith(("BACKWARD", "FULL")):
-            found += new.reads(old, lenient=lenient)
-        if level.startswith(("FORWARD", "FULL")):
-            found += old.reads(new, lenient=lenient)
-    except TooComplexError as error:
-        return [str(error)]
-    return list(dict.fromkeys(one.text() for one in found))
+        old = source_of(state, version)
+        return await reader.run(version.subject, jobs.compare, new, old, level, lenient)
+    except RegistryError as error:
+        if error.code != INVALID_SCHEMA:
+            raise
+        reason = error.message.removeprefix("Invalid schema: ")
+        return [f"cannot compare with version {version.number}: {reason}"]

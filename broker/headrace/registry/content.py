@@ -16,6 +16,7 @@ if TYPE_CHECKING:
 # The quickest gives two thirds already.
 COMPRESSION = 1
 RULE_LISTS = ("migrationRules", "domainRules", "encodingRules")
+ENABLE_AT = "enableAt"
 
 
 class Reference(NamedTuple):
@@ -49,11 +50,13 @@ class Content:
         rules: dict[str, Any] | None = None,
     ) -> Content:
         """With its digest."""
-        hashed = hashlib.md5(usedforsecurity=False)
-        for part in _hashed(text, references, metadata, rules):
-            hashed.update(part)
-        packed = zlib.compress(text.encode(), COMPRESSION)
-        return cls(type_, packed, references, metadata, rules, hashed.digest())
+        digest = digest_of(text, references, metadata, rules)
+        return cls(type_, cls.pack(text), references, metadata, rules, digest)
+
+    @staticmethod
+    def pack(text: str) -> bytes:
+        """Compress a schema. Within a process, equal texts give equal bytes."""
+        return zlib.compress(text.encode(), COMPRESSION)
 
     @property
     def text(self) -> str:
@@ -77,6 +80,17 @@ class Content:
         return {**found, "schema": self.text}
 
 
+def digest_of(
+    text: str,
+    references: tuple[Reference, ...],
+    metadata: dict[str, Any] | None,
+    rules: dict[str, Any] | None,
+) -> bytes:
+    """Return the MD5 digest from which a schema's GUID is derived."""
+    data = b"".join(_hashed(text, references, metadata, rules))
+    return hashlib.md5(data, usedforsecurity=False).digest()
+
+
 def _hashed(
     text: str,
     references: tuple[Reference, ...],
@@ -97,6 +111,7 @@ def _hashed(
         yield b"\1"
         for kind in RULE_LISTS:
             yield from (_rule(rule) for rule in rules.get(kind) or ())
+        yield str(rules.get(ENABLE_AT) or "").encode()
 
 
 def _rule(rule: Mapping[str, Any]) -> bytes:

@@ -2,6 +2,11 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from headrace.registry.state import Version
+
 SUBJECT_NOT_FOUND = 40401
 VERSION_NOT_FOUND = 40402
 SCHEMA_NOT_FOUND = 40403
@@ -53,3 +58,13 @@ def no_version(version: object) -> RegistryError:
 def no_schema(what: object = "") -> RegistryError:
     """There is no such schema."""
     return RegistryError(SCHEMA_NOT_FOUND, f"Schema {what} not found".replace("  ", " "))
+
+
+def still_referenced(version: Version, referrer: Version) -> RegistryError:
+    """The version cannot be removed because another one refers to it."""
+    return RegistryError(
+        REFERENCED,
+        "One or more references exist to the schema {magic=1,keytype=SCHEMA,subject="
+        f"{version.subject},version={version.number}}}: version {referrer.number} of "
+        f"'{referrer.subject}'",
+    )

@@ -5,11 +5,15 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from headrace.node.sharedlog import SharedLog
-from headrace.registry.errors import NOT_NOW, TOO_LARGE, RegistryError
+from headrace.registry.content import ENABLE_AT
+from headrace.registry.errors import NOT_NOW, NOT_PERMITTED, TOO_LARGE, RegistryError
 from headrace.registry.state import State
 
 if TYPE_CHECKING:
     from headrace.node.engine import EngineApi
+
+# From this feature level on, no node runs release 0.2.
+UPGRADED_LEVEL = 3
 
 
 class SchemaLog(SharedLog[State]):
@@ -26,6 +30,16 @@ class SchemaLog(SharedLog[State]):
     def too_large(self, why: str) -> Exception:
         """The schema is too long."""
         return RegistryError(TOO_LARGE, f"Schema is too large: {why}")
+
+    async def is_upgraded(self) -> bool:
+        """Return whether records no longer have to be usable by release 0.2."""
+        return bool((await self._engine.call("cluster_info"))["feature_level"] >= UPGRADED_LEVEL)
+
+    async def check_storable(self, rules: dict[str, Any] | None) -> None:
+        """Reject `enableAt` during an upgrade: release 0.2 corrupts it when it merges rule sets."""
+        if rules and ENABLE_AT in rules and not await self.is_upgraded():
+            reason = f"{ENABLE_AT} needs feature level {UPGRADED_LEVEL}; finish the upgrade first"
+            raise RegistryError(NOT_PERMITTED, reason)
 
     async def next_id(self, context: str) -> int:
         """An id that no schema of the context ever had."""

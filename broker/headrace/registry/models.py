@@ -60,12 +60,17 @@ class RuleSet(Model):
     migrationRules: list[Rule] | None = None  # noqa: N815
     domainRules: list[Rule] | None = None  # noqa: N815
     encodingRules: list[Rule] | None = None  # noqa: N815
+    enableAt: str | None = None  # noqa: N815
 
 
 class SchemaBody(Model):
     """A schema to register, to look for or to compare."""
 
-    schema_: str = Field(alias="schema", description="Its text.")
+    schema_: str | None = Field(
+        default=None,
+        alias="schema",
+        description="The schema text. Omit it to change only the metadata or the rules.",
+    )
     schemaType: str | None = Field(  # noqa: N815
         default=None, description="AVRO (the default), PROTOBUF or JSON."
     )
@@ -79,6 +84,12 @@ class SchemaBody(Model):
         default=None,
         description="The next one, or -1: an older schema becomes the latest again.",
     )
+    guid: str | None = Field(default=None, description="In IMPORT mode: the GUID at the source.")
+
+    @property
+    def has_schema(self) -> bool:
+        """Whether the body contains a schema text."""
+        return bool(self.schema_ and not self.schema_.isspace())
 
 
 class ConfigBody(Model):

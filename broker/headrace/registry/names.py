@@ -31,6 +31,11 @@ def join(context: str, name: str) -> str:
     return f":{context}:{name}"
 
 
+def relative_to(parent: str, subject: str) -> str:
+    """Qualify a subject with the context of `parent`, unless it names a context itself."""
+    return join(split(parent)[0], subject)
+
+
 def normal(subject: str) -> str:
     """`:.:orders` is `orders`."""
     context, name = split(subject)

@@ -1,130 +1,146 @@
-"""Texts into schemas, with all that they refer to. On threads of their own, and bounded."""
+"""Collects a schema's references and hands it to a worker process."""
 
 from __future__ import annotations
 
 import asyncio
-from concurrent.futures import ThreadPoolExecutor
-from functools import lru_cache
-from typing import TYPE_CHECKING, TypeVar
+import hashlib
+import pickle
+from collections import OrderedDict
+from typing import TYPE_CHECKING, TypeVar, TypeVarTuple, cast
 
-from headrace.registry import formats, names
+from headrace import workers
+from headrace.registry import names
 from headrace.registry.content import Content, Reference
-from headrace.registry.errors import INVALID_SCHEMA, TOO_LARGE, RegistryError
-from headrace.registry.formats import InvalidSchemaError, Parsed, Referenced, Source
+from headrace.registry.errors import INVALID_SCHEMA, NOT_NOW, RegistryError
+from headrace.registry.formats import InvalidSchemaError, Referenced, Source
+from headrace.registry.jobs import MESSAGE_CHARS_MAX
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable
+    from collections.abc import Callable, Iterable, Sequence
 
     from headrace.registry.models import ReferenceModel
     from headrace.registry.state import State, Version
 
 T = TypeVar("T")
+Arguments = TypeVarTuple("Arguments")
 
-# Health checks share the interpreter: more threads would only take turns.
-THREADS = 2
-# All that a schema refers to, directly or not.
+# Limits for the direct and indirect references of one schema.
 REFERENCED_MAX = 200
+REFERENCED_CHARS_MAX = 16_000_000
 TEXT_CHARS_MAX = 900_000
-REMEMBERED = 64
-
-
-@lru_cache(maxsize=REMEMBERED)
-def _parse(type_: str, text: str, referenced: tuple[Referenced, ...], is_new: bool) -> Parsed:
-    parsed = formats.parse(type_, text, referenced, is_new=is_new)
-    # a lone half of a surrogate pair is no text that can be stored
-    parsed.text.encode()
-    return parsed
+# The CPU time limit of a job grows with its input, so a small runaway job ends early.
+CPU_MIN_S, CPU_MAX_S = 3.0, 10.0
+BYTES_PER_CPU_S = 20_000
+CACHE_BYTES_MAX = 4 << 20
+CACHE_ENTRY_OVERHEAD_BYTES = 512
 
 
 class Reader:
-    """Reads schemas beside the node's event loop."""
+    """Runs the functions of `jobs` in worker processes and caches their results."""
 
     def __init__(self) -> None:
-        """Threads start with the first schema."""
-        self._threads = ThreadPoolExecutor(THREADS, thread_name_prefix="schemas")
+        """Start with an empty cache."""
+        self._results: OrderedDict[bytes, tuple[object, int]] = OrderedDict()
+        self._cached_bytes = 0
 
-    async def run(self, work: Callable[[], T]) -> T:
-        """Whatever takes longer. What goes wrong with a schema is a RegistryError."""
-        loop = asyncio.get_running_loop()
+    async def run(self, subject: str, job: Callable[[*Arguments], T], *arguments: *Arguments) -> T:
+        """Return the job's result, which must not be modified. Raise RegistryError."""
+        key, cpu_s = _describe(pickle.dumps((job, arguments)))
+        # A long series of cache hits must not monopolize the event loop.
+        await asyncio.sleep(0)
+        if key in self._results:
+            self._results.move_to_end(key)
+            return cast("T", self._results[key][0])
         try:
-            return await loop.run_in_executor(self._threads, work)
-        except UnicodeEncodeError:
-            why = "Invalid schema: it has characters that are none"
-            raise RegistryError(INVALID_SCHEMA, why) from None
-        except (InvalidSchemaError, RecursionError) as error:
-            raise RegistryError(INVALID_SCHEMA, f"Invalid schema: {error}") from None
-
-    async def parse(
-        self, state: State, type_: str, text: str, references: tuple[Reference, ...]
-    ) -> Parsed:
-        """A schema that somebody sends. Raises RegistryError."""
-        if len(text) > TEXT_CHARS_MAX:
-            why = f"Schema is too large: it has {len(text)} characters, of {TEXT_CHARS_MAX} at most"
-            raise RegistryError(TOO_LARGE, why)
-        if not text.strip():
-            raise RegistryError(INVALID_SCHEMA, "Invalid schema: Empty schema")
-        referenced = tuple(_referenced(state, references))
-        return await self.run(lambda: _parse(type_, text, referenced, True))
-
-    def stored(self, state: State, content: Content) -> Parsed:
-        """A schema that was registered. For use within `run`."""
-        referenced = tuple(_referenced(state, content.references))
-        return _parse(content.type, content.text, referenced, False)
+            result = await workers.run(job, *arguments, key=("subject", subject), cpu_s=cpu_s)
+        except (InvalidSchemaError, workers.LimitError) as error:
+            raise invalid_schema(str(error)) from None
+        except workers.BusyError as error:
+            raise RegistryError(NOT_NOW, str(error)) from None
+        size_bytes = len(pickle.dumps(result)) + CACHE_ENTRY_OVERHEAD_BYTES
+        if key not in self._results and size_bytes <= CACHE_BYTES_MAX:
+            self._results[key] = result, size_bytes
+            self._cached_bytes += size_bytes
+            while self._cached_bytes > CACHE_BYTES_MAX:
+                self._cached_bytes -= self._results.popitem(last=False)[1][1]
+        return result
 
     def close(self) -> None:
-        """Waits for nothing."""
-        self._threads.shutdown(wait=False, cancel_futures=True)
+        """Drop the cached results."""
+        self._results.clear()
+        self._cached_bytes = 0
+
+
+def _describe(request: bytes) -> tuple[bytes, float]:
+    """Return the cache key and the CPU time limit of a job."""
+    cpu_s = min(CPU_MIN_S + len(request) // BYTES_PER_CPU_S, CPU_MAX_S)
+    return hashlib.sha256(request).digest(), cpu_s
+
+
+def invalid_schema(reason: str) -> RegistryError:
+    """Return error 42201. The reason may quote the schema, so it is shortened and escaped."""
+    reason = reason[:MESSAGE_CHARS_MAX].encode(errors="backslashreplace").decode()
+    return RegistryError(INVALID_SCHEMA, f"Invalid schema: {reason}")
+
+
+def resolved(
+    state: State, subject: str, references: Sequence[ReferenceModel]
+) -> tuple[Reference, ...]:
+    """Return a request's references, with version -1 replaced by the latest version."""
+    if len(references) > REFERENCED_MAX:
+        raise invalid_schema(f"it has more than {REFERENCED_MAX} references")
+    result = []
+    for reference in references:
+        latest = state.latest(names.relative_to(subject, reference.subject))
+        number = latest.number if latest and reference.version == -1 else reference.version
+        result.append(Reference(reference.name, reference.subject, number))
+    return tuple(result)
+
+
+def check_references(state: State, subject: str, content: Content, *, is_new: bool) -> None:
+    """Raise RegistryError for a missing reference. New schemas need live ones of their type."""
+    for reference in content.references:
+        target = state.version(names.relative_to(subject, reference.subject), reference.version)
+        if target is None or (is_new and target.deleted):
+            raise _missing(reference)
+        if is_new and target.content.type != content.type:
+            raise invalid_schema(
+                f"reference '{reference.name}' has type {target.content.type}, not {content.type}"
+            )
+
+
+def _missing(reference: Reference) -> RegistryError:
+    return invalid_schema(
+        f"it refers to version {reference.version} of the subject '{reference.subject}', "
+        "which does not exist"
+    )
 
 
 def source_of(state: State, version: Version) -> Source:
     """Return a stored schema with the texts of its references. Raise RegistryError."""
-    content = version.content
-    return Source(content.type, content.text, tuple(_referenced(state, content.references)))
+    return source_in(state, version.subject, version.content)
 
 
-def resolved(
-    state: State, subject: str, references: Iterable[ReferenceModel]
-) -> tuple[Reference, ...]:
-    """What a new schema refers to, with versions in numbers. Raises RegistryError."""
-    context, found = names.split(subject)[0], []
-    for given in references:
-        target = names.join(context, given.subject)
-        if given.version == -1:
-            version = state.latest(target)
-        else:
-            version = state.version(target, given.version)
-        if version is None or version.deleted:
-            why = (
-                f"Invalid schema: it refers to version {given.version} of the subject "
-                f"'{given.subject}', which does not exist"
-            )
-            raise RegistryError(INVALID_SCHEMA, why)
-        found.append(Reference(given.name, given.subject, version.number))
-    return tuple(found)
+def source_in(state: State, subject: str, content: Content) -> Source:
+    """Return a schema with its references as seen from `subject`. Raise RegistryError."""
+    visited: set[tuple[str, str, int]] = set()
+    texts: list[Referenced] = []
 
-
-def _referenced(state: State, references: Iterable[Reference]) -> Iterable[Referenced]:
-    """The texts behind references, what is needed first."""
-    seen: set[tuple[str, str, int]] = set()
-    found: list[Referenced] = []
-
-    def walk(references: Iterable[Reference]) -> None:
+    def visit(parent: str, references: Iterable[Reference]) -> None:
         for reference in references:
-            if reference in seen:
+            target = state.referenced(parent, reference)
+            if target is None:
+                raise _missing(reference)
+            key = reference.name, target.subject, target.number
+            if key in visited:
                 continue
-            seen.add(reference)
-            if len(seen) > REFERENCED_MAX:
-                why = f"Invalid schema: it refers to more than {REFERENCED_MAX} others"
-                raise RegistryError(INVALID_SCHEMA, why)
-            version = state.version(names.normal(reference.subject), reference.version)
-            if version is None:
-                why = (
-                    f"Invalid schema: version {reference.version} of '{reference.subject}', to "
-                    "which it refers, is gone"
-                )
-                raise RegistryError(INVALID_SCHEMA, why)
-            walk(version.content.references)
-            found.append(Referenced(reference.name, version.content.text))
+            visited.add(key)
+            if len(visited) > REFERENCED_MAX:
+                raise invalid_schema(f"it has more than {REFERENCED_MAX} references")
+            visit(target.subject, target.content.references)
+            texts.append(Referenced(reference.name, target.content.text))
+            if sum(len(referenced.text) for referenced in texts) > REFERENCED_CHARS_MAX:
+                raise invalid_schema(f"its references exceed {REFERENCED_CHARS_MAX} characters")
 
-    walk(references)
-    return found
+    visit(subject, content.references)
+    return Source(content.type, content.text, tuple(texts))

@@ -6,6 +6,7 @@ Compaction compares bytes, so a deletion must repeat the key as it was written, 
 from __future__ import annotations
 
 import json
+from base64 import b64encode
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 if TYPE_CHECKING:
@@ -78,4 +79,9 @@ def schema_value(version: Version) -> str:
         **content.parts(),
         "deleted": version.deleted,
     }
+    # An empty object from another registry is part of the digest, so it must survive a rewrite.
+    contract = {"metadata": content.metadata, "ruleSet": content.rules}
+    out |= {name: part for name, part in contract.items() if part is not None}
+    if not version.is_legacy:
+        out["md5"] = b64encode(content.digest).decode()
     return text_of(out)

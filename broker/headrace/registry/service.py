@@ -3,17 +3,17 @@
 from __future__ import annotations
 
 from collections import Counter
+from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from headrace.registry import compatibility, names, settings
-from headrace.registry.content import Content
+from headrace.registry import compatibility, contracts, names, settings
 from headrace.registry.errors import (
     CONTEXT_NOT_EMPTY,
     INCOMPATIBLE,
     INVALID_SCHEMA,
+    INVALID_SUBJECT,
     INVALID_VERSION,
     NOT_PERMITTED,
-    REFERENCED,
     SUBJECT_NOT_SOFT_DELETED,
     SUBJECT_SOFT_DELETED,
     VERSION_NOT_SOFT_DELETED,
@@ -22,22 +22,26 @@ from headrace.registry.errors import (
     no_schema,
     no_subject,
     no_version,
+    still_referenced,
 )
-from headrace.registry.formats import AVRO, TYPES
+from headrace.registry.formats import AVRO, PROTOBUF
 from headrace.registry.log import SchemaLog
-from headrace.registry.reading import Reader, resolved
+from headrace.registry.reading import Reader, check_references
 from headrace.registry.records import CONFIG, CONTEXT, DELETE_SUBJECT, MODE, SCHEMA, Key
 from headrace.registry.state import Version
+from headrace.registry.submission import Submission
 
 if TYPE_CHECKING:
     from headrace.node.engine import EngineApi
-    from headrace.registry.formats import Parsed
+    from headrace.registry.content import Content
     from headrace.registry.models import SchemaBody
     from headrace.registry.records import Change
     from headrace.registry.state import State
 
 LATEST = "latest"
 VERSION_MAX = 2**31 - 1
+# The id of a planned version that still needs one.
+UNASSIGNED = -1
 
 
 class Registry:
@@ -76,144 +80,136 @@ class Registry:
             raise no_version(wanted)
         return found
 
-    async def read(
-        self, state: State, subject: str, body: SchemaBody, *, normalize: bool
-    ) -> tuple[Content, Parsed]:
-        """What a request's body says. Raises RegistryError."""
-        type_ = (body.schemaType or AVRO).upper()
-        if type_ not in TYPES:
-            why = f"Invalid schema type {body.schemaType}: there are {', '.join(TYPES)}"
-            raise RegistryError(INVALID_SCHEMA, why)
-        references = resolved(state, subject, body.references)
-        parsed = await self.reader.parse(state, type_, body.schema_, references)
-        if normalize or state.setting(subject, "normalize"):
-            parsed = await self.reader.run(parsed.normalized)
-            references = tuple(sorted(set(references), key=lambda one: (one[1], one[2], one[0])))
-        metadata, rules = settings.plain(body.metadata), settings.plain(body.ruleSet)
-        return Content.of(type_, parsed.text, references, metadata, rules), parsed
-
     async def look_up(
         self, state: State, subject: str, body: SchemaBody, *, normalize: bool, deleted: bool
     ) -> Version:
         """The version that is this schema. Raises RegistryError."""
         versions = self.versions(state, subject, deleted=deleted)
-        content, parsed = await self.read(state, subject, body, normalize=normalize)
-        found = self._same(state, versions, content)
-        if found is None:
-            found = await self.reader.run(lambda: self._written_otherwise(state, versions, parsed))
-        if found is None:
+        if not body.has_schema:
             raise no_schema()
-        return found
-
-    @staticmethod
-    def _same(state: State, versions: list[Version], content: Content) -> Version | None:
-        """The newest version with this content, as it is or with what settings add to it."""
-        subject = versions[0].subject if versions else ""
-        merged = settings.merged(state, subject, content, versions[-1] if versions else None)
-        wanted = {content.digest, merged.digest}
-        return next((v for v in reversed(versions) if v.content.digest in wanted), None)
-
-    def _written_otherwise(
-        self, state: State, versions: list[Version], parsed: Parsed
-    ) -> Version | None:
-        """One whose references are inlined here, or the other way round."""
-        plain = parsed.formatted("resolved")
-        for version in reversed(versions):
-            has_references = bool(version.content.references or parsed.references)
-            if (
-                has_references
-                and self.reader.stored(state, version.content).formatted("resolved") == plain
-            ):
-                return version
-        return None
+        submission = Submission(self.reader, state, subject, body, normalize=normalize)
+        match = await submission.find(versions, lookup=True)
+        match = match or await submission.find_legacy(versions)
+        if match is None:
+            raise no_schema()
+        return match
 
     # -- registering --
 
     async def register(self, subject: str, body: SchemaBody, *, normalize: bool) -> Version:
         """Registers a schema, unless it is there. Raises RegistryError."""
-        ids: dict[str, int] = {}
+        subject = names.check(subject)
+        context = names.split(subject)[0]
+        new_id = None
+
+        async def plan(state: State) -> tuple[Version, bool]:
+            """Return the resulting version, and whether it has to be written."""
+            settings.check_writable(state, subject)
+            if settings.mode_of(state, subject) == settings.IMPORT:
+                return await self._import(state, subject, body)
+            if body.id is not None and body.id > 0:
+                raise RegistryError(NOT_PERMITTED, f"Subject {subject} is not in import mode")
+            return await self._register(state, subject, body, normalize=normalize)
 
         async def decide(state: State) -> tuple[list[Change], Version]:
-            target = names.check(subject)
-            settings.check_writable(state, target)
-            if settings.mode_of(state, target) == settings.IMPORT:
-                return await self._import(state, target, body)
-            if body.id is not None and body.id > 0:
-                raise RegistryError(NOT_PERMITTED, f"Subject {target} is not in import mode")
-            return await self._register(state, target, body, ids, normalize=normalize)
+            nonlocal new_id
+            version, is_new = await plan(state)
+            if not is_new:
+                return [], version
+            if subject.startswith(names.GLOBAL):
+                reason = f"The context {context} holds only settings, not schemas"
+                raise RegistryError(INVALID_SUBJECT, reason)
+            await self.log.check_storable(version.content.rules)
+            if version.id == UNASSIGNED:
+                # Kept for the next attempt if another node writes first.
+                new_id = new_id or await self.log.next_id(context)
+                version = replace(version, id=new_id)
+            elif state.version(subject, version.number) is not None:
+                await self.log.keep_ids(context)
+            return [state.put_version(version), *_superseded(state, version)], version
 
-        return await self.log.change(decide)
+        # Plan before taking the write lock, so that a slow schema does not delay other writers.
+        # The second pass uses cached job results unless the subject has changed in between.
+        version, is_new = await plan(await self.state())
+        return await self.log.change(decide) if is_new else version
 
     async def _register(
-        self, state: State, subject: str, body: SchemaBody, ids: dict[str, int], *, normalize: bool
-    ) -> tuple[list[Change], Version]:
-        content, parsed = await self.read(state, subject, body, normalize=normalize)
+        self, state: State, subject: str, body: SchemaBody, *, normalize: bool
+    ) -> tuple[Version, bool]:
+        submission = Submission(self.reader, state, subject, body, normalize=normalize)
         live, all_versions = state.versions(subject), state.versions(subject, deleted=True)
-        known = self._same(state, live[-1:] if body.version == -1 else live, content)
-        if known is not None:
-            return [], known
-        content = settings.merged(state, subject, content, live[-1] if live else None)
+        candidates = live[-1:] if body.version == -1 or not body.has_schema else live
+        existing = await submission.find(candidates)
+        if existing is None and (legacy := await submission.find_legacy(candidates)):
+            # After the upgrade, a new version stores what release 0.2 dropped.
+            existing = None if await self.log.is_upgraded() else legacy
+        if existing is not None:
+            return existing, False
+        contracts.check_rules(submission.own_contract.rules)
+        await submission.validate()
         number = all_versions[-1].number + 1 if all_versions else 1
         if body.version is not None and body.version > 0 and body.version != number:
             why = f"Invalid schema: its version is {body.version}, and the next one is {number}"
             raise RegistryError(INVALID_SCHEMA, why)
-        await self._check(state, subject, content, parsed)
-        context = names.split(subject)[0]
-        id_ = self._known_id(state, context, content) or ids.get(context)
-        if id_ is None:
-            # kept for the next attempt if somebody else writes first
-            id_ = ids[context] = await self.log.next_id(context)
-        version = Version(subject, number, id_, content)
-        changes = [state.put_version(version)]
-        for old in all_versions:
-            is_same = old.deleted and old.content.digest == content.digest
-            if is_same and not state.referrers.get((subject, old.number)):
-                changes += state.remove(Key(SCHEMA, subject, old.number))
-        return changes, version
-
-    @staticmethod
-    def _known_id(state: State, context: str, content: Content) -> int | None:
-        known = state.contexts.get(context)
-        return known.by_digest.get(content.digest) if known is not None else None
-
-    async def _check(self, state: State, subject: str, content: Content, parsed: Parsed) -> None:
-        versions = compatibility.to_compare(state, subject, content.metadata)
-        found = await self.reader.run(
-            lambda: compatibility.problems(
-                self.reader, state, subject, (content.type, parsed), versions
-            )
+        versions = compatibility.to_compare(state, subject, submission.contract.metadata)
+        problems = await compatibility.problems(
+            self.reader, state, subject, submission.source, versions
         )
-        if found:
+        if problems:
             why = (
                 "Schema being registered is incompatible with an earlier schema for subject "
-                f'"{subject}", details: [{", ".join(found)}]'
+                f'"{subject}", details: [{", ".join(problems)}]'
             )
             raise RegistryError(INCOMPATIBLE, why)
+        return Version(subject, number, *await self._identify(submission, number)), True
 
-    async def _import(
-        self, state: State, subject: str, body: SchemaBody
-    ) -> tuple[list[Change], Version]:
+    async def _identify(self, submission: Submission, number: int) -> tuple[int, Content]:
+        """Return the id and content of a new version. A schema keeps its id within a context."""
+        state, subject, contract = submission.state, submission.subject, submission.contract
+        earlier = await submission.find(state.versions(subject, deleted=True))
+        if (
+            earlier
+            and contract.version is None
+            and (earlier.content.metadata, earlier.content.rules) == contract
+        ):
+            return earlier.id, earlier.content
+        if submission.body.version or contract.version is not None:
+            contract = contract.with_version(number)
+        contents = [submission.content(text, contract) for text in await submission.spellings()]
+        for content in contents:
+            for context, holder in state.by_guid(content.digest):
+                if context == names.split(subject)[0] and holder.content.type == content.type:
+                    return holder.id, holder.content
+        if submission.verbatim.type == AVRO and len(contents) > 1:
+            canonical = await submission.canonical()
+            # Nodes of release 0.2 only find the text that they would print themselves.
+            if canonical.legacy_text != canonical.text and not await self.log.is_upgraded():
+                return UNASSIGNED, submission.content(canonical.legacy_text, contract)
+        return UNASSIGNED, contents[0]
+
+    async def _import(self, state: State, subject: str, body: SchemaBody) -> tuple[Version, bool]:
         """A schema of another registry, which keeps its id."""
         if body.id is None or body.id <= 0:
             why = f"Subject {subject} is in import mode: a schema needs its id"
             raise RegistryError(NOT_PERMITTED, why)
-        content, _ = await self.read(state, subject, body, normalize=False)
-        holders = state.holders(names.split(subject)[0], body.id)
-        if holders and holders[0].content.digest != content.digest:
-            why = f"Overwrite new schema with id {body.id} is not permitted."
-            raise RegistryError(NOT_PERMITTED, why)
+        submission = Submission(self.reader, state, subject, body, normalize=False)
+        content = await _imported_content(submission)
+        if holders := state.holders(names.split(subject)[0], body.id)[:1]:
+            if holders[0].content.digest != content.digest and not await submission.find(holders):
+                why = f"Overwrite new schema with id {body.id} is not permitted."
+                raise RegistryError(NOT_PERMITTED, why)
+            content = holders[0].content
         versions = state.versions(subject, deleted=True)
         number = body.version if body.version is not None and body.version > 0 else None
         for version in versions:
             is_same = version.id == body.id and not version.deleted
             if is_same and number in {None, version.number}:
-                return [], version
+                return version, False
             if version.number == number and version.id != body.id:
-                why = f"Version {number} of subject {subject} is another schema"
-                raise RegistryError(NOT_PERMITTED, why)
+                _check_referrers(state, version, deleted=True)
         number = number or (versions[-1].number + 1 if versions else 1)
-        version = Version(subject, number, body.id, content)
-        return [state.put_version(version)], version
+        # The source may be a backup of release 0.2.
+        return Version(subject, number, body.id, content, is_legacy=True), True
 
     async def compare(
         self, state: State, subject: str, body: SchemaBody, wanted: str | None, *, normalize: bool
@@ -221,17 +217,24 @@ class Registry:
         """What keeps a schema from being registered; `wanted`: beside this version only."""
         if wanted is None:
             versions = None
-        elif number_of(wanted) == -1 and state.latest(subject) is None:
+        elif state.latest(subject) is not None:
+            versions = [self.version(state, subject, wanted)]
+        elif number_of(wanted) == -1:
             versions = []
         else:
-            versions = [self.version(state, subject, wanted)]
-        content, parsed = await self.read(state, subject, body, normalize=normalize)
+            raise no_version(wanted)
+        submission = Submission(self.reader, state, subject, body, normalize=normalize)
+        try:
+            contracts.check_rules(submission.own_contract.rules)
+            await submission.validate()
+        except RegistryError:
+            # As in registration, a schema that the subject already has is exempt.
+            if await submission.find(state.versions(subject)) is None:
+                raise
         if versions is None:
-            versions = compatibility.to_compare(state, subject, content.metadata)
-        return await self.reader.run(
-            lambda: compatibility.problems(
-                self.reader, state, subject, (content.type, parsed), versions
-            )
+            versions = compatibility.to_compare(state, subject, submission.contract.metadata)
+        return await compatibility.problems(
+            self.reader, state, subject, submission.source, versions
         )
 
     # -- deleting --
@@ -260,10 +263,7 @@ class Registry:
                 value = {"subject": subject, "version": numbers[-1]}
                 return [state.put(Key(DELETE_SUBJECT, subject), value)], numbers
             await self.log.keep_ids(names.split(subject)[0])
-            keys = [Key(SCHEMA, subject, number) for number in numbers]
-            keys += [Key(CONFIG, subject)] if subject in state.configs else []
-            keys += [Key(MODE, subject)] if subject in state.modes else []
-            return [change for key in keys for change in state.remove(key)], numbers
+            return _tombstones(state, subject, numbers), numbers
 
         return await self.log.change(decide)
 
@@ -291,7 +291,7 @@ class Registry:
             if not permanent:
                 return [state.put_version(version, deleted=True)], number
             await self.log.keep_ids(names.split(subject)[0])
-            return state.remove(Key(SCHEMA, subject, number)), number
+            return _tombstones(state, subject, [number]), number
 
         return await self.log.change(decide)
 
@@ -327,11 +327,41 @@ def number_of(wanted: str) -> int:
 
 def _check_referrers(state: State, version: Version, *, deleted: bool, but: str = "") -> None:
     """What others need stays. Raises RegistryError."""
-    for other in state.referrers.get((version.subject, version.number), ()):
+    for other in state.referrers(version):
         if (deleted or not other.deleted) and other.subject != but:
-            why = (
-                f"One or more references exist to the schema {{magic=1,keytype=SCHEMA,subject="
-                f"{version.subject},version={version.number}}}: version {other.number} of "
-                f"'{other.subject}'"
-            )
-            raise RegistryError(REFERENCED, why)
+            raise still_referenced(version, other)
+
+
+async def _imported_content(submission: Submission) -> Content:
+    """Keep the text that another registry printed, since the GUID depends on it."""
+    verbatim = submission.verbatim
+    check_references(submission.state, submission.subject, verbatim, is_new=False)
+    canonical = await submission.canonical()
+    if submission.body.guid == verbatim.guid:
+        return verbatim
+    contracts.check_rules(verbatim.rules)
+    # A serialized descriptor is in base64, which has no semicolons.
+    if verbatim.type == PROTOBUF and ";" in verbatim.text:
+        return verbatim
+    return submission.content(canonical.text, submission.own_contract)
+
+
+def _superseded(state: State, version: Version) -> list[Change]:
+    """Return tombstones for the soft-deleted versions whose id a new version takes over."""
+    if settings.mode_of(state, version.subject) == settings.IMPORT:
+        return []
+    return [
+        change
+        for old in state.versions(version.subject, deleted=True)
+        if old.deleted and old.id == version.id and not any(state.referrers(old))
+        for change in state.remove(Key(SCHEMA, old.subject, old.number))
+    ]
+
+
+def _tombstones(state: State, subject: str, numbers: list[int]) -> list[Change]:
+    """Return tombstones for versions, and for the subject's settings if no version remains."""
+    keys = [Key(SCHEMA, subject, number) for number in numbers]
+    if len(numbers) == len(state.versions(subject, deleted=True)):
+        keys += [Key(CONFIG, subject)] if subject in state.configs else []
+        keys += [Key(MODE, subject)] if subject in state.modes else []
+    return [change for key in keys for change in state.remove(key)]

@@ -7,17 +7,18 @@ from typing import TYPE_CHECKING, Any
 from pydantic import BaseModel, ValidationError
 
 from headrace.registry import names
-from headrace.registry.compatibility import LEVELS
-from headrace.registry.content import Content
+from headrace.registry.compatibility import DEFAULT_LEVEL, LEVELS
+from headrace.registry.contracts import check_rules
 from headrace.registry.errors import (
     INVALID_LEVEL,
     INVALID_MODE,
     INVALID_RULES,
     NOT_PERMITTED,
     RegistryError,
+    still_referenced,
 )
 from headrace.registry.models import Metadata, RuleSet
-from headrace.registry.records import CONFIG, MODE, SCHEMA, Key
+from headrace.registry.records import CONFIG, MODE, SCHEMA, Key, text_of
 
 if TYPE_CHECKING:
     from headrace.registry.log import SchemaLog
@@ -83,10 +84,11 @@ def target(state: State, subject: str) -> str:
 
 def mode_of(state: State, subject: str) -> str:
     """The mode that counts for a subject."""
-    if state.modes.get("") == READONLY_OVERRIDE:
-        return READONLY
-    found = (state.modes.get(scope) for scope in state.scopes(subject))
-    return next((mode for mode in found if mode is not None), READWRITE)
+    modes = [state.modes[scope] for scope in state.scopes(subject) if scope in state.modes]
+    # Set with PUT /mode, the override is the one setting that applies to all contexts.
+    if READONLY_OVERRIDE in (state.modes.get(""), *modes):
+        return READONLY_OVERRIDE
+    return modes[0] if modes else READWRITE
 
 
 def check_writable(state: State, subject: str) -> None:
@@ -95,39 +97,6 @@ def check_writable(state: State, subject: str) -> None:
         raise RegistryError(
             NOT_PERMITTED, f"Subject {subject or 'of any name'} is in read-only mode"
         )
-
-
-def merged(state: State, subject: str, content: Content, previous: Version | None) -> Content:
-    """A schema with the metadata and rules that settings add, or its predecessor had."""
-    before = previous.content if previous is not None else None
-    metadata = _merged(
-        state.setting(subject, "defaultMetadata"),
-        content.metadata or (before.metadata if before is not None else None),
-        state.setting(subject, "overrideMetadata"),
-    )
-    rules = _merged(
-        state.setting(subject, "defaultRuleSet"),
-        content.rules or (before.rules if before is not None else None),
-        state.setting(subject, "overrideRuleSet"),
-    )
-    if metadata == content.metadata and rules == content.rules:
-        return content
-    return Content.of(content.type, content.text, content.references, metadata, rules)
-
-
-def _merged(*layers: dict[str, Any] | None) -> dict[str, Any] | None:
-    """Later ones win; lists of rules by the rules' names."""
-    out: dict[str, Any] = {}
-    for layer in layers:
-        for key, value in (layer or {}).items():
-            if isinstance(value, dict):
-                out[key] = dict(sorted({**out.get(key, {}), **value}.items()))
-            elif value and isinstance(value[0], dict):
-                by_name = {rule["name"]: rule for rule in (*out.get(key, ()), *value)}
-                out[key] = list(by_name.values())
-            else:
-                out[key] = sorted({*out.get(key, ()), *value})
-    return out or None
 
 
 # -- what is set --
@@ -140,8 +109,11 @@ def shown(state: State, subject: str) -> dict[str, Any]:
 
 
 async def change(log: SchemaLog, subject: str, given: dict[str, Any]) -> dict[str, Any]:
-    """Sets what is given; null takes it back. Returns it. Raises RegistryError."""
+    """Update settings, where null removes one. Return those in effect. Raise RegistryError."""
     changes = _checked(given)
+    for key in ("defaultRuleSet", "overrideRuleSet"):
+        check_rules(changes.get(key))
+        await log.check_storable(changes.get(key))
 
     async def decide(state: State) -> tuple[list[Change], dict[str, Any]]:
         check_writable(state, subject)
@@ -151,7 +123,7 @@ async def change(log: SchemaLog, subject: str, given: dict[str, Any]) -> dict[st
         return [state.put(Key(CONFIG, subject), record)], value
 
     await log.change(decide)
-    return changes
+    return {**changes, LEVEL: DEFAULT_LEVEL, **shown(log.state, subject)}
 
 
 def _checked(given: dict[str, Any]) -> dict[str, Any]:
@@ -160,7 +132,12 @@ def _checked(given: dict[str, Any]) -> dict[str, Any]:
         name = LEVEL if key == "compatibility" else key
         if name != LEVEL and name not in KEYS:
             continue
-        out[name] = None if value is None else _value(name, value)
+        is_removed = value is None or (value == "" and name in {"alias", "compatibilityGroup"})
+        out[name] = None if is_removed else _value(name, value)
+    try:
+        text_of(out).encode()
+    except UnicodeEncodeError:
+        raise RegistryError(INVALID_LEVEL, "a setting contains an unpaired surrogate") from None
     return out
 
 
@@ -170,7 +147,7 @@ def _value(key: str, value: Any) -> Any:
 
     if key in WORDS:
         called, known = WORDS[key]
-        word = value.upper() if isinstance(value, str) else value
+        word = value.upper() if isinstance(value, str) else None
         if word not in known:
             raise refuse(f"Invalid {called}. Valid values are {', '.join(sorted(known))}")
         return word
@@ -181,7 +158,7 @@ def _value(key: str, value: Any) -> Any:
             raise refuse("validateFields is not supported: fields are not checked against metadata")
         return value
     if key in {"alias", "compatibilityGroup"}:
-        if not isinstance(value, str) or not value:
+        if not isinstance(value, str) or not value.isprintable():
             raise refuse(f"{key} is a name")
         return names.check(value) if key == "alias" else value
     model = Metadata if key.endswith("Metadata") else RuleSet
@@ -201,29 +178,36 @@ async def set_mode(log: SchemaLog, subject: str, mode: str, *, force: bool) -> s
     async def decide(state: State) -> tuple[list[Change], str]:
         value = {"subject": subject, "mode": wanted} if subject else {"mode": wanted}
         changes = [state.put(Key(MODE, subject), value)]
-        if wanted == IMPORT and mode_of(state, subject) != IMPORT:
-            inside = [name for name in state.subjects if _covers(subject, name)]
-            living = next((name for name in inside if state.versions(name)), None)
-            if living is not None and not force:
-                why = (
-                    f"Cannot import since found existing subjects, such as '{living}': delete "
-                    "them, or set force=true"
-                )
-                raise RegistryError(NOT_PERMITTED, why)
-            for name in inside:
-                for version in state.versions(name, deleted=True):
-                    if version.deleted:
-                        changes += state.remove(Key(SCHEMA, name, version.number))
-            if len(changes) > 1:
-                await log.keep_ids(names.split(subject)[0])
+        if wanted == IMPORT and not force and mode_of(state, subject) != IMPORT:
+            purged = _purged_by_import(state, subject)
+            for version in purged:
+                changes += state.remove(Key(SCHEMA, version.subject, version.number))
+            for context in {names.split(version.subject)[0] for version in purged}:
+                await log.keep_ids(context)
         return changes, wanted
 
     return await log.change(decide)
 
 
+def _purged_by_import(state: State, scope: str) -> list[Version]:
+    """Return the soft-deleted versions in a scope. Raise RegistryError if any version is in use."""
+    versions = [v for name in state.subjects if _covers(scope, name) for v in state.subjects[name]]
+    for version in versions:
+        if not version.deleted:
+            reason = (
+                f"Cannot import since found existing subjects, such as '{version.subject}': "
+                "delete them, or set force=true"
+            )
+            raise RegistryError(NOT_PERMITTED, reason)
+        for referrer in state.referrers(version):
+            if not _covers(scope, referrer.subject):
+                raise still_referenced(version, referrer)
+    return versions
+
+
 def _covers(scope: str, subject: str) -> bool:
     context, name = names.split(scope)
-    if not scope or scope == names.GLOBAL:
+    if scope == names.GLOBAL:
         return True
     return names.split(subject)[0] == context if not name else subject == scope
 

@@ -14,6 +14,9 @@ from headrace.registry.records import Key
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
+    from headrace.registry.content import Reference
+    from headrace.registry.jobs import Fingerprint
+
 log = logging.getLogger(__name__)
 
 TEXT_SHOWN = 200
@@ -28,6 +31,10 @@ class Version:
     id: int
     content: Content
     deleted: bool = False
+    # The schema may have been printed by release 0.2. Such records have no `md5` field.
+    is_legacy: bool = False
+    # Computed when a search first needs it.
+    fingerprint: Fingerprint | None = field(default=None, compare=False)
 
 
 def _number(version: Version) -> int:
@@ -50,11 +57,11 @@ class State:
         """Nothing is registered."""
         self.subjects: dict[str, list[Version]] = {}
         self.contexts: dict[str, Context] = {names.DEFAULT: Context()}
-        # What was set, by subject; under "" what counts everywhere.
+        # Settings by subject or context. The key of the default context is "".
         self.configs: dict[str, dict[str, Any]] = {}
         self.modes: dict[str, str] = {}
-        # Who refers to a version of a subject.
-        self.referrers: dict[tuple[str, int], list[Version]] = {}
+        # Referring versions, by the unqualified subject and the version that they refer to.
+        self._referrers: dict[tuple[str, int], list[Version]] = {}
         # Keys that others wrote in other ways than we do.
         self._spelled: dict[Key, set[str]] = {}
         # Goes up when a subject may have lost a schema.
@@ -116,13 +123,15 @@ class State:
         if present is not None:
             self._remove(present)
         deleted = bool(value.get("deleted"))
-        version = Version(key.subject, key.version, value["id"], content, deleted)
+        version = Version(
+            key.subject, key.version, value["id"], content, deleted, is_legacy="md5" not in value
+        )
         insort(self.subjects.setdefault(key.subject, []), version, key=_number)
         context.by_id.setdefault(version.id, []).append(version)
         context.by_digest.setdefault(content.digest, version.id)
         context.last_id = max(context.last_id, version.id)
         for _, subject, number in content.references:
-            self.referrers.setdefault((names.normal(subject), number), []).append(version)
+            self._referrers.setdefault((names.split(subject)[1], number), []).append(version)
         self.deletions += deleted
 
     def _remove(self, version: Version) -> None:
@@ -138,7 +147,7 @@ class State:
             if context.by_digest.get(version.content.digest) == version.id:
                 del context.by_digest[version.content.digest]
         for _, subject, number in version.content.references:
-            self.referrers[names.normal(subject), number].remove(version)
+            self._referrers[names.split(subject)[1], number].remove(version)
         self.deletions += 1
 
     # -- questions --
@@ -163,6 +172,33 @@ class State:
         known = self.contexts.get(context)
         return known.by_id.get(id_, []) if known is not None else []
 
+    def referenced(self, parent: str, reference: Reference) -> Version | None:
+        """Return the target of a reference in a schema of the subject `parent`."""
+        target = self.version(names.relative_to(parent, reference.subject), reference.version)
+        # Release 0.2 used and protected the default context's subject, so only that may be left.
+        return target or self.version(names.normal(reference.subject), reference.version)
+
+    def referrers(self, version: Version) -> Iterator[Version]:
+        """Yield the versions that refer to `version`, including soft-deleted ones."""
+        for other in self._referrers.get((names.split(version.subject)[1], version.number), ()):
+            if any(self.referenced(other.subject, r) is version for r in other.content.references):
+                yield other
+
+    def in_other_contexts(self, subject: str) -> list[str]:
+        """Return the subjects of other contexts that an unqualified subject may stand for."""
+        qualified = (names.join(context, subject) for context in sorted(self.contexts))
+        return [other for other in qualified if other != subject and other in self.subjects]
+
+    def holders_for(self, subject: str, id_: int) -> list[Version]:
+        """Return the versions with this id in the context that `subject` implies, its own first."""
+        for candidate in (subject, *self.in_other_contexts(subject)):
+            holders = self.holders(names.split(candidate)[0], id_)
+            if any(version.subject == candidate for version in holders):
+                return sorted(holders, key=lambda version: version.subject != candidate)
+        context, name = names.split(subject)
+        contexts = [context, *self.contexts] if name and context == names.DEFAULT else [context]
+        return next((list(self.holders(c, id_)) for c in contexts if self.holders(c, id_)), [])
+
     def by_guid(self, digest: bytes) -> Iterator[tuple[str, Version]]:
         """The schema in each context that has it."""
         for name, context in self.contexts.items():
@@ -173,8 +209,7 @@ class State:
         """Where settings for a subject are looked for, the nearest first."""
         context, name = names.split(subject)
         own = [subject] if name else []
-        of_context = [f":{context}:"] if context != names.DEFAULT else []
-        return [*own, *of_context, names.GLOBAL, ""]
+        return [*own, names.join(context, ""), names.GLOBAL]
 
     def setting(self, subject: str, key: str) -> Any:
         """The nearest value of a configuration key."""

@@ -10,9 +10,10 @@ import logging
 from typing import TYPE_CHECKING, Any
 
 from headrace.errors import EngineError
-from headrace.registry import names
+from headrace.registry import jobs, names
 from headrace.registry.errors import RegistryError
 from headrace.registry.formats import PROTOBUF
+from headrace.registry.reading import source_of
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -73,8 +74,7 @@ async def _known(registry: Registry, state: State, question: dict[str, Any]) -> 
     subject = _subject(question)
     if question["subject"] == "topic":
         return _has(state, subject(""), found)
-    reader = registry.reader
-    messages = await reader.run(lambda: reader.stored(state, found.content).names())
+    messages = await registry.reader.run(found.subject, jobs.record_names, source_of(state, found))
     fine = [path for path, name in messages.items() if _has(state, subject(name), found)]
     return fine if found.content.type == PROTOBUF else bool(fine)
 

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import difflib
-import json
 from typing import TYPE_CHECKING
 from urllib.parse import quote
 
@@ -11,6 +9,7 @@ from starlette.exceptions import HTTPException
 from starlette.routing import Route
 
 from headrace.console.page import PAGE_ROWS, Asked, form_of, pages
+from headrace.registry import jobs
 from headrace.registry.errors import RegistryError
 from headrace.registry.models import SchemaBody
 from headrace.registry.routes import opened
@@ -50,14 +49,6 @@ async def _subjects(request: Request) -> Response:
     )  # fmt: skip
 
 
-def _laid_out(text: str) -> str:
-    """JSON over several lines; other languages come as they were written."""
-    try:
-        return json.dumps(json.loads(text), ensure_ascii=False, indent=2)
-    except (ValueError, RecursionError):
-        return text
-
-
 async def _subject(request: Request) -> Response:
     return await _show(Asked(request))
 
@@ -75,15 +66,14 @@ async def _show(
     if shown is None:
         raise HTTPException(404, f"{name} has no version {wanted}")
     before = next((one for one in reversed(versions) if one.number < wanted), None)
-    text = _laid_out(shown.content.text)
-    changes = (
-        list(difflib.unified_diff(
-            _laid_out(before.content.text).splitlines(), text.splitlines(), lineterm="", n=3,
-            fromfile=f"version {before.number}", tofile=f"version {wanted}",
-        ))
-        if before
-        else []
-    )  # fmt: skip
+    text, changes = shown.content.text, []
+    try:
+        text = await registry.reader.run(name, jobs.indented, text)
+        if before:
+            old = before.content.text
+            changes = await registry.reader.run(name, jobs.diff, old, before.number, text, wanted)
+    except RegistryError as error:
+        changes = [f"Cannot show the changes: {error.message.removeprefix('Invalid schema: ')}"]
     return asked.show(
         "schema.html", title=name, name=name, versions=versions, shown=shown, text=text,
         changes=changes, base=f"/schemas/{quote(name, safe='')}", draft=draft, problems=problems,

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from collections import OrderedDict
+from contextlib import suppress
 from dataclasses import dataclass
 from importlib import import_module
 from typing import TYPE_CHECKING
 
-from headrace.registry.formats.base import InvalidSchemaError, Parsed, Referenced
+from headrace.registry.formats.base import InvalidSchemaError, Parsed, Referenced, as_invalid_schema
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
@@ -73,7 +74,21 @@ def parse(
     Raises:
         InvalidSchemaError: It is none, or larger than what is checked in a moment.
     """
-    return _reader(schema_type)(text, references, is_new=is_new)
+    read = _reader(schema_type)
+    first_by_name: dict[str, Referenced] = {}
+    for reference in references:
+        first_by_name.setdefault(reference.name, reference)
+    # The first reference of each name wins, unless the schema needs a later one.
+    if len(first_by_name) < len(references):
+        with suppress(InvalidSchemaError), as_invalid_schema():
+            parsed = read(text, tuple(first_by_name.values()), is_new=is_new)
+            if parsed.is_complete():
+                return parsed
+    with as_invalid_schema():
+        parsed = read(text, references, is_new=is_new)
+        # An escape sequence can produce an unpaired surrogate, which cannot be stored.
+        parsed.text.encode()
+        return parsed
 
 
 def _reader(schema_type: str) -> Callable[..., Parsed]:

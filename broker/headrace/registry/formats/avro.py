@@ -1,16 +1,12 @@
-"""Avro schemas: read by the `avro` library, printed as Java's, whose text registries compare."""
+"""Avro schemas, printed exactly as Java prints them, because registries compare that text."""
 
 from __future__ import annotations
 
-import warnings
+import re
 from typing import TYPE_CHECKING, Any
 
-import avro.constants
-import avro.errors
-import avro.schema
-from avro.name import Names
-
 from headrace.registry.formats import avro_resolution
+from headrace.registry.formats.avro_types import NAMED, PRIMITIVES, RECORDS, Builder, Type, qualify
 from headrace.registry.formats.base import (
     DEPTH_MAX,
     PARTS_MAX,
@@ -24,12 +20,6 @@ from headrace.registry.formats.jsontext import dump, load
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-# A logical type that is unknown or misapplied is no error: readers take the plain type.
-warnings.filterwarnings("ignore", category=avro.errors.IgnoredLogicalType)
-
-PRIMITIVES = frozenset(avro.constants.PRIMITIVE_TYPES)
-RECORDS = {"record", "error"}
-NAMED = {*RECORDS, "enum", "fixed"}
 # What Java prints by itself; all else follows in the order in which it was written.
 SCHEMA_KEYS = {"type", "name", "namespace", "doc", "aliases"}
 OWN_KEYS = {
@@ -40,9 +30,28 @@ OWN_KEYS = {
     "array": {"items"},
     "map": {"values"},
 }
+# Java drops these keys from types that do not use them.
+RESERVED_KEYS = SCHEMA_KEYS | {"fields", "items", "size", "symbols", "values"}
 FIELD_KEYS = {"name", "type", "doc", "default", "order", "aliases"}
 # Normalized, these come before other properties.
 LOGICAL_KEYS = {"logicalType": 0, "precision": 1, "scale": 2}
+# The logical types that Java knows, and the types that they apply to.
+LOGICAL_TYPES = {
+    "decimal": ("bytes", "fixed"),
+    "big-decimal": ("bytes",),
+    "uuid": ("string", "fixed"),
+    "duration": ("fixed",),
+    "date": ("int",),
+    "time-millis": ("int",),
+    "time-micros": ("long",),
+    **{
+        f"{zone}timestamp-{unit}": ("long",)
+        for zone in ("", "local-")
+        for unit in ("millis", "micros", "nanos")
+    },
+}
+NON_FINITE = ("NaN", "Infinity", "-Infinity")
+NUMBER = re.compile(r"[+-]?[0-9]+(\.[0-9]*)?([eE][+-]?[0-9]{1,2})?")
 INT_MAX, LONG_MAX = 2**31, 2**63
 
 
@@ -58,20 +67,30 @@ class AvroParsed(Parsed):
         """`tree` is its JSON."""
         self.references = references
         known: dict[str, Any] = {}
-        names = _Names()
+        types: dict[str, Type] = {}
         for referenced in references:
             inner = _Writer(known, checks=False).write(load(referenced.text))
-            _parse(inner, names)
+            Builder(types, strict=False).build(inner)
+        self._referenced = dict(known)
         writer = _Writer(known, checks=is_new)
         self._tree = writer.write(tree)
+        self._legacy_tree = tree if writer.has_dropped_keys else self._tree
         self.text = dump(self._tree)
-        self.schema = _parse(self._tree, names)
-        self._referenced = {name: known[name] for name in known if name not in writer.defined}
-        self._known = known
+        self.schema = Builder(types, strict=is_new).build(self._tree)
 
     def normalized(self) -> Parsed:
         """Properties and aliases sorted; nothing empty."""
-        return AvroParsed(_sorted(self._tree), self.references, is_new=False)
+        return AvroParsed(_sorted(self._tree, legacy=False), self.references, is_new=False)
+
+    def legacy_text(self, *, normalize: bool) -> str:
+        """Release 0.2 kept reserved keys, and sorted every `logicalType` to the front."""
+        if self._legacy_tree is self._tree and not normalize:
+            return self.text
+        tree = _Writer(dict(self._referenced), checks=False, legacy=True).write(self._legacy_tree)
+        if normalize:
+            writer = _Writer(dict(self._referenced), checks=False, legacy=True)
+            tree = writer.write(_sorted(tree, legacy=True))
+        return dump(tree)
 
     def formatted(self, form: str) -> str:
         """`resolved`: with all that it refers to in it."""
@@ -86,44 +105,27 @@ class AvroParsed(Parsed):
     def names(self) -> dict[tuple[int, ...], str]:
         """Of the record, if it is one."""
         schema = self.schema
-        return {(): schema.fullname} if isinstance(schema, avro.schema.RecordSchema) else {}
+        return {(): schema.fullname} if schema.type in RECORDS else {}
 
     def reads(self, written: Any, *, lenient: bool = False) -> list[Finding]:  # noqa: ARG002
         """By Avro's schema resolution, with this one as the reader's."""
         return avro_resolution.compare(self.schema, written.schema)
 
 
-class _Names(Names):
-    """A name that its namespace lacks is looked for among those without one, as by Java."""
-
-    def has_name(self, name_attr: str, space_attr: str | None = None) -> bool:
-        return super().has_name(name_attr, space_attr) or name_attr in self.names
-
-    def get_name(
-        self, name_attr: str, space_attr: str | None = None
-    ) -> avro.schema.NamedSchema | None:
-        return super().get_name(name_attr, space_attr) or self.names.get(name_attr)
-
-
-def _parse(tree: Any, names: Names) -> avro.schema.Schema:
-    space, names.default_namespace = names.default_namespace, None
-    try:
-        return avro.schema.make_avsc_object(tree, names)
-    except avro.errors.AvroException as error:
-        raise InvalidSchemaError(str(error)) from None
-    except (AttributeError, TypeError, ValueError, KeyError) as error:
-        # the library takes for granted what the specification says
-        raise InvalidSchemaError(f"it is no Avro schema: {error}") from None
-    finally:
-        names.default_namespace = space
-
-
-def _sorted(node: Any) -> Any:
+def _sorted(node: Any, *, legacy: bool, is_field: bool = False) -> Any:
     if isinstance(node, list):
-        return [_sorted(branch) for branch in node]
+        return [_sorted(branch, legacy=legacy, is_field=is_field) for branch in node]
     if not isinstance(node, dict):
         return node
     own = {"items", "values", "fields", "symbols", "size", "default", *SCHEMA_KEYS, *FIELD_KEYS}
+    leading = LOGICAL_KEYS
+    if not legacy:
+        own = FIELD_KEYS if is_field else SCHEMA_KEYS | OWN_KEYS.get(node["type"], set())
+        logical_type = str(node.get("logicalType"))
+        if is_field or node["type"] not in LOGICAL_TYPES.get(logical_type, ()):
+            leading = {}
+        elif logical_type != "decimal":
+            leading = {"logicalType": 0}
     first = {key: value for key, value in node.items() if key in own}
     if not first.get("doc"):
         first.pop("doc", None)
@@ -131,8 +133,8 @@ def _sorted(node: Any) -> Any:
         first["aliases"] = sorted(first["aliases"])
     for key in ("type", "items", "values", "fields"):
         if key in first:
-            first[key] = _sorted(first[key])
-    others = sorted(node.keys() - own, key=lambda key: (LOGICAL_KEYS.get(key, 9), key))
+            first[key] = _sorted(first[key], legacy=legacy, is_field=key == "fields")
+    others = sorted(node.keys() - own, key=lambda key: (leading.get(key, 9), key))
     return first | {key: _as_sorted(node[key]) for key in others}
 
 
@@ -147,11 +149,17 @@ class _Writer:
     """Brings a schema's JSON into the order and the spelling of Java's `Schema.toString`."""
 
     def __init__(
-        self, known: dict[str, Any], *, checks: bool, inlined: dict[str, Any] | None = None
+        self,
+        known: dict[str, Any],
+        *,
+        checks: bool,
+        inlined: dict[str, Any] | None = None,
+        legacy: bool = False,
     ) -> None:
         """`known` has all names with what they stand for, and gets those that are defined here."""
         self.known = known
-        self.defined: set[str] = set()
+        self.has_dropped_keys = False
+        self._legacy = legacy
         self._checks = checks
         self._inlined = dict(inlined or {})
         self._inlines = inlined is not None
@@ -180,7 +188,7 @@ class _Writer:
         if kind in NAMED:
             return self._named(kind, node, space, depth)
         own = OWN_KEYS.get(kind, set())
-        others = {key: value for key, value in node.items() if key not in {"type", *own}}
+        others = self._properties(node, {"type", *own})
         if kind in PRIMITIVES:
             return {"type": kind, **others} if others else kind
         if kind not in {"array", "map"}:
@@ -190,6 +198,12 @@ class _Writer:
             raise InvalidSchemaError(f'an {kind} needs "{inner}"')
         return {"type": kind, inner: self.write(node[inner], space, depth + 1), **others}
 
+    def _properties(self, node: dict[str, Any], used: set[str]) -> dict[str, Any]:
+        """Return the custom properties of a type that uses the keys `used`."""
+        skipped = used if self._legacy else used | RESERVED_KEYS
+        self.has_dropped_keys |= bool(node.keys() & skipped - used)
+        return {key: value for key, value in node.items() if key not in skipped}
+
     def _name(self, name: str, space: str, depth: int) -> Any:
         if name in PRIMITIVES:
             return name
@@ -198,7 +212,7 @@ class _Writer:
             # what stands in no namespace is found from everywhere
             full = name
         if full in self._inlined:
-            return self.write(self._inlined.pop(full), "", depth + 1)
+            return self.write(self._inlined.pop(full), space, depth + 1)
         if full not in self.known:
             raise InvalidSchemaError(f'Undefined name: "{name}"')
         outer, _, short = full.rpartition(".")
@@ -216,23 +230,29 @@ class _Writer:
         full = f"{outer}.{short}" if outer else short
         if full in self.known and self._inlines:
             return self._name(full, space, depth)
-        if full in self.known:
-            raise InvalidSchemaError(f"Can't redefine: {full}")
         self._inlined.pop(full, None)
         # what is known of it grows while it is written, as it may hold itself
         out: dict[str, Any] = {"type": kind, "name": short}
-        self.known[full] = out
-        self.defined.add(full)
+        first = self.known.setdefault(full, out)
         if outer != space:
             out["namespace"] = outer
         if node.get("doc") is not None:
             out["doc"] = node["doc"]
         out |= self._body(kind, full, node, outer, depth)
-        skipped = SCHEMA_KEYS | OWN_KEYS[kind]
-        out |= {key: value for key, value in node.items() if key not in skipped}
+        out |= self._properties(node, SCHEMA_KEYS | OWN_KEYS[kind])
         if node.get("aliases"):
             out["aliases"] = _aliases(node["aliases"], full)
-        return out
+        return out if first is out else self._redefined(full, out, space, depth)
+
+    def _redefined(self, full: str, definition: dict[str, Any], space: str, depth: int) -> Any:
+        """Replace a repeated definition by its name, provided that it equals the first."""
+        namespace = full.rpartition(".")[0]
+        # The legacy text is only printed for schemas that have passed this check.
+        if not self._legacy and _shape(definition, namespace) != _shape(
+            self.known[full], namespace
+        ):
+            raise InvalidSchemaError(f"Can't redefine: {full}")
+        return self._name(full, space, depth)
 
     def _body(
         self, kind: str, full: str, node: dict[str, Any], space: str, depth: int
@@ -264,7 +284,11 @@ class _Writer:
             out["doc"] = field["doc"]
         if "default" in field:
             out["default"] = field["default"]
-            if self._checks and not self._fits(field["default"], out["type"], space):
+            kind = out["type"]["type"] if isinstance(out["type"], dict) else out["type"]
+            is_quoted = kind in ("float", "double") and isinstance(out["default"], str)
+            if is_quoted and NUMBER.fullmatch(out["default"]):
+                out["default"] = float(out["default"])
+            if self._checks and not self._fits(out["default"], out["type"], space):
                 raise InvalidSchemaError(
                     f"Invalid default for field {name}: {dump(field['default'])} not a "
                     f"{dump(out['type'])[:200]}"
@@ -299,7 +323,7 @@ class _Writer:
                 whole = isinstance(value, int) and not isinstance(value, bool)
                 return whole and -limit <= value < limit
             case "float" | "double":
-                return isinstance(value, int | float) and not isinstance(value, bool)
+                return type(value) in (int, float) or value in NON_FINITE
             case "array":
                 inner = kind["items"]
                 return isinstance(value, list) and all(self._fits(v, inner, space) for v in value)
@@ -317,6 +341,29 @@ class _Writer:
                 )
             case _:
                 return isinstance(value, str)
+
+
+def _shape(node: dict[str, Any], namespace: str) -> dict[str, Any]:
+    """Return a type without documentation, and with named types reduced to their names."""
+
+    def reduce(inner: Any) -> Any:
+        if isinstance(inner, list):
+            return [reduce(branch) for branch in inner]
+        if isinstance(inner, str):
+            return qualify(inner, namespace)
+        if inner["type"] in NAMED:
+            return qualify(inner["name"], inner.get("namespace") or namespace)
+        return _shape(inner, namespace)
+
+    shape = {key: node[key] for key in node.keys() - {"doc", "aliases", "namespace"}}
+    for key in shape.keys() & {"items", "values"}:
+        shape[key] = reduce(shape[key])
+    if "fields" in shape:
+        shape["fields"] = [
+            {**field, "type": reduce(field["type"]), "doc": None, "aliases": None}
+            for field in shape["fields"]
+        ]
+    return shape
 
 
 def _aliases(given: Any, full: str) -> Any:

@@ -1,19 +1,16 @@
-"""Whether data of one Avro schema can be read by another: "Schema Resolution" of its specification.
-
-The library's own check loses which message belongs to which field, and knows an alias only if that
-is written with its namespace.
-"""
+"""Avro compatibility, following "Schema Resolution" in the specification."""
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from itertools import islice
+from typing import TYPE_CHECKING
 
-from headrace.registry.formats.base import Finding, Steps
+from headrace.registry.formats.avro_types import RECORDS, Type
+from headrace.registry.formats.base import FINDINGS_MAX, Finding, Steps
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-RECORDS = {"record", "error"}
 # What a reader's type takes beside itself.
 PROMOTED = {
     "long": {"int"},
@@ -24,7 +21,7 @@ PROMOTED = {
 }
 
 
-def compare(reader: Any, writer: Any) -> list[Finding]:
+def compare(reader: Type, writer: Type) -> list[Finding]:
     """What keeps `reader` from reading all that `writer` wrote; nothing: it reads everything."""
     return _Resolution().compare(reader, writer, "")
 
@@ -34,29 +31,48 @@ class _Resolution:
         self._steps = Steps()
         # Pairs that were looked at. One in work counts as good, since a record may hold itself.
         self._known: dict[tuple[int, int], list[Finding]] = {}
+        # Compatible pairs, in the order in which they were decided.
+        self._compatible: list[tuple[int, int]] = []
+        self._branches: dict[Type, dict[str, list[Type]]] = {}
 
-    def compare(self, reader: Any, writer: Any, path: str) -> list[Finding]:
+    def compare(self, reader: Type, writer: Type, path: str) -> list[Finding]:
+        if not (reader.fullname and writer.fullname):
+            # Only named types are shared or recursive.
+            self._steps.take()
+            return list(islice(self._differences(reader, writer, path), FINDINGS_MAX))
         pair = id(reader), id(writer)
         if pair in self._known:
             return self._known[pair]
         self._steps.take()
-        before = len(self._known)
+        before = len(self._compatible)
         self._known[pair] = []
-        found = list(self._differences(reader, writer, path))
-        if found:
-            # what was found good since may have relied on this pair
-            since = list(self._known)[before:] if len(self._known) > before + 1 else ()
-            for other in since:
-                if not self._known[other]:
-                    del self._known[other]
-        self._known[pair] = found
-        return found
+        findings = list(islice(self._differences(reader, writer, path), FINDINGS_MAX))
+        if findings:
+            # Pairs decided since then may have assumed that this one is compatible.
+            while len(self._compatible) > before:
+                del self._known[self._compatible.pop()]
+        else:
+            self._compatible.append(pair)
+        self._known[pair] = findings
+        return findings
 
-    def _differences(self, reader: Any, writer: Any, path: str) -> Iterator[Finding]:
-        if writer.type in {"union", "error_union"}:
+    def _candidates(self, union: Type, writer: Type) -> list[Type]:
+        """Return the branches whose name or alias matches. Unnamed types have the empty name."""
+        if union not in self._branches:
+            self._branches[union] = {}
+            for branch in union.children:
+                for name in {branch.name, branch.fullname, *branch.aliases}:
+                    self._branches[union].setdefault(name, []).append(branch)
+        by_name = self._branches[union]
+        return by_name.get(writer.fullname, []) + by_name.get(writer.name, [])
+
+    def _differences(self, reader: Type, writer: Type, path: str) -> Iterator[Finding]:
+        if writer.type == "union":
             yield from self._written_union(reader, writer, path)
-        elif reader.type in {"union", "error_union"}:
-            if all(self.compare(branch, writer, path) for branch in reader.schemas):
+        elif reader.type == "union":
+            if all(
+                self.compare(branch, writer, path) for branch in self._candidates(reader, writer)
+            ):
                 yield _missing_branch(writer, path)
         elif reader.type != writer.type and not ({reader.type, writer.type} <= RECORDS):
             if writer.type not in PROMOTED.get(reader.type, ()):
@@ -67,35 +83,37 @@ class _Resolution:
                 )
                 yield Finding("TYPE_MISMATCH", path or "/", why)
         elif reader.type == "array":
-            yield from self.compare(reader.items, writer.items, f"{path}/items")
+            yield from self.compare(reader.children[0], writer.children[0], f"{path}/items")
         elif reader.type == "map":
-            yield from self.compare(reader.values, writer.values, f"{path}/values")
+            yield from self.compare(reader.children[0], writer.children[0], f"{path}/values")
         elif reader.type in RECORDS | {"enum", "fixed"}:
             yield from self._named(reader, writer, path)
 
-    def _written_union(self, reader: Any, writer: Any, path: str) -> Iterator[Finding]:
+    def _written_union(self, reader: Type, writer: Type, path: str) -> Iterator[Finding]:
         is_union = reader.type == writer.type
-        for number, branch in enumerate(writer.schemas):
+        for number, branch in enumerate(writer.children):
             found = self.compare(reader, branch, f"{path}/{number}")
             if is_union and found:
                 yield _missing_branch(branch, f"{path}/{number}")
             else:
                 yield from found
 
-    def _named(self, reader: Any, writer: Any, path: str) -> Iterator[Finding]:
-        if reader.name != writer.name and writer.fullname not in _aliases(reader):
+    def _named(self, reader: Type, writer: Type, path: str) -> Iterator[Finding]:
+        if reader.name != writer.name and writer.fullname not in reader.aliases:
             why = (
                 f"The {reader.type} {writer.fullname} is called {reader.fullname} in the reading "
                 f"schema: give that the alias '{writer.fullname}'"
             )
             yield Finding("NAME_MISMATCH", f"{path}/name", why)
         if reader.type == "fixed":
-            if reader.size != writer.size:
-                why = f"The size of {reader.fullname} is {reader.size}, it was {writer.size}"
+            size, written_size = reader.definition["size"], writer.definition["size"]
+            if size != written_size:
+                why = f"The size of {reader.fullname} is {size}, it was {written_size}"
                 yield Finding("FIXED_SIZE_MISMATCH", f"{path}/size", why)
         elif reader.type == "enum":
-            missing = [symbol for symbol in writer.symbols if symbol not in reader.symbols]
-            if missing and reader.props.get("default") is None:
+            symbols = set(reader.definition["symbols"])
+            missing = [symbol for symbol in writer.definition["symbols"] if symbol not in symbols]
+            if missing and reader.definition.get("default") is None:
                 why = (
                     f"The enum {reader.fullname} lacks the symbols {', '.join(missing)} of the "
                     "written schema: keep them, or give the enum a default"
@@ -104,31 +122,27 @@ class _Resolution:
         else:
             yield from self._fields(reader, writer, path)
 
-    def _fields(self, reader: Any, writer: Any, path: str) -> Iterator[Finding]:
-        written = {field.name: field for field in writer.fields}
-        for number, field in enumerate(reader.fields):
+    def _fields(self, reader: Type, writer: Type, path: str) -> Iterator[Finding]:
+        written = {
+            field["name"]: writer.children[index]
+            for index, field in enumerate(writer.definition["fields"])
+        }
+        for number, field in enumerate(reader.definition["fields"]):
             at = f"{path}/fields/{number}"
-            names = [field.name, *(field.props.get("aliases") or ())]
+            names = [field["name"], *(field.get("aliases") or ())]
             found = next((written[name] for name in names if name in written), None)
             if found is not None:
-                yield from self.compare(field.type, found.type, f"{at}/type")
-            elif not field.has_default:
+                yield from self.compare(reader.children[number], found, f"{at}/type")
+            elif "default" not in field:
                 why = (
-                    f"The field '{field.name}' at path '{at}' has no default value, and the "
+                    f"The field '{names[0]}' at path '{at}' has no default value, and the "
                     "written schema lacks it: give it a default"
                 )
                 yield Finding("READER_FIELD_MISSING_DEFAULT_VALUE", at, why)
 
 
-def _aliases(reader: Any) -> set[str]:
-    """Full names; one without a namespace has that of its type."""
-    space = f"{reader.namespace}." if reader.namespace else ""
-    aliases = reader.props.get("aliases") or ()
-    return {alias if "." in alias else f"{space}{alias}" for alias in aliases}
-
-
-def _missing_branch(writer: Any, path: str) -> Finding:
-    name = getattr(writer, "fullname", None) or writer.type
+def _missing_branch(writer: Type, path: str) -> Finding:
+    name = writer.fullname or writer.type
     why = (
         f"The union (path '{path or '/'}') of the reading schema has no branch for {name} of the "
         "written one: add it"

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
+from contextlib import contextmanager
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Iterator, Sequence
 
 # Schemas in schemas. People write a dozen; parsers need some calls for each.
 DEPTH_MAX = 100
@@ -15,6 +16,8 @@ DEPTH_MAX = 100
 PARTS_MAX = 50_000
 # Pairs of parts that one comparison may look at: about two seconds.
 STEPS_MAX = 500_000
+# Incompatibilities reported for one comparison.
+FINDINGS_MAX = 100
 
 
 class InvalidSchemaError(Exception):
@@ -23,6 +26,19 @@ class InvalidSchemaError(Exception):
 
 class TooComplexError(InvalidSchemaError):
     """A comparison would take too long."""
+
+
+@contextmanager
+def as_invalid_schema() -> Iterator[None]:
+    """Convert the errors that libraries raise for malformed schemas to InvalidSchemaError."""
+    try:
+        yield
+    except RecursionError:
+        raise InvalidSchemaError("the schema is nested too deeply") from None
+    except UnicodeEncodeError:
+        raise InvalidSchemaError("it contains an unpaired surrogate") from None
+    except (ArithmeticError, AttributeError, LookupError, TypeError, ValueError) as error:
+        raise InvalidSchemaError(f"the schema is malformed: {error}") from error
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,6 +91,14 @@ class Parsed(ABC):
     @abstractmethod
     def normalized(self) -> Parsed:
         """The same with everything sorted whose order means nothing."""
+
+    def legacy_text(self, *, normalize: bool) -> str:
+        """Return the text that release 0.2 stores for this schema."""
+        return self.normalized().text if normalize else self.text
+
+    def is_complete(self) -> bool:
+        """Return whether all names resolve. Only JSON Schema can be parsed without that."""
+        return True
 
     @abstractmethod
     def formatted(self, form: str) -> str:

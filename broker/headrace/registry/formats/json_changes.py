@@ -7,11 +7,12 @@ is absent or true. With false it is closed, with a schema or patternProperties p
 
 from __future__ import annotations
 
-import re
 from dataclasses import dataclass
+from functools import cache
 from typing import TYPE_CHECKING, Any
 
 from headrace.registry.formats.base import Finding, Steps
+from headrace.registry.patterns import search
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -94,7 +95,7 @@ class _Part:
 # Keywords that count beside a `$ref`.
 _LIMITS = {
     "type", "properties", "required", "enum", "const", "items", "additionalProperties", "pattern",
-    "allOf", "anyOf", "oneOf", "not",
+    "allOf", "anyOf", "oneOf", "not", "unevaluatedProperties", "unevaluatedItems",
     *(keyword for bounds in BOUNDS.values() for keyword, *_ in bounds),
 }  # fmt: skip
 
@@ -125,7 +126,7 @@ class _Comparison:
         self._steps.take()
         self._kept += (new.schema, old.schema)
         self._known[pair] = []
-        self._known[pair] = found = list(self._differences(new, old, path))
+        self._known[pair] = found = list(dict.fromkeys(self._differences(new, old, path)))
         return found
 
     def _differences(self, new: _Part, old: _Part, path: str) -> Iterator[Finding]:
@@ -144,6 +145,9 @@ class _Comparison:
     def _plain(self, new: _Part, old: _Part, path: str) -> Iterator[Finding]:
         before, after = old.types(), new.types()
         if not before <= after:
+            # Kafka Connect writes the same decimal as a number or as a base64 string.
+            if new.get("connect.type") == old.get("connect.type") == "bytes":
+                return
             was, now = sorted(before), sorted(after)
             kind = "TYPE_NARROWED" if before & after else "TYPE_CHANGED"
             why = f"is {' or '.join(now)} and was {' or '.join(was)}: keep the types that it had"
@@ -161,9 +165,9 @@ class _Comparison:
                 yield from _bounds(new, old, kind, path)
                 yield from check(new, old, path)
         yield from self._not(new, old, path)
-        for key in ("if", "then", "else"):
-            if new.get(key) is not None and new.get(key) != old.get(key):
-                yield _finding("CONDITION_CHANGED", f"{path}/{key}", "is another condition")
+        # Like Confluent's registry, notice a new condition but do not compare existing ones.
+        if new.get("if") is not None and old.get("if") is None:
+            yield _finding("CONDITION_CHANGED", f"{path}/if", "is a new condition")
 
     def _not(self, new: _Part, old: _Part, path: str) -> Iterator[Finding]:
         if new.get("not") is None:
@@ -207,7 +211,7 @@ class _Comparison:
             if not matched:
                 why = "takes none of what it took: keep what was there as a branch"
                 yield _finding("COMBINED_TYPE_CHANGED", f"{path}/{after}", why)
-        elif matched < len(its) or (after == "oneOf" and before == "anyOf"):
+        elif matched < len(its) or (after == "oneOf" and before == "anyOf" and len(its) > 1):
             why = f"lacks branches that it had: {after} may get more of them only"
             yield _finding("SUM_TYPE_NARROWED", f"{path}/{after}", why)
 
@@ -217,16 +221,16 @@ class _Comparison:
 
     def _matched(self, new: _Part, ours: list[Any], old: _Part, its: list[Any], path: str) -> int:
         """Pairs in which a new branch takes what an old one took: as many as there can be."""
-        fits = [
-            [not self.compare(new.of(one), old.of(other), f"{path}/{at}") for other in its]
-            for at, one in enumerate(ours)
-        ]
         partner: dict[int, int] = {}
 
+        @cache
+        def fits(one: int, other: int) -> bool:
+            return not self.compare(new.of(ours[one]), old.of(its[other]), f"{path}/{one}")
+
         def place(one: int, seen: set[int]) -> bool:
-            for other in range(len(its)):
+            for other in _nearest_first(one, len(its)):
                 self._steps.take()
-                if fits[one][other] and other not in seen:
+                if other not in seen and fits(one, other):
                     seen.add(other)
                     if other not in partner or place(partner[other], seen):
                         partner[other] = one
@@ -300,27 +304,13 @@ class _Comparison:
     def _others(self, new: _Part, old: _Part, path: str) -> Iterator[Finding]:
         """Properties that have no name here."""
         at = f"{path}/additionalProperties"
-        before, after = (part.get("additionalProperties", True) for part in (old, new))
+        before, after = _additional(old), _additional(new)
         if after is False and before is not False:
             why = "takes no other properties any more, which older data may have"
             yield _finding("ADDITIONAL_PROPERTIES_REMOVED", at, why)
         elif self.compare(new.of(after), old.of(before), at):
             why = "takes fewer other properties than before"
             yield _finding("ADDITIONAL_PROPERTIES_NARROWED", at, why)
-        was, now = old.get("patternProperties", {}), new.get("patternProperties", {})
-        for pattern, schema in now.items():
-            place = f"{path}/patternProperties/{pattern}"
-            if pattern in was:
-                yield from self.compare(new.of(schema), old.of(was[pattern]), place)
-            elif before is not False and self.compare(new.of(schema), old.of(before), place):
-                why = "limits properties that were free before"
-                yield _finding("PATTERN_PROPERTY_ADDED", place, why)
-        names = new.get("propertyNames")
-        if names is not None and self.compare(
-            new.of(names), old.of(old.get("propertyNames", True)), f"{path}/propertyNames"
-        ):
-            why = "limits the names of properties more than before"
-            yield _finding("PROPERTY_NAMES_NARROWED", f"{path}/propertyNames", why)
 
     def _dependencies(self, new: _Part, old: _Part, path: str) -> Iterator[Finding]:
         before, after = _dependent(old), _dependent(new)
@@ -343,6 +333,25 @@ def _finding(kind: str, path: str, why: str) -> Finding:
     return Finding(kind, path, f"What is at path '{path}' {why}")
 
 
+def _nearest_first(start: int, count: int) -> Iterator[int]:
+    """Yield range(count) by distance from `start`, since branches rarely move far."""
+    start = min(start, count - 1)
+    for distance in range(count):
+        if start - distance >= 0:
+            yield start - distance
+        if distance and start + distance < count:
+            yield start + distance
+
+
+def _hashable(value: Any) -> Any:
+    """Return a key that is equal for equal JSON values."""
+    if isinstance(value, dict):
+        return frozenset((key, _hashable(inner)) for key, inner in value.items())
+    if isinstance(value, list):
+        return tuple(map(_hashable, value))
+    return type(value) is bool, value
+
+
 def _refers(schema: Any) -> bool:
     return '"$ref"' in str(schema).replace("'", '"')
 
@@ -352,7 +361,10 @@ def _branches(part: _Part) -> tuple[str | None, list[Any]]:
     if len(found) > 1:
         # all of them count
         return "allOf", [{key: branches} for key, branches in found]
-    return found[0] if found else (None, [])
+    if not found:
+        return None, []
+    keyword, branches = found[0]
+    return keyword, list({_hashable(branch): branch for branch in branches}.values())
 
 
 def _rest(part: _Part) -> dict[str, Any] | None:
@@ -372,7 +384,8 @@ def _values(new: _Part, old: _Part, path: str) -> Iterator[Finding]:
     before, after = allowed(old), allowed(new)
     if after is None:
         return
-    missing = [value for value in before or () if value not in after]
+    remaining = set(map(_hashable, after))
+    missing = [value for value in before or () if _hashable(value) not in remaining]
     if before is None or missing:
         gone = f" lacks {', '.join(map(str, missing))[:200]}" if missing else " is new"
         kind = "ENUM_ARRAY_NARROWED" if missing else "ENUM_ARRAY_ADDED"
@@ -416,11 +429,11 @@ def _numbers(new: _Part, old: _Part, path: str) -> Iterator[Finding]:
 
 def _items(part: _Part) -> tuple[list[Any], Any]:
     """Schemas by position, and that of the items after them."""
-    first = part.get("prefixItems")
+    first, rest = part.get("prefixItems"), part.get("unevaluatedItems", True)
     if first is not None:
-        return first, part.get("items", True)
-    items = part.get("items", True)
-    return (items, part.get("additionalItems", True)) if isinstance(items, list) else ([], items)
+        return first, part.get("items", rest)
+    items = part.get("items", rest)
+    return (items, part.get("additionalItems", rest)) if isinstance(items, list) else ([], items)
 
 
 def _properties(part: _Part) -> dict[str, Any]:
@@ -428,25 +441,34 @@ def _properties(part: _Part) -> dict[str, Any]:
     return found
 
 
+def _additional(part: _Part) -> Any:
+    """Return the schema for properties that the object does not declare."""
+    return part.get("additionalProperties", part.get("unevaluatedProperties", True))
+
+
 def _covering(part: _Part, name: str) -> tuple[Any, bool]:
     """What an object asks of a property that it does not name, and whether that is a schema."""
     for pattern, schema in (part.get("patternProperties") or {}).items():
         try:
-            if re.search(pattern, name):
+            if search(pattern, name):
                 return schema, True
-        except re.error:
+        except ValueError:
             # Java's patterns are not all Python's
             return False, True
-    others = part.get("additionalProperties", True)
+    others = _additional(part)
     return others, isinstance(others, dict) and bool(others)
 
 
 def _required(new: _Part, old: _Part, path: str) -> Iterator[Finding]:
     before, properties = old.get("required"), _properties(new)
-    before = before if isinstance(before, list) else ()
+    before = set(before) if isinstance(before, list) else set()
+    was_open = _additional(old) is True and not old.get("patternProperties")
     after = new.get("required")
     for name in after if isinstance(after, list) else ():
         schema = properties.get(name)
+        # Like Confluent's registry, skip names that have no schema to compare.
+        if schema is None or (was_open and name not in _properties(old) and schema in (True, {})):
+            continue
         has_default = isinstance(schema, dict) and "default" in schema
         if name not in before and not has_default:
             why = f"asks for the property '{name}', which older data may lack: give it a default"

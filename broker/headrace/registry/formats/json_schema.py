@@ -6,7 +6,7 @@ dialects' own schemas.
 
 from __future__ import annotations
 
-import time
+from functools import cache
 from typing import TYPE_CHECKING, Any
 from urllib.parse import urljoin
 
@@ -37,7 +37,6 @@ if TYPE_CHECKING:
 HOME = "headrace:/schema"
 # What says nothing of its dialect has this one, as Confluent's clients take it.
 DIALECT = "http://json-schema.org/draft-07/schema#"
-CHECK_S = 2.0
 
 # Keywords with a schema, a list of them, and schemas by name.
 ONE = ("additionalItems", "additionalProperties", "contains", "else", "if", "items", "not",
@@ -67,23 +66,27 @@ class JsonParsed(Parsed):
         known = specification_with(DIALECT)
         self.specification = specification_with(dialect, default=known)
         root = self.specification.create_resource(tree)
-        self.home = urljoin(HOME, root.id() or "")
+        self.home = urljoin(HOME, _id_of(root))
         self.registry = self._registry(self.home).with_resource(self.home, root)
         self.place = self.registry.resolver(self.home)
         if is_new:
+            # First, because it also enforces the size limits.
+            self._check_references(tree, self.place)
             _check(tree, dialect)
-            self._check_references()
 
     def _registry(self, home: str) -> Registry[Any]:
         """References are found by their names, and by those as seen from the schema."""
         texts = {urljoin(home, one.name): one.text for one in self.references}
         texts |= {one.name: one.text for one in self.references}
 
+        @cache
         def retrieve(uri: str) -> Resource[Any]:
-            if uri not in texts:
+            # An indirect reference is relative to the `$id` or path of the schema that uses it.
+            matches = [uri] if uri in texts else [n for n in texts if uri.endswith(f"/{n}")]
+            if not matches:
                 raise NoSuchResource(ref=uri)  # type: ignore[call-arg]
             return Resource.from_contents(
-                load(texts[uri]), default_specification=self.specification
+                load(texts[max(matches, key=len)]), default_specification=self.specification
             )
 
         known: Registry[Any] = Registry(retrieve=retrieve)  # type: ignore[call-arg]
@@ -93,12 +96,23 @@ class JsonParsed(Parsed):
         """Where references in a part of a schema are seen from."""
         if isinstance(schema, dict) and ("$id" in schema or "id" in schema):
             part = self.specification.create_resource(schema)
-            if part.id():
+            if _id_of(part):
                 return place.in_subresource(part)
         return place
 
-    def _check_references(self) -> None:
-        for path, schema, place in self._parts():
+    def is_complete(self) -> bool:
+        """Return whether every `$ref` resolves, including those in referenced schemas."""
+        try:
+            self._check_references(self.tree, self.place)
+            for reference in self.references:
+                target = self.place.lookup(reference.name)
+                self._check_references(target.contents, target.resolver)
+        except (InvalidSchemaError, Unresolvable):
+            return False
+        return True
+
+    def _check_references(self, tree: Any, resolver: Resolver[Any]) -> None:
+        for path, schema, place in self._parts(tree, resolver):
             reference = schema.get("$ref") if isinstance(schema, dict) else None
             if not isinstance(reference, str):
                 continue
@@ -113,9 +127,11 @@ class JsonParsed(Parsed):
                     )
                 raise InvalidSchemaError(why) from error
 
-    def _parts(self) -> Iterator[tuple[str, Any, Resolver[Any]]]:
+    def _parts(
+        self, tree: Any, resolver: Resolver[Any]
+    ) -> Iterator[tuple[str, Any, Resolver[Any]]]:
         """All schemas in this one. Raises InvalidSchemaError."""
-        waiting = [("#", self.tree, self.place, 0)]
+        waiting = [("#", tree, resolver, 0)]
         for _ in range(PARTS_MAX):
             if not waiting:
                 return
@@ -142,7 +158,18 @@ class JsonParsed(Parsed):
 
     def reads(self, written: Any, *, lenient: bool = False) -> list[Finding]:
         """By the rules of json_changes."""
-        return json_changes.compare(self, written, lenient=lenient)
+        try:
+            return json_changes.compare(self, written, lenient=lenient)
+        except Unresolvable as error:
+            raise InvalidSchemaError(f"cannot resolve the $ref {error.ref!r}") from None
+
+
+def _id_of(resource: Resource[Any]) -> str:
+    """Return the `$id`. One that is not a string is left for the metaschema check to report."""
+    try:
+        return resource.id() or ""
+    except AttributeError:
+        return ""
 
 
 def parts(schema: Any) -> Iterator[tuple[str, Any]]:
@@ -162,24 +189,10 @@ def parts(schema: Any) -> Iterator[tuple[str, Any]]:
 
 
 def _check(tree: Any, dialect: str) -> None:
-    """By the dialect's own schema, as long as that takes a moment."""
+    """Validate a schema against the metaschema of its dialect."""
     validator = validators.validator_for({"$schema": dialect}, default=validators.Draft7Validator)
-    until = time.monotonic() + CHECK_S
-
-    def in_time(keyword: str) -> Any:
-        plain = validator.VALIDATORS[keyword]
-
-        def check(*arguments: Any) -> Any:
-            if time.monotonic() > until:
-                raise InvalidSchemaError("the schema is too large to be checked in time")
-            return plain(*arguments)
-
-        return check
-
-    keywords = [key for key in ("$ref", "$dynamicRef") if key in validator.VALIDATORS]
-    limited = validators.extend(validator, {key: in_time(key) for key in keywords})
     try:
-        limited(validator.META_SCHEMA).validate(tree)
+        validator(validator.META_SCHEMA).validate(tree)
     except ValidationError as error:
         raise InvalidSchemaError(f"{error.json_path}: {error.message[:300]}") from None
     except RecursionError:

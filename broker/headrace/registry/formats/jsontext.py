@@ -10,8 +10,9 @@ from typing import Any
 
 from headrace.registry.formats.base import InvalidSchemaError
 
-# A comment, or a string that must not be taken for one.
-COMMENTS = re.compile(r'"(?:\\.|[^"\\])*"|//[^\n]*|/\*.*?\*/', re.DOTALL)
+# A comment (group 1), or a string or unterminated comment to skip. Every opening delimiter
+# produces a match, which keeps the scan linear.
+COMMENTS = re.compile(r'"(?:\\.|[^"\\])*+"?|(//[^\n]*|/\*.*?\*/)|/\*.*', re.DOTALL)
 SHORT_CONTROLS = re.compile(r"\\u00[0-9a-f]{2}|\\.")
 # Java writes other numbers with an exponent.
 PLAIN_MIN, PLAIN_MAX = 1e-3, 1e7
@@ -25,7 +26,7 @@ def load(text: str) -> Any:
     """Reads JSON, comments and a byte order mark allowed. Raises InvalidSchemaError."""
     text = text.removeprefix("\ufeff")
     if "//" in text or "/*" in text:
-        text = COMMENTS.sub(lambda found: found[0] if found[0][0] == '"' else " ", text)
+        text = COMMENTS.sub(lambda match: " " if match[1] else match[0], text)
     try:
         return json.loads(text, parse_constant=_refuse_constant)
     except RecursionError:

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import math
 import re
+import struct
 from base64 import b64decode, b64encode
 from functools import cache
 from importlib import resources
@@ -25,7 +27,15 @@ if TYPE_CHECKING:
 # What a schema is called among the files that it imports.
 MAIN = "default.proto"
 GOOGLE_TYPES = "google/type/"
-BASE64 = re.compile(r"[A-Za-z0-9+/\s]+={0,2}\s*\Z")
+BASE64 = re.compile(r"[A-Za-z0-9+/\s]++={0,2}\s*\Z")
+# A custom option set to inf or nan (groups 1 and 2), or a string or comment to skip.
+NON_FINITE_OPTION = re.compile(
+    r""""(?:\\.|[^"\\\n])*+"?|'(?:\\.|[^'\\\n])*+'?|//[^\n]*|/\*.*?(?:\*/|\Z)"""
+    r"|(\)[\w.\s]*+=\s*+)(-?\s*+(?:inf|nan))\b",
+    re.DOTALL,
+)
+# Exact as a float and as a double, and invalid as UTF-8 in both encodings.
+NAN_PLACEHOLDER: float = struct.unpack("<f", b"\xfe\xc1\xf7\x7e")[0]
 
 
 def read(
@@ -69,7 +79,7 @@ class ProtobufParsed(Parsed):
         self.references = references
         self.text = Printer(file, imported).text()
 
-    def normalized(self) -> Parsed:
+    def normalized(self) -> ProtobufParsed:
         """Imports and options sorted. Names of types are the same in any schema's text."""
         file = FileDescriptorProto()
         file.CopyFrom(self.file)
@@ -82,6 +92,11 @@ class ProtobufParsed(Parsed):
         parsed = ProtobufParsed(file, self.imported, self.references)
         parsed.text = Printer(file, self.imported, is_sorted=True).text()
         return parsed
+
+    def legacy_text(self, *, normalize: bool) -> str:
+        """Release 0.2 dropped the options that the file defines itself."""
+        file = self.normalized().file if normalize else self.file
+        return Printer(file, self.imported, is_sorted=normalize, has_own_options=False).text()
 
     def formatted(self, form: str) -> str:
         """`serialized`: the descriptor in base64. `ignore_extensions`: without custom options."""
@@ -128,13 +143,38 @@ def _compile(name: str, files: dict[str, str]) -> list[FileDescriptorProto]:
     """The descriptors of a file and of what it imports; its own is the last."""
     given = {**_known_files(any(GOOGLE_TYPES in text for text in files.values())), **files}
     try:
-        encoded = load_engine().compile_protobuf(name, list(given.items()))
+        encoded = _run_compiler(name, given)
     except ValueError as error:
         raise InvalidSchemaError(str(error)) from None
     found = list(FileDescriptorSet.FromString(encoded).file)
     if len(encoded) > PARTS_MAX * 100:
         raise InvalidSchemaError("the schema and what it imports are too large")
     return found
+
+
+def _run_compiler(name: str, files: dict[str, str]) -> bytes:
+    """Return the encoded descriptors. Raise ValueError.
+
+    Unlike protoc, protox rejects inf and nan as option values, so a failed run is repeated with
+    numeric literals in their place. The first run keeps enum values with these names working.
+    """
+
+    def literal(match: re.Match[str]) -> str:
+        if not match[2]:
+            return match[0]
+        is_nan = match[2].endswith("nan")
+        return match[1] + (repr(NAN_PLACEHOLDER) if is_nan else match[2].replace("inf", "1e999"))
+
+    try:
+        return bytes(load_engine().compile_protobuf(name, list(files.items())))
+    except ValueError:
+        rewritten = {path: NON_FINITE_OPTION.sub(literal, text) for path, text in files.items()}
+        if rewritten == files:
+            raise
+    encoded = bytes(load_engine().compile_protobuf(name, list(rewritten.items())))
+    for code in ("<d", "<f"):
+        encoded = encoded.replace(struct.pack(code, NAN_PLACEHOLDER), struct.pack(code, math.nan))
+    return encoded
 
 
 @cache

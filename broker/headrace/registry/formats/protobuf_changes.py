@@ -59,7 +59,9 @@ class _Comparison:
         # entries of maps are compared with their fields
         own = _messages([writer.file])
         self._own = [name for name, message in own if not message.options.map_entry]
-        self._compared: set[str] = set()
+        self._compared: set[tuple[str, str]] = set()
+        self._new_files = _files_by_message(reader)
+        self._old_files = _files_by_message(writer)
 
     def all_messages(self) -> Iterator[Finding]:
         for name in self._own:
@@ -67,20 +69,32 @@ class _Comparison:
                 why = f"The message {name} is gone: keep it, older data may hold it"
                 yield Finding("MESSAGE_REMOVED", f"#/{name}", why)
             else:
-                yield from self._message(name)
+                yield from self._message(name, name)
 
-    def _message(self, name: str) -> Iterator[Finding]:
-        """A message of both schemas, once."""
-        if name in self._compared or name not in self._old or name not in self._new:
+    def _message(self, old_name: str, name: str) -> Iterator[Finding]:
+        """Compare a pair of messages, unless it has been compared already."""
+        if (old_name, name) in self._compared:
             return
-        self._compared.add(name)
-        old, new = self._old[name], self._new[name]
+        self._compared.add((old_name, name))
+        old, new = self._old[old_name], self._new[name]
         before = {field.number: field for field in old.field}
         after = {field.number: field for field in new.field}
         yield from self._required(name, before, after)
         for number in before.keys() & after.keys():
             self._steps.take()
             yield from self._field(name, before[number], after[number])
+            labels = {
+                _label(before[number], self._old_files[old_name]),
+                _label(after[number], self._new_files[name]),
+            }
+            is_numeric = KINDS[after[number].type] not in REPEATABLE
+            # Like Confluent's registry, compare only labels that are written out.
+            if is_numeric and Field.LABEL_REPEATED in labels and len(labels - {None}) > 1:
+                why = (
+                    f"The field '{after[number].name}' (number {number}) of {name} is repeated in "
+                    "one schema only: use another number for it"
+                )
+                yield Finding("FIELD_NUMERIC_LABEL_CHANGED", f"#/{name}/{number}", why)
         yield from _choices(name, old, new)
 
     def _required(
@@ -106,10 +120,6 @@ class _Comparison:
             why = f"{called} is {_type(new)} and was {_type(old)}: use another number for it"
             yield Finding(kind, path, why)
             return
-        repeated = {old.label == Field.LABEL_REPEATED, new.label == Field.LABEL_REPEATED}
-        if len(repeated) > 1 and before not in REPEATABLE:
-            why = f"{called} is repeated in one schema only: use another number for it"
-            yield Finding("FIELD_NUMERIC_LABEL_CHANGED", path, why)
         if before != "message":
             return
         was, now = old.type_name.removeprefix("."), new.type_name.removeprefix(".")
@@ -117,11 +127,26 @@ class _Comparison:
         if all(entry.options.map_entry for entry in entries):
             for one, other in zip(entries[0].field, entries[1].field, strict=True):
                 yield from self._field(f"{name}.{new.name}", one, other)
-        elif was != now:
+        elif was != now and _local_name(was, self._old_files) != _local_name(now, self._new_files):
             why = f"{called} holds a {now} and held a {was}: use another number for it"
             yield Finding("FIELD_NAMED_TYPE_CHANGED", path, why)
         else:
-            yield from self._message(was)
+            yield from self._message(was, now)
+
+
+def _files_by_message(schema: ProtobufParsed) -> dict[str, FileDescriptorProto]:
+    return {name: file for file in (schema.file, *schema.imported) for name, _ in _messages([file])}
+
+
+def _local_name(name: str, files: dict[str, FileDescriptorProto]) -> str:
+    """Return a message's name without its package, which is not part of the encoded data."""
+    return name.removeprefix(f"{files[name].package}.")
+
+
+def _label(field: Field, file: FileDescriptorProto) -> int | None:
+    """Return the label of a field, or None if the source text has none."""
+    is_implicit = file.syntax == "proto3" and not field.proto3_optional
+    return None if is_implicit and field.label == Field.LABEL_OPTIONAL else int(field.label)
 
 
 def _type(field: Field) -> str:
@@ -134,11 +159,10 @@ def _choices(name: str, old: DescriptorProto, new: DescriptorProto) -> Iterator[
     """Fields of which only one is set: an older record must not set two."""
     before, after = _choice_of(old), _choice_of(new)
     numbers = {field.number for field in old.field}
-    left = {field.number for field in new.field}
     stay = set(before.values()) & set(after.values())
     for number, choice in before.items():
-        if choice in stay and number not in left:
-            why = f"The field number {number} of the oneof {choice} in {name} is gone: keep it"
+        if choice in stay and after.get(number) != choice:
+            why = f"The field number {number} of {name} left the oneof {choice}: keep it there"
             yield Finding("ONEOF_FIELD_REMOVED", f"#/{name}/{choice}/{number}", why)
     for choice in dict.fromkeys(after.values()):
         inside = [number for number, its in after.items() if its == choice and number in numbers]

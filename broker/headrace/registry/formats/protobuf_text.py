@@ -41,6 +41,7 @@ class Printer:
         *,
         is_sorted: bool = False,
         has_extensions: bool = True,
+        has_own_options: bool = True,
     ) -> None:
         """`imported` has all that the file needs."""
         self._file = file
@@ -48,7 +49,12 @@ class Printer:
         self._is_sorted = is_sorted
         self._has_extensions = has_extensions
         self._symbols = set(_symbols([file, *imported]))
-        self._pool = _pool(imported)
+        messages = list(_all_messages(file.message_type))
+        defines_options = has_own_options and any(
+            OPTIONS in field.extendee for scope in (file, *messages) for field in scope.extension
+        )
+        self._pool = _pool([*imported, file] if defines_options else imported)
+        self._inner_names = set(_inner_names(file, messages)) if defines_options else set()
 
     def text(self) -> str:
         """The file as text."""
@@ -249,9 +255,34 @@ class Printer:
         for field, value in fields:
             if field.is_extension and not self._has_extensions:
                 continue
-            name = f"({field.full_name})" if field.is_extension else field.name
+            name = f"({self._option_name(field)})" if field.is_extension else field.name
             for one in value if field.is_repeated else [value]:
                 yield name, _value(field, one)
+
+    def _option_name(self, field: FieldDescriptor) -> str:
+        """Omit the package from the file's own options, unless an inner name would shadow them."""
+        full: str = field.full_name
+        if field.file.name != self._file.name:
+            return full
+        for name in (full.removeprefix(f"{self._file.package}."), full):
+            if name.partition(".")[0] not in self._inner_names:
+                return name
+        return f".{full}"
+
+
+def _all_messages(messages: Iterable[DescriptorProto]) -> Iterator[DescriptorProto]:
+    for message in messages:
+        yield message
+        yield from _all_messages(message.nested_type)
+
+
+def _inner_names(file: FileDescriptorProto, messages: list[DescriptorProto]) -> Iterator[str]:
+    """Yield the names that are declared inside messages and services."""
+    yield from (method.name for service in file.service for method in service.method)
+    for message in messages:
+        for kind in ("field", "extension", "oneof_decl", "nested_type", "enum_type"):
+            yield from (member.name for member in getattr(message, kind))
+        yield from (value.name for enum in message.enum_type for value in enum.value)
 
 
 def _value(field: FieldDescriptor, value: Any) -> str:

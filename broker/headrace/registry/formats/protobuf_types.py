@@ -44,4 +44,18 @@ message Decimal {
 }
 """
 
-CONFLUENT = {"confluent/meta.proto": _META, "confluent/type/decimal.proto": _DECIMAL}
+_VARIANT = """\
+syntax = "proto3";
+package confluent.type;
+
+message Variant {
+  bytes metadata = 1;
+  bytes value = 2;
+}
+"""
+
+CONFLUENT = {
+    "confluent/meta.proto": _META,
+    "confluent/type/decimal.proto": _DECIMAL,
+    "confluent/type/variant.proto": _VARIANT,
+}

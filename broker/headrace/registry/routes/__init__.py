@@ -8,9 +8,10 @@ from typing import TYPE_CHECKING, Annotated, Any, TypeVar
 from fastapi import Depends, Path, Query, Request
 from pydantic import BeforeValidator
 
-from headrace.registry import names
+from headrace.registry import jobs, names
 from headrace.registry.access import Caller
 from headrace.registry.frame import CONTEXT
+from headrace.registry.reading import resolved, source_of
 from headrace.registry.service import Registry
 from headrace.registry.settings import target
 
@@ -77,7 +78,9 @@ Form = Annotated[
     ),
 ]
 Offset = Annotated[int, Query(description="Leave out so many.", ge=0, le=INT_MAX)]
-Limit = Annotated[int, Query(description="At most so many; -1: all.", ge=-1, le=INT_MAX)]
+Limit = Annotated[
+    int, Query(description="The maximum number of results; 0 or -1: no limit.", ge=-1, le=INT_MAX)
+]
 
 
 async def opened(
@@ -94,14 +97,22 @@ async def opened(
     if meant != subject:
         await who.check(operation, meant)
     if body is not None:
-        context = names.split(meant)[0]
-        await who.check_each("read", {names.join(context, one.subject) for one in body.references})
+        await who.check_each("read", subjects_read(state, meant, body))
     return state, meant
+
+
+def subjects_read(state: State, subject: str, body: SchemaBody) -> set[str]:
+    """Return the subjects whose schemas a request body makes use of."""
+    subjects = set() if body.has_schema else {subject}
+    for reference in resolved(state, subject, body.references):
+        version = state.referenced(subject, reference)
+        subjects.add(version.subject if version else names.relative_to(subject, reference.subject))
+    return subjects
 
 
 def page(items: Iterable[T], offset: int, limit: int) -> list[T]:
     """A part of a list."""
-    return list(islice(items, offset, None if limit < 0 else offset + limit))
+    return list(islice(items, offset, None if limit <= 0 else offset + limit))
 
 
 async def shown(registry: Registry, version: Version, form: str = "") -> dict[str, Any]:
@@ -115,10 +126,8 @@ async def shown(registry: Registry, version: Version, form: str = "") -> dict[st
         **content.parts(),
     }
     if form:
-        state = registry.log.state
-        found["schema"] = await registry.reader.run(
-            lambda: registry.reader.stored(state, content).formatted(form)
-        )
+        source = source_of(registry.log.state, version)
+        found["schema"] = await registry.reader.run(version.subject, jobs.formatted, source, form)
     if version.deleted:
         found["deleted"] = True
     return found

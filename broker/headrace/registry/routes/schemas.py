@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import asyncio
+from contextlib import suppress
 from typing import TYPE_CHECKING, Annotated, Any
 from uuid import UUID
 
@@ -9,6 +11,7 @@ from fastapi import APIRouter, Path, Query, Request
 from fastapi.responses import PlainTextResponse, Response
 
 from headrace import __version__
+from headrace.errors import EngineError
 from headrace.registry import names, settings
 from headrace.registry.errors import no_schema
 from headrace.registry.formats import TYPES
@@ -41,6 +44,7 @@ Namespace = Annotated[str, Path(description="The cluster; -: this one.")]
 TopicName = Annotated[str, Path(description="The topic.")]
 # A list of all schemas has no more, whoever asks.
 LISTED_MAX = 1_000
+REFRESH_TIMEOUT_S = 2.0
 
 
 @router.post("/", include_in_schema=False)
@@ -86,7 +90,7 @@ async def schemas(
         if name in visible:
             versions = state.versions(name, deleted=deleted)
             found += versions[-1:] if latestOnly else versions
-    wanted = LISTED_MAX if limit < 0 else min(limit, LISTED_MAX)
+    wanted = LISTED_MAX if limit <= 0 else min(limit, LISTED_MAX)
     return [await shown(registry, version) for version in page(found, offset, wanted)]
 
 
@@ -94,35 +98,17 @@ async def _holders(
     request: Request, registry: Registry, who: Caller, id_: int, subject: str | None
 ) -> tuple[State, list[Version]]:
     """Versions that are the schema, those first that the caller means. Raises RegistryError."""
-    context = context_of(request)
-    target = names.join(context, subject) if subject else None
+    target = names.join(context_of(request), subject or "")
 
     def find(state: State) -> list[Version]:
-        return _find(state, context, id_, settings.target(state, target) if target else None)
+        return state.holders_for(settings.target(state, target) if subject else target, id_)
 
+    if subject and not any(version.subject == target for version in find(registry.log.state)):
+        # The subject may just have got this id in another context. Reads by id must keep working
+        # while the log is unavailable, so a failure is ignored.
+        with suppress(EngineError, TimeoutError):
+            await asyncio.wait_for(registry.log.read(), REFRESH_TIMEOUT_S)
     return await who.holders(registry, id_, find)
-
-
-def _find(state: State, context: str, id_: int, subject: str | None) -> list[Version]:
-    if subject is None:
-        return list(state.holders(context, id_))
-    context, name = names.split(subject)
-    others = [other for other in state.contexts if other != context]
-    if name and context == names.DEFAULT:
-        # a plain name may stand for the one of another context
-        others.sort(key=lambda other: not _has(state, names.join(other, name), id_))
-    else:
-        others = []
-    for where in (context, *others):
-        holders = state.holders(where, id_)
-        if holders:
-            own = names.join(where, name)
-            return sorted(holders, key=lambda version: version.subject != own)
-    return []
-
-
-def _has(state: State, subject: str, id_: int) -> bool:
-    return any(version.id == id_ for version in state.versions(subject, deleted=True))
 
 
 @router.get("/schemas/ids/{id}", summary="A schema")
@@ -165,9 +151,8 @@ async def _where(
     request: Request, registry: Registry, who: Caller, id_: int, subject: str | None, deleted: bool
 ) -> list[Version]:
     state = await registry.state()
-    context = context_of(request)
-    wanted = names.join(context, subject) if subject else None
-    found = _find(state, context, id_, wanted)
+    target = names.join(context_of(request), subject or "")
+    found = state.holders_for(target, id_)
     if not found:
         raise no_schema(id_)
     visible = await who.among("describe", (version.subject for version in found))
@@ -176,7 +161,7 @@ async def _where(
         for version in sorted(found, key=lambda version: (version.subject, version.number))
         if (deleted or not version.deleted)
         and version.subject in visible
-        and wanted in {None, version.subject}
+        and names.split(target)[1] in {"", names.split(version.subject)[1]}
     ]
 
 

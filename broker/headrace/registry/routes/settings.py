@@ -29,12 +29,12 @@ router = APIRouter(tags=["settings"])
 ToGlobal = Annotated[
     bool, IS_TRUE, Query(description="If the subject has none of its own, what counts for it.")
 ]
-Force = Annotated[bool, IS_TRUE, Query(description="IMPORT also where there are subjects.")]
+Force = Annotated[bool, IS_TRUE, Query(description="Enter IMPORT mode and keep existing schemas.")]
 Verbose = Annotated[bool, IS_TRUE, Query(description="With the reasons.")]
 
 
 def _scope(request: Request) -> str:
-    """What a path without a subject is about: everything, or a context."""
+    """Return the settings key of the context that the path names."""
     context = context_of(request)
     return "" if context == names.DEFAULT else f":{context}:"
 
@@ -42,7 +42,7 @@ def _scope(request: Request) -> str:
 Scope = Annotated[str, Depends(_scope)]
 
 
-@router.get("/config", summary="What counts everywhere")
+@router.get("/config", summary="Get the configuration of the context")
 async def config(registry: Service, who: Who, scope: Scope) -> dict[str, Any]:
     """The level BACKWARD, unless it was changed."""
     await who.check("describe_configs")
@@ -70,16 +70,16 @@ async def subject_config(
 async def _change(registry: Service, scope: str, body: ConfigBody) -> dict[str, Any]:
     given = body.model_dump(exclude_unset=True)
     changed = await settings.change(registry.log, scope, given)
-    # as it was sent, by which clients see that it was taken
     return {("compatibility" if k == settings.LEVEL else k): v for k, v in changed.items()}
 
 
-@router.put("/config", summary="Change what counts everywhere")
+@router.put("/config", summary="Update the configuration of the context")
 async def set_config(registry: Service, who: Who, scope: Scope, body: ConfigBody) -> dict[str, Any]:
     """What is absent stays."""
     await who.check("alter_configs")
+    response = await _change(registry, scope, body)
     await who.note()
-    return await _change(registry, scope, body)
+    return response
 
 
 @router.put("/config/{subject:quoted}", summary="Change what counts for a subject")
@@ -88,16 +88,17 @@ async def set_subject_config(
 ) -> dict[str, Any]:
     """The subject need not exist."""
     await who.check_scope("alter_configs", subject)
+    response = await _change(registry, subject, body)
     await who.note()
-    return await _change(registry, subject, body)
+    return response
 
 
-@router.delete("/config", summary="Take back what counts everywhere")
+@router.delete("/config", summary="Delete the configuration of the context")
 async def delete_config(registry: Service, who: Who, scope: Scope) -> dict[str, Any]:
     """Returns what was set."""
     await who.check("alter_configs")
-    await who.note()
     found = await settings.forget(registry.log, CONFIG, scope)
+    await who.note()
     return found or {settings.LEVEL: DEFAULT_LEVEL}
 
 
@@ -105,14 +106,14 @@ async def delete_config(registry: Service, who: Who, scope: Scope) -> dict[str, 
 async def delete_subject_config(registry: Service, who: Who, subject: Subject) -> dict[str, Any]:
     """Returns what was set."""
     await who.check_scope("alter_configs", subject)
-    await who.note()
     found: dict[str, Any] | None = await settings.forget(registry.log, CONFIG, subject)
     if found is None:
         raise no_subject(subject)
+    await who.note()
     return found
 
 
-@router.get("/mode", summary="The mode of everything")
+@router.get("/mode", summary="Get the mode of the context")
 async def mode(registry: Service, who: Who, scope: Scope) -> dict[str, str]:
     """READWRITE, unless it was changed."""
     await who.check("describe_configs")
@@ -137,14 +138,15 @@ async def subject_mode(
     return {"mode": state.modes[subject]}
 
 
-@router.put("/mode", summary="Change the mode of everything")
+@router.put("/mode", summary="Set the mode of the context")
 async def set_mode(
     registry: Service, who: Who, scope: Scope, body: ModeBody, force: Force = False
 ) -> dict[str, str]:
     """READONLY takes no schema, IMPORT only such that bring their ids."""
     await who.check("alter_configs")
+    response = {"mode": await settings.set_mode(registry.log, scope, body.mode, force=force)}
     await who.note()
-    return {"mode": await settings.set_mode(registry.log, scope, body.mode, force=force)}
+    return response
 
 
 @router.put("/mode/{subject:quoted}", summary="Change a subject's mode")
@@ -153,26 +155,28 @@ async def set_subject_mode(
 ) -> dict[str, str]:
     """The subject need not exist."""
     await who.check_scope("alter_configs", subject)
+    response = {"mode": await settings.set_mode(registry.log, subject, body.mode, force=force)}
     await who.note()
-    return {"mode": await settings.set_mode(registry.log, subject, body.mode, force=force)}
+    return response
 
 
-@router.delete("/mode", summary="Take back the mode of everything")
+@router.delete("/mode", summary="Delete the mode of the context")
 async def delete_mode(registry: Service, who: Who, scope: Scope) -> dict[str, str]:
     """Returns what it was."""
     await who.check("alter_configs")
+    response = {"mode": await settings.forget(registry.log, MODE, scope) or settings.READWRITE}
     await who.note()
-    return {"mode": await settings.forget(registry.log, MODE, scope) or settings.READWRITE}
+    return response
 
 
 @router.delete("/mode/{subject:quoted}", summary="Take back a subject's mode")
 async def delete_subject_mode(registry: Service, who: Who, subject: Subject) -> dict[str, str]:
     """Returns what it was."""
     await who.check_scope("alter_configs", subject)
-    await who.note()
     found: str | None = await settings.forget(registry.log, MODE, subject)
     if found is None:
         raise no_subject(subject)
+    await who.note()
     return {"mode": found}
 
 

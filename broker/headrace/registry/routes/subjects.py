@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from typing import Annotated, Any
+from http import HTTPStatus
+from typing import TYPE_CHECKING, Annotated, Any
 
 from fastapi import APIRouter, Query, Request
 from fastapi.responses import PlainTextResponse, Response
@@ -26,11 +27,46 @@ from headrace.registry.routes import (
     opened,
     page,
     shown,
+    subjects_read,
 )
+
+if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable
+
+    from headrace.registry.state import State, Version
 
 router = APIRouter(tags=["subjects"])
 Permanent = Annotated[bool, IS_TRUE, Query(description="Delete for good what was deleted before.")]
 JSON = "application/json"
+
+
+async def _in_any_context(
+    state: State, who: Who, subject: str, find: Callable[[str], Awaitable[Version]]
+) -> Version:
+    """Search a subject, then its namesakes in other contexts that the caller may read."""
+    try:
+        return await find(subject)
+    except RegistryError as error:
+        if error.status != HTTPStatus.NOT_FOUND:
+            raise
+        for other in sorted(await who.among("read", state.in_other_contexts(subject))):
+            try:
+                return await find(other)
+            except RegistryError as other_error:
+                if other_error.status >= HTTPStatus.INTERNAL_SERVER_ERROR:
+                    raise
+        raise
+
+
+async def _version(
+    registry: Service, who: Who, subject: str, number: str, *, deleted: bool
+) -> Version:
+    state, target = await opened(registry, who, "read", subject)
+
+    async def find(name: str) -> Version:
+        return registry.version(state, name, number, deleted=deleted)
+
+    return await _in_any_context(state, who, target, find)
 
 
 @router.get("/subjects", summary="Names of subjects")
@@ -77,7 +113,13 @@ async def look_up(
 ) -> dict[str, Any]:
     """Registers nothing."""
     state, target = await opened(registry, who, "read", subject, body)
-    version = await registry.look_up(state, target, body, normalize=normalize, deleted=deleted)
+
+    async def find(name: str) -> Version:
+        if name != target:
+            await who.check_each("read", subjects_read(state, name, body))
+        return await registry.look_up(state, name, body, normalize=normalize, deleted=deleted)
+
+    version = await _in_any_context(state, who, target, find)
     return await shown(registry, version, form)
 
 
@@ -160,8 +202,7 @@ async def version(
     deleted: Deleted = False,
 ) -> dict[str, Any]:
     """With its schema."""
-    state, target = await opened(registry, who, "read", subject)
-    found = registry.version(state, target, version, deleted=deleted)
+    found = await _version(registry, who, subject, version, deleted=deleted)
     return await shown(registry, found, form)
 
 
@@ -179,8 +220,7 @@ async def schema(
     deleted: Deleted = False,
 ) -> Response:
     """Its text alone."""
-    state, target = await opened(registry, who, "read", subject)
-    found = registry.version(state, target, version, deleted=deleted)
+    found = await _version(registry, who, subject, version, deleted=deleted)
     return Response((await shown(registry, found, form))["schema"], media_type=JSON)
 
 
@@ -200,7 +240,7 @@ async def referenced_by(
     """Their ids."""
     state, target = await opened(registry, who, "describe", subject)
     found = registry.version(state, target, version, deleted=True)
-    referrers = state.referrers.get((target, found.number), ())
+    referrers = state.referrers(found)
     ids = sorted({other.id for other in referrers if deleted or not other.deleted})
     return page(ids, offset, limit)
 
