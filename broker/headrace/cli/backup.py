@@ -127,13 +127,14 @@ def restore(
         made.append(f"{len(backup.rules)} access rules")
     for quota in backup.quotas:
         api.put("/v1/security/quotas", quota)
+    if backup.groups:
+        _commit(Session(brokers, timeout), backup.groups)
+        made.append(f"offsets of {len(backup.groups)} {plural('group', len(backup.groups))}")
+    # Last, so that a rejected schema does not prevent the rest from being restored.
     if backup.schemas:
         target = registry.api(registries, timeout)
         done = registryimport.write(backup.schemas, backup.levels, target)
         made.append(f"{done['schemas']} schemas")
-    if backup.groups:
-        _commit(Session(brokers, timeout), backup.groups)
-        made.append(f"offsets of {len(backup.groups)} {plural('group', len(backup.groups))}")
     return made
 
 

@@ -1,13 +1,17 @@
 """Copies schemas from registry to registry, with their ids."""
 
 from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
 from typing import Any
 from urllib.parse import quote
 
+from headrace import __version__
 from headrace.cli.adminapi import AdminApi
 from headrace.cli.errors import REFUSED, CliError
+from headrace.registry import names
 
 Schema = dict[str, Any]
+FAILURES_SHOWN_MAX = 20
 
 
 def copy(source: AdminApi, target: AdminApi, prefix: str = "") -> dict[str, int]:
@@ -24,47 +28,110 @@ def read(source: AdminApi, prefix: str = "") -> tuple[list[Schema], dict[str, Sc
 def write(
     found: list[Schema], levels: dict[str, Schema], target: AdminApi, prefix: str = ""
 ) -> dict[str, int]:
-    """Adds what is missing. Returns how many. Raises CliError."""
-    there = {(one["subject"], one["version"]): one["id"] for one in _all(target, prefix)}
-    missing = []
+    """Add missing versions, then apply soft deletions and subject settings. Return the counts.
+
+    Raises:
+        CliError: A version has another id in the target, in which case nothing is changed. Or the
+            target rejected some requests, in which case all others have been applied.
+    """
+    existing = {_key(schema): schema for schema in _all(target, prefix)}
     for schema in found:
-        id_ = there.get((schema["subject"], schema["version"]))
-        if id_ is None:
-            missing.append(schema)
-        elif id_ != schema["id"]:
+        id_ = existing.get(_key(schema), schema)["id"]
+        if id_ != schema["id"]:
             raise CliError(
                 f"{schema['subject']} version {schema['version']} is schema {id_} here and "
                 f"{schema['id']} there: delete the subject for good, or import into a context",
                 REFUSED,
             )
-    opened: set[str] = set()
-    try:
-        for schema in _in_order(missing):
-            subject = schema["subject"]
-            if subject not in opened:
-                target.put(f"/mode/{quote(subject, safe='')}?force=true", {"mode": "IMPORT"})
-                opened.add(subject)
-            target.post(f"/subjects/{quote(subject, safe='')}/versions", schema)
-    finally:
-        for subject in opened:
-            target.delete(f"/mode/{quote(subject, safe='')}")
-    for schema in missing:
-        if schema.get("deleted"):
-            target.delete(
-                f"/subjects/{quote(schema['subject'], safe='')}/versions/{schema['version']}"
-            )
-    for subject, config in levels.items():
-        target.put(f"/config/{quote(subject, safe='')}", config)
+    ordered = list(_in_order(found))
+    missing = [schema for schema in ordered if _key(schema) not in existing]
+    with _Importer(
+        target, {s["subject"] for s in existing.values() if s.get("deleted")}
+    ) as importer:
+        for schema in missing:
+            subject, version = _key(schema)
+            with importer.step(f"{subject} version {version}"):
+                importer.enter_import_mode(subject)
+                existing[subject, version] = target.post(_versions_path(subject), schema)
+        # Referring schemas first. This includes versions that an earlier run copied.
+        for subject, version in (_key(s) for s in reversed(ordered) if s.get("deleted")):
+            if (subject, version) in existing and not existing[subject, version].get("deleted"):
+                with importer.step(f"deletion of {subject} version {version}"):
+                    importer.enter_import_mode(subject)
+                    target.delete(f"{_versions_path(subject)}/{version}")
+        current = _levels(target, set(levels))
+        for subject, config in levels.items():
+            if config != current.get(subject):
+                with importer.step(f"configuration of {subject}"):
+                    importer.enter_import_mode(subject)
+                    target.put(f"/config/{quote(subject, safe='')}", config)
+    if importer.failures:
+        summary = f"{len(importer.failures)} of the changes failed; all others were applied:"
+        raise CliError("\n  ".join([summary, *importer.failures[:FAILURES_SHOWN_MAX]]), REFUSED)
     subjects = len({schema["subject"] for schema in missing})
     return {"schemas": len(missing), "subjects": subjects, "there": len(found) - len(missing)}
 
 
+class _Importer(ExitStack):
+    """Collects rejected requests, and restores the subjects' modes on exit."""
+
+    def __init__(self, target: AdminApi, subjects_with_deleted: set[str]) -> None:
+        super().__init__()
+        self.failures: list[str] = []
+        self._target = target
+        self._subjects_with_deleted = subjects_with_deleted
+        self._importing: set[str] = set()
+
+    @contextmanager
+    def step(self, description: str) -> Iterator[None]:
+        try:
+            yield
+        except CliError as error:
+            if error.status != REFUSED:
+                raise
+            self.failures.append(f"{description}: {error}")
+
+    def enter_import_mode(self, subject: str) -> None:
+        if subject in self._importing:
+            return
+        target, path = self._target, f"/mode/{quote(subject, safe='')}"
+        if subject in self._subjects_with_deleted:
+            release = target.get("/v1/metadata/version")["version"]
+            if release != __version__ and release.startswith("0.2."):
+                reason = f"release {release} would purge soft-deleted versions; upgrade the node"
+                raise CliError(reason, REFUSED)
+        previous = _own_setting(target, path)
+        target.put(f"{path}?force=true", {"mode": "IMPORT"})
+        self._importing.add(subject)
+        # IMPORT is what an interrupted run leaves behind.
+        if previous is None or previous["mode"] == "IMPORT":
+            self.callback(target.delete, path)
+        else:
+            self.callback(target.put, path, previous)
+
+
+def _key(schema: Schema) -> tuple[str, int]:
+    return schema["subject"], schema["version"]
+
+
+def _versions_path(subject: str) -> str:
+    return f"/subjects/{quote(subject, safe='')}/versions"
+
+
 def _all(registry: AdminApi, prefix: str) -> Iterator[Schema]:
     """Every version, deleted ones too: records may need them."""
-    for subject in registry.get("/subjects", subjectPrefix=f":*:{prefix}", deleted=True):
-        at = f"/subjects/{quote(subject, safe='')}/versions"
-        for version in registry.get(at, deleted=True):
-            yield registry.get(f"{at}/{version}", deleted=True)
+    subjects = registry.get("/subjects", subjectPrefix=f":*:{prefix}", deleted=True)
+    live_subjects = set(registry.get("/subjects", subjectPrefix=f":*:{prefix}"))
+    for subject in subjects:
+        path = _versions_path(subject)
+        versions = registry.get(path, deleted=True)
+        # Not every registry marks a soft-deleted version in its response.
+        live = set(registry.get(path)) if subject in live_subjects else set()
+        for version in versions:
+            schema = registry.get(f"{path}/{version}", deleted=True)
+            # An alias answers with the versions of its target.
+            is_deleted = version not in live and schema["subject"] == subject
+            yield {**schema, "deleted": True} if is_deleted else schema
 
 
 def _in_order(schemas: list[Schema]) -> Iterator[Schema]:
@@ -75,7 +142,8 @@ def _in_order(schemas: list[Schema]) -> Iterator[Schema]:
         schema = waiting.pop(key, None)
         if schema is not None:
             for reference in schema.get("references") or ():
-                yield from take((reference["subject"], reference["version"]))
+                subject = names.relative_to(schema["subject"], reference["subject"])
+                yield from take((subject, reference["version"]))
             yield schema
 
     for schema in schemas:
@@ -86,12 +154,18 @@ def _levels(source: AdminApi, subjects: set[str]) -> dict[str, Schema]:
     """What was set for single subjects."""
     found = {}
     for subject in subjects:
-        try:
-            config = source.get(f"/config/{quote(subject, safe='')}")
-        except CliError as error:
-            # a subject without its own is refused
-            if error.status != REFUSED:
-                raise
-            continue
-        found[subject] = {"compatibility": config.pop("compatibilityLevel", None), **config}
+        config = _own_setting(source, f"/config/{quote(subject, safe='')}")
+        if config is not None:
+            found[subject] = {"compatibility": config.pop("compatibilityLevel", None), **config}
     return found
+
+
+def _own_setting(registry: AdminApi, path: str) -> Schema | None:
+    """Return a subject's configuration or mode, or None if it inherits it."""
+    try:
+        setting: Schema = registry.get(path)
+    except CliError as error:
+        if error.status != REFUSED:
+            raise
+        return None
+    return setting
