@@ -69,3 +69,17 @@ def test_other_subjects_can_be_written_while_a_job_is_pending(monkeypatch):
     monkeypatch.setattr(workers, "run", run_after_another_write)
     asyncio.run(scenario())
     assert {"canonicalize", "validate", "compare"} <= set(jobs)
+
+
+def test_writer_waits_for_the_uncommitted_record_of_another_node():
+    class SlowCommit(InMemoryEngine):
+        commit = None
+
+        async def call(self, operation, arguments=None):
+            if operation == "schema_append":
+                self.commit = self.commit or asyncio.create_task(asyncio.sleep(0.5))
+                if not self.commit.done():
+                    return {"appended": False}
+            return await super().call(operation, arguments)
+
+    assert asyncio.run(register(Registry(SlowCommit(feature_level=3)), "a", '"int"')).id == 1

@@ -33,6 +33,7 @@ log = logging.getLogger(__name__)
 LOOK_EVERY_S = 2.0
 PATIENCE_S = 10.0
 PAUSE_S = 0.1
+BACKOFF_S = 0.005
 # What others wrote first, so often in a row, is no chance any more.
 ATTEMPTS_MAX = 50
 # A batch of records must fit into `max.message.bytes` of most clusters.
@@ -142,8 +143,13 @@ class SharedLog(Generic[S]):
         `too_large` make.
         """
         async with self._line:
-            for _ in range(ATTEMPTS_MAX):
+            end = None
+            for attempt in range(ATTEMPTS_MAX):
                 await self.catch_up()
+                if self.next == end:
+                    # The record that won is not committed yet, so an immediate retry would fail.
+                    await asyncio.sleep(attempt * BACKOFF_S)
+                    await self.catch_up()
                 end = self.next
                 changes, answer = await decide(self.state)
                 if not changes or await self._write(end, changes):
