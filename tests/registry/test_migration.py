@@ -86,6 +86,12 @@ def test_schema_normalized_by_release_0_2_is_found(registry, mirror, name):
     assert registry.call("POST", f"/subjects/{name}/versions?normalize=true", body)["id"] == 7
 
 
+def test_metadata_inherited_under_release_0_2_does_not_hide_a_schema(registry, mirror, name):
+    mirror(name, '"int"', metadata={"sensitive": ["a"]})
+    body = {"schema": '"int"', "metadata": {}}
+    assert registry.call("POST", f"/subjects/{name}", body)["id"] == 7
+
+
 def test_options_dropped_by_release_0_2_are_ignored_only_for_its_records(registry, mirror, name):
     text = (
         'import "google/protobuf/descriptor.proto"; message M { %s }'

@@ -142,9 +142,15 @@ class Submission:
     async def find_legacy(self, versions: list[Version]) -> Version | None:
         """Return the version that release 0.2 stored for this request.
 
-        That release dropped `enableAt` and the Protobuf options that a file defines itself.
+        That release dropped `enableAt` and the Protobuf options that a file defines itself. It
+        also treated empty metadata and rule sets as omitted.
         """
-        keys = {c.key(ignore_enable_at=True) for c in (self.own_contract, self.contract)}
+        metadata, rules = self.own_contract
+        if self._latest is not None:
+            metadata = metadata or self._latest.content.metadata
+            rules = rules or self._latest.content.rules
+        inherited = Contract(metadata, rules).with_settings(self.state, self.subject)
+        keys = {contract.key(ignore_enable_at=True) for contract in (self.own_contract, inherited)}
         candidates = [v for v in reversed(versions) if v.is_legacy and self._matches(v, keys)]
         return self._by_text(candidates, [(await self.canonical()).legacy_text])
 
