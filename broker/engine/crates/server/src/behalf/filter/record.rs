@@ -2,6 +2,7 @@
 
 use std::cell::OnceCell;
 
+use serde::de::IgnoredAny;
 use serde_json::Value;
 
 use super::{Number, Part, Step, Unreadable};
@@ -9,6 +10,9 @@ use super::{Number, Part, Step, Unreadable};
 /// The first byte, and the schema's id behind it, of what a schema registry's clients write.
 const MAGIC: u8 = 0;
 const HEAD_BYTES: usize = 5;
+/// Headers that name the schema instead.
+const KEY_HEADER: &str = "__key_schema_id";
+const VALUE_HEADER: &str = "__value_schema_id";
 
 /// A record that is looked at.
 pub(in crate::behalf) struct Looked<'r> {
@@ -72,8 +76,10 @@ impl<'r> Looked<'r> {
         Ok(match part {
             Part::Key(steps) if steps.is_empty() => whole(self.key),
             Part::Value(steps) if steps.is_empty() => whole(self.value),
-            Part::Key(steps) => walk(read(self.key, &self.key_read)?, steps),
-            Part::Value(steps) => walk(read(self.value, &self.value_read)?, steps),
+            Part::Key(steps) => walk(self.read(self.key, KEY_HEADER, &self.key_read)?, steps),
+            Part::Value(steps) => {
+                walk(self.read(self.value, VALUE_HEADER, &self.value_read)?, steps)
+            }
             Part::Header(name) => {
                 let found = self.headers.iter().rev().find(|(known, _)| known == name);
                 found.map_or(Data::Absent, |(_, value)| whole(*value))
@@ -90,22 +96,32 @@ impl<'r> Looked<'r> {
             }
         })
     }
-}
 
-/// The JSON in a key or value: as it is, behind a schema's id, or as somebody else has read it.
-fn read<'c>(
-    data: Option<&[u8]>,
-    cell: &'c OnceCell<Option<Value>>,
-) -> Result<Option<&'c Value>, Unreadable> {
-    if let Some(known) = cell.get() {
-        return Ok(known.as_ref());
+    /// The JSON in a key or value: parsed here, or decoded by the console and put into `cell`.
+    fn read<'c>(
+        &self,
+        data: Option<&[u8]>,
+        schema_header: &str,
+        cell: &'c OnceCell<Option<Value>>,
+    ) -> Result<Option<&'c Value>, Unreadable> {
+        if let Some(known) = cell.get() {
+            return Ok(known.as_ref());
+        }
+        let Some(data) = data else { return Ok(None) };
+        // Only containers have fields, and short Avro data can look like a JSON scalar.
+        let parsed = serde_json::from_slice::<Value>(json_in(data)).ok();
+        let parsed = parsed.filter(|value| value.is_object() || value.is_array());
+        if parsed.is_none() {
+            let has_header = self.headers.iter().any(|(name, _)| *name == schema_header);
+            // `Value` cannot hold all valid JSON: unpaired surrogates, 1e400, deep nesting.
+            let is_container = matches!(data.trim_ascii_start().first(), Some(b'{' | b'['))
+                && serde_json::from_slice::<IgnoredAny>(data).is_ok();
+            if has_header || is_container || schema(data).is_some() {
+                return Err(Unreadable);
+            }
+        }
+        Ok(cell.get_or_init(|| parsed).as_ref())
     }
-    let Some(data) = data else { return Ok(None) };
-    let found = serde_json::from_slice(json_in(data)).ok();
-    if found.is_none() && schema(data).is_some() {
-        return Err(Unreadable);
-    }
-    Ok(cell.get_or_init(|| found).as_ref())
 }
 
 fn walk<'v>(value: Option<&'v Value>, steps: &[Step]) -> Data<'v> {
