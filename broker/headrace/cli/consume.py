@@ -1,6 +1,5 @@
 """`headrace topic consume`: records on standard output."""
 
-import json
 import sys
 import time
 from functools import partial
@@ -13,6 +12,7 @@ from headrace.cli.kafka import Session, text_of
 from headrace.cli.options import BrokersOption, Format, FormatOption, TimeoutOption
 from headrace.cli.output import note
 from headrace.cli.registry import RegistryOption
+from headrace.codec import exactjson, wire
 
 if TYPE_CHECKING:
     from headrace.cli.schemacodec import Codec
@@ -237,11 +237,11 @@ class _Reading:
         self.seen += 1
         key, value = message.key(), message.value()
         if self.codec is not None:
-            headers = dict(message.headers() or ())
-            key = self.codec.decoded(key, headers.get("__key_schema_id"))
-            value = self.codec.decoded(value, headers.get("__value_schema_id"))
+            topic, headers = message.topic(), dict(message.headers() or ())
+            key = self.codec.decoded(key, headers.get(wire.HEADERS["key"]), f"{topic}-key")
+            value = self.codec.decoded(value, headers.get(wire.HEADERS["value"]), f"{topic}-value")
         if self.form is Format.JSON:
-            print(json.dumps(_as_json(message, key, value), ensure_ascii=False), flush=True)
+            print(exactjson.dumps(_as_json(message, key, value), exactjson.SPACED), flush=True)
             return
         out = sys.stdout.buffer
         if key is not None:
@@ -254,7 +254,7 @@ def _as_text(value: Any) -> bytes:
     """Bytes as they are; what a schema has made readable as JSON."""
     if value is None or isinstance(value, bytes):
         return value or b""
-    return json.dumps(value.value, ensure_ascii=False).encode()
+    return exactjson.dumps(value.value, exactjson.SPACED).encode()
 
 
 def _shown(value: Any) -> Any:

@@ -22,10 +22,13 @@ from headrace.words import plural
 
 # A line longer than this is not a record: brokers take no batch near this size.
 LINE_MAX_BYTES = 64 * 1024 * 1024
+# librdkafka's default batch.size.
+BATCH_BYTES = 1_000_000
 POLL_SECONDS = 0.2
 # What a last retry may take beyond the delivery timeout.
 FLUSH_EXTRA_S = 5
 TOPIC_ATTEMPTS = 5
+LOOKUP_S = 5
 
 FileOption = Annotated[
     Path | None,
@@ -113,6 +116,8 @@ def produce(
         "compression.type": compression,
         "delivery.timeout.ms": int(timeout * 1000),
         "linger.ms": 5,
+        # The topic's max.message.bytes decides, not the client's default of 1 MB.
+        "message.max.bytes": 2 * LINE_MAX_BYTES,
     }
     parting = _Parting(_unescaped(delimiter), key, tombstones)
     encode = _encoder(schema, registry, timeout) if schema is not None else None
@@ -122,27 +127,64 @@ def produce(
     session = Session(brokers, timeout)
     producer = session.call(lambda: session.producer(**conf))
     _require_topic(session, producer, topic)
+    batch_bytes = _batch_bytes(session, topic)
+    if batch_bytes < BATCH_BYTES:
+        conf["batch.size"] = batch_bytes
+        producer = session.call(lambda: session.producer(**conf))
+        _require_topic(session, producer, topic)
     deliveries = _Deliveries(form)
+    invalid_line = None
     with file.open("rb") if file is not None else sys.stdin.buffer as stream:
-        for line in _lines(stream):
-            record_key, value = parting.split(line)
-            if encode is not None and value is not None:
-                value = encode(value)
-            record = {"key": record_key, "value": value, "on_delivery": deliveries, **fixed}
-            _enqueue(producer, topic, record)
-            if deliveries.first_error is not None:
-                break
-        producer.flush(timeout + FLUSH_EXTRA_S)
-    if form is Format.TEXT:
+        try:
+            for number, record_key, value in _records(stream, parting, encode):
+                report = partial(deliveries, number)
+                record = {"key": record_key, "value": value, "on_delivery": report, **fixed}
+                _enqueue(producer, topic, record)
+                if len(record_key or b"") + len(value or b"") > batch_bytes:
+                    # If the topic rejects it, no later line has been sent.
+                    producer.flush(timeout + FLUSH_EXTRA_S)
+                if deliveries.first_error is not None:
+                    break
+        except CliError as error:
+            invalid_line = error
+    _finish(session, producer, topic, deliveries)
+    if invalid_line is not None:
+        raise invalid_line
+
+
+def _finish(session: Session, producer: Any, topic: str, deliveries: "_Deliveries") -> None:
+    """Wait for outstanding records and report the totals. Raise CliError if some failed."""
+    producer.flush(session.timeout_s + FLUSH_EXTRA_S)
+    if deliveries.form is Format.TEXT:
         delivered = deliveries.delivered
         note(f"{delivered} {plural('record', delivered)} produced to {topic}")
     if deliveries.first_error is not None:
         failed = deliveries.failed
-        why = f"{failed} {plural('record', failed)} not delivered"
+        why = f"line {deliveries.first_line}: {failed} {plural('record', failed)} not delivered"
         session.fail(deliveries.first_error, why)
     if waiting := len(producer):
-        why = f"{waiting} {plural('record', waiting)} not delivered after {timeout:g} s"
+        why = f"{waiting} {plural('record', waiting)} not delivered after {session.timeout_s:g} s"
         raise CliError(why, FAILED)
+
+
+def _batch_bytes(session: Session, topic: str) -> int:
+    """Return a batch size that the topic accepts, if the user may read its configuration."""
+    from confluent_kafka import KafkaException, TopicCollection
+    from confluent_kafka.admin import AclOperation, ConfigResource  # type: ignore[attr-defined]
+
+    admin = session.admin()
+    try:
+        # Checked first, because a denied request would appear in the audit log.
+        description = admin.describe_topics(
+            TopicCollection([topic]), include_authorized_operations=True, request_timeout=LOOKUP_S
+        )[topic].result()
+        if AclOperation.DESCRIBE_CONFIGS not in (description.authorized_operations or ()):
+            return BATCH_BYTES
+        resource = ConfigResource("topic", topic)
+        configs = admin.describe_configs([resource], request_timeout=LOOKUP_S)[resource].result()
+        return max(1, min(BATCH_BYTES, int(configs["max.message.bytes"].value)))
+    except (KafkaException, KeyError):
+        return BATCH_BYTES
 
 
 def _encoder(schema: str, registry: str | None, timeout: float) -> Callable[[bytes], bytes]:
@@ -183,12 +225,20 @@ def _unescaped(delimiter: str) -> bytes:
     return re.sub(rb"\\([tnr0\\]|x[0-9a-fA-F]{2})", byte, os.fsencode(delimiter))
 
 
-def _lines(stream: BinaryIO) -> Iterator[bytes]:
-    """Lines without their end. Raises CliError for one that is too long."""
-    while line := stream.readline(LINE_MAX_BYTES + 1):
+def _records(
+    stream: BinaryIO, parting: _Parting, encode: Callable[[bytes], bytes] | None
+) -> Iterator[tuple[int, bytes | None, bytes | None]]:
+    """Yield the number, key and value of each line. Raise CliError at an invalid line."""
+    for number, line in enumerate(iter(partial(stream.readline, LINE_MAX_BYTES + 1), b""), 1):
         if len(line) > LINE_MAX_BYTES:
-            raise CliError(f"a line is longer than {LINE_MAX_BYTES} bytes")
-        yield line.removesuffix(b"\n").removesuffix(b"\r")
+            raise CliError(f"line {number} is longer than {LINE_MAX_BYTES} bytes")
+        key, value = parting.split(line.removesuffix(b"\n").removesuffix(b"\r"))
+        if encode is not None and value is not None:
+            try:
+                value = encode(value)
+            except ValueError as error:
+                raise CliError(f"line {number}: {error}", USAGE) from error
+        yield number, key, value
 
 
 def _headers(assignments: list[str]) -> list[tuple[str, bytes]]:
@@ -209,12 +259,14 @@ class _Deliveries:
         self.delivered = 0
         self.failed = 0
         self.first_error: Any = None
+        self.first_line = 0
 
-    def __call__(self, error: Any, message: Any) -> None:
+    def __call__(self, line: int, error: Any, message: Any) -> None:
         """confluent-kafka's delivery callback."""
         if error is not None:
             self.failed += 1
-            self.first_error = self.first_error or error
+            if self.first_error is None or line < self.first_line:
+                self.first_error, self.first_line = error, line
             return
         self.delivered += 1
         if self.form is Format.JSON:
@@ -236,11 +288,16 @@ def _require_topic(session: Session, producer: Any, topic: str) -> None:
 
 def _enqueue(producer: Any, topic: str, record: dict[str, Any]) -> None:
     """Hands one record to the producer, waiting while its bounded queue is full."""
+    import confluent_kafka
+
     while True:
         try:
             producer.produce(topic, **record)
         except BufferError:
             producer.poll(POLL_SECONDS)
+        except confluent_kafka.KafkaException as error:
+            record["on_delivery"](error.args[0], None)
+            return
         else:
             producer.poll(0)
             return

@@ -4,22 +4,20 @@ Byte 0, the schema's id in four bytes, then the data; or the data alone, with by
 schema's guid in a header. Protobuf has the message's place in its file before the data.
 """
 
-import json
+import contextlib
 from collections.abc import Callable
 from dataclasses import dataclass
-from functools import cache
+from functools import lru_cache
 from typing import Any
 from urllib.parse import quote
 from uuid import UUID
 
-from headrace.cli.errors import REFUSED, USAGE, CliError
+from headrace.cli.errors import REFUSED, CliError
 from headrace.cli.registry import api
-from headrace.registry.data import decoder, encoder
-from headrace.registry.formats import AVRO, InvalidSchemaError, Referenced, parse
-
-MAGIC = 0
-MAGIC_GUID = 1
-ID_BYTES = 4
+from headrace.codec import wire
+from headrace.codec.serde import Schema, Style
+from headrace.registry import names
+from headrace.registry.formats import AVRO, Referenced, Source
 
 
 @dataclass(frozen=True)
@@ -29,74 +27,65 @@ class Readable:
     value: Any
 
 
-@dataclass(frozen=True)
-class _Schema:
-    """How data of one schema is written and read."""
-
-    id: int
-    writer: Callable[[], Callable[[Any], bytes]]
-    read: Callable[[bytes], Any]
-
-
 class Codec:
     """Writes and reads data by the registry's schemas."""
 
     def __init__(self, registry: str | None, timeout: float) -> None:
         self._api = api(registry, timeout)
-        self._by_path = cache(self._fetch)
+        self._find = lru_cache(maxsize=1024)(self._find_uncached)
 
-    def _fetch(self, path: str) -> _Schema:
-        found = self._api.get(path)
-        type_ = found.get("schemaType") or AVRO
-        parsed = parse(type_, found["schema"], self._references(found))
-        return _Schema(found.get("id", 0), lambda: encoder(type_, parsed), decoder(type_, parsed))
+    def _fetch(self, path: str, **query: Any) -> Schema:
+        response = self._api.get(path, **query)
+        subject = response.get("subject", "")
+        if response.get("references") and not subject:
+            # References are relative to the schema's context.
+            with contextlib.suppress(CliError, IndexError):
+                if path.startswith("/schemas/guids/"):
+                    subject = names.join(self._api.get(f"{path}/ids")[0]["context"], "")
+                else:
+                    subject = self._api.get(f"{path}/subjects", deleted=True, **query)[0]
+        references = self._references(response, subject, set())
+        source = Source(response.get("schemaType") or AVRO, response["schema"], tuple(references))
+        return Schema(response.get("id", 0), source)
 
-    def _references(self, schema: dict[str, Any]) -> list[Referenced]:
-        found: dict[str, Referenced] = {}
-        for one in schema.get("references") or ():
-            at = f"/subjects/{quote(one['subject'], safe='')}/versions/{one['version']}"
-            other = self._api.get(at, deleted=True)
-            found |= {inner.name: inner for inner in self._references(other)}
-            found[one["name"]] = Referenced(one["name"], other["schema"])
-        return list(found.values())
+    def _references(self, schema: dict[str, Any], subject: str, seen: set[str]) -> list[Referenced]:
+        """Fetch references, dependencies first. As in the registry, the first of a name is used."""
+        references = []
+        for reference in schema.get("references") or ():
+            if reference["name"] in seen:
+                continue
+            seen.add(reference["name"])
+            target = names.join(names.split(subject)[0], reference["subject"])
+            path = f"/subjects/{quote(target, safe='')}/versions/{reference['version']}"
+            response = self._api.get(path, deleted=True)
+            references += self._references(response, target, seen)
+            references.append(Referenced(reference["name"], response["schema"]))
+        return references
 
-    def encoder(self, wanted: str) -> Callable[[bytes], bytes]:
-        """Makes records of JSON, by a subject's latest schema or one by its id. Raises CliError."""
-        if wanted.isdecimal():
-            schema, id_ = self._by_path(f"/schemas/ids/{wanted}"), int(wanted)
-        else:
-            schema = self._by_path(f"/subjects/{quote(wanted, safe='')}/versions/latest")
-            id_ = schema.id
-        head = bytes([MAGIC]) + id_.to_bytes(ID_BYTES, "big")
-        write = schema.writer()
-
-        def encoded(line: bytes) -> bytes:
-            try:
-                return head + write(json.loads(line))
-            except (ValueError, InvalidSchemaError) as error:
-                shown = line[:80].decode(errors="replace")
-                raise CliError(f"{shown}: {error}", USAGE) from error
-
-        return encoded
-
-    def decoded(self, data: bytes | None, header: bytes | None) -> Any:
-        """What the data says, or the data itself where it names no schema."""
-        if data is None:
-            return None
-        if header and header[0] == MAGIC_GUID and len(header) > ID_BYTES:
-            path = f"/schemas/guids/{UUID(bytes=header[1:17])}"
-            body = header[17:] + data
-        elif data and data[0] == MAGIC and len(data) > ID_BYTES:
-            path = f"/schemas/ids/{int.from_bytes(data[1:5], 'big')}"
-            body = data[1 + ID_BYTES :]
-        else:
-            return data
+    def _find_uncached(self, identifier: int | UUID, subject: str) -> Schema | None:
         try:
-            return Readable(self._by_path(path).read(body))
+            if not isinstance(identifier, UUID):
+                return self._fetch(f"/schemas/ids/{identifier}", subject=subject)
+            return self._fetch(f"/schemas/guids/{identifier}", subject=subject)
         except CliError as error:
             if error.status != REFUSED:
                 raise
+            return None
+
+    def encoder(self, wanted: str) -> Callable[[bytes], bytes]:
+        """Return the serializer for a schema ID or a subject's latest schema. Raise CliError."""
+        if wanted.isdecimal():
+            return Schema(int(wanted), self._fetch(f"/schemas/ids/{wanted}").source).encode
+        return self._fetch(f"/subjects/{quote(wanted, safe='')}/versions/latest").encode
+
+    def decoded(self, data: bytes | None, header: bytes | None, subject: str) -> Any:
+        """What the data says, or the data itself where it names no schema."""
+        if data is None or (framing := wire.framing(data, header)) is None:
             return data
-        except (ValueError, EOFError, IndexError, KeyError):
-            # it only looked like that
+        if (schema := self._find(framing.schema, subject)) is None:
+            return data
+        try:
+            return Readable(schema.decode(framing.payload(data), Style.CLI))
+        except ValueError:
+            # Other binary data can start with a zero byte too.
             return data

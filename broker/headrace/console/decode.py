@@ -2,30 +2,42 @@
 
 from __future__ import annotations
 
-import json
+import contextlib
 import re
-import secrets
 from base64 import b64decode
 from codecs import getincrementaldecoder
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any
+from functools import lru_cache
+from typing import Any, NamedTuple
 
-from headrace.proxy.errors import ProxyError
-from headrace.proxy.formats import BY_SCHEMA, HEAD_BYTES, MAGIC, NotReadableError
-
-if TYPE_CHECKING:
-    from headrace.proxy.formats import Decoder, Schemas
+from headrace.codec import exactjson
+from headrace.codec.serde import Serialized, Style, Tagged
+from headrace.registry.formats import AVRO, JSON, PROTOBUF
 
 LINE_CHARS = 200
 PAGE_CHARS = 256 * 1024
+PRINTED_CHARS = 16 * PAGE_CHARS
 HEX_BYTES = 16
 HEX_SHOWN = 4096
 ASCII = 128
 # Controls but line ends and tabs; and what turns the direction of text around.
 HIDDEN = re.compile("[\x00-\x08\x0b-\x1f\x7f-\x9f\u200b-\u200f\u2028-\u202e\u2060-\u2069\ufeff]")
-# Numbers with a fraction keep their digits: they travel through JSON as texts with this mark.
-MARK = secrets.token_hex(8)
-MARKED = re.compile(f'"{MARK}([^"]*)"')
+KINDS = {AVRO: "Avro", JSON: "JSON Schema", PROTOBUF: "Protobuf"}
+# The engine's JSON parser stops at 128 levels.
+FILTER_DEPTH_MAX = 100
+
+
+class Part(NamedTuple):
+    """A key, value or header value in base64, with its schema or the reason why it has none."""
+
+    data: str | None
+    serialized: Serialized | None = None
+    note: str = ""
+
+    @property
+    def schema_chars(self) -> int:
+        """The size of its schema."""
+        return self.serialized.schema.source.size_chars if self.serialized else 0
 
 
 @dataclass(frozen=True)
@@ -54,27 +66,8 @@ def visible(text: str) -> str:
     return HIDDEN.sub(lambda found: f"\\u{ord(found[0]):04x}", text)
 
 
-class DoubledError(ValueError):
-    """An object names a field twice: read and written again it would lose one."""
-
-
-def _pairs(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
-    found = dict(pairs)
-    if len(found) < len(pairs):
-        raise DoubledError
-    return found
-
-
-def _written(value: Any, indent: int | None) -> str:
-    """On one line, as short as can be, or laid out."""
-    parts = (",", ":") if indent is None else None
-    return json.dumps(value, ensure_ascii=False, indent=indent, separators=parts, default=str)
-
-
-def as_json(text: str, indent: int | None) -> str:
-    """JSON, laid out anew with every digit kept. Raises ValueError or RecursionError."""
-    value = json.loads(text, parse_float=lambda digits: MARK + digits, object_pairs_hook=_pairs)
-    return MARKED.sub(r"\1", _written(value, indent))
+def _printed(value: Any, *, whole: bool) -> str:
+    return exactjson.dumps(value, exactjson.INDENTED if whole else exactjson.COMPACT)
 
 
 def as_hex(raw: bytes) -> str:
@@ -89,66 +82,92 @@ def as_hex(raw: bytes) -> str:
     return "\n".join(lines)
 
 
-class Reader:
-    """Reads records' data for one request."""
+def show(part: Part, whole: bool) -> Shown:
+    """Describe data for a record's page (`whole`) or for a row of a list."""
+    if part.data is None:
+        return Shown("", "null")
+    raw = b64decode(part.data)
+    if part.serialized is None:
+        return _plain(raw, part.note, whole=whole)
+    try:
+        text = _printed(part.serialized.decode(Style.CONSOLE), whole=whole)
+    except ValueError as error:
+        return _plain(raw, exactjson.escape_surrogates(str(error)), whole=whole)
+    schema = part.serialized.schema
+    return _shortened(text, f"{KINDS[schema.source.type]}, schema {schema.id}", raw, "", whole)
 
-    def __init__(self, schemas: Schemas) -> None:
-        """Schemas that were looked up are remembered."""
-        self._decoders: dict[str, Decoder] = {name: schemas.decoder(name) for name in BY_SCHEMA}
 
-    async def show(self, data: str | None, *, whole: bool = False) -> Shown:
-        """Data in base64."""
-        if data is None:
-            return Shown("", "null")
-        raw = b64decode(data)
-        note = ""
-        if len(raw) >= HEAD_BYTES and raw[0] == MAGIC:
-            found, note = await self._by_schema(data, raw, whole=whole)
-            if found is not None:
-                return found
-        return _plain(raw, note, whole=whole)
+def _shortened(text: str, kind: str, raw: bytes, note: str, whole: bool) -> Shown:
+    limit = PRINTED_CHARS if whole else 4 * LINE_CHARS
+    if whole and len(text) > limit:
+        note = f"the first {limit:,} of {len(text):,} characters"
+    return Shown(visible(text[:limit]), kind, len(raw), note)
 
-    async def value(self, data: str | None) -> Any:
-        """For programs: by its schema, as text, or else its bytes in base64."""
-        if data is None:
-            return None
-        raw = b64decode(data)
-        if len(raw) >= HEAD_BYTES and raw[0] == MAGIC:
-            name, found = await self._decoded(data)
-            if name:
-                return found
+
+def download_line(partition: int, record: list[Any], key: Part, value: Part) -> str:
+    """Return a record as a line of JSON."""
+    fields = {
+        "partition": partition,
+        "offset": record[0],
+        "timestamp": record[1],
+        "key": _exported(key),
+        "value": _exported(value),
+        "headers": [[name, _exported(Part(data))] for name, data in record[4]],
+    }
+    return exactjson.dumps(fields, exactjson.SPACED) + "\n"
+
+
+def _exported(part: Part) -> Any:
+    """Decode data by its schema, or else as text, or else leave it in base64."""
+    if part.serialized is not None:
+        with contextlib.suppress(ValueError):
+            return part.serialized.decode(Style.CONSOLE)
+    try:
+        return None if part.data is None else b64decode(part.data).decode()
+    except UnicodeDecodeError:
+        return {"base64": part.data}
+
+
+def filter_input(partition: int, record: list[Any], key: Part, value: Part, condition: str) -> str:
+    """Return a record with its decoded key and value as JSON, for the engine's filter."""
+    fields = {"partition": partition, "record": record}
+    for name, part in (("key", key), ("value", value)):
         try:
-            return raw.decode()
-        except UnicodeDecodeError:
-            return {"base64": data}
+            if part.serialized is not None:
+                decoded = part.serialized.decode(Style.CONSOLE)
+            else:
+                decoded = exactjson.loads(b64decode(part.data or ""))
+        except ValueError:
+            # Data that names a schema stays undecided; other data simply has no fields.
+            decoded = None if part.serialized or part.note else {}
+        fields[name] = _comparable(decoded, condition, FILTER_DEPTH_MAX)
+    return exactjson.dumps(fields)
 
-    async def decoded(self, data: str | None) -> Any:
-        """What its schema makes of it; None: it names none that can be read."""
-        if data is None or b64decode(data[:4])[:1] != bytes([MAGIC]):
-            return None
-        name, found = await self._decoded(data)
-        return found if name else None
 
-    async def _decoded(self, data: str) -> tuple[str, Any]:
-        """The kind of its schema and what that makes of it; or no kind, and why not."""
-        why = ""
-        for name, decode in self._decoders.items():
-            try:
-                return name, await decode(data)
-            except NotReadableError as error:
-                why = str(error) if ", not " not in str(error) else why
-            except ProxyError as error:
-                return "", error.message
-        return "", why
+def _comparable(value: Any, condition: str, depth: int) -> Any:
+    """Replace what the engine cannot parse, and drop union tags that the condition omits."""
+    if isinstance(value, Tagged):
+        (tag,) = value
+        if not _names_branch(condition, tag):
+            value = value[tag]
+    if isinstance(value, dict):
+        fields = value.items() if depth else ()
+        return {
+            exactjson.escape_surrogates(name): _comparable(item, condition, depth - 1)
+            for name, item in fields
+        }
+    if isinstance(value, list):
+        return [_comparable(item, condition, depth - 1) for item in value] if depth else []
+    if isinstance(value, exactjson.Number | float) or (type(value) is int and abs(value) >= 2**63):
+        # The filter compares numeric strings as numbers.
+        return repr(value)
+    return exactjson.escape_surrogates(value) if isinstance(value, str) else value
 
-    async def _by_schema(self, data: str, raw: bytes, *, whole: bool) -> tuple[Shown | None, str]:
-        name, found = await self._decoded(data)
-        if not name:
-            return None, found
-        kind = "JSON Schema" if name == "jsonschema" else name.capitalize()
-        id_ = int.from_bytes(raw[1:HEAD_BYTES], "big")
-        text = _written(found, 2 if whole else None)
-        return Shown(visible(text), f"{kind}, schema {id_}", len(raw)), ""
+
+@lru_cache(maxsize=1024)
+def _names_branch(condition: str, tag: str) -> bool:
+    """Return whether a step of a path in the condition, such as value.note.string, is the tag."""
+    return re.search(rf"""[.\[]["']?{re.escape(tag)}(?![\w-])""", condition) is not None
 
 
 def _plain(raw: bytes, note: str, *, whole: bool) -> Shown:
@@ -163,10 +182,9 @@ def _plain(raw: bytes, note: str, *, whole: bool) -> Shown:
     if whole and not is_all:
         note = note or f"the first {limit:,} of {len(raw):,} bytes"
     if text[:1] in "{[" and is_all:
-        try:
-            return Shown(visible(as_json(text, 2 if whole else None)), "JSON", len(raw), note)
-        except (ValueError, RecursionError):
-            pass
+        with contextlib.suppress(ValueError):
+            printed = _printed(exactjson.loads_datum(text), whole=whole)
+            return _shortened(printed, "JSON", raw, note, whole)
     if "\x00" in text and not text.isprintable():
         return Shown(as_hex(raw[:HEX_SHOWN]), "hex", len(raw), note)
     return Shown(visible(text), "text", len(raw), note)

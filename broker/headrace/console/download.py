@@ -10,8 +10,8 @@ from headrace.console.scan import Scan, Search
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
 
-    from headrace.console.decode import Reader
     from headrace.console.kafka import Masked
+    from headrace.console.reader import Reader
     from headrace.console.scan import Positions
 
 RECORDS_MAX = 1_000_000
@@ -25,21 +25,13 @@ async def lines(
     search, records, sent = Search(kafka, reader, like), 0, 0
     scan = Scan(onward={place: at for place, at in start.items() if at < end[place]})
     while scan.onward:
-        part = []
-        for row in await search.step(scan, end):
-            offset, timestamp, key, value, headers = row.record
-            told = {
-                "partition": row.place.partition,
-                "offset": offset,
-                "timestamp": timestamp,
-                "key": await reader.value(key),
-                "value": await reader.value(value),
-                "headers": [[name, await reader.value(data)] for name, data in headers],
-            }
-            part.append(json.dumps(told, ensure_ascii=False, default=str) + "\n")
-        records, chunk = records + len(part), "".join(part)
-        sent += len(chunk)
-        yield chunk
-        if records >= RECORDS_MAX or sent >= BYTES_MAX:
-            yield json.dumps({"cut": f"after {records} records: ask for less"}) + "\n"
-            return
+        rows = await search.step(scan, end)
+        while rows:
+            texts = await reader.lines(rows)
+            del rows[: len(texts)]
+            records, chunk = records + len(texts), "".join(texts)
+            sent += len(chunk)
+            yield chunk
+            if records >= RECORDS_MAX or sent >= BYTES_MAX:
+                yield json.dumps({"cut": f"after {records} records: ask for less"}) + "\n"
+                return

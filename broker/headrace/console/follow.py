@@ -13,7 +13,7 @@ from headrace.proxy.positions import METADATA_MAX_AGE_S, recover, with_new_parti
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
 
-    from headrace.console.decode import Reader
+    from headrace.console.reader import Reader
     from headrace.proxy.kafka import Kafka
 
 WAIT_S = 5.0
@@ -53,7 +53,7 @@ async def follow(kafka: Kafka, reader: Reader, places: list[Place]) -> AsyncIter
                 if shown > ROWS_A_SECOND:
                     passed += 1
                     continue
-                key, value = await reader.show(record[2]), await reader.show(record[3])
+                ((key, value),) = await reader.previews([record])
                 yield _event(
                     {
                         "partition": place.partition,

@@ -15,8 +15,8 @@ from headrace.proxy.errors import INVALID, KafkaError, ProxyError
 from headrace.proxy.kafka import Place
 
 if TYPE_CHECKING:
-    from headrace.console.decode import Reader
     from headrace.console.kafka import Masked
+    from headrace.console.reader import Reader
 
 ROWS = 50
 # Of each partition, as long as it takes a schema to say whether they fit.
@@ -78,27 +78,21 @@ class Search:
 
     async def _sure(self, rows: list[Row], unsure: set[tuple[Place, int]]) -> list[Row]:
         """Without those that do not fit once their schemas have been looked up."""
-        asked = [row for row in rows if (row.place, row.offset) in unsure]
-        if not asked:
-            return rows
-        records = [
-            {
-                "partition": row.place.partition,
-                "record": row.record,
-                "key": await self._reader.decoded(row.record[2]),
-                "value": await self._reader.decoded(row.record[3]),
+        pending = [row for row in rows if (row.place, row.offset) in unsure]
+        excluded = set(unsure)
+        while pending:
+            texts = await self._reader.searchable(pending, self._like)
+            records = {
+                (row.place, row.offset): json.loads(text)
+                for row, text in zip(pending, texts, strict=False)
+                if isinstance(text, str)
             }
-            for row in asked
-        ]
-        # Dates and such have no form of their own in JSON.
-        records = json.loads(json.dumps(records, default=str))
-        verdicts = await self._kafka.engine.call(
-            "fitting", {"like": self._like, "records": records}
-        )
-        wrong = {
-            (row.place, row.offset) for row, fits in zip(asked, verdicts, strict=True) if not fits
-        }
-        return [row for row in rows if (row.place, row.offset) not in wrong]
+            del pending[: len(texts)]
+            verdicts = await self._kafka.engine.call(
+                "fitting", {"like": self._like, "records": list(records.values())}
+            )
+            excluded -= {key for key, matches in zip(records, verdicts, strict=True) if matches}
+        return [row for row in rows if (row.place, row.offset) not in excluded]
 
     async def look(
         self, scan: Scan, ranges: dict[Place, tuple[int, int]], *, newest: bool

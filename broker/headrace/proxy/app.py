@@ -17,6 +17,7 @@ from headrace.proxy.routes import consumers, events, topics, v3
 from headrace.registry.errors import RegistryError
 from headrace.web import docs_page
 from headrace.web.app import make_app
+from headrace.workers import WorkerError
 
 if TYPE_CHECKING:
     from fastapi import FastAPI
@@ -51,7 +52,7 @@ def create_app(proxy: Proxy) -> FastAPI:
     app.add_api_route("/docs", _docs, include_in_schema=False)
     for module in (topics, consumers, events, v3):
         app.include_router(module.router)
-    for error in (ProxyError, RegistryError, EngineError, HTTPException, Exception):
+    for error in (ProxyError, RegistryError, EngineError, WorkerError, HTTPException, Exception):
         app.add_exception_handler(error, _refused)
     app.add_exception_handler(RequestValidationError, _invalid)
     return app

@@ -16,7 +16,7 @@ from headrace.proxy.errors import (
     KafkaError,
     ProxyError,
 )
-from headrace.proxy.formats import readable
+from headrace.proxy.formats import Delivery, readable
 from headrace.proxy.kafka import EARLIEST, LATEST, Place
 from headrace.proxy.member import Member
 
@@ -183,8 +183,8 @@ class Consumer:
 
     # -- records --
 
-    async def records(self, timeout_ms: int | None, max_bytes: int) -> list[dict[str, Any]]:
-        """The next records, or none if there are none so long. Raises ProxyError."""
+    async def records(self, timeout_ms: int | None, max_bytes: int) -> list[Delivery]:
+        """The next records as JSON, or none if there are none so long. Raises ProxyError."""
         if self._member is None and not self._is_assigned:
             raise ProxyError(WRONG_STATE, "Consumer is not subscribed to any topics or assigned.")
         limit = self.options.timeout_ms
@@ -198,7 +198,7 @@ class Consumer:
                 if found or time.monotonic() >= until:
                     return found
 
-    async def _fetch(self, until: float, max_bytes: int) -> list[dict[str, Any]]:
+    async def _fetch(self, until: float, max_bytes: int) -> list[Delivery]:
         positions = {place: one.next for place, one in self._positions.items()}
         if self._member is not None and self._member.error is not None:
             raise self._member.error
@@ -223,12 +223,12 @@ class Consumer:
 
     async def _deliver(
         self, responses: list[dict[str, Any]], offsets: dict[Place, int]
-    ) -> list[dict[str, Any]]:
+    ) -> list[Delivery]:
         """Decode the responses to a fetch at `offsets` and advance. Raises ProxyError."""
-        decoded: dict[Place, list[dict[str, Any]]] = {}
+        decoded: dict[Place, list[str]] = {}
         advanced: dict[Place, int] = {}
         out_of_range: list[Place] = []
-        for response in responses:
+        for response in await self._decode(responses):
             place = Place(response["topic"], response["partition"])
             try:
                 if response["error"]:
@@ -238,9 +238,9 @@ class Consumer:
                     elif not error.is_passing:
                         raise error
                     continue
-                async for record in readable(place, response, self._decode):
+                for offset, record in readable(place, response):
                     decoded.setdefault(place, []).append(record)
-                    advanced[place] = record["offset"] + 1
+                    advanced[place] = offset + 1
                 advanced[place] = response["next"]
             except ProxyError:
                 # It is reported once no record precedes it.
@@ -252,8 +252,8 @@ class Consumer:
         return self._advance(offsets, advanced, decoded)
 
     def _advance(
-        self, offsets: dict[Place, int], advanced: dict[Place, int], decoded: dict[Place, list[Any]]
-    ) -> list[Any]:
+        self, offsets: dict[Place, int], advanced: dict[Place, int], decoded: dict[Place, list[str]]
+    ) -> list[Delivery]:
         """Move all positions in one step, so that none passes a record that is not returned."""
         records = []
         for place, offset in advanced.items():
@@ -264,7 +264,7 @@ class Consumer:
             position.next = offset
             if place in decoded:
                 position.returned = offset
-                records += decoded[place]
+                records.append(Delivery(*place, offsets[place], ",".join(decoded[place])))
         return records
 
     # -- positions --

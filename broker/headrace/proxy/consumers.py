@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import json
 import logging
 import re
 import secrets
@@ -33,7 +34,7 @@ if TYPE_CHECKING:
 
     from headrace.node.engine import EngineApi
     from headrace.node.neighbours import Neighbours
-    from headrace.proxy.formats import Decoder
+    from headrace.proxy.formats import Decoder, Delivery
 
 log = logging.getLogger(__name__)
 
@@ -200,7 +201,8 @@ class Consumers:
             consumer.used = time.monotonic()
 
     async def _describe(self, consumer: Consumer, _: Key) -> dict[str, Any]:
-        return {"format": consumer.options.format, "timeout_ms": consumer.options.timeout_ms}
+        options = consumer.options
+        return {"format": options.format, "timeout_ms": options.timeout_ms, "deliveries": True}
 
     async def _delete(self, consumer: Consumer, key: Key) -> None:
         self._here.pop(key, None)
@@ -226,6 +228,13 @@ class Consumers:
     async def _records(
         self, consumer: Consumer, _: Key, timeout_ms: int | None, max_bytes: int
     ) -> list[dict[str, Any]]:
+        """Serve a node of version 0.2, which expects parsed records."""
+        deliveries = await consumer.records(timeout_ms, max_bytes)
+        return [record for each in deliveries for record in json.loads(f"[{each.text}]")]
+
+    async def _deliveries(
+        self, consumer: Consumer, _: Key, timeout_ms: int | None, max_bytes: int
+    ) -> list[Delivery]:
         return await consumer.records(timeout_ms, max_bytes)
 
     async def _commit(

@@ -1,222 +1,291 @@
-"""Records as JSON has them: in base64, as they are, or by a schema of the registry."""
+"""Finds the schemas that requests and records name, and decodes fetched records."""
 
 from __future__ import annotations
 
-import binascii
-import json
-from base64 import b64decode, b64encode
-from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, Protocol
+import asyncio
+from itertools import islice
+from typing import TYPE_CHECKING, Any, NamedTuple
+from uuid import UUID
 
+from headrace import workers
+from headrace.codec import wire
+from headrace.codec.batch import SKIPPED, Call, Converter, Failure, cpu_limit_s
+from headrace.codec.serde import Schema, Serialized, record_name
+from headrace.proxy.envelope import BY_SCHEMA, V3_TYPES, render
 from headrace.proxy.errors import (
+    INVALID,
     INVALID_SCHEMA,
-    NO_KEY_SCHEMA,
-    NO_VALUE_SCHEMA,
+    NOT_REACHABLE,
+    TOO_LARGE,
     UNREADABLE,
     ProxyError,
 )
-from headrace.registry.data import decoder, encoder
+from headrace.registry import names
 from headrace.registry.errors import RegistryError
-from headrace.registry.formats import AVRO, JSON, PROTOBUF
 from headrace.registry.models import SchemaBody
-from headrace.registry.names import DEFAULT
 from headrace.registry.reading import source_of
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Callable
+    from collections.abc import Iterable, Iterator
 
+    from headrace.proxy.envelope import Selector
     from headrace.proxy.kafka import Place
     from headrace.registry.access import Caller
     from headrace.registry.service import Registry
-    from headrace.registry.state import Version
+    from headrace.registry.state import State, Version
 
-# The registry's types, by the names in media types.
-BY_SCHEMA = {"avro": AVRO, "jsonschema": JSON, "protobuf": PROTOBUF}
-MAGIC, HEAD_BYTES = 0, 5
-
-
-class NotReadableError(ValueError):
-    """A record's data is not of this format."""
-
-
-def from_base64(value: Any) -> str:
-    """A value that came in base64. Raises ValueError or TypeError."""
-    if not isinstance(value, str):
-        raise TypeError("binary data is text in base64")
-    try:
-        binascii.a2b_base64(value, strict_mode=True)
-    except (binascii.Error, UnicodeEncodeError) as error:
-        hint = "application/vnd.kafka.json.v2+json takes any JSON"
-        raise ValueError(f"not in base64: {error}; {hint}") from None
-    return value
+# By their position in a record from the engine.
+PARTS = {2: "key", 3: "value"}
+UNAVAILABLE = 503
+NO_REGISTRY = "this node has no schema registry, which the format needs"
+NO_SCHEMA = Failure("it names no schema of the registry")
+CACHED_SCHEMAS_MAX = 256
+HEADER_OVERHEAD_BYTES = 20
+# Records that are prepared in one turn of the event loop.
+SLICE_RECORDS = 2_000
 
 
-def from_json(value: Any) -> str:
-    """Any value, as JSON. Raises ValueError or TypeError."""
-    text = json.dumps(value, ensure_ascii=False, separators=(",", ":"))
-    return b64encode(text.encode()).decode()
+class Delivery(NamedTuple):
+    """A consumer's records of one partition from `offset` on, as comma-separated JSON."""
 
-
-def from_text(value: Any) -> str:
-    """A string as UTF-8. Raises ValueError or TypeError."""
-    if not isinstance(value, str):
-        raise TypeError("a string is text")
-    return b64encode(value.encode()).decode()
-
-
-@dataclass(frozen=True)
-class Named:
-    """What a request says of a schema."""
-
-    id: int | None = None
-    text: str | None = None
-    subject: str | None = None
-    version: int | None = None
-
-
-class Decoder(Protocol):
-    """Reads a record's key or value."""
-
-    async def __call__(self, data: str | None) -> Any:
-        """JSON of base64. Raises NotReadableError."""
+    topic: str
+    partition: int
+    offset: int
+    text: str
 
 
 class Schemas:
-    """Schemas of the registry, as one caller may use them."""
+    """The registry's schemas, with the permissions of one caller."""
 
     def __init__(self, registry: Registry | None, caller: Caller) -> None:
-        """`registry`: none if this node has none."""
+        """`registry` is None if this node has none."""
         self._registry = registry
         self._caller = caller
+        self._found: dict[tuple[str, int | UUID], Schema] = {}
 
-    def _service(self) -> Registry:
+    async def select(self, topic: str, part: str, selector: Selector) -> Schema:
+        """Return the schema for producing a "key" or "value". Raise ProxyError or WorkerError."""
         if self._registry is None:
-            why = "this node has no schema registry, which the format needs"
-            raise ProxyError(INVALID_SCHEMA, why)
-        return self._registry
-
-    async def encoder(
-        self, name: str, topic: str, named: Named, *, is_key: bool
-    ) -> tuple[int, Callable[[Any], str]]:
-        """The id of a schema, and what writes by it. Raises ProxyError."""
-        registry = self._service()
-        subject = named.subject or f"{topic}-{'key' if is_key else 'value'}"
+            raise ProxyError(INVALID_SCHEMA, NO_REGISTRY)
         try:
-            version = await self._version(registry, BY_SCHEMA[name], subject, named)
-            if version is None:
-                missing = NO_KEY_SCHEMA if is_key else NO_VALUE_SCHEMA
-                part = "Keys" if is_key else "Values"
-                raise ProxyError(missing, f"{part} need a schema or the id of one.")
-            if version.content.type != BY_SCHEMA[name]:
-                why = f"schema {version.id} is {version.content.type}, not {BY_SCHEMA[name]}"
-                raise ProxyError(INVALID_SCHEMA, why)
-            state = registry.log.state
-            write = encoder(version.content.type, source_of(state, version).parse())
+            version = await self._version(self._registry, topic, part, selector)
+            source = source_of(self._registry.log.state, version)
         except RegistryError as error:
-            raise _refused(error) from error
-        head = bytes([MAGIC]) + version.id.to_bytes(HEAD_BYTES - 1, "big")
-        return version.id, lambda value: b64encode(head + write(value)).decode()
+            code = error.code if error.status in {401, 403, UNAVAILABLE} else INVALID_SCHEMA
+            raise ProxyError(code, error.message) from error
+        if selector.format and source.type != BY_SCHEMA[selector.format]:
+            why = f"schema {version.id} is {source.type}, not {BY_SCHEMA[selector.format]}"
+            raise ProxyError(INVALID_SCHEMA, why)
+        return Schema(version.id, source)
 
     async def _version(
-        self, registry: Registry, type_: str, subject: str, named: Named
-    ) -> Version | None:
-        if named.text is not None:
+        self, registry: Registry, topic: str, part: str, selector: Selector
+    ) -> Version:
+        subject = names.normal(selector.subject or f"{topic}-{part}")
+        if selector.text is not None:
             await self._caller.check("write", subject)
-            body = SchemaBody(schema=named.text, schemaType=type_)
+            schema_type = BY_SCHEMA.get(selector.format)
+            if schema_type is None:
+                schema_type = (await self._latest(registry, part, subject)).content.type
+            body = SchemaBody(schema=selector.text, schemaType=schema_type)
             return await registry.register(subject, body, normalize=False)
-        if named.id is not None:
-            return await self._by_id(registry, named.id)
-        if named.version is not None or named.subject is not None:
-            await self._caller.check("read", subject)
-            wanted = "latest" if named.version is None else str(named.version)
-            return registry.version(await registry.state(), subject, wanted)
-        return None
+        if selector.id is not None:
+            return await self._registered(registry, topic, subject, selector.id)
+        if selector.version is None:
+            return await self._latest(registry, part, subject)
+        await self._caller.check("read", subject)
+        return registry.version(await registry.state(), subject, str(selector.version))
 
-    async def latest(self, topic: str, named: Named, *, is_key: bool) -> Version | None:
-        """The latest schema of a topic's subject, if it has one. Raises ProxyError."""
-        registry = self._service()
-        subject = named.subject or f"{topic}-{'key' if is_key else 'value'}"
-        try:
-            await self._caller.check("read", subject)
-            return (await registry.state()).latest(subject)
-        except RegistryError as error:
-            raise _refused(error) from error
+    async def _latest(self, registry: Registry, part: str, subject: str) -> Version:
+        await self._caller.check("read", subject)
+        latest = (await registry.state()).latest(subject)
+        if latest is None:
+            hint = f"send type ({V3_TYPES}) and, for the last three, a schema"
+            raise ProxyError(INVALID, f"{part}: subject {subject} has no schema; {hint}")
+        return latest
 
-    async def _by_id(self, registry: Registry, id_: int) -> Version:
-        _, found = await self._caller.holders(
-            registry, id_, lambda state: state.holders(DEFAULT, id_)
+    async def _registered(
+        self, registry: Registry, topic: str, subject: str, schema_id: int
+    ) -> Version:
+        """Return the schema with this ID if a subject name strategy connects it to the topic."""
+        state, (version, *_) = await self._caller.holders(
+            registry, schema_id, lambda state: state.holders_for(subject, schema_id)
         )
-        return found[0]
+        subjects = {names.split(subject)[1]}
 
-    def decoder(self, name: str) -> Decoder:
-        """What reads data that names its schema."""
-        known: dict[int, Callable[[bytes], Any]] = {}
+        def is_registered(state: State) -> bool:
+            return any(
+                names.split(holder.subject)[1] in subjects
+                and holder.content.digest == version.content.digest
+                for holder in state.holders_for(subject, schema_id)
+            )
 
-        async def decode(data: str | None) -> Any:
-            if data is None:
-                return None
-            raw = b64decode(data)
-            if len(raw) < HEAD_BYTES or raw[0] != MAGIC:
-                raise NotReadableError("it names no schema of the registry")
-            id_ = int.from_bytes(raw[1:HEAD_BYTES], "big")
-            if id_ not in known:
-                known[id_] = await self._reader(name, id_)
-            try:
-                return known[id_](raw[HEAD_BYTES:])
-            except (ValueError, EOFError, IndexError, KeyError, StopIteration) as error:
-                raise NotReadableError(f"it does not fit schema {id_}: {error}") from error
+        if is_registered(state):
+            return version
+        source = source_of(state, version)
+        limit_s = cpu_limit_s(source.size_chars)
+        if name := await workers.run(record_name, source, key=("topic", topic), cpu_s=limit_s):
+            subjects |= {name, f"{topic}-{name}"}
+        if is_registered(state) or is_registered(await registry.state()):
+            return version
+        why = f"schema {schema_id} is not registered under subject {subject}; register it there"
+        raise ProxyError(INVALID_SCHEMA, why)
 
-        return decode
+    async def find(
+        self, subject: str, identifier: int | UUID, *, catch_up: bool
+    ) -> Schema | Failure | None:
+        """Return the schema with an ID or GUID, why the caller cannot use it, or None if unknown.
 
-    async def _reader(self, name: str, id_: int) -> Callable[[bytes], Any]:
-        registry = self._service()
+        `subject` selects the context of an ID.
+        With `catch_up`, an unknown schema is looked for in the rest of the registry's log.
+        Raise ProxyError if the registry is unavailable.
+        """
+        if (subject, identifier) in self._found:
+            return self._found[subject, identifier]
+        if (registry := self._registry) is None:
+            raise ProxyError(INVALID_SCHEMA, NO_REGISTRY)
+
+        def holders(state: State) -> list[Version]:
+            if not isinstance(identifier, UUID):
+                return state.holders_for(subject, identifier)
+            matches = state.by_guid(identifier.bytes)
+            return [each for context, first in matches for each in state.holders(context, first.id)]
+
         try:
-            version = await self._by_id(registry, id_)
-            content = version.content
-            if content.type != BY_SCHEMA[name]:
-                raise NotReadableError(f"schema {id_} is {content.type}, not {BY_SCHEMA[name]}")
-            state = registry.log.state
-            return decoder(content.type, source_of(state, version).parse(), tagged=True)
+            versions = holders(registry.log.state)
+            # The same ID in another context may be a different schema.
+            contexts = {names.split(version.subject)[0] for version in versions}
+            if catch_up and names.DEFAULT not in contexts:
+                versions = holders(await registry.state())
+            if not versions:
+                return None
+            state, versions = await self._caller.holders(registry, versions[0].id, holders)
+            schema = Schema(versions[0].id, source_of(state, versions[0]))
         except RegistryError as error:
-            raise NotReadableError(error.message) from error
+            if error.status == UNAVAILABLE:
+                raise ProxyError(error.code, error.message) from error
+            return Failure(error.message)
+        if len(self._found) >= CACHED_SCHEMAS_MAX:
+            self._found.clear()
+        self._found[subject, identifier] = schema
+        return schema
 
 
-def _refused(error: RegistryError) -> ProxyError:
-    """The registry's no in the proxy's numbers."""
-    if error.status in {401, 403, 503}:
-        return ProxyError(error.code, error.message)
-    return ProxyError(INVALID_SCHEMA, error.message)
+class Lookup:
+    """Finds the schemas of one fetch's records, however many unknown IDs they name."""
+
+    def __init__(self, schemas: Schemas) -> None:
+        self._schemas = schemas
+        self._results: dict[tuple[str, int | UUID], Schema | Failure] = {}
+        self._has_caught_up = False
+
+    async def attach(
+        self, topic: str, record: list[Any], column: int
+    ) -> Serialized | Failure | None:
+        """Return a record's key or value with its schema; None if it is null. Raise ProxyError."""
+        if (data := record[column]) is None:
+            return None
+        framing = wire.framing_of_base64(data, record[4], wire.HEADERS[PARTS[column]])
+        if framing is None:
+            return NO_SCHEMA
+        key = (f"{topic}-{PARTS[column]}", framing.schema)
+        schema = self._results.get(key) or await self._schemas.find(
+            *key, catch_up=not self._has_caught_up
+        )
+        if schema is None:
+            self._has_caught_up = True
+            return Failure(f"Schema {framing.schema} not found")
+        self._results[key] = schema
+        return schema if isinstance(schema, Failure) else Serialized(data, framing, schema)
 
 
-async def as_base64(data: str | None) -> Any:
-    """Data as it travels."""
-    return data
+class Decoder:
+    """Converts fetched records to the JSON of one embedded format."""
+
+    def __init__(self, schemas: Schemas, form: str) -> None:
+        self._schemas = schemas
+        self._form = form
+
+    async def __call__(self, responses: list[dict[str, Any]]) -> list[dict[str, Any]]:
+        """Return fetch responses whose records are pairs of an offset and JSON text or a Failure.
+
+        A response is shortened if decoding exceeds a request's budget. Raise ProxyError.
+        """
+        if self._form == "binary":
+            return [response | {"records": await _as_base64(response)} for response in responses]
+        decoded = [response | {"records": []} for response in responses]
+        converter = Converter(responses[0]["topic"] if responses else "")
+        lookup = Lookup(self._schemas)
+        pending = _interleaved(responses)
+        while records := list(islice(pending, SLICE_RECORDS)):
+            calls = [
+                await self._call(responses[index], record, lookup) for index, record in records
+            ]
+            try:
+                results = await converter.map(render, calls)
+            except workers.BusyError as error:
+                raise worker_error(error) from error
+            for (index, record), result in zip(records, results, strict=True):
+                if result is not SKIPPED:
+                    decoded[index]["records"].append((record[0], result))
+            if results[-1] is SKIPPED:
+                break
+        for before, after in zip(responses, decoded, strict=True):
+            if (count := len(after["records"])) < len(before["records"]):
+                after.update(next=before["records"][count][0], damage=None)
+        return decoded
+
+    async def _call(self, response: dict[str, Any], record: list[Any], lookup: Lookup) -> Call:
+        size, schema_chars = record_size(record), 0
+        if schema_type := BY_SCHEMA.get(self._form):
+            record = list(record)
+            for column in PARTS:
+                data = record[column] = await lookup.attach(response["topic"], record, column)
+                if isinstance(data, Serialized):
+                    schema_id, source = data.schema
+                    schema_chars += source.size_chars
+                    if source.type != schema_type:
+                        why = f"schema {schema_id} is {source.type}, not {schema_type}"
+                        record[column] = Failure(why)
+        arguments = (self._form, response["topic"], response["partition"], record)
+        return Call(arguments, size, schema_chars)
 
 
-async def as_json(data: str | None) -> Any:
-    """Data that is JSON. Raises NotReadableError."""
-    if data is None:
-        return None
-    try:
-        return json.loads(b64decode(data))
-    except (ValueError, RecursionError) as error:
-        raise NotReadableError(f"it is no JSON: {error}") from error
+async def _as_base64(response: dict[str, Any]) -> list[tuple[int, str]]:
+    """Render records in slices. Their data is only copied, so a worker would save nothing."""
+    topic, partition, size, rendered = response["topic"], response["partition"], 0, []
+    for record in response["records"]:
+        rendered.append((record[0], render("binary", topic, partition, record)))
+        size += 1 + len(record[4])
+        if size > SLICE_RECORDS:
+            size = 0
+            await asyncio.sleep(0)
+    return rendered
 
 
-async def shown(place: Place, record: list[Any], decode: Decoder) -> dict[str, Any]:
-    """A record as clients get it. Raises NotReadableError."""
-    offset, timestamp, key, value, headers = record
-    found = {
-        "topic": place.topic,
-        "key": await decode(key),
-        "value": await decode(value),
-        "partition": place.partition,
-        "offset": offset,
-        "timestamp": timestamp,
-    }
-    if headers:
-        found["headers"] = [{"key": name, "value": data} for name, data in headers]
-    return found
+def record_size(record: list[Any]) -> int:
+    """Return roughly how many bytes a fetched record takes as JSON."""
+    _, _, key, value, headers = record
+    size = len(key or "") + len(value or "")
+    for name, data in headers:
+        size += len(name) + len(data or "") + HEADER_OVERHEAD_BYTES
+    return size
+
+
+def _interleaved(responses: list[dict[str, Any]]) -> Iterator[tuple[int, list[Any]]]:
+    """Yield records with their response's index, in turns: no partition uses up the budget."""
+    partitions = list(enumerate(response["records"] for response in responses))
+    position = 0
+    while partitions := [pair for pair in partitions if position < len(pair[1])]:
+        for index, records in partitions:
+            yield index, records[position]
+        position += 1
+
+
+def worker_error(error: workers.WorkerError) -> ProxyError:
+    """Return the response to a request whose job did not complete."""
+    is_final = isinstance(error, workers.LimitError)
+    return ProxyError(TOO_LARGE if is_final else NOT_REACHABLE, str(error))
 
 
 def unreadable(place: Place, offset: int, why: object) -> ProxyError:
@@ -226,15 +295,16 @@ def unreadable(place: Place, offset: int, why: object) -> ProxyError:
     return ProxyError(UNREADABLE, f"{at} cannot be read: {why}; {hint}")
 
 
-async def readable(
-    place: Place, answer: dict[str, Any], decode: Decoder
-) -> AsyncIterator[dict[str, Any]]:
-    """A partition's records. Raises ProxyError at one that cannot be read."""
-    for record in answer["records"]:
-        try:
-            found = await shown(place, record, decode)
-        except NotReadableError as error:
-            raise unreadable(place, record[0], error) from None
-        yield found
-    if answer["damage"]:
-        raise unreadable(place, answer["next"], answer["damage"])
+def readable(place: Place, response: dict[str, Any]) -> Iterator[tuple[int, str]]:
+    """Yield the offsets and JSON of a decoded response. Raise ProxyError at an unreadable one."""
+    for offset, text in response["records"]:
+        if isinstance(text, Failure):
+            raise unreadable(place, offset, text.message)
+        yield offset, text
+    if response["damage"]:
+        raise unreadable(place, response["next"], response["damage"])
+
+
+def json_array(texts: Iterable[str]) -> str:
+    """Join JSON texts into an array."""
+    return f"[{','.join(texts)}]"

@@ -2,49 +2,40 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 from typing import TYPE_CHECKING, Any
 
 from fastapi.responses import Response
 
+from headrace.codec.batch import Call, Converter, Failure
+from headrace.codec.serde import encode_base64
+from headrace.errors import EngineError
+from headrace.proxy.envelope import COLUMNS, parse_v2, unpack
 from headrace.proxy.errors import (
     FAILED,
     FAILED_FOR_NOW,
-    INVALID,
+    NO_KEY_SCHEMA,
     NO_PARTITION,
     NO_TOPIC,
+    NO_VALUE_SCHEMA,
     UNAUTHORIZED,
     UNFIT,
     KafkaError,
     ProxyError,
 )
-from headrace.proxy.formats import BY_SCHEMA, Named, from_base64, from_json
 from headrace.proxy.frame import SENT
-from headrace.proxy.routes import INT_MAX, LONG_MAX, proxy_of, user_of
+from headrace.proxy.routes import proxy_of, user_of
+from headrace.workers import WorkerError
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
-
     from fastapi import Request
 
+    from headrace.codec.serde import Schema
+    from headrace.proxy.envelope import Row
     from headrace.proxy.kafka import User
     from headrace.proxy.service import Proxy
 
-    Encode = Callable[[Any], str]
-
-RECORD = frozenset({"key", "value", "partition", "headers", "timestamp"})
-BODY = frozenset({"records", "key_schema", "key_schema_id", "value_schema", "value_schema_id"})
-
-
-def _no_number(word: str) -> Any:
-    raise ValueError(f"{word} is no JSON")
-
-
-DECODER = json.JSONDecoder(parse_constant=_no_number)
-PLAIN: dict[str, dict[str, Encode]] = {
-    "binary": dict.fromkeys(("key", "value"), from_base64),
-    "json": dict.fromkeys(("key", "value"), from_json),
-}
 # Refusals of the whole request.
 WHOLE = frozenset({UNAUTHORIZED, NO_TOPIC, NO_PARTITION})
 ANY_VALUE: dict[str, Any] = {}
@@ -99,128 +90,103 @@ async def write(
 
     Raises ProxyError if nothing can be written.
     """
-    body = _body(text)
-    ids: dict[str, int | None] = {"key_schema_id": None, "value_schema_id": None}
-    encode: dict[str, Encode] = dict(PLAIN.get(form, {}))
-    if form in BY_SCHEMA:
-        for part in ("key", "value"):
-            encode[part] = from_json
-            if any(record.get(part) is not None for record in body["records"]):
-                named = Named(_number(body, f"{part}_schema_id"), _text(body, f"{part}_schema"))
-                ids[f"{part}_schema_id"], encode[part] = await proxy.schemas(user).encoder(
-                    form, to[0], named, is_key=part == "key"
-                )
-    offsets = await _write(proxy, user, to, body["records"], encode)
-    proxy.counts["records"] += len(offsets)
-    proxy.counts["failed_records"] += sum(one["error_code"] is not None for one in offsets)
-    return json.dumps({"offsets": offsets, **ids}).encode()
-
-
-def _body(text: bytes) -> dict[str, Any]:
-    try:
-        body = DECODER.decode(text.decode(json.detect_encoding(text), "surrogatepass"))
-    except (ValueError, RecursionError) as error:
-        raise ProxyError(400, f"Malformed JSON: {error}") from None
-    if not isinstance(body, dict):
-        raise ProxyError(INVALID, "The body is no object with records.")
-    if unknown := body.keys() - BODY:
-        raise ProxyError(INVALID, f"Unknown: {', '.join(sorted(unknown))}.")
-    records = body.get("records")
-    if not isinstance(records, list) or not records:
-        raise ProxyError(INVALID, "records: a list with at least one record is missing.")
-    for at, record in enumerate(records):
-        if not isinstance(record, dict):
-            raise ProxyError(INVALID, f"records[{at}] is no object.")
-    return body
-
-
-def _number(body: dict[str, Any], name: str) -> int | None:
-    value = body.get(name)
-    if isinstance(value, str) and value.isascii() and value.isdigit():
-        value = int(value)
-    if value is not None and (not isinstance(value, int) or not 0 <= value <= INT_MAX):
-        raise ProxyError(INVALID, f"{name} is no number of a schema.")
-    return value
-
-
-def _text(body: dict[str, Any], name: str) -> str | None:
-    value = body.get(name)
-    if value is not None and not isinstance(value, str):
-        # people paste a schema as it is
-        return json.dumps(value)
-    return value
-
-
-async def _write(
-    proxy: Proxy,
-    user: User,
-    to: tuple[str, int | None],
-    records: list[dict[str, Any]],
-    encode: dict[str, Encode],
-) -> list[dict[str, Any]]:
-    """What became of each record. Raises ProxyError if none could be written for one reason."""
     topic, partition = to
-    ready: list[Any] = []
-    refused: dict[int, str] = {}
-    for at, record in enumerate(records):
-        try:
-            ready.append(_ready(record, partition, encode))
-        except (ValueError, TypeError, RecursionError) as error:
-            refused[at] = str(error)
-    if not ready:
-        raise ProxyError(UNFIT, f"records[0]: {refused[0]}")
-    written = iter(await proxy.together.produce(user, topic, ready))
-    offsets = [
-        _failed(FAILED, refused[at]) if at in refused else _shown(next(written))
-        for at in range(len(records))
-    ]
-    first = offsets[0]
-    # about the caller, the topic or the address, and not about a record
-    if first["error_code"] in WHOLE and all(one == first for one in offsets):
-        raise ProxyError(first["error_code"], f"{topic}: {first['error']}")
-    return offsets
+    converter = Converter(topic)
+    request = await converter.run(parse_v2, text, form, partition)
+    schemas = {}
+    for part, selector in request.selectors.items():
+        if selector.is_latest:
+            code = NO_KEY_SCHEMA if part == "key" else NO_VALUE_SCHEMA
+            raise ProxyError(code, f"{part}_schema or {part}_schema_id is required")
+        schemas[part] = await proxy.schemas(user).select(topic, part, selector)
+    outcome = _Outcome()
+    interruption = None
+    for index, chunk in enumerate(request.chunks):
+        if index:
+            await asyncio.sleep(0)
+        rows = unpack(chunk)
+        if interruption is None:
+            try:
+                valid = await _valid_rows(converter, rows, schemas)
+                outcome.add(rows, await proxy.together.produce(user, topic, valid) if valid else [])
+                continue
+            except (ProxyError, EngineError, WorkerError) as error:
+                if outcome.failed == outcome.records:
+                    raise
+                # Earlier records are stored, so the client needs their offsets.
+                interruption = _failed(FAILED_FOR_NOW, str(error))
+        outcome.add_entries([interruption] * len(rows))
+    outcome.check(topic)
+    proxy.counts["records"] += outcome.records
+    proxy.counts["failed_records"] += outcome.failed
+    key_id, value_id = (schemas[part].id if part in schemas else "null" for part in COLUMNS)
+    ids = f'"key_schema_id": {key_id}, "value_schema_id": {value_id}'
+    return f'{{"offsets": [{", ".join(outcome.texts)}], {ids}}}'.encode()
 
 
-def _ready(record: dict[str, Any], partition: int | None, encode: dict[str, Encode]) -> list[Any]:
-    """A record as the engine takes it. Raises ValueError or TypeError."""
-    if unknown := record.keys() - RECORD:
-        raise ValueError(f"a record has no {', '.join(sorted(unknown))}")
-    key, value = record.get("key"), record.get("value")
-    data: list[Any] = [
-        integer(record.get("partition"), "partition", INT_MAX) if partition is None else partition,
-        None if key is None else encode["key"](key),
-        None if value is None else encode["value"](value),
-    ]
-    headers, timestamp = record.get("headers"), record.get("timestamp")
-    if headers or timestamp is not None:
-        data += [headers_of(headers, "key"), integer(timestamp, "timestamp", LONG_MAX)]
-    return data
+async def serialize(
+    converter: Converter, rows: dict[int, tuple[Row, dict[str, Schema]]]
+) -> dict[int, str]:
+    """Serialize keys and values in place by their schemas. Return the errors by row index."""
+    targets, calls = [], []
+    for index, (row, schemas) in rows.items():
+        for part, schema in schemas.items():
+            if (text := row[COLUMNS[part]]) is not None:
+                targets.append((index, row, part))
+                calls.append(Call((schema, text), len(text), schema.source.size_chars))
+    errors: dict[int, str] = {}
+    results = await converter.map(encode_base64, calls)
+    for (index, row, part), result in zip(targets, results, strict=True):
+        if isinstance(result, Failure):
+            errors.setdefault(index, f"{part}: {result.message}")
+        else:
+            row[COLUMNS[part]] = result
+    return errors
 
 
-def integer(value: Any, name: str, most: int) -> int | None:
-    """A number, also as text. Raises ValueError that names the field."""
-    if isinstance(value, str) and value.isascii() and value.isdigit():
-        value = int(value)
-    if value is None:
-        return None
-    if isinstance(value, bool) or not isinstance(value, int) or not 0 <= value <= most:
-        raise ValueError(f"{name}: {value!r} is no number from 0 to {most}")
-    return value
+async def _valid_rows(
+    converter: Converter, rows: list[Row | str], schemas: dict[str, Schema]
+) -> list[Row]:
+    """Return the rows that can be produced, and replace the others with their errors."""
+    if schemas:
+        pending = {index: (row, schemas) for index, row in enumerate(rows) if isinstance(row, list)}
+        for index, message in (await serialize(converter, pending)).items():
+            rows[index] = message
+    return [row for row in rows if isinstance(row, list)]
 
 
-def headers_of(headers: Any, name: str) -> list[tuple[str, str | None]]:
-    """Headers with their values in base64. Raises ValueError or TypeError."""
-    if headers is None:
-        return []
-    if not isinstance(headers, list):
-        raise TypeError("headers are a list")
-    found = []
-    for header in headers:
-        if not isinstance(header, dict) or not isinstance(header.get(name), str):
-            raise TypeError(f"a header is an object with {name} and value")
-        value = header.get("value")
-        found.append((header[name], None if value is None else from_base64(value)))
-    return found
+class _Outcome:
+    """The `offsets` of a response, printed chunk by chunk."""
+
+    def __init__(self) -> None:
+        self.texts: list[str] = []
+        self.records = 0
+        self.failed = 0
+        self._first: dict[str, Any] = {}
+        self._is_uniform = True
+        self._has_valid_rows = False
+
+    def add(self, rows: list[Row | str], results: list[dict[str, Any]]) -> None:
+        """Add a chunk, given the engine's results for its valid rows."""
+        self._has_valid_rows |= bool(results)
+        produced = map(_shown, results)
+        self.add_entries(
+            [_failed(FAILED, row) if isinstance(row, str) else next(produced) for row in rows]
+        )
+
+    def add_entries(self, entries: list[dict[str, Any]]) -> None:
+        self._first = self._first or entries[0]
+        self._is_uniform &= entries.count(self._first) == len(entries)
+        self.records += len(entries)
+        self.failed += sum(entry["error_code"] is not None for entry in entries)
+        self.texts.append(json.dumps(entries)[1:-1])
+
+    def check(self, topic: str) -> None:
+        """Raise ProxyError if the request failed as a whole."""
+        if not self._has_valid_rows:
+            raise ProxyError(UNFIT, f"records[0]: {self._first['error']}")
+        if self._first["error_code"] in WHOLE and self._is_uniform:
+            raise ProxyError(self._first["error_code"], f"{topic}: {self._first['error']}")
 
 
 def _shown(written: dict[str, Any]) -> dict[str, Any]:

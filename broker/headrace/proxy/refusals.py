@@ -10,7 +10,9 @@ from starlette.responses import JSONResponse, Response
 
 from headrace.errors import DeadlineError, EngineError, UnavailableError
 from headrace.proxy.errors import INVALID, NOT_REACHABLE, ProxyError
+from headrace.proxy.formats import worker_error
 from headrace.registry.errors import RegistryError
+from headrace.workers import WorkerError
 
 log = logging.getLogger(__name__)
 SERVER_ERROR = 500
@@ -26,6 +28,8 @@ def answer(code: int, message: str, headers: Any = None) -> JSONResponse:
 
 def answer_to(error: Exception) -> Response:
     """The answer to a request that has ended like this."""
+    if isinstance(error, WorkerError):
+        error = worker_error(error)
     if isinstance(error, ProxyError):
         again = {"retry-after": str(error.retry_after_s or 1)}
         return answer(error.code, error.message, again if error.status in {429, 503} else None)

@@ -7,8 +7,8 @@ import json
 import time
 from typing import TYPE_CHECKING, Any
 
-import ijson
-
+from headrace.codec.jsonstream import Splitter
+from headrace.proxy.envelope import MALFORMED
 from headrace.proxy.errors import TOO_LARGE, ProxyError
 from headrace.proxy.logins import IDLE_CHECK_S
 
@@ -22,6 +22,8 @@ if TYPE_CHECKING:
 # Records of one connection whose reports are not written yet; more are not read.
 UNDER_WAY = 1_000
 RECORD_MAX_BYTES = 16 << 20
+# Scanned in one turn of the event loop.
+SPLIT_BYTES = 64 << 10
 LONGEST_S = 24 * 3600.0
 HEADERS = [(b"content-type", b"application/json"), (b"x-accel-buffering", b"no")]
 
@@ -31,7 +33,9 @@ Report = dict[str, Any]
 class Reports:
     """Answers each record as soon as it is stored, in the order in which they came."""
 
-    def __init__(self, write: Callable[[list[Any]], Awaitable[list[Report]]], login: Login) -> None:
+    def __init__(
+        self, write: Callable[[list[bytes]], Awaitable[list[Report]]], login: Login
+    ) -> None:
         """`write` produces a list of records in order and returns their reports."""
         self._write = write
         self._login = login
@@ -41,14 +45,19 @@ class Reports:
         """Reads records until the client ends its body, or sends what is no JSON."""
         await send({"type": "http.response.start", "status": 200, "headers": HEADERS})
         try:
-            # One write at a time preserves the order; what arrives during it forms the next one.
-            async for records in _records(lambda: self._receive(receive)):
-                for start in range(0, len(records), UNDER_WAY):
-                    for report in await self._write(records[start : start + UNDER_WAY]):
-                        await _send(send, report)
+            await self._produce(receive, send)
         except ProxyError as error:
             await _send(send, {"error_code": error.code, "message": error.message})
         await send({"type": "http.response.body", "body": b""})
+
+    async def _produce(self, receive: Receive, send: Send) -> None:
+        # One write at a time preserves the order; what arrives during it forms the next one.
+        async for records in _records(lambda: self._receive(receive)):
+            for start in range(0, len(records), UNDER_WAY):
+                for report in await self._write(records[start : start + UNDER_WAY]):
+                    await _send(send, report)
+                    if report["error_code"] == MALFORMED:
+                        return
 
     async def _receive(self, receive: Receive) -> Message:
         """Wait for more of the body. Raises ProxyError once the login or the stream has expired."""
@@ -70,26 +79,21 @@ async def _send(send: Send, report: Report) -> None:
     await send({"type": "http.response.body", "body": body, "more_body": True})
 
 
-async def _records(receive: Receive) -> AsyncIterator[list[Any]]:
-    """Yield the records that each chunk completes. Raises ProxyError at malformed input."""
-    records = ijson.sendable_list()
-    parser = ijson.items_coro(records, "", multiple_values=True, use_float=True)
-    more, size = True, 0
+async def _records(receive: Receive) -> AsyncIterator[list[bytes]]:
+    """Yield the records that each chunk completes. Raises ProxyError if one is too large."""
+    splitter, more, is_empty = Splitter(), True, True
     while more:
         message = await receive()
         if message["type"] == "http.disconnect":
             return
         body, more = message.get("body", b""), message.get("more_body", False)
-        try:
-            if body:
-                parser.send(body)
-            if not more:
-                parser.close()
-        except ijson.JSONError as error:
+        for start in range(0, len(body) or 1, SPLIT_BYTES):
+            end = start + SPLIT_BYTES
+            records = splitter.feed(body[start:end], is_last=not more and end >= len(body))
+            is_empty = is_empty and not records
             yield records
-            raise ProxyError(400, f"Malformed JSON: {error}".strip()) from None
-        size = 0 if records else size + len(body)
-        if size > RECORD_MAX_BYTES:
-            raise ProxyError(TOO_LARGE, f"a record has at most {RECORD_MAX_BYTES} bytes")
-        yield records
-        records.clear()
+            if len(splitter.pending) > RECORD_MAX_BYTES:
+                raise ProxyError(TOO_LARGE, f"a record has at most {RECORD_MAX_BYTES} bytes")
+            await asyncio.sleep(0)
+    if is_empty:
+        raise ProxyError(MALFORMED, "Malformed JSON: the body is empty")

@@ -7,7 +7,7 @@ from collections import Counter
 from typing import TYPE_CHECKING
 
 from headrace.proxy.consumers import Consumers
-from headrace.proxy.formats import Schemas, as_base64, as_json
+from headrace.proxy.formats import Decoder, Schemas
 from headrace.proxy.singleflight import SingleFlight
 from headrace.proxy.tails import Tails
 from headrace.proxy.together import Together
@@ -16,7 +16,6 @@ from headrace.registry.access import Caller
 if TYPE_CHECKING:
     from headrace.node.engine import EngineApi
     from headrace.node.neighbours import Neighbours
-    from headrace.proxy.formats import Decoder
     from headrace.proxy.kafka import User
     from headrace.registry.service import Registry
     from headrace.settings.addresses import ProxyListener
@@ -55,6 +54,4 @@ class Proxy:
 
     def decoder(self, user: User, name: str) -> Decoder:
         """What reads a format for a user."""
-        if name in {"binary", "json"}:
-            return as_base64 if name == "binary" else as_json
-        return self.schemas(user).decoder(name)
+        return Decoder(self.schemas(user), name)

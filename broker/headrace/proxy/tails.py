@@ -3,18 +3,18 @@
 from __future__ import annotations
 
 import asyncio
-import json
 from typing import TYPE_CHECKING, Any
 
+from headrace.codec.batch import Failure
+from headrace.codec.exactjson import dumps
 from headrace.proxy.errors import ProxyError
 from headrace.proxy.eventids import ids_for, to_id
-from headrace.proxy.formats import NotReadableError, shown
 from headrace.proxy.kafka import Kafka, Place
 from headrace.proxy.positions import recover
 from headrace.proxy.singleflight import SingleFlight
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Callable
+    from collections.abc import Callable, Iterator
 
     from headrace.node.engine import EngineApi
     from headrace.proxy.formats import Decoder
@@ -31,7 +31,10 @@ FIELD_BYTES = 128
 
 def event(data: Any, event_id: str, name: str = "") -> bytes:
     """An event as browsers read it."""
-    text = json.dumps(data, ensure_ascii=False, separators=(",", ":"))
+    return _frame(dumps(data), event_id, name)
+
+
+def _frame(text: str, event_id: str, name: str = "") -> bytes:
     lines = [f"event: {name}"] if name else []
     return "\n".join([*lines, f"id: {event_id}", f"data: {text}", "", ""]).encode()
 
@@ -60,30 +63,28 @@ class Tails:
             before, wait_s=FETCH_S, max_bytes=FETCH_BYTES, max_records=max_records
         )
         positions = before | await recover(kafka, responses)
-        events = []
-        for response in responses:
+        events: list[bytes] = []
+        for response in await decode(responses):
             if response["error"]:
                 continue
             partition = Place(response["topic"], response["partition"])
             id_at = ids_for(positions, partition, compact=compact)
-            events += [text async for text in _events(response, decode, id_at)]
+            events += _events(response, id_at)
             positions[partition] = response["next"]
             # Encoding the ids of a thousand partitions must not block other requests.
             await asyncio.sleep(0)
         return b"".join(events), positions
 
 
-async def _events(
-    response: dict[str, Any], decode: Decoder, id_at: Callable[[int], str]
-) -> AsyncIterator[bytes]:
+def _events(response: dict[str, Any], id_at: Callable[[int], str]) -> Iterator[bytes]:
     """Yield the events of one partition. Raises ProxyError if its next batch is corrupt."""
     place = Place(response["topic"], response["partition"])
     if response["damage"] and not response["records"]:
         raise ProxyError(500, f"{place.topic}-{place.partition}: {response['damage']}")
-    for record in response["records"]:
-        event_id = id_at(record[0] + 1)
-        try:
-            yield event(await shown(place, record, decode), event_id)
-        except NotReadableError as error:
-            known = {"topic": place.topic, "partition": place.partition, "offset": record[0]}
-            yield event({**known, "message": str(error)}, event_id, "unreadable")
+    for offset, text in response["records"]:
+        event_id = id_at(offset + 1)
+        if isinstance(text, Failure):
+            known = {"topic": place.topic, "partition": place.partition, "offset": offset}
+            yield event({**known, "message": text.message}, event_id, "unreadable")
+        else:
+            yield _frame(text, event_id)

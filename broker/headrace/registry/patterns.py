@@ -28,9 +28,17 @@ OUTSIDE_CLASS = {
 }
 
 
-def search(pattern: str, text: str) -> bool:
-    """Return whether the pattern matches anywhere in the text. Raise ValueError if it's invalid."""
-    return _compile(pattern).search(text) is not None
+def search(pattern: str, text: str, cpu_s: float | None = None) -> bool:
+    """Return whether the pattern matches anywhere in the text.
+
+    Raises:
+        ValueError: The pattern is invalid, or matching took more than `cpu_s` of CPU time.
+    """
+    try:
+        return _compile(pattern).search(text, timeout=cpu_s) is not None
+    except TimeoutError:
+        why = f"matching the pattern {pattern[:100]!r} exceeded {cpu_s} s of CPU time"
+        raise ValueError(why) from None
 
 
 @lru_cache(maxsize=512)

@@ -10,12 +10,12 @@ from starlette.exceptions import HTTPException
 from starlette.responses import Response, StreamingResponse
 from starlette.routing import Route
 
-from headrace.console.decode import Reader
 from headrace.console.download import lines
 from headrace.console.follow import follow
 from headrace.console.look import zone
 from headrace.console.page import OFFSET_MAX, Asked, form_of
 from headrace.console.pages.topics import head_of, known
+from headrace.console.reader import Reader
 from headrace.console.reading import committed
 from headrace.console.scan import ROWS, Positions, Scan, Search, check
 from headrace.proxy.errors import NO_TOPIC, KafkaError, ProxyError
@@ -32,6 +32,10 @@ STARTS = {
     "group": "where a group is",
 }
 WAIT_S = 0.5
+NOT_EDITABLE = (
+    "this record is no text: a form would change it (binary data, carriage returns, or headers "
+    "that do not fit name: value); copy it with a Kafka client or the HTTP proxy's binary format"
+)
 NOT_SHOWN = "this console shows no records (headrace.console.mode)"
 
 
@@ -138,7 +142,7 @@ async def newest_of(asked: Asked, topic: str, like: str, at: str = "") -> Scan |
     first = await asked.kafka.offsets(dict.fromkeys(places, EARLIEST))
     end = await asked.kafka.offsets(dict.fromkeys(places, LATEST))
     onward = {place: offset for place, offset in _cursor(at, topic).items() if place in end}
-    reader = Reader(asked.console.schemas(asked.user))
+    reader = Reader(asked.console.schemas(asked.user), topic)
     return await Search(asked.kafka, reader, like).backward(onward or end, first)
 
 
@@ -147,17 +151,15 @@ async def _records(request: Request) -> Response:
     head = await head_of(asked)
     if asked.console.mode == "no_payloads":
         return asked.show("topic_records.html", **head, why=NOT_SHOWN, starts=STARTS)
-    reader = Reader(asked.console.schemas(asked.user))
+    reader = Reader(asked.console.schemas(asked.user), request.path_params["topic"])
     first: Positions = {}
     end: Positions = {}
     if mistake := await check(asked.kafka, asked.query("q")):
         scan = Scan()
     else:
         scan, first, end = await _scan(asked, reader, head["topic"])
-    rows = [
-        (row, await reader.show(row.record[2]), await reader.show(row.record[3]))
-        for row in scan.rows
-    ]
+    previews = await reader.previews([row.record for row in scan.rows])
+    rows = [(row, *preview) for row, preview in zip(scan.rows, previews, strict=True)]
     return asked.show(
         "topic_records.html",
         **head,
@@ -188,7 +190,7 @@ async def _all(request: Request) -> Response:
     first = await asked.kafka.offsets(dict.fromkeys(places, EARLIEST))
     end = await asked.kafka.offsets(dict.fromkeys(places, LATEST))
     start = await _starts(asked, places, first, end)
-    reader = Reader(asked.console.schemas(asked.user))
+    reader = Reader(asked.console.schemas(asked.user), request.path_params["topic"])
     about = {
         "content-disposition": f'attachment; filename="{name}.ndjson"',
         "content-security-policy": "sandbox",
@@ -217,15 +219,16 @@ async def record_at(asked: Asked, topic: str, partition: int, offset: int) -> li
 async def _record(request: Request) -> Response:
     asked = Asked(request)
     record = await record_at(asked, **request.path_params)
-    reader = Reader(asked.console.schemas(asked.user))
+    reader = Reader(asked.console.schemas(asked.user), request.path_params["topic"])
     parts = request.path_params
-    headers = [(name, await reader.show(value, whole=True)) for name, value in record[4]]
+    key, value, *header_values = await reader.details(record)
+    headers = [(name, shown) for (name, _), shown in zip(record[4], header_values, strict=True)]
     return asked.show(
         "record.html",
         title=f"{parts['topic']}, partition {parts['partition']}, offset {parts['offset']}",
         record=record,
-        key=await reader.show(record[2], whole=True),
-        value=await reader.show(record[3], whole=True),
+        key=key,
+        value=value,
         headers=headers,
         hidden=asked.kafka.hidden(parts["topic"]),
         base=known(parts["topic"]),
@@ -240,7 +243,7 @@ async def _follow(request: Request) -> Response:
     name = request.path_params["topic"]
     (topic,) = await asked.kafka.topics([name])
     places = [Place(name, one["partition_index"]) for one in topic["partitions"]]
-    reader = Reader(asked.console.schemas(asked.user))
+    reader = Reader(asked.console.schemas(asked.user), request.path_params["topic"])
     stream = follow(asked.kafka, reader, places)
     return StreamingResponse(stream, media_type="text/event-stream")
 
@@ -275,15 +278,7 @@ async def _form(request: Request) -> Response:
         if not (partition.isdecimal() and offset.isdecimal()):
             raise HTTPException(400, f"again: {again!r} is no partition and offset, as 0-41800")
         record = await record_at(asked, request.path_params["topic"], int(partition), int(offset))
-        try:
-            key, value = (b64decode(one or "").decode() for one in record[2:4])
-            headers = [f"{name}: {b64decode(data or '').decode()}" for name, data in record[4]]
-        except UnicodeDecodeError as error:
-            raise HTTPException(422, "this record is no text: a form would change it") from error
-        filled = {
-            "key": key, "value": value, "headers": "\n".join(headers),
-            "no_key": record[2] is None, "no_value": record[3] is None,
-        }  # fmt: skip
+        filled = _form_fields(record)
     name = request.path_params["topic"]
     if again and asked.kafka.hidden(name):
         raise HTTPException(
@@ -298,6 +293,22 @@ async def _form(request: Request) -> Response:
         filled=filled,
         may=may,
     )
+
+
+def _form_fields(record: list[Any]) -> dict[str, Any]:
+    """Return the form's content for a record. Raise HTTPException if it would not survive."""
+    try:
+        key, value = (b64decode(data or "").decode() for data in record[2:4])
+        headers = "\n".join(f"{name}: {b64decode(data or '').decode()}" for name, data in record[4])
+        # Browsers replace carriage returns and NUL characters in a text area.
+        text = key + value + headers
+        is_preserved = "\r" not in text and "\0" not in text and _headers(headers) == record[4]
+    except (UnicodeDecodeError, HTTPException):
+        is_preserved = False
+    if not is_preserved:
+        raise HTTPException(422, NOT_EDITABLE)
+    nulls = {"no_key": record[2] is None, "no_value": record[3] is None}
+    return {"key": key, "value": value, "headers": headers, **nulls}
 
 
 def _headers(text: str) -> list[list[str]]:

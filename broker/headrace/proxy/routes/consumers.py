@@ -3,14 +3,16 @@
 from __future__ import annotations
 
 import contextlib
+import json
 from typing import TYPE_CHECKING, Annotated, Any, Literal
 from urllib.parse import quote
 
-from fastapi import APIRouter, Body, Depends, Path, Query, Request
+from fastapi import APIRouter, Body, Depends, Path, Query, Request, Response
 from pydantic import AliasChoices, BeforeValidator, Field
 
 from headrace.proxy.consumer import Options
 from headrace.proxy.errors import INVALID, OTHER_FORMAT, ProxyError
+from headrace.proxy.formats import Delivery, json_array
 from headrace.proxy.frame import WANTED
 from headrace.proxy.kafka import EARLIEST, LATEST
 from headrace.proxy.routes import INT_MAX, LONG_MAX, Authenticated, Model, base_url, proxy_of
@@ -208,7 +210,7 @@ async def assignments(one: One) -> dict[str, list[dict[str, Any]]]:
     return {"partitions": [{"topic": topic, "partition": number} for topic, number in found]}
 
 
-@router.get(f"{INSTANCE}/records", summary="Read records")
+@router.get(f"{INSTANCE}/records", summary="Read records", response_model=list[dict[str, Any]])
 async def records(
     request: Request,
     one: One,
@@ -220,7 +222,7 @@ async def records(
     max_bytes: Annotated[
         int, Query(description="No more than this, but for a first record.", ge=-1, le=LONG_MAX)
     ] = READ_BYTES,
-) -> list[dict[str, Any]]:
+) -> Response:
     """As soon as there are some; an empty list if there are none so long."""
     wanted = request.scope[WANTED]
     about = await one.to("describe")
@@ -228,9 +230,9 @@ async def records(
         why = f"This consumer reads {about['format']}, and the request accepts {wanted}."
         raise ProxyError(OTHER_FORMAT, why)
     most = READ_BYTES if max_bytes < 0 else min(max_bytes, READ_BYTES_MAX)
-    found: list[dict[str, Any]] = await one.to(
-        "records", about["timeout_ms"], timeout_ms=wait_ms, max_bytes=most
-    )
+    action = "deliveries" if about.get("deliveries") else "records"
+    result = await one.to(action, about["timeout_ms"], timeout_ms=wait_ms, max_bytes=most)
+    found = [Delivery(*each) if action == "deliveries" else _delivery(each) for each in result]
     try:
         # The credentials may have been revoked during the long poll.
         await login.verify()
@@ -239,12 +241,18 @@ async def records(
         raise
     if await request.is_disconnected():
         await _rewind(one, found)
-    return found
+    return Response(json_array(each.text for each in found), media_type="application/json")
 
 
-async def _rewind(consumer: Asked, undelivered: list[dict[str, Any]]) -> None:
+def _delivery(record: dict[str, Any]) -> Delivery:
+    """Convert a record from a consumer on a node of version 0.2, where NaN becomes null."""
+    text = json.dumps(json.loads(json.dumps(record), parse_constant=lambda _: None))
+    return Delivery(record["topic"], record["partition"], record["offset"], text)
+
+
+async def _rewind(consumer: Asked, undelivered: list[Delivery]) -> None:
     """Seek back to records that will not reach the client, so that they are not committed."""
-    first = {(row["topic"], row["partition"]): row["offset"] for row in reversed(undelivered)}
+    first = {(row.topic, row.partition): row.offset for row in reversed(undelivered)}
     for partition, offset in first.items():
         # A revoked partition resumes from its committed offset anyway.
         with contextlib.suppress(ProxyError):

@@ -9,7 +9,7 @@ from fastapi.responses import Response
 
 from headrace.proxy import produce
 from headrace.proxy.errors import KafkaError, ProxyError
-from headrace.proxy.formats import readable
+from headrace.proxy.formats import json_array, readable
 from headrace.proxy.frame import WANTED
 from headrace.proxy.kafka import Place
 from headrace.proxy.routes import (
@@ -117,7 +117,11 @@ async def offsets(kafka: AsUser, topic: TopicName, partition: PartitionNumber) -
     return {"beginning_offset": first, "end_offset": end}
 
 
-@router.get("/topics/{topic:quoted}/partitions/{partition}/records", summary="Read records")
+@router.get(
+    "/topics/{topic:quoted}/partitions/{partition}/records",
+    summary="Read records",
+    response_model=list[dict[str, Any]],
+)
 async def read(
     request: Request,
     who: Who,
@@ -131,20 +135,20 @@ async def read(
     max_bytes: Annotated[
         int, Query(description="No more than this.", ge=1, le=READ_BYTES_MAX)
     ] = READ_BYTES,
-) -> list[dict[str, Any]]:
+) -> Response:
     """From an offset on, without a consumer: any node answers, and nothing is remembered."""
     partition_of((await kafka.topics([topic]))[0], partition)
     decode = proxy_of(request).decoder(who, request.scope[WANTED] or "binary")
     place = Place(topic, partition)
     found = await kafka.fetch({place: offset}, wait_s=wait_ms / 1000, max_bytes=max_bytes)
-    records: list[dict[str, Any]] = []
-    for answer in found:
+    records: list[str] = []
+    for answer in await decode(found):
         if answer["error"]:
             raise KafkaError(answer["error"], about=f"{topic}-{partition}")
         try:
-            async for record in readable(place, answer, decode):
-                records.append(record)  # noqa: PERF401 - those before an error count
+            for _, record in readable(place, answer):
+                records.append(record)
         except ProxyError:
             if not records:
                 raise
-    return records
+    return Response(json_array(records), media_type="application/json")

@@ -6,11 +6,11 @@ from typing import TYPE_CHECKING, Any
 
 from fastapi import APIRouter, Request, Response
 from fastapi.responses import JSONResponse
-from pydantic import ConfigDict, Field
 
-from headrace.proxy.errors import INVALID, ProxyError
+from headrace.codec.batch import Converter
+from headrace.proxy.envelope import split_v3_batch
 from headrace.proxy.reports import Reports
-from headrace.proxy.routes import Authenticated, Model, TopicName, proxy_of
+from headrace.proxy.routes import Authenticated, TopicName, proxy_of
 from headrace.proxy.routes.v3.cluster import PREFIX, Cluster, Named
 from headrace.proxy.typed import WRITTEN, Writer
 
@@ -20,6 +20,7 @@ if TYPE_CHECKING:
 router = APIRouter(tags=["v3: records"])
 TOPIC = f"{PREFIX}/topics/{{topic:quoted}}"
 ENTRIES_MAX = 10
+ID_CHARS_MAX = 80
 SOME_WRITTEN = 207
 PART = {
     "type": ["object", "null"],
@@ -37,20 +38,20 @@ RECORD: dict[str, Any] = {
     "example": {"value": {"type": "JSON", "data": {"clicks": 3}}},
 }
 BODY = {"requestBody": {"required": True, "content": {"application/json": {"schema": RECORD}}}}
-
-
-class Entry(Model):
-    """A record with a name for its report."""
-
-    model_config = ConfigDict(extra="allow")
-
-    id: str = Field(min_length=1, max_length=80)
-
-
-class Entries(Model):
-    """A few records."""
-
-    entries: list[Entry] = Field(min_length=1, max_length=ENTRIES_MAX)
+ENTRY = {
+    "type": "object",
+    "required": ["id"],
+    "properties": {"id": {"type": "string", "minLength": 1, "maxLength": ID_CHARS_MAX}},
+}
+ENTRIES = {
+    "type": "object",
+    "required": ["entries"],
+    "additionalProperties": False,
+    "properties": {
+        "entries": {"type": "array", "items": ENTRY, "minItems": 1, "maxItems": ENTRIES_MAX}
+    },
+}
+BATCH = {"requestBody": {"required": True, "content": {"application/json": {"schema": ENTRIES}}}}
 
 
 class Stream(Response):
@@ -63,7 +64,7 @@ class Stream(Response):
         self._counts = counts
         self._login = login
 
-    async def _write(self, records: list[Any]) -> list[dict[str, Any]]:
+    async def _write(self, records: list[bytes]) -> list[dict[str, Any]]:
         reports = await self._writer.reports(records)
         self._counts["records"] += len(reports)
         self._counts["failed_records"] += sum(report["error_code"] != WRITTEN for report in reports)
@@ -94,15 +95,22 @@ async def write(
     return Stream(await _writer(request, cluster, topic), proxy_of(request).counts, login)
 
 
-@router.post(f"{TOPIC}/records:batch", status_code=SOME_WRITTEN, summary="Write a few records")
-async def write_some(request: Request, cluster: Named, topic: TopicName, body: Entries) -> Response:
+@router.post(
+    f"{TOPIC}/records:batch",
+    status_code=SOME_WRITTEN,
+    summary="Write a few records",
+    openapi_extra=BATCH,
+)
+async def write_some(request: Request, cluster: Named, topic: TopicName) -> Response:
     """Each with an id, by which its report is found."""
-    ids = [entry.id for entry in body.entries]
-    if len(set(ids)) < len(ids):
-        raise ProxyError(INVALID, "entries: two have the same id.")
+    body = await request.body()
+    entries = await Converter(topic).run(split_v3_batch, body, ENTRIES_MAX, ID_CHARS_MAX)
+    ids = list(entries)
     writer = await _writer(request, cluster, topic)
-    reports = await writer.reports([entry.model_extra for entry in body.entries])
+    reports = await writer.reports(list(entries.values()))
     told: dict[str, list[dict[str, Any]]] = {"successes": [], "failures": []}
+    # Malformed JSON ends the reports early, and fails the remaining entries too.
+    reports += reports[-1:] * (len(ids) - len(reports))
     for id_, report in zip(ids, reports, strict=True):
         kind = "successes" if report["error_code"] == WRITTEN else "failures"
         told[kind].append({"id": id_, **report})

@@ -1,0 +1,5 @@
+"""Conversion between JSON and serialized keys and values, for the proxy, the console and the CLI.
+
+Nothing here does I/O or imports a web framework, so worker processes load it quickly.
+docs/protocol/record-formats.md describes the conversions.
+"""

@@ -1,0 +1,358 @@
+"""Avro's primitive, enum, fixed and logical types."""
+
+from __future__ import annotations
+
+import contextlib
+import math
+import re
+import struct
+from abc import ABC, abstractmethod
+from typing import TYPE_CHECKING, Any, TypeVar
+from uuid import UUID
+
+from headrace.codec.exactjson import Number, exact, excerpt, is_integral, is_number, loads, utf8
+from headrace.codec.serde import Style
+from headrace.codec.wire import Cursor, sized, varint
+
+if TYPE_CHECKING:
+    from decimal import Decimal
+
+T = TypeVar("T")
+
+NON_FINITE = {"nan": "NaN", "inf": "Infinity", "-inf": "-Infinity"}
+NUMERIC = re.compile(r"[-+]?(?:[0-9]+(?:\.[0-9]*)?|\.[0-9]+)(?:[eE][-+]?[0-9]+)?")
+# Shorter strings of digits are the bytes of everyday amounts: "5" is 0.53.
+AMBIGUOUS_CHARS_MIN = 3
+DECIMAL_DIGITS_MAX = 4_000
+# Array items such as null take no bytes, so the payload's size does not bound their number.
+EMPTY_ITEMS_MAX = 100_000
+UUID_BYTES = 16
+DAY = {("int", "time-millis"): 86_400_000, ("long", "time-micros"): 86_400_000_000}
+
+
+class Input(Cursor):
+    """A payload that is being decoded."""
+
+    def __init__(self, data: bytes, style: Style) -> None:
+        super().__init__(data)
+        self.style = style
+        self.items_left = len(data) + EMPTY_ITEMS_MAX
+
+    def choice(self, options: list[T]) -> T:
+        """Read the index of an enum symbol or a union branch."""
+        index = self.varint()
+        if not 0 <= index < len(options):
+            raise ValueError(f"enum or union index {index} is out of range")
+        return options[index]
+
+
+class Type(ABC):
+    """A compiled Avro type. All methods raise ValueError for data that does not match it."""
+
+    def __init__(self, kind: str, name: str = "") -> None:
+        self.kind = kind
+        # The tag of its values in a union.
+        self.name = name or kind
+
+    @abstractmethod
+    def write(self, value: Any) -> bytes:
+        """Encode a parsed JSON value."""
+
+    def write_default(self, value: Any) -> bytes:
+        """Encode a field's default, which has neither union tags nor logical types."""
+        return self.write(value)
+
+    @abstractmethod
+    def read(self, source: Input) -> Any:
+        """Decode the next value."""
+
+    def mismatch(self, value: Any) -> ValueError:
+        """Return the error for a value of another type."""
+        return ValueError(f"expected {self.name}, got {excerpt(value)}")
+
+
+class _Null(Type):
+    def write(self, value: Any) -> bytes:
+        if value is not None:
+            raise self.mismatch(value)
+        return b""
+
+    def read(self, _: Input) -> None:
+        return None
+
+
+class _Boolean(Type):
+    def write(self, value: Any) -> bytes:
+        if not isinstance(value, bool):
+            raise self.mismatch(value)
+        return bytes([value])
+
+    def read(self, source: Input) -> bool:
+        return source.take(1) == b"\1"
+
+
+class _Integer(Type):
+    def __init__(self, kind: str, logical: str) -> None:
+        super().__init__(kind)
+        limit = 1 << (31 if kind == "int" else 63)
+        day = DAY.get((kind, logical))
+        self._min, self._max = (0, day - 1) if day else (-limit, limit - 1)
+
+    def write(self, value: Any) -> bytes:
+        number = value
+        if type(value) is not int:
+            if not is_integral(value):
+                raise self.mismatch(value)
+            number = exact(value)
+        if not self._min <= number <= self._max:
+            raise ValueError(f"{excerpt(value)} is outside the range {self._min} to {self._max}")
+        return varint(int(number))
+
+    def read(self, source: Input) -> int:
+        return source.varint()
+
+
+class _Float(Type):
+    def __init__(self, kind: str) -> None:
+        super().__init__(kind)
+        self._format = struct.Struct("<f" if kind == "float" else "<d")
+
+    def write(self, value: Any) -> bytes:
+        if not is_number(value) and value not in NON_FINITE.values():
+            raise self.mismatch(value)
+        with contextlib.suppress(OverflowError):
+            if not isinstance(value, Number) or math.isfinite(value):
+                return self._format.pack(float(value))
+        raise ValueError(f"{excerpt(value)} is outside the range of {self.kind}")
+
+    def read(self, source: Input) -> Any:
+        data = source.take(self._format.size)
+        (number,) = self._format.unpack(data)
+        if not math.isfinite(number):
+            return NON_FINITE[repr(number)]
+        if self.kind == "float":
+            # Only the digits that a 32-bit number has: 0.1, not 0.10000000149011612.
+            for digits in range(6, 10):
+                shorter = float(f"{number:.{digits}g}")
+                with contextlib.suppress(OverflowError):
+                    if self._format.pack(shorter) == data:
+                        return shorter
+        return number
+
+
+class _String(Type):
+    def write(self, value: Any) -> bytes:
+        if not isinstance(value, str):
+            raise self.mismatch(value)
+        return sized(utf8(value))
+
+    def read(self, source: Input) -> str:
+        return source.sized().decode()
+
+
+def _uuid(text: str) -> UUID:
+    try:
+        return UUID(text)
+    except ValueError:
+        raise ValueError(f"expected a UUID, got {excerpt(text)}") from None
+
+
+class _UuidString(_String):
+    def write(self, value: Any) -> bytes:
+        encoded = super().write(value)
+        _uuid(value)
+        return encoded
+
+    def write_default(self, value: Any) -> bytes:
+        return super().write(value)
+
+
+class _Enum(Type):
+    def __init__(self, name: str, symbols: list[str]) -> None:
+        super().__init__("enum", name)
+        self._symbols = symbols
+        self._indexes = {symbol: index for index, symbol in enumerate(symbols)}
+
+    def write(self, value: Any) -> bytes:
+        if not isinstance(value, str) or value not in self._indexes:
+            raise ValueError(f"expected a symbol of {self.name}, got {excerpt(value)}")
+        return varint(self._indexes[value])
+
+    def read(self, source: Input) -> str:
+        return source.choice(self._symbols)
+
+
+class _Bytes(Type):
+    """`bytes`, or `fixed` if it has a size. In JSON, each character stands for one byte."""
+
+    def __init__(self, name: str, size: int | None) -> None:
+        super().__init__("bytes" if size is None else "fixed", name)
+        self._size = size
+
+    def _parse(self, value: Any) -> bytes:
+        if not isinstance(value, str):
+            raise self.mismatch(value)
+        if self._size not in {None, len(value)}:
+            raise ValueError(f"expected {self._size} bytes for {self.name}, got {len(value)}")
+        try:
+            return value.encode("latin-1")
+        except UnicodeEncodeError:
+            raise ValueError(f"{excerpt(value)} has a character above U+00FF") from None
+
+    def _frame(self, data: bytes) -> bytes:
+        return sized(data) if self._size is None else data
+
+    def _present(self, data: bytes, _: Style, /) -> Any:
+        return data.decode("latin-1")
+
+    def write(self, value: Any) -> bytes:
+        return self._frame(self._parse(value))
+
+    def write_default(self, value: Any) -> bytes:
+        return self._frame(_Bytes._parse(self, value))
+
+    def read(self, source: Input) -> Any:
+        data = source.sized() if self._size is None else source.take(self._size)
+        return self._present(data, source.style)
+
+
+class _UuidFixed(_Bytes):
+    def _parse(self, value: Any) -> bytes:
+        if isinstance(value, str) and len(value) != UUID_BYTES:
+            return _uuid(value).bytes
+        return super()._parse(value)
+
+    def _present(self, data: bytes, style: Style) -> Any:
+        return data.decode("latin-1") if style is Style.PROXY else str(UUID(bytes=data))
+
+
+def _twos_complement(number: int, size: int | None = None) -> bytes:
+    return number.to_bytes(size or max(number, ~number).bit_length() // 8 + 1, signed=True)
+
+
+def _scaled(unscaled: bytes, scale: int) -> Any:
+    text = f"{int.from_bytes(unscaled, signed=True)}e{-scale}"
+    # Parsed as JSON, so that a union treats it as it will when the value is sent back.
+    return loads(f"{Number(text):f}" if 0 <= scale <= DECIMAL_DIGITS_MAX else text)
+
+
+def _shifted(number: Decimal, places: int) -> Number:
+    """Multiply by a power of ten. Decimal's own arithmetic would round to 28 digits."""
+    mantissa, _, exponent = f"{number:e}".partition("e")
+    return Number(f"{mantissa}e{int(exponent) + places}")
+
+
+def _is_ambiguous(text: str) -> bool:
+    return len(text) >= AMBIGUOUS_CHARS_MIN and NUMERIC.fullmatch(text) is not None
+
+
+class _Decimal(_Bytes):
+    def __init__(self, name: str, size: int | None, precision: int, scale: int) -> None:
+        super().__init__(name, size)
+        self.kind = "decimal"
+        self._scale = scale
+        self._limit: int = 10**precision
+        self._description = f"decimal({precision}, {scale})"
+
+    def _parse(self, value: Any) -> bytes:
+        if is_number(value):
+            return self._from_number(exact(value))
+        try:
+            data = self._from_bytes(value)
+        except ValueError:
+            if isinstance(value, str) and NUMERIC.fullmatch(value):
+                return self._from_number(Number(value))
+            raise
+        if _is_ambiguous(value):
+            raise ValueError(
+                f"{excerpt(value)} is ambiguous: read as Avro bytes it is "
+                f"{_scaled(data, self._scale)}; send the decimal as a JSON number"
+            )
+        return data
+
+    def _from_bytes(self, value: Any) -> bytes:
+        data = super()._parse(value)
+        if not data or abs(int.from_bytes(data, signed=True)) >= self._limit:
+            raise ValueError(f"{excerpt(value)} is not a valid {self._description}")
+        return data
+
+    def _from_number(self, number: Decimal) -> bytes:
+        if number.is_finite():
+            unscaled = _shifted(number, self._scale)
+            if is_integral(unscaled) and -self._limit < unscaled < self._limit:
+                with contextlib.suppress(OverflowError):
+                    return _twos_complement(int(unscaled), self._size)
+        raise ValueError(f"{str(number)[:80]} does not fit {self._description}")
+
+    def _present(self, data: bytes, style: Style) -> Any:
+        if style is not Style.PROXY:
+            return _scaled(data, self._scale)
+        text = data.decode("latin-1")
+        # A leading zero byte does not change the value, and lets a client send it back.
+        return f"\0{text}" if self._size is None and _is_ambiguous(text) else text
+
+
+class _BigDecimal(_Bytes):
+    """Each value has its own scale: the bytes hold the unscaled value, then the scale."""
+
+    def __init__(self) -> None:
+        super().__init__("bytes", None)
+        self.kind = "decimal"
+
+    def _parse(self, value: Any) -> bytes:
+        if isinstance(value, str) and NUMERIC.fullmatch(value):
+            value = Number(value)
+        if not is_number(value):
+            data = super()._parse(value)
+            self._present(data, Style.CLI)
+            return data
+        _, digits, exponent = exact(value).as_tuple()
+        if isinstance(exponent, str) or max(len(digits), abs(exponent)) > DECIMAL_DIGITS_MAX:
+            raise ValueError(f"{excerpt(value)} does not fit {DECIMAL_DIGITS_MAX} digits")
+        return sized(_twos_complement(int(_shifted(exact(value), -exponent)))) + varint(-exponent)
+
+    def _present(self, data: bytes, style: Style) -> Any:
+        if style is Style.PROXY:
+            return data.decode("latin-1")
+        cursor = Cursor(data)
+        return _scaled(cursor.sized(), cursor.varint())
+
+
+STRING = _String("string")
+PLAIN: dict[str, Type] = {
+    "null": _Null("null"),
+    "boolean": _Boolean("boolean"),
+    "float": _Float("float"),
+    "double": _Float("double"),
+    "string": STRING,
+}
+
+
+def scalar(node: dict[str, Any], name: str) -> Type:
+    """Compile a type. An invalid logical type is ignored, as the specification requires."""
+    kind, logical = node["type"], str(node.get("logicalType"))
+    if kind in {"int", "long"}:
+        return _Integer(kind, logical)
+    if kind == "enum":
+        return _Enum(name, node["symbols"])
+    if kind in {"bytes", "fixed"}:
+        return _binary(node, name, logical)
+    return _UuidString(kind) if (kind, logical) == ("string", "uuid") else PLAIN[kind]
+
+
+def _binary(node: dict[str, Any], name: str, logical: str) -> Type:
+    size = node["size"] if node["type"] == "fixed" else None
+    precision, scale = node.get("precision"), node.get("scale", 0)
+    if (
+        logical == "decimal"
+        and isinstance(precision, int)
+        and isinstance(scale, int)
+        and 0 <= scale <= precision <= DECIMAL_DIGITS_MAX
+        and 0 not in {precision, size}
+    ):
+        return _Decimal(name, size, precision, scale)
+    if logical == "big-decimal" and size is None:
+        return _BigDecimal()
+    if logical == "uuid" and size == UUID_BYTES:
+        return _UuidFixed(name, size)
+    return _Bytes(name, size)
