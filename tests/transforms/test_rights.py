@@ -31,7 +31,7 @@ def test_rights_count_while_it_runs(cluster):
     def allow(verb: str, *rule: str) -> None:
         headrace("acl", verb, "ann", *rule, *admin)
 
-    body = json.dumps(ABOUT).encode() + CODE
+    body = json.dumps(ABOUT | {"environment": [{"key": "KEY", "value": "secret"}]}).encode() + CODE
 
     def deploy() -> str:
         return httpx.post(f"{base}/transform/deploy", content=body, **ann).text
@@ -55,3 +55,10 @@ def test_rights_count_while_it_runs(cluster):
     eventually(lambda: state() == ("paused", why), "it pauses without the right")
     allow("create", "read", "topic:orders")
     eventually(lambda: state() == ("running", None), "it goes on with it")
+
+    def variables() -> list[dict[str, str]]:
+        return httpx.get(f"{base}/transform", **ann).json()[0]["environment"]
+
+    assert variables() == [{"key": "KEY", "value": "secret"}]
+    allow("delete", "alter", "cluster")
+    eventually(lambda: variables() == [{"key": "KEY", "value": "[redacted]"}], "values are hidden")

@@ -27,6 +27,7 @@ router = APIRouter(
 
 DEPLOY = "/v1/transform/deploy"
 DEFINITION_BYTES_MAX = 1024 * 1024
+REDACTED = "[redacted]"
 Name = Annotated[str, Path(description="The transform's name.")]
 # How Redpanda's tools call a partition's state.
 STATUS: dict[str, Literal["running", "inactive", "errored", "unknown"]] = {
@@ -174,13 +175,40 @@ async def deploy(request: Request, state: State) -> Revised:
     return Revised(revision=number)
 
 
+async def _may_deploy(request: Request, state: State) -> bool:
+    names = request.scope.get(CALLER)
+    if names is None:
+        return True
+    question = {
+        "principal": names[0],
+        "groups": names[1:],
+        "host": host_of(request),
+        "operation": "alter",
+        "resource_type": "cluster",
+        "resources": ["kafka-cluster"],
+    }
+    return all(await state.engine.call("may_each", question))
+
+
+def _fields(definition: Definition, *, with_values: bool) -> dict[str, Any]:
+    fields = definition.model_dump()
+    if not with_values:
+        for variable in fields["environment"]:
+            variable["value"] = REDACTED
+    return fields
+
+
 @router.get("")
-async def list_transforms(state: State) -> list[Transform]:
-    """All transforms, and how they get on."""
+async def list_transforms(request: Request, state: State) -> list[Transform]:
+    """List all transforms with their status.
+
+    Variable values are redacted unless the caller has the alter permission on the cluster.
+    """
     found = await standings(state.transforms)
+    with_values = await _may_deploy(request, state)
     return [
         Transform(
-            **one.deployed.revision.definition.model_dump(),
+            **_fields(one.deployed.revision.definition, with_values=with_values),
             revision=one.deployed.revision.number,
             language=one.deployed.revision.language,
             is_paused=one.deployed.is_paused,

@@ -226,6 +226,7 @@ impl Transforms {
     /// # Errors
     /// Why not.
     pub async fn check(&self, command: &[String], setup: &Setup) -> Result<(), String> {
+        workers::check_outputs(setup)?;
         let mut said = Vec::new();
         let mut say = |line: Line| said.push(line.text);
         let schemas = Some(&self.shared.schemas);

@@ -5,12 +5,24 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use headrace_cluster::controller::names::is_made_by_nodes;
 use headrace_transforms::messages::{Done, Line, Setup, Turn};
 use headrace_transforms::{usage, Schemas, Worker};
 use tokio::sync::Mutex;
 
 use super::lane::Trouble;
 use super::log::Log;
+
+/// Rejects internal topics as outputs: they would accept results, which are produced as a node.
+///
+/// # Errors
+/// A message that names the topic.
+pub(super) fn check_outputs(setup: &Setup) -> Result<(), String> {
+    match setup.places().find(|topic| is_made_by_nodes(topic)) {
+        Some(topic) => Err(format!("a transform cannot write to the internal topic '{topic}'")),
+        None => Ok(()),
+    }
+}
 
 /// A worker's place, and the number of the process that it has now or had last.
 #[derive(Default)]
@@ -65,6 +77,8 @@ impl Workers {
     }
 
     async fn start(&self, slot: &Slot) -> Result<Worker, String> {
+        // Stored revisions may predate the check at deployment.
+        check_outputs(&self.setup)?;
         let worker =
             Worker::start(&self.command, &self.setup, Some(&self.schemas), &mut self.say()).await?;
         slot.id.store(worker.id(), Ordering::Relaxed);
