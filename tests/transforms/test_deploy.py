@@ -231,3 +231,54 @@ def test_modules_look_up_schemas(transform, dev_cluster, make_topic, write, boot
 
     assert eventually(stopped, "the other one fails")["offset"] == 1
     transform("delete", "curious", "--yes")
+
+
+def post_module(cluster, module: str, **definition) -> httpx.Response:
+    body = json.dumps(definition).encode() + (GUESTS / f"{module}.wasm").read_bytes()
+    url = f"http://{cluster.node(0)['admin']}/v1/transform/deploy"
+    return httpx.post(url, content=body, timeout=120)
+
+
+@pytest.mark.parametrize("module", ["workload", "workload_go"])
+def test_a_module_handles_turns_and_failures_inside_a_batch(
+    dev_cluster, transform, make_topic, bootstrap, module
+):
+    source, target, dead = make_topic(), make_topic(), make_topic()
+    good = [b"%03d" % number * 1_000 for number in range(100)]
+    producer = Producer({"bootstrap.servers": bootstrap, "linger.ms": 1_000})
+    for value in [b"skipped", b"bad", *good[:50], b"panic", b"bad", *good[50:], b"panic"]:
+        producer.produce(source, value)
+    assert producer.flush(60) == 0
+    # The results exceed the 8 MiB of one turn.
+    copies = 32
+    response = post_module(
+        dev_cluster,
+        module,
+        name=module,
+        input_topic=source,
+        output_topics=[target],
+        on_error="dead-letter",
+        dead_letter_topic=dead,
+        from_offset="+1",
+        environment=[{"key": "COPIES", "value": str(copies)}],
+    )
+    assert response.status_code == 200, response.text
+    eventually(lambda: results(bootstrap, dead) == [b"bad", b"panic"] * 2, "four records fail")
+    expected = [value for value in good for _ in range(copies)]
+    eventually(lambda: results(bootstrap, target) == expected, "all other records are transformed")
+    transform("delete", module, "--yes")
+
+
+def test_internal_topics_are_rejected_as_outputs(dev_cluster, transform, make_topic):
+    definition = {"name": "forger", "input_topic": make_topic(), "output_topics": [make_topic()]}
+    # A first deployment creates the internal topics.
+    assert post_module(dev_cluster, "identity", **definition).status_code == 200
+    for topic in ("_headrace_transforms", "__consumer_offsets"):
+        for change in (
+            {"output_topics": [*definition["output_topics"], topic]},
+            {"on_error": "dead-letter", "dead_letter_topic": topic},
+        ):
+            response = post_module(dev_cluster, "identity", **definition | change)
+            assert response.status_code == 400
+            assert f"cannot write to the internal topic '{topic}'" in response.text
+    transform("delete", "forger", "--yes")

@@ -102,3 +102,8 @@ def test_code_that_cannot_be_run_says_why(run, code, why):
     with pytest.raises(ValueError, match=r".") as refused:
         run(code, b"")
     assert why in str(refused.value)
+
+
+def test_a_function_gets_its_memory_limit(run):
+    code = "HELD = [bytes(1 << 20) for _ in range(116)]\ndef transform(record):\n    return record"
+    assert run(code, b"a", memory_bytes=128 << 20)[0].values == [b"a"]

@@ -27,3 +27,16 @@ def test_examples_run_unchanged(run, module, expected):
         assert {result[1] for result in one.results} <= {b"key"}
     if module == "identity_logging":
         assert (True, 'key:{"a": 1}') in tried[0].log
+
+
+@pytest.mark.parametrize("module", ["workload", "workload_go"])
+@pytest.mark.parametrize(("limit_mib", "fits_mib"), [(16, 6), (70, 60), (128, 116)])
+def test_a_module_gets_its_memory_limit_and_no_more(run, module, limit_mib, fits_mib):
+    def hold(mib: int) -> list:
+        setup = {"memory_bytes": limit_mib << 20, "environment": {"MIB": str(mib)}}
+        return run(GUESTS / f"{module}.wasm", b"a", b"bad", b"bad", b"b", **setup)
+
+    # Each failure starts a new instance, which needs the memory again.
+    assert [outcome.values for outcome in hold(fits_mib)] == [[b"a"], [], [], [b"b"]]
+    with pytest.raises(ValueError, match="ends before it asks"):
+        hold(limit_mib + 1)

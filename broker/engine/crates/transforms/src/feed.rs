@@ -79,8 +79,6 @@ struct UnderWay {
     batches: VecDeque<(BatchHeader, Bytes)>,
     aborted: Aborted,
     records: Option<(BatchHeader, RecordIter)>,
-    /// What another instance of the code shall get first.
-    rest: Option<(BatchHeader, RecordIter)>,
     /// The record that the code has.
     record: Option<Record>,
     /// What it has written, and where to.
@@ -98,7 +96,6 @@ impl UnderWay {
             batches: batches.map_err(io::Error::other)?,
             aborted: Aborted::new(aborted),
             records: None,
-            rest: None,
             record: None,
             results: Vec::new(),
             outputs: Outputs::new(turn.places.clone(), turn.producer),
@@ -213,17 +210,17 @@ impl Feed {
         self.turn.as_ref()?.record.as_ref()
     }
 
-    /// The next batch is what is left of this one.
-    pub(crate) fn begin_anew(&mut self) {
-        if let Some(turn) = &mut self.turn {
-            turn.rest = turn.records.take();
+    /// Waits for the next record, across batches and turns. Returns it with its batch's header.
+    ///
+    /// # Errors
+    /// The node is gone.
+    pub(crate) fn wait_for_record(&mut self) -> io::Result<(BatchHeader, &Record)> {
+        while self.next_record()?.is_none() {
+            self.next_batch()?;
         }
-    }
-
-    /// What the longest record of the batch takes at most.
-    pub(crate) fn longest_record(&self) -> usize {
-        let records = self.turn.as_ref().and_then(|turn| turn.records.as_ref());
-        records.map_or(0, |(_, records)| records.longest())
+        let batch = self.turn.as_ref().and_then(|turn| turn.records.as_ref());
+        let current = batch.map(|(header, _)| *header).zip(self.record());
+        current.ok_or_else(|| io::Error::other("a record has no batch"))
     }
 
     /// The next batch with records that count; waits until there is one.
@@ -236,12 +233,6 @@ impl Feed {
             match &mut self.turn {
                 None => self.wait()?,
                 Some(turn) if turn.is_over() => self.answer()?,
-                Some(turn) if turn.rest.is_some() => {
-                    turn.records = turn.rest.take();
-                    if let Some((header, _)) = turn.records {
-                        return Ok(header);
-                    }
-                }
                 Some(turn) => {
                     // The code may ask for another batch before it is through with this one.
                     if let Some((header, _)) = turn.records.take() {

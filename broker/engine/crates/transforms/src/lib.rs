@@ -8,6 +8,7 @@ pub mod messages;
 mod outputs;
 mod process;
 mod progress;
+mod spawner;
 #[cfg(test)]
 mod testing;
 pub mod wasm;

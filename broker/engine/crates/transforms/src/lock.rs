@@ -18,6 +18,8 @@ use seccompiler::{
 };
 
 use crate::feed::Feed;
+use crate::messages::Language;
+use crate::wasm;
 
 /// The kernel ends it first when memory runs out.
 const OOM_SCORE: &str = "1000";
@@ -104,7 +106,11 @@ pub fn lock<P: AsRef<Path>>(feed: &Feed, readable: &[P]) -> Result<(), String> {
     }
     close_others(&feed.descriptors()).map_err(|error| error.to_string())?;
     stand_back().map_err(|error| format!("its limits cannot be set: {error}"))?;
-    limit_memory(feed.setup().memory_bytes).map_err(|error| error.to_string())?;
+    let address_space_bytes = match feed.setup().language {
+        Language::Python => feed.setup().memory_bytes,
+        Language::Wasm => wasm::address_space_bytes(feed.setup().memory_bytes),
+    };
+    limit_memory(address_space_bytes).map_err(|error| error.to_string())?;
     let folder = feed.setup().folder.as_path();
     let readable = readable.iter().map(AsRef::as_ref).chain([folder]);
     limit_files(readable).map_err(|error| {

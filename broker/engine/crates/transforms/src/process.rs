@@ -18,6 +18,7 @@ use tokio::time::Instant;
 use crate::frame::{receive, send};
 use crate::messages::{Answer, Done, Found, Line, Order, Setup, Turn, Wanted};
 use crate::progress::Progress;
+use crate::spawner;
 
 /// How long a record may keep a processor busy.
 const PROCESSOR_MAX: Duration = Duration::from_secs(3);
@@ -126,8 +127,7 @@ impl Watch {
 }
 
 impl Worker {
-    /// Starts a worker and waits until the code can take records. Has to be called on a thread that
-    /// lives as long as the worker shall.
+    /// Starts a worker and waits until the code can take records.
     ///
     /// # Errors
     /// Why it cannot be run.
@@ -138,6 +138,7 @@ impl Worker {
         say: &mut (dyn FnMut(Line) + Send),
     ) -> Result<Worker, String> {
         let mut worker = Worker::spawn(command, setup.places().count())
+            .await
             .map_err(|error| format!("a worker cannot be started: {error}"))?;
         worker.schemas = schemas.cloned();
         // a worker that has died says why when it is asked
@@ -150,23 +151,27 @@ impl Worker {
         }
     }
 
-    fn spawn(command: &[String], places: usize) -> io::Result<Worker> {
+    async fn spawn(command: &[String], places: usize) -> io::Result<Worker> {
         let (program, arguments) =
             command.split_first().ok_or_else(|| io::Error::other("no command"))?;
         let (here, there) = std::os::unix::net::UnixStream::pair()?;
         here.set_nonblocking(true)?;
         let progress = Progress::new()?;
-        let mut child = Command::new(program)
+        let mut command = Command::new(program);
+        command
             .args(arguments)
             .env_clear()
-            // its allocator would start a thread, and a lock holds for one
-            .env("_RJEM_MALLOC_CONF", "background_thread:false")
+            // The sandbox covers one thread, and retained mappings would count against RLIMIT_AS.
+            .env("_RJEM_MALLOC_CONF", "background_thread:false,retain:false")
             .stdin(Stdio::from(OwnedFd::from(there)))
             .stdout(Stdio::from(OwnedFd::from(progress.0.try_clone()?)))
-            .stderr(Stdio::piped())
-            .spawn()?;
-        let words = child.stderr.take();
-        let process = Process { child, words };
+            .stderr(Stdio::piped());
+        let process = spawner::run(move || {
+            let mut child = command.spawn()?;
+            let words = child.stderr.take();
+            Ok(Process { child, words })
+        })
+        .await?;
         let socket = UnixStream::from_std(here)?;
         Ok(Worker { process, schemas: None, socket, progress, places })
     }
@@ -313,6 +318,34 @@ mod tests {
 
     use super::*;
     use crate::messages::{Batch, Place};
+
+    #[test]
+    fn a_worker_outlives_the_thread_that_requested_it() {
+        use std::io::Write;
+
+        fn echo(mut socket: &std::os::unix::net::UnixStream) -> io::Result<()> {
+            socket.write_all(b"x")?;
+            socket.read_exact(&mut [0])
+        }
+        let requester = std::thread::spawn(|| {
+            // An echo process stands in for the worker, with the same parent-death signal.
+            let command = ["setpriv", "--pdeathsig", "KILL", "sh", "-c", "exec cat >&0"];
+            let command = command.map(str::to_owned);
+            let runtime = tokio::runtime::Builder::new_current_thread().enable_io().build();
+            let runtime = runtime.expect("a runtime");
+            let worker = runtime.block_on(Worker::spawn(&command, 1)).expect("a process");
+            let socket = worker.socket.into_std().expect("a socket");
+            socket.set_nonblocking(false).expect("a socket");
+            echo(&socket).expect("the process has set its signal");
+            (worker.process, socket, fs::canonicalize("/proc/thread-self").expect("procfs"))
+        });
+        let (_process, socket, thread) = requester.join().expect("no panic");
+        // join returns before the kernel has signalled the thread's children
+        while thread.exists() {
+            std::thread::yield_now();
+        }
+        echo(&socket).expect("the process is alive");
+    }
 
     #[test]
     fn batches_that_nobody_asked_for_are_refused() {

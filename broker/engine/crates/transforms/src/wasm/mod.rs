@@ -26,6 +26,19 @@ const REGISTRY: &str = "redpanda_schema_registry";
 const SYSTEM: &str = "wasi_snapshot_preview1";
 /// One of these imports says that the module knows what it gets.
 const VERSIONS: [&str; 2] = ["check_abi_version_1", "check_abi_version_2"];
+/// Tables live outside linear memory, so they have their own limit.
+const TABLES_MAX: usize = 8;
+const TABLE_ELEMENTS_MAX: usize = 1 << 20;
+/// Address space for the compiled module, one decompressed input batch and a turn's results.
+const RUNTIME_BYTES: u64 = 256 << 20;
+
+/// The address space that a worker needs to give a module `memory_bytes` of linear memory.
+///
+/// The interpreter enforces that limit. It grows the memory by copying it to a buffer of twice the
+/// size, so up to three times the limit is mapped, and the allocator rounds up by a quarter.
+pub(crate) fn address_space_bytes(memory_bytes: u64) -> u64 {
+    memory_bytes.saturating_mul(4).saturating_add(RUNTIME_BYTES)
+}
 
 /// What an instance's imports work with.
 struct Host {
@@ -33,6 +46,8 @@ struct Host {
     limits: StoreLimits,
     /// The record under way, until the module has taken it.
     payload: Option<Vec<u8>>,
+    /// The size of the results of the current record.
+    written_bytes: u64,
     schemas: schemas::Known,
     system: system::System,
     /// The node is gone.
@@ -59,7 +74,13 @@ pub fn run(mut feed: Feed, code: &[u8]) -> io::Result<()> {
     loop {
         let memory = usize::try_from(feed.setup().memory_bytes).unwrap_or(usize::MAX);
         let host = Host {
-            limits: StoreLimitsBuilder::new().memory_size(memory).build(),
+            limits: StoreLimitsBuilder::new()
+                .memories(1)
+                .memory_size(memory)
+                .tables(TABLES_MAX)
+                .table_elements(TABLE_ELEMENTS_MAX)
+                .build(),
+            written_bytes: 0,
             payload: None,
             schemas: schemas::Known::default(),
             system: system::System::new(feed.setup()),
@@ -81,7 +102,6 @@ pub fn run(mut feed: Feed, code: &[u8]) -> io::Result<()> {
             return Err(io::Error::other(format!("the module ends between two records: {why}")));
         }
         feed.fail(&why);
-        feed.begin_anew();
     }
 }
 

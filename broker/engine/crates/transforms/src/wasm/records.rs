@@ -1,10 +1,14 @@
 //! The functions by which a module gets records and writes them.
+//!
+//! The SDKs read exactly as many records as a batch header announces and abort if one is missing.
+//! A turn can begin or end at any record, so each record is presented as a batch of one.
 
+use headrace_wire::batch::advance_sequence;
 use headrace_wire::Reader;
 use wasmi::errors::LinkerError;
 use wasmi::{Caller, Error, Linker};
 
-use super::{payload, read, write, Host, TRANSFORM};
+use super::{memory, outside, payload, read, write, Host, TRANSFORM};
 
 /// There is no batch, or no record left in it.
 const NONE: i32 = -1;
@@ -41,8 +45,7 @@ pub(super) fn link(linker: &mut Linker<Host>) -> Result<(), LinkerError> {
     Ok(())
 }
 
-/// Waits for the next batch, writes its header to ten addresses, and returns the size of the
-/// buffer that its records need.
+/// Waits for the next record, writes a batch header for it to ten addresses, and returns its size.
 #[allow(clippy::too_many_arguments)] // the SDKs' signature
 fn read_batch_header(
     mut caller: Here<'_>,
@@ -58,25 +61,34 @@ fn read_batch_header(
     base_sequence: i32,
 ) -> Result<i32, Error> {
     let host = caller.data_mut();
-    host.payload = None;
-    let batch = host.feed.next_batch().map_err(|error| host.is_gone(error))?;
-    let longest = host.feed.longest_record();
+    let (batch, record) = match host.feed.wait_for_record() {
+        Ok(next) => next,
+        Err(error) => return Err(host.is_gone(error)),
+    };
+    let (offset, timestamp_ms) = (record.offset, record.timestamp_ms);
+    let size = host.payload.insert(payload::encode(record)).len();
+    host.written_bytes = 0;
+    let sequence = match batch.base_sequence {
+        ..0 => batch.base_sequence,
+        first => advance_sequence(first, (offset - batch.base_offset) as i32),
+    };
     let fields: [(i32, &[u8]); 10] = [
-        (base_offset, &batch.base_offset.to_le_bytes()),
-        (record_count, &batch.record_count.to_le_bytes()),
+        (base_offset, &offset.to_le_bytes()),
+        (record_count, &1_i32.to_le_bytes()),
         (leader_epoch, &batch.leader_epoch.to_le_bytes()),
         (attributes, &batch.attributes.to_le_bytes()),
-        (last_offset_delta, &batch.last_offset_delta.to_le_bytes()),
-        (base_timestamp, &batch.base_timestamp_ms.to_le_bytes()),
-        (max_timestamp, &batch.max_timestamp_ms.to_le_bytes()),
+        (last_offset_delta, &0_i32.to_le_bytes()),
+        (base_timestamp, &timestamp_ms.to_le_bytes()),
+        (max_timestamp, &timestamp_ms.to_le_bytes()),
         (producer_id, &batch.producer_id.to_le_bytes()),
         (producer_epoch, &batch.producer_epoch.to_le_bytes()),
-        (base_sequence, &batch.base_sequence.to_le_bytes()),
+        (base_sequence, &sequence.to_le_bytes()),
     ];
+    let memory = memory(&caller)?;
     for (at, bytes) in fields {
-        write(&mut caller, at, bytes)?;
+        memory.write(&mut caller, at as u32 as usize, bytes).map_err(|_| outside())?;
     }
-    Ok(i32::try_from(longest).unwrap_or(i32::MAX))
+    Ok(i32::try_from(size).unwrap_or(i32::MAX))
 }
 
 fn read_next_record(
@@ -88,10 +100,6 @@ fn read_next_record(
     length: i32,
 ) -> Result<i32, Error> {
     let host = caller.data_mut();
-    if host.payload.is_none() {
-        let next = host.feed.next_record().map(|record| record.map(payload::encode));
-        host.payload = next.map_err(|error| host.is_gone(error))?;
-    }
     let Some((payload, record)) = host.payload.take().zip(host.feed.record()) else {
         return Ok(NONE);
     };
@@ -130,6 +138,10 @@ fn write_record(
         None => Some(0),
     };
     let Some(output) = output else { return Ok(NO_OUTPUT) };
+    host.written_bytes += u64::from(length as u32) + size_of_val(&record) as u64;
+    if host.written_bytes > host.feed.setup().memory_bytes {
+        return Err(Error::new("the results of one record exceed the transform's memory limit"));
+    }
     host.feed.write(output, record);
     Ok(length)
 }

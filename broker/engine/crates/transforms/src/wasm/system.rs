@@ -152,6 +152,10 @@ fn fd_write(
         let length: [u8; 4] = length.try_into().unwrap_or_default();
         let at = i32::from_le_bytes([*a, *b, *c, *d]);
         text.extend(read(&caller, at, i32::from_le_bytes(length))?);
+        if text.len() > PARTIAL_MAX {
+            // a short write: the module calls again with the rest
+            break;
+        }
     }
     let size = text.len() as u32;
     let host = caller.data_mut();

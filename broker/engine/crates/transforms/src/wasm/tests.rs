@@ -5,7 +5,7 @@ use crate::messages::{Answer, OnError};
 use crate::testing::{batch, setup, texts, turn, Node};
 
 /// A module around `body`, which runs for each record with its payload at 1,000 and the length in
-/// `$n`.
+/// `$n`. Like the SDKs, it reads the announced number of records and traps if one is missing.
 fn module(body: &str) -> Vec<u8> {
     let text = format!(
         r#"(module
@@ -33,7 +33,10 @@ fn module(body: &str) -> Vec<u8> {
       (loop $records
         (local.set $n (call $next (i32.const 60) (i32.const 64) (i32.const 72) (i32.const 1000)
           (i32.const 100000)))
-        (if (i32.gt_s (local.get $n) (i32.const -1)) (then {body} (br $records))))
+        (if (i32.lt_s (local.get $n) (i32.const 0)) (then unreachable))
+        {body}
+        (i32.store (i32.const 8) (i32.sub (i32.load (i32.const 8)) (i32.const 1)))
+        (br_if $records (i32.load (i32.const 8))))
       (br $batches))))"#
     );
     wat::parse_str(text).expect("a module")
@@ -97,6 +100,50 @@ fn a_trap_fails_its_record_only() {
     assert_eq!((done.next, done.counts.failed), (3, 1));
     assert_eq!(texts(&results), ["aa", "cc"]);
     assert!(node.lines[0].text.contains("unreachable"), "{:?}", node.lines);
+}
+
+#[test]
+fn announced_records_arrive_wherever_a_turn_begins_and_whichever_record_fails() {
+    let body = format!("{COPY}(if (i32.eq (local.get $n) (i32.const 11)) (then unreachable))");
+    let mut node = node(OnError::Skip, module(&body));
+    for case in 0..64 {
+        let (from, bad, condemned) = (case % 4, case / 4 % 4, case / 16);
+        let mut values = ["aa", "bb", "cc", "dd"];
+        values[bad] = "x";
+        let batches = [batch(0, &values[..3]), batch(3, &values[3..])];
+        let (mut next, mut output) = (from as i64, Vec::new());
+        while next < 4 {
+            let mut turn = turn(next);
+            turn.condemned.push((condemned as i64, "crashed".to_owned()));
+            let (done, results) = node.turn(turn, &batches);
+            assert!(done.next > next);
+            next = done.next;
+            output.extend(texts(&results));
+        }
+        let expected = (from..4).filter(|at| ![bad, condemned].contains(at));
+        assert_eq!(output, expected.map(|at| values[at]).collect::<Vec<_>>(), "case {case}");
+    }
+}
+
+#[test]
+fn a_full_turn_ends_inside_a_batch_and_the_next_one_resumes() {
+    let mut node = node(OnError::Stop, module(&COPY.repeat(40)));
+    let value = "x".repeat(90_000);
+    let batches = [batch(0, &[value.as_str(); 5])];
+    let (mut next, mut written) = (0, 0);
+    while next < 5 {
+        let (done, results) = node.turn(turn(next), &batches);
+        assert!((1..5).contains(&(done.next - next)), "{done:?}");
+        (next, written) = (done.next, written + results.len());
+    }
+    assert_eq!(written, 200);
+}
+
+#[test]
+fn endless_results_fail_their_record() {
+    let mut node = node(OnError::Stop, module(&format!("(loop $again {COPY} (br $again))")));
+    let (done, _) = node.turn(turn(0), &[batch(0, &[&"x".repeat(90_000)])]);
+    assert!(done.stopped.expect("it failed").error.contains("memory limit"));
 }
 
 #[test]

@@ -1,0 +1,3 @@
+module headrace/tests/transforms/guests
+
+go 1.24.0
