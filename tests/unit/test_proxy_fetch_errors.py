@@ -8,6 +8,7 @@ from unittest.mock import AsyncMock
 import pytest
 
 from headrace.proxy.consumer import Consumer, Options
+from headrace.proxy.formats import Decoder
 from headrace.proxy.kafka import Kafka, Place
 from headrace.proxy.positions import recover
 
@@ -23,7 +24,7 @@ async def poll_stream(kafka) -> None:
 
 
 async def poll_consumer(kafka) -> None:
-    consumer = Consumer(kafka, "group", Options(), AsyncMock())
+    consumer = Consumer(kafka, "group", Options(), Decoder(AsyncMock(), "binary"))
     await consumer.assign([Place("t", index) for index in range(100)])
     kafka.offsets.reset_mock()
     assert await consumer.records(0, 1) == []
