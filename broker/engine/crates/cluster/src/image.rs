@@ -9,7 +9,9 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use crate::controller::access::{Acl, Credentials, DelegationTokens, Quotas, Roles, SessionKey};
+use crate::controller::access::{
+    Acl, Credentials, DelegationTokens, Quotas, Roles, Secret, SessionKey,
+};
 use crate::controller::command::ConfigResource;
 pub use crate::controller::properties::{
     CleanupPolicy, ClusterConfig, SchemaRules, SubjectNames, TimestampType, TopicConfig,
@@ -241,6 +243,7 @@ pub struct Image {
     pub(crate) left: Arc<BTreeSet<Uuid>>,
     pub(crate) permit: Option<Arc<Permit>>,
     pub(crate) session_keys: Arc<Vec<SessionKey>>,
+    pub(crate) decoy_key: Option<Secret>,
 }
 
 impl Image {
@@ -433,6 +436,11 @@ impl Image {
     /// Delegation tokens, by id; some may have expired.
     pub fn delegation_tokens(&self) -> &DelegationTokens {
         &self.tokens
+    }
+
+    /// The secret from which the SCRAM salts of unknown users are derived.
+    pub fn decoy_key(&self) -> Option<&Secret> {
+        self.decoy_key.as_ref()
     }
 
     /// What web consoles sign sessions with, the newest key first.

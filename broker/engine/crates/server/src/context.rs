@@ -21,7 +21,7 @@ use crate::coordinator::{Caller, Coordinators, Transactions};
 use crate::disk::DiskReads;
 use crate::fetch_sessions::FetchSessions;
 use crate::handlers::schema_checks::SchemaChecks;
-use crate::login::{Guesses, Tokens, Users};
+use crate::login::{HttpLogins, LoginThrottle, Tokens, Users};
 use crate::metrics::Metrics;
 use crate::net::{Answers, Rarely, Reply, Share};
 use crate::peers::Peers;
@@ -52,7 +52,8 @@ pub(crate) struct Broker {
     pub tokens: Tokens,
     /// Whom certificates stand for.
     pub names: Names,
-    pub guesses: Guesses,
+    pub login_throttle: LoginThrottle,
+    pub http_logins: HttpLogins,
     pub quotas: Quotas,
     pub access: Arc<Access>,
     pub neighbours: Neighbours,

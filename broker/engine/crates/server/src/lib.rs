@@ -32,7 +32,7 @@ mod transforms;
 
 pub use config::{ListenerConfig, ServerConfig};
 pub use handlers::schema_checks::{SchemaQuestion, Verdict};
-pub use login::{credential, fits, Gate, Mechanism, SCRAM_MECHANISMS};
+pub use login::{credential, fits, Gate, Mechanism, TooManyLogins, SCRAM_MECHANISMS};
 pub use metrics::Metrics;
 pub use schemas::Schemas;
 pub use server::{Server, ServerError};

@@ -18,7 +18,7 @@ use crate::disk::DiskReads;
 use crate::dispatch::KafkaService;
 use crate::fetch_sessions::FetchSessions;
 use crate::handlers::schema_checks::SchemaChecks;
-use crate::login::{Gate, Guesses, Tokens, Users};
+use crate::login::{ensure_decoy_key, Gate, HttpLogins, LoginThrottle, Tokens, Users};
 use crate::metrics::Metrics;
 use crate::net::{Answers, BindError, Budget, Limits, Listeners, Rarely};
 use crate::peers::{AnswersNodes, Peers};
@@ -120,7 +120,8 @@ impl Server {
             users: Users::new(&env),
             tokens: Tokens::new(config.tokens.clone()),
             names,
-            guesses: Guesses::default(),
+            login_throttle: LoginThrottle::default(),
+            http_logins: HttpLogins::default(),
             quotas: Quotas::default(),
             access,
             neighbours: Neighbours::default(),
@@ -130,6 +131,9 @@ impl Server {
             config,
         });
         runtime.spawn(events.write(Arc::downgrade(&broker)));
+        if broker.config.listeners.iter().any(|listener| !listener.sasl.is_empty()) {
+            runtime.spawn(ensure_decoy_key(Arc::downgrade(&broker)));
+        }
         let grace = limits.grace;
         let service = Arc::new(KafkaService::new(Arc::clone(&broker)));
         let answers: Arc<dyn AnswersNodes> = service.clone();

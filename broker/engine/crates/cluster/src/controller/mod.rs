@@ -201,6 +201,10 @@ impl State {
                 let tokens = Arc::make_mut(&mut image.tokens);
                 AccessReply::Each(vec![access::expire_token(tokens, &id, expires_ms, now_ms).err()])
             }
+            AccessCommand::InitDecoyKey(key) => {
+                image.decoy_key.get_or_insert(key);
+                AccessReply::Each(vec![None])
+            }
             AccessCommand::RenewSessionKey { key, after_ms } => {
                 access::renew(Arc::make_mut(&mut image.session_keys), key, after_ms);
                 AccessReply::Each(vec![None])

@@ -14,7 +14,9 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use super::access::{Acl, DelegationTokens, QuotaEntity, Rate, Roles, ScramCredential, SessionKey};
+use super::access::{
+    Acl, DelegationTokens, QuotaEntity, Rate, Roles, ScramCredential, Secret, SessionKey,
+};
 use super::properties::{ClusterConfig, Overrides};
 use super::State;
 use crate::image::{GroupOwner, Image, NodeId, NodeInfo, Permit, RaftGroupId, Topic};
@@ -78,6 +80,8 @@ struct Saved {
     permit: Option<Permit>,
     #[serde(default)]
     session_keys: Vec<SessionKey>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    decoy_key: Option<Secret>,
 }
 
 /// JSON has no maps by anything but text.
@@ -112,6 +116,7 @@ impl State {
             left: (*self.image.left).clone(),
             permit: self.image.permit().cloned(),
             session_keys: (*self.image.session_keys).clone(),
+            decoy_key: self.image.decoy_key.clone(),
         };
         // Strings, numbers and lists only: nothing that JSON cannot say.
         let body = serde_json::to_vec(&saved).unwrap_or_default();
@@ -187,6 +192,7 @@ impl From<Saved> for State {
                 left: Arc::new(saved.left),
                 permit: saved.permit.map(Arc::new),
                 session_keys: Arc::new(saved.session_keys),
+                decoy_key: saved.decoy_key,
             },
             next_node: saved.next_node,
             schema_ids: saved.schema_ids,

@@ -347,7 +347,8 @@ pub struct Login {
 
 /// Whether that is the user's password.
 pub async fn log_in(context: &Context, login: Login) -> Outcome {
-    let right = context.gate.has_password(login.host, login.user, login.password).await;
+    let right = context.gate.has_password(login.host, &login.user, login.password).await;
+    let right = right.map_err(|error| Failure::new(Code::Busy, error.to_string()))?;
     to_json(&serde_json::json!({ "right": right }))
 }
 

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use headrace_cluster::controller::access::{
     AccessCommand, AccessReply, ScramChange, ScramDeletion, Secret, SessionKey,
+    CREDENTIALS_COUNT_APART,
 };
 use headrace_cluster::controller::{ControllerCommand, ControllerReply};
 use headrace_server::{credential, fits, SCRAM_MECHANISMS};
@@ -108,12 +109,20 @@ pub async fn set_password(context: &Context, args: SetPassword) -> Outcome {
         credential: credential(&args.password, mechanism, random),
     };
     // an old password must not go on working by another mechanism
-    for mechanism in known.into_iter().filter(|number| !chosen.contains(number)) {
-        forget(context, &args.user, mechanism).await?;
-    }
-    for &mechanism in &chosen {
-        let upsertions = vec![change(mechanism)];
-        alter(context, AccessCommand::AlterScram { deletions: Vec::new(), upsertions }).await?;
+    let obsolete = known.into_iter().filter(|number| !chosen.contains(number));
+    if context.node.image().feature_level() >= CREDENTIALS_COUNT_APART {
+        let deletion = |mechanism| ScramDeletion { user: args.user.clone(), mechanism };
+        let deletions = obsolete.map(deletion).collect();
+        let upsertions = chosen.iter().copied().map(change).collect();
+        alter(context, AccessCommand::AlterScram { deletions, upsertions }).await?;
+    } else {
+        for mechanism in obsolete {
+            forget(context, &args.user, mechanism).await?;
+        }
+        for &mechanism in &chosen {
+            let upsertions = vec![change(mechanism)];
+            alter(context, AccessCommand::AlterScram { deletions: Vec::new(), upsertions }).await?;
+        }
     }
     to_json(&serde_json::json!({ "changed": true }))
 }

@@ -165,6 +165,13 @@ impl Rules {
         names
     }
 
+    /// Whether `super.users` names the principal or one of its roles.
+    pub fn is_superuser(&self, principal: &str) -> bool {
+        let super_users = &self.settings.super_users;
+        let mut roles = self.members.by_member.get(principal).into_iter().flatten();
+        super_users.contains(principal) || roles.any(|role| super_users.contains(role))
+    }
+
     /// Whether somebody may do this, and why.
     pub fn decide(&self, who: Who<'_>, op: Operation, resource: Resource<'_>) -> Decision<'_> {
         let uncovered = Decision::Uncovered(self.settings.allows_uncovered);

@@ -114,6 +114,7 @@ fn credential(asked: &ScramCredentialUpsertion) -> ScramChange {
             salt: Secret(asked.salt.to_vec()),
             stored_key: Secret(hash.stored_key(salted)),
             server_key: Secret(hash.server_key(salted)),
+            superseded: false,
         },
     }
 }

@@ -186,7 +186,9 @@ pub(crate) async fn describe(
     let caller = cx.session.principal().to_string();
     let (image, now_ms) = (cx.image(), cx.broker.env.clock.now_ms());
     let is_shown = |id: &str, token: &DelegationToken| {
-        owners.as_ref().is_none_or(|owners| owners.contains(&token.owner))
+        // As in Kafka, the filter matches requesters and renewers as well as owners.
+        let matches = |principal: &String| token.is_in_the_hands_of(principal);
+        owners.as_ref().is_none_or(|owners| owners.iter().any(matches))
             && (token.is_in_the_hands_of(&caller)
                 || cx.may(Operation::Describe, Resource::DelegationToken(id))
                 || cx.may(Operation::DescribeTokens, Resource::User(&token.owner)))

@@ -1,5 +1,6 @@
 //! SaslHandshake and SaslAuthenticate, which carry a login's messages.
 
+use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,15 +9,15 @@ use headrace_wire::messages::{
     SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest, SaslHandshakeResponse,
 };
 use headrace_wire::{ErrorCode, Str};
+use tokio::time::Instant;
 
 use crate::audit::Actor;
 use crate::context::{Broker, Context, Refusal};
-use crate::login::Step;
+use crate::login::{Step, MIN_FAILURE_DELAY};
 use crate::net::{Reply, Share};
 use crate::session::Session;
 
-/// Guessing takes this long (Kafka's `connection.failed.authentication.delay.ms`).
-const REFUSED_AFTER: Duration = Duration::from_millis(100);
+const DISCONNECTED: &str = "the connection was closed during its login";
 
 pub(crate) async fn sasl_handshake(cx: Context, request: SaslHandshakeRequest) -> Reply {
     let Some(login) = &cx.session.login else {
@@ -43,7 +44,10 @@ pub(crate) async fn sasl_authenticate(cx: Context, request: SaslAuthenticateRequ
         error_message: refusal.text(),
         ..Default::default()
     };
-    let step = step(&cx.broker, &cx.session, request.auth_bytes).await;
+    let step = match step(&cx.broker, &cx.session, request.auth_bytes).await {
+        Ok(step) => step,
+        Err(reason) => return Reply::Close(reason),
+    };
     let (response, goes_on) = match step {
         Some(Step::Answer(answer)) => {
             let auth_bytes = answer.into();
@@ -81,7 +85,10 @@ pub(crate) async fn bare_message(
     session: Arc<Session>,
     message: Bytes,
 ) -> Reply {
-    let step = step(&broker, &session, message).await;
+    let step = match step(&broker, &session, message).await {
+        Ok(step) => step,
+        Err(reason) => return Reply::Close(reason),
+    };
     if let (Some(Step::Done { known, .. }), Some(login)) = (&step, &session.login) {
         login.lasts(lasts(&broker, known.left));
     }
@@ -103,40 +110,65 @@ fn lasts(broker: &Broker, left: Option<Duration>) -> Option<Duration> {
 }
 
 /// One step of the login, off the threads that serve sockets: passwords are dear to check.
-async fn step(broker: &Arc<Broker>, session: &Arc<Session>, message: Bytes) -> Option<Step> {
-    let host = session.peer.address.ip();
-    let guessed = session.login.as_ref()?.guesses_for(&message);
+///
+/// # Errors
+/// The password was not checked. The connection is then closed without a response: clients retry
+/// after that, whereas they treat an authentication error as fatal.
+async fn step(
+    broker: &Arc<Broker>,
+    session: &Arc<Session>,
+    message: Bytes,
+) -> Result<Option<Step>, String> {
+    let (host, start) = (session.peer.address.ip(), Instant::now());
+    let mut attempt = None;
+    if let Some(user) = session.login.as_ref().and_then(|login| login.guesses_for(&message)) {
+        let admitted = while_connected(session, broker.login_throttle.admit(host, &user)).await;
+        let admitted = admitted.ok_or(DISCONNECTED)?;
+        attempt = Some(admitted.map_err(|error| error.to_string())?);
+    }
     let (at, on) = (Arc::clone(broker), Arc::clone(session));
     let take = move || {
-        let login = on.login.as_ref()?;
-        login.message(&message, (&at.users, &at.tokens), &at.node.image(), &at.env)
+        // Derive no key for a client that disconnected while it waited for a thread.
+        let connected = !*on.peer.closing.borrow();
+        connected.then(|| on.login.as_ref()?.message(&message, &at))
     };
-    let taken = broker.disk.run(host, take);
-    let step = match &guessed {
-        Some(user) => {
-            let right = |step: &Option<Step>| matches!(step, Some(Step::Done { .. }));
-            broker.guesses.attempt(host, user, taken, right).await?
-        }
-        None => taken.await?,
-    };
-    match &step {
+    let step = broker.disk.run(host, take).await;
+    let step = step.ok_or(DISCONNECTED)?;
+    let step = step.map(|step| match step {
         Step::Done { known, .. } if !session.logged_in(&known.user, &known.groups) => {
-            return Some(Step::Refused(crate::login::Refused {
-                user: known.user.clone(),
+            Step::Refused(crate::login::Refused {
                 text: "Cannot change principals during re-authentication".to_owned(),
                 why: format!("{} logged in again as {:?}", session.principal(), known.user),
-            }));
+                user: known.user,
+            })
         }
-        Step::Done { known, .. } => {
+        step => step,
+    });
+    match &step {
+        Some(Step::Done { known, .. }) => {
+            if let Some(attempt) = attempt {
+                attempt.succeeded();
+            }
             let who = Actor { name: &known.user, host, door: &session.peer.listener };
             broker.access.audit.login(who, None);
         }
-        Step::Refused(refused) => {
+        Some(Step::Refused(refused)) => {
             let who = Actor { name: &refused.user, host, door: &session.peer.listener };
             broker.refuse_login(who, &refused.why);
-            tokio::time::sleep(REFUSED_AFTER).await;
+            let delay = attempt.map_or(MIN_FAILURE_DELAY, |attempt| attempt.failed());
+            while_connected(session, tokio::time::sleep_until(start + delay)).await;
         }
         _ => {}
     }
-    Some(step)
+    Ok(step)
+}
+
+/// Runs `wait` until it completes or the connection closes.
+async fn while_connected<T>(session: &Session, wait: impl Future<Output = T>) -> Option<T> {
+    let mut closing = session.peer.closing.clone();
+    tokio::select! {
+        biased;
+        output = wait => Some(output),
+        _ = closing.wait_for(|closing| *closing) => None,
+    }
 }

@@ -5,11 +5,28 @@ use std::sync::Arc;
 
 use headrace_cluster::controller::command::{ConfigOp, ConfigResource};
 use headrace_cluster::image::Image;
+use tokio::sync::Semaphore;
+use tokio::time::Instant;
 
 use crate::access::Rules;
 use crate::audit::{changed, Actor, Deed};
 use crate::context::Broker;
-use crate::login::Hash;
+use crate::login::{Hash, TooManyLogins, MIN_FAILURE_DELAY};
+
+/// Bounds on HTTP logins in progress. Each holds a connection of its port and a request slot of
+/// the bridge, which other clients need.
+pub(crate) struct HttpLogins {
+    /// Failures beyond these are answered without a delay; the rate limit still applies.
+    delayed: Semaphore,
+    /// Passwords that wait for key derivation.
+    deriving: Semaphore,
+}
+
+impl Default for HttpLogins {
+    fn default() -> Self {
+        HttpLogins { delayed: Semaphore::new(32), deriving: Semaphore::new(2_048) }
+    }
+}
 
 fn at_admin(name: &str, host: IpAddr) -> Actor<'_> {
     Actor { name, host, door: "admin" }
@@ -31,7 +48,7 @@ impl Gate {
 
     /// The user and the groups that a token names; `None` if it does not count.
     pub fn token_user(&self, from: IpAddr, token: &str) -> Option<(String, Vec<String>)> {
-        let checked = self.0.tokens.check(token);
+        let checked = super::check_token(&self.0, token);
         let refused =
             |why: &String| self.0.refuse_login(at_admin("", from), &format!("token: {why}"));
         checked.inspect_err(refused).ok().map(|bearer| (bearer.user, bearer.groups))
@@ -99,16 +116,46 @@ impl Gate {
         (!keys.is_empty()).then(|| mark.iter().take(8).map(|byte| format!("{byte:02x}")).collect())
     }
 
-    /// Whether this is the user's password. Who has guessed before from there has to wait.
-    pub async fn has_password(&self, from: IpAddr, user: String, password: String) -> bool {
-        let broker = &self.0;
-        let (at, name) = (Arc::clone(broker), user.clone());
-        let check = move || at.users.has_password(&at.node.image(), &name, &password);
-        let checked = broker.disk.run(from, check);
-        let right = broker.guesses.attempt(from, &user, checked, |right| *right).await;
-        if !right {
-            broker.refuse_login(at_admin(&user, from), &format!("password as {user:?}"));
+    /// Checks a user's password, subject to the login rate limit.
+    ///
+    /// # Errors
+    /// The password was not checked.
+    pub async fn has_password(
+        &self,
+        from: IpAddr,
+        user: &str,
+        password: String,
+    ) -> Result<bool, TooManyLogins> {
+        let (broker, start) = (&self.0, Instant::now());
+        let mut delay = MIN_FAILURE_DELAY;
+        // Repeating a password that is known to be wrong is not a guess, and takes no token.
+        if broker.users.cached_check(&broker.node.image(), user, &password) != Some(false) {
+            let attempt = broker.login_throttle.admit(from, user).await?;
+            if self.check_password(from, user, password).await? {
+                attempt.succeeded();
+                return Ok(true);
+            }
+            delay = attempt.failed();
         }
-        right
+        broker.refuse_login(at_admin(user, from), &format!("password as {user:?}"));
+        if let Ok(_slot) = broker.http_logins.delayed.try_acquire() {
+            tokio::time::sleep_until(start + delay).await;
+        }
+        Ok(false)
+    }
+
+    async fn check_password(
+        &self,
+        from: IpAddr,
+        user: &str,
+        password: String,
+    ) -> Result<bool, TooManyLogins> {
+        if let Some(valid) = self.0.users.cached_check(&self.0.node.image(), user, &password) {
+            return Ok(valid);
+        }
+        let _slot = self.0.http_logins.deriving.try_acquire().map_err(|_| TooManyLogins)?;
+        let (broker, user) = (Arc::clone(&self.0), user.to_owned());
+        let check = move || broker.users.has_password(&broker.node.image(), &user, &password);
+        Ok(self.0.disk.run(from, check).await)
     }
 }

@@ -3,10 +3,11 @@
 //! [`Login`] is the state of one connection; [`handlers::sasl`](crate::handlers) carries its
 //! messages, [`Users`] knows the passwords.
 
+mod decoys;
 mod gate;
-mod guesses;
 mod hash;
 mod scram;
+mod throttle;
 mod tokens;
 mod users;
 
@@ -16,18 +17,23 @@ use std::time::{Duration, Instant};
 
 use headrace_cluster::controller::access::{ScramCredential, Secret};
 use headrace_cluster::image::Image;
-use headrace_env::{Env, Random};
+use headrace_env::Random;
 use headrace_wire::ApiKey;
 use serde::{Deserialize, Serialize};
 use subtle::ConstantTimeEq;
 
+pub(crate) use decoys::ensure_decoy_key;
 pub use gate::Gate;
-pub(crate) use guesses::Guesses;
+pub(crate) use gate::HttpLogins;
 pub(crate) use hash::Hash;
+pub use throttle::TooManyLogins;
+pub(crate) use throttle::{LoginThrottle, MIN_FAILURE_DELAY};
 pub use tokens::TokenConfig;
 pub(crate) use tokens::Tokens;
 pub(crate) use users::Users;
 
+use crate::context::Broker;
+use crate::session::Principal;
 use scram::{Challenge, Hello, Malformed};
 use users::ITERATIONS;
 
@@ -77,6 +83,7 @@ pub fn credential(password: &str, mechanism: i8, random: &dyn Random) -> ScramCr
         salt: Secret(salt),
         stored_key: Secret(hash.stored_key(&salted)),
         server_key: Secret(hash.server_key(&salted)),
+        superseded: false,
     }
 }
 
@@ -260,17 +267,12 @@ impl Login {
 
     /// The client's next message; `None` if it has chosen no mechanism before. May take
     /// milliseconds of the processor.
-    pub fn message(
-        &self,
-        message: &[u8],
-        (users, tokens): (&Users, &Tokens),
-        image: &Image,
-        env: &Env,
-    ) -> Option<Step> {
+    pub fn message(&self, message: &[u8], broker: &Broker) -> Option<Step> {
+        let (users, image, env) = (&broker.users, &broker.node.image(), &broker.env);
         let exchange = self.state().exchange.take()?;
         let (next, step) = match exchange {
             Exchange::Begun(Mechanism::Plain) => (None, plain(message, users, image)),
-            Exchange::Begun(Mechanism::OAuthBearer) => match bearer(message, tokens) {
+            Exchange::Begun(Mechanism::OAuthBearer) => match bearer(message, broker) {
                 Ok(done) => (None, done),
                 Err(why) => {
                     let why = format!("OAUTHBEARER: {why}");
@@ -352,14 +354,32 @@ fn by_token(
     (owner, Users::token_credential(image, id, token, hash))
 }
 
+/// Validates an identity provider's token.
+///
+/// Accounts at a provider can often choose their names, so a token may not claim the name of a
+/// superuser who has a password here, nor that of unauthenticated clients.
+///
+/// # Errors
+/// The reason, for the log.
+fn check_token(broker: &Broker, token: &str) -> Result<tokens::Bearer, String> {
+    let bearer = broker.tokens.check(token)?;
+    let principal = Principal::user(&bearer.user);
+    let is_local_superuser = users::is_known(&broker.node.image(), &bearer.user)
+        && broker.access.rules().is_superuser(&principal.to_string());
+    if is_local_superuser || principal == Principal::anonymous() {
+        return Err(format!("{principal} is reserved for local logins"));
+    }
+    Ok(bearer)
+}
+
 /// Whom a token speaks of.
 ///
 /// # Errors
 /// Why it does not count, for the log.
-fn bearer(message: &[u8], tokens: &Tokens) -> Result<Step, String> {
+fn bearer(message: &[u8], broker: &Broker) -> Result<Step, String> {
     let (acts_as, token) =
         tokens::token_of(message).ok_or("the message is none of OAUTHBEARER's")?;
-    let found = tokens.check(token)?;
+    let found = check_token(broker, token)?;
     if !acts_as.is_empty() && acts_as != found.user {
         return Err(format!("{:?} asks to be {acts_as:?}", found.user));
     }

@@ -149,6 +149,7 @@ mod tests {
         let salt = BASE64_STANDARD.decode(salt).expect("base64");
         let salted = hash.salted(password.as_bytes(), &salt, iterations as u32);
         ScramCredential {
+            superseded: false,
             iterations,
             salt: Secret(salt),
             stored_key: Secret(hash.stored_key(&salted)),

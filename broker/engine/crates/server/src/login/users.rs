@@ -1,14 +1,14 @@
 //! The users that may log in: those with a SCRAM credential in the cluster's metadata.
 
 use std::collections::HashMap;
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use base64::prelude::{Engine, BASE64_STANDARD};
 use headrace_cluster::controller::access::{DelegationToken, ScramCredential, Secret};
 use headrace_cluster::image::Image;
 use headrace_env::Env;
-use subtle::ConstantTimeEq;
 
+use super::decoys::{Decoys, Shape};
 use super::fits;
 use super::hash::Hash;
 
@@ -21,27 +21,24 @@ pub(super) const ITERATIONS: i32 = 4_096;
 pub(crate) struct Users {
     /// Of this process only.
     key: Vec<u8>,
-    /// Passwords that were right, as keyed hashes: thousands of rounds each time would be too dear.
-    right: Mutex<HashMap<String, Right>>,
-}
-
-struct Right {
-    password: Vec<u8>,
-    /// Of the credential that it was right for.
-    stored_key: Secret,
+    /// Results of password checks by [`Users::fingerprint`]: deriving a key takes milliseconds.
+    checked: Mutex<HashMap<Vec<u8>, bool>>,
+    decoys: Decoys,
 }
 
 impl Users {
     pub fn new(env: &Env) -> Self {
         let key = (0..4).flat_map(|_| env.random.next_u64().to_be_bytes()).collect();
-        Users { key, right: Mutex::default() }
+        Users { key, checked: Mutex::default(), decoys: Decoys::default() }
     }
 
     /// The user's credential. Strangers get one that no password fits, the same each time, so that
     /// nobody can tell them apart.
     pub fn credential(&self, image: &Image, user: &str, hash: Hash) -> ScramCredential {
         let found = image.scram().get(&(user.to_owned(), hash as i8));
-        found.cloned().unwrap_or_else(|| strangers(image, user, hash))
+        // Derived for real users too, so that the response time is the same.
+        let decoy = self.decoys.credential(image, user, hash);
+        found.cloned().unwrap_or(decoy)
     }
 
     /// What proves that a client has the delegation token: its password is the secret in base64.
@@ -51,7 +48,8 @@ impl Users {
         token: Option<&DelegationToken>,
         hash: Hash,
     ) -> ScramCredential {
-        let made = strangers(image, id, hash);
+        // Must differ from the decoy of a user with this name, or comparing them would expose it.
+        let made = Shape::DEFAULT.decoy(image, &format!("token {id}"), hash);
         let Some(token) = token else { return made };
         let password = BASE64_STANDARD.encode(&token.secret.0);
         let salted = hash.salted(password.as_bytes(), &made.salt.0, ITERATIONS.unsigned_abs());
@@ -62,51 +60,49 @@ impl Users {
         }
     }
 
-    /// Whether this is the user's password. Takes milliseconds of the processor the first time.
+    /// Checks a password against the credential that was set last. Takes milliseconds of CPU time
+    /// unless the result is cached.
     pub fn has_password(&self, image: &Image, user: &str, password: &str) -> bool {
-        let known = [Hash::Sha256, Hash::Sha512]
-            .into_iter()
-            .find(|&hash| image.scram().contains_key(&(user.to_owned(), hash as i8)));
-        let hash = known.unwrap_or(Hash::Sha256);
-        let credential = self.credential(image, user, hash);
-        let told = Hash::Sha256.keyed(&self.key, password.as_bytes());
-        let lock = || self.right.lock().unwrap_or_else(PoisonError::into_inner);
-        if lock().get(user).is_some_and(|right| {
-            right.stored_key == credential.stored_key && bool::from(right.password.ct_eq(&told))
-        }) {
-            return true;
+        if let Some(valid) = self.cached_check(image, user, password) {
+            return valid;
         }
-        let fits = fits(password, hash as i8, &credential);
-        if fits {
-            let mut right = lock();
-            if right.len() >= MOST_REMEMBERED {
-                right.clear();
+        let hash = newest_credential(image, user).map_or(Hash::Sha256, |(hash, _)| hash);
+        let valid = fits(password, hash as i8, &self.credential(image, user, hash));
+        let fingerprint = self.fingerprint(image, user, password);
+        let mut checked = self.checked();
+        if checked.len() >= MOST_REMEMBERED {
+            // Wrong guesses must not evict valid passwords.
+            checked.retain(|_, valid| *valid);
+            if checked.len() > MOST_REMEMBERED / 2 {
+                checked.clear();
             }
-            let stored_key = credential.stored_key;
-            right.insert(user.to_owned(), Right { password: told, stored_key });
         }
-        fits
+        checked.insert(fingerprint, valid);
+        valid
+    }
+
+    /// The result of an earlier [`Self::has_password`], if the credential has not changed since.
+    pub fn cached_check(&self, image: &Image, user: &str, password: &str) -> Option<bool> {
+        let fingerprint = self.fingerprint(image, user, password);
+        self.checked().get(&fingerprint).copied()
+    }
+
+    fn checked(&self) -> MutexGuard<'_, HashMap<Vec<u8>, bool>> {
+        self.checked.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// A keyed hash of user name, stored credential and password.
+    fn fingerprint(&self, image: &Image, user: &str, password: &str) -> Vec<u8> {
+        let stored = newest_credential(image, user).map(|(_, stored)| &stored.stored_key.0[..]);
+        let parts = [user.as_bytes(), stored.unwrap_or_default(), password.as_bytes()];
+        parts.iter().fold(self.key.clone(), |key, part| Hash::Sha256.keyed(&key, part))
     }
 }
 
-/// A credential that no password fits.
-fn strangers(image: &Image, name: &str, hash: Hash) -> ScramCredential {
-    // the same on every node, and known to nobody outside
-    let cluster = image.cluster_uuid().unwrap_or_default();
-    let made = |what: &str| {
-        let text = format!("{what} {name}");
-        Secret(Hash::Sha512.keyed(cluster.as_bytes(), text.as_bytes()))
-    };
-    let mut salt = made("salt");
-    salt.0.truncate(20);
-    let mut unproven = made("key");
-    unproven.0.truncate(hash.digest(b"").len());
-    ScramCredential {
-        iterations: ITERATIONS,
-        salt,
-        stored_key: unproven.clone(),
-        server_key: unproven,
-    }
+fn newest_credential<'a>(image: &'a Image, user: &str) -> Option<(Hash, &'a ScramCredential)> {
+    let stored = |hash: Hash| Some((hash, image.scram().get(&(user.to_owned(), hash as i8))?));
+    let credentials = [Hash::Sha256, Hash::Sha512].into_iter().filter_map(stored);
+    credentials.min_by_key(|(_, credential)| credential.superseded)
 }
 
 /// Whether a user who has logged in still has a credential.

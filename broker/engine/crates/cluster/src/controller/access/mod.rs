@@ -18,8 +18,8 @@ pub(super) use roles::alter_roles;
 pub use roles::{role_principal, RoleChange, Roles, ROLE};
 pub(super) use scram::alter_scram;
 pub use scram::{
-    Credentials, ScramChange, ScramCredential, ScramDeletion, Secret, MAX_ITERATIONS,
-    MIN_ITERATIONS,
+    Credentials, ScramChange, ScramCredential, ScramDeletion, Secret, CREDENTIALS_COUNT_APART,
+    MAX_ITERATIONS, MIN_ITERATIONS,
 };
 pub(super) use sessions::renew;
 pub use sessions::SessionKey;
@@ -32,6 +32,8 @@ use super::error::{ControllerError, ErrorCode};
 const MAX_STORED: usize = 10_000;
 /// The longest name of a user, host or resource.
 const MAX_NAME_BYTES: usize = 1_024;
+/// The feature level that introduced [`AccessCommand::InitDecoyKey`].
+pub const DECOY_KEY_LEVEL: i32 = 3;
 
 /// What may be asked about access.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -80,6 +82,8 @@ pub enum AccessCommand {
         /// When the newest one was made that the asker knows; 0: it knows none.
         after_ms: i64,
     },
+    /// Stores the key for the SCRAM salts of unknown users, unless there is one. Answer: `Each`.
+    InitDecoyKey(Secret),
 }
 
 impl AccessCommand {
@@ -94,6 +98,7 @@ impl AccessCommand {
             | AccessCommand::CreateToken { .. }
             | AccessCommand::ExpireToken { .. }
             | AccessCommand::RenewSessionKey { .. } => 2,
+            AccessCommand::InitDecoyKey(_) => DECOY_KEY_LEVEL,
         }
     }
 }

@@ -37,6 +37,10 @@ pub struct ScramCredential {
     pub stored_key: Secret,
     /// RFC 5802's ServerKey.
     pub server_key: Secret,
+    /// The user's credential for the other mechanism was set later. Logins that name no SCRAM
+    /// mechanism (PLAIN, HTTP) are checked against that one.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub superseded: bool,
 }
 
 /// Users' credentials, by name and mechanism.
@@ -94,7 +98,9 @@ fn check(change: &ScramChange) -> Result<(), ControllerError> {
 }
 
 /// From this feature level on one request may alter several credentials of a user, each once.
-const CREDENTIALS_COUNT_APART: i32 = 2;
+pub const CREDENTIALS_COUNT_APART: i32 = 2;
+/// The feature level that introduced [`ScramCredential::superseded`].
+const SUPERSEDED_LEVEL: i32 = 3;
 
 /// Forgets credentials, then stores others.
 pub(in crate::controller) fn alter_scram(
@@ -131,12 +137,17 @@ pub(in crate::controller) fn alter_scram(
         });
         results.push(outcome.err());
     }
+    let mut updated_users = BTreeSet::new();
     for change in upsertions {
         let checked = single(&change.user).and_then(|()| check(&change));
         let key = (change.user, change.mechanism);
         let room = stored.len() < MAX_STORED || stored.contains_key(&key);
         let checked = checked.and_then(|()| room.then_some(()).ok_or_else(too_many));
         if checked.is_ok() {
+            if level >= SUPERSEDED_LEVEL && updated_users.insert(key.0.clone()) {
+                let older = stored.range_mut((key.0.clone(), i8::MIN)..=(key.0.clone(), i8::MAX));
+                older.for_each(|(_, credential)| credential.superseded = true);
+            }
             stored.insert(key, change.credential);
         }
         results.push(checked.err());

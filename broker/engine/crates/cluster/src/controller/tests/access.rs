@@ -141,8 +141,13 @@ fn quotas_fit_their_entity() {
 
 fn credential(user: &str, mechanism: i8, iterations: i32) -> ScramChange {
     let secret = || Secret(b"pssst".to_vec());
-    let credential =
-        ScramCredential { iterations, salt: secret(), stored_key: secret(), server_key: secret() };
+    let credential = ScramCredential {
+        iterations,
+        salt: secret(),
+        stored_key: secret(),
+        server_key: secret(),
+        superseded: false,
+    };
     ScramChange { user: user.into(), mechanism, credential }
 }
 
@@ -178,6 +183,28 @@ fn credentials_are_checked_and_never_shown() {
     assert_eq!(codes(&mut cluster, both()), [0, 0], "kafka-configs sends them together");
     cluster.state = State::default();
     assert_eq!(codes(&mut cluster, both()), [92, 92], "as release 0.1.0 decides");
+}
+
+#[test]
+fn the_newest_credential_and_the_first_decoy_key_survive_a_snapshot() {
+    let mut cluster = Cluster::with_racks(&["-"]);
+    let store = |cluster: &mut Cluster, mechanisms: &[i8]| -> Vec<bool> {
+        let upsertions = mechanisms.iter().map(|&number| credential("a", number, 4096)).collect();
+        codes(cluster, AccessCommand::AlterScram { deletions: vec![], upsertions });
+        let restored = State::restore(&cluster.state.snapshot()).expect("a valid snapshot");
+        restored.image().scram().values().map(|stored| stored.superseded).collect()
+    };
+    assert_eq!(store(&mut cluster, &[1, 2]), [false, false]);
+    assert_eq!(store(&mut cluster, &[2]), [true, false]);
+    assert_eq!(store(&mut cluster, &[1]), [false, true]);
+    for byte in [1, 2] {
+        codes(&mut cluster, AccessCommand::InitDecoyKey(Secret(vec![byte])));
+    }
+    let restored = State::restore(&cluster.state.snapshot()).expect("a valid snapshot");
+    assert_eq!(restored.image().decoy_key(), Some(&Secret(vec![1])));
+    cluster.state = State::default();
+    store(&mut cluster, &[1]);
+    assert_eq!(store(&mut cluster, &[2]), [false, false], "older nodes keep no such mark");
 }
 
 #[test]
