@@ -1,5 +1,7 @@
 //! What goes into a coordinator and what comes out of it.
 
+use std::sync::Arc;
+
 use headrace_wire::marker::Marker;
 use headrace_wire::messages::create_topics::CreatableTopic;
 use headrace_wire::messages::delete_groups::DeletableGroupResult;
@@ -18,6 +20,7 @@ use headrace_wire::ErrorCode;
 use uuid::Uuid;
 
 use crate::records::Record;
+use crate::topics::TopicFilter;
 
 /// Names one request until its answer; the caller picks it and never uses it twice.
 pub type Token = u64;
@@ -38,6 +41,8 @@ pub struct Call {
     pub client_host: String,
     /// A fresh random id, used if a member id has to be made.
     pub uuid: Uuid,
+    /// Limits the topics that a pattern subscription matches; `None` allows all.
+    pub topic_filter: Option<Arc<dyn TopicFilter>>,
 }
 
 /// A request about one group. Requests that name several groups are split by the caller.

@@ -30,7 +30,7 @@ pub use config::{
 pub use coordinator::Coordinator;
 pub use group::GroupState;
 pub use key::{parse_key, Key};
-pub use topics::{TopicShape, Topics};
+pub use topics::{TopicFilter, TopicShape, Topics};
 
 /// Groups with such names are data transforms'. Their offsets are kept for as long as they live.
 pub const TRANSFORMS_PREFIX: &str = "headrace.transform.";

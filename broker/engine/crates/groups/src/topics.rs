@@ -14,6 +14,14 @@ pub struct TopicShape {
     pub partitions: i32,
 }
 
+/// An immutable view of the topics that a client may describe.
+pub trait TopicFilter: std::fmt::Debug + Send + Sync {
+    /// Whether the client may describe this topic.
+    fn allows(&self, topic: &str) -> bool;
+    /// Filters with the same version give the same answers.
+    fn version(&self) -> u64;
+}
+
 /// The cluster at one moment.
 pub trait Topics: std::fmt::Debug + Send + Sync {
     /// The topic of this name.

@@ -10,9 +10,10 @@ mod common;
 mod world;
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use common::seeds;
-use headrace_groups::{Config, Request, Response, WriteError};
+use headrace_groups::{Config, Request, Response, TopicFilter, WriteError};
 use headrace_wire::messages::consumer_group_describe::DescribedGroup;
 use headrace_wire::messages::consumer_group_heartbeat::{
     ConsumerGroupHeartbeatResponseTopicPartitions as Given, TopicPartitions,
@@ -35,18 +36,34 @@ const ROUNDS: i64 = 2 * REBALANCE_MS / STEP_MS;
 
 type Set = BTreeSet<(Uuid, i32)>;
 
+/// The topics that a member may not describe: one bit for each of [`TOPICS`].
+#[derive(Clone, Copy, Debug, Default)]
+struct Hidden(usize);
+
+impl TopicFilter for Hidden {
+    fn allows(&self, topic: &str) -> bool {
+        TOPICS.iter().position(|name| *name == topic).is_some_and(|bit| self.0 & (1 << bit) == 0)
+    }
+
+    fn version(&self) -> u64 {
+        self.0 as u64
+    }
+}
+
 /// What a member reads.
 #[derive(Clone, Debug, Default)]
 struct Reads {
     names: BTreeSet<String>,
     regex: &'static str,
+    hidden: Hidden,
 }
 
 impl Reads {
     fn drawn(dice: &mut Dice) -> Reads {
         let names = TOPICS.iter().filter(|_| dice.below(3) == 0);
         let names = names.map(|name| (*name).to_owned()).collect();
-        Reads { names, regex: ["", "", "ap.*", "b.*", ".*e.*"][dice.below(5)] }
+        let hidden = Hidden(dice.below(2) * dice.below(1 << TOPICS.len()));
+        Reads { names, hidden, regex: ["", "", "ap.*", "b.*", ".*e.*"][dice.below(5)] }
     }
 
     fn has(&self, topic: &str) -> bool {
@@ -56,7 +73,7 @@ impl Reads {
             "b.*" => topic.starts_with('b'),
             _ => topic.contains('e'),
         };
-        matches || self.names.contains(topic)
+        (matches && self.hidden.allows(topic)) || self.names.contains(topic)
     }
 }
 
@@ -151,6 +168,8 @@ impl Client {
         if fate != Fate::Busy {
             self.holds.clone_from(&self.told);
         }
+        let hidden = self.reads.hidden;
+        world.topic_filter = (hidden.0 != 0).then(|| Arc::new(hidden) as _);
         let response = world.heartbeat(self.request(fate));
         let code = ErrorCode::try_from(response.error_code).expect("a known code");
         if fate == Fate::Lost {
@@ -227,6 +246,7 @@ impl Run {
                 self.clients[at].reads = Reads::drawn(&mut self.dice);
                 self.clients[at].full = true;
             }
+            (13, Some(at)) => self.clients[at].reads.hidden = Reads::drawn(&mut self.dice).hidden,
             (6, _) => self.change_topics(),
             (7, _) => self.fail_over(),
             (8, _) => self.world.outcome = Err(WriteError::NotAvailable),

@@ -133,6 +133,7 @@ impl World {
             client_id: client.map(|client| format!("client{client}")).unwrap_or_default(),
             client_host: "/127.0.0.1".to_owned(),
             uuid: Uuid::from_u128(u128::from(token)),
+            topic_filter: None,
         };
         let effects = self.coordinator.handle(self.now_ms, call, request);
         self.take(effects);
@@ -394,6 +395,7 @@ fn ask(coordinator: &mut Coordinator, request: Request) -> Response {
         client_id: String::new(),
         client_host: String::new(),
         uuid: Uuid::nil(),
+        topic_filter: None,
     };
     match coordinator.handle(0, call, request).pop() {
         Some(Effect::Reply { response, .. }) => response,

@@ -54,6 +54,7 @@ impl World {
             client_id: String::new(),
             client_host: String::new(),
             uuid: Uuid::nil(),
+            topic_filter: None,
         };
         let effects = self.coordinator.handle(1_000, call, request);
         self.follow(effects).expect("an answer")

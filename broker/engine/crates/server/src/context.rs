@@ -160,6 +160,7 @@ impl Context {
     pub fn code(&self, error: ErrorCode) -> i16 {
         if error != ErrorCode::None {
             self.broker.metrics.error(self.api, error);
+            self.session.retries.note_error();
         }
         error.code()
     }
@@ -168,7 +169,7 @@ impl Context {
     pub fn count(&self, code: i16) {
         if code != ErrorCode::None.code() {
             let error = ErrorCode::try_from(code).unwrap_or(ErrorCode::UnknownServerError);
-            self.broker.metrics.error(self.api, error);
+            self.code(error);
         }
     }
 
@@ -183,6 +184,7 @@ impl Context {
             api_version: self.version,
             client_id: self.client_id.as_ref().map(Str::detach).unwrap_or_default(),
             client_host: Str::from(format!("/{}", self.session.peer.address.ip())),
+            topic_filter: None,
         }
     }
 

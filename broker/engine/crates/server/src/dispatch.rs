@@ -134,6 +134,23 @@ async fn meter(cx: Context, mut answer: Answer) -> Reply {
     reply
 }
 
+/// The part of a frame that a retry repeats: everything after the correlation id. `None` for
+/// requests that carry records, where one failing partition must not slow down the others.
+fn retry_key(frame: &Bytes) -> Option<Bytes> {
+    let api = ApiKey::try_from(peek(frame)?.0).ok()?;
+    (!matches!(api, ApiKey::Produce | ApiKey::Fetch | ApiKey::ShareFetch)).then(|| frame.slice(8..))
+}
+
+/// Mutes the connection briefly if its client keeps repeating this request although it fails.
+async fn pace_retries(session: Arc<Session>, body: Bytes, answer: Answer) -> Reply {
+    session.retries.begin();
+    let reply = answer.await;
+    if let Some(backoff) = session.retries.finish(&body, Instant::now()) {
+        session.pause(backoff);
+    }
+    reply
+}
+
 /// Key, version and correlation id, which every version of the header starts with.
 fn peek(frame: &Bytes) -> Option<(i16, i16, i32)> {
     let &[k0, k1, v0, v1, c0, c1, c2, c3] = frame.first_chunk()?;
@@ -198,8 +215,14 @@ impl Service for KafkaService {
                 on::sasl::bare_message(Arc::clone(&self.broker), Arc::clone(session), frame);
             return Call::Run { answer: Box::pin(answer), overlaps: false };
         }
+        let body = retry_key(&frame);
         match self.route(session, frame) {
-            Ok((answer, overlaps)) => Call::Run { answer, overlaps },
+            Ok((mut answer, overlaps)) => {
+                if let Some(body) = body {
+                    answer = Box::pin(pace_retries(Arc::clone(session), body, answer));
+                }
+                Call::Run { answer, overlaps }
+            }
             Err(reason) => {
                 self.broker.metrics.refused();
                 Call::Close(reason)

@@ -22,6 +22,7 @@ pub mod net;
 mod peers;
 mod producer_ids;
 mod quotas;
+mod retries;
 mod schemas;
 mod server;
 pub mod session;

@@ -9,14 +9,16 @@ use std::time::{Duration, Instant};
 
 use headrace_cluster::controller::properties::Authorization;
 use headrace_cluster::image::Image;
+use headrace_groups::TopicFilter;
 use headrace_wire::{ApiKey, ErrorCode, Str};
 
-use crate::access::{Access, Names, Operation, Resource, Verdicts, Who};
+use crate::access::{Access, DescribableTopics, Names, Operation, Resource, Verdicts, Who};
 use crate::audit::{Actor, Deed};
 use crate::login::Login;
 use crate::metrics::Metrics;
 use crate::net::{Peer, Rarely};
 use crate::quotas::{Limit, Used};
+use crate::retries::Retries;
 
 /// A session that is refused the same again and again leaves a line in a while.
 const REFUSALS_SAID_EVERY: Duration = Duration::from_secs(10);
@@ -74,6 +76,7 @@ pub struct Session {
     access: Option<Arc<Access>>,
     verdicts: Mutex<Verdicts>,
     refusals: Rarely,
+    pub(crate) retries: Retries,
     limits: Mutex<Limits>,
     /// Until when its connection is not read from.
     paused: Mutex<Option<Instant>>,
@@ -154,6 +157,7 @@ impl Session {
             access,
             verdicts: Mutex::default(),
             refusals: Rarely::every(REFUSALS_SAID_EVERY),
+            retries: Retries::default(),
             limits: Mutex::default(),
             paused: Mutex::default(),
             door,
@@ -371,6 +375,17 @@ impl Session {
         let Some(access) = &self.access else { return true };
         let rules = access.rules();
         rules.mode() != Authorization::On || self.ask(|who| rules.allows_on_some_topic(who, op))
+    }
+
+    /// The topics that this session may describe; `None` where ACLs are not enforced.
+    pub(crate) fn topic_filter(&self) -> Option<Arc<dyn TopicFilter>> {
+        let rules = self.access.as_ref()?.rules();
+        if rules.mode() != Authorization::On {
+            return None;
+        }
+        let groups = self.groups.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let principal = Arc::clone(&self.principal().0);
+        Some(Arc::new(DescribableTopics { rules, principal, groups, host: self.host() }))
     }
 
     fn ask(&self, question: impl FnOnce(Who<'_>) -> bool) -> bool {

@@ -116,7 +116,8 @@ impl Hosted {
         let (old, new) = (&before.subscription, &member.subscription);
         let resubscribed = old.topics != new.topics || old.regex != new.regex;
         self.put(&id, member);
-        self.follow(view, &id, owned.as_ref(), resubscribed);
+        let filter_changed = self.update_filter(&id, call.topic_filter.clone());
+        self.follow(view, &id, owned.as_ref(), resubscribed || filter_changed);
         self.heard_of(view, &id);
         self.watch_revocation(view.now_ms, &id);
         let Some(member) = self.state.members.get(&id) else {
@@ -149,6 +150,8 @@ impl Hosted {
     ) {
         if resubscribed {
             self.edit().drop_unused_regexes();
+            // What a pattern resolves to depends on its subscribers.
+            self.stale = true;
         }
         self.resolve_regexes(view.topics, view.now_ms);
         let moved = std::mem::take(&mut self.stale)
@@ -157,7 +160,7 @@ impl Hosted {
             self.edit().raise_epoch(view.topics);
         }
         if self.state.epoch > self.state.target_epoch {
-            self.edit().retarget(view);
+            Arc::make_mut(&mut self.state).retarget(view, &self.filters);
         }
         let Some(member) = self.state.members.get(id).cloned() else { return };
         let next = self.state.reconciled(id, &member, view.topics, owned, resubscribed);
@@ -279,6 +282,7 @@ impl Hosted {
         let state = self.edit();
         ids.iter().for_each(|id| state.remove(id));
         state.raise_epoch(view.topics);
+        self.stale = true;
         self.drop_timers();
     }
 

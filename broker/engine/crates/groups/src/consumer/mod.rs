@@ -23,6 +23,7 @@ pub(crate) mod records;
 mod regexes;
 mod timers;
 pub(crate) mod turn;
+mod visibility;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -39,6 +40,7 @@ use member::{Held, Member, MemberState, Partitions};
 pub(crate) use migrate::Conversion;
 use regexes::Resolved;
 use timers::Timers;
+use visibility::MemberFilters;
 
 /// A member that leaves for good.
 pub(crate) const LEAVE_EPOCH: i32 = -1;
@@ -95,6 +97,7 @@ pub(crate) struct Hosted {
     timers: BTreeMap<String, Timers>,
     /// Topics may have changed since the hash was made.
     stale: bool,
+    filters: MemberFilters,
 }
 
 /// An answer that is given once the change behind it is durable.
@@ -189,7 +192,7 @@ impl State {
     }
 
     /// Makes new targets if the group's epoch is ahead of them.
-    fn retarget(&mut self, view: View) {
+    fn retarget(&mut self, view: View, filters: &MemberFilters) {
         if self.epoch <= self.target_epoch {
             return;
         }
@@ -197,7 +200,11 @@ impl State {
         let mut candidates = Candidates::new();
         for (id, member) in &self.members {
             let mut reads = BTreeSet::new();
-            for shape in self.subscribed(member).iter().filter_map(|name| view.topics.find(name)) {
+            let mut names = self.subscribed(member);
+            names.retain(|&name| {
+                member.subscription.topics.contains(name) || filters.allows(id, name) != Some(false)
+            });
+            for shape in names.iter().filter_map(|name| view.topics.find(name)) {
                 counts.insert(shape.id, shape.partitions);
                 reads.insert(shape.id);
             }

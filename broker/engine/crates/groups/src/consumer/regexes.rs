@@ -1,7 +1,7 @@
 //! Regular expressions over topic names. Matching takes linear time, and what an expression may
 //! cost to compile is bounded, so that a subscription cannot hold up a coordinator.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use headrace_wire::ErrorCode;
@@ -115,14 +115,21 @@ impl Hosted {
     /// topics have changed. An expression that no longer compiles keeps what it had.
     pub(super) fn resolve_regexes(&mut self, topics: &dyn Topics, now_ms: i64) {
         let mut found = Vec::new();
-        for member in self.state.members.values() {
+        let mut subscribers: BTreeMap<&String, Vec<&str>> = BTreeMap::new();
+        for (id, member) in &self.state.members {
             let pattern = &member.subscription.regex;
-            let known = self.state.regexes.get(pattern);
-            if pattern.is_empty() || (known.is_some() && !self.stale) {
-                continue;
+            if !pattern.is_empty() && (self.stale || !self.state.regexes.contains_key(pattern)) {
+                subscribers.entry(pattern).or_default().push(id);
             }
+        }
+        for (pattern, members) in subscribers {
+            let known = self.state.regexes.get(pattern);
             let Ok(regex) = compile(pattern) else { continue };
-            let names = matching(&regex, topics);
+            let mut names = matching(&regex, topics);
+            names.retain(|name| {
+                let stored = known.is_some_and(|known| known.topics.contains(name));
+                members.iter().any(|id| self.filters.allows(id, name).unwrap_or(stored))
+            });
             if known.is_none_or(|known| known.topics != names) {
                 let resolved = Resolved { topics: names, at_ms: now_ms };
                 found.push((pattern.clone(), Arc::new(resolved)));

@@ -7,7 +7,7 @@ use headrace_wire::messages::{
 };
 use headrace_wire::ErrorCode;
 
-use super::{Conversion, Hosted, Pending, Refusal, State, View};
+use super::{Conversion, Hosted, MemberFilters, Pending, Refusal, State, View};
 use crate::answers::{heartbeat, join_error, leave_response, leaving, sync_error};
 use crate::api::{Call, Request, Response};
 use crate::records::Record;
@@ -111,6 +111,7 @@ impl Hosted {
         if let Some(durable) = self.durable.take() {
             self.state = durable;
             self.stale = true;
+            self.filters = MemberFilters::default();
         }
         self.drop_timers();
         // Who was thrown out is back, and has to be heard of anew.

@@ -246,6 +246,7 @@ impl Script {
             client_id: client.to_owned(),
             client_host: "/127.0.0.1".to_owned(),
             uuid: Uuid::from_u128(self.joins),
+            topic_filter: None,
         };
         let effects = self.coordinator.handle(self.now_ms, call, request);
         self.take(effects);

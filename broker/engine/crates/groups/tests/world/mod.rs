@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use headrace_groups::{
-    Call, Config, Coordinator, Effect, Request, Response, TopicShape, Topics, WriteError,
+    Call, Config, Coordinator, Effect, Request, Response, TopicFilter, TopicShape, Topics,
+    WriteError,
 };
 use uuid::Uuid;
 
@@ -56,6 +57,8 @@ pub struct World {
     pub now_ms: i64,
     /// What becomes of writes.
     pub outcome: Result<(), WriteError>,
+    /// The topic filter of the next requests.
+    pub topic_filter: Option<Arc<dyn TopicFilter>>,
     log: Vec<(Bytes, Option<Bytes>)>,
     config: Config,
 }
@@ -66,7 +69,8 @@ impl World {
         topics.iter().for_each(|(name, partitions)| cluster.create(name, *partitions));
         let coordinator = Coordinator::new(config.clone(), 0);
         let (log, outcome) = (Vec::new(), Ok(()));
-        let mut world = World { coordinator, cluster, now_ms: 0, outcome, log, config };
+        let mut world =
+            World { coordinator, cluster, now_ms: 0, outcome, topic_filter: None, log, config };
         world.topics_changed();
         world
     }
@@ -119,6 +123,7 @@ impl World {
             client_id: "client".to_owned(),
             client_host: "/127.0.0.1".to_owned(),
             uuid: Uuid::nil(),
+            topic_filter: self.topic_filter.clone(),
         };
         let effects = self.coordinator.handle(self.now_ms, call, request);
         self.follow(effects).expect("an answer")

@@ -6,6 +6,7 @@
 
 mod names;
 mod rules;
+mod topic_filter;
 mod verdicts;
 
 use std::sync::Arc;
@@ -19,6 +20,7 @@ use crate::audit::Audit;
 
 pub(crate) use names::Names;
 pub use rules::{Decision, Rules, Who};
+pub(crate) use topic_filter::DescribableTopics;
 pub(crate) use verdicts::Verdicts;
 
 /// What a request wants to do with a resource; the numbers are Kafka's `AclOperation` codes.

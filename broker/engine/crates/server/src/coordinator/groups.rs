@@ -8,7 +8,7 @@ use headrace_cluster::image::Image;
 use headrace_cluster::NodeId;
 use headrace_groups::records::Record;
 use headrace_groups::{
-    Call, Config, ConsumerConfig, Coordinator, MigrationPolicy, Request, Response,
+    Call, Config, ConsumerConfig, Coordinator, MigrationPolicy, Request, Response, TopicFilter,
     TransactionalOffsets, WriteError, MAX_NAME_BYTES,
 };
 use headrace_wire::marker::Marker;
@@ -34,6 +34,8 @@ pub struct Caller {
     pub client_id: Str,
     /// Where it connects from, as Kafka shows it: `/192.0.2.7`.
     pub client_host: Str,
+    /// Limits the topics that a pattern subscription matches; `None` allows all.
+    pub topic_filter: Option<Arc<dyn TopicFilter>>,
 }
 
 /// A request and who asks.
@@ -42,6 +44,7 @@ pub(super) struct Ask {
     pub(super) client_id: String,
     pub(super) client_host: String,
     pub(super) uuid: Uuid,
+    pub(super) topic_filter: Option<Arc<dyn TopicFilter>>,
     pub(super) request: Request,
 }
 
@@ -130,6 +133,7 @@ impl Coordinators {
             client_id: caller.client_id.to_string(),
             client_host: caller.client_host.to_string(),
             uuid: headrace_cluster::identity::random_uuid(self.0.env.random.as_ref()),
+            topic_filter: caller.topic_filter.clone(),
             request,
         };
         super::send(jobs, ask).await.unwrap_or(lost)
@@ -169,8 +173,8 @@ impl Machine for Coordinator {
     }
 
     fn handle(&mut self, now_ms: i64, token: Token, ask: Ask) -> Vec<Effect<Self>> {
-        let Ask { version, client_id, client_host, uuid, request } = ask;
-        let call = Call { token, version, client_id, client_host, uuid };
+        let Ask { version, client_id, client_host, uuid, topic_filter, request } = ask;
+        let call = Call { token, version, client_id, client_host, uuid, topic_filter };
         effects(Coordinator::handle(self, now_ms, call, request))
     }
 

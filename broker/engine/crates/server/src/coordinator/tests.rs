@@ -164,6 +164,7 @@ fn ask(host: &Host, request: Request) -> impl Future<Output = Option<Response>> 
         client_id: "c".to_owned(),
         client_host: "/127.0.0.1".to_owned(),
         uuid: Uuid::from_u128(NEXT_ID.fetch_add(1, Ordering::Relaxed).into()),
+        topic_filter: None,
         request,
     };
     let jobs = host.jobs().expect("ready");

@@ -17,6 +17,7 @@ use super::groups::{may_see_topics, split};
 use super::lookup;
 use crate::access::{Operation, Resource};
 use crate::context::Context;
+use crate::coordinator::Caller;
 
 pub(crate) async fn heartbeat(
     cx: Context,
@@ -40,7 +41,8 @@ pub(crate) async fn heartbeat(
             };
         }
     }
-    let response = cx.broker.coordinators.consumer_group_heartbeat(cx.caller(), request).await;
+    let caller = Caller { topic_filter: cx.session.topic_filter(), ..cx.caller() };
+    let response = cx.broker.coordinators.consumer_group_heartbeat(caller, request).await;
     cx.count(response.error_code);
     response
 }

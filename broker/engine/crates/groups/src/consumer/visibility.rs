@@ -1,0 +1,45 @@
+//! Restricts pattern subscriptions to the topics that each member may describe.
+//!
+//! A pattern resolves to the topics that at least one of its subscribers may describe, and that set
+//! is stored. The filters are not: each heartbeat brings its member's current one, before that
+//! member is given any partition.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use super::Hosted;
+use crate::topics::TopicFilter;
+
+/// The filter of each pattern subscriber's latest heartbeat; `None` allows every topic.
+#[derive(Clone, Debug, Default)]
+pub(super) struct MemberFilters(BTreeMap<String, Option<Arc<dyn TopicFilter>>>);
+
+impl MemberFilters {
+    /// Whether the member may describe the topic. Unknown until its first heartbeat at this node.
+    pub(super) fn allows(&self, member: &str, topic: &str) -> Option<bool> {
+        let filter = self.0.get(member)?;
+        Some(filter.as_ref().is_none_or(|filter| filter.allows(topic)))
+    }
+}
+
+impl Hosted {
+    /// Stores a member's filter. Returns whether that changes which of the already resolved topics
+    /// it may describe.
+    pub(super) fn update_filter(&mut self, id: &str, filter: Option<Arc<dyn TopicFilter>>) -> bool {
+        let members = &self.state.members;
+        let pattern = members.get(id).map_or("", |member| &member.subscription.regex);
+        let version = |filter: &Option<Arc<dyn TopicFilter>>| filter.as_ref().map(|f| f.version());
+        if pattern.is_empty() || self.filters.0.get(id).map(version) == Some(version(&filter)) {
+            return false;
+        }
+        let resolved = self.state.regexes.get(pattern);
+        let changed = resolved.into_iter().flat_map(|resolved| &resolved.topics).any(|topic| {
+            let allowed = filter.as_ref().is_none_or(|filter| filter.allows(topic));
+            allowed != self.filters.allows(id, topic).unwrap_or(true)
+        });
+        self.filters.0.retain(|id, _| members.contains_key(id));
+        self.filters.0.insert(id.to_owned(), filter);
+        self.stale = true;
+        changed
+    }
+}

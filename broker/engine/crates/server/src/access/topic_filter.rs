@@ -1,0 +1,36 @@
+//! A principal's DESCRIBE permissions on topics, for the group coordinator.
+
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use headrace_groups::TopicFilter;
+
+use super::{Operation, Resource, Rules, Who};
+
+/// The topics that a principal may describe under one version of the ACLs.
+pub(crate) struct DescribableTopics {
+    pub rules: Arc<Rules>,
+    pub principal: Arc<str>,
+    pub groups: Vec<String>,
+    pub host: IpAddr,
+}
+
+impl TopicFilter for DescribableTopics {
+    fn allows(&self, topic: &str) -> bool {
+        let who = Who { principal: &self.principal, groups: &self.groups, host: self.host };
+        self.rules.decide(who, Operation::Describe, Resource::Topic(topic)).allows()
+    }
+
+    fn version(&self) -> u64 {
+        let mut hasher = DefaultHasher::new();
+        (self.rules.version(), &self.principal, &self.groups, self.host).hash(&mut hasher);
+        hasher.finish()
+    }
+}
+
+impl std::fmt::Debug for DescribableTopics {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "topics that {} may describe", self.principal)
+    }
+}
