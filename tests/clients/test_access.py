@@ -174,8 +174,9 @@ def test_a_delegation_token_logs_in_as_its_owner(secured, tmp_path):
     row = next(line for line in made.splitlines() if "User:ann" in line)
     token, hmac, owner = row.split()[:3]
     assert owner == "User:ann"
-    shown = ("--describe", "--owner-principal", "User:ann")
-    assert token in ask("DelegationTokenCommand", ann, *shown)
+    for principal in ("User:ann", "User:bob"):
+        shown = ("--describe", "--owner-principal", principal)
+        assert token in ask("DelegationTokenCommand", ann, *shown), "by owner and by renewer"
     assert "tokens : 0" in ask("DelegationTokenCommand", ann, "--describe"), "as Kafka answers"
     delegate = login(token, hmac, ' tokenauth="true"')
     assert TOPIC in ask("TopicCommand", delegate, "--list").split()
@@ -218,7 +219,7 @@ def test_the_audit_log_says_who_did_what(secured, tmp_path):
 
     expected = {
         (superuser, "CreateTopics", "audited", "Success"),
-        (superuser, "POST /v1/security/users", "", "Success"),
+        (superuser, "POST /v1/security/users", "eve", "Success"),
         (superuser, "login", "", "Success"),
         ("ann", "login", "", "Success"),
         ("ann", "login", "", "Failure"),

@@ -132,7 +132,12 @@ def test_a_token_s_user_may_what_rules_allow(cluster, provider):
 
 @pytest.mark.parametrize(
     "changes",
-    [{"aud": "other"}, {"iss": "https://other"}, {"exp": 1}, {"preferred_username": None}],
+    [
+        {"aud": "other"},
+        {"iss": "https://other"},
+        {"exp": 1},
+        *({"preferred_username": name} for name in (None, "admin", "ANONYMOUS")),
+    ],
     ids=str,
 )
 def test_a_token_that_does_not_count(cluster, provider, changes):
@@ -185,6 +190,7 @@ def test_other_clients_and_the_admin_api(cluster, provider):
         return httpx.get(url, headers=headers, verify=trusted, timeout=30).status_code
 
     assert status("x") == 401
+    assert status(provider.token(preferred_username="admin")) == 401, "a local superuser"
     assert status(provider.token()) == 403, "known, without a right to see this"
     given = ("--admin", cluster.node(0)["admin"])
     with pytest.MonkeyPatch.context() as environment:

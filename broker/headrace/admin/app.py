@@ -34,6 +34,7 @@ from headrace.admin.routes import (
 from headrace.admin.state import State  # noqa: TC001 - FastAPI reads it at run time
 from headrace.errors import EngineError
 from headrace.web import docs_page
+from headrace.web.audit import AuditMiddleware
 from headrace.web.body import BodyLimit
 
 if TYPE_CHECKING:
@@ -114,6 +115,7 @@ def create_app(state: AdminState) -> FastAPI:
     app.add_exception_handler(RequestValidationError, _invalid)
     app.add_exception_handler(HTTPException, _http_error)
     app.add_exception_handler(Exception, _unexpected)
+    app.add_middleware(AuditMiddleware, engine=state.engine)
     app.add_middleware(
         BodyLimit,
         max_bytes=BODY_MAX_BYTES,

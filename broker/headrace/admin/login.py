@@ -6,6 +6,7 @@ from fastapi import Request  # noqa: TC002 - FastAPI reads it at run time
 from starlette.exceptions import HTTPException
 
 from headrace.admin.state import State  # noqa: TC001 - as above
+from headrace.web import audit
 from headrace.web.login import host_of, names_of
 
 SCHEMES = {
@@ -22,6 +23,8 @@ CALLER = "headrace.caller"
 # Load balancers ask without a login.
 OPEN = {"/v1/status/ready", "/v1/status/live", "/v1/status/caught_up", "/docs"}
 READS = {"GET", "HEAD"}
+# POST routes that change nothing.
+QUERIES = {"/v1/security/acls/test"}
 METRICS = {"/metrics", "/public_metrics"}
 # What callers must be allowed to do with the cluster; elsewhere, to see it or to alter it.
 OPERATIONS = {
@@ -48,28 +51,32 @@ async def admit(request: Request, state: State) -> None:
     asks = state.settings.admin
     path = request.scope["route"].path
     is_open = path in OPEN or (path in METRICS and not asks.metrics_login)
-    asking = caller(request)
-    host = asking["host"]
-    event = {"host": host, "request": f"{request.method} {request.url.path}"}
-    if not asks.login or is_open or LOCAL in request.scope:
-        if request.method not in READS:
-            await state.engine.call("audit", event | asking)
+    if asks.login and not is_open and LOCAL not in request.scope:
+        header = request.headers.get("authorization", "")
+        request.scope[CALLER] = await names_of(header, host_of(request), state.engine)
+        await require(request, state, operation_of(request.method, path))
+    if request.method not in READS and path not in QUERIES:
+        audit.begin(**caller(request), request=_request_line(request))
+
+
+async def require(request: Request, state: State, operation: str) -> None:
+    """Require a permission on the cluster of a caller who had to log in. Raises HTTPException."""
+    if CALLER not in request.scope:
         return
-    names = await names_of(request.headers.get("authorization", ""), host, state.engine)
-    request.scope[CALLER] = names
-    operation = operation_of(request.method, path)
+    principal, *groups = request.scope[CALLER]
     question = {
-        "principal": names[0],
-        "groups": names[1:],
-        "host": host,
+        "principal": principal,
+        "groups": groups,
+        "host": host_of(request),
         "operation": operation,
         "resource_type": "cluster",
+        "request": _request_line(request),
     }
     verdict = await state.engine.call("may", question)
-    refusal = None
     if not verdict["allowed"] and verdict["authorization"] == "on":
-        refusal = f"{names[0]} may not {operation} the cluster"
-    if refusal or request.method not in READS:
-        await state.engine.call("audit", {**event, "principal": names[0], "refusal": refusal})
-    if refusal:
-        raise HTTPException(403, refusal)
+        audit.discard()
+        raise HTTPException(403, f"{principal} may not {operation} the cluster")
+
+
+def _request_line(request: Request) -> str:
+    return f"{request.method} {request.url.path}"

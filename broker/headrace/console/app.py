@@ -30,6 +30,7 @@ from headrace.console.pages import (
 from headrace.errors import EngineError
 from headrace.proxy.errors import ProxyError
 from headrace.registry.errors import RegistryError
+from headrace.web.audit import AuditMiddleware
 from headrace.web.body import BodyLimit
 
 if TYPE_CHECKING:
@@ -54,6 +55,7 @@ def create_app(console: Console) -> ASGIApp:
         (HTTPException, EngineError, ProxyError, RegistryError, Exception), _refused
     )
     app = Starlette(routes=routes, exception_handlers=refused)
+    app.add_middleware(AuditMiddleware, engine=console.engine)
     app.state.console = console
     limited = BodyLimit(
         app, max_bytes=FORM_MAX_BYTES, refusal=lambda why: PlainTextResponse(why, 413)

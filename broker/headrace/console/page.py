@@ -10,6 +10,7 @@ from starlette.responses import HTMLResponse, RedirectResponse, Response
 
 from headrace.console.gate import READS, SESSION
 from headrace.console.look import TEMPLATES, ZONE
+from headrace.web import audit
 
 if TYPE_CHECKING:
     from starlette.requests import Request
@@ -64,13 +65,15 @@ class Asked:
 
         Raises HTTPException.
         """
-        refusal = None
-        if not await self.console.may(self.user, operation, kind, name):
-            refusal = f"you need {operation.upper()} on the {kind} for this"
-        if refusal or self.request.method not in READS:
-            await self.note(refusal=refusal)
-        if refusal:
-            raise HTTPException(403, refusal)
+        request = f"{self.request.method} console{self.request.url.path}"
+        needed = {"operation": operation, "resource_type": kind, "resource": name}
+        question = self.user.asking() | needed | {"request": request}
+        verdict = await self.console.engine.call("may", question)
+        if not verdict["allowed"] and verdict["authorization"] == "on":
+            audit.discard()
+            raise HTTPException(403, f"you need {operation.upper()} on the {kind} for this")
+        if self.request.method not in READS:
+            audit.begin(self.user.names[0], self.user.host, request)
 
     async def note(self, **about: Any) -> None:
         """Leaves a record of this request: its `refusal`, or what it has `changed`."""

@@ -10,6 +10,7 @@ from headrace.console.pages.moves import replicas_of
 from headrace.console.pages.topics import DELETE, SET, check
 from headrace.console.reading import committed
 from headrace.proxy.kafka import Place
+from headrace.web.login import SECURITY_PROPERTIES
 
 if TYPE_CHECKING:
     from headrace.console.page import Asked
@@ -44,6 +45,13 @@ def _still(key: str, now: Any, new: Any) -> None:
 async def put_back(asked: Asked, changed: dict[str, Any]) -> str:
     """Undoes a change; returns what was done. Raises HTTPException or ProxyError."""
     kind, name, values = changed["kind"], changed["name"], changed["values"]
+    # Before 0.3.0, clients could write to the audit log while it was disabled.
+    if protected := SECURITY_PROPERTIES.intersection(values):
+        raise HTTPException(
+            400,
+            f"{min(protected)} is a security property and is not restored from the audit log; "
+            "set it on the Properties page",
+        )
     if kind in SETTINGS:
         await _settings(asked, kind, name, values)
     elif kind == "offsets":

@@ -19,6 +19,7 @@ from headrace.errors import (
     engine_error,
     engine_error_from_json,
 )
+from headrace.web import audit
 
 if TYPE_CHECKING:
     from types import ModuleType
@@ -96,6 +97,7 @@ class Engine:
             number: int = self._raw.submit(op, json.dumps(arguments or {}))
         except self._module.EngineError as error:
             raise engine_error(Failure(*error.args)) from None
+        audit.add_operation(op, arguments or {})
         future: asyncio.Future[Any] = self._loop.create_future()
         self._pending[number] = future
         try:

@@ -5,7 +5,8 @@ Rules name subjects, or the registry as a whole for what counts everywhere.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from itertools import compress
+from typing import TYPE_CHECKING, Any, Literal
 
 from headrace.registry import names
 from headrace.registry.errors import RegistryError, no_schema
@@ -47,7 +48,14 @@ class Caller:
         told = f"{request.method} {request.url.path}"
         return cls(engine, who, host_of(request), told, asked=login)
 
-    async def _allowed(self, operation: str, kind: str, resources: list[str]) -> list[bool]:
+    async def _allowed(
+        self,
+        operation: str,
+        kind: str,
+        resources: list[str],
+        needs: Literal["all", "any"] | None = None,
+    ) -> list[bool]:
+        """Return a verdict for each resource. An unmet `needs` is logged and audited."""
         if not self._asked or not resources:
             return [True] * len(resources)
         question: dict[str, Any] = {
@@ -57,6 +65,8 @@ class Caller:
             "operation": operation,
             "resource_type": kind,
             "resources": resources,
+            "request": self._request if needs else None,
+            "any_suffices": needs == "any",
         }
         found: list[bool] = await self._engine.call("may_each", question)
         return found
@@ -64,11 +74,8 @@ class Caller:
     async def check(self, operation: str, subject: str | None = None) -> None:
         """Raises RegistryError if the caller may not do this: with a subject, or everywhere."""
         kind, name = ("registry", "registry") if subject is None else ("subject", subject)
-        if not all(await self._allowed(operation, kind, [name])):
-            what = "the schema registry" if subject is None else f"Subject: {subject}"
-            why = f"{self._who[0]} is denied operation {operation} on {what}"
-            await self.note(why)
-            raise RegistryError(REFUSED, why)
+        if not all(await self._allowed(operation, kind, [name], needs="all")):
+            raise self._denial(operation, subject)
 
     async def check_scope(self, operation: str, scope: str) -> None:
         """The same for settings: those of a context count for all of its subjects."""
@@ -76,8 +83,14 @@ class Caller:
 
     async def check_each(self, operation: str, subjects: set[str]) -> None:
         """Raises RegistryError if the caller may not do this with one of the subjects."""
-        for closed in subjects - await self.among(operation, subjects):
-            await self.check(operation, closed)
+        ordered = sorted(subjects)
+        allowed = await self._allowed(operation, "subject", ordered, needs="all")
+        if not all(allowed):
+            raise self._denial(operation, ordered[allowed.index(False)])
+
+    def _denial(self, operation: str, subject: str | None) -> RegistryError:
+        what = "the schema registry" if subject is None else f"Subject: {subject}"
+        return RegistryError(REFUSED, f"{self._who[0]} is denied operation {operation} on {what}")
 
     async def among(self, operation: str, subjects: Iterable[str]) -> set[str]:
         """Those of the subjects with which the caller may do this."""
@@ -96,11 +109,12 @@ class Caller:
             # what has an id never changes: only one that is unknown may be new
             state = await registry.state() if is_read else registry.log.state
             found = find(state)
-            visible = await self.among("read", (version.subject for version in found))
-            if found and not visible:
-                await self.check("read", found[0].subject)
-            if visible:
-                return state, [version for version in found if version.subject in visible]
+            subjects = [version.subject for version in found]
+            allowed = await self._allowed("read", "subject", subjects, needs="any")
+            if any(allowed):
+                return state, list(compress(found, allowed))
+            if found:
+                raise self._denial("read", subjects[0])
         raise no_schema(id_)
 
     async def note(self, refusal: str | None = None) -> None:

@@ -14,6 +14,11 @@ if TYPE_CHECKING:
     from headrace.node.engine import EngineApi
 
 CHALLENGE = {"www-authenticate": 'Basic realm="headrace", charset="UTF-8"'}
+# Changing these requires ALTER on the cluster in addition to ALTER_CONFIGS. The engine applies the
+# same rule to Kafka requests (`properties::PROTECTED`).
+SECURITY_PROPERTIES = frozenset(
+    {"allow.everyone.if.no.acl.found", "audit.log.enable", "authorization", "super.users"}
+)
 
 
 async def names_of(login: str, host: str, engine: EngineApi) -> list[str]:

@@ -4,9 +4,11 @@ from typing import Annotated
 
 from fastapi import APIRouter, Query, Request
 
-from headrace.admin.login import caller
+from headrace.admin.login import caller, require
 from headrace.admin.models import ClusterConfigChange, ClusterConfigResult, ConfigEntry
 from headrace.admin.state import State
+from headrace.web import audit
+from headrace.web.login import SECURITY_PROPERTIES
 
 router = APIRouter(prefix="/v1/cluster_config", tags=["configuration"])
 
@@ -47,6 +49,10 @@ async def change_cluster_config(
 
     An unknown key, a bad value, or one that Headrace would not act on is refused.
     """
+    if SECURITY_PROPERTIES & {*change.upsert, *change.remove}:
+        await require(request, state, "alter")
+    if dry_run:
+        audit.discard()
     values = {key: _text(value) for key, value in change.upsert.items()}
     arguments = {
         "set": values, "remove": change.remove, "validate_only": dry_run, "by": caller(request),

@@ -12,6 +12,7 @@ from headrace.cli.errors import CliError
 from headrace.cli.limits import limits, who
 from headrace.console.page import Asked, form_of
 from headrace.errors import InvalidArgumentError
+from headrace.web.login import SECURITY_PROPERTIES
 
 if TYPE_CHECKING:
     from starlette.requests import Request
@@ -178,6 +179,8 @@ async def _set(request: Request) -> Response:
     asked, form = Asked(request), await form_of(request)
     await asked.need("alter_configs")
     key, value = form.get("key", ""), form.get("value", "").strip()
+    if key in SECURITY_PROPERTIES:
+        await asked.need("alter")
     change: dict[str, Any] = {"remove": [key]} if "default" in form else {"set": {key: value}}
     change["by"] = {"principal": asked.user.names[0], "host": asked.user.host}
     await asked.console.engine.call("set_cluster_config", change)

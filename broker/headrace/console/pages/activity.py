@@ -60,10 +60,19 @@ def event_of(row: Row) -> Event | None:
             ", ".join(f"{one['type']} {one['name']}" for one in said.get("resources", [])),
             str(said.get("status_detail") or "refused") if failed else None,
             f"{row.place.partition}-{row.offset}",
-            said.get("unmapped", {}).get("changed"),
+            _change_of(said),
         )
-    except (ValueError, KeyError, TypeError):
+    except (ValueError, KeyError, TypeError, AttributeError):
         return None
+
+
+def _change_of(event: dict[str, Any]) -> dict[str, Any] | None:
+    """Return the event's old and new values. Raises if they are malformed."""
+    changed = event.get("unmapped", {}).get("changed")
+    if changed is None:
+        return None
+    values = {key: (old, new) for key, (old, new) in changed["values"].items()}
+    return {"kind": str(changed["kind"]), "name": str(changed["name"]), "values": values}
 
 
 async def _activity(request: Request) -> Response:

@@ -14,7 +14,7 @@ use headrace_wire::messages::ResponseHeader;
 use headrace_wire::{api, ApiKey, EncodeError, ErrorCode, Message, Str, Writer};
 
 use crate::access::{Access, Names, Operation, Resource};
-use crate::audit::Actor;
+use crate::audit::{Actor, Target};
 use crate::behalf::Neighbours;
 use crate::config::ServerConfig;
 use crate::coordinator::{Caller, Coordinators, Transactions};
@@ -128,6 +128,24 @@ impl Context {
     /// Shorthand of [`Session::authorize_one_of`].
     pub fn authorize_one_of(&self, rights: &[(Operation, Resource<'_>)]) -> Result<(), ErrorCode> {
         self.session.authorize_one_of(self.api, rights)
+    }
+
+    /// Requires a permission on all of these topics, and reports each one that lacks it.
+    pub fn authorize_topics(
+        &self,
+        op: Operation,
+        topics: impl IntoIterator<Item = impl AsRef<str>>,
+    ) -> Result<(), ErrorCode> {
+        let mut allowed = Ok(());
+        for topic in topics {
+            allowed = allowed.and(self.authorize(op, Resource::Topic(topic.as_ref())));
+        }
+        allowed
+    }
+
+    /// Shorthand of [`Session::audit`].
+    pub fn audit(&self, op: Operation, target: Target, outcome: ErrorCode) {
+        self.session.audit(self.api, op, target, outcome, None);
     }
 
     /// Shorthand of [`Session::may`].

@@ -11,9 +11,10 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use headrace_cluster::BoxFuture;
 use headrace_wire::messages::RequestHeader;
-use headrace_wire::{api, ApiKey, DecodeError, Reader, Request};
+use headrace_wire::{api, ApiKey, DecodeError, ErrorCode, Reader, Request};
 use tokio::sync::watch;
 
+use crate::audit::Audited;
 use crate::behalf::{self, Neighbours, Sessions, User};
 use crate::context::{Broker, Context};
 use crate::handlers as on;
@@ -262,6 +263,49 @@ where
     }))
 }
 
+/// A handler that writes audit events. It runs in a task of its own, so that a client cannot keep a
+/// change out of the audit log by disconnecting before the response.
+fn detached<Q, F, A>(cx: Context, body: &mut Reader, handler: F) -> Result<Answer, DecodeError>
+where
+    Q: Request + Send + 'static,
+    Q::Response: Send,
+    F: FnOnce(Context, Q) -> A + Send + 'static,
+    A: Future<Output = Q::Response> + Send,
+{
+    let (broker, session) = (Arc::clone(&cx.broker), Arc::clone(&cx.session));
+    let answer = simple(cx, body, handler)?;
+    Ok(Box::pin(async move {
+        if !session.is_audited() {
+            return answer.await;
+        }
+        let slot = Arc::clone(&broker.access.audit.pending_changes).acquire_owned().await;
+        let task = tokio::spawn(async move {
+            let _slot = slot;
+            answer.await
+        });
+        task.await.unwrap_or_else(|error| Reply::Close(error.to_string()))
+    }))
+}
+
+/// A handler that changes the cluster. The outcome is audited once the response is known.
+fn audited<Q, F, A>(cx: Context, body: &mut Reader, handler: F) -> Result<Answer, DecodeError>
+where
+    Q: Audited + Clone + Send + 'static,
+    Q::Response: Send,
+    F: FnOnce(Context, Q) -> A + Send + 'static,
+    A: Future<Output = Q::Response> + Send,
+{
+    detached(cx, body, |cx: Context, request: Q| async move {
+        let copy = cx.session.is_audited().then(|| request.clone());
+        let response = handler(cx.clone(), request).await;
+        for (target, code) in copy.iter().flat_map(|request| request.outcomes(&response)) {
+            let outcome = ErrorCode::try_from(code).unwrap_or(ErrorCode::UnknownServerError);
+            cx.audit(Q::OPERATION, target, outcome);
+        }
+        response
+    })
+}
+
 /// A handler that tells clients where to go. A node that is cut off says what it knew, and ends the
 /// connection: its client asks another node next, where it would stay with this one for as long as
 /// that answers.
@@ -308,8 +352,8 @@ fn share(cx: Context, body: &mut Reader) -> Result<Answer, DecodeError> {
         ApiKey::DeleteShareGroupState => simple(cx, body, share_groups::delete_state),
         ApiKey::ReadShareGroupStateSummary => simple(cx, body, share_groups::read_summary),
         ApiKey::DescribeShareGroupOffsets => simple(cx, body, share_groups::describe_offsets),
-        ApiKey::AlterShareGroupOffsets => simple(cx, body, share_groups::alter_offsets),
-        ApiKey::DeleteShareGroupOffsets => simple(cx, body, share_groups::delete_offsets),
+        ApiKey::AlterShareGroupOffsets => audited(cx, body, share_groups::alter_offsets),
+        ApiKey::DeleteShareGroupOffsets => audited(cx, body, share_groups::delete_offsets),
         other => {
             tracing::error!(
                 api = other.name(),
@@ -337,27 +381,29 @@ fn decode(cx: Context, body: &mut Reader) -> Result<Answer, DecodeError> {
         ApiKey::SyncGroup => simple(cx, body, on::groups::sync_group),
         ApiKey::DescribeGroups => simple(cx, body, on::groups::describe_groups),
         ApiKey::ListGroups => simple(cx, body, on::groups::list_groups),
-        ApiKey::DeleteGroups => simple(cx, body, on::groups::delete_groups),
+        ApiKey::DeleteGroups => audited(cx, body, on::groups::delete_groups),
         ApiKey::SaslHandshake => whole(cx, body, on::sasl::sasl_handshake),
         ApiKey::ApiVersions => simple(cx, body, on::api_versions::api_versions),
-        ApiKey::CreateTopics => simple(cx, body, on::topics::create_topics),
-        ApiKey::DeleteTopics => simple(cx, body, on::topics::delete_topics),
-        ApiKey::CreatePartitions => simple(cx, body, on::topics::create_partitions),
-        ApiKey::DeleteRecords => simple(cx, body, on::delete_records::delete_records),
+        ApiKey::CreateTopics => audited(cx, body, on::topics::create_topics),
+        ApiKey::DeleteTopics => audited(cx, body, on::topics::delete_topics),
+        ApiKey::CreatePartitions => audited(cx, body, on::topics::create_partitions),
+        ApiKey::DeleteRecords => audited(cx, body, on::delete_records::delete_records),
         ApiKey::InitProducerId => simple(cx, body, on::producer::init_producer_id),
         ApiKey::AddPartitionsToTxn => simple(cx, body, on::transactions::add_partitions_to_txn),
         ApiKey::AddOffsetsToTxn => simple(cx, body, on::transactions::add_offsets_to_txn),
         ApiKey::EndTxn => simple(cx, body, on::transactions::end_txn),
-        ApiKey::WriteTxnMarkers => simple(cx, body, on::txn_markers::write_txn_markers),
+        ApiKey::WriteTxnMarkers => audited(cx, body, on::txn_markers::write_txn_markers),
         ApiKey::TxnOffsetCommit => simple(cx, body, on::txn_offsets::txn_offset_commit),
         ApiKey::DescribeProducers => simple(cx, body, on::txn_admin::describe_producers),
         ApiKey::DescribeTransactions => simple(cx, body, on::txn_admin::describe_transactions),
         ApiKey::ListTransactions => simple(cx, body, on::txn_admin::list_transactions),
         ApiKey::OffsetForLeaderEpoch => simple(cx, body, on::epochs::offset_for_leader_epoch),
         ApiKey::DescribeConfigs => simple(cx, body, on::configs::describe_configs),
-        ApiKey::AlterConfigs => simple(cx, body, on::configs::alter_configs),
-        ApiKey::IncrementalAlterConfigs => simple(cx, body, on::configs::incremental_alter_configs),
-        ApiKey::OffsetDelete => simple(cx, body, on::consumer_groups::offset_delete),
+        ApiKey::AlterConfigs => detached(cx, body, on::configs::alter_configs),
+        ApiKey::IncrementalAlterConfigs => {
+            detached(cx, body, on::configs::incremental_alter_configs)
+        }
+        ApiKey::OffsetDelete => audited(cx, body, on::consumer_groups::offset_delete),
         ApiKey::ConsumerGroupHeartbeat => simple(cx, body, on::consumer_groups::heartbeat),
         ApiKey::ConsumerGroupDescribe => simple(cx, body, on::consumer_groups::describe),
         ApiKey::DescribeCluster => guide(cx, body, on::metadata::describe_cluster),
@@ -369,35 +415,35 @@ fn decode(cx: Context, body: &mut Reader) -> Result<Answer, DecodeError> {
 fn operate(cx: Context, body: &mut Reader) -> Result<Answer, DecodeError> {
     match cx.api {
         ApiKey::AlterPartitionReassignments => {
-            simple(cx, body, on::reassignments::alter_partition_reassignments)
+            audited(cx, body, on::reassignments::alter_partition_reassignments)
         }
         ApiKey::ListPartitionReassignments => {
             simple(cx, body, on::reassignments::list_partition_reassignments)
         }
         ApiKey::DescribeAcls => simple(cx, body, on::acls::describe_acls),
-        ApiKey::CreateAcls => simple(cx, body, on::acls::create_acls),
-        ApiKey::DeleteAcls => simple(cx, body, on::acls::delete_acls),
+        ApiKey::CreateAcls => audited(cx, body, on::acls::create_acls),
+        ApiKey::DeleteAcls => audited(cx, body, on::acls::delete_acls),
         ApiKey::DescribeClientQuotas => simple(cx, body, on::quotas::describe_client_quotas),
-        ApiKey::AlterClientQuotas => simple(cx, body, on::quotas::alter_client_quotas),
+        ApiKey::AlterClientQuotas => audited(cx, body, on::quotas::alter_client_quotas),
         ApiKey::DescribeUserScramCredentials => {
             simple(cx, body, on::credentials::describe_user_scram_credentials)
         }
         ApiKey::AlterUserScramCredentials => {
-            simple(cx, body, on::credentials::alter_user_scram_credentials)
+            audited(cx, body, on::credentials::alter_user_scram_credentials)
         }
         ApiKey::SaslAuthenticate => whole(cx, body, on::sasl::sasl_authenticate),
-        ApiKey::CreateDelegationToken => simple(cx, body, on::delegation_tokens::create),
-        ApiKey::RenewDelegationToken => simple(cx, body, on::delegation_tokens::renew),
-        ApiKey::ExpireDelegationToken => simple(cx, body, on::delegation_tokens::expire),
+        ApiKey::CreateDelegationToken => audited(cx, body, on::delegation_tokens::create),
+        ApiKey::RenewDelegationToken => detached(cx, body, on::delegation_tokens::renew),
+        ApiKey::ExpireDelegationToken => detached(cx, body, on::delegation_tokens::expire),
         ApiKey::DescribeDelegationToken => simple(cx, body, on::delegation_tokens::describe),
         ApiKey::AlterReplicaLogDirs => simple(cx, body, on::log_dirs::alter_replica_log_dirs),
         ApiKey::DescribeLogDirs => simple(cx, body, on::log_dirs::describe_log_dirs),
-        ApiKey::ElectLeaders => simple(cx, body, on::leadership::elect_leaders),
+        ApiKey::ElectLeaders => audited(cx, body, on::leadership::elect_leaders),
         ApiKey::DescribeQuorum => simple(cx, body, on::leadership::describe_quorum),
-        ApiKey::AddRaftVoter => simple(cx, body, on::voters::add_raft_voter),
-        ApiKey::RemoveRaftVoter => simple(cx, body, on::voters::remove_raft_voter),
-        ApiKey::UpdateFeatures => simple(cx, body, on::membership::update_features),
-        ApiKey::UnregisterBroker => simple(cx, body, on::membership::unregister_broker),
+        ApiKey::AddRaftVoter => audited(cx, body, on::voters::add_raft_voter),
+        ApiKey::RemoveRaftVoter => audited(cx, body, on::voters::remove_raft_voter),
+        ApiKey::UpdateFeatures => audited(cx, body, on::membership::update_features),
+        ApiKey::UnregisterBroker => audited(cx, body, on::membership::unregister_broker),
         ApiKey::GetTelemetrySubscriptions => {
             simple(cx, body, on::telemetry::get_telemetry_subscriptions)
         }

@@ -31,6 +31,7 @@ mod shared_log;
 mod telemetry;
 mod transforms;
 
+pub use audit::Target;
 pub use config::{ListenerConfig, ServerConfig};
 pub use handlers::schema_checks::{SchemaQuestion, Verdict};
 pub use login::{credential, fits, Gate, Mechanism, TooManyLogins, SCRAM_MECHANISMS};

@@ -13,15 +13,12 @@ use headrace_groups::TopicFilter;
 use headrace_wire::{ApiKey, ErrorCode, Str};
 
 use crate::access::{Access, DescribableTopics, Names, Operation, Resource, Verdicts, Who};
-use crate::audit::{Actor, Deed};
+use crate::audit::{Actor, Deed, Target};
 use crate::login::Login;
 use crate::metrics::Metrics;
-use crate::net::{Peer, Rarely};
+use crate::net::Peer;
 use crate::quotas::{Limit, Used};
 use crate::retries::Retries;
-
-/// A session that is refused the same again and again leaves a line in a while.
-const REFUSALS_SAID_EVERY: Duration = Duration::from_secs(10);
 
 /// A name that rules can be written for: `User:ann`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -75,7 +72,6 @@ pub struct Session {
     /// `None`: another node of this cluster, which may do everything.
     access: Option<Arc<Access>>,
     verdicts: Mutex<Verdicts>,
-    refusals: Rarely,
     pub(crate) retries: Retries,
     limits: Mutex<Limits>,
     /// Until when its connection is not read from.
@@ -156,7 +152,6 @@ impl Session {
             software: OnceLock::new(),
             access,
             verdicts: Mutex::default(),
-            refusals: Rarely::every(REFUSALS_SAID_EVERY),
             retries: Retries::default(),
             limits: Mutex::default(),
             paused: Mutex::default(),
@@ -277,22 +272,10 @@ impl Session {
         op: Operation,
         resource: Resource<'_>,
     ) -> Result<(), ErrorCode> {
-        let Some(mode) = self.refuses(op, resource) else {
-            if op.changes() {
-                self.audit(api, op, resource, 1, None);
-            }
+        let (Some(access), Some(mode)) = (&self.access, self.refuses(op, resource)) else {
             return Ok(());
         };
-        if let Some(more) = self.refusals.allow() {
-            let (principal, host) = (self.principal(), self.host());
-            let refused = mode == Authorization::On;
-            tracing::info!(%principal, %host, ?op, ?resource, refused, more, "no rule allows this");
-            let why = match refused {
-                true => "no rule allows this",
-                false => "no rule allows this; not refused, as authorization is 'report'",
-            };
-            self.audit(api, op, resource, more + 1, Some(why));
-        }
+        access.report_denial(self.actor(), api.name(), op, resource, mode);
         match mode {
             Authorization::On => Err(resource.refusal()),
             Authorization::Report | Authorization::Off => Ok(()),
@@ -312,44 +295,44 @@ impl Session {
         if rights.iter().all(|&(op, resource)| self.refuses(op, resource).is_some()) {
             return self.authorize(api, op, resource);
         }
-        if op.changes() {
-            self.audit(api, op, resource, 1, None);
-        }
         Ok(())
     }
 
-    /// Leaves a record of what has become another, with what it was before.
-    pub(crate) fn note_change(&self, api: ApiKey, changed: &serde_json::Value) {
-        let Some(access) = &self.access else { return };
-        let what = Deed {
-            api: api.name(),
-            operation: "Alter",
-            resource: None,
-            times: 1,
-            changed: Some(changed),
-        };
-        let name = &self.principal().0;
-        access.audit.request(Actor { name, host: self.host(), door: &self.door }, &what, None);
+    /// Whether this session's changes are written to the audit log.
+    pub(crate) fn is_audited(&self) -> bool {
+        self.access.as_ref().is_some_and(|access| access.audit.is_on())
     }
 
-    fn audit(
+    /// Audits the outcome of a change. `changed` holds old and new configuration values.
+    pub(crate) fn audit(
         &self,
         api: ApiKey,
         op: Operation,
-        resource: Resource<'_>,
-        times: u64,
-        refusal: Option<&str>,
+        target: Target,
+        outcome: ErrorCode,
+        changed: Option<&serde_json::Value>,
     ) {
         let Some(access) = &self.access else { return };
-        if !access.audit.is_on() {
-            return;
-        }
-        let operation = format!("{op:?}");
-        let resource = Some(resource.in_words());
-        let what = Deed { api: api.name(), operation: &operation, resource, times, changed: None };
-        let name = &self.principal().0;
-        let who = Actor { name, host: self.host(), door: &self.door };
-        access.audit.request(who, &what, refusal);
+        let failure = match outcome {
+            ErrorCode::None => None,
+            // Already reported by `authorize`.
+            ErrorCode::TopicAuthorizationFailed
+            | ErrorCode::GroupAuthorizationFailed
+            | ErrorCode::ClusterAuthorizationFailed
+            | ErrorCode::DelegationTokenAuthorizationFailed => return,
+            // Part of finding the right broker: the client repeats the request there.
+            ErrorCode::NotCoordinator
+            | ErrorCode::CoordinatorLoadInProgress
+            | ErrorCode::NotLeaderOrFollower => return,
+            error => Some(error.text()),
+        };
+        let operation = &format!("{op:?}");
+        let deed = Deed { api: api.name(), operation, resources: &[target], times: 1, changed };
+        access.audit.request(self.actor(), &deed, failure);
+    }
+
+    fn actor(&self) -> Actor<'_> {
+        Actor { name: &self.principal().0, host: self.host(), door: &self.door }
     }
 
     /// As [`Self::authorize`] for what is left out, or answered another way, when it is not
@@ -370,11 +353,11 @@ impl Session {
         (!allowed).then(|| rules.mode())
     }
 
-    /// Whether there may be a topic that it can do this with (KIP-679).
+    /// Whether the ACLs allow this on some topic (KIP-679). Also evaluated in `report` mode.
     pub fn may_on_some_topic(&self, op: Operation) -> bool {
         let Some(access) = &self.access else { return true };
         let rules = access.rules();
-        rules.mode() != Authorization::On || self.ask(|who| rules.allows_on_some_topic(who, op))
+        rules.mode() == Authorization::Off || self.ask(|who| rules.allows_on_some_topic(who, op))
     }
 
     /// The topics that this session may describe; `None` where ACLs are not enforced.

@@ -7,7 +7,7 @@ use super::command::{
     ConfigChange, ConfigOp, ConfigResource, ConfigResult, ControllerReply, TopicRef,
 };
 use super::error::{refuse, ControllerError, ErrorCode};
-use super::properties::{ClusterConfig, Overrides, Scope, TopicConfig};
+use super::properties::{survives_replace, ClusterConfig, Overrides, Scope, TopicConfig};
 use super::{names, State};
 use crate::image::{NodeId, Topic};
 
@@ -87,8 +87,9 @@ impl State {
         replace: bool,
     ) -> Result<(), ControllerError> {
         let present = &self.image.cluster.overrides;
-        let base = if replace { Overrides::new() } else { present.clone() };
         let level = self.image.feature_level;
+        let mut base = present.clone();
+        base.retain(|key, _| !replace || survives_replace(level, key));
         let overrides = Scope::Cluster.change(level, &base, ops, &Overrides::new())?;
         if !validate_only && overrides != *present {
             self.image.cluster = Arc::new(ClusterConfig::from(overrides));
@@ -106,8 +107,9 @@ impl State {
     ) -> Result<(), ControllerError> {
         self.known_node(id)?;
         let present = self.image.node_configs.get(&id);
-        let base = present.filter(|_| !replace).cloned().unwrap_or_default();
         let (level, cluster) = (self.image.feature_level, &self.image.cluster.overrides);
+        let mut base = present.cloned().unwrap_or_default();
+        base.retain(|key, _| !replace || survives_replace(level, key));
         let overrides = Scope::Node.change(level, &base, ops, cluster)?;
         if !validate_only {
             self.set_node_config(id, overrides);

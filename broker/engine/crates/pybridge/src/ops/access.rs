@@ -7,43 +7,17 @@ use headrace_cluster::controller::access::{
 };
 use headrace_cluster::controller::properties::Authorization;
 use headrace_cluster::controller::{ControllerCommand, ControllerReply};
+use headrace_server::access::acl_text::{
+    AclText, Words, OPERATIONS, PATTERNS, PERMISSIONS, RESOURCES,
+};
 use headrace_server::access::{Decision, Operation, Resource, Who};
+use headrace_server::Target;
 use serde::{Deserialize, Serialize};
 
 use super::views::Nothing;
 use super::{to_json, Context, Outcome};
 use crate::errors::{Code, Failure};
 
-/// Apache Kafka's numbers, and the words for them.
-type Words = &'static [(i8, &'static str)];
-const RESOURCES: Words = &[
-    (2, "topic"),
-    (3, "group"),
-    (4, "cluster"),
-    (5, "transactional_id"),
-    (6, "delegation_token"),
-    (7, "user"),
-    (SUBJECT, "subject"),
-    (REGISTRY, "registry"),
-];
-const PATTERNS: Words = &[(3, "literal"), (4, "prefixed")];
-const PERMISSIONS: Words = &[(2, "deny"), (3, "allow")];
-const OPERATIONS: Words = &[
-    (2, "all"),
-    (3, "read"),
-    (4, "write"),
-    (5, "create"),
-    (6, "delete"),
-    (7, "alter"),
-    (8, "describe"),
-    (9, "cluster_action"),
-    (10, "describe_configs"),
-    (11, "alter_configs"),
-    (12, "idempotent_write"),
-    (13, "create_tokens"),
-    (14, "describe_tokens"),
-    (15, "two_phase_commit"),
-];
 const OF_RESOURCES: [Operation; 13] = [
     Operation::Read,
     Operation::Write,
@@ -61,10 +35,6 @@ const OF_RESOURCES: [Operation; 13] = [
 ];
 const ANY: i8 = 1;
 
-fn word(words: Words, number: i8) -> &'static str {
-    words.iter().find(|(known, _)| *known == number).map_or("unknown", |(_, word)| word)
-}
-
 /// The number of a word, however it is spelled: `DescribeConfigs` and `DESCRIBE_CONFIGS` are one.
 fn number(words: Words, what: &str, given: &str) -> Result<i8, Failure> {
     let plain = |text: &str| {
@@ -79,47 +49,16 @@ fn number(words: Words, what: &str, given: &str) -> Result<i8, Failure> {
     })
 }
 
-/// A rule in words.
-#[derive(Deserialize, Serialize)]
-#[serde(deny_unknown_fields)]
-pub struct Rule {
-    principal: String,
-    host: String,
-    permission: String,
-    operation: String,
-    resource_type: String,
-    resource: String,
-    pattern: String,
-}
-
-impl From<&Acl> for Rule {
-    fn from(acl: &Acl) -> Self {
-        Rule {
-            principal: acl.principal.clone(),
-            host: acl.host.clone(),
-            permission: word(PERMISSIONS, acl.permission).to_owned(),
-            operation: word(OPERATIONS, acl.operation).to_owned(),
-            resource_type: word(RESOURCES, acl.resource_type).to_owned(),
-            resource: acl.resource_name.clone(),
-            pattern: word(PATTERNS, acl.pattern_type).to_owned(),
-        }
-    }
-}
-
-impl TryFrom<Rule> for Acl {
-    type Error = Failure;
-
-    fn try_from(rule: Rule) -> Result<Acl, Failure> {
-        Ok(Acl {
-            resource_type: number(RESOURCES, "resource type", &rule.resource_type)?,
-            pattern_type: number(PATTERNS, "pattern", &rule.pattern)?,
-            operation: number(OPERATIONS, "operation", &rule.operation)?,
-            permission: number(PERMISSIONS, "permission", &rule.permission)?,
-            resource_name: rule.resource,
-            principal: rule.principal,
-            host: rule.host,
-        })
-    }
+fn parse_acl(rule: AclText) -> Result<Acl, Failure> {
+    Ok(Acl {
+        resource_type: number(RESOURCES, "resource type", &rule.resource_type)?,
+        pattern_type: number(PATTERNS, "pattern", &rule.pattern)?,
+        operation: number(OPERATIONS, "operation", &rule.operation)?,
+        permission: number(PERMISSIONS, "permission", &rule.permission)?,
+        resource_name: rule.resource,
+        principal: rule.principal,
+        host: rule.host,
+    })
 }
 
 /// Which rules: all that fit every field that is there.
@@ -173,19 +112,19 @@ pub async fn acls(context: &Context, filter: Filter) -> Outcome {
     let filter = AclFilter::try_from(filter)?;
     let image = context.node.image();
     let found = image.acls().iter().filter(|acl| filter.matches(acl));
-    to_json(&found.map(Rule::from).collect::<Vec<_>>())
+    to_json(&found.map(AclText::from).collect::<Vec<_>>())
 }
 
 /// Rules to store.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Rules {
-    rules: Vec<Rule>,
+    rules: Vec<AclText>,
 }
 
 /// Stores rules; those that are there already stay.
 pub async fn create_acls(context: &Context, args: Rules) -> Outcome {
-    let rules = args.rules.into_iter().map(Acl::try_from).collect::<Result<Vec<_>, _>>()?;
+    let rules = args.rules.into_iter().map(parse_acl).collect::<Result<Vec<_>, _>>()?;
     all_done(ask(context, AccessCommand::CreateAcls(rules)).await?)
 }
 
@@ -205,7 +144,7 @@ pub async fn delete_acls(context: &Context, filter: Filter) -> Outcome {
     let filter = AclFilter::try_from(filter)?;
     match ask(context, AccessCommand::DeleteAcls(vec![filter])).await? {
         AccessReply::Deleted(deleted) => {
-            to_json(&deleted.iter().flatten().map(Rule::from).collect::<Vec<_>>())
+            to_json(&deleted.iter().flatten().map(AclText::from).collect::<Vec<_>>())
         }
         AccessReply::Each(_) => Err(Failure::new(Code::Internal, "an answer to another change")),
     }
@@ -233,6 +172,9 @@ pub struct Question {
     resource_type: String,
     #[serde(default)]
     resource: String,
+    /// Method and path of the request that needs this permission. If set, a denial is reported.
+    #[serde(default)]
+    request: Option<String>,
 }
 
 #[derive(Serialize)]
@@ -242,7 +184,7 @@ struct Verdict {
     authorization: &'static str,
     /// What decides: `super_user`, `rule`, `no_rule` or `uncovered`.
     because: &'static str,
-    rule: Option<Rule>,
+    rule: Option<AclText>,
 }
 
 /// Whether somebody may do something, and the rule that decides. As if rules were heeded, whether
@@ -253,10 +195,14 @@ pub async fn may(context: &Context, question: Question) -> Outcome {
     let resource = resource(kind, &question.resource);
     let rules = context.gate.rules();
     let Question { principal, groups, host, .. } = &question;
-    let decision = rules.decide(Who { principal, groups, host: *host }, operation, resource);
+    let who = Who { principal, groups, host: *host };
+    let decision = rules.decide(who, operation, resource);
+    if let Some(request) = question.request.as_ref().filter(|_| !decision.allows()) {
+        context.gate.report_denial(who, request, operation, resource);
+    }
     let (because, rule) = match decision {
         Decision::SuperUser => ("super_user", None),
-        Decision::Denied(acl) | Decision::Allowed(acl) => ("rule", Some(Rule::from(acl))),
+        Decision::Denied(acl) | Decision::Allowed(acl) => ("rule", Some(AclText::from(acl))),
         Decision::Uncovered(_) => ("uncovered", None),
         Decision::NotAllowed => ("no_rule", None),
     };
@@ -297,6 +243,12 @@ pub struct Questions {
     operation: String,
     resource_type: String,
     resources: Vec<String>,
+    /// The request is denied only if none of the resources is allowed.
+    #[serde(default)]
+    any_suffices: bool,
+    /// Method and path of the request that needs this permission. If set, a denial is reported.
+    #[serde(default)]
+    request: Option<String>,
 }
 
 /// With which of them it may be done, in their order. All, where rules do not decide.
@@ -306,11 +258,21 @@ pub async fn may_each(context: &Context, questions: Questions) -> Outcome {
     let rules = context.gate.rules();
     let Questions { principal, groups, host, resources, .. } = &questions;
     let who = Who { principal, groups, host: *host };
-    let may = |name: &String| {
-        rules.mode() != Authorization::On
+    let allows = |name: &String| {
+        rules.mode() == Authorization::Off
             || rules.decide(who, operation, resource(kind, name)).allows()
     };
-    to_json(&resources.iter().map(may).collect::<Vec<_>>())
+    let mut allowed: Vec<bool> = resources.iter().map(allows).collect();
+    let is_satisfied = questions.any_suffices && allowed.contains(&true);
+    if let Some(request) = questions.request.as_ref().filter(|_| !is_satisfied) {
+        for (name, _) in resources.iter().zip(&allowed).filter(|(_, allowed)| !**allowed) {
+            context.gate.report_denial(who, request, operation, resource(kind, name));
+        }
+    }
+    if rules.mode() != Authorization::On {
+        allowed.fill(true);
+    }
+    to_json(&allowed)
 }
 
 #[derive(Serialize)]
@@ -381,12 +343,14 @@ pub struct Request {
     /// What was before, and is now.
     #[serde(default)]
     changed: Option<serde_json::Value>,
+    #[serde(default)]
+    resources: Vec<Target>,
 }
 
 /// Leaves a record of it, where the cluster keeps them.
 pub async fn audit(context: &Context, one: Request) -> Outcome {
     let (refusal, changed) = (one.refusal.as_deref(), one.changed.as_ref());
-    context.gate.audit(&one.principal, one.host, &one.request, refusal, changed);
+    context.gate.audit(&one.principal, one.host, &one.request, &one.resources, refusal, changed);
     to_json(&serde_json::json!({}))
 }
 

@@ -4,6 +4,8 @@
 //! [`Session::authorize`](crate::session::Session::authorize) and remembers the answers in its
 //! [`Verdicts`].
 
+pub mod acl_text;
+mod denials;
 mod names;
 mod rules;
 mod topic_filter;
@@ -53,14 +55,6 @@ pub enum Operation {
     DescribeTokens = 14,
     /// Prepare a transaction that an outside coordinator ends (KIP-939).
     TwoPhaseCommit = 15,
-}
-
-impl Operation {
-    /// Whether something is another afterwards: worth a record in the audit log.
-    pub(crate) fn changes(self) -> bool {
-        use Operation::*;
-        matches!(self, Create | Delete | Alter | AlterConfigs | CreateTokens)
-    }
 }
 
 /// What an operation is about.
@@ -160,12 +154,13 @@ pub struct Access {
     node: Node,
     pub(crate) audit: Audit,
     rules: ArcSwap<Rules>,
+    denials: denials::Denials,
 }
 
 impl Access {
     pub(crate) fn new(node: Node, audit: Audit) -> Self {
         let rules = ArcSwap::from_pointee(Rules::of(&node.image()));
-        Access { node, audit, rules }
+        Access { node, audit, rules, denials: denials::Denials::default() }
     }
 
     /// What the cluster's metadata says as this node knows it now: a change counts for the next

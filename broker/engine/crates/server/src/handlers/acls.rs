@@ -65,8 +65,8 @@ fn check(filter: &AclFilter) -> Result<(), Refusal> {
     filter.check().map_err(|error| Refusal::new(code_of(error.code), error.message))
 }
 
-pub(crate) async fn create_acls(cx: Context, request: CreateAclsRequest) -> CreateAclsResponse {
-    let acl = |creation: &AclCreation| Acl {
+pub(crate) fn acl_of(creation: &AclCreation) -> Acl {
+    Acl {
         resource_type: creation.resource_type,
         resource_name: creation.resource_name.to_string(),
         pattern_type: creation.resource_pattern_type,
@@ -74,8 +74,11 @@ pub(crate) async fn create_acls(cx: Context, request: CreateAclsRequest) -> Crea
         host: creation.host.to_string(),
         operation: creation.operation,
         permission: creation.permission_type,
-    };
-    let acls: Vec<Acl> = request.creations.iter().map(acl).collect();
+    }
+}
+
+pub(crate) async fn create_acls(cx: Context, request: CreateAclsRequest) -> CreateAclsResponse {
+    let acls: Vec<Acl> = request.creations.iter().map(acl_of).collect();
     let count = acls.len();
     let outcomes = match cx.authorize(Operation::Alter, Resource::Cluster) {
         Ok(()) => access::each(&cx, AccessCommand::CreateAcls(acls), count).await,

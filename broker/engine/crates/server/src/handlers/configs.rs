@@ -21,7 +21,7 @@ use headrace_wire::{ErrorCode, Str};
 use properties::{ConfigEntry, ConfigSource, ConfigType};
 
 use crate::access::{Operation, Resource};
-use crate::audit::changed;
+use crate::audit::{changed, Target};
 use crate::config::ListenerConfig;
 use crate::context::{code_of, controller_refusal, Context, Refusal};
 use crate::telemetry::client_pattern;
@@ -318,10 +318,14 @@ async fn alter(
     let mut changes = Vec::new();
     let mut results: Vec<Altered> = Vec::with_capacity(wanted.len());
     let mut sent = Vec::new();
+    let mut differences = BTreeMap::new();
     for (kind, name, ops) in wanted {
         let first = seen.insert((kind, name.clone()));
         let change = resource(cx, kind, &name, first).and_then(|resource| {
             let ops = ops?;
+            if kind == BROKER {
+                authorize_protected(cx, &resource, &ops, replace)?;
+            }
             check_patterns(kind, &ops)?;
             let fits = cx.sizes(&image).check_change(&resource, &ops);
             fits.map_err(|why| Refusal::new(ErrorCode::InvalidConfig, why))?;
@@ -330,38 +334,74 @@ async fn alter(
         match change {
             Ok((resource, ops)) => {
                 sent.push(results.len());
+                differences.insert(results.len(), changed(&image, &resource, &ops, replace));
                 changes.push(ConfigChange { resource, ops });
                 results.push((kind, name, Ok(())));
             }
             Err(refusal) => results.push((kind, name, Err(refusal))),
         }
     }
-    if changes.is_empty() {
-        return results;
+    if !changes.is_empty() {
+        let command = ControllerCommand::AlterConfigs { changes, validate_only, replace };
+        submit(cx, command, &mut results, &sent).await;
     }
-    let noted = changes.iter().map(|one| changed(&image, &one.resource, &one.ops, replace));
-    let noted: Vec<_> = noted.collect();
-    let command = ControllerCommand::AlterConfigs { changes, validate_only, replace };
+    for (at, (kind, name, result)) in results.iter().enumerate().filter(|_| !validate_only) {
+        let outcome = result.as_ref().map_or_else(|refusal| refusal.code, |()| ErrorCode::None);
+        let changed = differences.remove(&at).flatten().filter(|_| result.is_ok());
+        let target = audit_target(*kind, name);
+        cx.session.audit(cx.api, Operation::AlterConfigs, target, outcome, changed.as_ref());
+    }
+    results
+}
+
+/// Sends the command and stores the controller's errors at the positions `sent` of `results`.
+async fn submit(cx: &Context, command: ControllerCommand, results: &mut [Altered], sent: &[usize]) {
     match cx.node().controller_request(command).await {
         Ok(ControllerReply::Configs(answers)) => {
-            for ((at, answer), changed) in sent.into_iter().zip(answers).zip(&noted) {
+            for (&at, answer) in sent.iter().zip(answers) {
                 if let Some(error) = answer.error {
                     results[at].2 = Err(Refusal::new(code_of(error.code), error.message));
-                } else if let Some(changed) = changed.as_ref().filter(|_| !validate_only) {
-                    cx.session.note_change(cx.api, changed);
                 }
             }
         }
         Ok(other) => {
             tracing::error!(?other, "the controller answered AlterConfigs with something else");
-            fail(&mut results, &sent, || ErrorCode::UnknownServerError.into());
+            fail(results, sent, || ErrorCode::UnknownServerError.into());
         }
         Err(error) => {
             let Refusal { code, message } = controller_refusal(error);
-            fail(&mut results, &sent, || Refusal { code, message: message.clone() });
+            fail(results, sent, || Refusal { code, message: message.clone() });
         }
     }
-    results
+}
+
+fn audit_target(kind: i8, name: &str) -> Target {
+    match kind {
+        TOPIC => Resource::Topic(name).into(),
+        GROUP => Resource::Group(name).into(),
+        BROKER if !name.is_empty() => Target::new("node", name),
+        CLIENT_METRICS => Target::new("client_metrics", name),
+        _ => Resource::Cluster.into(),
+    }
+}
+
+/// Requires ALTER on the cluster if the change names or would drop a protected property.
+fn authorize_protected(
+    cx: &Context,
+    resource: &ConfigResource,
+    ops: &[ConfigOp],
+    replace: bool,
+) -> Result<(), Refusal> {
+    let image = cx.image();
+    let present = image.overrides(resource).into_iter().flat_map(BTreeMap::keys);
+    let level = image.feature_level();
+    let dropped = present.filter(|key| replace && !properties::survives_replace(level, key));
+    let mut keys = ops.iter().map(|op| &op.key).chain(dropped);
+    let Some(key) = keys.find(|key| properties::PROTECTED.contains(&key.as_str())) else {
+        return Ok(());
+    };
+    cx.authorize(Operation::Alter, Resource::Cluster)
+        .map_err(|code| Refusal::new(code, format!("changing {key} requires ALTER on the cluster")))
 }
 
 /// What clients are matched by must be regular expressions; the controller knows none.

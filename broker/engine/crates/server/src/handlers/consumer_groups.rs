@@ -25,9 +25,7 @@ pub(crate) async fn heartbeat(
 ) -> ConsumerGroupHeartbeatResponse {
     let topics = request.subscribed_topic_names.iter().flatten();
     let allowed = cx.authorize(Operation::Read, Resource::Group(&request.group_id));
-    let allowed = topics.fold(allowed, |allowed, topic| {
-        allowed.and_then(|()| cx.authorize(Operation::Describe, Resource::Topic(topic)))
-    });
+    let allowed = allowed.and_then(|()| cx.authorize_topics(Operation::Describe, topics));
     if let Err(error) = allowed {
         let error_code = cx.code(error);
         return ConsumerGroupHeartbeatResponse { error_code, ..Default::default() };

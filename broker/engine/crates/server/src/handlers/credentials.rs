@@ -87,7 +87,10 @@ pub(crate) async fn alter_user_scram_credentials(
     // a user has one result, whatever was asked
     let mut results: BTreeMap<Str, Result<(), Refusal>> = BTreeMap::new();
     for (name, outcome) in names.into_iter().zip(outcomes) {
-        results.insert(name.clone(), outcome);
+        let result = results.entry(name.clone()).or_insert(Ok(()));
+        if result.is_ok() {
+            *result = outcome;
+        }
     }
     let result = |(user, outcome): (Str, Result<(), Refusal>)| {
         let refusal = outcome.err();

@@ -159,7 +159,9 @@ async fn end(cx: &Context, secret: &[u8], period_ms: i64) -> Result<i64, ErrorCo
         let found = all.find(|(_, token)| bool::from(token.secret.0.ct_eq(secret)));
         let (id, token) = found.ok_or(ErrorCode::DelegationTokenNotFound)?;
         if !token.is_in_the_hands_of(&cx.session.principal().to_string()) {
-            return Err(ErrorCode::DelegationTokenOwnerMismatch);
+            let error = ErrorCode::DelegationTokenOwnerMismatch;
+            cx.audit(Operation::Alter, Resource::DelegationToken(id).into(), error);
+            return Err(error);
         }
         if period_ms >= 0 && token.has_expired(now_ms) {
             return Err(ErrorCode::DelegationTokenExpired);
@@ -167,8 +169,10 @@ async fn end(cx: &Context, secret: &[u8], period_ms: i64) -> Result<i64, ErrorCo
         let until_ms = now_ms.saturating_add(period_ms.max(0));
         (id.clone(), until_ms.min(token.renewable_until_ms))
     };
-    let command = AccessCommand::ExpireToken { id, expires_ms, now_ms };
-    carry_out(cx, command).await.map(|()| expires_ms)
+    let target = Resource::DelegationToken(&id).into();
+    let outcome = carry_out(cx, AccessCommand::ExpireToken { id, expires_ms, now_ms }).await;
+    cx.audit(Operation::Alter, target, outcome.err().unwrap_or(ErrorCode::None));
+    outcome.map(|()| expires_ms)
 }
 
 pub(crate) async fn describe(

@@ -216,7 +216,21 @@ pub(crate) async fn offset_commit(
 }
 
 pub(crate) async fn offset_fetch(cx: Context, request: OffsetFetchRequest) -> OffsetFetchResponse {
-    let may_see = |resource: Resource<'_>| cx.authorize(Operation::Describe, resource);
+    let image = cx.image();
+    let of_groups = request.groups.iter().flat_map(|group| group.topics.iter().flatten());
+    let of_groups = of_groups.map(|topic| match image.topic_by_id(topic.topic_id) {
+        Some(known) => known.name.to_string(),
+        None => topic.name.to_string(),
+    });
+    let named = request.topics.iter().flatten().map(|topic| topic.name.to_string());
+    let named: BTreeSet<String> = named.chain(of_groups).collect();
+    let may_see = |resource: Resource<'_>| match resource {
+        // Leaving a topic out of "all topics" is not a denial.
+        Resource::Topic(topic) if !named.contains(topic) => {
+            cx.may(Operation::Describe, resource).then_some(()).ok_or(resource.refusal())
+        }
+        _ => cx.authorize(Operation::Describe, resource),
+    };
     let response = cx.broker.coordinators.offset_fetch(cx.caller(), request, &may_see).await;
     cx.count(response.error_code);
     response.groups.iter().for_each(|group| cx.count(group.error_code));
@@ -224,7 +238,7 @@ pub(crate) async fn offset_fetch(cx: Context, request: OffsetFetchRequest) -> Of
 }
 
 pub(crate) async fn list_groups(cx: Context, request: ListGroupsRequest) -> ListGroupsResponse {
-    let sees_all = cx.authorize(Operation::Describe, Resource::Cluster).is_ok();
+    let sees_all = cx.may(Operation::Describe, Resource::Cluster);
     let (shares, missing) = share_groups::list(&cx, &request).await;
     let mut response = cx.broker.coordinators.list_groups(cx.caller(), request).await;
     response.groups.extend(shares);
@@ -233,9 +247,9 @@ pub(crate) async fn list_groups(cx: Context, request: ListGroupsRequest) -> List
         response.error_code = code.code();
     }
     cx.count(response.error_code);
-    response.groups.retain(|group| {
-        sees_all || cx.authorize(Operation::Describe, Resource::Group(&group.group_id)).is_ok()
-    });
+    response
+        .groups
+        .retain(|group| sees_all || cx.may(Operation::Describe, Resource::Group(&group.group_id)));
     response
 }
 
@@ -317,12 +331,9 @@ pub(super) fn may_see_topics<'a>(
     topics: impl Iterator<Item = &'a str>,
 ) -> Result<(), Refusal> {
     let topics: BTreeSet<&str> = topics.collect();
-    for topic in topics {
-        cx.authorize(Operation::Describe, Resource::Topic(topic)).map_err(|code| {
-            Refusal::new(code, "members of this group read topics that you may not see")
-        })?;
-    }
-    Ok(())
+    cx.authorize_topics(Operation::Describe, topics).map_err(|code| {
+        Refusal::new(code, "members of this group read topics that you may not see")
+    })
 }
 
 #[cfg(test)]

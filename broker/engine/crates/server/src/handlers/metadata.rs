@@ -17,7 +17,7 @@ use headrace_wire::{ErrorCode, Str};
 use uuid::Uuid;
 
 use super::await_leaders::await_leaders;
-use super::topics::fresh_id;
+use super::topics::{audit_created, authorize_creation, fresh_id};
 use crate::access::{Operation, Resource};
 use crate::context::Context;
 use crate::ids::base64;
@@ -142,9 +142,7 @@ fn controller_id(cx: &Context, image: &Image) -> i32 {
 }
 
 fn every_topic(cx: &Context, image: &Image, operations: bool) -> Vec<MetadataResponseTopic> {
-    let visible = |topic: &&Arc<Topic>| {
-        cx.authorize(Operation::Describe, Resource::Topic(&topic.name)).is_ok()
-    };
+    let visible = |topic: &&Arc<Topic>| cx.may(Operation::Describe, Resource::Topic(&topic.name));
     image.topics().filter(visible).map(|topic| describe(cx, image, topic, operations)).collect()
 }
 
@@ -260,7 +258,8 @@ async fn create_missing(cx: &Context, image: &Image, wanted: &[MetadataRequestTo
         .filter(|name| image.topic(name).is_none() && names::check(name).is_ok())
         // coordinators make their own topics, with settings of their own
         .filter(|name| !names::is_internal(name))
-        .filter(|name| may_create(cx, name))
+        .filter(|name| cx.may(Operation::Describe, Resource::Topic(name)))
+        .filter(|name| authorize_creation(cx, name).is_ok())
         .collect();
     names.sort_unstable();
     names.dedup();
@@ -272,6 +271,7 @@ async fn create_missing(cx: &Context, image: &Image, wanted: &[MetadataRequestTo
     let command = ControllerCommand::CreateTopics { topics, validate_only: false, avoid };
     match cx.node().controller_request(command).await {
         Ok(ControllerReply::Topics(results)) => {
+            audit_created(cx, &results);
             let groups: Vec<u64> = results.into_iter().flat_map(|topic| topic.groups).collect();
             await_leaders(cx, &groups, CREATED_WAIT).await;
         }

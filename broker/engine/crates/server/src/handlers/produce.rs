@@ -170,12 +170,10 @@ fn find_topic<'i>(
         cx.authorize(Operation::Write, Resource::Topic(&data.name))?;
     }
     let topic = lookup::topic(image, by_id, &data.name, data.topic_id)?;
-    cx.authorize(Operation::Write, Resource::Topic(&topic.name))?;
-    let is_nodes_own = match &*topic.name {
-        AUDIT_LOG => cx.image().here().audit_log,
-        TRANSFORMS => true,
-        _ => false,
-    };
+    if by_id {
+        cx.authorize(Operation::Write, Resource::Topic(&topic.name))?;
+    }
+    let is_nodes_own = matches!(&*topic.name, AUDIT_LOG | TRANSFORMS);
     if topic.internal || (is_nodes_own && !cx.session.is_node()) {
         // only coordinators write there; who could write audit events could forge them, and who
         // could write transforms would have nodes run code

@@ -45,12 +45,10 @@ async fn init(cx: &Context, request: &InitProducerIdRequest) -> Result<Producer,
     let Some(id) = &request.transactional_id else {
         // A producer that asks again, with its old id, gets a new one: without a transactional id
         // nobody else can be fenced by a higher epoch.
-        let allowed = cx.authorize(Operation::IdempotentWrite, Resource::Cluster);
-        // Who may write to any topic at all may do so idempotently (KIP-679).
-        allowed.or_else(|code| match cx.session.may_on_some_topic(Operation::Write) {
-            true => Ok(()),
-            false => Err(code),
-        })?;
+        // WRITE on any topic implies IDEMPOTENT_WRITE (KIP-679).
+        if !cx.session.may_on_some_topic(Operation::Write) {
+            cx.authorize(Operation::IdempotentWrite, Resource::Cluster)?;
+        }
         return Ok(Producer { id: fresh_id(cx).await?, epoch: 0 });
     };
     if id.is_empty() {

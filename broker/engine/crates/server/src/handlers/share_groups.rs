@@ -58,9 +58,7 @@ async fn heartbeat(
 ) -> Result<ShareGroupHeartbeatResponse, Refusal> {
     let group = request.group_id.to_string();
     cx.authorize(Operation::Read, Resource::Group(&group))?;
-    for topic in request.subscribed_topic_names.iter().flatten() {
-        cx.authorize(Operation::Describe, Resource::Topic(topic))?;
-    }
+    cx.authorize_topics(Operation::Describe, request.subscribed_topic_names.iter().flatten())?;
     let shares = &cx.broker.shares;
     let hosted = shares.groups_of(&group).await?;
     let is_new = !hosted.look(|groups| groups.contains(&group));

@@ -15,7 +15,7 @@ use headrace_wire::{ErrorCode, Str};
 
 use super::group_kinds::refuse_share;
 use super::groups::{may_see_topics, split};
-use super::topics::create_missing;
+use super::topics::{authorize_creation, create_missing};
 use crate::access::{Operation, Resource};
 use crate::context::{Context, Refusal};
 
@@ -78,9 +78,7 @@ fn check(cx: &Context, request: &StreamsGroupHeartbeatRequest) -> Result<(), Ref
         let why = format!("Topic names {} are not valid topic names.", bad.join(","));
         return Err(Refusal::new(ErrorCode::StreamsInvalidTopology, why));
     }
-    for topic in topics {
-        cx.authorize(Operation::Describe, Resource::Topic(topic))?;
-    }
+    cx.authorize_topics(Operation::Describe, topics)?;
     Ok(())
 }
 
@@ -95,14 +93,8 @@ fn required(topology: &Topology) -> BTreeSet<&Str> {
 
 /// Has the topics made that may be; what went wrong.
 async fn create(cx: &Context, missing: &[CreatableTopic]) -> Vec<String> {
-    let may_create_any = cx.authorize(Operation::Create, Resource::Cluster).is_ok();
-    let refused: Vec<&str> = missing
-        .iter()
-        .map(|topic| &*topic.name)
-        .filter(|name| {
-            !may_create_any && cx.authorize(Operation::Create, Resource::Topic(name)).is_err()
-        })
-        .collect();
+    let names = missing.iter().map(|topic| &*topic.name);
+    let refused: Vec<&str> = names.filter(|name| authorize_creation(cx, name).is_err()).collect();
     if !refused.is_empty() {
         return vec![format!("Unauthorized to CREATE on topics {}.", refused.join(", "))];
     }

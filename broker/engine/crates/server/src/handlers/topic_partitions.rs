@@ -37,7 +37,10 @@ pub(crate) async fn describe_topic_partitions(
         None => (None, 0),
     };
     names.retain(|name| from.as_ref().is_none_or(|from| name >= from));
-    let may_see = |name: &&Str| cx.authorize(Operation::Describe, Resource::Topic(name)).is_ok();
+    let may_see = |name: &&Str| match every {
+        true => cx.may(Operation::Describe, Resource::Topic(name)),
+        false => cx.authorize(Operation::Describe, Resource::Topic(name)).is_ok(),
+    };
     let (seen, hidden): (Vec<&Str>, Vec<&Str>) = names.iter().partition(may_see);
     let limit = usize::try_from(request.response_partition_limit).unwrap_or(1);
     let mut left = limit.clamp(1, MAX_PARTITIONS);

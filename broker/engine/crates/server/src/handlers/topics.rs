@@ -43,6 +43,21 @@ pub(super) fn fresh_id(cx: &Context) -> Uuid {
     uuid::Builder::from_random_bytes(bits.to_be_bytes()).into_uuid()
 }
 
+/// CREATE on either the topic or the cluster is sufficient.
+pub(super) fn authorize_creation(cx: &Context, topic: &str) -> Result<(), ErrorCode> {
+    cx.authorize_one_of(&[
+        (Operation::Create, Resource::Topic(topic)),
+        (Operation::Create, Resource::Cluster),
+    ])
+}
+
+/// Audits topics that were created as a side effect of another request.
+pub(super) fn audit_created(cx: &Context, results: &[TopicResult]) {
+    for result in results.iter().filter(|result| result.error.is_none()) {
+        cx.audit(Operation::Create, Resource::Topic(&result.name).into(), ErrorCode::None);
+    }
+}
+
 pub(crate) async fn create_topics(
     cx: Context,
     request: CreateTopicsRequest,
@@ -54,10 +69,7 @@ pub(crate) async fn create_topics(
         if counts[&topic.name] > 1 {
             return Err(twice());
         }
-        cx.authorize_one_of(&[
-            (Operation::Create, Resource::Topic(&topic.name)),
-            (Operation::Create, Resource::Cluster),
-        ])?;
+        authorize_creation(&cx, &topic.name)?;
         let topic = new_topic(&cx, topic);
         let fits = cx.sizes(&image).check_topic(&topic);
         fits.map_err(|why| Refusal::new(ErrorCode::InvalidConfig, why))?;
@@ -110,6 +122,7 @@ pub(super) async fn create_missing(cx: &Context, topics: &[CreatableTopic]) -> V
         Ok(results) => results,
         Err(refusal) => return refusal.text().iter().map(Str::to_string).collect(),
     };
+    audit_created(cx, &results);
     let failed = results.into_iter().filter_map(|result| {
         let error = result.error.filter(|e| code_of(e.code) != ErrorCode::TopicAlreadyExists)?;
         Some(format!("{}: {}", result.name, error.message))
@@ -243,8 +256,8 @@ fn new_topic(cx: &Context, topic: &CreatableTopic) -> NewTopic {
 fn created(cx: &Context, result: TopicResult) -> CreatableTopicResult {
     let name = Str::from(result.name);
     // the layout and the configuration are for those who may see the configuration (KIP-525)
-    if let Err(error) = cx.authorize(Operation::DescribeConfigs, Resource::Topic(&name)) {
-        let topic_config_error_code = cx.code(error);
+    if !cx.may(Operation::DescribeConfigs, Resource::Topic(&name)) {
+        let topic_config_error_code = cx.code(ErrorCode::TopicAuthorizationFailed);
         let topic_id = result.topic_id;
         return CreatableTopicResult { name, topic_id, topic_config_error_code, ..no_details() };
     }

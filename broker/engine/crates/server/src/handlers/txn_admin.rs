@@ -92,7 +92,7 @@ async fn describe(cx: &Context, id: &Str) -> Result<TransactionState, ErrorCode>
         Response::Refused(code) => return Err(code),
         _ => return Err(ErrorCode::UnknownServerError),
     };
-    let visible = |topic: &str| cx.authorize(Operation::Describe, Resource::Topic(topic)).is_ok();
+    let visible = |topic: &str| cx.may(Operation::Describe, Resource::Topic(topic));
     let topics = found.partitions.into_iter().filter(|(topic, _)| visible(topic));
     let topics = topics.map(|(topic, indexes)| TopicData {
         topic: Str::from(topic),
@@ -142,7 +142,7 @@ pub(crate) async fn list_transactions(
             || now_ms.saturating_sub(listed.start_ms) > request.duration_filter;
         let named = pattern.as_ref().is_none_or(|p| p.is_match(&listed.transactional_id));
         let id = Resource::TransactionalId(&listed.transactional_id);
-        named && states && ids && long && cx.authorize(Operation::Describe, id).is_ok()
+        named && states && ids && long && cx.may(Operation::Describe, id)
     };
     let states = all.into_iter().filter(wanted).map(|listed| list_transactions::TransactionState {
         producer_id: listed.producer_id,

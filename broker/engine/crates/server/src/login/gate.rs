@@ -8,8 +8,8 @@ use headrace_cluster::image::Image;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
-use crate::access::Rules;
-use crate::audit::{changed, Actor, Deed};
+use crate::access::{Operation, Resource, Rules, Who};
+use crate::audit::{changed, Actor, Deed, Target};
 use crate::context::Broker;
 use crate::login::{Hash, TooManyLogins, MIN_FAILURE_DELAY};
 
@@ -67,6 +67,18 @@ impl Gate {
         self.0.tokens.lacks_key()
     }
 
+    /// Logs and audits that the ACLs do not allow an HTTP request, given as method and path.
+    pub fn report_denial(
+        &self,
+        who: Who<'_>,
+        request: &str,
+        op: Operation,
+        resource: Resource<'_>,
+    ) {
+        let actor = at_admin(who.principal, who.host);
+        self.0.access.report_denial(actor, request, op, resource, self.rules().mode());
+    }
+
     /// Leaves a record of a request in the audit log; `refusal` says why it was not carried out,
     /// `changed` what was before.
     pub fn audit(
@@ -74,6 +86,7 @@ impl Gate {
         who: &str,
         from: IpAddr,
         request: &str,
+        resources: &[Target],
         refusal: Option<&str>,
         changed: Option<&serde_json::Value>,
     ) {
@@ -84,7 +97,7 @@ impl Gate {
             Some(("DELETE", _)) => "Delete",
             _ => "Alter",
         };
-        let what = Deed { api: request, operation, resource: None, times: 1, changed };
+        let what = Deed { api: request, operation, resources, times: 1, changed };
         self.0.access.audit.request(at_admin(who, from), &what, refusal);
     }
 
@@ -98,7 +111,14 @@ impl Gate {
         ops: &[ConfigOp],
     ) {
         if let Some(changed) = changed(before, of, ops, false) {
-            self.audit(who, from, "PUT settings", None, Some(&changed));
+            self.audit(
+                who,
+                from,
+                "PUT settings",
+                &[Resource::Cluster.into()],
+                None,
+                Some(&changed),
+            );
         }
     }
 

@@ -11,6 +11,8 @@ use super::{Honour, Kind, Property};
 pub(super) const ANY_KEY_CAN_BE_DELETED: i32 = 2;
 /// From here on the shortest compaction lag must not be longer than the longest.
 pub(super) const LAGS_ARE_COMPARED: i32 = 2;
+/// From here on a non-incremental AlterConfigs keeps the protected properties that it omits.
+pub(super) const PROTECTED_KEYS_SURVIVE_REPLACE: i32 = 3;
 
 /// The keys that came with level 2.
 const NEW_IN_2: &[&str] = &[

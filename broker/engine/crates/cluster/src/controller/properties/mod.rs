@@ -32,6 +32,23 @@ pub const CONTROLLER_VOTER: &str = "controller.voter";
 /// Replicas of a topic whose creator does not say.
 pub const DEFAULT_REPLICATION_FACTOR: &str = "default.replication.factor";
 
+/// Whether the audit log is written.
+pub const AUDIT_LOG_ENABLE: &str = "audit.log.enable";
+/// Properties that control authorization, auditing or the controller quorum. Apache Kafka has no
+/// dynamic equivalents, so ALTER_CONFIGS must not suffice: they also require ALTER on the cluster.
+pub const PROTECTED: &[&str] = &[
+    "allow.everyone.if.no.acl.found",
+    AUDIT_LOG_ENABLE,
+    "authorization",
+    CONTROLLER_VOTER,
+    "super.users",
+];
+
+/// Whether a property keeps its value when a non-incremental AlterConfigs request omits it.
+pub fn survives_replace(level: i32, key: &str) -> bool {
+    level >= levels::PROTECTED_KEYS_SURVIVE_REPLACE && PROTECTED.contains(&key)
+}
+
 /// What was set on something, by key.
 pub type Overrides = BTreeMap<String, String>;
 

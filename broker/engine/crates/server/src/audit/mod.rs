@@ -3,28 +3,43 @@
 //! Events wait in a queue that is bounded; when it fills up, failures have the rest of it. The
 //! records are JSON in the Open Cybersecurity Schema (OCSF), which log analysers read.
 
+mod changes;
+
 use std::net::IpAddr;
 use std::sync::Arc;
 
 use headrace_cluster::controller::command::{ConfigOp, ConfigOpKind, ConfigResource};
 use headrace_cluster::controller::names::AUDIT_LOG;
+use headrace_cluster::controller::properties::{survives_replace, AUDIT_LOG_ENABLE};
 use headrace_cluster::image::Image;
 use headrace_cluster::Node;
 use headrace_env::Clock;
+use serde::Deserialize;
 use serde_json::{json, Value};
+use tokio::sync::Semaphore;
 
+pub(crate) use changes::Audited;
+
+use crate::access::Resource;
 use crate::events::{self, Event, Events, Queue};
 
 /// Where only failures get in any more.
 const RESERVED_EVENTS: usize = 1_000;
 /// The longest text that a client can put into an event.
 const TEXT_CHARS: usize = 300;
+/// Larger details of a resource are left out, so that a client cannot make a batch unwritable.
+const MAX_DATA_BYTES: usize = 4_096;
+/// A request with more resources is split into several events.
+const RESOURCES_PER_EVENT: usize = 20;
+const MAX_PENDING_CHANGES: usize = 1_024;
 
 /// Takes note of what happens, where the cluster wants that.
 pub(crate) struct Audit {
     node: Node,
     clock: Arc<dyn Clock>,
     queue: Queue,
+    /// Bounds the audited requests in progress, which may outlive their connections.
+    pub pending_changes: Arc<Semaphore>,
 }
 
 /// Who did something.
@@ -37,14 +52,52 @@ pub(crate) struct Actor<'a> {
     pub door: &'a str,
 }
 
+/// A resource that an event is about.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Target {
+    /// For example `topic`, `user` or `acl`.
+    #[serde(rename = "type")]
+    kind: String,
+    name: String,
+    /// Details, such as the fields of an ACL. Never a secret.
+    #[serde(default)]
+    data: Value,
+}
+
+impl Target {
+    pub(crate) fn new(kind: &str, name: impl ToString) -> Self {
+        Target { kind: kind.to_owned(), name: name.to_string(), data: Value::Null }
+    }
+
+    fn with(mut self, key: &str, value: Value) -> Self {
+        self.data[key] = value;
+        self
+    }
+
+    fn to_json(&self) -> Value {
+        let mut json = json!({ "type": self.kind, "name": short(&self.name) });
+        if !self.data.is_null() && self.data.to_string().len() <= MAX_DATA_BYTES {
+            json["data"] = self.data.clone();
+        }
+        json
+    }
+}
+
+impl From<Resource<'_>> for Target {
+    fn from(resource: Resource<'_>) -> Self {
+        let (kind, name) = resource.in_words();
+        Target::new(kind, name)
+    }
+}
+
 /// What it did, or tried to do.
 pub(crate) struct Deed<'a> {
     /// The request: `DeleteTopics`, `POST /v1/security/users`.
     pub api: &'a str,
     /// What the request wanted to do with the resource: `Delete`.
     pub operation: &'a str,
-    /// Type and name.
-    pub resource: Option<(&'a str, &'a str)>,
+    pub resources: &'a [Target],
     /// How often, since that was last written.
     pub times: u64,
     /// What was there before and is there now, from which it can be put back: see [`changed`].
@@ -62,7 +115,8 @@ pub(crate) fn changed(
     let set = before.overrides(of);
     let old = |key: &str| set.and_then(|set| set.get(key)).cloned();
     let mut values = serde_json::Map::new();
-    for key in set.into_iter().flatten().map(|(key, _)| key).filter(|_| replace) {
+    let is_dropped = |key: &&String| replace && !survives_replace(before.feature_level(), key);
+    for key in set.into_iter().flatten().map(|(key, _)| key).filter(is_dropped) {
         values.insert(key.clone(), json!([old(key), null]));
     }
     for op in ops {
@@ -87,7 +141,8 @@ pub(crate) fn changed(
 impl Audit {
     pub fn new(node: Node, clock: Arc<dyn Clock>) -> (Audit, Events) {
         let (queue, events) = events::queue(AUDIT_LOG);
-        (Audit { node, clock, queue }, events)
+        let pending_changes = Arc::new(Semaphore::new(MAX_PENDING_CHANGES));
+        (Audit { node, clock, queue, pending_changes }, events)
     }
 
     /// Whether anybody wants to know.
@@ -97,6 +152,9 @@ impl Audit {
 
     /// A login; `failure` says why there was none.
     pub fn login(&self, who: Actor<'_>, failure: Option<&str>) {
+        if !self.is_on() {
+            return;
+        }
         self.note(failure.is_none(), || {
             let mut event = self.event("Authentication", 3, 3002, 1, who, failure);
             event["user"] = json!({ "name": short(plain(who.name)) });
@@ -106,6 +164,17 @@ impl Audit {
 
     /// A request; `refusal` says why it was not carried out.
     pub fn request(&self, who: Actor<'_>, what: &Deed<'_>, refusal: Option<&str>) {
+        // The change that disables the audit log is its last event.
+        let was_on = |changed: &Value| changed["values"][AUDIT_LOG_ENABLE][0] == "true";
+        if !self.is_on() && !what.changed.is_some_and(was_on) {
+            return;
+        }
+        if what.resources.len() > RESOURCES_PER_EVENT {
+            for resources in what.resources.chunks(RESOURCES_PER_EVENT) {
+                self.request(who, &Deed { resources, ..*what }, refusal);
+            }
+            return;
+        }
         self.note(refusal.is_none(), || {
             let activity = match what.operation {
                 "Create" | "CreateTokens" => 1,
@@ -118,8 +187,8 @@ impl Audit {
             event["actor"] = json!({ "user": { "name": short(plain(who.name)) } });
             event["api"] =
                 json!({ "operation": short(what.api), "service": { "name": "headrace" } });
-            if let Some((kind, name)) = what.resource {
-                event["resources"] = json!([{ "type": kind, "name": short(name) }]);
+            if !what.resources.is_empty() {
+                event["resources"] = what.resources.iter().map(Target::to_json).collect();
             }
             event["count"] = json!(what.times);
             if let Some(changed) = what.changed {
@@ -167,9 +236,6 @@ impl Audit {
     }
 
     fn note(&self, succeeded: bool, event: impl FnOnce() -> Value) {
-        if !self.is_on() {
-            return;
-        }
         let kept_free = if succeeded { RESERVED_EVENTS } else { 0 };
         self.queue.put(kept_free, || {
             let json = event();

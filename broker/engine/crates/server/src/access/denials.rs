@@ -1,0 +1,78 @@
+//! Reports requests that the ACLs deny, in the node's log and in the audit log.
+
+use std::collections::HashMap;
+use std::hash::{BuildHasher, Hash, RandomState};
+use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
+
+use headrace_cluster::controller::properties::Authorization;
+
+use super::{Access, Operation, Resource};
+use crate::audit::{Actor, Deed, Target};
+use crate::net::Rarely;
+
+/// Repetitions of a denial within this time are counted instead of reported.
+const REPORT_INTERVAL: Duration = Duration::from_secs(10);
+const MAX_TRACKED: usize = 10_000;
+
+/// Recently reported denials, keyed by a hash because clients choose the length of names.
+#[derive(Default)]
+pub(super) struct Denials {
+    recent: Mutex<HashMap<u64, Rarely>>,
+    hasher: RandomState,
+}
+
+impl Denials {
+    /// Returns the number of suppressed repetitions if this denial is due to be reported.
+    fn due(&self, denial: impl Hash) -> Option<u64> {
+        let key = self.hasher.hash_one(denial);
+        let mut recent = self.recent.lock().unwrap_or_else(PoisonError::into_inner);
+        if recent.len() >= MAX_TRACKED && !recent.contains_key(&key) {
+            // Reporting one denial twice is better than letting a flood hide another.
+            recent.clear();
+        }
+        recent.entry(key).or_insert_with(|| Rarely::every(REPORT_INTERVAL)).allow()
+    }
+}
+
+impl Access {
+    /// Reports that a request was denied or, in `report` mode, would have been.
+    pub(crate) fn report_denial(
+        &self,
+        who: Actor<'_>,
+        api: &str,
+        op: Operation,
+        resource: Resource<'_>,
+        mode: Authorization,
+    ) {
+        let (refused, why) = match mode {
+            Authorization::Off => return,
+            Authorization::On => (true, "no rule allows this"),
+            Authorization::Report => {
+                (false, "no rule allows this; not refused, as authorization is 'report'")
+            }
+        };
+        let Actor { name: principal, host, door } = who;
+        let denial = (principal, host, door, api, op as u8, resource.pattern(), refused);
+        let Some(more) = self.denials.due((denial, self.audit.is_on())) else { return };
+        tracing::info!(%principal, %host, ?op, ?resource, refused, more, api, "no rule allows this");
+        let operation = &format!("{op:?}");
+        let resources = &[Target::from(resource)];
+        let deed = Deed { api, operation, resources, times: more + 1, changed: None };
+        self.audit.request(who, &deed, Some(why));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_denial_hides_another_and_memory_is_bounded() {
+        let denials = Denials::default();
+        for denial in 0..3 * MAX_TRACKED {
+            assert_eq!((denials.due(denial), denials.due(denial)), (Some(0), None));
+        }
+        assert!(denials.recent.lock().expect("one thread").len() <= MAX_TRACKED);
+    }
+}
