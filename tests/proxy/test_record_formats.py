@@ -150,14 +150,15 @@ def test_a_json_schema_value_is_exact_everywhere(proxy, topic, register, cli, co
 
 def test_an_invalid_envelope_fails_only_its_record(proxy, topic, v3):
     invalid = ['{"key":null,"key":null}', r'{"\ud83c":1}', r'{"headers":[{"key":"\ud83c"}]}']
+    invalid.append(json.dumps({"headers": [{"key": "", "name": ""}] * 10_001}))
     body = f'{{"records":[{",".join(invalid)},{{"value":"QQ=="}}]}}'
     offsets = post(proxy, topic, "binary", body).json()["offsets"]
-    assert [entry["offset"] for entry in offsets] == [None, None, None, 0]
+    assert [entry["offset"] for entry in offsets] == [None, None, None, None, 0]
     assert post(proxy, topic, "json", '{"records":[{}],"records":[{}]}').status_code == 400
     twice = '{"value":{"type":"JSON","data":1,"data":2}}'
     text = {"value": {"type": "STRING", "data": "\ud83c"}}
     results = reports(proxy, v3, *invalid, twice, text, {}, "{,}", {})
-    assert [report["error_code"] for report in results] == [*[40002] * 4, 42203, 200, 400]
+    assert [report["error_code"] for report in results] == [*[40002] * 5, 42203, 200, 400]
 
 
 def test_decimals_are_numbers(proxy, topic, node, register, *, cli, console_shows):

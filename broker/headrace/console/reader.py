@@ -30,7 +30,7 @@ MASKED = "4oCi4oCi4oCi"
 
 
 class Reader:
-    """Decodes the records of one topic for one request. All methods raise ProxyError."""
+    """Decodes the records of one topic for one request."""
 
     def __init__(self, schemas: Schemas, topic: str) -> None:
         self._schemas = schemas
@@ -102,7 +102,10 @@ class Reader:
     async def _show(self, parts: list[decode.Part], *, whole: bool) -> list[Shown]:
         calls = [Call((part, whole), len(part.data or ""), part.schema_chars) for part in parts]
         inline_bytes = INDENTED_INLINE_BYTES if whole else INLINE_BYTES
-        results = await self._map(decode.show, calls, inline_bytes)
+        try:
+            results = await self._map(decode.show, calls, inline_bytes)
+        except ProxyError as error:
+            results = [Failure(error.message)] * len(calls)
         return [
             decode.show(decode.Part(part.data, note=result.message), whole=False)
             if isinstance(result, Failure)

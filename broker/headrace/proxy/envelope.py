@@ -16,7 +16,7 @@ from headrace.proxy.errors import INVALID, TOO_LARGE, UNFIT, ProxyError
 from headrace.registry.formats import AVRO, JSON, PROTOBUF
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Iterable, Iterator
 
 # As the engine takes it: partition, key, value, headers, timestamp. Data is in base64, except
 # that a key or value that still needs its schema is JSON text.
@@ -27,7 +27,9 @@ BY_SCHEMA = {"avro": AVRO, "jsonschema": JSON, "protobuf": PROTOBUF}
 MALFORMED = 400
 INT_MAX, LONG_MAX = 2**31 - 1, 2**63 - 1
 RECORDS_MAX = 1 << 19
-CHUNK_RECORDS = 10_000
+HEADERS_MAX = 10_000
+# Records plus their headers.
+CHUNK_ITEMS = 20_000
 CENTURY_S = 100 * 365 * 86_400
 EPOCH = datetime.fromtimestamp(0, UTC)
 
@@ -133,8 +135,12 @@ def _schema_text(value: Any) -> str | None:
 
 
 def _headers(headers: Any, name_field: str) -> list[tuple[str, str | None]]:
+    if not headers:
+        return []
+    if len(_expect(headers, list, "headers", "an array")) > HEADERS_MAX:
+        raise ValueError(f"a record has at most {HEADERS_MAX} headers")
     pairs = []
-    for header in _expect(headers, list, "headers", "an array") if headers else ():
+    for header in headers:
         require_unique(_expect(header, dict, "a header", "an object"))
         name = _text(header.get(name_field), f"a header's {name_field}")
         pairs.append((name, _data(header.get("value"), "binary")))
@@ -170,11 +176,19 @@ def parse_v2(text: bytes, form: str, partition: int | None) -> V2Request:
         }
     except ValueError as error:
         raise ProxyError(INVALID, str(error)) from None
-    chunks = []
-    for start in range(0, len(records), CHUNK_RECORDS):
-        chunk = records[start : start + CHUNK_RECORDS]
-        chunks.append(marshal.dumps([_v2_row(record, form, partition) for record in chunk]))
-    return V2Request(selectors, chunks)
+    return V2Request(selectors, list(_pack(_v2_row(record, form, partition) for record in records)))
+
+
+def _pack(rows: Iterable[Row | str]) -> Iterator[bytes]:
+    chunk: list[Row | str] = []
+    items = 0
+    for row in rows:
+        if items >= CHUNK_ITEMS:
+            yield marshal.dumps(chunk)
+            chunk, items = [], 0
+        chunk.append(row)
+        items += 1 if isinstance(row, str) else 1 + len(row[3])
+    yield marshal.dumps(chunk)
 
 
 def unpack(chunk: bytes) -> list[Row | str]:
