@@ -23,7 +23,7 @@ NAMES = """[req]
 distinguished_name=dn
 [dn]
 [ext]
-subjectAltName=DNS:*.secured-nodes.default.svc.cluster.local,DNS:secured,{hosts}
+subjectAltName=DNS:*.secured-nodes.default.svc.cluster.local,DNS:secured,{hosts},URI:{mark}
 basicConstraints=CA:TRUE
 """
 
@@ -33,7 +33,7 @@ def certificate(release, tmp_path):
     """One that is its own authority, in a Secret."""
     nodes = release.cluster.get("nodes")
     hosts = ",".join(f"IP:{host['status']['addresses'][0]['address']}" for host in nodes)
-    (tmp_path / "names").write_text(NAMES.format(hosts=hosts))
+    (tmp_path / "names").write_text(NAMES.format(hosts=hosts, mark="urn:headrace:cluster:secured"))
     run(
         *("openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-days", "2"),
         *("-subj", "/CN=secured", "-config", tmp_path / "names", "-extensions", "ext"),

@@ -13,6 +13,7 @@ from kubeschema import problems
 
 from headrace import __version__
 from headrace.cli.kube import size
+from headrace.node.engine_config import INITIAL_AUTHORIZATION
 from headrace.settings import check, parse
 
 ROOT = Path(__file__).parents[2]
@@ -190,3 +191,19 @@ def test_a_mistake_ends_the_install(helm, setting, named):
     status, said = helm("template", "headrace", str(CHART), "--set", setting)
     assert status != 0
     assert named in said
+
+
+def test_the_requested_certificate_is_marked_for_this_release(helm):
+    def uris(*settings: str) -> list[str] | None:
+        objects = render(helm, *ALL, *settings)
+        return next(o for o in objects if o["kind"] == "Certificate")["spec"].get("uris")
+
+    assert uris() == ["urn:headrace:cluster:headrace.data"]
+    assert uris("--set", "tls.markNodes=false") is None
+
+
+@pytest.mark.parametrize(("settings", "mode"), [(PLAIN, None), (TLS, "on")])
+def test_a_new_cluster_with_tls_enforces_acls_from_the_start(helm, settings, mode):
+    (container,) = stateful_set(render(helm, *settings))["template"]["spec"]["containers"]
+    environment = {entry["name"]: entry.get("value") for entry in container["env"]}
+    assert environment.get(INITIAL_AUTHORIZATION) == mode

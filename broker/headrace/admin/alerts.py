@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from headrace.settings.table import NodeSettings
 
 Interface = Literal["kafka", "rpc", "admin", "schema_registry", "http_proxy", "console"]
-Issue = Literal["NO_TLS", "NO_AUTHN", "NO_AUTHZ", "CERTIFICATE_ENDS"]
+Issue = Literal["NO_TLS", "NO_AUTHN", "NO_AUTHZ", "CERTIFICATE_ENDS", "CERTIFICATE_UNMARKED"]
 FAULTS = {"NO_TLS": "speaks plain text", "NO_AUTHN": "asks nobody for a login"}
 
 
@@ -37,6 +37,7 @@ async def alerts(state: AdminState) -> list[Alert]:
     known = await state.engine.call("access")
     return [
         *_ports(state.settings),
+        *_node_mark(state.settings),
         *_rules(known["authorization"], known["rules"]),
         *_certificate(known["certificate_expires"]),
     ]
@@ -90,6 +91,27 @@ def _door(
     faults = " and ".join(FAULTS[issue] for issue in issues)
     text = f"{name} ({place[0]}:{place[1]}) {faults}: {advice}"
     yield Alert(interface, listener, issues, text)
+
+
+def _node_mark(node: NodeSettings) -> Iterator[Alert]:
+    """Report a certificate that does not identify its holder as a node."""
+    if node.rpc_tls == "off" or node.tls is None:
+        return
+    from headrace._engine import certificate_cluster  # noqa: PLC0415 - docs build without it
+
+    try:
+        pem = node.tls.certificate.read_bytes()
+    except OSError:
+        # The engine logs this and keeps the certificate that it has loaded.
+        return
+    if certificate_cluster(pem) is None:
+        text = (
+            "this node's certificate is not marked as a node certificate, so the internal RPC port "
+            "trusts any certificate served at the address of a seed or member: once all nodes run "
+            "0.3.0 or later, reissue their certificates with the URI urn:headrace:cluster:NAME "
+            "(headrace security request --cluster NAME); no restart is needed"
+        )
+        yield Alert("rpc", None, ("CERTIFICATE_UNMARKED",), text)
 
 
 def _rules(authorization: str, rules: int) -> Iterator[Alert]:

@@ -9,7 +9,7 @@ import typer
 from headrace.cli.adminapi import AdminApi, admin_addresses
 from headrace.cli.errors import REFUSED, USAGE, CliError
 from headrace.cli.options import AdminOption, Format, FormatOption, TimeoutOption
-from headrace.cli.output import emit
+from headrace.cli.output import emit, note
 from headrace.cli.user import USERS, PasswordOption, password_from
 
 app = typer.Typer(
@@ -32,6 +32,8 @@ def init(
 
     Run it on a node, as root. Again with the same password it changes nothing.
     """
+    if ";" in user:
+        raise CliError("--user must not contain ';', which separates super.users", USAGE)
     api = AdminApi(admin_addresses(admin), timeout)
     password = password_from(file)
     made = make_superuser(api, user, password)
@@ -102,7 +104,7 @@ def request(
         str | None,
         typer.Option(
             "--cluster",
-            help="The cluster's name, where one authority signs for several clusters.",
+            help="Mark the certificate as a node of this cluster. Omit it for client certificates.",
             show_default=False,
         ),
     ] = None,
@@ -121,6 +123,8 @@ def request(
         raise CliError(f"{error} ({', '.join(names)}; --key {key})", USAGE) from error
     if known is None:
         write_atomically(key, made, new_file_mode=0o640)
+    if cluster is None and form is Format.TEXT:
+        note("this request is not marked as a node's; add --cluster NAME for a node certificate")
     emit(form, {"request": text, "key": str(key)}, text.rstrip())
 
 

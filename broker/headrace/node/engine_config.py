@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import hashlib
 import json
+import os
 from typing import TYPE_CHECKING, Any
 
 from headrace import __version__
@@ -19,6 +20,9 @@ if TYPE_CHECKING:
     from headrace.settings.table import NodeSettings
 
 HASH_CHARS = 16
+# The Helm chart sets it. Not a configuration key, because pods of the previous release share the
+# file during an upgrade and reject unknown keys.
+INITIAL_AUTHORIZATION = "HEADRACE_INITIAL_AUTHORIZATION"
 
 
 def config_hash(settings: Settings) -> str:
@@ -57,7 +61,7 @@ def _node(node: NodeSettings, digest: str) -> dict[str, Any]:
         "admin_advertised": _host_port(node.admin_advertised()),
         # A node without seeds is its own only seed.
         "seeds": [_host_port(seed) for seed in node.seed_servers] or [rpc],
-        "cluster_properties": file_values(node),
+        "cluster_properties": file_values(node) | _initial_properties(),
         "empty_seed_starts_cluster": node.empty_seed_starts_cluster,
         "shards": node.shard_count(),
         "election_timeout_ms": node.raft_election_timeout_ms,
@@ -68,6 +72,12 @@ def _node(node: NodeSettings, digest: str) -> dict[str, Any]:
         "version": __version__,
         "config_hash": digest,
     }
+
+
+def _initial_properties() -> dict[str, str]:
+    """Return the cluster properties that the engine applies to a new cluster only."""
+    mode = os.environ.get(INITIAL_AUTHORIZATION)
+    return {"authorization": mode} if mode else {}
 
 
 def _kafka(node: NodeSettings) -> dict[str, Any]:

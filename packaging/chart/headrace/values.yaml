@@ -44,11 +44,14 @@ external:
 tls:
   # A Secret with tls.crt, tls.key and ca.crt.
   secretName: ""
-  # Or: cert-manager makes it. {name: my-issuer, kind: ClusterIssuer}
+  # Or: cert-manager makes it. {name: my-issuer, kind: Issuer}
+  # Anyone who can request certificates from this issuer can request a node's.
   issuerRef: {}
+  # Request the URI that marks a node certificate. Disable it for an issuer that rejects URIs.
+  markNodes: true
   # A running cluster gets there in three upgrades: accepted, preferred, required.
   betweenNodes: required
-  # Whether port 9092 stays open, without a login.
+  # Whether port 9092 stays open, without a login. Its clients are User:ANONYMOUS, and need ACLs.
   openPort: true
 
 networkPolicy:

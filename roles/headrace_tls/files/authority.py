@@ -2,6 +2,7 @@
 
 authority.py make DIRECTORY CLUSTER    ca.crt and ca.key, if there are none
 authority.py sign                      reads and answers JSON: see `sign`
+authority.py client DIRECTORY NAME     reads a request (PKCS #10), prints a client certificate
 """
 
 import argparse
@@ -19,6 +20,10 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 AUTHORITY_DAYS = 3650
+CLIENT_DAYS = 365
+# `sign` puts the cluster's URI into every certificate, including those that were issued to clients.
+# A node whose certificate has this URI requires it of its peers.
+NODE_URI = "urn:headrace:node"
 # A common name has room for no more.
 NAME_CHARS = 64
 # Clocks of other machines may be behind.
@@ -66,25 +71,45 @@ def sign(asked: dict[str, Any]) -> dict[str, Any]:
         [
             *(_alternative(name) for name in dict.fromkeys(asked["names"])),
             x509.UniformResourceIdentifier(f"urn:headrace:cluster:{asked['cluster']}"),
+            *([x509.UniformResourceIdentifier(NODE_URI)] if asked.get("node") else []),
         ]
     )
     signer = authorities[0]
-    issuing: Any = signer.public_key()
     if not asked.get("renew") and _is_good(asked["present"], signer, public, names):
         return {"certificate": asked["present"].rstrip() + "\n", "ca": asked["ca"].rstrip() + "\n"}
-    identifier = x509.AuthorityKeyIdentifier.from_issuer_public_key(issuing)
     purposes = [ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH]
+    draft = _draft(_name(asked["names"][0]), signer.subject, public, asked["days"])
+    chain = _issue(draft.add_extension(names, critical=False), purposes, authorities, key)
+    return {"certificate": chain, "ca": asked["ca"].rstrip() + "\n"}
+
+
+def sign_client(folder: Path, name: str, request: bytes, days: int) -> str:
+    """Return a certificate for `CN=name` that is valid for neither a server nor a node."""
+    authorities = x509.load_pem_x509_certificates((folder / "ca.crt").read_bytes())
+    key = serialization.load_pem_private_key((folder / "ca.key").read_bytes(), password=None)
+    public = x509.load_pem_x509_csr(request).public_key()
+    draft = _draft(_name(name), authorities[0].subject, public, days)
+    return _issue(draft, [ExtendedKeyUsageOID.CLIENT_AUTH], authorities, key)
+
+
+def _issue(
+    draft: x509.CertificateBuilder,
+    purposes: list[x509.ObjectIdentifier],
+    authorities: list[x509.Certificate],
+    key: Any,
+) -> str:
+    """Sign a leaf certificate and return it with its intermediates, in PEM."""
+    issuing: Any = authorities[0].public_key()
+    identifier = x509.AuthorityKeyIdentifier.from_issuer_public_key(issuing)
     certificate = (
-        _draft(_name(asked["names"][0]), signer.subject, public, asked["days"])
-        .add_extension(names, critical=False)
-        .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
+        draft.add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
         .add_extension(x509.ExtendedKeyUsage(purposes), critical=False)
         .add_extension(identifier, critical=False)
         .sign(key, hashes.SHA256())
     )
     between = [each for each in authorities if each.subject != each.issuer]
     chain = [each.public_bytes(serialization.Encoding.PEM) for each in (certificate, *between)]
-    return {"certificate": b"".join(chain).decode(), "ca": asked["ca"].rstrip() + "\n"}
+    return b"".join(chain).decode()
 
 
 def _is_good(
@@ -147,9 +172,18 @@ def main() -> None:
     making.add_argument("folder", type=Path)
     making.add_argument("cluster")
     commands.add_parser("sign")
+    client = commands.add_parser("client")
+    client.add_argument("folder", type=Path)
+    client.add_argument("name")
+    client.add_argument("--days", type=int, default=CLIENT_DAYS)
     chosen = parser.parse_args()
     if chosen.command == "make":
         make(chosen.folder, chosen.cluster)
+    elif chosen.command == "client":
+        if len(chosen.name) > NAME_CHARS:
+            parser.error(f"a name has at most {NAME_CHARS} characters")
+        request = sys.stdin.buffer.read()
+        sys.stdout.write(sign_client(chosen.folder, chosen.name, request, chosen.days))
     else:
         json.dump(sign(json.load(sys.stdin)), sys.stdout)
 

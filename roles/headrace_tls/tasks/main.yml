@@ -84,6 +84,7 @@
               'present': __headrace_tls_present.stdout,
               'names': headrace_tls_names,
               'cluster': headrace_cluster_name,
+              'node': true,
               'days': headrace_tls_valid_days | int,
               'renew': headrace_tls_renew | bool} | to_json }}
       register: __headrace_tls_signed

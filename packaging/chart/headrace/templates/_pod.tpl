@@ -54,6 +54,10 @@ spec:
       imagePullPolicy: {{ .Values.image.pullPolicy }}
       env:
         - {name: HEADRACE_CONFIG, value: /etc/headrace-config/headrace.yaml}
+        {{- if $tls }}
+        # A new cluster denies all clients until `headrace security init` has created a superuser.
+        - {name: HEADRACE_INITIAL_AUTHORIZATION, value: "on"}
+        {{- end }}
         {{- include "headrace.env" . | nindent 8 }}
       ports:
         - {name: kafka, containerPort: 9092}

@@ -8,6 +8,14 @@ spec:
   secretName: {{ .Release.Name }}-tls
   issuerRef: {{- toYaml .Values.tls.issuerRef | nindent 4 }}
   usages: [digital signature, key encipherment, server auth, client auth]
+  {{- /* Nodes of 0.2 refuse a peer whose mark differs from theirs, and pods receive a new
+         certificate at different times. The upgrade after the one from 0.2 adds the mark. */}}
+  {{- $live := lookup "apps/v1" "StatefulSet" .Release.Namespace .Release.Name }}
+  {{- $version := dig "metadata" "labels" "app.kubernetes.io/version" "" $live }}
+  {{- if and (dig "markNodes" true .Values.tls) (not (hasPrefix "0.2." $version)) }}
+  uris:
+    - urn:headrace:cluster:{{ .Release.Name }}.{{ .Release.Namespace }}
+  {{- end }}
   dnsNames:
     - {{ printf "*.%s" (include "headrace.domain" .) | quote }}
     - {{ .Release.Name }}

@@ -111,10 +111,16 @@ fn make_certificate(hosts: Vec<String>) -> PyResult<(String, String, String)> {
     let make = || {
         let authority = Authority::new("Headrace development CA")?;
         let hosts: Vec<&str> = hosts.iter().map(String::as_str).collect();
-        let node = authority.issue("Headrace development node", &hosts, None)?;
+        let node = authority.issue("Headrace development node", &hosts, Some("dev"))?;
         Ok((node.certificate, node.key, authority.certificate().to_owned()))
     };
     make().map_err(|why: String| PyValueError::new_err(why))
+}
+
+/// Returns the cluster that the first certificate of a PEM file is marked for.
+#[pyfunction]
+fn certificate_cluster(pem: &[u8]) -> Option<String> {
+    headrace_tls::cluster_of_pem(pem)
 }
 
 /// A request for a certificate of a node of `cluster`, and its key: `known`, or a new one.
@@ -161,6 +167,7 @@ fn _engine(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add("EngineError", py.get_type::<EngineError>())?;
     module.add("EngineBusy", py.get_type::<EngineBusy>())?;
     module.add_function(wrap_pyfunction!(make_certificate, module)?)?;
+    module.add_function(wrap_pyfunction!(certificate_cluster, module)?)?;
     module.add_function(wrap_pyfunction!(request_certificate, module)?)?;
     module.add_function(wrap_pyfunction!(compile_protobuf, module)?)?;
     module.add_function(wrap_pyfunction!(transforms::run_transform, module)?)?;

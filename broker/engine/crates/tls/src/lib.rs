@@ -13,13 +13,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use rustls::pki_types::{CertificateDer, ServerName};
+use rustls::pki_types::ServerName;
 use tokio::net::TcpStream;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 pub use files::{ClientCertificates, Files, LoadError, MinVersion};
 pub use issue::{request, Authority, Issued};
-pub use names::{cluster_of, subject, Subject};
+pub use names::{cluster_of, cluster_of_pem, node_marks, subject, Subject};
+pub use rustls::pki_types::CertificateDer;
 pub use stream::Stream;
 
 use files::Loaded;

@@ -1,7 +1,9 @@
 //! Who a certificate speaks of: its subject as Kafka writes it, and the cluster that it belongs to.
 
+use std::collections::BTreeSet;
 use std::fmt::Write;
 
+use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::CertificateDer;
 use x509_parser::der_parser::asn1_rs::{Any, Tag, ToDer};
 use x509_parser::extensions::GeneralName;
@@ -9,6 +11,8 @@ use x509_parser::parse_x509_certificate;
 
 /// Before the cluster's name, in a URI among the certificate's alternative names.
 pub(crate) const CLUSTER: &str = "urn:headrace:cluster:";
+/// A second mark, for CAs that have also put the cluster's URI into client certificates.
+const NODE: &str = "urn:headrace:node";
 
 /// A subject in the text form of RFC 2253, the last part first, as Java writes it:
 /// `CN=ann,OU=sales,O=Acme`.
@@ -99,12 +103,31 @@ fn escaped(text: &str) -> String {
 
 /// The cluster whose node a certificate is for: `NAME` of its URI `urn:headrace:cluster:NAME`.
 pub fn cluster_of(certificate: &CertificateDer<'_>) -> Option<String> {
+    uris(certificate)?.iter().find_map(|uri| uri.strip_prefix(CLUSTER).map(str::to_owned))
+}
+
+/// Returns [`cluster_of`] for the first certificate of a PEM file.
+pub fn cluster_of_pem(pem: &[u8]) -> Option<String> {
+    cluster_of(&CertificateDer::from_pem_slice(pem).ok()?)
+}
+
+/// Returns the URIs that mark a certificate as a node's; none unless it names a cluster.
+pub fn node_marks(certificate: &CertificateDer<'_>) -> BTreeSet<String> {
+    let uris = uris(certificate).unwrap_or_default();
+    let Some(cluster) = uris.iter().find(|uri| uri.starts_with(CLUSTER)) else {
+        return BTreeSet::new();
+    };
+    uris.iter().filter(|uri| *uri == cluster || *uri == NODE).cloned().collect()
+}
+
+fn uris(certificate: &CertificateDer<'_>) -> Option<Vec<String>> {
     let (_, certificate) = parse_x509_certificate(certificate).ok()?;
     let names = certificate.subject_alternative_name().ok()??;
-    names.value.general_names.iter().find_map(|name| match name {
-        GeneralName::URI(uri) => uri.strip_prefix(CLUSTER).map(str::to_owned),
+    let uris = names.value.general_names.iter().filter_map(|name| match name {
+        GeneralName::URI(uri) => Some((*uri).to_owned()),
         _ => None,
-    })
+    });
+    Some(uris.collect())
 }
 
 #[cfg(test)]

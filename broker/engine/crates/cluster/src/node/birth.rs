@@ -91,6 +91,7 @@ pub(crate) fn about(inner: &Inner) -> About {
         seeds: inner.config.seeds.clone(),
         empty_seed_starts_cluster: inner.config.empty_seed_starts_cluster,
         you_left: false,
+        members: inner.view.image().nodes().map(|node| node.rpc.clone()).collect(),
     }
 }
 
@@ -261,6 +262,7 @@ async fn enter(inner: &Arc<Inner>, identity: Identity) -> Result<(), String> {
 pub(crate) async fn watch_the_seeds(inner: Arc<Inner>) {
     loop {
         if inner.missing().is_none() && inner.is_in_touch() {
+            inner.door.set_reported_members(Vec::new());
             tokio::time::sleep(STRANGERS_EVERY).await;
             continue;
         }
@@ -271,6 +273,8 @@ pub(crate) async fn watch_the_seeds(inner: Arc<Inner>) {
             inner.fail(IdentityError::Left.into());
             return;
         }
+        let members = answers().filter(|about| about.cluster_uuid == ours);
+        inner.door.set_reported_members(members.flat_map(|about| about.members.clone()).collect());
         for (seed, about) in &others {
             let Some(about) = about.as_ref().filter(|about| about.cluster_uuid == ours) else {
                 continue;
@@ -375,6 +379,7 @@ mod tests {
             seeds: (0..3).map(address).collect(),
             empty_seed_starts_cluster: alone,
             you_left: false,
+            members: Vec::new(),
         }
     }
 

@@ -77,6 +77,10 @@ fn missing<'a>(
 ) -> Vec<(&'a String, &'a String)> {
     let in_force = describe_cluster(image.layers(None));
     let is_missing = |(key, value): &(&String, &String)| {
+        // Enabling it on an existing cluster would lock out clients that have no ACLs.
+        if *key == "authorization" && image.cluster_uuid().is_some() {
+            return false;
+        }
         let known = in_force.iter().find(|entry| entry.name == **key);
         // The controller's refusal of an unknown key names it.
         known.is_none_or(|entry| {
@@ -125,6 +129,13 @@ mod tests {
         let set = ControllerCommand::AlterConfigs { changes, validate_only: false, replace: false };
         state.apply(2, set).expect("is set");
         assert!(missing_of(&state, &file).is_empty());
+    }
+
+    #[test]
+    fn authorization_is_only_set_for_a_new_cluster() {
+        let file = [("authorization", "on")];
+        assert_eq!(missing_of(&State::new(), &file), ["authorization"]);
+        assert!(missing_of(&named(true), &file).is_empty());
     }
 
     #[test]

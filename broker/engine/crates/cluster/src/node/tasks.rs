@@ -10,6 +10,7 @@ use std::time::Duration;
 use headrace_raft::RaftMessage;
 use tokio::net::TcpListener;
 use tokio::time::Instant;
+use uuid::Uuid;
 
 use super::inner::Inner;
 use super::{
@@ -18,7 +19,7 @@ use super::{
 use crate::controller::{ControllerCommand, ControllerReply, FEATURE_LEVEL_MAX};
 use crate::error::{ControllerError, PartitionError, StartError};
 use crate::identity::random_uuid;
-use crate::image::{Image, NodeId, RaftGroupId, CONTROLLER_GROUP};
+use crate::image::{HostPort, Image, NodeId, RaftGroupId, CONTROLLER_GROUP};
 use crate::partition::LeaderInfo;
 use crate::rpc::frame::kind;
 use crate::rpc::gossip::Gossip;
@@ -303,6 +304,28 @@ impl ServerHost for Inner {
         Ok(self.hello(caller.purpose))
     }
 
+    fn peer_addresses(&self) -> Vec<HostPort> {
+        let image = self.view.image();
+        let founders = self.founders().into_iter().filter(|f| !image.has_left(f.node_uuid));
+        let members = image.nodes().map(|node| node.rpc.clone()).chain(founders.map(|f| f.rpc));
+        let mut addresses: BTreeSet<_> = members.chain(self.config.seeds.clone()).collect();
+        addresses.remove(&self.config.rpc_advertised);
+        addresses.into_iter().collect()
+    }
+
+    fn is_removed(&self, caller: &Hello) -> bool {
+        self.view.image().has_left(caller.node_uuid)
+    }
+
+    fn authorize(&self, caller: &Hello, request: &Request) -> bool {
+        match request {
+            // This is also how a removed node learns that it was removed.
+            Request::Discover => true,
+            Request::Join(registration) => registration.node_uuid == caller.node_uuid,
+            _ => self.is_member(caller),
+        }
+    }
+
     async fn raft(&self, from: NodeId, messages: Vec<(RaftGroupId, RaftMessage)>, bytes: usize) {
         self.heard_of(from);
         let shards = self.shards();
@@ -392,7 +415,7 @@ impl ServerHost for Inner {
 
     async fn forwarded(self: Arc<Self>, caller: &Hello, body: Bytes) -> Result<Bytes, String> {
         let ours = self.identity().cluster_uuid;
-        if ours.is_none() || caller.cluster_uuid != ours || caller.node_id.is_none() {
+        if ours.is_none() || caller.cluster_uuid != ours || !self.is_member(caller) {
             return Err("a stranger asks what only nodes of the cluster may ask".to_string());
         }
         match self.forwarded.get() {
@@ -412,17 +435,23 @@ fn refusal(why: String) -> io::Error {
 }
 
 impl Inner {
+    /// Returns the UUID of the data directory that a node id is bound to.
+    fn uuid_of(&self, id: NodeId) -> Option<Uuid> {
+        let registered = self.view.image().node(id).map(|node| node.uuid);
+        registered.or_else(|| self.founders().iter().find(|f| f.node_id == id).map(|f| f.node_uuid))
+    }
+
+    fn is_member(&self, caller: &Hello) -> bool {
+        let bound = caller.node_id.and_then(|id| self.uuid_of(id));
+        bound == Some(caller.node_uuid) && !self.is_removed(caller)
+    }
+
     /// A link speaks for a node: its id must be bound to the caller's data folder.
     fn admit_link(&self, caller: &Hello, id: NodeId) -> io::Result<()> {
-        let image = self.view.image();
-        if image.has_left(caller.node_uuid) {
+        if self.is_removed(caller) {
             return Err(refusal(format!("node {id} was taken out of the cluster")));
         }
-        let founders = self.founders();
-        let registered = image.node(id).map(|n| n.uuid);
-        let known =
-            registered.or_else(|| founders.iter().find(|f| f.node_id == id).map(|f| f.node_uuid));
-        match known {
+        match self.uuid_of(id) {
             Some(uuid) if uuid == caller.node_uuid => Ok(()),
             Some(uuid) => {
                 let folder = caller.node_uuid;

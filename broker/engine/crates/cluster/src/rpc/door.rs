@@ -4,12 +4,13 @@ use std::io;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use headrace_tls::{cluster_of, ClientCertificates, Files, LoadError, Stream, Tls};
+use headrace_tls::{ClientCertificates, Files, LoadError, Stream, Tls};
 use serde::{Deserialize, Serialize};
 use tokio::net::TcpStream;
 
 use super::frame::within;
 use super::hello::{self, Hello};
+use super::trust::NodeTrust;
 use crate::image::HostPort;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -37,7 +38,9 @@ pub enum RpcTls {
 #[derive(Debug, Default)]
 pub(crate) struct Door {
     step: RpcTls,
-    tls: Option<Tls>,
+    trust: Option<NodeTrust>,
+    /// Member addresses as the seeds report them, while this node's own metadata is behind.
+    reported_members: Mutex<Vec<HostPort>>,
     /// Why the last node that was called did not let this one in.
     refusal: Mutex<Option<String>>,
 }
@@ -48,7 +51,12 @@ impl Door {
         let Some(files) = files.filter(|_| step > RpcTls::Off) else { return Ok(Door::default()) };
         let client_certificates = ClientCertificates::Required;
         let tls = Tls::open(Files { client_certificates, ..files.clone() })?;
-        Ok(Door { step, tls: Some(tls), refusal: Mutex::default() })
+        Ok(Door { step, trust: Some(NodeTrust::new(tls)), ..Door::default() })
+    }
+
+    /// Replaces the member addresses that the seeds have reported.
+    pub fn set_reported_members(&self, members: Vec<HostPort>) {
+        *self.reported_members.lock().unwrap_or_else(PoisonError::into_inner) = members;
     }
 
     /// Why the last node that was called did not let this one in; `None` if it did.
@@ -58,21 +66,23 @@ impl Door {
 
     /// Takes up renewed certificates, for as long as it is polled.
     pub async fn follow_files(&self) {
-        match &self.tls {
-            Some(tls) => tls.follow_files().await,
+        match &self.trust {
+            Some(trust) => trust.tls.follow_files().await,
             None => std::future::pending().await,
         }
     }
 
-    /// Lets somebody in.
-    pub async fn accept(&self, stream: TcpStream) -> io::Result<Stream> {
-        let Some(tls) = &self.tls else { return Ok(stream.into()) };
+    /// Authenticates a caller. `peers` are the addresses of the seeds and known members.
+    pub async fn accept(&self, stream: TcpStream, mut peers: Vec<HostPort>) -> io::Result<Stream> {
+        let Some(trust) = &self.trust else { return Ok(stream.into()) };
+        peers.extend_from_slice(
+            &self.reported_members.lock().unwrap_or_else(PoisonError::into_inner),
+        );
         within(HANDSHAKE_TIMEOUT, async {
             let mut first = [0];
             let seen = stream.peek(&mut first).await?;
             if seen == 1 && first[0] == HANDSHAKE {
-                let stream = tls.accept(stream).await?;
-                return same_cluster(tls, stream);
+                return trust.accept(stream, &peers).await;
             }
             if self.step == RpcTls::Required {
                 let why = "a node called in plain text, and rpc_tls is required here";
@@ -102,13 +112,17 @@ impl Door {
         hello: &Hello,
         stream: TcpStream,
     ) -> io::Result<(Stream, Hello)> {
-        let mut stream = match &self.tls {
-            Some(tls) if self.step >= RpcTls::Preferred => {
-                same_cluster(tls, tls.connect(&address.host, stream).await?)?
-            }
+        let mut stream = match &self.trust {
+            Some(trust) if self.step >= RpcTls::Preferred => trust.connect(address, stream).await?,
             _ => stream.into(),
         };
+        let is_encrypted = stream.peer_certificate().is_some();
         let other = hello::call(&mut stream, hello).await.map_err(|error| match error.kind() {
+            io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset if is_encrypted => {
+                let why = "it closed the connection; check that the certificates of all nodes \
+                           have the same URI urn:headrace:cluster:NAME";
+                io::Error::new(error.kind(), why)
+            }
             io::ErrorKind::UnexpectedEof => {
                 let why = "it closed the connection; do both nodes have the same rpc_tls?";
                 io::Error::new(io::ErrorKind::UnexpectedEof, why)
@@ -123,21 +137,4 @@ impl Door {
         }
         Ok((stream, other))
     }
-}
-
-/// An authority may sign certificates for several clusters: the one that a certificate names
-/// counts.
-fn same_cluster(tls: &Tls, stream: Stream) -> io::Result<Stream> {
-    let ours = cluster_of(&tls.own_certificate());
-    let theirs = stream.peer_certificate().and_then(cluster_of);
-    if ours == theirs {
-        return Ok(stream);
-    }
-    let named = |cluster: Option<String>| cluster.unwrap_or_else(|| "no cluster".to_owned());
-    let why = format!(
-        "the other node's certificate is for {}, this one's for {}",
-        named(theirs),
-        named(ours)
-    );
-    Err(io::Error::new(io::ErrorKind::PermissionDenied, why))
 }

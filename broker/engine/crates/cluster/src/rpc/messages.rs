@@ -27,6 +27,9 @@ pub(crate) struct About {
     /// Whoever asks was taken out of the cluster.
     #[serde(default)]
     pub you_left: bool,
+    /// The RPC addresses of the registered nodes.
+    #[serde(default)]
+    pub members: Vec<HostPort>,
 }
 
 /// What a new node gets.

@@ -13,3 +13,4 @@ pub(crate) mod hello;
 pub(crate) mod link;
 pub(crate) mod messages;
 pub(crate) mod server;
+mod trust;

@@ -1,8 +1,9 @@
 //! The listening side: checks who calls, takes links' frames in, answers requests.
 
 use std::io;
+use std::net::SocketAddr;
 use std::ops::Range;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -11,6 +12,7 @@ use headrace_tls::Stream;
 use tokio::io::BufReader;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
+use tokio::time::Instant;
 
 use super::beat;
 use super::door::Door;
@@ -18,13 +20,14 @@ use super::frame::{kind, read_frame, within, write_frame, MAX_FRAME_BYTES};
 use super::gossip::Gossip;
 use super::hello::{self, Hello, Purpose};
 use super::messages::{Request, Response};
-use crate::image::{NodeId, RaftGroupId};
+use crate::image::{HostPort, NodeId, RaftGroupId};
 
 /// Connections from other nodes at a time.
 const MAX_CONNECTIONS: usize = 1024;
 /// What is read from a link at once.
 const LINK_READ_BYTES: usize = 64 << 10;
 const HELLO_TIMEOUT: Duration = Duration::from_secs(5);
+const WARNING_INTERVAL: Duration = Duration::from_secs(10);
 /// A pause after the operating system refuses a connection (out of descriptors).
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
@@ -35,6 +38,13 @@ pub(crate) trait ServerHost: Send + Sync + 'static {
     /// # Errors
     /// `PermissionDenied` for good, `NotConnected` while this node cannot tell yet.
     fn admit(&self, caller: &Hello) -> io::Result<Hello>;
+    /// The RPC addresses of the other seeds and members.
+    fn peer_addresses(&self) -> Vec<HostPort>;
+    /// Whether the caller has been removed from the cluster.
+    fn is_removed(&self, caller: &Hello) -> bool;
+    /// Whether the caller may send this request. Checked for each one, since connections outlive
+    /// membership.
+    fn authorize(&self, caller: &Hello, request: &Request) -> bool;
     /// Raft's messages from a node, in order. Waits while the shards are busy.
     fn raft(
         &self,
@@ -72,16 +82,17 @@ pub(crate) trait ServerHost: Send + Sync + 'static {
 pub(crate) async fn serve<H: ServerHost>(listener: TcpListener, door: Arc<Door>, host: Arc<H>) {
     let slots = Arc::new(Semaphore::new(MAX_CONNECTIONS));
     let mut connections = tokio::task::JoinSet::new();
+    let warned_at = Arc::new(Mutex::new(None));
     loop {
         while connections.try_join_next().is_some() {}
         let Ok(slot) = slots.clone().acquire_owned().await else { return };
         match listener.accept().await {
             Ok((stream, address)) => {
-                let (door, host) = (door.clone(), host.clone());
+                let (door, host, warned_at) = (door.clone(), host.clone(), warned_at.clone());
                 connections.spawn(async move {
                     let _slot = slot;
                     if let Err(error) = connection(stream, &door, host).await {
-                        tracing::debug!(%address, %error, "connection ended");
+                        log_end(address, &error, &warned_at);
                     }
                 });
             }
@@ -93,25 +104,45 @@ pub(crate) async fn serve<H: ServerHost>(listener: TcpListener, door: Arc<Door>,
     }
 }
 
+/// Logs why a connection ended; refusals are rate-limited warnings.
+fn log_end(address: SocketAddr, error: &io::Error, warned_at: &Mutex<Option<Instant>>) {
+    let mut warned_at = warned_at.lock().unwrap_or_else(PoisonError::into_inner);
+    let is_due = warned_at.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL);
+    if is_due && error.kind() == io::ErrorKind::PermissionDenied {
+        *warned_at = Some(Instant::now());
+        tracing::warn!(%address, %error, "refused an RPC connection");
+    } else {
+        tracing::debug!(%address, %error, "connection ended");
+    }
+}
+
 async fn connection<H: ServerHost>(stream: TcpStream, door: &Door, host: Arc<H>) -> io::Result<()> {
     stream.set_nodelay(true)?;
-    let mut stream = door.accept(stream).await?;
+    let mut stream = door.accept(stream, host.peer_addresses()).await?;
     let caller = within(HELLO_TIMEOUT, hello::listen(&mut stream)).await?;
     let admitted = host.admit(&caller);
     within(HELLO_TIMEOUT, hello::answer(&mut stream, admitted.as_ref())).await?;
     admitted?;
     match (caller.purpose, caller.node_id) {
-        (Purpose::Link, Some(from)) => link(stream, from, host).await,
+        (Purpose::Link, Some(from)) => link(stream, &caller, from, host).await,
         (Purpose::Link, None) => Err(io::ErrorKind::PermissionDenied.into()),
         (Purpose::Requests, _) => requests(stream, caller, host).await,
     }
 }
 
-async fn link<H: ServerHost>(stream: Stream, from: NodeId, host: Arc<H>) -> io::Result<()> {
+async fn link<H: ServerHost>(
+    stream: Stream,
+    caller: &Hello,
+    from: NodeId,
+    host: Arc<H>,
+) -> io::Result<()> {
     // Most frames are small, and come several at a time.
     let mut stream = BufReader::with_capacity(LINK_READ_BYTES, stream);
     loop {
         let (kind, body) = read_frame(&mut stream, MAX_FRAME_BYTES).await?;
+        if host.is_removed(caller) {
+            return Ok(());
+        }
         let bytes = body.len();
         host.received(bytes);
         match kind {
@@ -164,6 +195,10 @@ async fn requests<H: ServerHost>(
             return Err(io::Error::new(io::ErrorKind::InvalidData, why));
         }
         let response = match serde_json::from_slice(&body) {
+            // Retriable: a node that has just joined is not known everywhere yet.
+            Ok(request) if !host.authorize(&caller, &request) => {
+                Response::NotLeader { leader: None }
+            }
             Ok(Request::Entries { group, from, upto }) => {
                 let entries = host.clone().entries(group, from..upto).await;
                 write_frame(&mut stream, kind::ENTRIES, &[entries]).await?;
