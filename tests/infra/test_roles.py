@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import subprocess
 import sys
 from pathlib import Path
@@ -19,7 +20,7 @@ KEYWORDS = {
     "notify",
     "name", "when", "register", "loop", "loop_control", "until", "retries", "delay", "vars",
     "block", "rescue", "always", "become", "changed_when", "failed_when", "check_mode",
-    "environment", "delegate_to", "run_once", "tags", "no_log", "diff",
+    "environment", "delegate_to", "run_once", "tags", "no_log", "diff", "ignore_unreachable",
 }  # fmt: skip
 
 
@@ -256,7 +257,7 @@ def test_a_registry_on_the_proxy_s_port_keeps_it(tmp_path):
 
 
 def test_a_secured_node_has_one_port_more_and_then_no_open_one(tmp_path):
-    node = rendered(tmp_path, headrace_security=True)["headrace"]
+    node = rendered(tmp_path, headrace_security=True, headrace_open_ports=True)["headrace"]
     assert [(one["name"], one["port"]) for one in node["kafka_api"]] == [
         ("internal", 9092),
         ("secure", 9093),
@@ -265,12 +266,61 @@ def test_a_secured_node_has_one_port_more_and_then_no_open_one(tmp_path):
     assert node["admin"] == {"address": "10.9.0.2", "port": 9644}
     assert node["console"] == {"address": "10.9.0.2", "port": 8080, "tls": True, "login": True}
     assert node["rpc_tls"] == "required"
-    node = rendered(tmp_path, headrace_security=True, headrace_open_ports=False)["headrace"]
+    node = rendered(tmp_path, headrace_security=True)["headrace"]
     assert [one["port"] for one in node["kafka_api"]] == [9093]
     assert [one["port"] for one in node["advertised_kafka_api"]] == [9093]
     assert node["admin"] == {"address": "10.9.0.2", "port": 9644, "tls": True, "login": True}
     assert node["schema_registry"] == {**node["admin"], "port": 8081}
     assert node["http_proxy"] == {**node["admin"], "port": 8082}
+
+
+def test_a_new_cluster_is_closed_and_an_existing_one_keeps_its_ports(tmp_path):
+    packaged = (ROOT / "broker/headrace/settings/default_config.yaml").read_text()
+    rendered(tmp_path, headrace_security=True, headrace_node_properties={"admin": {"login": False}})
+    closed_with_override = (tmp_path / "headrace.yaml").read_text()
+    seeds = "headrace:\n  seed_servers: [{host: a}]\n"
+    unsecured = seeds + "  kafka_api: [{address: a}]\n"
+    closed = seeds + "  admin: {login: true}\n  kafka_api: [{security_protocol: SASL_SSL}]\n"
+    # The files of hosts a and b. The play is limited to host c, which is empty.
+    cases = {
+        "new": (packaged, "", False),
+        "existing": (packaged, unsecured, True),
+        "stale-host": (closed, unsecured, False),
+        "override": (closed_with_override, packaged, False),
+    }
+    steps = []
+    for name, (first, second, is_open) in cases.items():
+        (tmp_path / f"{name}-a").write_text(first)
+        (tmp_path / f"{name}-b").write_text(second)
+        file = f"{tmp_path}/{name}-{{{{ item | default('') }}}}"
+        checks = [f"headrace_{role}_open_ports == {is_open}" for role in ("configure", "access")]
+        steps += [
+            {"import_role": {"name": "headrace_ports"}, "vars": {"headrace_configure_file": file}},
+            {"name": name, "assert": {"that": checks}},
+        ]
+    files = [f"{ROOT}/roles/headrace_{role}/defaults/main.yml" for role in ("configure", "access")]
+    document = [{"hosts": "c", "gather_facts": False, "vars_files": files, "tasks": steps}]
+    code, text = play(tmp_path, document)
+    assert code == 0, text
+
+
+def test_tasks_that_handle_secrets_do_not_print_them():
+    secret = re.compile(
+        r"_word\b|_password\b|_receivers\b|ca\.key|access_wanted|monitoring_user\b|install_through"
+    )
+    checked = 0
+    for path in TASK_FILES:
+        for task in (task for task in tasks(path) if "block" not in task):
+            template = task.get("ansible.builtin.template", {}).get("src", "none")
+            sources = (path.parents[1] / "templates").glob(template.replace("{{ item }}", "*"))
+            if secret.search(str(task)):
+                assert task.get("no_log"), task["name"]
+            elif any(secret.search(source.read_text()) for source in sources):
+                assert task.get("no_log") or task.get("diff") is False, task["name"]
+            else:
+                continue
+            checked += 1
+    assert checked >= 9
 
 
 def test_preflight_names_every_problem_with_its_variable(tmp_path):

@@ -51,3 +51,6 @@ def test_a_cluster_is_installed_without_any_network(archive, tmp_path):
         )
         host.run("sh", "-c", play)
         assert "changed=0" in host.run("sh", "-c", play)
+        listening = host.run("ss", "--listening", "--tcp", "--numeric")
+        assert ":9093 " in listening
+        assert ":9092 " not in listening

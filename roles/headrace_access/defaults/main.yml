@@ -8,7 +8,7 @@ headrace_access_absent_users: "{{ headrace_absent_users | default([]) }}"
 headrace_access_quotas: "{{ headrace_quotas | default({}) }}"
 headrace_access_authorization: "on"
 headrace_access_audit: "{{ headrace_audit | default(true) }}"
-headrace_access_open_ports: "{{ headrace_open_ports | default(true) }}"
+headrace_access_open_ports: "{{ headrace_open_ports | default(headrace_ports_open | default(false)) }}"
 headrace_access_directory: "{{ headrace_private_directory | default(inventory_dir ~ '/private') }}"
 headrace_access_secure_port: "{{ headrace_secure_port | default(9093) }}"
 headrace_access_group: headrace

@@ -21,6 +21,7 @@ argument_specs:
         description: Others that may do everything, for example User:CN=ops,O=Acme.
       headrace_access_users:
         type: dict
+        no_log: true
         default: "{{ headrace_users | default({}) }}"
         description: >-
           Users by name, each with a password and rules such as `read topic:orders`; the rules are
@@ -52,7 +53,7 @@ argument_specs:
         description: Whether logins, changes and refusals are written to the topic __audit_log.
       headrace_access_open_ports:
         type: bool
-        default: "{{ headrace_open_ports | default(true) }}"
+        default: "{{ headrace_open_ports | default(headrace_ports_open | default(false)) }}"
         description: >-
           Whether the ports without a login are still there. Who comes that way may do everything,
           as before.

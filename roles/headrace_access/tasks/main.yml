@@ -4,6 +4,13 @@
     path: /usr/bin/headrace
   register: __headrace_access_program
 
+- name: Detect the open ports of an existing cluster
+  ansible.builtin.import_role:
+    name: headrace_ports
+  vars:
+    headrace_ports_group: "{{ headrace_access_group }}"
+  when: headrace_open_ports is not defined
+
 - name: Bring users, rules and quotas to what the inventory says
   # It comes by standard input: a command line can be read by others.
   ansible.builtin.command:

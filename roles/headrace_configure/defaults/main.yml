@@ -11,7 +11,7 @@ headrace_configure_listen_address: "{{ headrace_advertised_address }}"
 headrace_configure_admin_address: "{{ headrace_advertised_address }}"
 headrace_configure_kafka_port: "{{ headrace_kafka_port | default(9092) }}"
 headrace_configure_security: "{{ headrace_security | default(false) }}"
-headrace_configure_open_ports: "{{ headrace_open_ports | default(true) }}"
+headrace_configure_open_ports: "{{ headrace_open_ports | default(headrace_ports_open | default(false)) }}"
 headrace_configure_secure_port: "{{ headrace_secure_port | default(9093) }}"
 headrace_configure_tls_directory: /etc/headrace/tls
 headrace_configure_group: headrace

@@ -59,10 +59,11 @@ argument_specs:
           cluster each run takes the nodes one step further, so that they go on talking.
       headrace_configure_open_ports:
         type: bool
-        default: "{{ headrace_open_ports | default(true) }}"
+        default: "{{ headrace_open_ports | default(headrace_ports_open | default(false)) }}"
         description: >-
           Of a secured node, whether the Kafka port without TLS and logins stays beside the other,
-          and the admin API asks for no login.
+          and the admin API asks for no login. By default a new cluster is closed and an existing one
+          keeps its ports.
       headrace_configure_secure_port:
         type: int
         default: "{{ headrace_secure_port | default(9093) }}"

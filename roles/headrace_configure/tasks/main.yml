@@ -43,6 +43,15 @@
   changed_when: "' exists' not in __headrace_configure_folder.msg"
   when: __headrace_configure_state.stdout_lines[0] == 'installed'
 
+- name: Detect the open ports of an existing cluster
+  ansible.builtin.import_role:
+    name: headrace_ports
+  vars:
+    headrace_ports_group: "{{ headrace_configure_group }}"
+  when:
+    - headrace_configure_security | bool
+    - headrace_open_ports is not defined
+
 - name: Choose how the nodes talk to each other
   ansible.builtin.include_tasks: rpc_tls.yml
   when: __headrace_configure_state.stdout_lines[0] == 'installed'

@@ -26,6 +26,7 @@
       test ! -e {{ __headrace_install_name | quote }} || exit 0
       rm -f headrace*.deb
       mkdir -p lists/partial cache/archives/partial
+      install --mode=0600 /dev/null headrace.list
       printf 'deb [signed-by=%s/key.asc] %s/apt stable main\n' "$PWD" \
         {{ headrace_install_package_repository | quote }} >headrace.list
       apt() {
@@ -39,6 +40,7 @@
     chdir: "{{ __headrace_install_fetched }}"
   environment: "{{ __headrace_install_through }}"
   register: __headrace_install_apt
+  no_log: "{{ __headrace_install_has_credentials | bool }}"
   changed_when: "'fetched' in __headrace_install_apt.stdout"
   when: __headrace_install_name is search('[.]deb$')
 
@@ -59,5 +61,6 @@
     chdir: "{{ __headrace_install_fetched }}"
   environment: "{{ __headrace_install_through }}"
   register: __headrace_install_rpm
+  no_log: "{{ __headrace_install_has_credentials | bool }}"
   changed_when: "'fetched' in __headrace_install_rpm.stdout"
   when: __headrace_install_name is search('[.]rpm$')

@@ -13,6 +13,9 @@ __headrace_install_name: >-
 __headrace_install_through: >-
   {{ {} if headrace_install_package_proxy == ''
      else {'http_proxy': headrace_install_package_proxy, 'https_proxy': headrace_install_package_proxy} }}
+# Either URL may contain user:password@.
+__headrace_install_has_credentials: >-
+  {{ '@' in headrace_install_package_repository ~ headrace_install_package_proxy }}
 __headrace_install_source: >-
   {{ __headrace_install_sent if __headrace_install_from_repository | bool else __headrace_install_local }}
 __headrace_install_checksum: >-

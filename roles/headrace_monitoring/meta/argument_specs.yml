@@ -24,11 +24,13 @@ argument_specs:
         description: The user as which Prometheus logs in, where the brokers ask for it; made for it.
       headrace_monitoring_password:
         type: str
+        no_log: true
         default: ""
         description: That user's password; without one it is made, and kept beside the inventory.
       headrace_monitoring_receivers:
         type: list
         elements: dict
+        no_log: true
         default: []
         description: Alertmanager's receivers, of which the first gets all alerts.
   node:

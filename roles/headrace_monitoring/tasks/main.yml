@@ -36,6 +36,15 @@
     validate: promtool check rules %s
   notify: Have Prometheus read its files
 
+- name: Detect the open ports of an existing cluster
+  ansible.builtin.import_role:
+    name: headrace_ports
+  vars:
+    headrace_ports_group: "{{ headrace_monitoring_group }}"
+  when:
+    - __headrace_monitoring_cluster.headrace_security | default(false) | bool
+    - __headrace_monitoring_cluster.headrace_open_ports is not defined
+
 - name: Let Prometheus in where the brokers ask who calls
   ansible.builtin.include_tasks: login.yml
   when: __headrace_monitoring_logs_in | bool
@@ -58,6 +67,8 @@
     owner: root
     group: prometheus
     mode: "0640"
+  # Receivers contain webhook URLs, passwords and API keys.
+  diff: false
   notify: Restart Alertmanager
 
 - name: Look for Grafana

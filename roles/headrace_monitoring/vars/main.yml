@@ -4,7 +4,8 @@ __headrace_monitoring_broker: "{{ groups[headrace_monitoring_group] | first }}"
 __headrace_monitoring_cluster: "{{ hostvars[__headrace_monitoring_broker] }}"
 __headrace_monitoring_logs_in: >-
   {{ __headrace_monitoring_cluster.headrace_security | default(false) | bool
-     and not __headrace_monitoring_cluster.headrace_open_ports | default(true) | bool }}
+     and not __headrace_monitoring_cluster.headrace_open_ports
+             | default(headrace_ports_open | default(false)) | bool }}
 __headrace_monitoring_directory: >-
   {{ __headrace_monitoring_cluster.headrace_private_directory
      | default(__headrace_monitoring_cluster.inventory_dir ~ '/private') }}

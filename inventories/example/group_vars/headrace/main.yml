@@ -17,3 +17,5 @@ headrace_open_ports: false
 headrace_node_properties:
   default_replication_factor: 3
   min_insync_replicas: 2
+  # Metrics contain topic and group names. monitoring.yml creates a user for Prometheus.
+  admin: {metrics_login: true}
