@@ -1,12 +1,13 @@
 """The admin API as commands use it."""
 
 import os
+import re
 from contextlib import ExitStack
 from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from headrace.cli.clientconfig import client_settings
+from headrace.cli.clientconfig import client_settings, requires_tls
 from headrace.cli.errors import FAILED, REFUSED, CliError
 from headrace.cli.options import dev_cluster, this_node
 
@@ -14,6 +15,11 @@ if TYPE_CHECKING:
     from headrace.settings.table import NodeSettings
 
 UNAUTHORIZED = 401
+# What OpenSSL reports when the server answers a handshake in plain text.
+NOT_TLS = re.compile("wrong version number|record layer failure|packet length too long")
+# "." and ".." are valid names of users, roles and subjects, which URL normalization would drop.
+DOT_SEGMENT = re.compile(r"(?<=/)\.\.?(?=[/?]|$)")
+USERINFO = re.compile(r"^(\w+://)?.*@")
 
 
 @dataclass(frozen=True)
@@ -23,6 +29,8 @@ class Target:
     addresses: list[str]
     # The data directory of this machine's node: its own door is there, which needs no login.
     local: Path | None = None
+    # Not part of this cluster: it never receives the cluster's credentials.
+    is_foreign: bool = False
 
 
 def admin_addresses(given: str | None) -> Target:
@@ -65,12 +73,16 @@ class AdminApi:
 
         self._httpx = httpx
         self._name = name
+        self._login: tuple[str, str] | None = None
+        self._login_needs_tls = False
+        self._plaintext: set[str] = set()
         if target.local is not None:
             from headrace.settings import local_socket
 
             self._door = ExitStack()
             path = self._door.enter_context(local_socket.short_path(target.local))
             self._addresses = ["localhost"]
+            self._plaintext.add("localhost")
             transport = httpx.HTTPTransport(uds=path)
             self._client = httpx.Client(timeout=timeout_s, trust_env=False, transport=transport)
             return
@@ -78,13 +90,10 @@ class AdminApi:
         login = client_settings(target.addresses)
         trusted = login.get("ssl.ca.location")
         context = trust(trusted or None)
-        user = login.get("sasl.username")
-        self._client = httpx.Client(
-            timeout=timeout_s,
-            trust_env=False,
-            verify=context,
-            auth=httpx.BasicAuth(user, login.get("sasl.password", "")) if user else None,
-        )
+        if (user := login.get("sasl.username")) and not target.is_foreign:
+            self._login = (user, login.get("sasl.password", ""))
+            self._login_needs_tls = requires_tls(login)
+        self._client = httpx.Client(timeout=timeout_s, trust_env=False, verify=context)
 
     def get(self, path: str, **query: Any) -> Any:
         """The JSON body of a GET. Raises CliError: 1 where nobody answers, 3 for a refusal."""
@@ -114,23 +123,53 @@ class AdminApi:
         response = self._ask(method, path, **options)
         return response.json() if response.content else None
 
+    def _send(self, address: str, method: str, path: str, **options: Any) -> Any:
+        """Send one request. To HOST:PORT, passwords go over TLS unless the port has none."""
+        body = options.get("json")
+        has_password = (
+            self._login or "@" in address or (isinstance(body, dict) and "password" in body)
+        )
+        if "://" not in address and has_password and address not in self._plaintext:
+            try:
+                return self._send(f"https://{address}", method, path, **options)
+            except self._httpx.ConnectError as error:
+                if not NOT_TLS.search(str(error)):
+                    raise
+                self._plaintext.add(address)
+        url = self._httpx.URL((address if "://" in address else f"http://{address}") + path)
+        may_log_in = not url.userinfo and (url.scheme == "https" or not self._login_needs_tls)
+        return self._client.request(
+            method, url, auth=self._login if may_log_in else None, **options
+        )
+
     def _ask(self, method: str, path: str, **options: Any) -> Any:
         failures: list[str] = []
-        for address in self._addresses:
-            base = address if "://" in address else f"http://{address}"
+        path = DOT_SEGMENT.sub(lambda dots: "%2E" * len(dots[0]), path)
+        for given in self._addresses:
+            address = USERINFO.sub(r"\1", given)
             try:
-                response = self._client.request(method, f"{base}{path}", **options)
+                response = self._send(given, method, path, **options)
             except (self._httpx.HTTPError, self._httpx.InvalidURL) as error:
                 if method != "GET" and isinstance(error, self._httpx.ReadTimeout):
                     raise CliError(
                         f"{address}{path}: no answer in time; it may yet happen"
                     ) from error
-                failures.append(f"{address}: {error}")
+                is_cut = isinstance(error, self._httpx.RemoteProtocolError | self._httpx.ReadError)
+                may_need_tls = is_cut and not address.startswith("https://")
+                hint = " (if the port uses TLS, write https://HOST:PORT)" if may_need_tls else ""
+                failures.append(f"{address}: {error}{hint}")
                 continue
             if response.is_success:
                 return response
             detail = _detail(response)
             if response.status_code == UNAUTHORIZED:
+                if self._login_needs_tls and response.url.scheme == "http":
+                    raise CliError(
+                        f"{address} requires a login but has no TLS, so the password was not sent; "
+                        "enable tls there, or use a client file with "
+                        "security.protocol=SASL_PLAINTEXT",
+                        REFUSED,
+                    )
                 raise CliError(
                     f"{address}: {detail}; run this as root on a node, or name a file with "
                     "sasl.username=… and sasl.password=… in HEADRACE_CLIENT_CONFIG",

@@ -46,6 +46,13 @@ def client_settings(addresses: list[str]) -> dict[str, str]:
     return _login(found) if all(_is_of(brokers, address) for address in addresses) else {}
 
 
+def requires_tls(settings: dict[str, str]) -> bool:
+    """Return whether the credentials of these client settings must only be sent over TLS."""
+    if protocol := settings.get("security.protocol"):
+        return protocol.upper().endswith("SSL")
+    return any(key.startswith("ssl.") for key in settings)
+
+
 def _is_of(brokers: list[str], address: str) -> bool:
     """Whether a login for these brokers is good there: at other ports of theirs under TLS only."""
     hosts = {urlsplit(f"//{broker}").hostname for broker in brokers}
