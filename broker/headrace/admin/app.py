@@ -36,6 +36,8 @@ from headrace.errors import EngineError
 from headrace.web import docs_page
 from headrace.web.audit import AuditMiddleware
 from headrace.web.body import BodyLimit
+from headrace.web.origin import OriginGuard
+from headrace.web.paths import EncodedPaths
 
 if TYPE_CHECKING:
     from headrace.admin.state import AdminState
@@ -122,6 +124,13 @@ def create_app(state: AdminState) -> FastAPI:
         refusal=lambda why: error_answer(413, "too_large", why),
         # code is longer, and has its own bound
         streams=lambda scope: scope["path"] == transforms.DEPLOY,
+    )
+    app.add_middleware(EncodedPaths, prefix="/v1/security/")
+    app.add_middleware(
+        OriginGuard,
+        listener=state.settings.admin,
+        refusal=lambda reason: error_answer(403, "forbidden", reason),
+        alias=str(state.settings.admin_advertised()),
     )
     return app
 

@@ -27,10 +27,15 @@ class Certificate:
         self._files = files
         try:
             self._read = self._content()
-            self.context = self._load()
+            self.context = self._current = self._load()
         except (OSError, ssl.SSLError) as error:
             why = f"the certificate for HTTPS cannot be used: {error}"
             raise ConfigurationError("config_invalid", why, "tls") from error
+        self.context.sni_callback = self._select
+
+    def _select(self, connection: ssl.SSLSocket | ssl.SSLObject, *_: object) -> None:
+        """Switch a handshake to the current context. OpenSSL also calls this without SNI."""
+        connection.context = self._current
 
     def _content(self) -> tuple[bytes, bytes]:
         return self._files.certificate.read_bytes(), self._files.key.read_bytes()
@@ -50,9 +55,8 @@ class Certificate:
         content = self._content()
         if content == self._read:
             return False
-        # a context that fails half-way keeps half of it, so another one tries first
-        self._load()
-        self.context.load_cert_chain(self._files.certificate, self._files.key)
+        # A context keeps one certificate per key type, so reloading it could retain the old one.
+        self._current = self._load()
         self._read = content
         return True
 

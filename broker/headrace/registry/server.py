@@ -5,10 +5,13 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING, Any
 
+from starlette.responses import JSONResponse
+
 from headrace.registry import validation
 from headrace.registry.app import create_app
 from headrace.registry.lookup import look_up
 from headrace.registry.service import Registry
+from headrace.web.origin import OriginGuard
 from headrace.web.port import Port
 from headrace.web.server import make_server
 
@@ -19,6 +22,10 @@ if TYPE_CHECKING:
 
 # Every producer and consumer asks when it starts, and they may all start at once.
 CONNECTIONS_MAX = 4_096
+
+
+def _forbidden(reason: str) -> JSONResponse:
+    return JSONResponse({"error_code": 40301, "message": reason}, 403)
 
 
 class RegistryServer:
@@ -32,7 +39,7 @@ class RegistryServer:
         self.registry = Registry(engine)
         app = create_app(self.registry, engine, login=listener.login)
         certificate = certificate if listener.tls else None
-        server = make_server(app, certificate, CONNECTIONS_MAX)
+        server = make_server(OriginGuard(app, listener, _forbidden), certificate, CONNECTIONS_MAX)
         self._port = Port("schema_registry", "schema registry", listener, server)
 
     async def look_up(self, question: dict[str, Any]) -> dict[str, Any]:

@@ -115,6 +115,12 @@ class HttpListener(Address):
     """Where this node serves HTTP."""
 
     tls: bool = Field(default=False, description="HTTPS, with the certificate of `tls`.")
+    allowed_hosts: list[Host] = Field(
+        default=[],
+        max_length=100,
+        description="Further DNS names under which browsers may reach this port without a login. "
+        "IP addresses and the node's own names are always allowed.",
+    )
 
 
 class AdminListener(HttpListener):
@@ -220,6 +226,12 @@ class ConsoleListener(HttpListener):
         description="Without `login`, people on other machines may do everything. Otherwise they "
         "see no records and change nothing.",
     )
+    public_url: str | None = Field(
+        default=None,
+        pattern=r"^https?://[^\s/?#]+/?$",
+        description="The console's address behind a reverse proxy: `https://console.example.com`. "
+        "OpenID sign-in returns there, and with `https` cookies are marked Secure.",
+    )
     openid: OpenId | None = Field(
         default=None,
         description="People may also sign in with the identity provider of `token_login`. Its "
@@ -240,6 +252,10 @@ class ConsoleListener(HttpListener):
     colour: Literal["grey", "blue", "green", "amber", "red", "violet"] = Field(
         default="grey", description="The colour of its band, to tell clusters apart."
     )
+
+    def is_https(self) -> bool:
+        """Return whether browsers connect with TLS, directly or through a reverse proxy."""
+        return self.tls or (self.public_url or "").startswith("https://")
 
 
 class Listener(Model):

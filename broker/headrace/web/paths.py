@@ -11,7 +11,7 @@ from urllib.parse import unquote
 from starlette.convertors import Convertor, register_url_convertor
 
 if TYPE_CHECKING:
-    from starlette.types import Scope
+    from starlette.types import ASGIApp, Receive, Scope, Send
 
 
 class QuotedConvertor(Convertor[str]):
@@ -35,3 +35,18 @@ def path_as_sent(scope: Scope) -> str:
     """The path without its query."""
     raw: bytes = scope["raw_path"]
     return raw.partition(b"?")[0].decode("latin-1")
+
+
+class EncodedPaths:
+    """Routes the paths below a prefix as they were sent; their handlers decode the names."""
+
+    def __init__(self, app: ASGIApp, prefix: str) -> None:
+        """Wrap an application."""
+        self._app = app
+        self._prefix = prefix
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        """Pass the request on."""
+        if scope["type"] == "http" and scope["path"].startswith(self._prefix):
+            scope["path"] = path_as_sent(scope)
+        await self._app(scope, receive, send)

@@ -10,7 +10,7 @@ CANCEL = "DELETE /v1/moves ends all moves, kafka-reassign-partitions.sh --cancel
 # The first pattern that fits the whole path counts.
 INSTEAD = (
     (
-        r"/v1/security/.*",
+        r"/v1/security/(?!(users|roles|acls)(/|$)).*",
         "headrace.token_login in the node's headrace.yaml says whose tokens count",
     ),
     (r"/v1/brokers/[^/]+/cancel_partition_moves", CANCEL),

@@ -1,9 +1,10 @@
 """Roles: named sets of users and groups that access rules can be written for."""
 
 from typing import Annotated, Any, Literal
+from urllib.parse import unquote
 
 from fastapi import APIRouter, Path, Query, Request, Response
-from pydantic import BaseModel, ConfigDict, Field
+from pydantic import BaseModel, BeforeValidator, ConfigDict, Field
 
 from headrace.admin.login import CALLER
 from headrace.admin.models import Answer
@@ -16,7 +17,7 @@ router = APIRouter(
     prefix="/v1/security", tags=["security"], route_class=RedpandaRoute, responses=ERRORS
 )
 Kind = Literal["User", "Group"]
-RoleName = Annotated[str, Path(description="The role's name.")]
+RoleName = Annotated[str, Path(description="The role's name."), BeforeValidator(unquote)]
 
 
 class Member(BaseModel):

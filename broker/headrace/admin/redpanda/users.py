@@ -1,6 +1,7 @@
 """The users that may log in."""
 
 from typing import Annotated, Literal
+from urllib.parse import unquote
 
 from fastapi import APIRouter, Path
 from pydantic import BaseModel, BeforeValidator, ConfigDict, Field
@@ -20,7 +21,7 @@ Algorithm = Annotated[
     Literal["SCRAM-SHA-256", "SCRAM-SHA-512"],
     BeforeValidator(lambda value: value.upper() if isinstance(value, str) else value),
 ]
-Name = Annotated[str, Path(description="The user's name.")]
+Name = Annotated[str, Path(description="The user's name."), BeforeValidator(unquote)]
 
 
 class Password(BaseModel):
