@@ -35,8 +35,6 @@ def cluster(tmp_path_factory, modules):
     }  # fmt: skip
     openid = {"client_id": CLIENT, "client_secret_file": str(secret), "name": "the test provider"}
     environment = pytest.MonkeyPatch()
-    # The provider speaks plain HTTP here.
-    environment.setenv("OAUTHLIB_INSECURE_TRANSPORT", "1")
     command = ["node", str(FOLDER / "provider.mjs"), str(modules), *arguments]
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as provider:
         try:

@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-import ipaddress
-import socket
 from typing import TYPE_CHECKING
-from urllib.parse import quote, urlsplit
+from urllib.parse import quote
 
 from starlette.datastructures import Headers, MutableHeaders
 from starlette.responses import PlainTextResponse, RedirectResponse, Response
 
+from headrace.console.streams import while_signed_in
+from headrace.web.origin import is_own_host, is_same_origin
 from headrace.web.paths import path_as_sent
 
 if TYPE_CHECKING:
@@ -36,6 +36,8 @@ HEADERS = {
 }
 # In the scope: who asks.
 SESSION = "headrace.session"
+# In the scope: true if the signed-in user lacks DESCRIBE on the cluster.
+HIDE_HEALTH = "headrace.hide_health"
 
 
 def keep(answer: Response, token: str, is_secure: bool) -> None:
@@ -66,24 +68,30 @@ class Gate:
                 headers.setdefault("cache-control", "no-store")
                 if renewed and renewed.renewed and "set-cookie" not in headers:
                     again = Response()
-                    keep(again, renewed.renewed, self._console.settings.tls)
+                    keep(again, renewed.renewed, self._console.settings.is_https())
                     headers.append("set-cookie", again.headers["set-cookie"])
             await send(message)
 
         scope["path"] = path_as_sent(scope)
         refusal = await self._refusal(scope)
         renewed = scope.get(SESSION)
-        await (refusal or self._app)(scope, receive, answer)
+        if refusal or renewed is None or not self._console.settings.login:
+            await (refusal or self._app)(scope, receive, answer)
+            return
+        user = self._console.user(renewed, (scope.get("client") or ("",))[0])
+        scope[HIDE_HEALTH] = not await self._console.may(user, "describe", "cluster")
+        async with while_signed_in(self._console.sessions, renewed, answer) as checked_send:
+            await self._app(scope, receive, checked_send)
 
     async def _refusal(self, scope: Scope) -> Response | None:
         headers, path = Headers(scope=scope), scope["path"]
         asks = self._console.settings
-        if not asks.login and not _is_known(headers.get("host", ""), asks.address):
+        if not asks.login and not is_own_host(headers.get("host", ""), asks, asks.public_url):
             # A page of another site may have given its own name this address.
-            why = "this console has no such name: use its IP address, or let it ask for a login"
+            why = "unknown host: use the IP address, or add the name to console.allowed_hosts"
             return PlainTextResponse(why, 421)
         if scope["method"] not in READS:
-            if not _is_from_here(headers):
+            if not is_same_origin(headers):
                 return PlainTextResponse("only this console's own pages change things here", 403)
             if self._console.mode != "full" and not path.startswith(ALWAYS):
                 return PlainTextResponse("this console only shows (headrace.console.mode)", 403)
@@ -94,23 +102,3 @@ class Gate:
             wanted = path + (f"?{query}" if query else "") if scope["method"] in READS else "/"
             return RedirectResponse(f"/sign-in?next={quote(wanted, safe='')}", 303)
         return None
-
-
-def _is_from_here(headers: Headers) -> bool:
-    """Whether one of our pages sent it. Other ports of this host are the same site, no more."""
-    site = headers.get("sec-fetch-site")
-    if site is not None:
-        return site == "same-origin"
-    origin = headers.get("origin")
-    return origin is not None and urlsplit(origin).netloc == headers.get("host")
-
-
-def _is_known(host: str, own: str) -> bool:
-    """Whether a name is surely ours: addresses are, and names that only this host has."""
-    name = urlsplit(f"//{host}").hostname or ""
-    try:
-        ipaddress.ip_address(name)
-    except ValueError:
-        mine = {own, "localhost", socket.gethostname().lower(), socket.getfqdn().lower()}
-        return name in mine or name.endswith(".localhost")
-    return True

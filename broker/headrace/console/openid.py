@@ -14,9 +14,12 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import httpx
-from oauthlib.oauth2 import OAuth2Error, WebApplicationClient
+from oauthlib.common import add_params_to_uri
+from oauthlib.oauth2 import OAuth2Error, WebApplicationClient, is_secure_transport
 
 from headrace.console.sessions import NotSignedInError
+from headrace.settings.addresses import is_loopback
+from headrace.web.origin import host_name
 from headrace.web.trust import trust
 
 if TYPE_CHECKING:
@@ -32,15 +35,15 @@ class Provider:
     def __init__(self, engine: EngineApi, issuer: str, settings: OpenId) -> None:
         """Asks nothing yet."""
         self._engine = engine
-        self._issuer = issuer.rstrip("/")
+        self._issuer = issuer
         self._settings = settings
         self._about: dict[str, Any] = {}
 
     async def _discover(self, client: httpx.AsyncClient) -> dict[str, Any]:
         """Where it lets people in, as it says itself. Raises NotSignedInError."""
         if not self._about:
-            where = f"{self._issuer}/.well-known/openid-configuration"
-            self._about = _json(await client.get(where))
+            where = f"{self._issuer.rstrip('/')}/.well-known/openid-configuration"
+            self._about = _metadata(await client.get(where), self._issuer)
         return self._about
 
     async def begin(self, back: str) -> tuple[str, dict[str, str]]:
@@ -57,26 +60,34 @@ class Provider:
                 about = await self._discover(web)
             except httpx.HTTPError as error:
                 raise NotSignedInError(f"the identity provider does not answer: {error}") from error
-        where: str = client.prepare_request_uri(
-            about["authorization_endpoint"],
-            redirect_uri=back,
-            scope=["openid", *self._settings.scopes],
-            state=known["state"],
-            nonce=known["nonce"],
-            code_challenge=challenge,
-            code_challenge_method="S256",
-        )
-        return where, known
+        parameters = {
+            "response_type": "code",
+            "client_id": self._settings.client_id,
+            "redirect_uri": back,
+            "scope": " ".join(["openid", *self._settings.scopes]),
+            "state": known["state"],
+            "nonce": known["nonce"],
+            "code_challenge": challenge,
+            "code_challenge_method": "S256",
+        }
+        return add_params_to_uri(about["authorization_endpoint"], parameters), known
 
-    async def finish(self, came: str, back: str, known: dict[str, str], host: str) -> list[str]:
-        """Who has come back: the user, and its groups. Raises NotSignedInError."""
+    async def finish(
+        self, query: str, back: str, known: dict[str, str], host: str
+    ) -> tuple[list[str], int]:
+        """Redeem the callback's code. Return the user with its groups, and the token's expiry.
+
+        Raises NotSignedInError.
+        """
+        # oauthlib reads only the query but insists on https; TLS may end at a reverse proxy.
+        callback = f"https://localhost/?{query}"
         client = WebApplicationClient(self._settings.client_id)
         secret = None
         if self._settings.client_secret_file:
             file = Path(self._settings.client_secret_file)
             secret = (await asyncio.to_thread(file.read_text, "utf-8")).strip()
         try:
-            code = client.parse_request_uri_response(came, state=known["state"])["code"]
+            code = client.parse_request_uri_response(callback, state=known["state"])["code"]
             body = client.prepare_request_body(
                 code=code,
                 redirect_uri=back,
@@ -92,31 +103,46 @@ class Provider:
             token = client.parse_request_body_response(answer.text, scope=None).get("id_token")
         except (OAuth2Error, httpx.HTTPError) as error:
             raise NotSignedInError(f"the identity provider refused: {error}") from error
-        if not isinstance(token, str) or _nonce(token) != known["nonce"]:
+        except (httpx.InvalidURL, ValueError, TypeError) as error:
+            raise NotSignedInError("the identity provider sent an invalid response") from error
+        if not isinstance(token, str) or _claims(token).get("nonce") != known["nonce"]:
             raise NotSignedInError("the identity provider sent no token for this sign-in")
         found = await self._engine.call("log_in_by_token", {"token": token, "host": host})
         if found["user"] is None:
             raise NotSignedInError(
                 "the identity provider's token does not count; the node's log says why"
             )
-        return [f"User:{found['user']}", *found["groups"]]
+        return [f"User:{found['user']}", *found["groups"]], int(_claims(token)["exp"])
 
 
 def _client() -> httpx.AsyncClient:
     return httpx.AsyncClient(timeout=TIMEOUT_S, verify=trust())
 
 
-def _json(answer: httpx.Response) -> dict[str, Any]:
-    answer.raise_for_status()
-    found: dict[str, Any] = answer.json()
-    return found
+def _metadata(response: httpx.Response, issuer: str) -> dict[str, Any]:
+    """Validate a discovery document (OpenID Connect Discovery 4.3). Raises NotSignedInError."""
+    response.raise_for_status()
+    source = "the identity provider's discovery document"
+    try:
+        metadata = response.json()
+    except ValueError:
+        metadata = None
+    if not isinstance(metadata, dict):
+        raise NotSignedInError(f"{source} is not a JSON object")
+    if metadata.get("issuer") != issuer:
+        raise NotSignedInError(f"{source} has issuer {metadata.get('issuer')!r}, not {issuer!r}")
+    for key in ("authorization_endpoint", "token_endpoint"):
+        url = str(metadata.get(key))
+        is_local = url.startswith("http://") and is_loopback(host_name(url))
+        if not host_name(url) or not (is_local or is_secure_transport(url)):
+            raise NotSignedInError(f"{source} has no https URL in {key}")
+    return metadata
 
 
-def _nonce(token: str) -> str | None:
-    """What a token says was asked with; the engine checks who signed it."""
+def _claims(token: str) -> dict[str, Any]:
+    """Return a token's claims, unverified: the engine checks the signature."""
     try:
         body = token.split(".")[1]
-        claims = json.loads(urlsafe_b64decode(body + "=" * (-len(body) % 4)))
-        return str(claims["nonce"])
-    except (IndexError, ValueError, KeyError, TypeError):
-        return None
+        return dict(json.loads(urlsafe_b64decode(body + "=" * (-len(body) % 4))))
+    except (IndexError, ValueError, TypeError):
+        return {}

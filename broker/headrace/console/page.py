@@ -8,7 +8,7 @@ from urllib.parse import parse_qsl, quote, unquote, urlencode
 from starlette.exceptions import HTTPException
 from starlette.responses import HTMLResponse, RedirectResponse, Response
 
-from headrace.console.gate import READS, SESSION
+from headrace.console.gate import HIDE_HEALTH, READS, SESSION
 from headrace.console.look import TEMPLATES, ZONE
 from headrace.web import audit
 
@@ -46,6 +46,7 @@ class Asked:
         host = request.client.host if request.client else ""
         self.user: User = self.console.user(request.scope[SESSION], host)
         self.kafka: Masked = self.console.kafka(self.user)
+        self.hides_health: bool = request.scope.get(HIDE_HEALTH, False)
         # Times that come in and those that go out are of the same zone.
         ZONE.set(request.cookies.get("zone", "UTC"))
 
@@ -97,7 +98,7 @@ class Asked:
             menu=MENU,
             path=self.request.url.path,
             here=str(self.request.url.path) + (f"?{q}" if (q := self.request.url.query) else ""),
-            watch=console.watch,
+            watch=None if self.hides_health else console.watch,
             settings=console.settings,
             mode=console.mode,
             is_held_back=console.is_held_back,

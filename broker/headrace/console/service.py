@@ -37,11 +37,11 @@ class Console:
         self.state = state
         self.engine = state.engine
         self.settings = settings
-        self.sessions = Sessions(state.engine, state.neighbours)
+        directory = Path(state.settings.data_directory) / "console"
+        self.sessions = Sessions(state.engine, state.neighbours, directory / "sign-outs.json")
         self.history = History()
         self.watch = Watch(state, self.history)
-        kept = Path(state.settings.data_directory) / "console" / "history"
-        self.sampler = Sampler(state, self.history, kept)
+        self.sampler = Sampler(state, self.history, directory / "history")
         self.provider: Provider | None = None
         trusted = state.settings.token_login
         if settings.openid and trusted:

@@ -15,9 +15,12 @@ from typing import TYPE_CHECKING, Any
 
 from itsdangerous import BadData, SignatureExpired, URLSafeTimedSerializer
 
+from headrace.console.revocations import Revocations
 from headrace.errors import EngineError
 
 if TYPE_CHECKING:
+    from pathlib import Path
+
     from headrace.node.engine import EngineApi
     from headrace.node.neighbours import Neighbours
 
@@ -28,7 +31,6 @@ LONGEST_S = 12 * 3600
 # A session in use is signed anew so often.
 RENEWED_AFTER_S = 60
 KEYS_HOLD_S = 60
-PORT = "console"
 SEALED = "headrace console, sealed"
 
 
@@ -52,17 +54,14 @@ class Session:
 class Sessions:
     """Signs sessions, and checks them."""
 
-    def __init__(self, engine: EngineApi, neighbours: Neighbours) -> None:
-        """Knows no key yet."""
+    def __init__(self, engine: EngineApi, neighbours: Neighbours, file: Path) -> None:
+        """`file` stores the sign-outs."""
         self._engine = engine
-        self._neighbours = neighbours
         # As long as the cluster has no keys: a session holds at this node, and ends with it.
         self._own = secrets.token_hex()
         self._keys: list[str] = []
         self._known_at = -KEYS_HOLD_S * 2.0
-        # Sessions that were ended before their time, and when that will have come.
-        self._ended: dict[str, float] = {}
-        neighbours.serve(PORT, self._hear)
+        self._revocations = Revocations(neighbours, file, LONGEST_S)
 
     async def _signer(self, *, anew: bool = False) -> URLSafeTimedSerializer:
         now = time.monotonic()
@@ -77,11 +76,15 @@ class Sessions:
         how = {"digest_method": hashlib.sha256, "key_derivation": "hmac"}
         return URLSafeTimedSerializer(keys, salt="headrace console", signer_kwargs=how)
 
-    async def begin(self, names: tuple[str, ...], *, from_provider: bool = False) -> str:
-        """Lets somebody in; returns what the cookie holds."""
+    async def begin(
+        self, names: tuple[str, ...], *, from_provider: bool = False, expires: int | None = None
+    ) -> str:
+        """Start a session and return its cookie. `expires` is the expiry time of its token."""
         # No mark is of no user of the cluster: nobody could end such a session.
         mark = None if from_provider else await self._mark(names[0]) or ""
-        session = Session(names, time.time(), mark, secrets.token_urlsafe(12))
+        # The expiry is part of the id, because nodes of 0.2.0 accept no further cookie field.
+        id_ = secrets.token_urlsafe(12) + ("" if expires is None else f".{expires}")
+        session = Session(names, time.time(), mark, id_)
         return await self._signed(session)
 
     async def _signed(self, session: Session) -> str:
@@ -103,14 +106,20 @@ class Sessions:
             return None
         (first, *others), began, mark, id_ = content
         session = Session((first, *others), began, mark, id_)
-        now = time.time()
-        if id_ in self._ended or now - began > LONGEST_S:
+        if not await self.is_active(session):
             return None
-        if mark is not None and mark != await self._mark(first):
-            return None
-        if now - used < RENEWED_AFTER_S:
+        if time.time() - used < RENEWED_AFTER_S:
             return session
         return replace(session, renewed=await self._signed(session))
+
+    async def is_active(self, session: Session) -> bool:
+        """Return false after expiry, sign-out, a password change or the user's deletion."""
+        now, expires = time.time(), session.id.partition(".")[2]
+        if now - session.began > LONGEST_S or (expires and now >= int(expires)):
+            return False
+        if session.mark is not None and session.mark != await self._mark(session.names[0]):
+            return False
+        return not await self._revocations.is_revoked(session.id, session.began)
 
     async def _read(self, token: str) -> tuple[Any, float]:
         """What was signed, and when. Another node may have signed with a key that is new here."""
@@ -142,12 +151,5 @@ class Sessions:
 
     async def end(self, session: Session) -> None:
         """Signs out, at all nodes."""
-        await self._hear({"ended": session.id})
-        await self._neighbours.ask_all(PORT, {"ended": session.id}, 1)
-
-    async def _hear(self, question: dict[str, Any]) -> bool:
-        """What another node tells or asks."""
-        now = time.time()
-        self._ended = {id_: until for id_, until in self._ended.items() if until > now}
-        self._ended[question["ended"]] = now + IDLE_S
-        return True
+        if session.id:
+            await self._revocations.revoke(session.id)

@@ -116,7 +116,7 @@ async def _group(request: Request) -> Response:
         targets=TARGETS,
         base=f"/groups/{quote(name, safe='')}",
         history=await asked.console.sampler.group(name),
-        marks=asked.console.history.marks_since(time.time() - DAY_S),
+        marks=[] if asked.hides_health else asked.console.history.marks_since(time.time() - DAY_S),
         day_s=DAY_S,
     )
 

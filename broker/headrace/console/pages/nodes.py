@@ -19,6 +19,8 @@ LISTED = 20
 
 async def _nodes(request: Request) -> Response:
     asked = Asked(request)
+    if asked.console.settings.login:
+        await asked.need("describe")
     brokers, found = await asked.console.watch.nodes()
     loads = {load["node_id"]: load for load in found}
     return asked.show(

@@ -20,6 +20,9 @@ FOUND_MAX = 20
 
 async def _overview(request: Request) -> Response:
     asked = Asked(request)
+    if asked.hides_health:
+        # Sign-in lands here, so this is not an error page.
+        return RedirectResponse("/topics", 303)
     brokers, found = await asked.console.watch.nodes()
     loads = {load["node_id"]: load for load in found}
     counts = await topics_page(asked, limit=0)

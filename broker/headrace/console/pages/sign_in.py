@@ -61,7 +61,7 @@ async def _sign_in(request: Request) -> Response:
         why = "There is no such user, or the password is another one."
         return _form(request, form.get("next", "/"), 401, why)
     answer = RedirectResponse(_onward(form.get("next", "/")), 303)
-    keep(answer, await console.sessions.begin((f"User:{name}",)), console.settings.tls)
+    keep(answer, await console.sessions.begin((f"User:{name}",)), console.settings.is_https())
     return answer
 
 
@@ -72,10 +72,15 @@ def _provider(request: Request) -> Provider:
     return found
 
 
+def _redirect_uri(request: Request) -> str:
+    console: Console = request.app.state.console
+    return (console.settings.public_url or str(request.base_url)).rstrip("/") + BACK
+
+
 async def _to_provider(request: Request) -> Response:
     """Off to the identity provider's own page."""
     onward = request.query_params.get("next", "/")
-    back = str(request.url.replace(path=BACK, query=""))
+    back = _redirect_uri(request)
     try:
         where, known = await _provider(request).begin(back)
     except NotSignedInError as error:
@@ -85,7 +90,7 @@ async def _to_provider(request: Request) -> Response:
     answer = RedirectResponse(where, 303)
     answer.set_cookie(
         AWAY, await console.sessions.seal(known), max_age=AWAY_S, path=BACK,
-        httponly=True, samesite="lax", secure=console.settings.tls,
+        httponly=True, samesite="lax", secure=console.settings.is_https(),
     )  # fmt: skip
     return answer
 
@@ -98,14 +103,14 @@ async def _from_provider(request: Request) -> Response:
         return _form(
             request, "/", 400, "That took too long, or began in another browser. Try again."
         )
-    came, back = str(request.url), str(request.url.replace(query=""))
+    query, back = request.url.query, _redirect_uri(request)
     try:
-        names = await _provider(request).finish(came, back, known, host_of(request))
+        names, expires = await _provider(request).finish(query, back, known, host_of(request))
     except NotSignedInError as error:
         return _form(request, known["next"], 401, f"{error}.")
     answer = RedirectResponse(known["next"], 303)
-    token = await console.sessions.begin(tuple(names), from_provider=True)
-    keep(answer, token, console.settings.tls)
+    token = await console.sessions.begin(tuple(names), from_provider=True, expires=expires)
+    keep(answer, token, console.settings.is_https())
     answer.delete_cookie(AWAY, path=BACK)
     return answer
 

@@ -118,7 +118,7 @@ async def _partitions(request: Request) -> Response:
     return asked.show(
         "topic_partitions.html", **head, rows=shown, nodes=nodes, bounds=bounds, cut=cut,
         day_s=DAY_S, written=await asked.console.sampler.topic(head["name"]),
-        marks=asked.console.history.marks_since(now - DAY_S),
+        marks=[] if asked.hides_health else asked.console.history.marks_since(now - DAY_S),
     )  # fmt: skip
 
 

@@ -1,0 +1,98 @@
+"""A session that has ended stays ended: on every node, after restarts, and in open streams."""
+
+from __future__ import annotations
+
+import contextlib
+import itertools
+
+import httpx
+import pytest
+from devcluster import DevCluster
+from records import eventually
+from securedcluster import PASSWORD, TOPIC, create, deliver, settings
+
+from headrace.web.trust import trust
+
+
+@pytest.fixture(scope="module")
+def cluster(tmp_path_factory):
+    cluster = DevCluster.up(tmp_path_factory.mktemp("sessions"), 3, secured=True)
+    try:
+        create(settings(cluster), TOPIC)
+        yield cluster
+        assert not cluster.unexpected_log_lines()
+    finally:
+        cluster.down()
+
+
+def client(cluster, service: str, node: int = 0, **options) -> httpx.Client:
+    context = trust(settings(cluster)["ssl.ca.location"])
+    return httpx.Client(base_url=cluster.node(node)[service], verify=context, timeout=60, **options)
+
+
+@pytest.fixture
+def admin(cluster):
+    with client(cluster, "admin", auth=("admin", settings(cluster)["sasl.password"])) as admin:
+        yield admin
+
+
+def allow(admin, user: str, operation: str, kind: str) -> None:
+    rule = {"principal": f"User:{user}", "operation": operation, "resource_type": kind}
+    admin.post(
+        "/v1/security/acls", json={"rules": [{**rule, "resource": TOPIC}]}
+    ).raise_for_status()
+
+
+@contextlib.contextmanager
+def signed_in(cluster, admin, user: str):
+    admin.post("/v1/security/users", json={"username": user, "password": PASSWORD})
+    with client(cluster, "console", headers={"sec-fetch-site": "same-origin"}) as console:
+        assert console.post("/sign-in", data={"user": user, "password": PASSWORD}).is_redirect
+        yield console
+
+
+def test_cluster_health_needs_describe_on_the_cluster(cluster, admin):
+    with signed_in(cluster, admin, "viewer") as console:
+        assert console.get("/").headers["location"] == "/topics"
+        assert console.get("/nodes").status_code == 403
+        assert 'class="state' not in console.get("/topics").text
+        allow(admin, "viewer", "describe", "cluster")
+        for path in ("/", "/nodes", "/topics"):
+            assert 'class="state' in console.get(path).raise_for_status().text
+
+
+@pytest.mark.parametrize("cause", ["sign-out", "deletion", "password"])
+def test_a_live_stream_ends_with_its_session(cluster, admin, cause):
+    allow(admin, cause, "read", "topic")
+    with (
+        signed_in(cluster, admin, cause) as console,
+        console.stream("GET", f"/topics/{TOPIC}/follow") as stream,
+    ):
+        lines = stream.iter_lines()
+        assert next(lines).startswith("retry:")
+        if cause == "sign-out":
+            console.post("/sign-out")
+        elif cause == "deletion":
+            admin.delete(f"/v1/security/users/{cause}")
+        else:
+            admin.put(f"/v1/security/users/{cause}", json={"password": "changed"})
+        assert deliver(settings(cluster)) is None
+        rest = list(itertools.islice(lines, 20))
+        assert rest[-3] == "event: ended"
+
+
+def test_a_sign_out_survives_restarts_and_reaches_a_node_that_was_down(cluster, admin):
+    def status(node: int, cookies: dict[str, str]) -> int:
+        with client(cluster, "console", node, cookies=cookies) as console:
+            return console.get("/topics").status_code
+
+    with signed_in(cluster, admin, "ann") as first, signed_in(cluster, admin, "bob") as second:
+        ended, active = dict(first.cookies), dict(second.cookies)
+        cluster.kill(2)
+        first.post("/sign-out")
+    cluster.kill(0)
+    cluster.kill(1)
+    cluster.restart_ended()
+    for node in (2, 1, 0):
+        eventually(lambda node=node: status(node, active) == 200, "the other session continues")
+        assert status(node, ended) == 303
