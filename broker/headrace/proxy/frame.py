@@ -6,9 +6,8 @@ import re
 import time
 from functools import lru_cache
 from typing import TYPE_CHECKING
-from urllib.parse import urlsplit
 
-from headrace.proxy.errors import TOO_MANY, UNAUTHORIZED, ProxyError
+from headrace.proxy.errors import TOO_MANY, ProxyError
 from headrace.proxy.refusals import answer_to
 from headrace.web.paths import path_as_sent
 
@@ -27,7 +26,6 @@ V2_TYPE = re.compile(
 ANY = frozenset({"*/*", "application/*", PLAIN})
 # What curl says of any data; pages that send forms are known by their origin.
 UNSAID = b"application/x-www-form-urlencoded"
-READING = frozenset({"GET", "HEAD", "OPTIONS"})
 # In the scope: the formats of records that the client sends, and that it wants; empty: any.
 SENT, WANTED = "headrace.sent", "headrace.wanted"
 # Callers whose rate is remembered.
@@ -88,9 +86,6 @@ class Frame:
         self.app = app
         self._answers = answers
         self._rate = Rate(settings.requests_per_s) if settings.requests_per_s else None
-        pages = [settings.public_url or "", *settings.allow_origins]
-        # an origin that says nothing (`null`) has no name either
-        self._pages = {urlsplit(page).netloc or page for page in pages} - {""}
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Passes a request on, or refuses it."""
@@ -125,19 +120,9 @@ class Frame:
     def begin(self, scope: Scope, headers: dict[bytes, bytes]) -> str:
         """Lets a request in; returns the type of its answer. Raises ProxyError."""
         self._check_rate(scope, headers.get(b"authorization", b""))
-        if scope["method"] not in READING and b"origin" in headers:
-            self._check_page(headers)
         if scope["path"].startswith("/v3"):
             return PLAIN
         return _negotiate(scope, headers) or V2
-
-    def _check_page(self, headers: dict[bytes, bytes]) -> None:
-        """Browsers let any page send requests here, though it cannot read the answers."""
-        page = urlsplit(headers[b"origin"].decode("latin-1")).netloc
-        here = headers.get(b"host", b"").decode("latin-1")
-        if page != here and not {page, "*"} & self._pages:
-            why = f"Pages of {page or 'unknown sites'} may change nothing here"
-            raise ProxyError(UNAUTHORIZED, f"{why}: see headrace.http_proxy.allow_origins.")
 
     def _check_rate(self, scope: Scope, login: bytes) -> None:
         if self._rate is None:

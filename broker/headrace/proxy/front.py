@@ -13,11 +13,13 @@ from starlette.exceptions import HTTPException
 from starlette.middleware.cors import CORSMiddleware
 from starlette.requests import ClientDisconnect
 
+from headrace.proxy.errors import UNAUTHORIZED, ProxyError
 from headrace.proxy.frame import SENT, V2, Frame
 from headrace.proxy.produce import write
 from headrace.proxy.refusals import answer, answer_to
 from headrace.proxy.routes import known_user
 from headrace.web.body import BodyLimit
+from headrace.web.origin import OriginGuard
 
 if TYPE_CHECKING:
     from fastapi import FastAPI
@@ -90,7 +92,15 @@ def front(app: FastAPI, proxy: Proxy) -> ASGIApp:
         ),
     )
     frame = Frame(inner, proxy.answers, proxy.settings)
-    outer: ASGIApp = ShortWay(frame, proxy)
+    outer: ASGIApp = OriginGuard(
+        ShortWay(frame, proxy),
+        proxy.settings,
+        refusal=lambda reason: answer_to(
+            ProxyError(UNAUTHORIZED, f"{reason} (see also headrace.http_proxy.allow_origins)")
+        ),
+        alias=proxy.settings.public_url,
+        origins=proxy.settings.allow_origins,
+    )
     if origins := proxy.settings.allow_origins:
         outer = CORSMiddleware(outer, origins, allow_methods=["*"], allow_headers=["*"])
     return outer
