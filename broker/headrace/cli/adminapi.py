@@ -2,6 +2,7 @@
 
 import os
 import re
+import weakref
 from contextlib import ExitStack
 from dataclasses import dataclass
 from pathlib import Path
@@ -94,6 +95,7 @@ class AdminApi:
             self._login = (user, login.get("sasl.password", ""))
             self._login_needs_tls = requires_tls(login)
         self._client = httpx.Client(timeout=timeout_s, trust_env=False, verify=context)
+        weakref.finalize(self, self._client.close)
 
     def get(self, path: str, **query: Any) -> Any:
         """The JSON body of a GET. Raises CliError: 1 where nobody answers, 3 for a refusal."""
