@@ -5,6 +5,7 @@ from __future__ import annotations
 from datetime import UTC, datetime, timedelta
 from typing import TYPE_CHECKING, Literal, NamedTuple
 
+from headrace.node.certificate import lacks_node_mark
 from headrace.settings.addresses import is_loopback
 
 if TYPE_CHECKING:
@@ -95,16 +96,7 @@ def _door(
 
 def _node_mark(node: NodeSettings) -> Iterator[Alert]:
     """Report a certificate that does not identify its holder as a node."""
-    if node.rpc_tls == "off" or node.tls is None:
-        return
-    from headrace._engine import certificate_cluster  # noqa: PLC0415 - docs build without it
-
-    try:
-        pem = node.tls.certificate.read_bytes()
-    except OSError:
-        # The engine logs this and keeps the certificate that it has loaded.
-        return
-    if certificate_cluster(pem) is None:
+    if node.rpc_tls != "off" and node.tls is not None and lacks_node_mark(node.tls):
         text = (
             "this node's certificate is not marked as a node certificate, so the internal RPC port "
             "trusts any certificate served at the address of a seed or member: once all nodes run "

@@ -19,6 +19,17 @@ LOOKED_AT_EVERY_S = 10
 MINIMUM = {"1.2": ssl.TLSVersion.TLSv1_2, "1.3": ssl.TLSVersion.TLSv1_3}
 
 
+def lacks_node_mark(files: TlsFiles) -> bool:
+    """Return whether the certificate has no URI `urn:headrace:cluster:NAME`."""
+    from headrace._engine import certificate_cluster  # noqa: PLC0415 - `load_engine` comes first
+
+    try:
+        return certificate_cluster(files.certificate.read_bytes()) is None
+    except OSError:
+        # The engine logs this and keeps the certificate that it has loaded.
+        return False
+
+
 class Certificate:
     """A certificate in files, and the context that new connections are opened with."""
 
