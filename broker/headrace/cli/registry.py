@@ -361,8 +361,8 @@ def import_from(
     from headrace.cli.registryimport import copy
 
     if "://" not in source:
-        raise CliError(f"--from {source}: write http://HOST:PORT", USAGE)
-    other = AdminApi(Target([source.rstrip("/")]), timeout, "the other registry")
+        raise CliError("--from: write http://HOST:PORT", USAGE)
+    other = AdminApi(Target([source.rstrip("/")], is_foreign=True), timeout, "the other registry")
     done = copy(other, api(registry, timeout), prefix)
     text = f"{done['schemas']} schemas of {done['subjects']} subjects copied, {done['there']} there"
     emit(form, done, text)
