@@ -106,6 +106,8 @@ class SharedLog(Generic[S]):
         """Reads to the end. One reading serves all that asked before it began."""
         if self._waiting is None:
             self._waiting = asyncio.create_task(self._read_after(self._reading))
+            # At shutdown all callers are cancelled, and asyncio would log the unretrieved error.
+            self._waiting.add_done_callback(lambda task: task.cancelled() or task.exception())
         await asyncio.shield(self._waiting)
 
     async def _read_after(self, before: asyncio.Task[None] | None) -> None:
