@@ -55,7 +55,10 @@ impl Access {
         let Actor { name: principal, host, door } = who;
         let denial = (principal, host, door, api, op as u8, resource.pattern(), refused);
         let Some(more) = self.denials.due((denial, self.audit.is_on())) else { return };
-        tracing::info!(%principal, %host, ?op, ?resource, refused, more, api, "no rule allows this");
+        tracing::info!(
+            %principal, %host, ?op, ?resource, refused, more, api,
+            "no rule allows this"
+        );
         let operation = &format!("{op:?}");
         let resources = &[Target::from(resource)];
         let deed = Deed { api, operation, resources, times: more + 1, changed: None };
