@@ -71,6 +71,8 @@ pub enum Request {
         marker: Marker,
         /// Its epoch lies above that of the transaction (KIP-890).
         second_protocol: bool,
+        /// The transaction's first offset is below this one.
+        began_before: Option<i64>,
     },
     /// All groups here, filtered by state and type (empty: no filter).
     List {
@@ -182,6 +184,8 @@ pub enum Effect {
         marker: Marker,
         /// From [`Request::EndTransaction`].
         second_protocol: bool,
+        /// From [`Request::EndTransaction`].
+        began_before: Option<i64>,
     },
 }
 

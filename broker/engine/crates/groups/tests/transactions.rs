@@ -124,7 +124,11 @@ impl World {
 
     fn end(&mut self, producer_id: i64, commit: bool) -> ErrorCode {
         let marker = Marker { producer_id, producer_epoch: 1, commit, coordinator_epoch: 0 };
-        match self.ask(Request::EndTransaction { marker, second_protocol: true }) {
+        match self.ask(Request::EndTransaction {
+            marker,
+            second_protocol: true,
+            began_before: None,
+        }) {
             Response::TransactionEnded(code) => code,
             other => panic!("{other:?}"),
         }

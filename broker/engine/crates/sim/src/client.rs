@@ -178,7 +178,7 @@ impl Client {
             }
             let batch = self.batch(&self.open[at]);
             let (reply, answer) = oneshot::channel();
-            let producer = ProducerRules { second_protocol: false, verified: self.guard };
+            let producer = ProducerRules { verified: self.guard, ..ProducerRules::default() };
             let options = AppendOptions::new(Acks::All).with_rules(producer);
             node.handle(Input::Append { group: self.group, batch, options, reply });
             self.open[at].sent = Some((answer, now_ms));

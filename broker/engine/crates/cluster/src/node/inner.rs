@@ -307,6 +307,7 @@ impl Inner {
             node_id: identity.node_id,
             cluster_uuid: identity.cluster_uuid,
             rpc: self.config.rpc_advertised.clone(),
+            deadlines: true,
         }
     }
 

@@ -203,7 +203,7 @@ impl Leader {
             true => {
                 let marker = Marker::parse(header, batch);
                 let marker = marker.map_err(|e| PartitionError::InvalidBatch(e.to_string()))?;
-                self.producers.check_marker(&marker, rules.second_protocol)
+                self.producers.check_marker(&marker, rules)
             }
             false => self.producers.check(header, rules.second_protocol),
         };
@@ -618,7 +618,7 @@ mod tests {
         let mut leader = leader();
         let mut put = |batch: Bytes, verified| {
             let (reply, mut answer) = oneshot::channel();
-            let producer = ProducerRules { second_protocol: true, verified };
+            let producer = ProducerRules { second_protocol: true, verified, began_before: None };
             let options = AppendOptions::new(Acks::All).with_rules(producer);
             leader.append(batch, options, &CONFIG, &standing(), reply);
             leader.queued_waiters.clear();

@@ -14,6 +14,7 @@ use headrace_wire::marker::Marker;
 use headrace_wire::DecodeError;
 
 use super::aborted::AbortedTxn;
+use super::types::ProducerRules;
 
 /// Batches that are remembered of a producer: as many as it may have under way.
 pub(super) const REMEMBERED: usize = 5;
@@ -64,7 +65,7 @@ pub(crate) enum Verdict {
     Duplicate(Remembered),
     OutOfOrder,
     StaleEpoch,
-    /// A record outside of the producer's open transaction.
+    /// A record or marker outside of the producer's open transaction.
     NotInTransaction,
     /// The transaction that the marker ends is over already.
     Done,
@@ -137,9 +138,9 @@ impl Producers {
         }
     }
 
-    /// What to do with a marker. `second_protocol`: its epoch lies above that of the transaction,
-    /// so one that comes late never ends the producer's next transaction (KIP-890).
-    pub fn check_marker(&self, marker: &Marker, second_protocol: bool) -> Verdict {
+    /// Classifies a marker. A delayed one must never end the producer's next transaction: in the
+    /// second protocol (KIP-890) its epoch identifies its transaction, in the first an offset does.
+    pub fn check_marker(&self, marker: &Marker, rules: ProducerRules) -> Verdict {
         let Some(producer) = self.by_id.get(&marker.producer_id) else { return Verdict::New };
         if marker.producer_epoch < producer.epoch {
             return Verdict::StaleEpoch;
@@ -148,8 +149,13 @@ impl Producers {
             return Verdict::CoordinatorFenced;
         }
         match (marker.producer_epoch == producer.epoch, producer.txn_start) {
-            (true, None) => Verdict::Done,
-            (true, Some(_)) if second_protocol => Verdict::StaleEpoch,
+            (true, None) if rules.second_protocol => Verdict::Done,
+            (true, Some(_)) if rules.second_protocol => Verdict::StaleEpoch,
+            (true, Some(first)) if rules.began_before.is_some_and(|bound| first >= bound) => {
+                Verdict::NotInTransaction
+            }
+            // Written even if no transaction is open: that fences earlier coordinators and pending
+            // verifications, and a deposed leader that lacks the records cannot acknowledge it.
             _ => Verdict::New,
         }
     }
@@ -363,20 +369,40 @@ mod tests {
         assert_eq!(producers.check(&plain, false), Verdict::New);
     }
 
+    const FIRST: ProducerRules =
+        ProducerRules { second_protocol: false, verified: None, began_before: None };
+    const SECOND: ProducerRules = ProducerRules { second_protocol: true, ..FIRST };
+
+    #[test]
+    fn a_first_protocol_marker_ends_only_its_own_transaction() {
+        let mut producers = Producers::default();
+        let before = |offset| ProducerRules { began_before: Some(offset), ..FIRST };
+        let abort = marker(0, false, 1);
+        producers.record(&transactional(batch(1, 0, 0, 1, 10)), 0);
+        assert_eq!(producers.check_marker(&abort, before(11)), Verdict::New);
+        producers.end(&abort, 11, 0);
+        assert_eq!(producers.check_marker(&marker(0, false, 2), before(12)), Verdict::New);
+        producers.record(&transactional(batch(1, 0, 1, 1, 12)), 0);
+        for bound in [11, 12] {
+            assert_eq!(producers.check_marker(&abort, before(bound)), Verdict::NotInTransaction);
+        }
+        assert_eq!(producers.check_marker(&abort, before(13)), Verdict::New);
+    }
+
     #[test]
     fn markers_are_checked_by_epoch_and_coordinator() {
         let mut producers = Producers::default();
-        assert_eq!(producers.check_marker(&marker(0, true, 1), false), Verdict::New, "unknown");
+        assert_eq!(producers.check_marker(&marker(0, true, 1), FIRST), Verdict::New, "unknown");
         producers.record(&transactional(batch(1, 3, 0, 1, 0)), 0);
-        assert_eq!(producers.check_marker(&marker(2, true, 1), false), Verdict::StaleEpoch);
-        assert_eq!(producers.check_marker(&marker(3, true, 1), false), Verdict::New);
+        assert_eq!(producers.check_marker(&marker(2, true, 1), FIRST), Verdict::StaleEpoch);
+        assert_eq!(producers.check_marker(&marker(3, true, 1), FIRST), Verdict::New);
         // an old marker that comes late must not end the next transaction
-        assert_eq!(producers.check_marker(&marker(3, true, 1), true), Verdict::StaleEpoch);
-        assert_eq!(producers.check_marker(&marker(4, true, 1), true), Verdict::New);
+        assert_eq!(producers.check_marker(&marker(3, true, 1), SECOND), Verdict::StaleEpoch);
+        assert_eq!(producers.check_marker(&marker(4, true, 1), SECOND), Verdict::New);
         producers.end(&marker(4, true, 7), 1, 0);
-        assert_eq!(producers.check_marker(&marker(4, true, 7), true), Verdict::Done);
-        assert_eq!(producers.check_marker(&marker(4, true, 6), true), Verdict::CoordinatorFenced);
-        assert_eq!(producers.check_marker(&marker(5, false, 7), true), Verdict::New, "it fences");
+        assert_eq!(producers.check_marker(&marker(4, true, 7), SECOND), Verdict::Done);
+        assert_eq!(producers.check_marker(&marker(4, true, 6), SECOND), Verdict::CoordinatorFenced);
+        assert_eq!(producers.check_marker(&marker(5, false, 7), SECOND), Verdict::New, "it fences");
     }
 
     #[test]

@@ -38,12 +38,14 @@ pub struct ProducerRules {
     /// What [`crate::PartitionError::Unverified`] brought: the transaction's coordinator was asked
     /// since.
     pub verified: Option<u64>,
+    /// Identifies the transaction of a marker: its first offset is below this one.
+    pub began_before: Option<i64>,
 }
 
 impl AppendOptions {
     /// Under any epoch of the leader, by the plain rules.
     pub const fn new(acks: Acks) -> Self {
-        let producer = ProducerRules { second_protocol: false, verified: None };
+        let producer = ProducerRules { second_protocol: false, verified: None, began_before: None };
         AppendOptions { acks, expected_epoch: None, expected_end: None, producer }
     }
 

@@ -7,20 +7,24 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use headrace_tls::Stream;
+use tokio::time::Instant;
 
+use super::deadline;
 use super::door::Door;
-use super::frame::{kind, read_frame, within, write_frame, MAX_FRAME_BYTES};
+use super::frame::{kind, read_frame, within, Outgoing, MAX_FRAME_BYTES};
 use super::hello::Hello;
 use super::messages::{Request, Response};
 use crate::image::HostPort;
 
 /// Idle connections that are kept to one address.
 const MAX_IDLE: usize = 4;
+/// A connection is not reused after this idle time, which bounds the clock drift in deadlines.
+const MAX_IDLE_TIME: Duration = Duration::from_secs(60);
 
 /// Why a request got no response.
 #[derive(Debug)]
 pub(crate) enum RequestError {
-    /// It was never sent.
+    /// It was not executed.
     NotSent(io::Error),
     /// It may have been carried out.
     Unknown(io::Error),
@@ -41,11 +45,41 @@ struct Call {
     timeout: Duration,
 }
 
+#[derive(Debug)]
+struct Connection {
+    stream: Stream,
+    /// The peer understands deadline frames.
+    deadlines: bool,
+    last_received: Instant,
+}
+
+impl Connection {
+    async fn send(&mut self, call: &Call) -> io::Result<()> {
+        let mut frames = Outgoing::default();
+        if self.deadlines {
+            let deadline = deadline::encode(self.last_received.elapsed() + call.timeout);
+            frames.push(kind::DEADLINE, &[deadline])?;
+        }
+        frames.push(call.kind, std::slice::from_ref(&call.body))?;
+        frames.write_to(&mut self.stream).await.map(drop)
+    }
+
+    async fn exchange(&mut self, call: &Call) -> Result<(u8, Bytes), RequestError> {
+        self.send(call).await.map_err(RequestError::NotSent)?;
+        let response = within(call.timeout, read_frame(&mut self.stream, MAX_FRAME_BYTES)).await;
+        self.last_received = Instant::now();
+        match response.map_err(RequestError::Unknown)? {
+            (kind::EXPIRED, _) => Err(RequestError::NotSent(io::ErrorKind::TimedOut.into())),
+            response => Ok(response),
+        }
+    }
+}
+
 /// Connections for requests.
 #[derive(Debug, Default)]
 pub(crate) struct Client {
     door: Arc<Door>,
-    idle: Mutex<BTreeMap<HostPort, Vec<Stream>>>,
+    idle: Mutex<BTreeMap<HostPort, Vec<Connection>>>,
 }
 
 impl Client {
@@ -120,43 +154,38 @@ impl Client {
         call: Call,
         again: bool,
     ) -> Result<(u8, Bytes), RequestError> {
-        let Call { kind, body, timeout } = call;
         // A kept connection may have been closed by the other side meanwhile; then a fresh one is
         // tried, as long as nothing can have been carried out.
-        if let Some(mut stream) = self.take(address) {
-            if write_frame(&mut stream, kind, std::slice::from_ref(&body)).await.is_ok() {
-                match within(timeout, read_frame(&mut stream, MAX_FRAME_BYTES)).await {
-                    Ok(response) => {
-                        self.keep(address, hello, stream);
-                        return Ok(response);
-                    }
-                    Err(e) if e.kind() != io::ErrorKind::UnexpectedEof => {
-                        return Err(RequestError::Unknown(e));
-                    }
-                    Err(e) if !again => {
-                        return Err(RequestError::Unknown(e));
-                    }
-                    Err(_) => {}
+        if let Some(mut connection) = self.take(address) {
+            match connection.exchange(&call).await {
+                Ok(response) => {
+                    self.keep(address, hello, connection);
+                    return Ok(response);
                 }
+                Err(RequestError::NotSent(_)) => {}
+                Err(RequestError::Unknown(e))
+                    if again && e.kind() == io::ErrorKind::UnexpectedEof => {}
+                Err(error) => return Err(error),
             }
         }
-        let connected = self.door.call(address, hello).await;
-        let (mut stream, _) = connected.map_err(RequestError::NotSent)?;
-        let sent = write_frame(&mut stream, kind, &[body]).await;
-        sent.map_err(RequestError::NotSent)?;
-        let read = within(timeout, read_frame(&mut stream, MAX_FRAME_BYTES)).await;
-        let response = read.map_err(RequestError::Unknown)?;
-        self.keep(address, hello, stream);
+        let (stream, peer) = self.door.call(address, hello).await.map_err(RequestError::NotSent)?;
+        let mut connection =
+            Connection { stream, deadlines: peer.deadlines, last_received: Instant::now() };
+        let response = connection.exchange(&call).await?;
+        self.keep(address, hello, connection);
         Ok(response)
     }
 
-    fn take(&self, address: &HostPort) -> Option<Stream> {
+    fn take(&self, address: &HostPort) -> Option<Connection> {
         let mut idle = self.idle.lock().unwrap_or_else(|e| e.into_inner());
         // Whatever is readable between requests is the end of the stream or a protocol error.
-        idle.get_mut(address)?.pop().filter(Stream::is_quiet)
+        let usable = |kept: &Connection| {
+            kept.stream.is_quiet() && kept.last_received.elapsed() < MAX_IDLE_TIME
+        };
+        idle.get_mut(address)?.pop().filter(usable)
     }
 
-    fn keep(&self, address: &HostPort, hello: &Hello, stream: Stream) {
+    fn keep(&self, address: &HostPort, hello: &Hello, connection: Connection) {
         // as a stranger's, it would stay one's when this node is known
         if hello.node_id.is_none() || hello.cluster_uuid.is_none() {
             return;
@@ -164,7 +193,7 @@ impl Client {
         let mut idle = self.idle.lock().unwrap_or_else(|e| e.into_inner());
         let kept = idle.entry(address.clone()).or_default();
         if kept.len() < MAX_IDLE {
-            kept.push(stream);
+            kept.push(connection);
         }
     }
 }
@@ -180,6 +209,7 @@ mod tests {
     use uuid::Uuid;
 
     use super::*;
+    use crate::rpc::frame::write_frame;
     use crate::rpc::hello::{self, Purpose};
 
     #[tokio::test]
@@ -189,7 +219,8 @@ mod tests {
         let rpc = HostPort { host: "127.0.0.1".into(), port };
         let node_uuid = Uuid::from_u128(1);
         let purpose = Purpose::Requests;
-        let young = Hello { purpose, node_uuid, node_id: None, cluster_uuid: None, rpc };
+        let young =
+            Hello { purpose, node_uuid, node_id: None, cluster_uuid: None, rpc, deadlines: false };
         let known = Hello { node_id: Some(1), cluster_uuid: Some(node_uuid), ..young.clone() };
         let answering = young.clone();
         // tells each caller as whom it has introduced itself

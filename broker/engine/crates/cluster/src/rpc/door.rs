@@ -98,6 +98,10 @@ impl Door {
         within(CONNECT_TIMEOUT, async {
             let stream = TcpStream::connect((address.host.as_str(), address.port)).await?;
             stream.set_nodelay(true)?;
+            if hello.purpose == hello::Purpose::Requests {
+                // The kernel must not keep retransmitting a request that its caller has abandoned.
+                stream.set_zero_linger()?;
+            }
             let met = self.greet(address, hello, stream).await;
             let refusal = met.as_ref().err().map(|error| format!("{address}: {error}"));
             *self.refusal.lock().unwrap_or_else(PoisonError::into_inner) = refusal;

@@ -47,6 +47,10 @@ pub(crate) mod kind {
     pub const NOT_YET: u8 = 11;
     /// Entries of a log.
     pub const ENTRIES: u8 = 12;
+    /// The deadline of the request that follows (`deadline.rs`).
+    pub const DEADLINE: u8 = 13;
+    /// In place of a response: the request arrived after its deadline and was not executed.
+    pub const EXPIRED: u8 = 14;
 }
 
 fn invalid(why: String) -> io::Error {

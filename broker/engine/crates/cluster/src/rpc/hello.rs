@@ -29,6 +29,9 @@ pub(crate) struct Hello {
     pub cluster_uuid: Option<Uuid>,
     /// Where the node is reached.
     pub rpc: HostPort,
+    /// The node understands deadline frames (since 0.3.0).
+    #[serde(default)]
+    pub deadlines: bool,
 }
 
 fn invalid(why: impl std::fmt::Display) -> io::Error {
@@ -107,6 +110,7 @@ mod tests {
             node_id: Some(node),
             cluster_uuid: None,
             rpc: HostPort { host: "h".into(), port: 1 },
+            deadlines: true,
         }
     }
 

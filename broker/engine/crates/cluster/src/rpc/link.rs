@@ -284,7 +284,14 @@ mod tests {
 
     fn greeting(node_id: NodeId, rpc: HostPort) -> Hello {
         let node_uuid = uuid::Uuid::from_u128(1 + node_id as u128);
-        Hello { purpose: Purpose::Link, node_uuid, node_id: Some(node_id), cluster_uuid: None, rpc }
+        Hello {
+            purpose: Purpose::Link,
+            node_uuid,
+            node_id: Some(node_id),
+            cluster_uuid: None,
+            rpc,
+            deadlines: true,
+        }
     }
 
     impl LinkHost for Other {

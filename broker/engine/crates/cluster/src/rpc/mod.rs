@@ -6,6 +6,7 @@
 
 pub(crate) mod beat;
 pub(crate) mod client;
+mod deadline;
 pub(crate) mod door;
 pub(crate) mod frame;
 pub(crate) mod gossip;

@@ -15,8 +15,9 @@ use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
 use super::beat;
+use super::deadline::Requests;
 use super::door::Door;
-use super::frame::{kind, read_frame, within, write_frame, MAX_FRAME_BYTES};
+use super::frame::{kind, read_frame, within, MAX_FRAME_BYTES};
 use super::gossip::Gossip;
 use super::hello::{self, Hello, Purpose};
 use super::messages::{Request, Response};
@@ -121,12 +122,13 @@ async fn connection<H: ServerHost>(stream: TcpStream, door: &Door, host: Arc<H>)
     let mut stream = door.accept(stream, host.peer_addresses()).await?;
     let caller = within(HELLO_TIMEOUT, hello::listen(&mut stream)).await?;
     let admitted = host.admit(&caller);
+    let welcomed = Instant::now();
     within(HELLO_TIMEOUT, hello::answer(&mut stream, admitted.as_ref())).await?;
     admitted?;
     match (caller.purpose, caller.node_id) {
         (Purpose::Link, Some(from)) => link(stream, &caller, from, host).await,
         (Purpose::Link, None) => Err(io::ErrorKind::PermissionDenied.into()),
-        (Purpose::Requests, _) => requests(stream, caller, host).await,
+        (Purpose::Requests, _) => requests(Requests::new(stream, welcomed), caller, host).await,
     }
 }
 
@@ -177,17 +179,17 @@ fn decode_all(body: Bytes) -> Result<Vec<(RaftGroupId, RaftMessage)>, headrace_r
 }
 
 async fn requests<H: ServerHost>(
-    mut stream: Stream,
+    mut requests: Requests<Stream>,
     caller: Hello,
     host: Arc<H>,
 ) -> io::Result<()> {
     loop {
-        let (kind, body) = read_frame(&mut stream, MAX_FRAME_BYTES).await?;
+        let (kind, body) = requests.next().await?;
         host.received(body.len());
         if kind == kind::FORWARD {
-            let answer = host.clone().forwarded(&caller, body).await;
-            let answer = answer.map_err(io::Error::other)?;
-            write_frame(&mut stream, kind::FORWARDED, &[answer]).await?;
+            let answer = host.clone().forwarded(&caller, body);
+            let answer = tokio::time::timeout(requests.remaining(), answer).await?;
+            requests.respond(kind::FORWARDED, answer.map_err(io::Error::other)?).await?;
             continue;
         }
         if kind != kind::REQUEST {
@@ -201,13 +203,13 @@ async fn requests<H: ServerHost>(
             }
             Ok(Request::Entries { group, from, upto }) => {
                 let entries = host.clone().entries(group, from..upto).await;
-                write_frame(&mut stream, kind::ENTRIES, &[entries]).await?;
+                requests.respond(kind::ENTRIES, entries).await?;
                 continue;
             }
             Ok(request) => host.clone().request(caller.clone(), request).await,
             Err(error) => Response::Failed { why: format!("not a request: {error}") },
         };
         let body = Bytes::from(serde_json::to_vec(&response)?);
-        write_frame(&mut stream, kind::RESPONSE, &[body]).await?;
+        requests.respond(kind::RESPONSE, body).await?;
     }
 }

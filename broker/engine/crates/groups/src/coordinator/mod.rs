@@ -166,8 +166,8 @@ impl Coordinator {
             Request::OffsetFetch(request) => self.offset_fetch(&call, &request, false),
             Request::StableOffsetFetch(request) => self.offset_fetch(&call, &request, true),
             Request::TxnOffsetCommit(commit) => self.txn_offset_commit(now_ms, &call, commit),
-            Request::EndTransaction { marker, second_protocol } => {
-                self.end_transaction(&call, marker, second_protocol);
+            Request::EndTransaction { marker, second_protocol, began_before } => {
+                self.end_transaction(&call, marker, second_protocol, began_before);
             }
             Request::List { states, types } => self.list(&call, &states, &types),
             Request::Describe(group) => self.describe(&call, &group),

@@ -138,11 +138,22 @@ impl Coordinator {
     }
 
     /// Writes a transaction's marker; what it committed is visible after that.
-    pub(super) fn end_transaction(&mut self, call: &Call, marker: Marker, second_protocol: bool) {
+    pub(super) fn end_transaction(
+        &mut self,
+        call: &Call,
+        marker: Marker,
+        second_protocol: bool,
+        began_before: Option<i64>,
+    ) {
         let write = self.context.new_write();
         let done = TransactionWrite::Marker { token: call.token, marker };
         self.transaction_writes.insert(write, done);
-        self.context.effects.push(Effect::AppendMarker { write, marker, second_protocol });
+        self.context.effects.push(Effect::AppendMarker {
+            write,
+            marker,
+            second_protocol,
+            began_before,
+        });
     }
 
     pub(super) fn transaction_written(

@@ -91,13 +91,14 @@ impl Coordinators {
         partition: i32,
         marker: Marker,
         second_protocol: bool,
+        began_before: Option<i64>,
     ) -> ErrorCode {
         let jobs = match self.0.jobs(partition) {
             Ok(jobs) => jobs,
             Err(code) => return code,
         };
         let caller = Caller::default();
-        let request = Request::EndTransaction { marker, second_protocol };
+        let request = Request::EndTransaction { marker, second_protocol, began_before };
         match self.send(&jobs, &caller, request).await {
             Response::TransactionEnded(code) => code,
             _ => ErrorCode::UnknownServerError,
@@ -254,8 +255,8 @@ fn effects(effects: Vec<headrace_groups::Effect>) -> Vec<Effect<Coordinator>> {
             let entry = Entry::Transactional { producer_id, producer_epoch, verified, records };
             Effect::Append { write, entry }
         }
-        E::AppendMarker { write, marker, second_protocol } => {
-            Effect::Append { write, entry: Entry::Marker { marker, second_protocol } }
+        E::AppendMarker { write, marker, second_protocol, began_before } => {
+            Effect::Append { write, entry: Entry::Marker { marker, second_protocol, began_before } }
         }
     };
     effects.into_iter().map(host).collect()

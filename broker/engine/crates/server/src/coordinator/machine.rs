@@ -80,7 +80,7 @@ pub(super) enum Entry {
         records: Vec<KeyValue>,
     },
     /// The end of a transaction.
-    Marker { marker: Marker, second_protocol: bool },
+    Marker { marker: Marker, second_protocol: bool, began_before: Option<i64> },
 }
 
 /// Why an append changed nothing.

@@ -13,7 +13,7 @@
 //! | `host`, `load`, `log`, `writer` | one partition's task: life, start, writes |
 //! | `topics` | the controller's image as group coordinators see it |
 //! | `groups`, `requests`, `offsets`, `consumers` | groups: Kafka's requests, there and back |
-//! | `transactions` | transactions: the same |
+//! | `transactions`, `marker_request` | transactions: the same |
 
 mod consumers;
 mod groups;
@@ -21,6 +21,7 @@ mod host;
 mod load;
 mod log;
 mod machine;
+mod marker_request;
 mod offsets;
 mod requests;
 mod streams;
@@ -42,6 +43,7 @@ use tokio::runtime::Handle;
 use tokio::sync::{oneshot, watch as flag};
 
 pub use groups::{Caller, Coordinators};
+pub(crate) use marker_request::MarkerRequest;
 pub use transactions::Transactions;
 
 use crate::disk::DiskReads;

@@ -11,18 +11,22 @@ use headrace_txn::{
     Config, Coordinator, Markers, Partitions, Producer, Request, Response, WriteError,
 };
 use headrace_wire::marker::Marker;
+use headrace_wire::messages::list_offsets::{ListOffsetsPartition, ListOffsetsTopic};
 use headrace_wire::messages::write_txn_markers::{WritableTxnMarker, WritableTxnMarkerTopic};
-use headrace_wire::messages::{WriteTxnMarkersRequest, WriteTxnMarkersResponse};
+use headrace_wire::messages::{ListOffsetsRequest, WriteTxnMarkersResponse};
 use headrace_wire::{ErrorCode, Str};
 use uuid::Uuid;
 
 use super::machine::{Effect, Entry, Machine, Refused, Token, WriteId};
-use super::Shared;
-use crate::peers::Peers;
+use super::{MarkerRequest, Shared};
+use crate::peers::{AskError, Peers};
 use crate::server::Around;
 
 /// The version of WriteTxnMarkers that tells the transaction's protocol.
 const MARKERS_VERSION: i16 = 2;
+const LIST_OFFSETS_VERSION: i16 = 7;
+/// The ListOffsets timestamp that selects the high watermark.
+const LATEST: i64 = -1;
 /// The transaction protocol that bumps epochs, as markers tell it.
 const SECOND_PROTOCOL: i8 = 2;
 /// Pauses between attempts to write markers.
@@ -201,9 +205,7 @@ async fn write_markers(node: Node, peers: Peers, epoch: i32, markers: Markers) -
             by_leader(&node, &mut left, markers.groups_below, began.elapsed() >= DELETED_AFTER)
                 .into_iter()
                 .map(|(leader, partitions)| {
-                    let request = request(&markers, partitions, epoch);
-                    let peers = peers.clone();
-                    async move { peers.ask(leader, MARKERS_VERSION, &request).await }
+                    send_marker(peers.clone(), leader, marker(&markers, partitions, epoch))
                 });
         let mut answers = tokio::task::JoinSet::new();
         asks.for_each(|ask| {
@@ -258,20 +260,54 @@ fn by_leader(
     leaders
 }
 
-fn request(markers: &Markers, partitions: Partitions, epoch: i32) -> WriteTxnMarkersRequest {
+async fn send_marker(
+    peers: Peers,
+    leader: NodeId,
+    marker: WritableTxnMarker,
+) -> Result<WriteTxnMarkersResponse, AskError> {
+    let began_before = match marker.transaction_version {
+        SECOND_PROTOCOL => Vec::new(),
+        _ => high_watermarks(&peers, leader, &marker.topics).await?,
+    };
+    peers.ask(leader, MARKERS_VERSION, &MarkerRequest { markers: vec![marker], began_before }).await
+}
+
+/// Returns them in the order of `topics`. One that is too low (-1 after an error, or the first
+/// batch is not committed yet) is safe: the partition rejects the marker, and it is retried.
+async fn high_watermarks(
+    peers: &Peers,
+    leader: NodeId,
+    topics: &[WritableTxnMarkerTopic],
+) -> Result<Vec<i64>, AskError> {
+    let latest = |&partition_index: &i32| ListOffsetsPartition {
+        partition_index,
+        timestamp: LATEST,
+        ..Default::default()
+    };
+    let topics = topics.iter().map(|topic| ListOffsetsTopic {
+        name: topic.name.clone(),
+        partitions: topic.partition_indexes.iter().map(latest).collect(),
+    });
+    let request =
+        ListOffsetsRequest { replica_id: -1, topics: topics.collect(), ..Default::default() };
+    let response = peers.ask(leader, LIST_OFFSETS_VERSION, &request).await?;
+    let partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
+    Ok(partitions.map(|partition| partition.offset).collect())
+}
+
+fn marker(markers: &Markers, partitions: Partitions, epoch: i32) -> WritableTxnMarker {
     let topics = partitions.into_iter().map(|(topic, indexes)| WritableTxnMarkerTopic {
         name: Str::from(topic),
         partition_indexes: indexes.into_iter().collect(),
     });
-    let marker = WritableTxnMarker {
+    WritableTxnMarker {
         producer_id: markers.producer.id,
         producer_epoch: markers.producer.epoch,
         transaction_result: markers.commit,
         topics: topics.collect(),
         coordinator_epoch: epoch,
         transaction_version: if markers.second_protocol { SECOND_PROTOCOL } else { 0 },
-    };
-    WriteTxnMarkersRequest { markers: vec![marker] }
+    }
 }
 
 fn strike_out(left: &mut Partitions, markers: &Markers, response: &WriteTxnMarkersResponse) {

@@ -67,8 +67,8 @@ impl Writer {
         let (write, first) = self.queue.pop_front()?;
         let mut writes = vec![write];
         let (records, builder, verified) = match first {
-            Entry::Marker { marker, second_protocol } => {
-                let rules = ProducerRules { second_protocol, verified: None };
+            Entry::Marker { marker, second_protocol, began_before } => {
+                let rules = ProducerRules { second_protocol, verified: None, began_before };
                 return Some((writes, Some((marker.batch(now_ms), rules))));
             }
             Entry::Transactional { producer_id, producer_epoch, verified, records } => {
@@ -92,7 +92,7 @@ impl Writer {
             writes.push(*write);
             self.queue.pop_front();
         }
-        let rules = ProducerRules { second_protocol: false, verified: verified.flatten() };
+        let rules = ProducerRules { verified: verified.flatten(), ..ProducerRules::default() };
         // Sizes were checked and offsets rise, so there is nothing to fail but a bug of ours.
         let batch =
             builder.build().inspect_err(|error| tracing::error!(%error, "cannot make a batch"));
@@ -147,6 +147,9 @@ fn fate(outcome: Result<(), PartitionError>) -> Fate {
         Err(E::InvalidBatch(_) | E::BatchTooLarge { .. }) => Fate::Known(Err(Refused::TooLarge)),
         Err(E::InvalidProducerEpoch) => {
             Fate::Known(Err(Refused::Producer(ErrorCode::InvalidProducerEpoch)))
+        }
+        Err(E::InvalidTransaction) => {
+            Fate::Known(Err(Refused::Producer(ErrorCode::InvalidTxnState)))
         }
         Err(E::CoordinatorFenced) => {
             Fate::Known(Err(Refused::Producer(ErrorCode::TransactionCoordinatorFenced)))

@@ -10,12 +10,13 @@ use headrace_wire::messages::write_txn_markers::{
     WritableTxnMarker, WritableTxnMarkerPartitionResult, WritableTxnMarkerResult,
     WritableTxnMarkerTopicResult,
 };
-use headrace_wire::messages::{WriteTxnMarkersRequest, WriteTxnMarkersResponse};
+use headrace_wire::messages::WriteTxnMarkersResponse;
 use headrace_wire::ErrorCode;
 
 use super::lookup;
 use crate::access::{Operation, Resource};
 use crate::context::{partition_refusal, Context};
+use crate::coordinator::MarkerRequest;
 
 /// How long markers may take to become durable before the coordinator asks again.
 const PATIENCE: Duration = Duration::from_secs(10);
@@ -24,16 +25,20 @@ const SECOND_PROTOCOL: i8 = 2;
 
 pub(crate) async fn write_txn_markers(
     cx: Context,
-    request: WriteTxnMarkersRequest,
+    request: MarkerRequest,
 ) -> WriteTxnMarkersResponse {
     let allowed = cx.authorize_one_of(&[
         (Operation::Alter, Resource::Cluster),
         (Operation::ClusterAction, Resource::Cluster),
     ]);
     let image = cx.image();
+    let mut began_before = request.began_before.into_iter();
     // Submitted first, then waited for: they become durable together.
-    let pending: Vec<_> =
-        request.markers.iter().map(|marker| submit(&cx, &image, marker, allowed)).collect();
+    let pending: Vec<_> = request
+        .markers
+        .iter()
+        .map(|marker| submit(&cx, &image, marker, &mut began_before, allowed))
+        .collect();
     let until = tokio::time::Instant::now() + PATIENCE;
     let mut markers = Vec::with_capacity(pending.len());
     for (marker, topics) in request.markers.iter().zip(pending) {
@@ -65,6 +70,7 @@ fn submit(
     cx: &Context,
     image: &Image,
     wanted: &WritableTxnMarker,
+    began_before: &mut impl Iterator<Item = i64>,
     allowed: Result<(), ErrorCode>,
 ) -> Vec<Vec<BoxFuture<ErrorCode>>> {
     let marker = Marker {
@@ -76,8 +82,13 @@ fn submit(
     let second_protocol = wanted.transaction_version >= SECOND_PROTOCOL;
     let topics = wanted.topics.iter().map(|topic| {
         let one = |index: &i32| -> BoxFuture<ErrorCode> {
-            let begun = allowed
-                .and_then(|()| begin(cx, image, (&topic.name, *index), marker, second_protocol));
+            let rules = ProducerRules {
+                second_protocol,
+                verified: None,
+                began_before: began_before.next(),
+            };
+            let begun =
+                allowed.and_then(|()| begin(cx, image, (&topic.name, *index), marker, rules));
             begun.unwrap_or_else(|code| Box::pin(async move { code }))
         };
         topic.partition_indexes.iter().map(one).collect()
@@ -90,7 +101,7 @@ fn begin(
     image: &Image,
     (topic, index): (&str, i32),
     marker: Marker,
-    second_protocol: bool,
+    rules: ProducerRules,
 ) -> Result<BoxFuture<ErrorCode>, ErrorCode> {
     if marker.producer_id < 0 || marker.producer_epoch < 0 {
         return Err(ErrorCode::InvalidRequest);
@@ -101,11 +112,12 @@ fn begin(
         // The group coordinator writes it, so that offsets and markers have one order.
         let coordinators = cx.broker.coordinators.clone();
         return Ok(Box::pin(async move {
-            coordinators.end_transaction(index, marker, second_protocol).await
+            coordinators
+                .end_transaction(index, marker, rules.second_protocol, rules.began_before)
+                .await
         }));
     }
     let handle = lookup::replica(cx, group)?;
-    let rules = ProducerRules { second_protocol, verified: None };
     let options = AppendOptions::new(Acks::All).with_rules(rules);
     let now_ms = cx.broker.env.clock.now_ms();
     let appended = handle.append(marker.batch(now_ms), options);
