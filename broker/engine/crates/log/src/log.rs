@@ -30,6 +30,23 @@ pub(crate) struct CutMark {
     pub(crate) round: u64,
 }
 
+impl CutMark {
+    /// The mark in a log's folder, if there is one.
+    pub(crate) fn read(disk: &dyn Disk, dir: &Path) -> Option<CutMark> {
+        let mut data = SmallFile::read(disk, &dir.join(CUT_FILE))?;
+        Some(CutMark { index: codec::u64(&mut data).ok()?, round: codec::u64(&mut data).ok()? })
+    }
+
+    /// Removes the mark, if there is one. The caller syncs the folder.
+    pub(crate) fn remove(disk: &dyn Disk, dir: &Path) -> Result<(), StoreError> {
+        let path = dir.join(CUT_FILE);
+        match disk.exists(&path) {
+            true => disk.remove_file(&path).map_err(StoreError::io("remove", &path)),
+            false => Ok(()),
+        }
+    }
+}
+
 /// A log. Reads are those of [`LogReader`]; writes go through the store.
 pub struct Log {
     reader: LogReader,
@@ -129,7 +146,7 @@ impl Log {
         choose_start: impl FnOnce(Option<LogStart>) -> LogStart,
     ) -> Result<(Log, OpenedLog), StoreError> {
         let mut log = Log::create(disk, log_id, dir, meta, config)?;
-        let mut opened = OpenedLog { cut: log.read_cut(disk), ..OpenedLog::default() };
+        let mut opened = OpenedLog { cut: CutMark::read(disk, &log.dir), ..OpenedLog::default() };
         let stored = log.read_start(disk);
         let start = choose_start(stored.clone());
         let start_index = start.index;
@@ -466,18 +483,6 @@ impl Log {
         Ok(())
     }
 
-    /// Recovery has used the mark; what is cut from now on gets another.
-    pub(crate) fn forget_cut(&mut self, disk: &dyn Disk) -> Result<(), StoreError> {
-        let path = self.dir.join(CUT_FILE);
-        self.dirty = true;
-        disk.remove_file(&path).map_err(StoreError::io("remove", &path))
-    }
-
-    fn read_cut(&self, disk: &dyn Disk) -> Option<CutMark> {
-        let mut data = self.read_file(disk, CUT_FILE)?;
-        Some(CutMark { index: codec::u64(&mut data).ok()?, round: codec::u64(&mut data).ok()? })
-    }
-
     /// Moves the start forward and returns the segments that lie wholly before it. Their files
     /// may be removed once the move is durable.
     pub(crate) fn advance(&mut self, start: LogStart) -> Vec<Arc<Segment>> {
@@ -529,10 +534,7 @@ impl Log {
 
     /// A small file's content, if it is there and sound.
     pub(crate) fn read_file(&self, disk: &dyn Disk, name: &str) -> Option<Bytes> {
-        let file = disk.open(&self.dir.join(name), OpenMode::Read).ok()?;
-        let mut data = vec![0; usize::try_from(file.len().ok()?).ok()?];
-        file.read_exact_at(&mut data, 0).ok()?;
-        codec::unsealed(Bytes::from(data)).ok()
+        SmallFile::read(disk, &self.dir.join(name))
     }
 
     /// The start as its files will hold it.
@@ -561,6 +563,13 @@ pub(crate) struct SmallFile {
 impl SmallFile {
     pub(crate) fn new(dir: &Path, name: &'static str, content: Bytes) -> SmallFile {
         SmallFile { dir: dir.to_path_buf(), name, content }
+    }
+
+    fn read(disk: &dyn Disk, path: &Path) -> Option<Bytes> {
+        let file = disk.open(path, OpenMode::Read).ok()?;
+        let mut data = vec![0; usize::try_from(file.len().ok()?).ok()?];
+        file.read_exact_at(&mut data, 0).ok()?;
+        codec::unsealed(Bytes::from(data)).ok()
     }
 
     pub(crate) fn dir(&self) -> &Path {

@@ -11,6 +11,7 @@
 //!    from there on goes.
 //! 4. A log that ends before its last durable index, or has a gap, is damaged: it keeps its sound
 //!    first part, and the rest is set aside (`damage.rs`).
+//! 5. A damaged journal may be older than the segments, so it never truncates them.
 
 use std::collections::{BTreeMap, HashMap};
 use std::path::Path;
@@ -21,7 +22,7 @@ use headrace_wire::batch::BatchHeader;
 use crate::damage::{self, Remains, UNKNOWN_TERM};
 use crate::frame::Change;
 use crate::journal::JournalFile;
-use crate::log::{log_dir, Log, OpenedLog};
+use crate::log::{log_dir, CutMark, Log, OpenedLog};
 use crate::types::{Damage, HardState, LogConfig, LogEnd, LogEntry, LogMeta, LogStart};
 use crate::{LogId, RecoveryReport, StoreError};
 
@@ -76,6 +77,8 @@ struct Journal {
     broken: Vec<JournalFile>,
     /// Where something is missing that was there once.
     damage: Option<String>,
+    /// The oldest file has a round. Without one, the journal does not list the logs.
+    has_baseline: bool,
 }
 
 impl Journal {
@@ -97,19 +100,20 @@ impl Journal {
         // system's cache only.
         disk.sync_dir(dir).map_err(StoreError::io("sync", dir))?;
         spare.iter_mut().try_for_each(JournalFile::retire)?;
-        Ok(Journal { live, spare, broken, damage: gap.or(header) })
+        Ok(Journal { live, spare, broken, damage: gap.or(header), has_baseline: false })
     }
 
     /// The first pass: what becomes of each log, and the number of the next round.
     fn look(&mut self, outlook: &mut HashMap<LogId, Outlook>) -> Result<u64, StoreError> {
         let mut next = None;
-        for file in &self.live {
+        for (position, file) in self.live.iter().enumerate() {
             let rounds = file.replay(true, |changes| {
                 for (id, change) in &changes {
                     outlook.entry(*id).or_default().note(change);
                 }
                 Ok(())
             })?;
+            self.has_baseline |= position == 0 && rounds.first.is_some();
             let follows = next.is_none() || rounds.first.is_none() || next == rounds.first;
             let gap = rounds.damaged_at.or((!follows).then_some(0));
             if let Some(at) = gap.filter(|_| self.damage.is_none()) {
@@ -127,11 +131,16 @@ pub(crate) fn recover(disk: &dyn Disk, dir: &Path) -> Result<Recovered, StoreErr
     let mut journal = Journal::open(disk, &journal_dir)?;
     let logs_dir = dir.join("groups");
     let folders = disk.list(&logs_dir).map_err(StoreError::io("list", &logs_dir))?;
-    if journal.live.is_empty() && !folders.is_empty() {
-        journal.damage = Some("there are logs but no journal".to_string());
-    }
     let mut outlook: HashMap<LogId, Outlook> = HashMap::new();
     let next_round = journal.look(&mut outlook)?;
+    if !journal.has_baseline && !folders.is_empty() {
+        journal.damage.get_or_insert_with(|| "there are logs but no journal".to_string());
+    }
+    // A crash loses two rounds at most: the one in flight and the one being staged.
+    let mut marks = folders.iter().filter_map(|name| CutMark::read(disk, &logs_dir.join(name)));
+    if marks.any(|mark| mark.round > next_round + 1) {
+        journal.damage.get_or_insert_with(|| "the journal is older than the logs".to_string());
+    }
     let report = RecoveryReport { journal: journal.damage.clone(), ..RecoveryReport::default() };
     let (replayed, unknown) = (HashMap::new(), Vec::new());
     let mut replay = Replay { disk, dir, replayed, outlook, next_round, unknown, report };
@@ -235,6 +244,7 @@ impl Replay<'_> {
                 let dir = log_dir(self.dir, id);
                 let Some(meta) = Log::stored_meta(self.disk, &dir)? else {
                     // Nothing was written to it. Whoever makes it again finds the mark.
+                    CutMark::remove(self.disk, &dir)?;
                     damage::distrust(self.disk, &dir)?;
                     self.unknown.push(id);
                     continue;
@@ -242,7 +252,6 @@ impl Replay<'_> {
                 self.open(id, meta)?;
             }
             let found = self.replayed.get_mut(&id).expect("just opened");
-            found.distrusted = true;
             found.end = LogEnd { term: UNKNOWN_TERM, ..found.end };
         }
         Ok(())
@@ -290,10 +299,11 @@ impl Replay<'_> {
                 None => file,
             }
         })?;
-        let cut = opened.cut.filter(|cut| cut.round >= self.next_round);
+        let distrusted = self.report.journal.is_some();
+        let cut = opened.cut.filter(|cut| !distrusted && cut.round >= self.next_round);
         let end = end_of(&log.start());
         let cut_from = cut.map(|cut| cut.index);
-        let mut found = Replayed { log, opened, end, missing: None, distrusted: false, cut_from };
+        let mut found = Replayed { log, opened, end, missing: None, distrusted, cut_from };
         if let Some(index) = cut_from {
             // The segments may hold any mixture of what was cut and what took its place. The
             // frames bring back what follows without a gap.
@@ -456,6 +466,10 @@ impl Replayed {
         if index <= last && self.log.term_at(index) == Some(entry.term) {
             return Ok(false);
         }
+        if self.distrusted && entry.term < self.log.last_term() {
+            // A later leader has replaced this entry, in a round that the journal has lost.
+            return Ok(false);
+        }
         let entries = [entry];
         let headers = match self.log.check(&entries) {
             Ok(headers) => headers,
@@ -522,7 +536,8 @@ impl Replayed {
         let last = self.log.last_index();
         let why = self.opened.reason.take();
         if self.opened.cut.is_some() {
-            self.log.forget_cut(disk)?;
+            CutMark::remove(disk, &self.log.dir)?;
+            self.log.dirty = true;
         }
         if self.first_stored().is_some_and(|first| first > start.index + 1) {
             return Ok(Some("the first segments are missing".into()));

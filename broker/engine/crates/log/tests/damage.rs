@@ -353,3 +353,58 @@ fn a_lost_or_damaged_journal_takes_no_log_with_it() {
     assert_eq!((report.journal, report.damaged), (None, vec![]));
     assert_eq!(records(&store), all_but(|_| false));
 }
+
+/// Stages the entries from `first` on in `term`, one per round.
+fn write_term(store: &mut Store, first: u64, term: u64) {
+    for index in first..=ENTRIES {
+        let offset = 2 * (index as i64 - 1);
+        let mut batch = entry(index, offset).batch.to_vec();
+        stamp(&mut batch, offset, term as i32);
+        let entry = LogEntry { index, term, batch: batch.into() };
+        store.stage(LOG, vec![entry], None).expect("stages");
+        round(store);
+    }
+}
+
+#[test]
+fn no_journal_fault_removes_segments_after_a_leader_change() {
+    fn keep(sim: &SimEnv, path: &Path, bytes: u64) {
+        let file = sim.disk.open(path, OpenMode::ReadWrite).expect("there");
+        file.set_len(bytes).expect("open");
+    }
+    type Fault = fn(&SimEnv, &Path);
+    let faults: [(&str, Fault); 6] = [
+        ("removed", |sim, path| sim.disk.remove_file(path).expect("there")),
+        ("emptied", |sim, path| keep(sim, path, 0)),
+        ("only its header left", |sim, path| keep(sim, path, 4096)),
+        ("later rounds lost", |sim, path| keep(sim, path, 20 * 4096)),
+        ("header corrupt", |sim, path| flip(sim, path, 3)),
+        ("baseline corrupt", |sim, path| flip(sim, path, 4096 + 40)),
+    ];
+    for (name, fault) in faults {
+        for (clean_stop, leader_change) in [(true, true), (false, true), (true, false)] {
+            let sim = SimEnv::new(1);
+            let (mut store, _) = open(&sim);
+            store.create_log(LOG, LogMeta::default(), config()).expect("creates");
+            if leader_change {
+                write_term(&mut store, 1, TERM - 1);
+            }
+            write_term(&mut store, if leader_change { 5 } else { 1 }, TERM);
+            match clean_stop {
+                true => store.flush_and_close().expect("no fault"),
+                false => drop(store),
+            }
+            sim.disk.kill();
+            let journal = Path::new("/d/shard-0/journal");
+            for file in sim.disk.list(journal).expect("there") {
+                fault(&sim, &journal.join(file));
+            }
+            for start in 1..=2 {
+                let case = format!("{name}, clean stop: {clean_stop}, start {start}");
+                let (store, _) = open(&sim);
+                assert_eq!(store.log(LOG).map(|log| log.end()), Some(END), "{case}");
+                assert_eq!(records(&store), all_but(|_| false), "{case}");
+            }
+        }
+    }
+}

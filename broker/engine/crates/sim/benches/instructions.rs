@@ -183,6 +183,7 @@ fn open(id: NodeId) -> (SimEnv, Shard) {
         goal: None,
         joins: false,
         alone: true,
+        provisional: false,
     };
     shard.open_now(replica, at(0)).expect("a new replica");
     (env, shard)

@@ -316,6 +316,7 @@ impl SimNode {
             goal: partition.map(Partition::goal),
             joins: partition.is_some_and(|p| p.adding.contains(&self.id)),
             alone: false,
+            provisional: false,
         }
     }
 

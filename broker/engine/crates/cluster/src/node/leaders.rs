@@ -10,6 +10,8 @@ use crate::partition::{LeaderInfo, LeadershipEvent};
 
 /// Events that a slow listener may miss before it is told to look for itself.
 const EVENTS: usize = 4096;
+/// How long an entry outlives its leader's claim, so that a transfer shows no leaderless moment.
+const UNCLAIMED_GRACE_MS: i64 = 500;
 
 /// The table of leaders.
 #[derive(Debug)]
@@ -21,7 +23,15 @@ pub(crate) struct Leaders {
     news: Mutex<BTreeSet<RaftGroupId>>,
     /// Groups that this node has led and that nobody leads since, as far as it knows.
     orphans: Mutex<BTreeMap<RaftGroupId, Orphan>>,
+    unclaimed: Mutex<BTreeMap<NodeId, Unclaimed>>,
     events: broadcast::Sender<LeadershipEvent>,
+}
+
+/// Entries that name a node as leader but were missing from its complete list.
+#[derive(Debug)]
+struct Unclaimed {
+    since_ms: i64,
+    entries: Vec<(RaftGroupId, LeaderInfo)>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -39,6 +49,7 @@ impl Leaders {
             serving: Mutex::default(),
             news: Mutex::default(),
             orphans: Mutex::default(),
+            unclaimed: Mutex::default(),
             events: broadcast::channel(EVENTS).0,
         }
     }
@@ -123,6 +134,41 @@ impl Leaders {
         let mut table = self.by_group.write().unwrap_or_else(|e| e.into_inner());
         if table.get(&group).is_some_and(|known| known.leader == leader && known.epoch <= epoch) {
             table.remove(&group);
+        }
+    }
+
+    /// Removes entries that `leader` no longer claims: after a restart or a failure it cannot
+    /// withdraw them. Called for each gossip message, with `claims` if its list is complete.
+    pub fn expire_unclaimed(
+        &self,
+        leader: NodeId,
+        claims: Option<&[(RaftGroupId, LeaderInfo)]>,
+        now_ms: i64,
+    ) {
+        let mut unclaimed = self.unclaimed.lock().unwrap_or_else(|e| e.into_inner());
+        if let Some(pending) = unclaimed.get(&leader) {
+            if now_ms - pending.since_ms < UNCLAIMED_GRACE_MS {
+                return;
+            }
+            let mut table = self.by_group.write().unwrap_or_else(|e| e.into_inner());
+            for (group, info) in &pending.entries {
+                if table.get(group) == Some(info) {
+                    table.remove(group);
+                }
+            }
+            unclaimed.remove(&leader);
+        }
+        let Some(claims) = claims else { return };
+        let claims: HashMap<_, _> =
+            claims.iter().map(|(group, info)| (group, info.epoch)).collect();
+        let table = self.by_group.read().unwrap_or_else(|e| e.into_inner());
+        let entries: Vec<_> = table
+            .iter()
+            .filter(|(group, info)| info.leader == leader && claims.get(group) != Some(&info.epoch))
+            .map(|(&group, info)| (group, info.clone()))
+            .collect();
+        if !entries.is_empty() {
+            unclaimed.insert(leader, Unclaimed { since_ms: now_ms, entries });
         }
     }
 
@@ -226,6 +272,20 @@ mod tests {
         other.learn(7, info(0, 6, &[0]));
         other.withdraw(7, 0, 3);
         assert_eq!(other.get(7), Some(info(0, 6, &[0])), "late news");
+    }
+
+    #[test]
+    fn an_unclaimed_entry_expires_unless_it_is_renewed() {
+        let leaders = Leaders::new();
+        (1..=3).for_each(|group| leaders.learn(group, info(0, 3, &[0])));
+        leaders.learn(4, info(1, 3, &[1]));
+        let led = || (1..=4).filter(|&group| leaders.get(group).is_some()).collect::<Vec<_>>();
+        leaders.expire_unclaimed(0, Some(&[(1, info(0, 3, &[0]))]), 0);
+        leaders.learn(2, info(0, 4, &[0]));
+        leaders.expire_unclaimed(0, None, UNCLAIMED_GRACE_MS - 1);
+        assert_eq!(led(), [1, 2, 3, 4]);
+        leaders.expire_unclaimed(0, None, UNCLAIMED_GRACE_MS);
+        assert_eq!(led(), [1, 2, 4]);
     }
 
     #[test]

@@ -175,6 +175,7 @@ pub(crate) async fn open_controller(inner: &Arc<Inner>) -> Result<(), String> {
         joins: false,
         // A node that joined later may be a voter by an entry that was lost.
         alone: first.len() == 1 && inner.config.seeds.len() == 1,
+        provisional: false,
     };
     open(inner, replica, settings).await
 }
@@ -199,9 +200,10 @@ pub(crate) async fn run(inner: Arc<Inner>) {
     let mut changes = inner.view.changes();
     let mut in_order: Option<InOrder> = None;
     loop {
-        let (image, registered) = (inner.view.image(), inner.registered.load(Ordering::Acquire));
+        // In this order: an image that is read after the registration is current.
+        let (registered, image) = (inner.registered.load(Ordering::Acquire), inner.view.image());
         if !in_order.as_ref().is_some_and(|known| known.holds(&image, registered)) {
-            let found = look(&inner, &image).await;
+            let found = look(&inner, &image, registered).await;
             let at = Instant::now();
             in_order = found.then(|| InOrder { image: image.clone(), registered, at });
         }
@@ -217,10 +219,10 @@ pub(crate) async fn run(inner: Arc<Inner>) {
 }
 
 /// Makes this node hold what it shall. Returns whether there was nothing to do.
-async fn look(inner: &Arc<Inner>, image: &Image) -> bool {
+async fn look(inner: &Arc<Inner>, image: &Image, registered: bool) -> bool {
     let Some(me) = inner.identity().node_id else { return false };
     let wanted = wanted(image, me);
-    let (missing, changed, gone) = compare(inner, image, me, &wanted);
+    let (missing, changed, gone) = compare(inner, image, me, &wanted, registered);
     let in_order = missing.is_empty() && changed.is_empty() && gone.is_empty();
     for group in changed {
         configure(inner, group, &wanted[&group]);
@@ -229,6 +231,7 @@ async fn look(inner: &Arc<Inner>, image: &Image) -> bool {
         let mut opening = tokio::task::JoinSet::new();
         for &group in part {
             let (inner, replica, settings) = prepare(inner, me, group, &wanted[&group]);
+            let replica = NewReplica { provisional: !registered, ..replica };
             opening.spawn(async move { open(&inner, replica, settings).await });
         }
         for outcome in opening.join_all().await {
@@ -251,6 +254,7 @@ fn compare(
     image: &Image,
     me: NodeId,
     wanted: &BTreeMap<RaftGroupId, Wanted>,
+    registered: bool,
 ) -> Differences {
     let hosted = inner.hosted.read().unwrap_or_else(|e| e.into_inner());
     let missing = wanted.keys().copied().filter(|group| !hosted.contains_key(group)).collect();
@@ -265,10 +269,9 @@ fn compare(
     };
     // What was moved away may have come back in what this node has not heard of yet, unless its
     // metadata is newer than its start.
-    let heard = inner.registered.load(Ordering::Acquire);
     let moved = |group: RaftGroupId| {
         let elsewhere = |p: &Partition| !p.replicas.contains(&me);
-        heard && image.group(group).is_some_and(|(_, _, p)| elsewhere(p))
+        registered && image.group(group).is_some_and(|(_, _, p)| elsewhere(p))
     };
     let stored = inner.stored.lock().unwrap_or_else(|e| e.into_inner());
     let held = hosted.keys().chain(stored.iter()).copied();
@@ -304,6 +307,7 @@ fn prepare(
         goal: wanted.settings.goal.clone(),
         joins: wanted.joins,
         alone: wanted.alone,
+        provisional: false,
     };
     (inner.clone(), replica, wanted.settings.clone())
 }

@@ -4,6 +4,7 @@ use bytes::Bytes;
 use std::collections::BTreeSet;
 use std::io;
 use std::ops::Range;
+use std::sync::atomic::Ordering;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -135,12 +136,13 @@ async fn gossip(inner: Arc<Inner>) {
             let orphans = inner.leaders.take_orphans(all);
             leaders.extend(orphans.into_iter().map(|(group, epoch)| (group, info(epoch))));
         }
-        if all {
+        // After a restart, peers must learn soon what this node no longer leads.
+        if all && inner.registered.load(Ordering::Acquire) {
             all_at = Instant::now() + GOSSIP_ALL_EVERY;
         }
         let (draining, trouble) = (inner.shall_not_lead(), inner.trouble());
         let now_ms = Some(inner.env.clock.now_ms());
-        let message = Gossip { draining, leaders, now_ms, trouble }.encode();
+        let message = Gossip { draining, complete: all, leaders, now_ms, trouble }.encode();
         for node in inner.links.nodes() {
             inner.links.send(node, kind::GOSSIP, message.clone());
         }
@@ -365,6 +367,8 @@ impl ServerHost for Inner {
         self.heard_time(from, gossip.now_ms);
         self.node_draining(from, gossip.draining);
         self.node_troubled(from, gossip.trouble);
+        let claims = gossip.complete.then_some(&gossip.leaders[..]);
+        self.leaders.expire_unclaimed(from, claims, self.env.clock.moment().monotonic_ms);
         for (group, info) in gossip.leaders {
             match info.in_sync.is_empty() {
                 true => self.leaders.withdraw(group, from, info.epoch),

@@ -10,6 +10,7 @@ use crate::partition::LeaderInfo;
 
 const FORMAT: u8 = 1;
 const FLAG_DRAINING: u8 = 1;
+const FLAG_COMPLETE: u8 = 2;
 /// The shortest leader: group, epoch, number of replicas in sync.
 const MIN_LEADER_BYTES: usize = 3;
 /// Replicas that one group may list.
@@ -22,6 +23,8 @@ const MAX_TROUBLE_BYTES: usize = 1024;
 pub(crate) struct Gossip {
     /// The sender shall lead nothing.
     pub draining: bool,
+    /// `leaders` lists every group that the sender leads. Nodes before 0.3.0 never set it.
+    pub complete: bool,
     /// Groups that the sender leads. Without a replica in sync: that it has led in this epoch and
     /// that have no leader now (a node that does not know of this takes no note of it).
     pub leaders: Vec<(RaftGroupId, LeaderInfo)>,
@@ -35,7 +38,8 @@ impl Gossip {
     pub fn encode(&self) -> Vec<Bytes> {
         let mut out = FrameWriter::new();
         out.put_u8(FORMAT);
-        out.put_u8(if self.draining { FLAG_DRAINING } else { 0 });
+        let flag = |set: bool, flag: u8| if set { flag } else { 0 };
+        out.put_u8(flag(self.draining, FLAG_DRAINING) | flag(self.complete, FLAG_COMPLETE));
         out.put_varint(self.leaders.len() as u64);
         for (group, info) in &self.leaders {
             out.put_varint(*group);
@@ -60,7 +64,8 @@ impl Gossip {
         if format != FORMAT {
             return Err(DecodeError::Kind(format));
         }
-        let draining = input.u8()? & FLAG_DRAINING != 0;
+        let flags = input.u8()?;
+        let (draining, complete) = (flags & FLAG_DRAINING != 0, flags & FLAG_COMPLETE != 0);
         let count = input.varint()?;
         if count > (input.remaining() / MIN_LEADER_BYTES) as u64 {
             return Err(DecodeError::Truncated);
@@ -85,7 +90,7 @@ impl Gossip {
             0 => None,
             _ => Some(String::from_utf8_lossy(&input.bytes()?).into_owned()),
         };
-        Ok(Gossip { draining, leaders, now_ms, trouble })
+        Ok(Gossip { draining, complete, leaders, now_ms, trouble })
     }
 }
 
@@ -101,7 +106,7 @@ mod tests {
     fn gossip_survives_and_cuts_are_noticed() {
         let info = |epoch| LeaderInfo { leader: 3, epoch, in_sync: vec![0, 3, 900] };
         let leaders = vec![(0, info(1)), (9_999, info(70_000))];
-        let old = Gossip { draining: true, leaders, now_ms: None, trouble: None };
+        let old = Gossip { draining: true, complete: true, leaders, now_ms: None, trouble: None };
         let old_len = old.encode().concat().len();
         let gossip = Gossip { now_ms: Some(1_800_000_000_000), ..old.clone() };
         let troubled = Gossip { trouble: Some("full".into()), ..gossip.clone() };

@@ -55,6 +55,8 @@ pub struct NewReplica {
     pub joins: bool,
     /// There is no other replica: nobody has what this one's log may have lost.
     pub alone: bool,
+    /// The metadata behind `alone` may be outdated: the node has not registered since its start.
+    pub provisional: bool,
 }
 
 /// The answer to [`Input::Open`]: what other threads see of the replica.

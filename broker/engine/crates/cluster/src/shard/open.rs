@@ -124,9 +124,12 @@ impl Shard {
     fn make_replica(&mut self, new: NewReplica) -> Result<Replica, String> {
         let meta = LogMeta { topic_id: new.topic_id, partition: new.partition };
         let group = new.group;
-        self.store.borrow_mut().create_log(group, meta, new.log).map_err(|e| e.to_string())?;
+        self.store
+            .borrow_mut()
+            .create_log(group, meta, new.log.clone())
+            .map_err(|e| e.to_string())?;
         self.check_unapplied(group, &new.name, &new.members)?;
-        let lost_log = self.lost_log(group, &new.name, new.joins, new.alone)?;
+        let lost_log = self.lost_log(&new)?;
         let (state, applied) = self.newest_state(group, new.members)?;
         let machine = new.machine.map(|machine| restored(machine, &state)).transpose()?;
         let aborted = Arc::new(AbortedTxns::default());
@@ -269,22 +272,27 @@ impl Shard {
 
     /// What is known of a log that is not whole: one that was damaged, or a replica that joins an
     /// older group. That outlives restarts, until the replica has caught up.
-    fn lost_log(
-        &self,
-        group: RaftGroupId,
-        partition: &str,
-        joins: bool,
-        alone: bool,
-    ) -> Result<Option<LostLog>, String> {
+    fn lost_log(&mut self, new: &NewReplica) -> Result<Option<LostLog>, String> {
+        let (group, partition) = (new.group, &*new.name);
         let marked = self.disk.exists(&lost_log_marker(&self.config.dir, group));
-        if marked || self.mark_if_joining(group, joins)? {
+        if marked || self.mark_if_joining(group, new.joins)? {
             return Ok(Some(LostLog::default()));
         }
         let Some(end) = self.store.borrow().damage(group) else { return Ok(None) };
-        if alone {
-            let mut store = self.store.borrow_mut();
-            store.bridge(group).map_err(|e| e.to_string())?;
-            let offsets = store.missing(group);
+        if new.alone && new.provisional {
+            return Err("the log is damaged; waiting for the current replica assignment".into());
+        }
+        let names_others = |shard: &Shard| {
+            shard.others(group, new.members.clone()).map(|others| !others.is_empty())
+        };
+        // The controller has no assignment: only its log shows that the cluster has grown.
+        if new.alone && !(new.machine.is_some() && names_others(self)?) {
+            self.store.borrow_mut().bridge(group).map_err(|e| e.to_string())?;
+            if new.machine.is_none() && names_others(self)? {
+                // The entries that removed the former members, or their commit index, were lost.
+                self.bridge_alone(group, new.members.clone(), 0)?;
+            }
+            let offsets = self.store.borrow().missing(group);
             tracing::error!(partition, ?offsets, "the only replica goes on without these offsets");
             return Ok(None);
         }

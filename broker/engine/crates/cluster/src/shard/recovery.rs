@@ -56,7 +56,7 @@ impl Shard {
         self.sleepers.remove(group);
     }
 
-    fn bridge_alone(
+    pub(super) fn bridge_alone(
         &mut self,
         group: RaftGroupId,
         first_members: ConfState,
@@ -81,7 +81,11 @@ impl Shard {
     }
 
     /// All that are members beside this node, or would be if the log's end were committed.
-    fn others(&self, group: RaftGroupId, first_members: ConfState) -> Result<Vec<PeerId>, String> {
+    pub(super) fn others(
+        &self,
+        group: RaftGroupId,
+        first_members: ConfState,
+    ) -> Result<Vec<PeerId>, String> {
         let (state, _) = self.newest_state(group, first_members)?;
         let mut peers = [state.members.voters, state.members.learners].concat();
         let log = self.store.borrow().log(group).ok_or("there is no such log")?.reader();
