@@ -137,7 +137,8 @@ impl CleanJob {
             // As in Apache Kafka, a record without a key has no place here.
             let Some(key) = &record.key else { return false };
             let newest = latest.get(key).is_none_or(|&offset| offset <= record.offset);
-            newest && !(record.value.is_none() && marks_go)
+            let expired = marks_go && record.offset < self.cleanable.replicated_offset;
+            newest && !(record.value.is_none() && expired)
         };
         let now_ms = u64::try_from(self.now_ms).unwrap_or(0).max(1);
         let mut out = segment.rewrite(&*self.disk, if first_time { now_ms } else { cleaned_ms })?;

@@ -156,6 +156,11 @@ impl LogReader {
         self.with(|s| s.end_offset)
     }
 
+    /// The offset after the last closed segment; 0 if there is none.
+    pub fn closed_end_offset(&self) -> i64 {
+        self.with(|state| state.segments.last().map_or(0, |active| active.header.base_offset))
+    }
+
     /// Bytes of all segments.
     pub fn size_bytes(&self) -> u64 {
         self.with(|s| s.segments.iter().map(|segment| segment.len()).sum())

@@ -144,6 +144,8 @@ pub struct Cleanable {
     pub upto_index: u64,
     /// No record at or behind this offset: what lies before is no part of an open transaction.
     pub upto_offset: i64,
+    /// Every replica has the records below this offset. Tombstones from here on are kept.
+    pub replicated_offset: i64,
     /// Whether a transactional batch before that was aborted.
     pub is_aborted: Arc<dyn Fn(&BatchHeader) -> bool + Send + Sync>,
 }

@@ -84,6 +84,7 @@ impl Log {
         let cleanable = Cleanable {
             upto_index: self.next_index - 1,
             upto_offset: self.next_offset,
+            replicated_offset: i64::MAX,
             is_aborted: Arc::new(move |header| aborted.contains(&header.base_offset)),
         };
         let mut next = self.store.take_clean(now_ms, &|_| Some(cleanable.clone()));
@@ -275,8 +276,12 @@ fn a_cleaned_segment_takes_nothing_new() {
     log.close_segment();
     log.put(&[("x", Some("1"))]);
     let committed = log.next_index - 1;
-    let cleanable =
-        Cleanable { upto_index: committed - 1, upto_offset: 1, is_aborted: Arc::new(|_| false) };
+    let cleanable = Cleanable {
+        upto_index: committed - 1,
+        upto_offset: 1,
+        replicated_offset: i64::MAX,
+        is_aborted: Arc::new(|_| false),
+    };
     let mut job = log.store.take_clean(5_000, &|_| Some(cleanable.clone())).expect("dirty");
     job.run();
     assert!(log.store.clean_done(job).expect("no fault").is_none());
@@ -293,7 +298,12 @@ fn an_exchange_is_given_up_when_the_log_has_changed() {
     log.put(&[("a", Some("1"))]);
     log.put(&[("a", Some("2"))]);
     log.close_segment();
-    let cleanable = Cleanable { upto_index: 2, upto_offset: 2, is_aborted: Arc::new(|_| false) };
+    let cleanable = Cleanable {
+        upto_index: 2,
+        upto_offset: 2,
+        replicated_offset: i64::MAX,
+        is_aborted: Arc::new(|_| false),
+    };
     let mut job = log.store.take_clean(5_000, &|_| Some(cleanable.clone())).expect("dirty");
     job.run();
     let hard = HardState { term: 2, ..HardState::default() };

@@ -383,6 +383,7 @@ impl Run {
             Some(Cleanable {
                 upto_index: committed.get(&id).copied().unwrap_or_default(),
                 upto_offset: i64::MAX,
+                replicated_offset: i64::MAX,
                 is_aborted: std::sync::Arc::new(|_| false),
             })
         };

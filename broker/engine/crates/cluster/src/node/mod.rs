@@ -16,6 +16,7 @@ mod space;
 mod successor;
 mod tasks;
 mod throttle;
+mod tombstones;
 mod topic_metrics;
 mod voters;
 

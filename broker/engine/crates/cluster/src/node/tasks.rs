@@ -15,7 +15,8 @@ use uuid::Uuid;
 
 use super::inner::Inner;
 use super::{
-    balance, birth, controller, properties, reassign, reconcile, recovery, space, successor, voters,
+    balance, birth, controller, properties, reassign, reconcile, recovery, space, successor,
+    tombstones, voters,
 };
 use crate::controller::{ControllerCommand, ControllerReply, FEATURE_LEVEL_MAX};
 use crate::error::{ControllerError, PartitionError, StartError};
@@ -89,6 +90,7 @@ async fn main(inner: Arc<Inner>) {
     inner.keep(inner.rt.spawn(reassign::run(inner.clone())).abort_handle());
     inner.keep(inner.rt.spawn(successor::run(inner.clone())).abort_handle());
     inner.keep(inner.rt.spawn(balance::run(inner.clone())).abort_handle());
+    inner.keep(inner.rt.spawn(tombstones::run(inner.clone())).abort_handle());
     inner.keep(inner.rt.spawn(gossip(inner.clone())).abort_handle());
     inner.keep(inner.rt.spawn(duties(inner.clone())).abort_handle());
     register(&inner).await;

@@ -1,6 +1,6 @@
 //! What a replica shows to other threads.
 
-use std::sync::atomic::{AtomicI32, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicI32, AtomicI64, AtomicU64, Ordering};
 use std::sync::Arc;
 
 use arc_swap::{ArcSwap, ArcSwapOption};
@@ -27,6 +27,8 @@ pub struct PartitionShared {
     fenced: ArcSwapOption<String>,
     members: ArcSwap<ConfState>,
     reached: AtomicU64,
+    /// Every member has the records below this offset. Written by `node/tombstones.rs`.
+    pub replicated_offset: AtomicI64,
 }
 
 impl std::fmt::Debug for PartitionShared {
@@ -52,6 +54,7 @@ impl PartitionShared {
             fenced: ArcSwapOption::empty(),
             members: ArcSwap::default(),
             reached: AtomicU64::new(NOTHING),
+            replicated_offset: AtomicI64::new(0),
         }
     }
 

@@ -1,5 +1,6 @@
 //! Compaction: how far a shard's logs may be cleaned, and the steps of it.
 
+use std::sync::atomic::Ordering;
 use std::sync::Arc;
 
 use headrace_env::Moment;
@@ -71,6 +72,11 @@ fn cleanable(replica: &Replica) -> Cleanable {
     Cleanable {
         upto_index: replica.saved.in_both.min(replica.raft.hard_state().commit),
         upto_offset: replica.shared.offsets().last_stable,
+        replicated_offset: match replica.app.borrow().members.learners.is_empty() {
+            true => replica.shared.replicated_offset.load(Ordering::Acquire),
+            // A learner may have joined after the offset was determined.
+            false => 0,
+        },
         is_aborted: Arc::new(is_aborted),
     }
 }

@@ -2,6 +2,7 @@
 
 use std::future::Future;
 use std::ops::Range;
+use std::sync::atomic::Ordering;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -73,6 +74,17 @@ impl PartitionHandle {
     /// The version of the goal that the group has reached, on its leader.
     pub(crate) fn reached(&self) -> Option<u64> {
         self.shared.reached()
+    }
+
+    /// Whether all members are known to have the records of this replica's closed segments.
+    pub(crate) fn closed_segments_are_replicated(&self) -> bool {
+        self.shared.reader.closed_end_offset()
+            <= self.shared.replicated_offset.load(Ordering::Acquire)
+    }
+
+    /// Records that all members have the records below `offset`.
+    pub(crate) fn set_replicated_offset(&self, offset: i64) {
+        self.shared.replicated_offset.store(offset, Ordering::Release);
     }
 
     /// Appends one v2 batch whose CRC the caller has verified.
