@@ -76,6 +76,8 @@ pub struct Session {
     limits: Mutex<Limits>,
     /// Until when its connection is not read from.
     paused: Mutex<Option<Instant>>,
+    /// Held by a produce request until its batches are submitted.
+    pub(crate) produce_order: tokio::sync::Mutex<()>,
     /// The port that it came by, as the audit log calls it.
     door: Arc<str>,
     /// None: it came by another port, which counts its own connections.
@@ -155,6 +157,7 @@ impl Session {
             retries: Retries::default(),
             limits: Mutex::default(),
             paused: Mutex::default(),
+            produce_order: tokio::sync::Mutex::default(),
             door,
             _counted: None,
         }

@@ -7,6 +7,7 @@
 mod access;
 pub(crate) mod acls;
 pub(crate) mod api_versions;
+mod append;
 mod await_leaders;
 mod batch_check;
 pub(crate) mod configs;

@@ -1,22 +1,16 @@
 //! Produce: checks every batch, hands all to their partitions at once, answers when they are as
 //! durable as the client asked.
 //!
-//! The first poll of the handler submits every batch before anything is awaited: two requests of
-//! one connection reach a partition in the order in which they came. A transactional request may
-//! have to ask its transaction's coordinator first, so it runs alone: see [`overlaps`].
+//! Requests of one connection submit their batches in arrival order, also when one has to wait for
+//! the schema registry. A transactional request may have to submit again after querying its
+//! coordinator, so it runs alone: see [`overlaps`].
 
-use std::future::Future;
-use std::pin::Pin;
-use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use headrace_cluster::controller::names::{AUDIT_LOG, SCHEMAS, TRANSFORMS};
 use headrace_cluster::image::{Image, Topic};
-use headrace_cluster::{
-    Acks, AppendOptions, Appended, PartitionError, PartitionHandle, ProducerRules, RaftGroupId,
-};
-use headrace_txn::Producer;
+use headrace_cluster::{Acks, AppendOptions, Appended, ProducerRules, RaftGroupId};
 use headrace_wire::batch::BatchHeader;
 use headrace_wire::messages::produce::{
     LeaderIdAndEpoch, NodeEndpoint, PartitionProduceResponse, TopicProduceData,
@@ -24,16 +18,15 @@ use headrace_wire::messages::produce::{
 };
 use headrace_wire::messages::{ProduceRequest, ProduceResponse};
 use headrace_wire::{ErrorCode, Reader, Records, Str};
-use tokio::time::{timeout_at, Instant};
+use tokio::time::Instant;
 use uuid::Uuid;
 
+use super::append::{self, Append};
 use super::await_leaders::request_timeout;
-use super::batch_check::{self, Checked, Rejected, Target};
+use super::batch_check::{self, Rejected, Target};
 use super::lookup;
-use super::schema_checks;
-use super::txn_verify::{self, Question};
 use crate::access::{Operation, Resource};
-use crate::context::{partition_refusal, Context, Refusal};
+use crate::context::{Context, Refusal};
 use crate::net::{Reply, Share};
 use crate::quotas::Used;
 
@@ -49,12 +42,8 @@ const MESSAGES_FROM: i16 = 8;
 /// undone, so an early answer would only make the client send it again.
 const LEAST_WAIT: Duration = Duration::from_millis(100);
 
-type Pending = Pin<Box<dyn Future<Output = Result<Appended, Rejected>> + Send>>;
-
 /// From this version on a batch adds its partition to its transaction (KIP-890).
-const SECOND_PROTOCOL_FROM: i16 = 12;
-/// From this version on clients know TRANSACTION_ABORTABLE.
-const ABORTABLE_FROM: i16 = 11;
+pub(super) const SECOND_PROTOCOL_FROM: i16 = 12;
 
 /// What the request asks for all of its batches.
 struct How {
@@ -63,10 +52,10 @@ struct How {
 }
 
 /// One partition of the request, on its way.
-struct Sent {
+struct Sent<'i> {
     index: i32,
     group: Option<RaftGroupId>,
-    state: Result<Pending, Rejected>,
+    state: Result<Append<'i>, Rejected>,
 }
 
 /// Whether a produce request may run beside its neighbours; `body` begins with the transactional
@@ -76,10 +65,10 @@ pub(crate) fn overlaps(version: i16, body: &Reader) -> bool {
     body.peek() == Some(null)
 }
 
-struct SentTopic {
+struct SentTopic<'i> {
     name: Str,
     id: Uuid,
-    partitions: Vec<Sent>,
+    partitions: Vec<Sent<'i>>,
 }
 
 pub(crate) async fn produce(cx: Context, request: ProduceRequest) -> Reply {
@@ -105,8 +94,19 @@ pub(crate) async fn produce(cx: Context, request: ProduceRequest) -> Reply {
     let acks = acks.and_then(|acks| allowed.map(|()| acks).map_err(Refusal::from));
     let acks = acks.map(|acks| How { acks, transactional_id });
     let silent = request.acks == 0;
-    let sent: Vec<SentTopic> =
-        request.topic_data.into_iter().map(|topic| send(&cx, &image, topic, &acks)).collect();
+    let mut sent: Vec<SentTopic<'_>> = request
+        .topic_data
+        .into_iter()
+        .map(|topic| check_topic(&cx, &image, topic, &acks))
+        .collect();
+    let mut appends = Vec::new();
+    for topic in &mut sent {
+        appends.extend(topic.partitions.iter_mut().flat_map(|partition| &mut partition.state));
+    }
+    append::submit(&cx, &mut appends, until).await;
+    if let Ok(How { transactional_id: Some(id), .. }) = &acks {
+        append::verify(&cx, id, &mut appends, until).await;
+    }
     let mut response = gather(&cx, &image, sent, until).await;
     response.throttle_time_ms = cx.spend(Used::Produced, cx.size as f64);
     if !silent {
@@ -127,13 +127,12 @@ fn has_transactional_batch(request: &ProduceRequest) -> bool {
     batches.flat_map(|batch| BatchHeader::parse(batch)).any(|header| header.is_transactional())
 }
 
-/// Checks and submits the batches of one topic.
-fn send(
+fn check_topic<'i>(
     cx: &Context,
-    image: &Image,
+    image: &'i Image,
     data: TopicProduceData,
     how: &Result<How, Refusal>,
-) -> SentTopic {
+) -> SentTopic<'i> {
     let topic = find_topic(cx, image, &data);
     let partitions = data.partition_data.into_iter().map(|partition| {
         let refused = |refusal: Refusal| Sent {
@@ -152,7 +151,7 @@ fn send(
             Ok(group) => Sent {
                 index: partition.index,
                 group: Some(group),
-                state: submit(cx, topic, (partition.index, group), partition.records, how),
+                state: check_batch(cx, topic, (partition.index, group), partition.records, how),
             },
             Err(code) => refused(code.into()),
         }
@@ -182,13 +181,13 @@ fn find_topic<'i>(
     Ok(topic)
 }
 
-fn submit(
+fn check_batch<'i>(
     cx: &Context,
-    topic: &Topic,
+    topic: &'i Topic,
     (index, group): (i32, RaftGroupId),
     records: Option<Records>,
     how: &How,
-) -> Result<Pending, Rejected> {
+) -> Result<Append<'i>, Rejected> {
     let handle = lookup::replica(cx, group)?;
     let batch: Bytes = records.unwrap_or_default().into_bytes();
     let to = Target { topic: &topic.name, partition: index, config: &topic.config };
@@ -197,106 +196,24 @@ fn submit(
     // who writes such a log does so only behind what it has read: its batch says where that ends
     let read_up_to = (cx.session.is_node() && matches!(&*topic.name, SCHEMAS | TRANSFORMS))
         .then(|| std::mem::take(&mut header.base_offset));
-    let id = how.transactional_id.clone();
-    let id = match header.is_transactional() {
-        true => Some(id.ok_or(ErrorCode::TransactionalIdAuthorizationFailed)?),
-        false => None,
-    };
+    let transactional = header.is_transactional();
+    if transactional && how.transactional_id.is_none() {
+        return Err(ErrorCode::TransactionalIdAuthorizationFailed.into());
+    }
     let checked = batch_check::check(header, batch, to, now_ms)?;
-    let options = AppendOptions::new(how.acks).at_end(read_up_to);
-    let append =
-        Append { cx: cx.clone(), topic: Str::from(&*topic.name), index, handle, options, id };
-    let schemas = &cx.broker.schema_checks;
-    let named = schema_checks::named(to, &checked)?;
-    if schemas.is_fine(&named)? {
-        return Ok(append.run(checked));
-    }
-    // The registry has to be asked: what comes behind for such topics waits its turn.
-    Ok(Box::pin(async move {
-        let broker = Arc::clone(&append.cx.broker);
-        broker.schema_checks.ask(named).await?;
-        append.run(checked).await
-    }))
-}
-
-/// A batch on its way into a partition.
-struct Append {
-    cx: Context,
-    topic: Str,
-    index: i32,
-    handle: PartitionHandle,
-    options: AppendOptions,
-    /// Of the transaction that it belongs to.
-    id: Option<Str>,
-}
-
-impl Append {
-    /// Hands the batch over at once; the answer comes when it is as durable as was asked.
-    fn run(self, Checked { header, batch }: Checked) -> Pending {
-        let Append { cx, topic, index, handle, options, id } = self;
-        let Some(transactional_id) = id else {
-            let appended = handle.append(batch, options);
-            return Box::pin(async move { appended.await.map_err(refused) });
-        };
-        let question = Question {
-            transactional_id,
-            producer: Producer { id: header.producer_id, epoch: header.producer_epoch },
-            topic,
-            partition: index,
-            add: cx.version >= SECOND_PROTOCOL_FROM,
-        };
-        let rules = ProducerRules { second_protocol: question.add, verified: None };
-        let appended = handle.append(batch.clone(), options.with_rules(rules));
-        Box::pin(async move {
-            let guard = match appended.await {
-                Err(PartitionError::Unverified { guard }) => guard,
-                outcome => return outcome.map_err(refused),
-            };
-            // The transaction begins here, if its coordinator agrees.
-            if question.add || cx.image().here().transaction_partition_verification {
-                let asked = txn_verify::ask(&cx, &question).await;
-                asked.map_err(|code| unverified(code, cx.version))?;
-            }
-            let rules = ProducerRules { verified: Some(guard), ..rules };
-            handle.append(batch, options.with_rules(rules)).await.map_err(refused)
-        })
-    }
-}
-
-/// The log's refusal.
-fn refused(error: PartitionError) -> Rejected {
-    Rejected::by_log(partition_refusal(error))
-}
-
-/// What a client is told of the coordinator's refusal, in words that its version knows how to
-/// handle: NOT_ENOUGH_REPLICAS makes it try again without asking for metadata.
-fn unverified(code: ErrorCode, version: i16) -> Refusal {
-    match code {
-        ErrorCode::CoordinatorLoadInProgress
-        | ErrorCode::CoordinatorNotAvailable
-        | ErrorCode::NotCoordinator => {
-            let why = format!("the transaction could not be verified: {}", code.text());
-            Refusal::new(ErrorCode::NotEnoughReplicas, why)
-        }
-        ErrorCode::ConcurrentTransactions if version < SECOND_PROTOCOL_FROM => {
-            let why = "the transaction before is still being ended";
-            Refusal::new(ErrorCode::NotEnoughReplicas, why)
-        }
-        ErrorCode::TransactionAbortable if version < ABORTABLE_FROM => {
-            ErrorCode::InvalidTxnState.into()
-        }
-        ErrorCode::ProducerFenced => ErrorCode::InvalidProducerEpoch.into(),
-        other => other.into(),
-    }
+    let second_protocol = transactional && cx.version >= SECOND_PROTOCOL_FROM;
+    let rules = ProducerRules { second_protocol, ..ProducerRules::default() };
+    let options = AppendOptions::new(how.acks).at_end(read_up_to).with_rules(rules);
+    Ok(Append::new(to, handle, checked, options))
 }
 
 /// Waits for every append until the request's time is over.
 ///
-/// One after the other: they go on by themselves, and those that are done by then cost nothing.
+/// One after the other: all are submitted, so they make progress without being polled.
 async fn gather(
     cx: &Context,
     image: &Image,
-    sent: Vec<SentTopic>,
+    sent: Vec<SentTopic<'_>>,
     until: Instant,
 ) -> ProduceResponse {
     let mut hints = lookup::Hints::default();
@@ -305,10 +222,7 @@ async fn gather(
         let mut partitions = Vec::with_capacity(topic.partitions.len());
         for one in topic.partitions {
             let outcome = match one.state {
-                Ok(pending) => match timeout_at(until, pending).await {
-                    Ok(outcome) => outcome,
-                    Err(_) => Err(ErrorCode::RequestTimedOut.into()),
-                },
+                Ok(append) => append.outcome(until).await,
                 Err(rejected) => Err(rejected),
             };
             partitions.push(match outcome {

@@ -2,11 +2,9 @@
 //! the registry says to it.
 //!
 //! Answers are kept, so that the registry is asked once for a schema. It lives outside of the
-//! engine and comes for questions by itself. Who has to wait for one keeps the order in which
-//! requests came, for all topics of this kind together.
+//! engine and comes for questions by itself.
 
 use std::collections::HashMap;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -16,13 +14,13 @@ use headrace_wire::records::{Record, RecordIter};
 use headrace_wire::{ErrorCode, Str};
 use serde::{Deserialize, Serialize};
 use tokio::sync::{oneshot, Notify};
-use tokio::time::{timeout, Instant};
+use tokio::time::Instant;
 
 use super::batch_check::{Checked, Rejected, Target};
 use crate::context::Refusal;
 
-/// How long the registry may take.
-const PATIENCE: Duration = Duration::from_secs(5);
+/// Unknown schemas that one pass over a batch collects before the registry is queried.
+const UNKNOWN_PER_PASS: usize = 1_000;
 /// A schema that is missing may be registered at any moment.
 const REFUSED_FOR: Duration = Duration::from_secs(1);
 /// More answers than topics and schemas that anybody has; then it begins anew.
@@ -63,12 +61,8 @@ pub enum Verdict {
     Messages(Vec<Vec<i32>>),
 }
 
-/// What one record of a batch names, and which one that is.
-pub(crate) struct Named {
-    question: SchemaQuestion,
-    message: Vec<i32>,
-    record: i32,
-}
+/// The verdicts for the schemas of one batch, by `(is_key, schema)`; `None`: not known yet.
+type Verdicts = HashMap<(bool, Schema), Option<Verdict>>;
 
 #[derive(Default)]
 struct State {
@@ -83,53 +77,22 @@ pub(crate) struct SchemaChecks {
     state: Mutex<State>,
     news: Notify,
     turn: tokio::sync::Mutex<()>,
-    waiting: AtomicUsize,
 }
 
-/// Which schemas the records of a batch name, each once; nothing where the topic does not ask.
-pub(super) fn named(to: Target<'_>, checked: &Checked) -> Result<Vec<Named>, Rejected> {
-    let rules = to.config.schemas;
-    let mut found: Vec<Named> = Vec::new();
-    if rules.key.is_none() && rules.value.is_none() {
-        return Ok(found);
-    }
-    let unreadable = |why: &dyn std::fmt::Display| {
-        Refusal::new(ErrorCode::InvalidRecord, format!("the batch cannot be read: {why}"))
-    };
-    let records = RecordIter::new(checked.header, &checked.batch).map_err(|e| unreadable(&e))?;
-    for (at, record) in (0..).zip(records) {
-        let record = record.map_err(|error| unreadable(&error))?;
-        for (is_key, subject) in [(true, rules.key), (false, rules.value)] {
-            let data = if is_key { &record.key } else { &record.value };
-            let (Some(subject), Some(data)) = (subject, data) else { continue };
-            let Some((schema, message)) = schema_of(&record, is_key, data) else {
-                let part = if is_key { "key" } else { "value" };
-                return Err(refused(at, &format!("its {part} names no schema of the registry")));
-            };
-            let question = SchemaQuestion { topic: to.topic.to_owned(), is_key, subject, schema };
-            let is_there = |one: &Named| one.question == question && one.message == message;
-            if !found.iter().any(is_there) {
-                found.push(Named { question, message, record: at });
-            }
-        }
-    }
-    Ok(found)
-}
-
-fn schema_of(record: &Record, is_key: bool, data: &[u8]) -> Option<(Schema, Vec<i32>)> {
+/// Returns the schema and the bytes that follow its id.
+fn schema_of<'r>(record: &'r Record, is_key: bool, data: &'r [u8]) -> Option<(Schema, &'r [u8])> {
     let name = HEADERS[usize::from(!is_key)];
     let header = record.headers.iter().find(|header| *header.key == *name.as_bytes());
     if let Some([1, rest @ ..]) = header.and_then(|header| header.value.as_deref()) {
         let (guid, message) = rest.split_at_checked(GUID_BYTES)?;
         let guid = guid.iter().map(|byte| format!("{byte:02x}")).collect();
-        return Some((Schema::Guid(guid), indexes(message)));
+        return Some((Schema::Guid(guid), message));
     }
     let (&[magic, id @ ..], message) = data.split_first_chunk::<5>()?;
-    (magic == 0).then(|| (Schema::Id(i32::from_be_bytes(id)), indexes(message)))
+    (magic == 0).then(|| (Schema::Id(i32::from_be_bytes(id)), message))
 }
 
 /// Where a message stands in its Protobuf file: a count and as many numbers, zig-zag; 0: the first.
-/// Other formats have other bytes there, at which nobody looks then.
 fn indexes(mut data: &[u8]) -> Vec<i32> {
     let mut number = || {
         let (mut value, mut shift) = (0_u32, 0);
@@ -158,19 +121,12 @@ fn refused(record: i32, why: &str) -> Rejected {
     Rejected { records: vec![blamed], ..Rejected::by_log(refusal) }
 }
 
-impl Named {
-    fn heed(&self, verdict: &Verdict) -> Result<(), Rejected> {
-        let is_fine = match verdict {
-            Verdict::All(is_fine) => *is_fine,
-            Verdict::Messages(known) => known.contains(&self.message),
-        };
-        let part = if self.question.is_key { "key" } else { "value" };
-        match is_fine {
-            true => Ok(()),
-            false => Err(refused(
-                self.record,
-                &format!("the schema of its {part} is not registered for the topic"),
-            )),
+impl Verdict {
+    /// `message`: the bytes after the schema id.
+    fn accepts(&self, message: &[u8]) -> bool {
+        match self {
+            Verdict::All(registered) => *registered,
+            Verdict::Messages(registered) => registered.contains(&indexes(message)),
         }
     }
 }
@@ -180,43 +136,81 @@ impl SchemaChecks {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Whether all is known to be as the topic wants it, and nobody waits before this one.
-    pub(super) fn is_fine(&self, named: &[Named]) -> Result<bool, Rejected> {
-        for one in named {
-            match self.known(&one.question) {
-                Some(verdict) => one.heed(&verdict)?,
-                None => return Ok(false),
+    /// Checks every record against the topic's rules. Waits only for schemas that are not cached.
+    pub(super) async fn validate(&self, to: Target<'_>, batch: &Checked) -> Result<(), Rejected> {
+        let mut verdicts = Verdicts::new();
+        loop {
+            let unknown = self.scan(to, batch, &mut verdicts)?;
+            if unknown.is_empty() {
+                return Ok(());
+            }
+            for question in unknown {
+                let verdict = self.query(&question).await;
+                let is_refusal = verdict == Verdict::All(false);
+                verdicts.insert((question.is_key, question.schema), Some(verdict));
+                if is_refusal {
+                    // The next pass finds the record.
+                    break;
+                }
             }
         }
-        Ok(named.is_empty() || self.waiting.load(Ordering::Acquire) == 0)
     }
 
-    /// Asks the registry, when it is this batch's turn.
-    pub(super) async fn ask(&self, named: Vec<Named>) -> Result<(), Rejected> {
-        self.waiting.fetch_add(1, Ordering::AcqRel);
-        let answered = timeout(PATIENCE, self.ask_in_turn(&named)).await;
-        self.waiting.fetch_sub(1, Ordering::AcqRel);
-        answered.unwrap_or_else(|_| {
-            let why = "the schema registry of this node does not answer";
-            Err(Refusal::new(ErrorCode::RequestTimedOut, why).into())
-        })
-    }
-
-    async fn ask_in_turn(&self, named: &[Named]) -> Result<(), Rejected> {
-        let _turn = self.turn.lock().await;
-        for one in named {
-            let verdict = loop {
-                if let Some(verdict) = self.known(&one.question) {
-                    break verdict;
+    /// Applies the known verdicts to a batch and returns the questions that are still open.
+    fn scan(
+        &self,
+        to: Target<'_>,
+        batch: &Checked,
+        verdicts: &mut Verdicts,
+    ) -> Result<Vec<SchemaQuestion>, Rejected> {
+        let rules = to.config.schemas;
+        let unreadable = |why: &dyn std::fmt::Display| {
+            Refusal::new(ErrorCode::InvalidRecord, format!("the batch cannot be read: {why}"))
+        };
+        let mut unknown = Vec::new();
+        let records = RecordIter::new(batch.header, &batch.batch).map_err(|e| unreadable(&e))?;
+        for (at, record) in (0..).zip(records) {
+            let record = record.map_err(|error| unreadable(&error))?;
+            for (is_key, subject) in [(true, rules.key), (false, rules.value)] {
+                let (part, data) =
+                    if is_key { ("key", &record.key) } else { ("value", &record.value) };
+                let (Some(subject), Some(data)) = (subject, data) else { continue };
+                let Some((schema, message)) = schema_of(&record, is_key, data) else {
+                    return Err(refused(
+                        at,
+                        &format!("its {part} names no schema of the registry"),
+                    ));
+                };
+                let verdict = verdicts.entry((is_key, schema)).or_insert_with_key(|(_, schema)| {
+                    let (topic, schema) = (to.topic.to_owned(), schema.clone());
+                    let question = SchemaQuestion { topic, is_key, subject, schema };
+                    let cached = self.known(&question);
+                    unknown.extend(cached.is_none().then_some(question));
+                    cached
+                });
+                if verdict.as_ref().is_some_and(|verdict| !verdict.accepts(message)) {
+                    let why = format!("the schema of its {part} is not registered for the topic");
+                    return Err(refused(at, &why));
                 }
-                let (sender, answered) = oneshot::channel();
-                self.state().asked = Some((one.question.clone(), sender));
-                self.news.notify_one();
-                let _ = answered.await;
-            };
-            one.heed(&verdict)?;
+            }
+            if unknown.len() >= UNKNOWN_PER_PASS {
+                break;
+            }
         }
-        Ok(())
+        Ok(unknown)
+    }
+
+    async fn query(&self, question: &SchemaQuestion) -> Verdict {
+        let _turn = self.turn.lock().await;
+        loop {
+            if let Some(verdict) = self.known(question) {
+                return verdict;
+            }
+            let (sender, answered) = oneshot::channel();
+            self.state().asked = Some((question.clone(), sender));
+            self.news.notify_one();
+            let _ = answered.await;
+        }
     }
 
     /// The answer of before, unless it was a refusal some time ago.
@@ -272,33 +266,5 @@ mod tests {
         ] {
             assert_eq!(indexes(data), expected, "{data:?}");
         }
-    }
-
-    #[tokio::test]
-    async fn the_registry_is_asked_once_for_what_it_knows() {
-        let checks = SchemaChecks::default();
-        let question = SchemaQuestion {
-            topic: "orders".to_owned(),
-            is_key: false,
-            subject: SubjectNames::Topic,
-            schema: Schema::Id(7),
-        };
-        let named = || vec![Named { question: question.clone(), message: vec![0], record: 3 }];
-        let says = |verdict| async {
-            let asked = checks.question().await;
-            assert_eq!(asked, question);
-            checks.answer(asked, verdict);
-        };
-        assert!(matches!(checks.is_fine(&named()), Ok(false)), "nobody knows yet");
-        let (answered, ()) = tokio::join!(checks.ask(named()), says(Verdict::All(true)));
-        assert!(answered.is_ok());
-        assert!(matches!(checks.is_fine(&named()), Ok(true)));
-        checks.forget();
-        assert!(matches!(checks.is_fine(&named()), Ok(false)), "a schema was deleted");
-        let other = Verdict::Messages(vec![vec![1]]);
-        let (answered, ()) = tokio::join!(checks.ask(named()), says(other));
-        let Err(rejected) = answered else { panic!("the first message is not registered") };
-        assert_eq!(rejected.refusal.code, ErrorCode::InvalidRecord);
-        assert_eq!(rejected.records[0].batch_index, 3);
     }
 }

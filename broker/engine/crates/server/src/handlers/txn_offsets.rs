@@ -105,11 +105,13 @@ async fn verify(cx: &Context, request: &TxnOffsetCommitRequest) -> Result<Option
         let question = Question {
             transactional_id: request.transactional_id.clone(),
             producer,
-            topic: Str::from(CONSUMER_OFFSETS),
-            partition,
+            partitions: vec![(Str::from(CONSUMER_OFFSETS), partition)],
             add,
         };
-        txn_verify::ask(cx, &question).await.map_err(|code| told(code, add))?;
+        match txn_verify::ask(cx, &question).await[0] {
+            ErrorCode::None => {}
+            code => return Err(told(code, add)),
+        }
     }
     Ok(Some(guard))
 }

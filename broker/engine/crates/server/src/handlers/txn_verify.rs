@@ -19,49 +19,48 @@ const VERSION: i16 = 5;
 const PATIENCE: Duration = Duration::from_secs(1);
 const PAUSE: Duration = Duration::from_millis(10);
 
-/// A partition in which a transaction is about to begin.
+/// Partitions in which a transaction is about to begin.
 pub(super) struct Question {
     pub transactional_id: Str,
     pub producer: Producer,
-    pub topic: Str,
-    pub partition: i32,
-    /// Add it; else it must have been added.
+    pub partitions: Vec<(Str, i32)>,
+    /// Add them; otherwise they must have been added.
     pub add: bool,
 }
 
-/// The coordinator's word.
-///
-/// # Errors
-/// Its refusal, or why it cannot be asked.
-pub(super) async fn ask(cx: &Context, question: &Question) -> Result<(), ErrorCode> {
+/// Returns the coordinator's error code for each partition, in the order of the question.
+pub(super) async fn ask(cx: &Context, question: &Question) -> Vec<ErrorCode> {
     let until = Instant::now() + PATIENCE;
     loop {
-        let outcome = ask_once(cx, question).await;
-        match outcome {
-            Err(
+        let codes = ask_once(cx, question).await;
+        let codes = codes.unwrap_or_else(|code| vec![code; question.partitions.len()]);
+        // These errors apply to the whole transaction.
+        match codes.first() {
+            Some(
                 ErrorCode::ConcurrentTransactions
                 | ErrorCode::NotCoordinator
                 | ErrorCode::CoordinatorLoadInProgress
                 | ErrorCode::CoordinatorNotAvailable,
             ) if Instant::now() < until => tokio::time::sleep(PAUSE).await,
-            other => return other,
+            _ => return codes,
         }
     }
 }
 
-async fn ask_once(cx: &Context, question: &Question) -> Result<(), ErrorCode> {
+async fn ask_once(cx: &Context, question: &Question) -> Result<Vec<ErrorCode>, ErrorCode> {
     let id = &question.transactional_id;
     let node = cx.broker.transactions.find(id).await?;
+    let topic = |run: &[(Str, i32)]| AddPartitionsToTxnTopic {
+        name: run[0].0.clone(),
+        partitions: run.iter().map(|(_, index)| *index).collect(),
+    };
     let request = AddPartitionsToTxnRequest {
         transactions: vec![AddPartitionsToTxnTransaction {
             transactional_id: id.clone(),
             producer_id: question.producer.id,
             producer_epoch: question.producer.epoch,
             verify_only: !question.add,
-            topics: vec![AddPartitionsToTxnTopic {
-                name: question.topic.clone(),
-                partitions: vec![question.partition],
-            }],
+            topics: question.partitions.chunk_by(|a, b| a.0 == b.0).map(topic).collect(),
         }],
         ..Default::default()
     };
@@ -70,11 +69,10 @@ async fn ask_once(cx: &Context, question: &Question) -> Result<(), ErrorCode> {
         tracing::debug!(transactional_id = %id, %error, "a transaction cannot be verified");
         ErrorCode::CoordinatorNotAvailable
     })?;
-    let result = response.results_by_transaction.first().and_then(|r| r.topic_results.first());
-    let code = result.and_then(|topic| topic.results_by_partition.first());
-    let code = code.map_or(response.error_code, |partition| partition.partition_error_code);
-    match ErrorCode::try_from(code).unwrap_or(ErrorCode::UnknownServerError) {
-        ErrorCode::None => Ok(()),
-        error => Err(error),
-    }
+    let topics = response.results_by_transaction.iter().flat_map(|result| &result.topic_results);
+    let codes: Vec<ErrorCode> = topics
+        .flat_map(|topic| &topic.results_by_partition)
+        .flat_map(|partition| ErrorCode::try_from(partition.partition_error_code))
+        .collect();
+    (codes.len() == question.partitions.len()).then_some(codes).ok_or(ErrorCode::UnknownServerError)
 }
