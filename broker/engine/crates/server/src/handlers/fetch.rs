@@ -104,11 +104,12 @@ pub(crate) async fn fetch(cx: Context, mut request: FetchRequest) -> Reply {
     let anywhere = cx.version >= FOLLOWERS_FROM || request.replica_id == lookup::COMPARES_REPLICAS;
     let look_up = |topic| look_up(&cx, &image, topic, &request.rack_id, anywhere);
     let topics: Vec<WantedTopic> = asked.into_iter().map(look_up).collect();
+    let fetchable = topics.iter().any(|topic| topic.partitions.iter().any(|p| p.group.is_some()));
     // made when there is something to wait for: most fetches of a busy consumer never wait
     let mut watches: Option<Watches> = None;
     loop {
         let closing = *cx.session.peer.closing.borrow();
-        let timed_out = topics.is_empty() || closing || Instant::now() >= until;
+        let timed_out = !fetchable || closing || Instant::now() >= until;
         // what changes from here on ends the wait below
         watches.iter_mut().flatten().for_each(|watch| {
             watch.borrow_and_update();
@@ -229,7 +230,10 @@ async fn changed(cx: &Context, watches: &mut [watch::Receiver<Offsets>]) {
 /// Whether any partition has something to say: records, or an error.
 fn is_ready(topics: &[WantedTopic], isolation: Isolation) -> bool {
     topics.iter().flat_map(|topic| &topic.partitions).any(|wanted| {
-        let Ok(handle) = &wanted.state else { return true };
+        let handle = match &wanted.state {
+            Ok(handle) => handle,
+            Err(error) => return !lookup::is_unfetchable(error.code()),
+        };
         let offsets = handle.offsets();
         wanted.nearer.is_some()
             || check_position(&offsets, &wanted.ask, wanted.served_by_a_follower()).is_err()
@@ -276,7 +280,7 @@ async fn pass(
     for topic in topics {
         let mut partitions = Vec::with_capacity(topic.partitions.len());
         for wanted in &topic.partitions {
-            let most = bytes(wanted.ask.partition_max_bytes);
+            let most = wanted.group.map_or(0, |_| bytes(wanted.ask.partition_max_bytes));
             let room = most.min(limits.bytes_left);
             let (data, is_full) = read_partition(cx, wanted, room, &mut limits)
                 .await
@@ -400,11 +404,11 @@ fn refuse(
     }
 }
 
-/// An error, a diverging log or another place to read is answered at once.
+/// A replica's error, a diverging log or another place to read is answered at once.
 fn has_error(response: &FetchResponse) -> bool {
     let partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
     partitions.into_iter().any(|data| {
-        data.error_code != 0
+        (data.error_code != 0 && !lookup::is_unfetchable(data.error_code))
             || data.diverging_epoch.end_offset >= 0
             || data.preferred_read_replica >= 0
     })

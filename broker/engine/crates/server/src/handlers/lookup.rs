@@ -98,3 +98,15 @@ impl Hints {
         self.nodes.iter().filter_map(address).collect()
     }
 }
+
+/// Whether a fetch that gets this error for one partition still waits for its others, as in Apache
+/// Kafka. Clients keep requesting such a partition, so an immediate response would make them spin.
+pub(super) fn is_unfetchable(error_code: i16) -> bool {
+    [
+        ErrorCode::UnknownTopicOrPartition,
+        ErrorCode::UnknownTopicId,
+        ErrorCode::TopicAuthorizationFailed,
+    ]
+    .iter()
+    .any(|error| error.code() == error_code)
+}

@@ -328,7 +328,8 @@ async fn fetch(
             share.settle(used);
         }
         let over = Instant::now() >= until || *cx.session.peer.closing.borrow();
-        let news = !answer.taken.is_empty() || !answer.failed.is_empty();
+        let urgent = |error: &ErrorCode| ready.is_empty() || !lookup::is_unfetchable(error.code());
+        let news = !answer.taken.is_empty() || answer.failed.values().any(urgent);
         if over || news || !answer.codes.is_empty() {
             return cx.reply(&answer.response(cx, caller), share);
         }
