@@ -369,6 +369,14 @@ class TransferResult(Answer):
     leader_id: int
 
 
+class InternalTopicBelowTarget(Answer):
+    """An internal topic with fewer replicas than its configuration and the cluster allow."""
+
+    topic: str
+    replication_factor: int
+    target_replication_factor: int
+
+
 class NodeTrouble(Answer):
     """A node that lives and does not do all that it should."""
 
@@ -388,6 +396,9 @@ class HealthOverview(Answer):
     nodes_in_maintenance: list[int]
     nodes_with_wrong_clock: list[int] = Field(
         description="Most others' clocks contradict theirs, so they delete nothing by age."
+    )
+    internal_topics_below_target: list[InternalTopicBelowTarget] = Field(
+        default=[], description="A warning that does not affect `is_healthy`."
     )
     leaderless_count: int
     leaderless_partitions: list[str]

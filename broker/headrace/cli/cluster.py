@@ -26,6 +26,10 @@ app = typer.Typer(
     rich_markup_mode=None,
 )
 WATCH_INTERVAL_S = 1.0
+BELOW_TARGET = (
+    "{topic} has replication factor {replication_factor}, below its target of "
+    "{target_replication_factor}; if this persists, run: headrace cluster rebalance"
+)
 moves.register(app)
 
 
@@ -209,6 +213,10 @@ def _health_text(overview: dict[str, Any]) -> str:
             ("nodes with a wrong clock", overview.get("nodes_with_wrong_clock", [])),
             ("leaderless partitions", some("leaderless")),
             ("under-replicated partitions", some("under_replicated")),
+            *(
+                ("warning", BELOW_TARGET.format_map(topic))
+                for topic in overview.get("internal_topics_below_target", [])
+            ),
             *(("security", alert) for alert in overview.get("security_alerts", [])),
         ]
     )

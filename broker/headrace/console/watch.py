@@ -84,6 +84,16 @@ def problems(health: dict[str, Any]) -> Iterator[Problem]:
             "Nodes that have just started catch up by themselves. Stop no node meanwhile.",
             "/topics?only=not_well",
         )
+    for topic in health["internal_topics_below_target"]:
+        yield Problem(
+            f"replication-{topic['topic']}",
+            f"{topic['topic']} has replication factor {topic['replication_factor']}, "
+            f"below its target of {topic['target_replication_factor']}",
+            "A node failure can make this internal topic unavailable.",
+            "Replicas are added automatically. If this persists, run: headrace cluster rebalance",
+            f"/topics/{topic['topic']}",
+            is_bad=False,
+        )
     if nodes := health["nodes_with_wrong_clock"]:
         yield Problem(
             "clock",

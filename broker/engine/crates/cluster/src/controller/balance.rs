@@ -14,6 +14,7 @@ use std::sync::Arc;
 use serde::Deserialize;
 
 use super::command::Reassignment;
+use super::internal_topics;
 use crate::image::{Image, NodeId, NodeInfo, RaftGroupId};
 
 /// What a partition costs each node that holds it.
@@ -111,6 +112,33 @@ pub fn plan(facts: &Facts<'_>, room: usize, even: bool) -> Vec<Reassignment> {
         plan.part_racks();
         plan.even_out();
         plan.even_leaders();
+    }
+    plan.changes()
+}
+
+/// Reassignments that adapt internal topics to the size of the cluster, at most `room` of them.
+/// Partitions that an operator has assigned never grow.
+pub fn plan_internal_topics(facts: &Facts<'_>, room: usize) -> Vec<Reassignment> {
+    let image = facts.image;
+    let remaining = internal_topics::remaining_nodes(image);
+    let mut plan = Plan::new(facts, room);
+    let available = plan.sides.iter().filter(|side| side.may_take).count();
+    let mut movable = std::mem::take(&mut plan.movable);
+    for (topic, target) in internal_topics::targets(image) {
+        (plan.movable, movable) = movable.into_iter().partition(|p| *p.topic == *topic.name);
+        let too_wide = plan.movable.iter().filter(|p| p.replicas.len() > remaining);
+        for partition in too_wide.take(plan.room) {
+            let mut replicas = partition.replicas.clone();
+            replicas.sort_by_key(|&id| image.node(id).is_none_or(|node| node.leaving));
+            replicas.truncate(remaining);
+            plan.moves.insert((partition.topic, partition.partition), replicas);
+            plan.room -= 1;
+        }
+        // Stopping at two replicas out of three would only add a node that must not fail.
+        if available >= target {
+            plan.movable.retain(|p| !p.by_hand && p.replicas.len() < target);
+            plan.copy(&topic.name, target);
+        }
     }
     plan.changes()
 }

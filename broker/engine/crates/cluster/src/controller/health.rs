@@ -5,6 +5,7 @@
 
 use serde::Serialize;
 
+use super::internal_topics::{self, BelowTarget};
 use crate::image::{Image, NodeId, Partition, RaftGroupId, Topic, CONTROLLER_GROUP};
 
 /// How the controller's group is called in lists.
@@ -180,6 +181,8 @@ pub struct Overview {
     pub under_replicated_count: usize,
     /// The first of them.
     pub under_replicated_partitions: Vec<String>,
+    /// A warning that does not affect `is_healthy`.
+    pub internal_topics_below_target: Vec<BelowTarget>,
     /// Partitions in all.
     pub partitions: usize,
 }
@@ -229,6 +232,7 @@ pub fn overview(view: &impl View, limit: usize) -> Overview {
         leaderless_partitions: leaderless.names,
         under_replicated_count: under.count,
         under_replicated_partitions: under.names,
+        internal_topics_below_target: internal_topics::below_target(image),
         partitions: image.groups().len(),
     }
 }

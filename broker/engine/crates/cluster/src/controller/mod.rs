@@ -10,6 +10,7 @@ pub mod command;
 mod configs;
 pub mod error;
 pub mod health;
+pub mod internal_topics;
 pub mod lanes;
 pub mod lists;
 pub mod names;

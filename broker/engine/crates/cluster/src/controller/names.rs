@@ -20,6 +20,16 @@ pub const SCHEMAS: &str = "_schemas";
 pub const TRANSFORMS: &str = "_headrace_transforms";
 /// What data transforms say, under the name at which Redpanda's tools look for it.
 pub const TRANSFORM_LOGS: &str = "_redpanda.transform_logs";
+/// Every topic that nodes create for their own use.
+pub const MADE_BY_NODES: [&str; 7] = [
+    CONSUMER_OFFSETS,
+    TRANSACTION_STATE,
+    SHARE_GROUP_STATE,
+    AUDIT_LOG,
+    SCHEMAS,
+    TRANSFORMS,
+    TRANSFORM_LOGS,
+];
 /// What Kafka calls the controller's log: nobody may create a topic of that name.
 const CLUSTER_METADATA: &str = "__cluster_metadata";
 
@@ -30,7 +40,7 @@ pub fn is_internal(name: &str) -> bool {
 
 /// Whether nodes have made a topic for themselves, if only as an ordinary one.
 pub fn is_made_by_nodes(name: &str) -> bool {
-    is_internal(name) || matches!(name, AUDIT_LOG | SCHEMAS | TRANSFORMS | TRANSFORM_LOGS)
+    MADE_BY_NODES.contains(&name)
 }
 
 /// Checks properties that a topic of this name may not have.

@@ -7,7 +7,7 @@ use uuid::Uuid;
 use super::command::{ControllerReply, NodeRegistration};
 use super::error::{refuse, ControllerError, ErrorCode};
 use super::properties::Overrides;
-use super::State;
+use super::{internal_topics, names, State};
 use crate::image::{NodeId, NodeInfo, Topic};
 
 type Outcome = Result<ControllerReply, ControllerError>;
@@ -146,7 +146,9 @@ impl State {
     fn check_room_without(&self, id: NodeId) -> Result<(), ControllerError> {
         let staying = self.image.nodes().filter(|n| n.id != id && !n.leaving).count();
         let factor = |t: &Arc<Topic>| t.partitions.iter().map(|p| p.target().len()).max();
-        let widest = self.image.topics().max_by_key(|t| factor(t));
+        let resized = self.image.feature_level >= internal_topics::SINCE_LEVEL;
+        let fixed = self.image.topics().filter(|t| !(resized && names::is_made_by_nodes(&t.name)));
+        let widest = fixed.max_by_key(|t| factor(t));
         match widest.map(|t| (t, factor(t).unwrap_or(0))) {
             Some((topic, factor)) if factor > staying => refuse(
                 ErrorCode::POLICY_VIOLATION,

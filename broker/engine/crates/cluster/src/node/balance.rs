@@ -14,10 +14,10 @@ use tokio::time::Instant;
 
 use super::controller;
 use super::inner::Inner;
-use crate::controller::balance::{plan, plan_for, Aim, Facts, Size};
+use crate::controller::balance::{plan, plan_for, plan_internal_topics, Aim, Facts, Size};
 use crate::controller::command::Reassignment;
 use crate::controller::lists::Weight;
-use crate::controller::ControllerCommand;
+use crate::controller::{internal_topics, ControllerCommand};
 use crate::image::{Image, NodeId, Partition, RaftGroupId, CONTROLLER_GROUP};
 use crate::rpc::hello::Purpose;
 use crate::rpc::messages::{Request, Response};
@@ -209,6 +209,9 @@ pub(crate) async fn run(inner: Arc<Inner>) {
             }
             continue;
         }
+        if resize_internal_topics(&inner, &image, &sizes).await {
+            continue;
+        }
         let even = calm.note(is_calm(&inner, &image)) && image.cluster().partition_balancer;
         if even || image.nodes().any(|node| node.leaving) {
             sizes.refresh(&inner, &image, SIZES_EVERY).await;
@@ -237,6 +240,28 @@ fn is_calm(inner: &Inner, image: &Image) -> bool {
             !node.maintenance && inner.is_alive(node.id) && inner.trouble_of(node.id).is_none()
         })
         && image.partitions().all(in_sync)
+}
+
+/// Returns whether reassignments were started. Durability depends on this, so it runs even if the
+/// balancer is disabled.
+async fn resize_internal_topics(inner: &Arc<Inner>, image: &Image, sizes: &Sizes) -> bool {
+    let shrinks = image.nodes().any(|node| node.leaving);
+    let grows = image.permit().is_none() && !internal_topics::below_target(image).is_empty();
+    if image.feature_level() < internal_topics::SINCE_LEVEL || !(shrinks || grows) {
+        return false;
+    }
+    let changes =
+        with_facts(inner, image, sizes, true, |facts| plan_internal_topics(facts, room(image)));
+    if changes.is_empty() {
+        return false;
+    }
+    let (partitions, allow_factor_change, automatic) = (changes.len(), true, true);
+    let command = ControllerCommand::AlterReassignments { changes, allow_factor_change, automatic };
+    match controller::request(inner, command).await {
+        Ok(_) => tracing::info!(partitions, "changing the replication factor of internal topics"),
+        Err(error) => tracing::debug!(%error, "internal topics were not reassigned; retrying"),
+    }
+    true
 }
 
 async fn move_some(inner: &Arc<Inner>, image: &Image, sizes: &Sizes, even: bool) {
@@ -282,7 +307,10 @@ pub(super) fn propose(inner: &Inner, sizes: &Sizes, aim: &Aim, room: usize) -> V
 }
 
 fn next_changes(inner: &Inner, image: &Image, sizes: &Sizes, even: bool) -> Vec<Reassignment> {
-    let moving = image.partitions().filter(|p| p.is_moving());
-    let room = MAX_MOVING.saturating_sub(moving.count());
-    with_facts(inner, image, sizes, true, |facts| plan(facts, room, even))
+    with_facts(inner, image, sizes, true, |facts| plan(facts, room(image), even))
+}
+
+/// How many more reassignments may start.
+fn room(image: &Image) -> usize {
+    MAX_MOVING.saturating_sub(image.partitions().filter(|p| p.is_moving()).count())
 }

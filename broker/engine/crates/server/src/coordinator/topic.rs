@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use headrace_cluster::controller::command::{NewTopic, TopicResult};
+use headrace_cluster::controller::internal_topics::DEFAULT_REPLICATION_FACTOR;
 use headrace_cluster::controller::names::{
     AUDIT_LOG, SCHEMAS, SHARE_GROUP_STATE, TRANSACTION_STATE, TRANSFORMS, TRANSFORM_LOGS,
 };
@@ -20,8 +21,6 @@ use super::Shared;
 /// How long one FindCoordinator waits for a partition to get its first leader.
 const LEADER_WAIT: Duration = Duration::from_millis(1_500);
 const LEADER_POLL: Duration = Duration::from_millis(25);
-/// As many as there are nodes, up to here.
-const REPLICAS: i16 = 3;
 /// A week, unless the topic gets another `retention.ms`.
 const EVENTS_KEPT_MS: &str = "604800000";
 
@@ -114,7 +113,7 @@ fn creation(node: &Node, env: &Env, name: &str) -> ControllerCommand {
     }
     if matches!(name, SCHEMAS | TRANSFORMS) {
         topic.partitions = 1;
-        topic.replication_factor = image.factor_upto(REPLICAS);
+        topic.replication_factor = image.factor_upto(DEFAULT_REPLICATION_FACTOR);
         topic.configs = vec![config("cleanup.policy", "compact")];
         return made(node, &image, topic);
     }

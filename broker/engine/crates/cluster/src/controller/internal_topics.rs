@@ -1,0 +1,55 @@
+//! The replication factor of the topics that nodes create follows the size of the cluster, up to
+//! the configured one.
+
+use serde::Serialize;
+
+use super::names::{self, CONSUMER_OFFSETS, SHARE_GROUP_STATE, TRANSACTION_STATE};
+use crate::image::{Image, Topic};
+
+/// For internal topics that have no property of their own.
+pub const DEFAULT_REPLICATION_FACTOR: i16 = 3;
+/// The feature level from which internal topics are resized.
+pub(crate) const SINCE_LEVEL: i32 = 3;
+
+/// An internal topic with fewer replicas than the cluster allows.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct BelowTarget {
+    /// The topic's name.
+    pub topic: String,
+    /// The lowest of its partitions, without replicas that are still being added.
+    pub replication_factor: usize,
+    /// The configured one, or the number of nodes if that is lower.
+    pub target_replication_factor: usize,
+}
+
+/// The number of nodes that are not being decommissioned.
+pub(super) fn remaining_nodes(image: &Image) -> usize {
+    image.nodes().filter(|node| !node.leaving).count()
+}
+
+/// The existing internal topics with their target replication factors.
+pub(super) fn targets(image: &Image) -> impl Iterator<Item = (&Topic, usize)> {
+    names::MADE_BY_NODES.into_iter().filter_map(|name| {
+        let configured = match name {
+            CONSUMER_OFFSETS => image.cluster().offsets_topic_replication_factor,
+            TRANSACTION_STATE => image.cluster().transaction_topic_replication_factor,
+            SHARE_GROUP_STATE => image.cluster().share_topic_replication_factor,
+            _ => DEFAULT_REPLICATION_FACTOR,
+        };
+        let target = usize::from(configured.unsigned_abs()).min(remaining_nodes(image));
+        Some((&**image.topic(name)?, target))
+    })
+}
+
+/// The internal topics that have not reached their target.
+pub fn below_target(image: &Image) -> Vec<BelowTarget> {
+    let below = |(topic, target): (&Topic, usize)| {
+        let factors = topic.partitions.iter().map(|p| p.replicas.len() - p.adding.len());
+        Some(BelowTarget {
+            replication_factor: factors.min().filter(|&factor| factor < target)?,
+            topic: topic.name.to_string(),
+            target_replication_factor: target,
+        })
+    };
+    targets(image).filter_map(below).collect()
+}
