@@ -215,6 +215,7 @@ class DevCluster:
             "console": own(node.ports.console),
             "data_transforms_enabled": True,
             "developer_mode": True,
+            "auto_create_topics_enable": True,
             "shards": 2,
             "journal_bytes": 16 * MIB,
             "offsets_topic_num_partitions": 8,

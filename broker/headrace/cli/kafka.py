@@ -80,7 +80,8 @@ class Session:
         from confluent_kafka.admin import AdminClient
 
         if self._admin is None:
-            self._admin = AdminClient(self.conf())
+            # Describing a misspelled topic must not create it.
+            self._admin = AdminClient(self.conf() | {"allow.auto.create.topics": False})
         return self._admin
 
     def producer(self, **conf: Any) -> "Producer":
