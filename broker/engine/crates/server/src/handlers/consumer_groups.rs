@@ -12,7 +12,7 @@ use headrace_wire::messages::{
 use headrace_wire::{ErrorCode, Str};
 use uuid::Uuid;
 
-use super::group_kinds::refuse_share;
+use super::group_kinds::exclude_share;
 use super::groups::{may_see_topics, split};
 use super::lookup;
 use crate::access::{Operation, Resource};
@@ -30,14 +30,14 @@ pub(crate) async fn heartbeat(
         let error_code = cx.code(error);
         return ConsumerGroupHeartbeatResponse { error_code, ..Default::default() };
     }
-    if request.member_epoch == 0 {
-        if let Err(refusal) = refuse_share(&cx, &request.group_id, "consumer").await {
-            return ConsumerGroupHeartbeatResponse {
-                error_code: cx.code(refusal.code),
-                error_message: refusal.text(),
-                ..Default::default()
-            };
-        }
+    let reservation =
+        exclude_share(&cx, &request.group_id, "consumer", request.member_epoch == 0).await;
+    if let Err(refusal) = &reservation {
+        return ConsumerGroupHeartbeatResponse {
+            error_code: cx.code(refusal.code),
+            error_message: refusal.text(),
+            ..Default::default()
+        };
     }
     let caller = Caller { topic_filter: cx.session.topic_filter(), ..cx.caller() };
     let response = cx.broker.coordinators.consumer_group_heartbeat(caller, request).await;

@@ -6,43 +6,73 @@ use headrace_wire::messages::{
 use headrace_wire::{ErrorCode, Str};
 
 use crate::context::{Context, Refusal};
+use crate::share::reservations::{GroupHost, Reservation};
 
 /// The state of a group that does not exist.
 const DEAD: &str = "Dead";
 
-/// Whether there is a share group of that name. Who does not coordinate it does not know.
-pub(super) async fn is_share(cx: &Context, group: &str) -> bool {
-    match cx.broker.shares.groups_of(group).await {
-        Ok(hosted) => hosted.look(|groups| groups.contains(group)),
-        Err(_) => false,
+/// Keeps `group` from becoming a share group while a request that `may_create` it is in progress.
+///
+/// # Errors
+/// `GROUP_ID_NOT_FOUND` if it is a share group, or a retriable coordinator error.
+pub(super) async fn exclude_share<'c>(
+    cx: &'c Context,
+    group: &str,
+    group_type: &str,
+    may_create: bool,
+) -> Result<Option<Reservation<'c>>, Refusal> {
+    if !may_create {
+        return Ok(None);
+    }
+    let shares = &cx.broker.shares;
+    let reservation = shares.reservations.reserve(group, GroupHost::Coordinator)?;
+    match shares.groups_of(group).await?.look(|groups| groups.contains(group)) {
+        true => Err(wrong_type(group, group_type)),
+        false => Ok(Some(reservation)),
     }
 }
 
-/// Refuses who would make a group of another kind out of a share group.
-pub(super) async fn refuse_share(cx: &Context, group: &str, kind: &str) -> Result<(), Refusal> {
-    if is_share(cx, group).await {
-        let why = format!("Group {group} is not a {kind} group.");
-        return Err(Refusal::new(ErrorCode::GroupIdNotFound, why));
+/// Reserves `group` for a new share group.
+///
+/// # Errors
+/// `GROUP_ID_NOT_FOUND` if it is a group of another type, or a retriable coordinator error.
+pub(super) async fn reserve_for_share<'c>(
+    cx: &'c Context,
+    group: &Str,
+) -> Result<Reservation<'c>, Refusal> {
+    // Checked first as well, so that a misconfigured client does not disturb an existing group.
+    check_unused(cx, group).await?;
+    let reservation = cx.broker.shares.reservations.reserve(group, GroupHost::Share)?;
+    check_unused(cx, group).await?;
+    Ok(reservation)
+}
+
+async fn check_unused(cx: &Context, group: &Str) -> Result<(), Refusal> {
+    let coordinators = &cx.broker.coordinators;
+    let ids = || vec![group.clone()];
+    let request = DescribeGroupsRequest { groups: ids(), ..Default::default() };
+    let classic = coordinators.describe_groups(cx.caller(), request).await.groups;
+    let request = ConsumerGroupDescribeRequest { group_ids: ids(), ..Default::default() };
+    let consumer = coordinators.consumer_group_describe(cx.caller(), request).await.groups;
+    let request = StreamsGroupDescribeRequest { group_ids: ids(), ..Default::default() };
+    let streams = coordinators.streams_group_describe(cx.caller(), request).await.groups;
+    let codes = classic
+        .iter()
+        .filter(|group| group.error_code != 0 || group.group_state != *DEAD)
+        .map(|group| group.error_code)
+        .chain(consumer.iter().map(|group| group.error_code))
+        .chain(streams.iter().map(|group| group.error_code));
+    for code in codes {
+        match ErrorCode::try_from(code).unwrap_or(ErrorCode::UnknownServerError) {
+            ErrorCode::None => return Err(wrong_type(group, "share")),
+            ErrorCode::GroupIdNotFound | ErrorCode::InvalidGroupId => {}
+            // A coordinator that is loading does not know yet.
+            error => return Err(error.into()),
+        }
     }
     Ok(())
 }
 
-/// Whether there is a group of that name that is no share group.
-pub(super) async fn is_other_than_share(cx: &Context, group: &Str) -> bool {
-    let coordinators = &cx.broker.coordinators;
-    let request = DescribeGroupsRequest { groups: vec![group.clone()], ..Default::default() };
-    let classic = coordinators.describe_groups(cx.caller(), request).await;
-    if classic.groups.iter().any(|group| group.error_code == 0 && group.group_state != *DEAD) {
-        return true;
-    }
-    let group_ids = vec![group.clone()];
-    let request = ConsumerGroupDescribeRequest { group_ids, ..Default::default() };
-    let consumers = coordinators.consumer_group_describe(cx.caller(), request).await;
-    if consumers.groups.iter().any(|group| group.error_code == 0) {
-        return true;
-    }
-    let group_ids = vec![group.clone()];
-    let request = StreamsGroupDescribeRequest { group_ids, ..Default::default() };
-    let streams = coordinators.streams_group_describe(cx.caller(), request).await;
-    streams.groups.iter().any(|group| group.error_code == 0)
+fn wrong_type(group: &str, group_type: &str) -> Refusal {
+    Refusal::new(ErrorCode::GroupIdNotFound, format!("Group {group} is not a {group_type} group."))
 }

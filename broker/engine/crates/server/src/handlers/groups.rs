@@ -16,7 +16,7 @@ use headrace_wire::messages::{
 };
 use headrace_wire::{ErrorCode, Str};
 
-use super::group_kinds::is_share;
+use super::group_kinds::exclude_share;
 use super::share_groups;
 use crate::access::{Operation, Resource};
 use crate::context::{Context, Refusal};
@@ -151,14 +151,17 @@ pub(crate) async fn sync_group(cx: Context, request: SyncGroupRequest) -> SyncGr
 
 pub(crate) async fn join_group(cx: Context, request: JoinGroupRequest) -> JoinGroupResponse {
     let allowed = cx.authorize(Operation::Read, Resource::Group(&request.group_id));
-    let refused = match allowed {
-        // who has a member id has been here before
-        Ok(()) if request.member_id.is_empty() && is_share(&cx, &request.group_id).await => {
-            Err(ErrorCode::InconsistentGroupProtocol)
+    let reservation = match allowed {
+        Ok(()) => {
+            exclude_share(&cx, &request.group_id, "classic", request.member_id.is_empty()).await
         }
-        allowed => allowed,
+        Err(error) => Err(error.into()),
     };
-    if let Err(error) = refused {
+    if let Err(refusal) = &reservation {
+        let error = match refusal.code {
+            ErrorCode::GroupIdNotFound => ErrorCode::InconsistentGroupProtocol,
+            error => error,
+        };
         return JoinGroupResponse {
             error_code: cx.code(error),
             generation_id: -1,
@@ -176,6 +179,9 @@ pub(crate) async fn offset_commit(
     mut request: OffsetCommitRequest,
 ) -> OffsetCommitResponse {
     let image = cx.image();
+    // A commit from outside a generation creates its group.
+    let standalone = request.generation_id_or_member_epoch < 0;
+    let reservation = exclude_share(&cx, &request.group_id, "consumer", standalone).await;
     let refusal = |topic: &OffsetCommitRequestTopic| {
         let name = match topic.name.is_empty() {
             // the coordinator refuses an id that nobody knows
@@ -185,7 +191,7 @@ pub(crate) async fn offset_commit(
         let group = cx.authorize(Operation::Read, Resource::Group(&request.group_id));
         let topic =
             |()| name.map_or(Ok(()), |name| cx.authorize(Operation::Read, Resource::Topic(name)));
-        group.and_then(topic).err()
+        group.and_then(topic).err().or(reservation.as_ref().err().map(|refusal| refusal.code))
     };
     let mut refused = Vec::new();
     let mut allowed = Vec::with_capacity(request.topics.len());

@@ -23,7 +23,7 @@ use headrace_wire::messages::{
 use headrace_wire::{ErrorCode, Str};
 use uuid::Uuid;
 
-use super::group_kinds::is_other_than_share;
+use super::group_kinds::reserve_for_share;
 use super::groups::may_see_topics;
 use super::lookup;
 use crate::access::{Operation, Resource};
@@ -62,10 +62,10 @@ async fn heartbeat(
     let shares = &cx.broker.shares;
     let hosted = shares.groups_of(&group).await?;
     let is_new = !hosted.look(|groups| groups.contains(&group));
-    if request.member_epoch == JOINS && is_new && is_other_than_share(cx, &request.group_id).await {
-        let why = format!("Group {group} is not a share group.");
-        return Err(Refusal::new(ErrorCode::GroupIdNotFound, why));
-    }
+    let _reservation = match request.member_epoch == JOINS && is_new {
+        true => Some(reserve_for_share(cx, &request.group_id).await?),
+        false => None,
+    };
     let config = ShareConfig::of(&cx.image(), &group).group;
     let caller = cx.caller();
     let heartbeat = Heartbeat {
@@ -297,16 +297,14 @@ pub(crate) async fn alter_offsets(
     request: AlterShareGroupOffsetsRequest,
 ) -> AlterShareGroupOffsetsResponse {
     let id = request.group_id.clone();
-    let allowed = match may_alter(&cx, Operation::Read, &id).await {
+    let reservation = match may_alter(&cx, Operation::Read, &id).await {
         // As in Apache Kafka, offsets make a group that is not there, unless the name is taken.
-        Err(Refusal { code: ErrorCode::GroupIdNotFound, .. })
-            if !is_other_than_share(&cx, &id).await =>
-        {
-            Ok(())
+        Err(Refusal { code: ErrorCode::GroupIdNotFound, .. }) => {
+            reserve_for_share(&cx, &id).await.map(Some)
         }
-        known => known,
+        known => known.map(|()| None),
     };
-    if let Err(refusal) = allowed {
+    if let Err(refusal) = &reservation {
         return AlterShareGroupOffsetsResponse {
             error_code: cx.code(refusal.code),
             error_message: refusal.text(),

@@ -13,7 +13,7 @@ use headrace_wire::messages::{
 };
 use headrace_wire::{ErrorCode, Str};
 
-use super::group_kinds::refuse_share;
+use super::group_kinds::exclude_share;
 use super::groups::{may_see_topics, split};
 use super::topics::{authorize_creation, create_missing};
 use crate::access::{Operation, Resource};
@@ -26,11 +26,11 @@ pub(crate) async fn heartbeat(
     cx: Context,
     request: StreamsGroupHeartbeatRequest,
 ) -> StreamsGroupHeartbeatResponse {
-    let mut checked = check(&cx, &request);
-    if checked.is_ok() && request.member_epoch == 0 {
-        checked = refuse_share(&cx, &request.group_id, "streams").await;
-    }
-    if let Err(refusal) = checked {
+    let reservation = match check(&cx, &request) {
+        Ok(()) => exclude_share(&cx, &request.group_id, "streams", request.member_epoch == 0).await,
+        Err(refusal) => Err(refusal),
+    };
+    if let Err(refusal) = &reservation {
         return StreamsGroupHeartbeatResponse {
             error_code: cx.code(refusal.code),
             error_message: refusal.text(),

@@ -9,6 +9,7 @@ use headrace_wire::messages::txn_offset_commit::{
 use headrace_wire::messages::{TxnOffsetCommitRequest, TxnOffsetCommitResponse};
 use headrace_wire::{ErrorCode, Str};
 
+use super::group_kinds::exclude_share;
 use super::lookup;
 use super::txn_verify::{self, Question};
 use crate::access::{Operation, Resource};
@@ -67,7 +68,13 @@ async fn commit(
     if request.topics.is_empty() {
         return TxnOffsetCommitResponse::default();
     }
-    let verified = match verify(cx, &request).await {
+    let reservation =
+        exclude_share(cx, &request.group_id, "consumer", request.generation_id < 0).await;
+    let verified = match &reservation {
+        Ok(_) => verify(cx, &request).await,
+        Err(refusal) => Err(refusal.code),
+    };
+    let verified = match verified {
         Ok(verified) => verified,
         Err(code) => {
             let topics = request.topics.iter().map(|topic| answer(cx, topic, code)).collect();

@@ -10,6 +10,7 @@
 mod config;
 mod hosted;
 mod led;
+pub(crate) mod reservations;
 mod states;
 mod upkeep;
 
@@ -67,6 +68,7 @@ pub(crate) struct Shares {
     disk: Arc<DiskReads>,
     led: Mutex<HashMap<StateKey, led::Slot>>,
     pub sessions: Mutex<Sessions>,
+    pub reservations: reservations::Reservations,
     /// Connections whose end is waited for.
     watched: Mutex<HashSet<u64>>,
     creating: tokio::sync::Mutex<()>,
@@ -85,6 +87,7 @@ impl Shares {
             disk,
             led: Mutex::default(),
             sessions: Mutex::new(Sessions::new(MAX_SESSIONS)),
+            reservations: Default::default(),
             watched: Mutex::default(),
             creating: tokio::sync::Mutex::new(()),
             stop: watch::channel(false).0,
