@@ -2,8 +2,10 @@
 
 mod common;
 
+use std::time::Duration;
+
 use common::proxy::Network;
-use common::{batch, Cluster};
+use common::{batch, Cluster, WAIT};
 use headrace_cluster::image::CONTROLLER_GROUP;
 use headrace_cluster::{Node, NodeConfig, RaftGroupId};
 
@@ -99,5 +101,26 @@ async fn a_partition_without_a_majority_is_leaderless_everywhere() {
             c.up().all(whole).then_some(())
         })
         .await;
+    cluster.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_request_that_timed_out_is_not_executed_when_it_arrives() {
+    let network = Network::default();
+    let mut cluster = start(&network).await;
+    let (executed, log) = std::sync::mpsc::channel();
+    cluster.node(1).on_forward(Box::new(move |request| {
+        executed.send(request.clone()).expect("the test is running");
+        Box::pin(async { Ok(request) })
+    }));
+    let caller = cluster.node(0);
+    caller.forward(1, "before".into(), WAIT).await.expect("a response");
+    network.cut(0, 1);
+    caller.forward(1, "stalled".into(), Duration::from_millis(200)).await.expect_err("times out");
+    network.heal();
+    // Lets the stalled bytes arrive first.
+    tokio::time::sleep(Duration::from_millis(200)).await;
+    caller.forward(1, "after".into(), WAIT).await.expect("a response");
+    assert_eq!(log.try_iter().collect::<Vec<_>>(), ["before", "after"]);
     cluster.stop_all().await;
 }

@@ -6,7 +6,9 @@ use std::time::Duration;
 
 use common::{batch, free_port, local, Cluster, WAIT};
 use headrace_cluster::controller::command::Reassignment;
+use headrace_cluster::controller::{internal_topics, names};
 use headrace_cluster::identity::IdentityError;
+use headrace_cluster::image::CONTROLLER_GROUP;
 use headrace_cluster::{
     Acks, AppendOptions, ControllerCommand, ControllerReply, Node, NodeConfig, PartitionError,
     StartError,
@@ -280,7 +282,7 @@ async fn reassign(cluster: &Cluster, at: usize, topic: &str, replicas: Vec<i32>)
     let change = Reassignment { topic: topic.into(), partition: 0, replicas: Some(replicas) };
     let command = ControllerCommand::AlterReassignments {
         changes: vec![change],
-        allow_factor_change: false,
+        allow_factor_change: true,
         automatic: false,
     };
     let reply = cluster.node(at).controller_request(command).await.expect("an answer");
@@ -368,5 +370,130 @@ async fn a_wiped_node_comes_back_and_gets_its_replicas_though_its_id_is_configur
     let said = guest.wait_ready(WAIT).await.expect_err("is refused").to_string();
     assert!(said.contains(&cluster.seeds[0].to_string()) && said.contains("node_id"), "{said}");
     guest.shutdown().await;
+    cluster.stop_all().await;
+}
+
+/// Starts `count` nodes that join the cluster.
+async fn grow(cluster: &mut Cluster, count: usize) {
+    for number in 0..count {
+        let guest = start(guest_config(cluster, &format!("guest-{number}")));
+        guest.wait_ready(WAIT).await.expect("joins");
+        cluster.nodes.push(Some(guest));
+    }
+}
+
+/// Removes the journals and saved states of a stopped node.
+fn lose_journals(cluster: &Cluster, at: usize) {
+    for shard in ["shard-0", "shard-1"].map(|shard| cluster.data_dir(at).join(shard)) {
+        std::fs::remove_dir_all(shard.join("journal")).expect("exists");
+        for states in ["states", "states.before"] {
+            let _ = std::fs::remove_file(shard.join(states));
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn internal_topics_follow_the_size_of_the_cluster() {
+    let mut cluster = Cluster::started(1).await;
+    let mut groups = Vec::new();
+    for topic in names::MADE_BY_NODES.into_iter().chain(["orders"]) {
+        groups.push(cluster.create_topic(0, topic, 1, 1, &[]).await[0]);
+        cluster.append(groups[groups.len() - 1], batch(topic)).await;
+    }
+    reassign(&cluster, 0, names::AUDIT_LOG, vec![0]).await;
+    let warnings = |c: &Cluster| -> Vec<String> {
+        internal_topics::below_target(&c.node(0).image())
+            .into_iter()
+            .map(|below| below.topic)
+            .collect()
+    };
+    assert!(warnings(&cluster).is_empty());
+    grow(&mut cluster, 2).await;
+    cluster
+        .until("all but the manually assigned topic", |c| {
+            (warnings(c) == [names::AUDIT_LOG]).then_some(())
+        })
+        .await;
+    cluster
+        .node(0)
+        .controller_request(ControllerCommand::ReleasePartitions)
+        .await
+        .expect("accepted");
+    cluster.until("the released topic", |c| warnings(c).is_empty().then_some(())).await;
+    let factors = |c: &Cluster| -> Vec<usize> {
+        let image = c.node(1).image();
+        groups.iter().map(|&group| image.group(group).expect("exists").2.replicas.len()).collect()
+    };
+    cluster
+        .until("three replicas", |c| (factors(c) == [3, 3, 3, 3, 3, 3, 3, 1]).then_some(()))
+        .await;
+
+    let decommission = ControllerCommand::Decommission { node_id: 0, on: true };
+    cluster.node(1).controller_request(decommission).await.expect("accepted");
+    cluster.until("node 0 to leave", |c| c.node(1).image().node(0).is_none().then_some(())).await;
+    cluster.stop(0).await;
+    assert_eq!(factors(&cluster), [2, 2, 2, 2, 2, 2, 2, 1]);
+    for (topic, &group) in names::MADE_BY_NODES.into_iter().zip(&groups) {
+        assert_eq!(cluster.read_all(group).await, [topic]);
+    }
+    cluster.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_last_replica_leads_again_after_it_lost_its_journal() {
+    let mut cluster = Cluster::started(3).await;
+    let group = cluster.create_topic(0, "t", 1, 3, &[]).await[0];
+    cluster.append(group, batch("before")).await;
+    cluster
+        .until("the topic", |c| c.up().all(|n| n.partition(group).is_some()).then_some(()))
+        .await;
+    reassign(&cluster, 0, "t", vec![2]).await;
+    moved(&cluster, "t", group, &[2]).await;
+    cluster.stop(2).await;
+    lose_journals(&cluster, 2);
+    cluster.start(2);
+    cluster.append(group, batch("after")).await;
+    assert_eq!(cluster.read_all(group).await, ["before", "after"]);
+    cluster.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_founder_that_lost_its_journal_does_not_act_as_the_only_replica() {
+    let mut cluster = Cluster::started(1).await;
+    let group = cluster.create_topic(0, "t", 1, 1, &[]).await[0];
+    cluster.append(group, batch("before")).await;
+    grow(&mut cluster, 2).await;
+    reassign(&cluster, 0, "t", vec![0, 1, 2]).await;
+    moved(&cluster, "t", group, &[0, 1, 2]).await;
+    cluster
+        .until("three voters", |c| c.up().all(|n| n.controller_voters().len() == 3).then_some(()))
+        .await;
+    cluster.stop(0).await;
+    cluster.append(group, batch("while offline")).await;
+    let controller = cluster.leader(CONTROLLER_GROUP).await;
+    cluster.create_topic(controller, "created-while-offline", 1, 1, &[]).await;
+    lose_journals(&cluster, 0);
+    cluster.start(0);
+    cluster.ready().await;
+    assert!(cluster.node(0).image().topic("created-while-offline").is_some());
+    cluster.until("its replica", |c| c.node(0).partition(group)).await;
+    cluster.caught_up(group).await;
+    assert_eq!(common::read_values(cluster.node(0), group), ["before", "while offline"]);
+    cluster.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_restarted_node_is_not_reported_as_leader_of_an_offline_partition() {
+    let mut cluster = Cluster::started(3).await;
+    let group = cluster.create_topic(0, "t", 1, 1, &[]).await[0];
+    let leader = cluster.leader(group).await;
+    let observer = (leader + 1) % 3;
+    cluster.until("the gossip", |c| c.node(observer).leader(group)).await;
+    cluster.stop(leader).await;
+    // A replica with this marker never stands for election.
+    let marker = format!("shard-{}/lost-log-{group}", group % 2);
+    std::fs::write(cluster.data_dir(leader).join(marker), "").expect("writable");
+    cluster.start(leader);
+    cluster.until("no leader", |c| c.node(observer).leader(group).is_none().then_some(())).await;
     cluster.stop_all().await;
 }

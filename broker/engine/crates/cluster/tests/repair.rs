@@ -3,9 +3,11 @@
 mod common;
 
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
-use common::{batch, numbered, read_values, Cluster};
-use headrace_cluster::{ControllerCommand, ControllerReply};
+use common::{batch, now_ms, numbered, read_values, Cluster};
+use headrace_cluster::{ControllerCommand, ControllerReply, Isolation, Node};
+use headrace_wire::records::{read_all, BatchBuilder};
 
 fn largest_segment(dir: &Path, group: u64) -> PathBuf {
     let mut best: Option<(u64, PathBuf)> = None;
@@ -128,5 +130,67 @@ async fn a_follower_behind_a_partitions_start_gets_what_is_left() {
     cluster.stop(leader).await;
     assert_eq!(cluster.append(group, numbered(9, 0, 0)).await.base_offset, 61);
     assert_eq!(cluster.append(group, numbered(8, 0, 0)).await.base_offset, 0);
+    cluster.stop_all().await;
+}
+
+/// The offsets of the records that compaction has left on this node.
+fn remaining_offsets(node: &Node, group: u64) -> Vec<i64> {
+    let replica = node.partition(group).expect("is hosted");
+    let (mut offsets, mut next) = (Vec::new(), 0);
+    while next < replica.offsets().high_watermark {
+        let read =
+            replica.read_replica(next, 1 << 20, Isolation::ReadUncommitted).expect("readable");
+        next = read.next_offset;
+        let records = read.batches.into_iter().flat_map(|batch| read_all(batch).expect("sound"));
+        offsets.extend(records.map(|record| record.offset));
+    }
+    offsets
+}
+
+async fn put(cluster: &Cluster, group: u64, key: &[u8], value: Option<&[u8]>) -> i64 {
+    let mut builder = BatchBuilder::new();
+    builder.push(now_ms(), Some(key), value, &[]);
+    cluster.append(group, builder.build().expect("builds")).await.base_offset
+}
+
+/// Writes another key until compaction has removed `offset` on every running node.
+async fn compact_away(cluster: &Cluster, group: u64, offset: i64) {
+    for _ in 0..300 {
+        put(cluster, group, b"filler", Some(b"value")).await;
+        if cluster.up().all(|node| !remaining_offsets(node, group).contains(&offset)) {
+            return;
+        }
+        tokio::time::sleep(Duration::from_millis(300)).await;
+    }
+    panic!("offset {offset} was never removed");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_tombstone_is_kept_until_every_replica_has_it() {
+    let mut cluster = Cluster::started(3).await;
+    let eager = [
+        ("cleanup.policy", "compact"),
+        ("delete.retention.ms", "1"),
+        ("segment.ms", "500"),
+        ("min.cleanable.dirty.ratio", "0.01"),
+    ];
+    let group = cluster.create_topic(0, "t", 1, 3, &eager).await[0];
+    cluster
+        .until("the topic", |c| c.up().all(|n| n.partition(group).is_some()).then_some(()))
+        .await;
+    let value = put(&cluster, group, b"key", Some(b"value")).await;
+    cluster.caught_up(group).await;
+    cluster.stop(2).await;
+    let tombstone = put(&cluster, group, b"key", None).await;
+    compact_away(&cluster, group, value).await;
+    // The second pass is the one that removes expired tombstones.
+    compact_away(&cluster, group, put(&cluster, group, b"filler", Some(b"value")).await).await;
+    assert!(cluster.up().all(|node| remaining_offsets(node, group).contains(&tombstone)));
+
+    cluster.start(2);
+    cluster.until("its replica", |c| c.node(2).partition(group)).await;
+    cluster.caught_up(group).await;
+    compact_away(&cluster, group, tombstone).await;
+    assert!(!remaining_offsets(cluster.node(2), group).contains(&value));
     cluster.stop_all().await;
 }

@@ -64,6 +64,7 @@ impl Cluster {
             shards: 2,
             election_timeout_ms: 900,
             heartbeat_ms: 90,
+            cluster_properties: [("log.cleaner.backoff.ms".into(), "1000".into())].into(),
             journal_bytes: 8 << 20,
             ..NodeConfig::default()
         }
@@ -240,6 +241,6 @@ pub fn numbered(producer: i64, epoch: i16, sequence: i32) -> Bytes {
 }
 
 /// Records of long ago would be removed by retention.
-fn now_ms() -> i64 {
+pub fn now_ms() -> i64 {
     headrace_env::real().clock.now_ms()
 }

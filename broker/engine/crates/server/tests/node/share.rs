@@ -12,7 +12,7 @@ use crate::world::{batch, topic_id, Client, World};
 const GROUP: &str = "shared";
 
 /// Joins the group; its coordinator's topic is made on first use.
-async fn join(client: &mut Client, member: &str) {
+pub async fn join(client: &mut Client, member: &str) {
     let find =
         FindCoordinatorRequest { coordinator_keys: vec![Str::from(GROUP)], ..Default::default() };
     let heartbeat = ShareGroupHeartbeatRequest {
@@ -34,7 +34,12 @@ async fn join(client: &mut Client, member: &str) {
     panic!("the group was never joined");
 }
 
-fn request(member: &str, topic: Uuid, epoch: i32, acks: &[(i64, i64, i8)]) -> ShareFetchRequest {
+pub fn request(
+    member: &str,
+    topic: Uuid,
+    epoch: i32,
+    acks: &[(i64, i64, i8)],
+) -> ShareFetchRequest {
     let batch =
         |&(first_offset, last_offset, kind): &(i64, i64, i8)| share_fetch::AcknowledgementBatch {
             first_offset,
@@ -62,7 +67,7 @@ fn request(member: &str, topic: Uuid, epoch: i32, acks: &[(i64, i64, i8)]) -> Sh
 }
 
 /// What a fetch brings: first and last offset and delivery count of each range.
-async fn fetch(client: &mut Client, request: &ShareFetchRequest) -> Vec<(i64, i64, i16)> {
+pub async fn fetch(client: &mut Client, request: &ShareFetchRequest) -> Vec<(i64, i64, i16)> {
     let response = client.call(2, request).await;
     assert_eq!(response.error_code, 0, "{response:?}");
     let Some(topic) = response.responses.into_iter().next() else { return Vec::new() };

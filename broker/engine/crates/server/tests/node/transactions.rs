@@ -50,7 +50,7 @@ async fn init(client: &mut Client) -> (i64, i16) {
     (made.producer_id, made.producer_epoch)
 }
 
-fn batch_of((id, epoch): (i64, i16), sequence: i32, value: &str) -> Bytes {
+pub fn batch_of((id, epoch): (i64, i16), sequence: i32, value: &str) -> Bytes {
     let now_ms = headrace_env::real().clock.now_ms();
     let mut builder = BatchBuilder::new().producer(id, epoch, sequence).transactional();
     builder.push(now_ms, None, Some(value.as_bytes()), &[]);
@@ -150,5 +150,30 @@ async fn a_transaction_of_the_second_protocol() {
     assert_eq!(c.call(2, &list).await.transaction_states.len(), 1);
     let next = init(c).await;
     assert_eq!(write(c, next, 0, "d").await, 0, "the next instance");
+    world.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_new_partitions_of_a_request_are_added_together() {
+    const PARTITIONS: i32 = 50;
+    let world = World::start().await;
+    let mut client = world.client().await;
+    client.create_topic("t", PARTITIONS, &[]).await;
+    let producer = init(&mut client).await;
+    let mut request = produce_request("t", 0, batch_of(producer, 0, "a"), -1);
+    request.transactional_id = Some(Str::from(ID));
+    let first = request.topic_data[0].partition_data[0].clone();
+    let others =
+        (1..PARTITIONS).map(|index| produce::PartitionProduceData { index, ..first.clone() });
+    request.topic_data[0].partition_data.extend(others);
+    let response = client.call(12, &request).await;
+    let partitions = &response.responses[0].partition_responses;
+    assert!(partitions.iter().all(|partition| partition.error_code == 0), "{response:?}");
+    let image = world.node.image();
+    let state = image.topic("__transaction_state").expect("created");
+    let replicas = state.partitions.iter().filter_map(|p| world.node.partition(p.group));
+    let writes: i64 = replicas.map(|replica| replica.offsets().log_end).sum();
+    // InitProducerId, the partitions that the shard returns first, and the rest.
+    assert!((2..=3).contains(&writes), "{writes} writes of the coordinator");
     world.stop().await;
 }
