@@ -380,6 +380,11 @@ impl Inner {
         })
     }
 
+    /// The nodes that have opened a link to this one.
+    pub fn callers(&self) -> Vec<NodeId> {
+        self.addresses.read().unwrap_or_else(|e| e.into_inner()).keys().copied().collect()
+    }
+
     pub fn note_address(&self, node: NodeId, address: HostPort) {
         self.addresses.write().unwrap_or_else(|e| e.into_inner()).insert(node, address);
     }

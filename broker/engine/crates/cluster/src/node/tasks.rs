@@ -162,6 +162,9 @@ fn open_links(inner: &Arc<Inner>, host: &Arc<dyn LinkHost>) {
     let founders = inner.founders();
     let founders = founders.iter().filter(|founder| !image.has_left(founder.node_uuid));
     let known = image.nodes().map(|n| n.id).chain(founders.map(|f| f.node_id));
+    // Until this node has caught up, its metadata may lack the controller that it has to answer.
+    let callers = (!inner.registered.load(Ordering::Acquire)).then(|| inner.callers());
+    let known = known.chain(callers.unwrap_or_default());
     let known: BTreeSet<NodeId> = known.filter(|&node| node != me).collect();
     for &node in &known {
         inner.links.open(node, host, &inner.rt);
