@@ -1,6 +1,7 @@
 """A development cluster creates a topic for a producer, but not for commands that only read."""
 
 import json
+import re
 
 import pytest
 from confluent_kafka import Producer
@@ -19,5 +20,8 @@ def test_only_producing_creates_a_topic(tmp_path):
         producer.flush(60)
         assert errors == [None]
         assert "misspelled" not in producer.list_topics(timeout=30).topics
+        producer.list_topics("_schemas", timeout=30)
+        described = headrace("topic", "describe", "_schemas", "--brokers", cluster.bootstrap)
+        assert re.search(r"cleanup.policy\W+compact", described)
     finally:
         cluster.down()

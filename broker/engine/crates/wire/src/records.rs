@@ -172,13 +172,6 @@ impl RecordIter {
         Ok(RecordIter { header, body, reader, left })
     }
 
-    /// The length of the longest record that is left.
-    pub fn longest(&self) -> usize {
-        let mut reader = self.reader.clone();
-        let records = std::iter::from_fn(|| sized(&mut reader).ok().flatten());
-        records.map(|record| record.len()).max().unwrap_or(0)
-    }
-
     /// Where in the expanded records the next one begins.
     fn position(&self) -> usize {
         self.body.len() - self.reader.remaining()

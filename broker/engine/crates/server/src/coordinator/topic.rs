@@ -87,7 +87,8 @@ pub(crate) async fn ensure(
     if exists() {
         return Ok(());
     }
-    match node.controller_request(creation(node, env, topic)).await {
+    let image = node.image();
+    match node.controller_request(made(node, &image, definition(&image, env, topic))).await {
         Ok(ControllerReply::Topics(results)) => created(topic, &results),
         Ok(other) => {
             tracing::error!(?other, "the controller answered a creation with something else");
@@ -100,8 +101,8 @@ pub(crate) async fn ensure(
     }
 }
 
-fn creation(node: &Node, env: &Env, name: &str) -> ControllerCommand {
-    let image = node.image();
+/// Returns the partitions and configuration of a topic that nodes create for their own use.
+pub(crate) fn definition(image: &Image, env: &Env, name: &str) -> NewTopic {
     let mut topic = NewTopic::with_defaults(name, identity::random_uuid(env.random.as_ref()));
     let config = |key: &str, value: &str| (key.to_owned(), Some(value.to_owned()));
     if matches!(name, AUDIT_LOG | TRANSFORM_LOGS) {
@@ -109,13 +110,13 @@ fn creation(node: &Node, env: &Env, name: &str) -> ControllerCommand {
         topic.partitions = 1;
         topic.configs =
             vec![config("cleanup.policy", "delete"), config("retention.ms", EVENTS_KEPT_MS)];
-        return made(node, &image, topic);
+        return topic;
     }
     if matches!(name, SCHEMAS | TRANSFORMS) {
         topic.partitions = 1;
         topic.replication_factor = image.factor_upto(DEFAULT_REPLICATION_FACTOR);
         topic.configs = vec![config("cleanup.policy", "compact")];
-        return made(node, &image, topic);
+        return topic;
     }
     let segment_bytes = match name {
         TRANSACTION_STATE => image.cluster().transaction_topic_segment_bytes,
@@ -134,7 +135,7 @@ fn creation(node: &Node, env: &Env, name: &str) -> ControllerCommand {
         _ => None,
     };
     topic.configs.extend(in_sync.map(|n| config("min.insync.replicas", &n.to_string())));
-    made(node, &image, topic)
+    topic
 }
 
 fn made(node: &Node, image: &Image, topic: NewTopic) -> ControllerCommand {

@@ -266,7 +266,12 @@ async fn create_missing(cx: &Context, image: &Image, wanted: &[MetadataRequestTo
     if names.is_empty() {
         return false;
     }
-    let topics = names.iter().map(|name| NewTopic::with_defaults(*name, fresh_id(cx))).collect();
+    let new_topic = |name: &&str| match names::is_made_by_nodes(name) {
+        // With the default retention, a mirrored `_schemas` would lose its schemas after a week.
+        true => crate::coordinator::topic::definition(image, &cx.broker.env, name),
+        false => NewTopic::with_defaults(*name, fresh_id(cx)),
+    };
+    let topics = names.iter().map(new_topic).collect();
     let avoid = cx.dead_nodes(image);
     let command = ControllerCommand::CreateTopics { topics, validate_only: false, avoid };
     match cx.node().controller_request(command).await {
