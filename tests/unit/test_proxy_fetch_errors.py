@@ -40,3 +40,21 @@ def test_failed_partitions_are_handled_together(poll, monkeypatch):
     monkeypatch.setattr(asyncio, "sleep", sleep)
     asyncio.run(poll(kafka))
     assert (kafka.offsets.await_count, sleep.await_count) == (1, 1)
+
+
+@pytest.mark.parametrize("undelivered", [(3, 7), (7, 3)])
+def test_overlapping_abandoned_polls_rewind_to_the_earliest_record(undelivered):
+    # A test double: over HTTP the order of the two rewinds cannot be chosen.
+    kafka, partition = AsyncMock(Kafka), Place("t", 0)
+    kafka.committed.return_value = {partition: {"committed_offset": 9}}
+    kafka.fetch.return_value = []
+
+    async def poll_after_rewinds():
+        consumer = Consumer(kafka, "group", Options(), Decoder(AsyncMock(), "binary"))
+        await consumer.assign([partition])
+        for offset in undelivered:
+            consumer.rewind({partition: offset, Place("revoked", 0): offset})
+        await consumer.records(0, 1)
+
+    asyncio.run(poll_after_rewinds())
+    assert kafka.fetch.await_args.args == ({partition: 3},)

@@ -277,6 +277,11 @@ class Consumer:
             position = self._positions[place]
             position.next = position.returned = position.processed = offset
 
+    def rewind(self, offsets: dict[Place, int]) -> None:
+        """Seek to undelivered records, unless an overlapping poll has rewound further."""
+        assigned = offsets.keys() & self._positions.keys()
+        self.seek({key: min(offsets[key], self._positions[key].next) for key in assigned})
+
     async def seek_to(self, times: dict[Place, int]) -> None:
         """The same by time; where no record is as late as that, at the end. Raises ProxyError."""
         self._check_has(times)

@@ -262,6 +262,9 @@ class Consumers:
         if times:
             await consumer.seek_to(_by_place(times))
 
+    async def _rewind(self, consumer: Consumer, _: Key, offsets: list[Any]) -> None:
+        consumer.rewind(_by_place(offsets))
+
     # -- beside requests --
 
     async def _answer(self, question: dict[str, Any]) -> dict[str, Any]:

@@ -233,14 +233,16 @@ async def records(
     action = "deliveries" if about.get("deliveries") else "records"
     result = await one.to(action, about["timeout_ms"], timeout_ms=wait_ms, max_bytes=most)
     found = [Delivery(*each) if action == "deliveries" else _delivery(each) for each in result]
+    # Consumers on nodes of version 0.2 cannot rewind.
+    rewindable = found if action == "deliveries" else []
     try:
         # The credentials may have been revoked during the long poll.
         await login.verify()
     except ProxyError:
-        await _rewind(one, found)
+        await _rewind(one, rewindable)
         raise
     if await request.is_disconnected():
-        await _rewind(one, found)
+        await _rewind(one, rewindable)
     return Response(json_array(each.text for each in found), media_type="application/json")
 
 
@@ -253,10 +255,11 @@ def _delivery(record: dict[str, Any]) -> Delivery:
 async def _rewind(consumer: Asked, undelivered: list[Delivery]) -> None:
     """Seek back to records that will not reach the client, so that they are not committed."""
     first = {(row.topic, row.partition): row.offset for row in reversed(undelivered)}
-    for partition, offset in first.items():
-        # A revoked partition resumes from its committed offset anyway.
-        with contextlib.suppress(ProxyError):
-            await consumer.to("seek", offsets=[(*partition, offset)], times=[])
+    if not first:
+        return
+    # A consumer that is gone resumes from its committed offsets anyway.
+    with contextlib.suppress(ProxyError):
+        await consumer.to("rewind", offsets=[(*key, offset) for key, offset in first.items()])
 
 
 @router.post(f"{INSTANCE}/offsets", summary="Store offsets")
