@@ -96,7 +96,7 @@ pub(crate) async fn fetch(cx: Context, mut request: FetchRequest) -> Reply {
             return cx.reply(&response, Share::default());
         }
     };
-    let until = Instant::now() + request_timeout(request.max_wait_ms);
+    let mut until = Instant::now() + request_timeout(request.max_wait_ms);
     let image = cx.image();
     let (min_bytes, isolation) = (bytes(request.min_bytes), isolation(request.isolation_level));
     let limit = bytes(request.max_bytes).min(cx.broker.config.fetch_max_bytes);
@@ -104,12 +104,14 @@ pub(crate) async fn fetch(cx: Context, mut request: FetchRequest) -> Reply {
     let anywhere = cx.version >= FOLLOWERS_FROM || request.replica_id == lookup::COMPARES_REPLICAS;
     let look_up = |topic| look_up(&cx, &image, topic, &request.rack_id, anywhere);
     let topics: Vec<WantedTopic> = asked.into_iter().map(look_up).collect();
-    let fetchable = topics.iter().any(|topic| topic.partitions.iter().any(|p| p.group.is_some()));
+    if topics.iter().all(|topic| topic.partitions.iter().all(|p| p.group.is_none())) {
+        until = until.min(Instant::now() + lookup::UNFETCHABLE_WAIT);
+    }
     // made when there is something to wait for: most fetches of a busy consumer never wait
     let mut watches: Option<Watches> = None;
     loop {
         let closing = *cx.session.peer.closing.borrow();
-        let timed_out = !fetchable || closing || Instant::now() >= until;
+        let timed_out = topics.is_empty() || closing || Instant::now() >= until;
         // what changes from here on ends the wait below
         watches.iter_mut().flatten().for_each(|watch| {
             watch.borrow_and_update();

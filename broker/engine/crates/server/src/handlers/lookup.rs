@@ -1,6 +1,7 @@
 //! From the names in a request to partitions, and from a failure to a hint where to go.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use headrace_cluster::image::{Image, NodeInfo, Topic};
 use headrace_cluster::{Offsets, PartitionHandle, RaftGroupId};
@@ -11,6 +12,8 @@ use crate::context::Context;
 
 /// The id in requests of tools that compare replicas: every replica answers them for itself.
 pub(super) const COMPARES_REPLICAS: i32 = -2;
+/// The longest wait of a fetch whose partitions are all unfetchable: `retry.backoff.ms` by default.
+pub(super) const UNFETCHABLE_WAIT: Duration = Duration::from_millis(100);
 
 /// A topic by name, or by id from the version on in which the API names topics by id.
 pub(super) fn topic<'i>(

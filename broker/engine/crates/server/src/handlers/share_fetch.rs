@@ -292,7 +292,7 @@ async fn fetch(
     request: &ShareFetchRequest,
     places: &[Place],
     mut answer: Answer,
-    until: Instant,
+    mut until: Instant,
 ) -> Reply {
     let bytes = usize::try_from(request.max_bytes).unwrap_or(0);
     let limit = bytes.min(cx.broker.config.fetch_max_bytes);
@@ -327,8 +327,11 @@ async fn fetch(
             let used = take(cx, caller, request, &ready, share.bytes(), &mut answer).await;
             share.settle(used);
         }
+        if ready.is_empty() && !places.is_empty() {
+            until = until.min(Instant::now() + lookup::UNFETCHABLE_WAIT);
+        }
         let over = Instant::now() >= until || *cx.session.peer.closing.borrow();
-        let urgent = |error: &ErrorCode| ready.is_empty() || !lookup::is_unfetchable(error.code());
+        let urgent = |error: &ErrorCode| !lookup::is_unfetchable(error.code());
         let news = !answer.taken.is_empty() || answer.failed.values().any(urgent);
         if over || news || !answer.codes.is_empty() {
             return cx.reply(&answer.response(cx, caller), share);
