@@ -103,6 +103,11 @@ def test_bodies(limited):
     assert limited.refusal("POST", "/topics/t", content=parts, **options)[0] == 413
 
 
+def test_a_body_without_records_has_a_bounded_number_of_values(limited):
+    code, message = limited.refusal("POST", "/consumers/g", {"name": [[]] * 300_000})
+    assert (code, "524288 JSON values" in message) == (413, True)
+
+
 def test_rate(limited):
     """In the end, since it leaves nothing for others."""
     answers = [limited.ask("GET", "/") for _ in range(200)]

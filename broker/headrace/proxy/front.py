@@ -29,6 +29,9 @@ if TYPE_CHECKING:
 
 BODY_MAX_BYTES = 16 * 1024 * 1024
 TOO_LARGE = f"a body has at most {BODY_MAX_BYTES} bytes"
+# Enough to commit 100,000 partitions. Records are exempt: worker processes parse them.
+BODY_MAX_VALUES = 2**19
+RECORDS_PATH = re.compile(r"/topics/.*|/v3/.*/records:batch")
 TOPIC = re.compile(r"/topics/([\w.-]+)")
 
 
@@ -87,6 +90,7 @@ def front(app: FastAPI, proxy: Proxy) -> ASGIApp:
         app,
         max_bytes=BODY_MAX_BYTES,
         refusal=lambda _: answer(413, TOO_LARGE),
+        max_values=lambda scope: None if RECORDS_PATH.fullmatch(scope["path"]) else BODY_MAX_VALUES,
         streams=lambda scope: (
             scope["path"].startswith("/v3/") and scope["path"].endswith("/records")
         ),

@@ -22,8 +22,13 @@ class BodyLimit:
         max_bytes: int,
         refusal: Callable[[str], Response],
         streams: Callable[[Scope], bool] = lambda _: False,
+        max_values: Callable[[Scope], int | None] = lambda _: None,
     ) -> None:
-        """`refusal` makes an answer of the reason. `streams` may be as long as they like."""
+        """`refusal` makes an answer of the reason. `streams` may be as long as they like.
+
+        `max_values` bounds the JSON values of a body that is parsed on the event loop.
+        """
+        self._max_values = max_values
         self._streams = streams
         self.app = app
         self._max_bytes = max_bytes
@@ -36,14 +41,19 @@ class BodyLimit:
             return
         length = dict(scope["headers"]).get(b"content-length", b"0")
         why = f"a body has at most {self._max_bytes} bytes"
-        seen = 0
+        seen, values, max_values = 0, 0, self._max_values(scope)
 
         async def limited() -> Message:
-            nonlocal seen
+            nonlocal seen, values
             message = await receive()
             seen += len(message.get("body", b""))
             if seen > self._max_bytes:
                 raise HTTPException(413, why)
+            if max_values is not None:
+                # One of these precedes every nested value.
+                values += sum(map(message.get("body", b"").count, b",[{"))
+                if values > max_values:
+                    raise HTTPException(413, f"this body may have at most {max_values} JSON values")
             return message
 
         if not length.isdigit() or int(length) > self._max_bytes:
