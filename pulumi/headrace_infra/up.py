@@ -1,6 +1,6 @@
 """From nothing to a running cluster: machines, inventory, the site playbook, cluster.json.
 
-python -m headrace_infra.up --package dist/headrace_0.2.0_amd64.deb
+python -m headrace_infra.up --package dist/headrace_0.3.0_amd64.deb
 """
 
 import argparse

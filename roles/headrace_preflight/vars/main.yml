@@ -84,7 +84,7 @@ __headrace_preflight_checks:
          or (headrace_package_version | default('', true) is match('^[0-9][0-9A-Za-z.+~]*$')
              and headrace_package_key | default('', true) != '') }}
     message: >-
-      headrace_package_repository needs headrace_package_version, as in 0.2.0, and headrace_package_key, the
+      headrace_package_repository needs headrace_package_version, as in 0.3.0, and headrace_package_key, the
       file of the repository's public key (headrace.asc there)
   - name: port numbers
     ok: >-

@@ -3,7 +3,7 @@
 ansible_user: admin
 
 headrace_cluster_name: stream
-headrace_package_file: "{{ inventory_dir }}/../../dist/headrace_0.2.0_amd64.deb"
+headrace_package_file: "{{ inventory_dir }}/../../dist/headrace_0.3.0_amd64.deb"
 
 # The seeds by inventory name. The list stays as it is when nodes are added.
 headrace_seeds: [stream-a1, stream-b1, stream-c1]
