@@ -11,6 +11,7 @@ from typing import Any
 
 import pytest
 import yaml
+from freeport import free_port
 
 ROOT = Path(__file__).resolve().parents[2]
 ROLES = sorted(path for path in (ROOT / "roles").iterdir() if path.is_dir())
@@ -21,6 +22,7 @@ KEYWORDS = {
     "name", "when", "register", "loop", "loop_control", "until", "retries", "delay", "vars",
     "block", "rescue", "always", "become", "changed_when", "failed_when", "check_mode",
     "environment", "delegate_to", "run_once", "tags", "no_log", "diff", "ignore_unreachable",
+    "any_errors_fatal",
 }  # fmt: skip
 
 
@@ -302,6 +304,24 @@ def test_a_new_cluster_is_closed_and_an_existing_one_keeps_its_ports(tmp_path):
     document = [{"hosts": "c", "gather_facts": False, "vars_files": files, "tasks": steps}]
     code, text = play(tmp_path, document)
     assert code == 0, text
+
+
+@pytest.mark.parametrize("exists", [True, False])
+def test_a_lost_host_only_stops_port_detection_if_no_other_is_configured(tmp_path, exists):
+    file = tmp_path / "headrace.yaml"
+    file.write_text("headrace: {seed_servers: [{host: a}]}" if exists else "")
+    lost = {
+        "name": "lost", "groups": "headrace", "ansible_connection": "ssh",
+        "ansible_host": "127.0.0.1", "ansible_port": free_port(), "ansible_ssh_retries": 0,
+    }  # fmt: skip
+    steps = [
+        {"add_host": lost},
+        {"import_role": {"name": "headrace_ports"}, "vars": {"headrace_configure_file": str(file)}},
+        {"assert": {"that": "headrace_ports_open"}},
+    ]
+    document = [{"hosts": "b,c", "gather_facts": False, "any_errors_fatal": True, "tasks": steps}]
+    code, text = play(tmp_path, document)
+    assert (code == 0, "cannot determine" not in text) == (exists, exists), text
 
 
 def test_tasks_that_handle_secrets_do_not_print_them():

@@ -9,7 +9,9 @@
   changed_when: false
   check_mode: false
   ignore_unreachable: true
-  run_once: true
+  # With run_once or any_errors_fatal, even an ignored unreachable host would end the play.
+  any_errors_fatal: false
+  when: inventory_hostname == ansible_play_batch | first
 
 - name: Fail if unreachable hosts may hold an existing cluster
   ansible.builtin.assert:
