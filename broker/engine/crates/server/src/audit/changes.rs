@@ -112,7 +112,7 @@ audited!(DeleteShareGroupOffsetsRequest, Delete, |request, response| {
     or_failed(outcomes, group(&request.group_id), response.error_code)
 });
 
-audited!(WriteTxnMarkersRequest, Alter, |_, response| {
+audited!(crate::coordinator::MarkerRequest, Alter, |_, response| {
     response.markers.iter().flat_map(|marker| {
         marker.topics.iter().flat_map(|result| {
             let partitions = result.partitions.iter().map(|p| (p.partition_index, p.error_code));
