@@ -21,8 +21,8 @@ pub(crate) trait Audited: Request {
 }
 
 macro_rules! audited {
-    ($type:ident, $operation:ident, |$request:pat_param, $response:ident| $outcomes:expr) => {
-        impl Audited for m::$type {
+    ($type:ty, $operation:ident, |$request:pat_param, $response:ident| $outcomes:expr) => {
+        impl Audited for $type {
             const OPERATION: Operation = Operation::$operation;
 
             fn outcomes(&self, $response: &Self::Response) -> Vec<Outcome> {
@@ -61,35 +61,35 @@ fn acl(acl: &Acl) -> Target {
     Target { data: json!(AclText::from(acl)), ..Target::new("acl", &acl.principal) }
 }
 
-audited!(CreateTopicsRequest, Create, |request, response| {
+audited!(m::CreateTopicsRequest, Create, |request, response| {
     let results = response.topics.iter().filter(|_| !request.validate_only);
     results.map(|result| (topic(&result.name), result.error_code))
 });
 
-audited!(CreatePartitionsRequest, Alter, |request, response| {
+audited!(m::CreatePartitionsRequest, Alter, |request, response| {
     let results = response.results.iter().filter(|_| !request.validate_only);
     results.map(|result| (topic(&result.name), result.error_code))
 });
 
-audited!(DeleteTopicsRequest, Delete, |_, response| {
+audited!(m::DeleteTopicsRequest, Delete, |_, response| {
     response.responses.iter().map(|result| {
         let by_id = || Target::new("topic", crate::ids::base64(result.topic_id));
         (result.name.as_ref().map_or_else(by_id, topic), result.error_code)
     })
 });
 
-audited!(DeleteRecordsRequest, Delete, |_, response| {
+audited!(m::DeleteRecordsRequest, Delete, |_, response| {
     response.topics.iter().flat_map(|result| {
         let partitions = result.partitions.iter().map(|p| (p.partition_index, p.error_code));
         by_partition(topic(&result.name), partitions)
     })
 });
 
-audited!(DeleteGroupsRequest, Delete, |_, response| {
+audited!(m::DeleteGroupsRequest, Delete, |_, response| {
     response.results.iter().map(|result| (group(&result.group_id), result.error_code))
 });
 
-audited!(OffsetDeleteRequest, Delete, |request, response| {
+audited!(m::OffsetDeleteRequest, Delete, |request, response| {
     let outcomes = response.topics.iter().flat_map(|result| {
         let partitions = result.partitions.iter().map(|p| (p.partition_index, p.error_code));
         by_partition(group(&request.group_id).with("topic", json!(result.name)), partitions)
@@ -97,7 +97,7 @@ audited!(OffsetDeleteRequest, Delete, |request, response| {
     or_failed(outcomes, group(&request.group_id), response.error_code)
 });
 
-audited!(AlterShareGroupOffsetsRequest, Alter, |request, response| {
+audited!(m::AlterShareGroupOffsetsRequest, Alter, |request, response| {
     let outcomes = response.responses.iter().flat_map(|result| {
         let partitions = result.partitions.iter().map(|p| (p.partition_index, p.error_code));
         by_partition(group(&request.group_id).with("topic", json!(result.topic_name)), partitions)
@@ -105,7 +105,7 @@ audited!(AlterShareGroupOffsetsRequest, Alter, |request, response| {
     or_failed(outcomes, group(&request.group_id), response.error_code)
 });
 
-audited!(DeleteShareGroupOffsetsRequest, Delete, |request, response| {
+audited!(m::DeleteShareGroupOffsetsRequest, Delete, |request, response| {
     let outcomes = response.responses.iter().map(|result| {
         (group(&request.group_id).with("topic", json!(result.topic_name)), result.error_code)
     });
@@ -122,26 +122,26 @@ audited!(crate::coordinator::MarkerRequest, Alter, |_, response| {
     })
 });
 
-audited!(AlterPartitionReassignmentsRequest, Alter, |_, response| {
+audited!(m::AlterPartitionReassignmentsRequest, Alter, |_, response| {
     response.responses.iter().flat_map(|result| {
         let partitions = result.partitions.iter().map(|p| (p.partition_index, p.error_code));
         by_partition(topic(&result.name), partitions)
     })
 });
 
-audited!(ElectLeadersRequest, Alter, |_, response| {
+audited!(m::ElectLeadersRequest, Alter, |_, response| {
     response.replica_election_results.iter().flat_map(|result| {
         let partitions = result.partition_result.iter().map(|p| (p.partition_id, p.error_code));
         by_partition(topic(&result.topic), partitions)
     })
 });
 
-audited!(CreateAclsRequest, Create, |request, response| {
+audited!(m::CreateAclsRequest, Create, |request, response| {
     let creations = request.creations.iter().map(crate::handlers::acls::acl_of);
     creations.zip(&response.results).map(|(created, result)| (acl(&created), result.error_code))
 });
 
-audited!(DeleteAclsRequest, Delete, |request, response| {
+audited!(m::DeleteAclsRequest, Delete, |request, response| {
     request.filters.iter().zip(&response.filter_results).flat_map(|(filter, result)| {
         let outcomes = result.matching_acls.iter().map(|matched| {
             let deleted = Acl {
@@ -160,7 +160,7 @@ audited!(DeleteAclsRequest, Delete, |request, response| {
     })
 });
 
-audited!(AlterClientQuotasRequest, Alter, |request, response| {
+audited!(m::AlterClientQuotasRequest, Alter, |request, response| {
     let entries = request.entries.iter().zip(&response.entries);
     entries.filter(|_| !request.validate_only).map(|(entry, result)| {
         let parts = entry.entity.iter().map(|part| {
@@ -172,28 +172,28 @@ audited!(AlterClientQuotasRequest, Alter, |request, response| {
     })
 });
 
-audited!(AlterUserScramCredentialsRequest, Alter, |_, response| {
+audited!(m::AlterUserScramCredentialsRequest, Alter, |_, response| {
     response.results.iter().map(|result| (Target::new("user", &result.user), result.error_code))
 });
 
-audited!(CreateDelegationTokenRequest, CreateTokens, |_, response| {
+audited!(m::CreateDelegationTokenRequest, CreateTokens, |_, response| {
     let owner = format!("{}:{}", response.principal_type, response.principal_name);
     [(Target::new("user", owner).with("token_id", json!(response.token_id)), response.error_code)]
 });
 
-audited!(AddRaftVoterRequest, Alter, |request, response| {
+audited!(m::AddRaftVoterRequest, Alter, |request, response| {
     [(Target::new("node", request.voter_id), response.error_code)]
 });
 
-audited!(RemoveRaftVoterRequest, Alter, |request, response| {
+audited!(m::RemoveRaftVoterRequest, Alter, |request, response| {
     [(Target::new("node", request.voter_id), response.error_code)]
 });
 
-audited!(UnregisterBrokerRequest, Delete, |request, response| {
+audited!(m::UnregisterBrokerRequest, Delete, |request, response| {
     [(Target::new("node", request.broker_id), response.error_code)]
 });
 
-audited!(UpdateFeaturesRequest, Alter, |request, response| {
+audited!(m::UpdateFeaturesRequest, Alter, |request, response| {
     request.feature_updates.iter().filter(|_| !request.validate_only).map(|update| {
         let target = Target::new("feature", &update.feature);
         (target.with("level", json!(update.max_version_level)), response.error_code)
