@@ -7,7 +7,7 @@ from fractions import Fraction
 from functools import partial
 from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any
-from urllib.parse import urljoin
+from urllib.parse import urldefrag, urljoin
 
 from jsonschema import ValidationError, _keywords, _legacy_keywords, _utils, validators
 from jsonschema.exceptions import UnknownType
@@ -82,7 +82,10 @@ class Codec:
             for reference in parsed.references:
                 registry = registry.get_or_retrieve(urljoin(parsed.home, reference.name)).registry
             registry = registry.crawl()
-        self._validator = dialect({"$ref": parsed.home}, registry=registry)
+        # Added last, because a subschema or a reference may repeat the root's $id.
+        home = urldefrag(parsed.home).url
+        registry = registry.with_resource(home, parsed.registry[parsed.home])
+        self._validator = dialect({"$ref": home}, registry=registry)
 
     def encode(self, value: Any) -> bytes:
         """Validate and print a parsed JSON value. Raise ValueError."""

@@ -10,8 +10,13 @@ ESCAPE = (
     r"\\(?:u[dD][89abAB][0-9a-fA-F]{2}\\u[dD][c-fC-F][0-9a-fA-F]{2}"
     r"|[ux]\{[0-9a-fA-F]+\}|c[A-Za-z]|k<\w+>|Q.*?\\E|.)"
 )
-ESCAPES = regex.compile(ESCAPE, regex.DOTALL)
-TOKENS = regex.compile(rf"{ESCAPE}|\[(?:\\.|\[:\w+:\]|[^]\\])*+\]|\$", regex.DOTALL)
+# A hyphen before a class escape does not form a range: `[+-\d]`.
+ESCAPES = regex.compile(rf"{ESCAPE}|-(?=\\[dDwW])", regex.DOTALL)
+# As in Java, a leading `]` is literal if another one closes the class: `[^]]`.
+CLASS = r"\[(?:\^?\](?=(?:\\.|[^][\\])*+\]))?(?:\\.|\[:\w+:\]|[^]\\])*+\]"
+LITERAL_BRACE = r"\{(?![0-9,]+\})"
+TOKENS = regex.compile(rf"\\[pPN]\{{[^}}]*\}}|{ESCAPE}|{CLASS}|{LITERAL_BRACE}|\$", regex.DOTALL)
+MULTILINE = regex.compile(r"\(\?[a-z]*m[a-z]*[):]")
 # Unlike in Python, these classes are limited to ASCII.
 CLASSES = {
     r"\d": "0-9",
@@ -23,6 +28,8 @@ OUTSIDE_CLASS = {
     **{escape: f"[{ranges}]" for escape, ranges in CLASSES.items()},
     # Python's `$` also matches before a trailing newline.
     "$": r"\Z",
+    # The library would read `{e}` as a request for fuzzy matching.
+    "{": r"\{",
     "[^]": r"[\s\S]",
     "[]": "(?!)",
 }
@@ -50,12 +57,16 @@ def _compile(pattern: str) -> regex.Pattern[str]:
 
 
 def _translate(token: regex.Match[str]) -> str:
+    if token[0] == "$" and MULTILINE.search(token.string):
+        return "$"
     translated: str = OUTSIDE_CLASS.get(token[0]) or ESCAPES.sub(_translate_escape, token[0])
     return translated
 
 
 def _translate_escape(match: regex.Match[str]) -> str:
     escape: str = match[0]
+    if escape == "-":
+        return r"\-"
     letter, rest = escape[1], escape[2:]
     if not rest:
         return CLASSES.get(escape, escape)
