@@ -209,6 +209,36 @@ def test_a_schema_id_must_belong_to_the_subject(proxy, topic, v3, register):
     assert post(proxy, topic, "avro", body).status_code == 200
 
 
+def test_a_schema_id_may_belong_to_the_target_of_an_alias(proxy, topic, node, register):
+    schema_id = register(f"{topic}-shared", ORDER)["id"]
+    alias = {"alias": f"{topic}-shared"}
+    proxy.http.put(f"{node['registry']}/config/{topic}-value", json=alias).raise_for_status()
+    proxy.write(topic, {"value": {}}, form="avro", value_schema_id=schema_id)
+
+
+def test_an_id_is_resolved_only_in_a_context_with_the_subject(
+    proxy, topic, node, *, register, produce, cli
+):
+    def import_schema(name, schema_id, text):
+        subject, registry = f":.{topic}:{name}", node["registry"]
+        proxy.http.put(f"{registry}/mode/{subject}", json={"mode": "IMPORT"}).raise_for_status()
+        body = {"schema": text, "id": schema_id}
+        proxy.http.post(f"{registry}/subjects/{subject}/versions", json=body).raise_for_status()
+
+    shared_id, unrelated_id = register(f"{topic}-other", '"int"')["id"], 0x01010101
+    produce(*(b"\0" + schema_id.to_bytes(4) + b"\6abc" for schema_id in (shared_id, unrelated_id)))
+    import_schema("unrelated", unrelated_id, '"long"')
+    for _ in proxy.urls:
+        assert fetch(proxy, topic, "avro", 1).json()["error_code"] == 40801
+    # Every node knows this ID from the default context, and must notice its new meaning.
+    import_schema(f"{topic}-value", shared_id, '"string"')
+    for _ in proxy.urls:
+        assert fetch(proxy, topic, "avro").json()[0]["value"] == "abc"
+    decoded, raw = cli("consume", topic, "-n", "2", "--decode").stdout.splitlines()
+    assert decoded == '"abc"'
+    assert raw.endswith("\6abc")
+
+
 def test_a_backtracking_pattern_fails_only_its_record(proxy, topic):
     records = [{"value": text} for text in ("a", "a" * 80 + "!", "aa")]
     schema = json.dumps({"pattern": "^(a|aa)+$"})

@@ -8,6 +8,8 @@ import pytest
 from confluent_kafka import Producer
 from devcluster import headrace
 
+from headrace.cli.schemacodec import Codec
+
 ARRAY = '{"type":"array","items":"int"}'
 NAMED_ARRAY = '{"type":"array","items":"int","name":"n","doc":"d"}'
 RECORD = '{"type":"record","name":"%s","fields":[{"name":"a","type":"%s","default":%s}]}'
@@ -105,11 +107,36 @@ def test_options_dropped_by_release_0_2_are_ignored_only_for_its_records(registr
     assert registry.call("POST", f"/subjects/{name}/versions", body)["version"] == 2
 
 
-def test_stored_reference_into_the_default_context_still_resolves(registry, mirror, name, subject):
-    registry.register(subject, RECORD % ("R", "int", 0))
-    mirror(name, '["R"]', references=[{"name": "R", "subject": subject, "version": 1}])
-    assert registry.get(f"/subjects/{name}/versions/1/schema?format=resolved")[0]["name"] == "R"
-    assert registry.refusal("DELETE", f"/subjects/{subject}")[0] == 42206
+@pytest.mark.parametrize("in_context", [None, '"string"'], ids=["missing", "unsuitable"])
+def test_stored_reference_into_the_default_context_still_resolves(
+    registry, own_registry, *, mirror, copy, name, subject, in_context
+):
+    target = f"{subject}.target"
+    registry.register(target, RECORD % ("R", "int", 0))
+    if in_context:
+        registry.register(f"{name}target", in_context)
+    references = [{"name": "R", "subject": target, "version": 1}]
+    body = {"schema": '["R"]', "references": references}
+    mirror(name, body["schema"], references=references)
+    copy()
+    for client in (registry, own_registry):
+        assert client.get(f"/subjects/{name}/versions/1/schema?format=resolved")[0]["name"] == "R"
+        assert client.call("POST", f"/subjects/{name}?normalize=true", body)["id"] == 7
+        assert Codec(client.urls[0], 60).encoder(name)(b'{"a":1}') == b"\0\0\0\0\7\0\2"
+        assert client.refusal("DELETE", f"/subjects/{target}")[0] == 42206
+        assert client.refusal("POST", f"/subjects/{name}new/versions", body)[0] == 42201
+        qualified = [references[0] | {"subject": f":.:{target}"}]
+        assert client.register(name, body["schema"], references=qualified)["version"] == 2
+
+
+def test_stored_reference_prefers_its_own_context(registry, mirror, name, subject):
+    target = f"{subject}.target"
+    registry.register(target, RECORD % ("R", "int", 0))
+    registry.register(f"{name}target", RECORD % ("R", "long", 0))
+    mirror(name, '["R"]', references=[{"name": "R", "subject": target, "version": 1}])
+    (resolved,) = registry.get(f"/subjects/{name}/versions/1/schema?format=resolved")
+    assert resolved["fields"][0]["type"] == "long"
+    assert registry.call("DELETE", f"/subjects/{target}") == [1]
 
 
 def test_repeated_import_keeps_soft_deleted_versions_and_modes(registry, own_registry, copy, name):

@@ -136,18 +136,34 @@ def _all(registry: AdminApi, prefix: str) -> Iterator[Schema]:
 
 def _in_order(schemas: list[Schema]) -> Iterator[Schema]:
     """What others refer to comes first."""
-    waiting = {(one["subject"], one["version"]): one for one in schemas}
+    by_key = {_key(schema): schema for schema in schemas}
+    waiting = dict(by_key)
+    in_progress: set[tuple[str, int]] = set()
+
+    def targets(key: tuple[str, int], parent: str) -> list[tuple[str, int]]:
+        references = by_key.get(key, {}).get("references") or ()
+        return [(names.relative_to(parent, to["subject"]), to["version"]) for to in references]
+
+    def has_to_wait(key: tuple[str, int], seen: set[tuple[str, int]]) -> bool:
+        seen.add(key)
+        unseen = (to for to in targets(key, key[0]) if to not in seen)
+        return key in in_progress or any(has_to_wait(to, seen) for to in unseen)
 
     def take(key: tuple[str, int]) -> Iterator[Schema]:
         schema = waiting.pop(key, None)
         if schema is not None:
-            for reference in schema.get("references") or ():
-                subject = names.relative_to(schema["subject"], reference["subject"])
-                yield from take((subject, reference["version"]))
+            in_progress.add(key)
+            for target in targets(key, key[0]):
+                yield from take(target)
+            # Release 0.2 resolved references in the default context.
+            for target in targets(key, ""):
+                if target in waiting and not has_to_wait(target, set()):
+                    yield from take(target)
+            in_progress.remove(key)
             yield schema
 
-    for schema in schemas:
-        yield from take((schema["subject"], schema["version"]))
+    for key in by_key:
+        yield from take(key)
 
 
 def _levels(source: AdminApi, subjects: set[str]) -> dict[str, Schema]:

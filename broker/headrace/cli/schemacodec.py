@@ -6,7 +6,7 @@ schema's guid in a header. Protobuf has the message's place in its file before t
 
 import contextlib
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import lru_cache
 from typing import Any
 from urllib.parse import quote
@@ -36,37 +36,55 @@ class Codec:
 
     def _fetch(self, path: str, **query: Any) -> Schema:
         response = self._api.get(path, **query)
-        subject = response.get("subject", "")
-        if response.get("references") and not subject:
-            # References are relative to the schema's context.
+        # References are relative to the schema's context.
+        subject = response.get("subject") or query.get("subject", "")
+        if response.get("references") and path.startswith("/schemas/guids/"):
             with contextlib.suppress(CliError, IndexError):
-                if path.startswith("/schemas/guids/"):
-                    subject = names.join(self._api.get(f"{path}/ids")[0]["context"], "")
-                else:
-                    subject = self._api.get(f"{path}/subjects", deleted=True, **query)[0]
-        references = self._references(response, subject, set())
-        source = Source(response.get("schemaType") or AVRO, response["schema"], tuple(references))
+                subject = names.join(self._api.get(f"{path}/ids")[0]["context"], "")
+        source = Source(response.get("schemaType") or AVRO, response["schema"])
+        source = replace(source, references=self._references(response, subject, set()))
+        if source.references and not source.resolves():
+            with contextlib.suppress(CliError):
+                source = replace(source, legacy_references=self._references(response, None, set()))
         return Schema(response.get("id", 0), source)
 
-    def _references(self, schema: dict[str, Any], subject: str, seen: set[str]) -> list[Referenced]:
-        """Fetch references, dependencies first. As in the registry, the first of a name is used."""
-        references = []
+    def _references(
+        self, schema: dict[str, Any], parent: str | None, seen: set[tuple[str, str, int]]
+    ) -> tuple[Referenced, ...]:
+        """Fetch references, dependencies first. Without `parent`, resolve them as 0.2 did."""
+        references: list[Referenced] = []
         for reference in schema.get("references") or ():
-            if reference["name"] in seen:
+            name, version = reference["name"], reference["version"]
+            target = names.relative_to(parent or "", reference["subject"])
+            if (name, target, version) in seen:
                 continue
-            seen.add(reference["name"])
-            target = names.join(names.split(subject)[0], reference["subject"])
-            path = f"/subjects/{quote(target, safe='')}/versions/{reference['version']}"
-            response = self._api.get(path, deleted=True)
-            references += self._references(response, target, seen)
-            references.append(Referenced(reference["name"], response["schema"]))
-        return references
+            seen.add((name, target, version))
+            try:
+                response = self._version(target, version)
+            except CliError as error:
+                # As in the registry, a missing version is taken from the default context.
+                if "not found" not in str(error).lower():
+                    raise
+                target = reference["subject"]
+                response = self._version(target, version)
+            references += self._references(response, None if parent is None else target, seen)
+            references.append(Referenced(name, response["schema"]))
+        return tuple(references)
+
+    def _version(self, subject: str, version: int) -> Any:
+        return self._api.get(
+            f"/subjects/{quote(subject, safe='')}/versions/{version}", deleted=True
+        )
 
     def _find_uncached(self, identifier: int | UUID, subject: str) -> Schema | None:
         try:
-            if not isinstance(identifier, UUID):
-                return self._fetch(f"/schemas/ids/{identifier}", subject=subject)
-            return self._fetch(f"/schemas/guids/{identifier}", subject=subject)
+            if isinstance(identifier, UUID):
+                return self._fetch(f"/schemas/guids/{identifier}")
+            path, holders = f"/schemas/ids/{identifier}", [subject]
+            with contextlib.suppress(CliError):
+                holders = self._api.get(f"{path}/subjects", subject=subject, deleted=True)
+            # In a context without the topic's subject, the same ID is an unrelated schema.
+            return self._fetch(path, subject=holders[0]) if holders else self._fetch(path)
         except CliError as error:
             if error.status != REFUSED:
                 raise

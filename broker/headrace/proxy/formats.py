@@ -20,7 +20,7 @@ from headrace.proxy.errors import (
     UNREADABLE,
     ProxyError,
 )
-from headrace.registry import names
+from headrace.registry import names, settings
 from headrace.registry.errors import RegistryError
 from headrace.registry.models import SchemaBody
 from headrace.registry.reading import source_of
@@ -108,10 +108,11 @@ class Schemas:
         self, registry: Registry, topic: str, subject: str, schema_id: int
     ) -> Version:
         """Return the schema with this ID if a subject name strategy connects it to the topic."""
+        await _refresh_if_ambiguous(registry, subject, schema_id)
         state, (version, *_) = await self._caller.holders(
             registry, schema_id, lambda state: state.holders_for(subject, schema_id)
         )
-        subjects = {names.split(subject)[1]}
+        subjects = {names.split(each)[1] for each in (subject, settings.target(state, subject))}
 
         def is_registered(state: State) -> bool:
             return any(
@@ -152,10 +153,9 @@ class Schemas:
             return [each for context, first in matches for each in state.holders(context, first.id)]
 
         try:
+            await _refresh_if_ambiguous(registry, subject, identifier)
             versions = holders(registry.log.state)
-            # The same ID in another context may be a different schema.
-            contexts = {names.split(version.subject)[0] for version in versions}
-            if catch_up and names.DEFAULT not in contexts:
+            if catch_up and not versions:
                 versions = holders(await registry.state())
             if not versions:
                 return None
@@ -169,6 +169,15 @@ class Schemas:
             self._found.clear()
         self._found[subject, identifier] = schema
         return schema
+
+
+async def _refresh_if_ambiguous(registry: Registry, subject: str, schema_id: int | UUID) -> None:
+    """Read the log if the ID may just have been assigned to the subject in some context."""
+    if isinstance(schema_id, UUID):
+        return
+    versions = registry.log.state.holders_for(subject, schema_id)
+    if versions and versions[0].subject != subject:
+        await registry.log.refresh()
 
 
 class Lookup:

@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import asyncio
+from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
+from headrace.errors import EngineError
 from headrace.node.sharedlog import SharedLog
 from headrace.registry.content import ENABLE_AT
 from headrace.registry.errors import NOT_NOW, NOT_PERMITTED, TOO_LARGE, RegistryError
@@ -14,6 +17,7 @@ if TYPE_CHECKING:
 
 # From this feature level on, no node runs release 0.2.
 UPGRADED_LEVEL = 3
+REFRESH_TIMEOUT_S = 2.0
 
 
 class SchemaLog(SharedLog[State]):
@@ -30,6 +34,11 @@ class SchemaLog(SharedLog[State]):
     def too_large(self, why: str) -> Exception:
         """The schema is too long."""
         return RegistryError(TOO_LARGE, f"Schema is too large: {why}")
+
+    async def refresh(self) -> None:
+        """Read new records if possible. Reads by id must work while the log is unavailable."""
+        with suppress(EngineError, TimeoutError):
+            await asyncio.wait_for(self.read(), REFRESH_TIMEOUT_S)
 
     async def is_upgraded(self) -> bool:
         """Return whether records no longer have to be usable by release 0.2."""

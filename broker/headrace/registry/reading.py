@@ -6,6 +6,7 @@ import asyncio
 import hashlib
 import pickle
 from collections import OrderedDict
+from contextlib import suppress
 from typing import TYPE_CHECKING, TypeVar, TypeVarTuple, cast
 
 from headrace import workers
@@ -118,17 +119,27 @@ def _missing(reference: Reference) -> RegistryError:
 
 def source_of(state: State, version: Version) -> Source:
     """Return a stored schema with the texts of its references. Raise RegistryError."""
-    return source_in(state, version.subject, version.content)
+    return source_in(state, version.subject, version.content, is_stored=True)
 
 
-def source_in(state: State, subject: str, content: Content) -> Source:
+def source_in(state: State, subject: str, content: Content, *, is_stored: bool) -> Source:
     """Return a schema with its references as seen from `subject`. Raise RegistryError."""
+    references = legacy = _collect(subject, content, state.referenced)
+    if is_stored and len(state.contexts) > 1:
+        with suppress(RegistryError):
+            legacy = _collect(subject, content, lambda _, to: state.legacy_referenced(to))
+    return Source(content.type, content.text, references, () if legacy == references else legacy)
+
+
+def _collect(
+    subject: str, content: Content, find: Callable[[str, Reference], Version | None]
+) -> tuple[Referenced, ...]:
     visited: set[tuple[str, str, int]] = set()
     texts: list[Referenced] = []
 
     def visit(parent: str, references: Iterable[Reference]) -> None:
         for reference in references:
-            target = state.referenced(parent, reference)
+            target = find(parent, reference)
             if target is None:
                 raise _missing(reference)
             key = reference.name, target.subject, target.number
@@ -143,4 +154,4 @@ def source_in(state: State, subject: str, content: Content) -> Source:
                 raise invalid_schema(f"its references exceed {REFERENCED_CHARS_MAX} characters")
 
     visit(subject, content.references)
-    return Source(content.type, content.text, tuple(texts))
+    return tuple(texts)

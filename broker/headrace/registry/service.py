@@ -24,9 +24,9 @@ from headrace.registry.errors import (
     no_version,
     still_referenced,
 )
-from headrace.registry.formats import AVRO, PROTOBUF
+from headrace.registry.formats import AVRO, PROTOBUF, Source
 from headrace.registry.log import SchemaLog
-from headrace.registry.reading import Reader, check_references
+from headrace.registry.reading import Reader, check_references, source_of
 from headrace.registry.records import CONFIG, CONTEXT, DELETE_SUBJECT, MODE, SCHEMA, Key
 from headrace.registry.state import Version
 from headrace.registry.submission import Submission
@@ -206,7 +206,7 @@ class Registry:
             if is_same and number in {None, version.number}:
                 return version, False
             if version.number == number and version.id != body.id:
-                _check_referrers(state, version, deleted=True)
+                await self._check_referrers(state, version, deleted=True)
         number = number or (versions[-1].number + 1 if versions else 1)
         # The source may be a backup of release 0.2.
         return Version(subject, number, body.id, content, is_legacy=True), True
@@ -239,6 +239,24 @@ class Registry:
 
     # -- deleting --
 
+    async def _check_referrers(
+        self, state: State, version: Version, *, deleted: bool, but: str = ""
+    ) -> None:
+        """Raise RegistryError if a schema outside the subject `but` depends on the version."""
+
+        def counts(other: Version) -> bool:
+            return (deleted or not other.deleted) and other.subject != but
+
+        for other in filter(counts, state.referrers(version)):
+            raise still_referenced(version, other)
+        for other in list(filter(counts, state.legacy_referrers(version))):
+            try:
+                source = source_of(state, other)
+            except RegistryError:
+                continue
+            if await self.reader.run(other.subject, Source.needs_legacy_references, source):
+                raise still_referenced(version, other)
+
     async def delete_subject(self, subject: str, *, permanent: bool) -> list[int]:
         """Deletes all versions, and returns their numbers. Raises RegistryError."""
 
@@ -257,7 +275,7 @@ class Registry:
                 raise RegistryError(SUBJECT_SOFT_DELETED, why)
             doomed = all_versions if permanent else live
             for version in doomed:
-                _check_referrers(state, version, deleted=permanent, but=subject)
+                await self._check_referrers(state, version, deleted=permanent, but=subject)
             numbers = [version.number for version in doomed]
             if not permanent:
                 value = {"subject": subject, "version": numbers[-1]}
@@ -287,7 +305,7 @@ class Registry:
                     "delete permanently"
                 )
                 raise RegistryError(VERSION_SOFT_DELETED, why)
-            _check_referrers(state, version, deleted=permanent)
+            await self._check_referrers(state, version, deleted=permanent)
             if not permanent:
                 return [state.put_version(version, deleted=True)], number
             await self.log.keep_ids(names.split(subject)[0])
@@ -325,19 +343,13 @@ def number_of(wanted: str) -> int:
     raise RegistryError(INVALID_VERSION, why)
 
 
-def _check_referrers(state: State, version: Version, *, deleted: bool, but: str = "") -> None:
-    """What others need stays. Raises RegistryError."""
-    for other in state.referrers(version):
-        if (deleted or not other.deleted) and other.subject != but:
-            raise still_referenced(version, other)
-
-
 async def _imported_content(submission: Submission) -> Content:
     """Keep the text that another registry printed, since the GUID depends on it."""
     verbatim = submission.verbatim
-    check_references(submission.state, submission.subject, verbatim, is_new=False)
+    if not submission.is_copy:
+        check_references(submission.state, submission.subject, verbatim, is_new=False)
     canonical = await submission.canonical()
-    if submission.body.guid == verbatim.guid:
+    if submission.is_copy:
         return verbatim
     contracts.check_rules(verbatim.rules)
     # A serialized descriptor is in base64, which has no semicolons.
@@ -353,7 +365,10 @@ def _superseded(state: State, version: Version) -> list[Change]:
     return [
         change
         for old in state.versions(version.subject, deleted=True)
-        if old.deleted and old.id == version.id and not any(state.referrers(old))
+        if old.deleted
+        and old.id == version.id
+        and not any(state.referrers(old))
+        and not any(state.legacy_referrers(old))
         for change in state.remove(Key(SCHEMA, old.subject, old.number))
     ]
 

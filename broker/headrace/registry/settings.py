@@ -199,7 +199,8 @@ def _purged_by_import(state: State, scope: str) -> list[Version]:
                 "delete them, or set force=true"
             )
             raise RegistryError(NOT_PERMITTED, reason)
-        for referrer in state.referrers(version):
+        legacy = (other for other in state.legacy_referrers(version) if other.is_legacy)
+        for referrer in (*state.referrers(version), *legacy):
             if not _covers(scope, referrer.subject):
                 raise still_referenced(version, referrer)
     return versions

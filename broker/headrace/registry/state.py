@@ -176,7 +176,17 @@ class State:
         """Return the target of a reference in a schema of the subject `parent`."""
         target = self.version(names.relative_to(parent, reference.subject), reference.version)
         # Release 0.2 used and protected the default context's subject, so only that may be left.
-        return target or self.version(names.normal(reference.subject), reference.version)
+        return target or self.legacy_referenced(reference)
+
+    def legacy_referenced(self, reference: Reference) -> Version | None:
+        """Return the target according to release 0.2, which ignored the referrer's context."""
+        return self.version(names.normal(reference.subject), reference.version)
+
+    def legacy_referrers(self, version: Version) -> Iterator[Version]:
+        """Yield the versions that refer to `version` according to release 0.2."""
+        for other in self._referrers.get((names.split(version.subject)[1], version.number), ()):
+            if any(self.legacy_referenced(r) is version for r in other.content.references):
+                yield other
 
     def referrers(self, version: Version) -> Iterator[Version]:
         """Yield the versions that refer to `version`, including soft-deleted ones."""
@@ -189,14 +199,18 @@ class State:
         qualified = (names.join(context, subject) for context in sorted(self.contexts))
         return [other for other in qualified if other != subject and other in self.subjects]
 
-    def holders_for(self, subject: str, id_: int) -> list[Version]:
-        """Return the versions with this id in the context that `subject` implies, its own first."""
+    def holders_for(self, subject: str, id_: int, *, anywhere: bool = False) -> list[Version]:
+        """Return the versions with this id in the context that `subject` implies, its own first.
+
+        With `anywhere`, an unqualified subject falls back to any context that has the id.
+        """
         for candidate in (subject, *self.in_other_contexts(subject)):
             holders = self.holders(names.split(candidate)[0], id_)
             if any(version.subject == candidate for version in holders):
                 return sorted(holders, key=lambda version: version.subject != candidate)
         context, name = names.split(subject)
-        contexts = [context, *self.contexts] if name and context == names.DEFAULT else [context]
+        searches_all = anywhere and name and context == names.DEFAULT
+        contexts = [context, *self.contexts] if searches_all else [context]
         return next((list(self.holders(c, id_)) for c in contexts if self.holders(c, id_)), [])
 
     def by_guid(self, digest: bytes) -> Iterator[tuple[str, Version]]:

@@ -74,7 +74,16 @@ class Submission:
     @cached_property
     def source(self) -> Source:
         """The schema as submitted, with the texts of its references."""
-        return reading.source_in(self.state, self.subject, self.verbatim)
+        versions = self.state.versions(self.subject, deleted=True)
+        is_stored = self.is_copy or any(
+            set(version.content.references) == set(self._references) for version in versions
+        )
+        return reading.source_in(self.state, self.subject, self.verbatim, is_stored=is_stored)
+
+    @property
+    def is_copy(self) -> bool:
+        """Whether the body is a version exactly as a registry returned it, as in a backup."""
+        return self.body.guid == self.verbatim.guid
 
     @cached_property
     def contract(self) -> Contract:

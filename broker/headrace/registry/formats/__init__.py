@@ -42,11 +42,27 @@ class Source:
     text: str
     # Direct and indirect references, dependencies first.
     references: tuple[Referenced, ...] = ()
+    # The same as release 0.2 resolved them, in the default context. Empty unless they differ.
+    legacy_references: tuple[Referenced, ...] = ()
 
     @property
     def size_chars(self) -> int:
         """The length of the schema and its references."""
-        return len(self.text) + sum(len(reference.text) for reference in self.references)
+        references = self.references + self.legacy_references
+        return len(self.text) + sum(len(reference.text) for reference in references)
+
+    def resolves(self) -> bool:
+        """Return whether `references` define every name that the schema uses."""
+        try:
+            with as_invalid_schema():
+                return parse(self.type, self.text, self.references).is_complete()
+        except InvalidSchemaError:
+            return False
+
+    def needs_legacy_references(self) -> bool:
+        """Return whether the schema resolves only with `legacy_references`."""
+        legacy = Source(self.type, self.text, self.legacy_references)
+        return bool(self.legacy_references) and not self.resolves() and legacy.resolves()
 
     def parse(self) -> Parsed:
         """Parse as an existing schema, using a per-process cache. Raise InvalidSchemaError."""
@@ -54,7 +70,8 @@ class Source:
         if parsed is not None:
             _cache[self] = parsed
             return parsed
-        parsed = _cache[self] = parse(self.type, self.text, self.references)
+        references = self.legacy_references if self.needs_legacy_references() else self.references
+        parsed = _cache[self] = parse(self.type, self.text, references)
         while (
             len(_cache) > CACHE_ENTRIES_MAX
             or sum(source.size_chars for source in _cache) > CACHE_CHARS_MAX

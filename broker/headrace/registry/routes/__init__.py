@@ -107,6 +107,9 @@ def subjects_read(state: State, subject: str, body: SchemaBody) -> set[str]:
     for reference in resolved(state, subject, body.references):
         version = state.referenced(subject, reference)
         subjects.add(version.subject if version else names.relative_to(subject, reference.subject))
+        # A restored schema may depend on the default context's subject of that name.
+        if body.guid and (legacy := state.legacy_referenced(reference)):
+            subjects.add(legacy.subject)
     return subjects
 
 

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
-from contextlib import suppress
 from typing import TYPE_CHECKING, Annotated, Any
 from uuid import UUID
 
@@ -11,7 +9,6 @@ from fastapi import APIRouter, Path, Query, Request
 from fastapi.responses import PlainTextResponse, Response
 
 from headrace import __version__
-from headrace.errors import EngineError
 from headrace.registry import names, settings
 from headrace.registry.errors import no_schema
 from headrace.registry.formats import TYPES
@@ -44,7 +41,6 @@ Namespace = Annotated[str, Path(description="The cluster; -: this one.")]
 TopicName = Annotated[str, Path(description="The topic.")]
 # A list of all schemas has no more, whoever asks.
 LISTED_MAX = 1_000
-REFRESH_TIMEOUT_S = 2.0
 
 
 @router.post("/", include_in_schema=False)
@@ -101,13 +97,13 @@ async def _holders(
     target = names.join(context_of(request), subject or "")
 
     def find(state: State) -> list[Version]:
-        return state.holders_for(settings.target(state, target) if subject else target, id_)
+        return state.holders_for(
+            settings.target(state, target) if subject else target, id_, anywhere=True
+        )
 
     if subject and not any(version.subject == target for version in find(registry.log.state)):
-        # The subject may just have got this id in another context. Reads by id must keep working
-        # while the log is unavailable, so a failure is ignored.
-        with suppress(EngineError, TimeoutError):
-            await asyncio.wait_for(registry.log.read(), REFRESH_TIMEOUT_S)
+        # The subject may just have got this id in another context.
+        await registry.log.refresh()
     return await who.holders(registry, id_, find)
 
 
@@ -152,7 +148,7 @@ async def _where(
 ) -> list[Version]:
     state = await registry.state()
     target = names.join(context_of(request), subject or "")
-    found = state.holders_for(target, id_)
+    found = state.holders_for(target, id_, anywhere=True)
     if not found:
         raise no_schema(id_)
     visible = await who.among("describe", (version.subject for version in found))
