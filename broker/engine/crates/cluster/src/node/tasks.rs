@@ -275,6 +275,11 @@ async fn raise_feature_level(inner: &Arc<Inner>, image: &Image) {
 /// Nobody is served before the cluster has its name: what comes before it in the log is in force.
 async fn name_cluster(inner: &Arc<Inner>) {
     raise_feature_level(inner, &inner.view.image()).await;
+    // `authorization` needs level 2, and is applied only before the cluster has its UUID.
+    let authorizes = inner.config.cluster_properties.contains_key("authorization");
+    if authorizes && inner.view.image().feature_level() < 2 {
+        return;
+    }
     if let Err(error) = properties::set_missing(inner).await {
         tracing::debug!(%error, "the new cluster's properties are not set yet");
         return;
