@@ -447,6 +447,11 @@ async fn the_last_replica_leads_again_after_it_lost_its_journal() {
     cluster
         .until("the topic", |c| c.up().all(|n| n.partition(group).is_some()).then_some(()))
         .await;
+    // While these are replayed, the restarted node still sees the old assignment.
+    for _ in 0..300 {
+        let command = ControllerCommand::AllocateProducerIds { node_id: 0 };
+        cluster.node(0).controller_request(command).await.expect("ids");
+    }
     reassign(&cluster, 0, "t", vec![2]).await;
     moved(&cluster, "t", group, &[2]).await;
     cluster.stop(2).await;
@@ -495,5 +500,27 @@ async fn a_restarted_node_is_not_reported_as_leader_of_an_offline_partition() {
     std::fs::write(cluster.data_dir(leader).join(marker), "").expect("writable");
     cluster.start(leader);
     cluster.until("no leader", |c| c.node(observer).leader(group).is_none().then_some(())).await;
+    cluster.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_cluster_that_shrank_to_one_node_starts_without_its_journal() {
+    let mut cluster = Cluster::started(1).await;
+    let group = cluster.create_topic(0, "t", 1, 1, &[]).await[0];
+    cluster.append(group, batch("before")).await;
+    grow(&mut cluster, 1).await;
+    let decommission = ControllerCommand::Decommission { node_id: 1, on: true };
+    cluster.node(0).controller_request(decommission).await.expect("accepted");
+    cluster.until("node 1 to leave", |c| c.node(0).image().node(1).is_none().then_some(())).await;
+    let deadline = tokio::time::Instant::now() + WAIT;
+    while cluster.node(0).progress(CONTROLLER_GROUP).await.expect("it leads").members.len() > 1 {
+        assert!(tokio::time::Instant::now() < deadline, "node 1 is still a controller member");
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+    cluster.stop_all().await;
+    lose_journals(&cluster, 0);
+    cluster.start(0);
+    cluster.ready().await;
+    assert_eq!(cluster.read_all(group).await, ["before"]);
     cluster.stop_all().await;
 }

@@ -109,9 +109,12 @@ impl Shard {
         if let Some(why) = &self.poisoned {
             return Err(PartitionError::Storage(why.clone()));
         }
-        let partition = new.name.clone();
+        let (partition, provisional) = (new.name.clone(), new.provisional);
         let replica = self.make_replica(new).map_err(|why| {
-            tracing::error!(%partition, why, "cannot open a replica");
+            // A provisional attempt is repeated once the node has registered.
+            if !provisional {
+                tracing::error!(%partition, why, "cannot open a replica");
+            }
             PartitionError::Fenced(why)
         })?;
         let shared = replica.shared.clone();
@@ -279,16 +282,16 @@ impl Shard {
             return Ok(Some(LostLog::default()));
         }
         let Some(end) = self.store.borrow().damage(group) else { return Ok(None) };
-        if new.alone && new.provisional {
+        if new.provisional {
             return Err("the log is damaged; waiting for the current replica assignment".into());
         }
-        let names_others = |shard: &Shard| {
-            shard.others(group, new.members.clone()).map(|others| !others.is_empty())
-        };
         // The controller has no assignment: only its log shows that the cluster has grown.
-        if new.alone && !(new.machine.is_some() && names_others(self)?) {
+        let has_grown = new.alone
+            && new.machine.is_some()
+            && self.others(group, new.members.clone())?.into_values().any(|is_member| is_member);
+        if new.alone && !has_grown {
             self.store.borrow_mut().bridge(group).map_err(|e| e.to_string())?;
-            if new.machine.is_none() && names_others(self)? {
+            if !self.others(group, new.members.clone())?.is_empty() {
                 // The entries that removed the former members, or their commit index, were lost.
                 self.bridge_alone(group, new.members.clone(), 0)?;
             }

@@ -1,6 +1,8 @@
 //! A replica goes on by itself because somebody decided so: its group has lost a majority for good,
 //! and no rule can tell which of the copies that are left counts.
 
+use std::collections::BTreeMap;
+
 use headrace_log::{HardState, LogEntry};
 use headrace_raft::{ConfState, Membership, PeerId};
 
@@ -69,7 +71,7 @@ impl Shard {
         let end = store.log(group).ok_or("there is no such log")?.end();
         let term = hard.term.max(end.term).max(above_term) + TERMS_AHEAD;
         let me = Membership::AddVoter(peer_of(self.config.node));
-        let changes = [me].into_iter().chain(others.into_iter().map(Membership::Remove));
+        let changes = [me].into_iter().chain(others.into_keys().map(Membership::Remove));
         let entry = |(index, change): (u64, Membership)| {
             let batch = change.into_batch(end.offset, term).map_err(|e| e.to_string())?;
             Ok::<_, String>(LogEntry { index, term, batch })
@@ -80,14 +82,16 @@ impl Shard {
         store.stage(group, entries, Some(hard)).map_err(|e| e.to_string())
     }
 
-    /// All that are members beside this node, or would be if the log's end were committed.
+    /// The other peers that the saved state or the log after it names, each with whether it is a
+    /// member as of the log's end.
     pub(super) fn others(
         &self,
         group: RaftGroupId,
         first_members: ConfState,
-    ) -> Result<Vec<PeerId>, String> {
+    ) -> Result<BTreeMap<PeerId, bool>, String> {
         let (state, _) = self.newest_state(group, first_members)?;
-        let mut peers = [state.members.voters, state.members.learners].concat();
+        let members = [state.members.voters, state.members.learners].concat();
+        let mut peers: BTreeMap<_, _> = members.into_iter().map(|peer| (peer, true)).collect();
         let log = self.store.borrow().log(group).ok_or("there is no such log")?.reader();
         let (mut index, end) = (state.index.max(log.start().index) + 1, log.last_index() + 1);
         while index < end {
@@ -97,11 +101,11 @@ impl Shard {
             }
             index += entries.len() as u64;
             let changes = entries.iter().filter_map(|entry| Membership::from_batch(&entry.batch));
-            peers.extend(changes.map(Membership::peer));
+            peers.extend(
+                changes.map(|change| (change.peer(), !matches!(change, Membership::Remove(_)))),
+            );
         }
-        peers.sort_unstable();
-        peers.dedup();
-        peers.retain(|&peer| peer != peer_of(self.config.node));
+        peers.remove(&peer_of(self.config.node));
         Ok(peers)
     }
 }
