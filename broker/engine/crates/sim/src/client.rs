@@ -54,6 +54,8 @@ pub(crate) struct Client {
     ending: Option<(bool, Option<(Answer, i64)>)>,
     /// Markers that were acknowledged.
     pub markers: i64,
+    /// Markers that were sent, including retries.
+    pub markers_sent: i64,
     id: i64,
     group: RaftGroupId,
     next_sequence: i32,
@@ -89,6 +91,7 @@ impl Client {
             in_transaction: false,
             ending: None,
             markers: 0,
+            markers_sent: 0,
             id,
             group,
             next_sequence: 0,
@@ -196,6 +199,7 @@ impl Client {
         let (batch, options) = (marker.batch(now_ms), AppendOptions::new(Acks::All));
         node.handle(Input::Append { group: self.group, batch, options, reply });
         *sent = Some((answer, now_ms));
+        self.markers_sent += 1;
     }
 
     fn collect_marker(&mut self, now_ms: i64) -> Result<(), String> {

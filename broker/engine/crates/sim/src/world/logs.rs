@@ -69,9 +69,10 @@ pub(super) fn check_log(
     if !sequences.windows(2).all(follows) {
         return Err(format!("sequences are not in order: {sequences:?}"));
     }
-    // Every record and every marker took one offset, and nothing else takes any.
+    // Every record and every marker took one offset, and nothing else takes any. A retried marker
+    // may be written again, as in Apache Kafka.
     let (made, markers) = (i64::from(client.made()), client.markers);
-    if made + markers != end {
+    if !(markers..=client.markers_sent).contains(&(end - made)) {
         return Err(format!("{made} records, {markers} markers, but the log ends at {end}"));
     }
     check_transactions(shard, group)
