@@ -2,7 +2,7 @@
 //! the registry says to it.
 //!
 //! Answers are kept, so that the registry is asked once for a schema. It lives outside of the
-//! engine and comes for questions by itself.
+//! engine and polls for pending lookups.
 
 use std::collections::HashMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
