@@ -107,8 +107,7 @@ test-python: build test-tools ## unit, HTTP, client and cluster tests on loopbac
 	$(PY) -m pytest tests/infra -m 'not long and not hosts'
 	@# By itself: what drives the browser keeps an event loop running.
 	$(PY) -m pytest tests/console -m 'not long'
-	$(PY) -m pytest tests/cluster tests/transforms tests/registry tests/proxy tests/clients tests/http \
-		tests/unit tests/docs \
+	$(PY) -m pytest tests $(addprefix --ignore tests/,infra console tidy package e2e kube) \
 		-m 'not long' -n 3 --maxschedchunk 1
 
 test-hosts: deb rpm ## packages, Pulumi, Ansible and the main job, on real hosts (podman, root)

@@ -25,8 +25,8 @@ from typing import TYPE_CHECKING
 from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
 
 import loads
-from headrace.cli.ports import port_plan
-from headrace.cli.transformproject import FUNCTION
+from headrace.cli.dev.ports import port_plan
+from headrace.cli.transform.project import FUNCTION
 from machine import memory_kept, shared_by_thread
 from scrubber import GROUP
 from systems import HEADRACE_BASE_PORT, SIDES, cpu_seconds, end_nodes_when_told, rss_mib, running

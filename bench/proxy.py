@@ -22,7 +22,7 @@ from typing import TYPE_CHECKING
 import httpx
 
 import loads
-from headrace.cli.ports import port_plan
+from headrace.cli.dev.ports import port_plan
 from machine import memory_kept, shared_by_thread
 from systems import HEADRACE_BASE_PORT, SIDES, end_nodes_when_told, running
 

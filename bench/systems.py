@@ -22,7 +22,7 @@ from confluent_kafka.admin import AdminClient, NewTopic  # type: ignore[attr-def
 
 import encryption
 import peer
-from headrace.cli.ports import port_plan
+from headrace.cli.dev.ports import port_plan
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator

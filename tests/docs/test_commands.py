@@ -19,9 +19,9 @@ from nodeprocess import admin_get
 from records import eventually
 from steadyload import make_topic
 
-from headrace.cli import clusterapply
-from headrace.cli.access import read
 from headrace.cli.app import run
+from headrace.cli.cluster import apply as clusterapply
+from headrace.cli.security.apply import read
 from headrace.settings import check, parse
 
 if TYPE_CHECKING:

@@ -11,7 +11,7 @@ from fakeengine import FakeEngine
 from hypothesis import settings
 from seed import SEED
 
-from headrace.node.neighbours import Neighbours
+from headrace.bridge.peers import Peers
 from headrace.proxy.app import create_app
 from headrace.proxy.service import Proxy
 from headrace.settings.addresses import ProxyListener
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
 listener = ProxyListener(address="127.0.0.1", port=8082)
-app = create_app(Proxy(FakeEngine(), Neighbours(FakeEngine()), None, listener))
+app = create_app(Proxy(FakeEngine(), Peers(FakeEngine()), None, listener))
 schema = schemathesis.openapi.from_dict(app.openapi(), config=schemathesis.Config(seed=SEED))
 # These answers have no end.
 STREAMS = ("/events",)

@@ -8,7 +8,7 @@ import pytest
 from confluent_kafka import Producer
 from devcluster import headrace
 
-from headrace.cli.schemacodec import Codec
+from headrace.cli.topic.schema_codec import Codec
 
 ARRAY = '{"type":"array","items":"int"}'
 NAMED_ARRAY = '{"type":"array","items":"int","name":"n","doc":"d"}'

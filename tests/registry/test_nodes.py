@@ -18,7 +18,7 @@ from devcluster import ROOT, DevCluster
 from records import eventually
 from registryclient import RegistryClient
 
-from headrace.cli.ports import is_free
+from headrace.cli.dev.ports import is_free
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

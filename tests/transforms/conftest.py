@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 import pytest
 
 from headrace import _engine
-from headrace.cli.transformproject import code_of
+from headrace.cli.transform.project import code_of
 from headrace.transforms import worker
 from headrace.transforms.code import language_of, unpack
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 from datetime import UTC, datetime, timedelta
 from typing import TYPE_CHECKING, Literal, NamedTuple
 
-from headrace.node.certificate import lacks_node_mark
 from headrace.settings.addresses import is_loopback
+from headrace.web.certificate import lacks_node_mark
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

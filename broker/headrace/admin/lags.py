@@ -13,16 +13,16 @@ from collections import defaultdict, deque
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
+from headrace.cluster.kafka import LATEST, Kafka, TopicPartition, User
 from headrace.errors import EngineError
 from headrace.proxy.errors import ProxyError
-from headrace.proxy.kafka import LATEST, Kafka, Place, User
 
 if TYPE_CHECKING:
-    from headrace.node.engine import EngineApi
+    from headrace.bridge.client import EngineApi
 
 log = logging.getLogger(__name__)
 
-LOOK_EVERY_S = 15.0
+POLL_INTERVAL_S = 15.0
 # What is looked at of one node: beyond it the metrics have the first ones.
 MOST_GROUPS = 1_000
 MOST_PLACES = 50_000
@@ -60,7 +60,7 @@ class GroupLags:
     def __init__(self, engine: EngineApi) -> None:
         """Asks nothing yet."""
         self._engine = engine
-        self._ends: dict[Place, Ends] = {}
+        self._ends: dict[TopicPartition, Ends] = {}
         self._lags: dict[tuple[str, str], Lag] = {}
 
     async def follow(self) -> None:
@@ -70,12 +70,12 @@ class GroupLags:
                 await self._look()
             except (EngineError, ProxyError, TimeoutError) as error:
                 log.debug("consumer groups cannot be looked at: %s", error)
-            await asyncio.sleep(LOOK_EVERY_S)
+            await asyncio.sleep(POLL_INTERVAL_S)
 
     async def _look(self) -> None:
         kafka = Kafka(self._engine, await self._who_may())
         listed = (await kafka.call("ListGroups", {}))["groups"][:MOST_GROUPS]
-        stored: dict[str, dict[Place, int]] = {}
+        stored: dict[str, dict[TopicPartition, int]] = {}
         for group in [str(one["group_id"]) for one in listed]:
             request = {"groups": [{"group_id": group, "topics": None}], "require_stable": False}
             answer = (await kafka.call("OffsetFetch", request))["groups"][0]
@@ -125,9 +125,9 @@ class GroupLags:
         return "\n".join(lines) + "\n"
 
 
-def _offsets(answer: dict[str, Any]) -> list[tuple[Place, int]]:
+def _offsets(answer: dict[str, Any]) -> list[tuple[TopicPartition, int]]:
     return [
-        (Place(topic["name"], one["partition_index"]), one["committed_offset"])
+        (TopicPartition(topic["name"], one["partition_index"]), one["committed_offset"])
         for topic in answer["topics"]
         for one in topic["partitions"]
         if one["committed_offset"] >= 0

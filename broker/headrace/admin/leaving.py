@@ -47,7 +47,7 @@ class Leaving:
         self._all_stop = False
         self._served_since: float | None = None
         self._has_caught_up = False
-        state.neighbours.serve("leave", self._answer)
+        state.peers.serve("leave", self._answer)
 
     @property
     def holder(self) -> str:
@@ -137,7 +137,7 @@ class Leaving:
         here = self._state.node_id()
         others = {one["id"] for one in await self._state.engine.call("brokers")} - {here}
         for question in ({}, {"all_stop": True}):
-            answers = await self._state.neighbours.ask_all("leave", question, ANSWER_WAIT_S)
+            answers = await self._state.peers.broadcast("leave", question, ANSWER_WAIT_S)
             if {node for node, also in answers.items() if also} != others:
                 return False
         self._all_stop = True

@@ -17,13 +17,13 @@ from headrace.errors import DeadlineError, RefusedError
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
-    from headrace.node.engine import EngineApi
+    from headrace.bridge.client import EngineApi
 
 # What was set aside of a damaged log is read, and written again.
 LOOK_TIMEOUT_S = 600
 # For elections and for news to travel.
 WAIT_S = 30
-LOOK_EVERY_S = 0.2
+POLL_INTERVAL_S = 0.2
 
 
 @dataclass(frozen=True)
@@ -70,7 +70,7 @@ async def _until(what: str, holds: Callable[[], Awaitable[bool]]) -> None:
     try:
         async with asyncio.timeout(WAIT_S):
             while not await holds():  # noqa: ASYNC110 - it happens on other nodes
-                await asyncio.sleep(LOOK_EVERY_S)
+                await asyncio.sleep(POLL_INTERVAL_S)
     except TimeoutError:
         raise DeadlineError("timed_out", f"{what}: not within {WAIT_S} s") from None
 

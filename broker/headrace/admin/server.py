@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from starlette.types import Receive, Scope, Send
 
     from headrace.admin.state import AdminState
-    from headrace.node.certificate import Certificate
+    from headrace.web.certificate import Certificate
     from headrace.web.server import Server
 
 log = logging.getLogger("headrace.admin")

@@ -8,15 +8,15 @@ from typing import TYPE_CHECKING, Annotated, Literal
 from fastapi import Depends, Request
 
 from headrace.admin.leaving import Leaving
+from headrace.bridge.client import stall
+from headrace.bridge.peers import Peers
 from headrace.errors import UnavailableError
-from headrace.node.engine import stall
-from headrace.node.neighbours import Neighbours
 from headrace.settings.table import NodeSettings
 from headrace.transforms.manager import Transforms
 
 if TYPE_CHECKING:
     from headrace.admin.lags import GroupLags
-    from headrace.node.engine import EngineApi
+    from headrace.bridge.client import EngineApi
     from headrace.proxy.service import Proxy
     from headrace.registry.service import Registry
 
@@ -33,17 +33,17 @@ class AdminState:
     registry: Registry | None = None
     proxy: Proxy | None = None
     lags: GroupLags | None = None
-    neighbours: Neighbours = field(init=False)
+    peers: Peers = field(init=False)
     transforms: Transforms = field(init=False)
     leaving: Leaving = field(init=False)
 
     def __post_init__(self) -> None:
         """Asks nobody yet."""
-        self.neighbours = Neighbours(self.engine)
+        self.peers = Peers(self.engine)
         self.leaving = Leaving(self)
         self.transforms = Transforms(
             self.engine,
-            self.neighbours,
+            self.peers,
             self.settings.data_directory / "transforms",
             enabled=self.settings.data_transforms_enabled,
         )

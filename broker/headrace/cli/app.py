@@ -8,30 +8,20 @@ import traceback
 import typer
 
 from headrace import __version__
-from headrace.cli import (
-    acl,
-    cluster,
-    config,
-    debug,
-    dev,
-    group,
-    kube,
-    mode,
-    node,
-    partition,
-    quota,
-    registry,
-    role,
-    security,
-    start,
-    topic,
-    transform,
-    tune,
-    user,
-)
+from headrace.cli import group
+from headrace.cli.cluster import commands as cluster
+from headrace.cli.cluster import kube, partition
+from headrace.cli.dev import commands as dev
 from headrace.cli.errors import DONE, FAILED, INTERRUPTED, USAGE, CliError
+from headrace.cli.node import commands as node
+from headrace.cli.node import config, debug, mode, start, tune
 from headrace.cli.options import Format, FormatOption
 from headrace.cli.output import emit
+from headrace.cli.registry import commands as registry
+from headrace.cli.security import acl, quota, role, user
+from headrace.cli.security import commands as security
+from headrace.cli.topic import commands as topic
+from headrace.cli.transform import commands as transform
 
 TRACEBACK_VARIABLE = "HEADRACE_TRACEBACK"
 

@@ -4,8 +4,8 @@ from typing import Annotated, Any
 
 import typer
 
+from headrace.cli.clients.kafka import Session, offsets
 from headrace.cli.errors import REFUSED, CliError
-from headrace.cli.kafka import Session, offsets
 from headrace.cli.options import BrokersOption, Format, FormatOption, TimeoutOption
 from headrace.cli.output import emit, pairs, table
 

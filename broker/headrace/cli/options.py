@@ -9,7 +9,7 @@ import typer
 from headrace.cli.errors import USAGE, CliError
 
 if TYPE_CHECKING:
-    from headrace.cli.devcluster import DevCluster
+    from headrace.cli.dev.cluster import DevCluster
     from headrace.settings.table import Settings
 
 # Where `headrace dev up` puts a cluster unless it is told otherwise.
@@ -74,7 +74,7 @@ def dev_cluster() -> "DevCluster | None":
     ):
         if not (folder / "cluster.json").exists():
             continue
-        from headrace.cli.devcluster import DevCluster
+        from headrace.cli.dev.cluster import DevCluster
 
         found = DevCluster.load(folder)
         if found is not None and any(node.is_running() for node in found.nodes):

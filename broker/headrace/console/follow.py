@@ -6,15 +6,15 @@ import json
 import time
 from typing import TYPE_CHECKING, Any
 
+from headrace.cluster.kafka import LATEST, TopicPartition
 from headrace.proxy.errors import ProxyError
-from headrace.proxy.kafka import LATEST, Place
 from headrace.proxy.positions import METADATA_MAX_AGE_S, recover, with_new_partitions
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
 
+    from headrace.cluster.kafka import Kafka
     from headrace.console.reader import Reader
-    from headrace.proxy.kafka import Kafka
 
 WAIT_S = 5.0
 # More than that in a second nobody reads: they are counted.
@@ -27,7 +27,7 @@ def _event(data: Any, name: str = "message") -> str:
     return f"event: {name}\ndata: {text}\n\n"
 
 
-async def follow(kafka: Kafka, reader: Reader, places: list[Place]) -> AsyncIterator[str]:
+async def follow(kafka: Kafka, reader: Reader, places: list[TopicPartition]) -> AsyncIterator[str]:
     """From now on, for a quarter of an hour."""
     at = await kafka.offsets(dict.fromkeys(places, LATEST))
     until = time.monotonic() + LONGEST_S
@@ -45,7 +45,7 @@ async def follow(kafka: Kafka, reader: Reader, places: list[Place]) -> AsyncIter
             return
         yield ": \n\n"
         for one in answers:
-            place = Place(one["topic"], one["partition"])
+            place = TopicPartition(one["topic"], one["partition"])
             for record in one["records"]:
                 if (now := int(time.monotonic())) != second:
                     second, shown = now, 0

@@ -5,10 +5,10 @@ from __future__ import annotations
 from fnmatch import fnmatchcase
 from typing import TYPE_CHECKING, Any
 
-from headrace.proxy.kafka import Kafka, Place, User
+from headrace.cluster.kafka import Kafka, TopicPartition, User
 
 if TYPE_CHECKING:
-    from headrace.node.engine import EngineApi
+    from headrace.bridge.client import EngineApi
 
 READING = frozenset({"fetch", "scan"})
 
@@ -34,7 +34,7 @@ class Masked(Kafka):
         return await super()._engine(operation, timeout_s, **arguments)
 
     async def scan(
-        self, ranges: dict[Place, tuple[int, int]], like: str, *, newest: bool, keep: int
+        self, ranges: dict[TopicPartition, tuple[int, int]], like: str, *, newest: bool, keep: int
     ) -> list[dict[str, Any]]:
         """Records in these ranges of offsets that fit, `keep` of each partition at most."""
         asked = [
@@ -47,7 +47,7 @@ class Masked(Kafka):
         )
         return found
 
-    async def last_written(self, places: list[Place]) -> list[Place]:
+    async def last_written(self, places: list[TopicPartition]) -> list[TopicPartition]:
         """The same, in which there is the latest record first; empty ones are left out."""
         partitions = [
             {"topic": place.topic, "partition": place.partition, "timestamp": LATEST_RECORD}
@@ -56,7 +56,7 @@ class Masked(Kafka):
         found = await self._engine("offsets", partitions=partitions)
         written = [one for one in found if not one["error"] and one["offset"] >= 0]
         written.sort(key=lambda one: -one["timestamp"])
-        return [Place(one["topic"], one["partition"]) for one in written]
+        return [TopicPartition(one["topic"], one["partition"]) for one in written]
 
 
 # What one partition may bring at a time.

@@ -23,7 +23,7 @@ from headrace.web.origin import host_name
 from headrace.web.trust import trust
 
 if TYPE_CHECKING:
-    from headrace.node.engine import EngineApi
+    from headrace.bridge.client import EngineApi
     from headrace.settings.addresses import OpenId
 
 TIMEOUT_S = 10

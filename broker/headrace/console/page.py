@@ -15,9 +15,9 @@ from headrace.web import audit
 if TYPE_CHECKING:
     from starlette.requests import Request
 
+    from headrace.cluster.kafka import User
     from headrace.console.kafka import Masked
     from headrace.console.service import Console
-    from headrace.proxy.kafka import User
 
 FORM_MAX_BYTES = 1 << 20
 PAGE_ROWS = 50

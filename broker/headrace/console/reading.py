@@ -6,9 +6,9 @@ import asyncio
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
+from headrace.cluster.kafka import EARLIEST, LATEST, TopicPartition
 from headrace.console.lists import of_each_node
 from headrace.proxy.errors import ProxyError
-from headrace.proxy.kafka import EARLIEST, LATEST, Place
 
 if TYPE_CHECKING:
     from headrace.console.page import Asked
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 class Read:
     """One partition, as a group has read it."""
 
-    place: Place
+    place: TopicPartition
     committed: int
     end: int
     first: int
@@ -54,12 +54,12 @@ async def groups_of(asked: Asked) -> tuple[list[dict[str, Any]], list[int]]:
     return sorted(found, key=lambda one: one["group_id"]), silent
 
 
-async def committed(asked: Asked, group: str) -> dict[Place, int]:
+async def committed(asked: Asked, group: str) -> dict[TopicPartition, int]:
     """What a group has committed. Raises ProxyError."""
     request = {"groups": [{"group_id": group, "topics": None}], "require_stable": False}
     answer = await asked.kafka.of_group("OffsetFetch", request, group, inside="groups")
     return {
-        Place(topic["name"], one["partition_index"]): one["committed_offset"]
+        TopicPartition(topic["name"], one["partition_index"]): one["committed_offset"]
         for topic in answer["topics"]
         for one in topic["partitions"]
         if one["committed_offset"] >= 0
@@ -87,7 +87,7 @@ async def waiting_since(asked: Asked, found: list[Read]) -> None:
     ranges = {place: (max(read.committed, read.first), read.end) for place, read in late.items()}
     for one in await asked.kafka.scan(ranges, "", newest=False, keep=1):
         if one["records"]:
-            place = Place(one["topic"], one["partition"])
+            place = TopicPartition(one["topic"], one["partition"])
             late[place].waiting_since_ms = one["records"][0][1]
 
 

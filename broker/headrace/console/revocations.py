@@ -14,7 +14,7 @@ from headrace.settings.edit import write_atomically
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from headrace.node.neighbours import Neighbours
+    from headrace.bridge.peers import Peers
 
 log = logging.getLogger(__name__)
 
@@ -29,7 +29,7 @@ ENTRIES_MAX = 10_000
 class Revocations:
     """The ids of revoked sessions, kept for as long as a session can last."""
 
-    def __init__(self, peers: Neighbours, file: Path, retention_s: float) -> None:
+    def __init__(self, peers: Peers, file: Path, retention_s: float) -> None:
         """Load the stored revocations."""
         self._peers = peers
         self._file = file
@@ -54,7 +54,7 @@ class Revocations:
     async def revoke(self, session_id: str) -> None:
         """Revoke a session on this node and on all reachable peers."""
         await self._store(session_id)
-        await self._peers.ask_all(PORT, {"ended": session_id}, PEER_TIMEOUT_S)
+        await self._peers.broadcast(PORT, {"ended": session_id}, PEER_TIMEOUT_S)
 
     async def is_revoked(self, session_id: str, began: float) -> bool:
         """Return whether this node or a reachable peer knows that the session was signed out."""
@@ -63,7 +63,7 @@ class Revocations:
         if (now := time.monotonic()) > self._confirmed_until:
             self._confirmed, self._confirmed_until = set(), now + PEER_CACHE_S
         if session_id not in self._confirmed:
-            responses = await self._peers.ask_all(QUERY_PORT, {"id": session_id}, PEER_TIMEOUT_S)
+            responses = await self._peers.broadcast(QUERY_PORT, {"id": session_id}, PEER_TIMEOUT_S)
             if any(responses.values()):
                 await self._store(session_id)
             self._confirmed.add(session_id)

@@ -73,7 +73,7 @@ class Sampler:
         self._ends: tuple[float, dict[str, int]] = (0.0, {})
         # The latest of each series of this node.
         self._now: dict[str, float | None] = {}
-        state.neighbours.serve(PORT, self._tell)
+        state.peers.serve(PORT, self._tell)
 
     async def _tell(self, question: dict[str, Any]) -> dict[str, Any]:
         """What another node shall know, also when this one is gone; or a group's day."""
@@ -97,7 +97,7 @@ class Sampler:
 
     async def lags(self) -> dict[str, tuple[float, int]]:
         """For how long groups have not read something, and how much: as of some seconds ago."""
-        told = await self._state.neighbours.ask_all(PORT, {"lags": True}, PATIENCE_S)
+        told = await self._state.peers.broadcast(PORT, {"lags": True}, PATIENCE_S)
         found = self._lags()
         for lags in told.values():
             found |= {group: (seconds, records) for group, (seconds, records) in lags.items()}
@@ -105,7 +105,7 @@ class Sampler:
 
     async def topic(self, name: str) -> list[Point]:
         """Records a second that were written to a topic in the last day, at all nodes."""
-        told = await self._state.neighbours.ask_all(PORT, {"topic": name}, PATIENCE_S)
+        told = await self._state.peers.broadcast(PORT, {"topic": name}, PATIENCE_S)
         here = self._history.points(("topic", name), time.time(), DAY_S)
         found: dict[float, float | None] = {}
         for points in (here, *(one["points"] for one in told.values())):
@@ -118,7 +118,7 @@ class Sampler:
         """How far behind a group was in the last day: its coordinator knows."""
         found = [self._of_group(name)]
         if not any(found[0].values()):
-            told = await self._state.neighbours.ask_all(PORT, {"group": name}, PATIENCE_S)
+            told = await self._state.peers.broadcast(PORT, {"group": name}, PATIENCE_S)
             found += told.values()
         return max(found, key=lambda one: sum(map(len, one.values())))
 
@@ -167,7 +167,7 @@ class Sampler:
             for group, lag in self._state.lags.by_group().items():
                 self._history.note(("group", group, "records"), now, lag.records)
                 self._history.note(("group", group, "seconds"), now, lag.seconds)
-        for node, told in (await self._state.neighbours.ask_all(PORT, {}, PATIENCE_S)).items():
+        for node, told in (await self._state.peers.broadcast(PORT, {}, PATIENCE_S)).items():
             for name in HEADLINES:
                 self._history.note(("other", str(node), name), now, told.get(name))
 

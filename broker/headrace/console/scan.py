@@ -11,8 +11,8 @@ import time
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
+from headrace.cluster.kafka import TopicPartition
 from headrace.proxy.errors import INVALID, KafkaError, ProxyError
-from headrace.proxy.kafka import Place
 
 if TYPE_CHECKING:
     from headrace.console.kafka import Masked
@@ -28,14 +28,14 @@ QUICK_S, SLOW_S = 0.3, 1.0
 
 # Offset, time, key, value, headers.
 Record = list[Any]
-Positions = dict[Place, int]
+Positions = dict[TopicPartition, int]
 
 
 @dataclass(frozen=True)
 class Row:
     """A record, and where it lies."""
 
-    place: Place
+    place: TopicPartition
     record: Record
 
     @property
@@ -58,7 +58,7 @@ class Scan:
     # Where each partition goes on; a partition that is through is not in it.
     onward: Positions = field(default_factory=dict)
     # Why some records cannot be read, by partition.
-    damage: dict[Place, str] = field(default_factory=dict)
+    damage: dict[TopicPartition, str] = field(default_factory=dict)
 
     def cursor(self) -> str:
         """The same for an address: `0-41800.1-400`."""
@@ -76,7 +76,7 @@ class Search:
         self._keep = ROWS
         self._look = FIRST_LOOK if like else ROWS
 
-    async def _sure(self, rows: list[Row], unsure: set[tuple[Place, int]]) -> list[Row]:
+    async def _sure(self, rows: list[Row], unsure: set[tuple[TopicPartition, int]]) -> list[Row]:
         """Without those that do not fit once their schemas have been looked up."""
         pending = [row for row in rows if (row.place, row.offset) in unsure]
         excluded = set(unsure)
@@ -95,15 +95,15 @@ class Search:
         return [row for row in rows if (row.place, row.offset) not in excluded]
 
     async def look(
-        self, scan: Scan, ranges: dict[Place, tuple[int, int]], *, newest: bool
+        self, scan: Scan, ranges: dict[TopicPartition, tuple[int, int]], *, newest: bool
     ) -> list[Row]:
         """What fits in these ranges. Where there is too much, `scan.onward` leads back there."""
         began = time.monotonic()
         parts = await self._kafka.scan(ranges, self._like, newest=newest, keep=self._keep)
         rows: list[Row] = []
-        unsure: set[tuple[Place, int]] = set()
+        unsure: set[tuple[TopicPartition, int]] = set()
         for part in parts:
-            place = Place(part["topic"], part["partition"])
+            place = TopicPartition(part["topic"], part["partition"])
             if part["error"]:
                 raise KafkaError(part["error"], about=f"{place.topic}-{place.partition}")
             if part["damage"]:

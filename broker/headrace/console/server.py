@@ -12,8 +12,8 @@ from headrace.web.server import make_server
 
 if TYPE_CHECKING:
     from headrace.admin.state import AdminState
-    from headrace.node.certificate import Certificate
     from headrace.settings.addresses import ConsoleListener
+    from headrace.web.certificate import Certificate
 
 
 class ConsoleServer:

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 
 from starlette.requests import cookie_parser
 
+from headrace.cluster.kafka import User
 from headrace.console.gate import COOKIE
 from headrace.console.history import History
 from headrace.console.kafka import Masked
@@ -14,7 +15,6 @@ from headrace.console.sampler import Sampler
 from headrace.console.sessions import Session, Sessions
 from headrace.console.watch import Watch
 from headrace.proxy.formats import Schemas
-from headrace.proxy.kafka import User
 from headrace.registry.access import Caller
 from headrace.settings.addresses import is_loopback
 
@@ -38,7 +38,7 @@ class Console:
         self.engine = state.engine
         self.settings = settings
         directory = Path(state.settings.data_directory) / "console"
-        self.sessions = Sessions(state.engine, state.neighbours, directory / "sign-outs.json")
+        self.sessions = Sessions(state.engine, state.peers, directory / "sign-outs.json")
         self.history = History()
         self.watch = Watch(state, self.history)
         self.sampler = Sampler(state, self.history, directory / "history")

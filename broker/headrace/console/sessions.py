@@ -21,8 +21,8 @@ from headrace.errors import EngineError
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from headrace.node.engine import EngineApi
-    from headrace.node.neighbours import Neighbours
+    from headrace.bridge.client import EngineApi
+    from headrace.bridge.peers import Peers
 
 log = logging.getLogger(__name__)
 
@@ -54,14 +54,14 @@ class Session:
 class Sessions:
     """Signs sessions, and checks them."""
 
-    def __init__(self, engine: EngineApi, neighbours: Neighbours, file: Path) -> None:
+    def __init__(self, engine: EngineApi, peers: Peers, file: Path) -> None:
         """`file` stores the sign-outs."""
         self._engine = engine
         # As long as the cluster has no keys: a session holds at this node, and ends with it.
         self._own = secrets.token_hex()
         self._keys: list[str] = []
         self._known_at = -KEYS_HOLD_S * 2.0
-        self._revocations = Revocations(neighbours, file, LONGEST_S)
+        self._revocations = Revocations(peers, file, LONGEST_S)
 
     async def _signer(self, *, anew: bool = False) -> URLSafeTimedSerializer:
         now = time.monotonic()

@@ -6,10 +6,10 @@ from typing import TYPE_CHECKING, Any
 
 from starlette.exceptions import HTTPException
 
+from headrace.cluster.kafka import TopicPartition
 from headrace.console.pages.moves import replicas_of
 from headrace.console.pages.topics import DELETE, SET, check
 from headrace.console.reading import committed
-from headrace.proxy.kafka import Place
 from headrace.web.login import SECURITY_PROPERTIES
 
 if TYPE_CHECKING:
@@ -84,9 +84,9 @@ async def _settings(asked: Asked, kind: str, name: str, values: Values) -> None:
     check((await asked.kafka.call("IncrementalAlterConfigs", alter))["responses"][0], name)
 
 
-def _place(text: str) -> Place:
+def _place(text: str) -> TopicPartition:
     topic, _, partition = text.rpartition("/")
-    return Place(topic, int(partition))
+    return TopicPartition(topic, int(partition))
 
 
 async def _offsets(asked: Asked, group: str, values: Values) -> None:

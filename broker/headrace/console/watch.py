@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
 from headrace.errors import EngineError
-from headrace.transforms.standing import standings
+from headrace.transforms.status import statuses
 from headrace.words import plural
 
 if TYPE_CHECKING:
@@ -18,11 +18,11 @@ if TYPE_CHECKING:
 
     from headrace.admin.state import AdminState
     from headrace.console.history import History
-    from headrace.transforms.standing import Standing
+    from headrace.transforms.status import TransformStatus
 
 log = logging.getLogger(__name__)
 
-LOOK_EVERY_S = 2
+POLL_INTERVAL_S = 2
 LOOK_SHARE = 50
 TRANSFORMS_EVERY_S = 20.0
 # For how long it is told that something was mended.
@@ -114,7 +114,7 @@ def problems(health: dict[str, Any]) -> Iterator[Problem]:
         )
 
 
-def halted(found: dict[str, Standing], places: set[tuple[str, int]]) -> Iterator[Problem]:
+def halted(found: dict[str, TransformStatus], places: set[tuple[str, int]]) -> Iterator[Problem]:
     """Transforms with partitions that do not go on: those of `places`."""
     for name, one in found.items():
         if count := sum(name == which for which, _ in places):
@@ -160,7 +160,7 @@ class Watch:
                 log.debug("the console cannot look at the cluster: %s", error)
             # With very many partitions a look takes longer: it shall never take much of the node.
             taken = time.monotonic() - begun
-            await asyncio.sleep(max(LOOK_EVERY_S, LOOK_SHARE * taken))
+            await asyncio.sleep(max(POLL_INTERVAL_S, LOOK_SHARE * taken))
 
     async def _look_at_transforms(self) -> None:
         transforms = self._state.transforms
@@ -169,7 +169,7 @@ class Watch:
         elif time.monotonic() - self._halted_at >= TRANSFORMS_EVERY_S:
             self._halted_at = time.monotonic()
             with contextlib.suppress(EngineError):
-                found = await standings(transforms)
+                found = await statuses(transforms)
                 places = {(name, at.partition) for name, one in found.items() for at in one.halted}
                 # While leaders move some fail for a moment: it counts when seen twice.
                 self._halted = list(halted(found, places & self._halted_places))

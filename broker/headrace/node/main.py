@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING
 import uvloop
 
 from headrace import __version__
+from headrace.bridge.client import Engine, load_engine, stall
 from headrace.errors import (
     EngineError,
     Failure,
@@ -24,13 +25,12 @@ from headrace.errors import (
     engine_error,
 )
 from headrace.node import logs
-from headrace.node.certificate import Certificate
-from headrace.node.engine import Engine, load_engine, stall
 from headrace.node.engine_config import engine_config_json
-from headrace.node.listener import bind
 from headrace.node.properties import tell_differences
 from headrace.node.systemd import Notifier
-from headrace.settings.data_folder import SANDBOX, access_obstacle, sandbox_obstacle
+from headrace.settings.data_directory import SANDBOX, access_problem, sandbox_problem
+from headrace.web.certificate import Certificate
+from headrace.web.listener import bind
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -92,8 +92,8 @@ def _way_out(folder: Path) -> str:
     under_systemd = "NOTIFY_SOCKET" in os.environ
     # A disk that fails has its line already.
     with contextlib.suppress(OSError):
-        obstacle = sandbox_obstacle(folder, SANDBOX if under_systemd else ())
-        obstacle = obstacle or access_obstacle(folder)
+        obstacle = sandbox_problem(folder, SANDBOX if under_systemd else ())
+        obstacle = obstacle or access_problem(folder)
         return f": {obstacle}" if obstacle else ""
     return ""
 
@@ -143,7 +143,7 @@ class _Node:
 
                 self.registry = RegistryServer(engine, registry, certificate)
                 state.registry = self.registry.registry
-                state.neighbours.serve("schemas", self.registry.look_up)
+                state.peers.serve("schemas", self.registry.look_up)
             if proxy is not None:
                 from headrace.proxy.server import ProxyServer  # noqa: PLC0415
 
@@ -184,7 +184,7 @@ class _Node:
 
         state.lags = GroupLags(engine)
         self.beside.append(asyncio.create_task(state.lags.follow()))
-        self.beside.append(asyncio.create_task(state.neighbours.follow()))
+        self.beside.append(asyncio.create_task(state.peers.follow()))
         self.beside.append(asyncio.create_task(state.leaving.come_back()))
         self.beside.append(asyncio.create_task(state.transforms.follow()))
         if self.registry is not None:

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any
 from headrace.errors import EngineError
 
 if TYPE_CHECKING:
-    from headrace.node.engine import EngineApi
+    from headrace.bridge.client import EngineApi
     from headrace.settings.table import NodeSettings
 
 log = logging.getLogger(__name__)

@@ -14,7 +14,7 @@ from headrace.errors import EngineError
 from headrace.web.trust import trust
 
 if TYPE_CHECKING:
-    from headrace.node.engine import Engine
+    from headrace.bridge.client import Engine
 
 log = logging.getLogger(__name__)
 

@@ -9,6 +9,7 @@ import time
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
+from headrace.cluster.kafka import EARLIEST, LATEST, TopicPartition
 from headrace.proxy.errors import (
     FAILED,
     SUBSCRIBED,
@@ -17,14 +18,13 @@ from headrace.proxy.errors import (
     ProxyError,
 )
 from headrace.proxy.formats import Delivery, readable
-from headrace.proxy.kafka import EARLIEST, LATEST, Place
 from headrace.proxy.member import Member
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
+    from headrace.cluster.kafka import Kafka
     from headrace.proxy.formats import Decoder
-    from headrace.proxy.kafka import Kafka
 
 RESET = {"earliest": EARLIEST, "latest": LATEST}
 # A request of the engine's waits no longer.
@@ -60,7 +60,7 @@ class Position:
     committed: int | None = None
 
 
-def _uncommitted(positions: dict[Place, Position]) -> dict[Place, int]:
+def _uncommitted(positions: dict[TopicPartition, Position]) -> dict[TopicPartition, int]:
     """Return the processed offsets that are not committed yet."""
     return {
         place: position.processed
@@ -80,7 +80,7 @@ class Consumer:
         self.used = time.monotonic()
         self.busy = 0
         self._decode = decode
-        self._positions: dict[Place, Position] = {}
+        self._positions: dict[TopicPartition, Position] = {}
         self._member: Member | None = None
         self._topics: list[str] = []
         # Of each topic, when the consumer subscribed.
@@ -134,7 +134,7 @@ class Consumer:
             return self._topics
         return sorted({place.topic for place in self._positions}) if self._member else []
 
-    async def assign(self, places: list[Place]) -> None:
+    async def assign(self, places: list[TopicPartition]) -> None:
         """Reads these partitions, whoever else of the group does. Raises ProxyError."""
         if self._member is not None:
             why = "Subscription to topics, partitions and pattern are mutually exclusive."
@@ -143,11 +143,11 @@ class Consumer:
         await self._take(set(places))
         self._is_assigned = True
 
-    def assignment(self) -> list[Place]:
+    def assignment(self) -> list[TopicPartition]:
         """The partitions that it has now."""
         return sorted(self._positions)
 
-    async def _take(self, places: set[Place]) -> None:
+    async def _take(self, places: set[TopicPartition]) -> None:
         """Keeps what it has of these, gives back the rest, and begins others where they stand."""
         gone = {place: self._positions[place] for place in self._positions.keys() - places}
         await self._settle(gone)
@@ -157,7 +157,7 @@ class Consumer:
         self._positions = kept | begun
         self._changed.set()
 
-    async def _begin(self, places: Iterable[Place]) -> dict[Place, Position]:
+    async def _begin(self, places: Iterable[TopicPartition]) -> dict[TopicPartition, Position]:
         stored = await self.kafka.committed(self.group, places)
         begun = {
             place: Position(one["committed_offset"], committed=one["committed_offset"])
@@ -171,7 +171,7 @@ class Consumer:
         rest = [place for place in places if place not in begun]
         return begun | await self._reset(rest)
 
-    async def _reset(self, places: list[Place]) -> dict[Place, Position]:
+    async def _reset(self, places: list[TopicPartition]) -> dict[TopicPartition, Position]:
         """Where nothing is stored, or what is stored is gone."""
         if not places:
             return {}
@@ -222,14 +222,14 @@ class Consumer:
         return await self._deliver(found, positions)
 
     async def _deliver(
-        self, responses: list[dict[str, Any]], offsets: dict[Place, int]
+        self, responses: list[dict[str, Any]], offsets: dict[TopicPartition, int]
     ) -> list[Delivery]:
         """Decode the responses to a fetch at `offsets` and advance. Raises ProxyError."""
-        decoded: dict[Place, list[str]] = {}
-        advanced: dict[Place, int] = {}
-        out_of_range: list[Place] = []
+        decoded: dict[TopicPartition, list[str]] = {}
+        advanced: dict[TopicPartition, int] = {}
+        out_of_range: list[TopicPartition] = []
         for response in await self._decode(responses):
-            place = Place(response["topic"], response["partition"])
+            place = TopicPartition(response["topic"], response["partition"])
             try:
                 if response["error"]:
                     error = KafkaError(response["error"], about=f"{place.topic}-{place.partition}")
@@ -252,7 +252,10 @@ class Consumer:
         return self._advance(offsets, advanced, decoded)
 
     def _advance(
-        self, offsets: dict[Place, int], advanced: dict[Place, int], decoded: dict[Place, list[str]]
+        self,
+        offsets: dict[TopicPartition, int],
+        advanced: dict[TopicPartition, int],
+        decoded: dict[TopicPartition, list[str]],
     ) -> list[Delivery]:
         """Move all positions in one step, so that none passes a record that is not returned."""
         records = []
@@ -269,7 +272,7 @@ class Consumer:
 
     # -- positions --
 
-    def seek(self, offsets: dict[Place, int]) -> None:
+    def seek(self, offsets: dict[TopicPartition, int]) -> None:
         """Reads on from there. Raises ProxyError where it does not read at all."""
         self._check_has(offsets)
         for place, offset in offsets.items():
@@ -277,12 +280,12 @@ class Consumer:
             position = self._positions[place]
             position.next = position.returned = position.processed = offset
 
-    def rewind(self, offsets: dict[Place, int]) -> None:
+    def rewind(self, offsets: dict[TopicPartition, int]) -> None:
         """Seek to undelivered records, unless an overlapping poll has rewound further."""
         assigned = offsets.keys() & self._positions.keys()
         self.seek({key: min(offsets[key], self._positions[key].next) for key in assigned})
 
-    async def seek_to(self, times: dict[Place, int]) -> None:
+    async def seek_to(self, times: dict[TopicPartition, int]) -> None:
         """The same by time; where no record is as late as that, at the end. Raises ProxyError."""
         self._check_has(times)
         found = await self.kafka.offsets(times)
@@ -290,7 +293,7 @@ class Consumer:
             found |= await self.kafka.offsets(late)
         self.seek(found)
 
-    def _check_has(self, places: Iterable[Place]) -> None:
+    def _check_has(self, places: Iterable[TopicPartition]) -> None:
         for place in places:
             if place not in self._positions:
                 why = f"No current assignment for partition {place.topic}-{place.partition}"
@@ -301,7 +304,9 @@ class Consumer:
             position.processed = position.returned
 
     async def commit(
-        self, offsets: dict[Place, int] | None = None, metadata: dict[Place, str] | None = None
+        self,
+        offsets: dict[TopicPartition, int] | None = None,
+        metadata: dict[TopicPartition, str] | None = None,
     ) -> None:
         """Commit the given offsets, or else all returned records. Raises ProxyError."""
         if offsets is None:
@@ -313,7 +318,7 @@ class Consumer:
             self._positions[place].processed = None
 
     async def _commit(
-        self, offsets: dict[Place, int], metadata: dict[Place, str] | None = None
+        self, offsets: dict[TopicPartition, int], metadata: dict[TopicPartition, str] | None = None
     ) -> None:
         if not offsets:
             return
@@ -338,7 +343,7 @@ class Consumer:
         if self.options.auto_commit and is_due:
             await self._commit(_uncommitted(self._positions))
 
-    async def _settle(self, given_back: dict[Place, Position]) -> None:
+    async def _settle(self, given_back: dict[TopicPartition, Position]) -> None:
         """Auto-commit the processed records of partitions that are being revoked."""
         if not self.options.auto_commit:
             return

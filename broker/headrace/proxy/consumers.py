@@ -15,6 +15,7 @@ import secrets
 import time
 from typing import TYPE_CHECKING, Any, NamedTuple
 
+from headrace.cluster.kafka import Kafka, TopicPartition, User
 from headrace.errors import EngineError
 from headrace.proxy.consumer import Consumer, Options
 from headrace.proxy.errors import (
@@ -26,19 +27,18 @@ from headrace.proxy.errors import (
     ProxyError,
     no_consumer,
 )
-from headrace.proxy.kafka import Kafka, Place, User
 from headrace.proxy.logins import IDLE_CHECK_S, Login
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable
 
-    from headrace.node.engine import EngineApi
-    from headrace.node.neighbours import Neighbours
+    from headrace.bridge.client import EngineApi
+    from headrace.bridge.peers import Peers
     from headrace.proxy.formats import Decoder, Delivery
 
 log = logging.getLogger(__name__)
 
-LOOK_EVERY_S = 1.0
+POLL_INTERVAL_S = 1.0
 # Under which other nodes' questions come.
 PORT = "http_proxy"
 # How long another node may take beside the time that a read waits.
@@ -65,14 +65,14 @@ class Consumers:
     def __init__(
         self,
         engine: EngineApi,
-        neighbours: Neighbours,
+        peers: Peers,
         decoder: Callable[[User, str], Decoder],
         most: int,
     ) -> None:
         """`decoder` makes what reads a format for a user."""
         self.engine = engine
-        self._neighbours = neighbours
-        neighbours.serve(PORT, self._answer)
+        self._peers = peers
+        peers.serve(PORT, self._answer)
         self._decoder = decoder
         self._most = most
         self._here: dict[Key, Consumer] = {}
@@ -114,7 +114,7 @@ class Consumers:
         try:
             deadline = time.monotonic() + PATIENCE_S
             while time.monotonic() < deadline:
-                peers = await self._neighbours.ask_all(PORT, {"has": key}, SEARCH_S)
+                peers = await self._peers.broadcast(PORT, {"has": key}, SEARCH_S)
                 if any(response["result"] for response in peers.values()):
                     return False
                 rivals = [node for node, response in peers.items() if response.get("claimed")]
@@ -157,7 +157,7 @@ class Consumers:
             expected = int(generated[1])
         if expected is not None:
             yield expected
-        peers = await self._neighbours.ask_all(PORT, {"has": key}, SEARCH_S)
+        peers = await self._peers.broadcast(PORT, {"has": key}, SEARCH_S)
         for node, response in peers.items():
             if response["result"] and node != expected:
                 yield node
@@ -173,7 +173,7 @@ class Consumers:
         question = {"user": [user.names, user.host], "key": key, "do": action, **arguments}
         try:
             patience = wait_ms / 1000 + PATIENCE_S
-            answer = await self._neighbours.ask(owner, PORT, question, patience)
+            answer = await self._peers.ask(owner, PORT, question, patience)
         except EngineError as error:
             # a node that is down has taken its consumers along
             log.info("a consumer's node %s does not answer: %s", owner, error)
@@ -220,9 +220,9 @@ class Consumers:
         return consumer.subscription()
 
     async def _assign(self, consumer: Consumer, _: Key, places: list[Any]) -> None:
-        await consumer.assign([Place(*place) for place in places])
+        await consumer.assign([TopicPartition(*place) for place in places])
 
-    async def _assignment(self, consumer: Consumer, _: Key) -> list[Place]:
+    async def _assignment(self, consumer: Consumer, _: Key) -> list[TopicPartition]:
         return consumer.assignment()
 
     async def _records(
@@ -249,7 +249,7 @@ class Consumers:
         )
 
     async def _committed(self, consumer: Consumer, _: Key, places: list[Any]) -> list[Any]:
-        asked = [Place(*place) for place in places] or consumer.assignment()
+        asked = [TopicPartition(*place) for place in places] or consumer.assignment()
         found = await consumer.kafka.committed(consumer.group, asked)
         return [
             [*place, found[place]["committed_offset"], found[place]["metadata"] or ""]
@@ -291,7 +291,7 @@ class Consumers:
     async def expire(self, idle_s: int) -> None:
         """Closes those that nobody has asked for anything so long: their clients are gone."""
         while True:
-            await asyncio.sleep(LOOK_EVERY_S)
+            await asyncio.sleep(POLL_INTERVAL_S)
             for key in list(self._here):
                 await self._close_if_idle(key, idle_s)
             oldest = time.monotonic() - idle_s
@@ -345,6 +345,6 @@ class Consumers:
             log.info("a consumer of group %s did not leave well: %s", consumer.group, error)
 
 
-def _by_place(entries: list[Any]) -> dict[Place, Any]:
+def _by_place(entries: list[Any]) -> dict[TopicPartition, Any]:
     """Index (topic, partition, value) triples by partition."""
-    return {Place(topic, partition): value for topic, partition, value in entries}
+    return {TopicPartition(topic, partition): value for topic, partition, value in entries}

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from headrace.node.engine import load_engine
+from headrace.bridge.client import load_engine
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -17,8 +17,8 @@ from base64 import urlsafe_b64decode, urlsafe_b64encode
 from collections import Counter
 from typing import TYPE_CHECKING
 
+from headrace.cluster.kafka import TopicPartition
 from headrace.proxy.errors import INVALID, ProxyError
-from headrace.proxy.kafka import Place
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -46,7 +46,9 @@ def to_id(positions: Positions, *, compact: bool = False) -> str:
     return f"~{_pack(positions)}" if compact and len(plain) > PLAIN_MAX_CHARS else plain
 
 
-def ids_for(positions: Positions, partition: Place, *, compact: bool) -> Callable[[int], str]:
+def ids_for(
+    positions: Positions, partition: TopicPartition, *, compact: bool
+) -> Callable[[int], str]:
     """Return a function from the next offset of `partition` to the event id."""
     base = to_id(positions, compact=compact)
     if base.startswith("~"):
@@ -68,7 +70,7 @@ def from_id(text: str) -> Positions:
         topic, _, entries = part.partition(":")
         for entry in entries.split(","):
             partition, _, offset = entry.partition("=")
-            positions[Place(topic, int(partition))] = int(offset)
+            positions[TopicPartition(topic, int(partition))] = int(offset)
     return positions
 
 
@@ -89,6 +91,8 @@ def _unpack(snapshot: str) -> Positions:
     if not stream.eof or len(transposed) % OFFSET_BYTES or not transposed[:count].isascii():
         raise ValueError("the snapshot is truncated or has a negative offset")
     topics = (entry.split(":") for entry in header.decode().split(","))
-    partitions = (Place(topic, index) for topic, size in topics for index in range(int(size)))
+    partitions = (
+        TopicPartition(topic, index) for topic, size in topics for index in range(int(size))
+    )
     offsets = (int.from_bytes(transposed[index::count], "big") for index in range(count))
     return dict(zip(partitions, offsets, strict=True))

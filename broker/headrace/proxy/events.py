@@ -11,9 +11,9 @@ import contextlib
 import time
 from typing import TYPE_CHECKING
 
+from headrace.cluster.kafka import EARLIEST, LATEST, Kafka
 from headrace.proxy.errors import INVALID, ProxyError
 from headrace.proxy.eventids import from_id, to_id
-from headrace.proxy.kafka import EARLIEST, LATEST, Kafka
 from headrace.proxy.positions import METADATA_MAX_AGE_S, partitions_of, with_new_partitions
 from headrace.proxy.tails import FETCH_S, event
 

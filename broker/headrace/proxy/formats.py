@@ -28,8 +28,8 @@ from headrace.registry.reading import source_of
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
 
+    from headrace.cluster.kafka import TopicPartition
     from headrace.proxy.envelope import Selector
-    from headrace.proxy.kafka import Place
     from headrace.registry.access import Caller
     from headrace.registry.service import Registry
     from headrace.registry.state import State, Version
@@ -297,14 +297,14 @@ def worker_error(error: workers.WorkerError) -> ProxyError:
     return ProxyError(TOO_LARGE if is_final else NOT_REACHABLE, str(error))
 
 
-def unreadable(place: Place, offset: int, why: object) -> ProxyError:
+def unreadable(place: TopicPartition, offset: int, why: object) -> ProxyError:
     """A record that cannot be handed out."""
     at = f"the record at {place.topic}-{place.partition}, offset {offset}"
     hint = f"set the position to offset {offset + 1} to read on behind it"
     return ProxyError(UNREADABLE, f"{at} cannot be read: {why}; {hint}")
 
 
-def readable(place: Place, response: dict[str, Any]) -> Iterator[tuple[int, str]]:
+def readable(place: TopicPartition, response: dict[str, Any]) -> Iterator[tuple[int, str]]:
     """Yield the offsets and JSON of a decoded response. Raise ProxyError at an unreadable one."""
     for offset, text in response["records"]:
         if isinstance(text, Failure):

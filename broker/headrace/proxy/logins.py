@@ -13,8 +13,8 @@ from headrace.proxy.errors import NOT_REACHABLE, UNAUTHENTICATED, ProxyError
 from headrace.web.login import names_of
 
 if TYPE_CHECKING:
-    from headrace.node.engine import EngineApi
-    from headrace.proxy.kafka import User
+    from headrace.bridge.client import EngineApi
+    from headrace.cluster.kafka import User
     from headrace.proxy.singleflight import SingleFlight
 
 # How often the credentials of an idle stream or consumer are checked.

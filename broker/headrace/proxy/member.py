@@ -11,13 +11,13 @@ import time
 import uuid
 from typing import TYPE_CHECKING, Any
 
+from headrace.cluster.kafka import MOVING, TopicPartition
 from headrace.proxy.errors import KafkaError, ProxyError
-from headrace.proxy.kafka import MOVING, Place
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
-    from headrace.proxy.kafka import Kafka
+    from headrace.cluster.kafka import Kafka
 
 log = logging.getLogger(__name__)
 
@@ -40,7 +40,7 @@ class Member:
         kafka: Kafka,
         group: str,
         subscription: dict[str, Any],
-        change: Callable[[set[Place]], Awaitable[None]],
+        change: Callable[[set[TopicPartition]], Awaitable[None]],
     ) -> None:
         """`subscription`: fields of a heartbeat. `change` is told of each new assignment."""
         self.id = str(uuid.uuid4())
@@ -110,7 +110,9 @@ class Member:
             is_eager = not given and time.monotonic() - self._begun < EAGER_FOR_S
             return EAGER_S if is_eager else float(answer["heartbeat_interval_ms"] / 1000)
         await self._learn_names(given)
-        places = {Place(self._names[id_], p) for id_, found in given.items() for p in found}
+        places = {
+            TopicPartition(self._names[id_], p) for id_, found in given.items() for p in found
+        }
         await self._change(places)
         self._has = given
         # the group waits to hear that this is done

@@ -5,24 +5,24 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING, Any
 
+from headrace.cluster.kafka import EARLIEST, TopicPartition
 from headrace.proxy.errors import NO_TOPIC, KafkaError, ProxyError
-from headrace.proxy.kafka import EARLIEST, Place
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from headrace.proxy.kafka import Kafka
+    from headrace.cluster.kafka import Kafka
 
 # The next offset to fetch from each partition.
-Positions = dict[Place, int]
+Positions = dict[TopicPartition, int]
 METADATA_MAX_AGE_S = 4.0
 RETRY_S = 0.1
 
 
-async def partitions_of(kafka: Kafka, topics: Iterable[str]) -> list[Place]:
+async def partitions_of(kafka: Kafka, topics: Iterable[str]) -> list[TopicPartition]:
     """List the topics' partitions in order. Raises ProxyError."""
     return sorted(
-        Place(topic["name"], partition["partition_index"])
+        TopicPartition(topic["name"], partition["partition_index"])
         for topic in await kafka.topics(set(topics))
         for partition in topic["partitions"]
     )
@@ -45,7 +45,7 @@ async def recover(kafka: Kafka, responses: list[dict[str, Any]]) -> Positions:
     for response in responses:
         if not response["error"]:
             continue
-        partition = Place(response["topic"], response["partition"])
+        partition = TopicPartition(response["topic"], response["partition"])
         error = KafkaError(response["error"], about=f"{partition.topic}-{partition.partition}")
         if error.name == "OFFSET_OUT_OF_RANGE":
             out_of_range.append(partition)

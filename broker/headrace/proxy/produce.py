@@ -31,9 +31,9 @@ from headrace.workers import WorkerError
 if TYPE_CHECKING:
     from fastapi import Request
 
+    from headrace.cluster.kafka import User
     from headrace.codec.serde import Schema
     from headrace.proxy.envelope import Row
-    from headrace.proxy.kafka import User
     from headrace.proxy.service import Proxy
 
 # Refusals of the whole request.

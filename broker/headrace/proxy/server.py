@@ -13,8 +13,8 @@ from headrace.web.server import make_server
 
 if TYPE_CHECKING:
     from headrace.admin.state import AdminState
-    from headrace.node.certificate import Certificate
     from headrace.settings.addresses import ProxyListener
+    from headrace.web.certificate import Certificate
 
 # Devices keep theirs open.
 CONNECTIONS_MAX = 16_384
@@ -27,7 +27,7 @@ class ProxyServer:
         self, state: AdminState, listener: ProxyListener, certificate: Certificate | None
     ) -> None:
         """Opens nothing yet."""
-        self.proxy = Proxy(state.engine, state.neighbours, state.registry, listener)
+        self.proxy = Proxy(state.engine, state.peers, state.registry, listener)
         certificate = certificate if listener.tls else None
         app = front(create_app(self.proxy), self.proxy)
         server = make_server(app, certificate, CONNECTIONS_MAX, "httptools")

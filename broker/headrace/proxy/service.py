@@ -14,9 +14,9 @@ from headrace.proxy.together import Together
 from headrace.registry.access import Caller
 
 if TYPE_CHECKING:
-    from headrace.node.engine import EngineApi
-    from headrace.node.neighbours import Neighbours
-    from headrace.proxy.kafka import User
+    from headrace.bridge.client import EngineApi
+    from headrace.bridge.peers import Peers
+    from headrace.cluster.kafka import User
     from headrace.registry.service import Registry
     from headrace.settings.addresses import ProxyListener
 
@@ -27,7 +27,7 @@ class Proxy:
     def __init__(
         self,
         engine: EngineApi,
-        neighbours: Neighbours,
+        peers: Peers,
         registry: Registry | None,
         settings: ProxyListener,
     ) -> None:
@@ -35,7 +35,7 @@ class Proxy:
         self.engine = engine
         self.settings = settings
         self._registry = registry
-        self.consumers = Consumers(engine, neighbours, self.decoder, settings.consumers_max)
+        self.consumers = Consumers(engine, peers, self.decoder, settings.consumers_max)
         self.together = Together(engine)
         self.tails = Tails(engine, self.decoder)
         self.login_checks: SingleFlight[list[str]] = SingleFlight()

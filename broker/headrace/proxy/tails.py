@@ -5,20 +5,20 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING, Any
 
+from headrace.cluster.kafka import Kafka, TopicPartition
 from headrace.codec.batch import Failure
 from headrace.codec.exactjson import dumps
 from headrace.proxy.errors import ProxyError
 from headrace.proxy.eventids import ids_for, to_id
-from headrace.proxy.kafka import Kafka, Place
 from headrace.proxy.positions import recover
 from headrace.proxy.singleflight import SingleFlight
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
-    from headrace.node.engine import EngineApi
+    from headrace.bridge.client import EngineApi
+    from headrace.cluster.kafka import User
     from headrace.proxy.formats import Decoder
-    from headrace.proxy.kafka import User
     from headrace.proxy.positions import Positions
 
 # A deleted topic is noticed after this at the latest.
@@ -67,7 +67,7 @@ class Tails:
         for response in await decode(responses):
             if response["error"]:
                 continue
-            partition = Place(response["topic"], response["partition"])
+            partition = TopicPartition(response["topic"], response["partition"])
             id_at = ids_for(positions, partition, compact=compact)
             events += _events(response, id_at)
             positions[partition] = response["next"]
@@ -78,7 +78,7 @@ class Tails:
 
 def _events(response: dict[str, Any], id_at: Callable[[int], str]) -> Iterator[bytes]:
     """Yield the events of one partition. Raises ProxyError if its next batch is corrupt."""
-    place = Place(response["topic"], response["partition"])
+    place = TopicPartition(response["topic"], response["partition"])
     if response["damage"] and not response["records"]:
         raise ProxyError(500, f"{place.topic}-{place.partition}: {response['damage']}")
     for offset, text in response["records"]:

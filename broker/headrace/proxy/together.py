@@ -5,11 +5,11 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING, Any
 
-from headrace.proxy.kafka import Kafka
+from headrace.cluster.kafka import Kafka
 
 if TYPE_CHECKING:
-    from headrace.node.engine import EngineApi
-    from headrace.proxy.kafka import User
+    from headrace.bridge.client import EngineApi
+    from headrace.cluster.kafka import User
 
 Written = list[dict[str, Any]]
 

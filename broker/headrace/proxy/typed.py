@@ -23,10 +23,10 @@ from headrace.proxy.produce import serialize
 from headrace.workers import WorkerError
 
 if TYPE_CHECKING:
+    from headrace.cluster.kafka import Kafka
     from headrace.codec.serde import Schema
     from headrace.proxy.envelope import Selector
     from headrace.proxy.formats import Schemas
-    from headrace.proxy.kafka import Kafka
 
 Report = dict[str, Any]
 

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
     from fastapi import Request
 
-    from headrace.node.engine import EngineApi
+    from headrace.bridge.client import EngineApi
     from headrace.registry.service import Registry
     from headrace.registry.state import State, Version
 

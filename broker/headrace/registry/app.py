@@ -29,7 +29,7 @@ from headrace.web.body import BodyLimit
 if TYPE_CHECKING:
     from fastapi import FastAPI, Request
 
-    from headrace.node.engine import EngineApi
+    from headrace.bridge.client import EngineApi
     from headrace.registry.service import Registry
 
 log = logging.getLogger(__name__)

@@ -6,14 +6,14 @@ import asyncio
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
+from headrace.bridge.shared_log import SharedLog
 from headrace.errors import EngineError
-from headrace.node.sharedlog import SharedLog
 from headrace.registry.content import ENABLE_AT
 from headrace.registry.errors import NOT_NOW, NOT_PERMITTED, TOO_LARGE, RegistryError
 from headrace.registry.state import State
 
 if TYPE_CHECKING:
-    from headrace.node.engine import EngineApi
+    from headrace.bridge.client import EngineApi
 
 # From this feature level on, no node runs release 0.2.
 UPGRADED_LEVEL = 3

@@ -16,9 +16,9 @@ from headrace.web.port import Port
 from headrace.web.server import make_server
 
 if TYPE_CHECKING:
-    from headrace.node.certificate import Certificate
-    from headrace.node.engine import EngineApi
+    from headrace.bridge.client import EngineApi
     from headrace.settings.addresses import RegistryListener
+    from headrace.web.certificate import Certificate
 
 # Every producer and consumer asks when it starts, and they may all start at once.
 CONNECTIONS_MAX = 4_096

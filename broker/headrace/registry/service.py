@@ -32,7 +32,7 @@ from headrace.registry.state import Version
 from headrace.registry.submission import Submission
 
 if TYPE_CHECKING:
-    from headrace.node.engine import EngineApi
+    from headrace.bridge.client import EngineApi
     from headrace.registry.content import Content
     from headrace.registry.models import SchemaBody
     from headrace.registry.records import Change

@@ -18,14 +18,14 @@ from headrace.registry.reading import source_of
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from headrace.node.engine import EngineApi
+    from headrace.bridge.client import EngineApi
     from headrace.registry.service import Registry
     from headrace.registry.state import State, Version
 
 log = logging.getLogger(__name__)
 
 WAIT_MS = 20_000
-LOOK_EVERY_S = 2.0
+POLL_INTERVAL_S = 2.0
 PAUSE_S = 1.0
 
 Verdict = bool | list[tuple[int, ...]]
@@ -49,7 +49,7 @@ async def tell_deletions(registry: Registry, engine: EngineApi) -> None:
     """Has the engine ask again after a deletion."""
     told = (registry.log.state, 0)
     while True:
-        await asyncio.sleep(LOOK_EVERY_S)
+        await asyncio.sleep(POLL_INTERVAL_S)
         state = registry.log.state
         if told != (state, state.deletions):
             try:

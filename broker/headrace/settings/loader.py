@@ -116,8 +116,8 @@ def nearest_key(path: Path_) -> str | None:
     name = str(path[-1])
     table = properties()
     parent = template_key(path[:-1])
-    neighbours = {key.rpartition(".")[2]: key for key in table if key.rpartition(".")[0] == parent}
-    close = difflib.get_close_matches(name, neighbours, n=1, cutoff=0.6)
+    peers = {key.rpartition(".")[2]: key for key in table if key.rpartition(".")[0] == parent}
+    close = difflib.get_close_matches(name, peers, n=1, cutoff=0.6)
     if close:
         return dotted((*path[:-1], close[0]))
     # A key may stand in the wrong section, or miss it: compare last names, exact ones first.

@@ -10,18 +10,18 @@ import shutil
 import time
 from typing import TYPE_CHECKING, Any
 
+from headrace.bridge.shared_log import POLL_INTERVAL_S, SharedLog
 from headrace.errors import EngineError, InvalidArgumentError, NotFoundError, RefusedError
-from headrace.node.sharedlog import LOOK_EVERY_S, SharedLog
 from headrace.transforms import worker
-from headrace.transforms.catalogue import KEPT, Catalogue, Deployed, Owner, Revision
+from headrace.transforms.catalog import KEPT, Catalogue, Deployed, Owner, Revision
 from headrace.transforms.code import PART, digest_of, language_of, pieces_of, unpack
 
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from headrace.node.engine import EngineApi
-    from headrace.node.neighbours import Neighbours
-    from headrace.node.sharedlog import Change
+    from headrace.bridge.client import EngineApi
+    from headrace.bridge.peers import Peers
+    from headrace.bridge.shared_log import Change
     from headrace.transforms.definition import Definition
 
 log = logging.getLogger(__name__)
@@ -43,13 +43,11 @@ LATEST, EARLIEST = -1, -2
 class Transforms:
     """The cluster's transforms, and this node's part in them."""
 
-    def __init__(
-        self, engine: EngineApi, neighbours: Neighbours, folder: Path, *, enabled: bool
-    ) -> None:
+    def __init__(self, engine: EngineApi, peers: Peers, folder: Path, *, enabled: bool) -> None:
         """`folder` is for code. Reads nothing yet."""
         self.enabled = enabled
         self._engine = engine
-        self._neighbours = neighbours
+        self._peers = peers
         self._folder = folder
         self._log = SharedLog(engine, "transform", Catalogue)
         self._told: list[dict[str, Any]] | None = None
@@ -59,7 +57,7 @@ class Transforms:
         # why a transform does not run here
         self._barred: dict[str, str] = {}
         self._rights_at = 0.0
-        neighbours.serve(PORT, self._answer)
+        peers.serve(PORT, self._answer)
 
     # -- this node's part --
 
@@ -76,7 +74,7 @@ class Transforms:
                 if str(error) != said:
                     said = str(error)
                     log.info("data transforms have to wait: %s", said)
-            await asyncio.sleep(LOOK_EVERY_S)
+            await asyncio.sleep(POLL_INTERVAL_S)
 
     async def _tell(self) -> None:
         """Brings the engine what is new."""
@@ -189,7 +187,7 @@ class Transforms:
         await self._tell()
         question = {"until": self._log.next}
         here = self._engine.status()["node_id"]
-        others = await self._neighbours.ask_all(PORT, question, ANSWER_S)
+        others = await self._peers.broadcast(PORT, question, ANSWER_S)
         return self._log.state.transforms, {here: await self._answer(question), **others}
 
     @property
@@ -296,7 +294,7 @@ class Transforms:
         if owner is not None and (refusal := await self._refusal(owner, definition)):
             raise RefusedError("refused", refusal)
         question = {"until": self._log.next}
-        others = await self._neighbours.ask_all(PORT, question, ANSWER_S)
+        others = await self._peers.broadcast(PORT, question, ANSWER_S)
         if off := sorted(node for node, answer in others.items() if not answer["enabled"]):
             nodes = ", ".join(map(str, off))
             raise RefusedError(

@@ -18,7 +18,7 @@ from headrace.errors import EngineError
 if TYPE_CHECKING:
     from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
-    from headrace.node.engine import EngineApi
+    from headrace.bridge.client import EngineApi
 
 log = logging.getLogger(__name__)
 

@@ -11,7 +11,7 @@ from starlette.exceptions import HTTPException
 if TYPE_CHECKING:
     from starlette.requests import Request
 
-    from headrace.node.engine import EngineApi
+    from headrace.bridge.client import EngineApi
 
 CHALLENGE = {"www-authenticate": 'Basic realm="headrace", charset="UTF-8"'}
 # Changing these requires ALTER on the cluster in addition to ALTER_CONFIGS. The engine applies the

@@ -7,7 +7,7 @@ import logging
 from typing import TYPE_CHECKING
 
 from headrace.errors import AddressInUseError
-from headrace.node.listener import bind
+from headrace.web.listener import bind
 
 if TYPE_CHECKING:
     import socket

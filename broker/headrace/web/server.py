@@ -12,7 +12,7 @@ if TYPE_CHECKING:
 
     from starlette.types import ASGIApp
 
-    from headrace.node.certificate import Certificate
+    from headrace.web.certificate import Certificate
 
 # Connections at once; one more is told 503. These ports are not for records.
 CONNECTIONS_MAX = 256

@@ -14,10 +14,10 @@ from headrace.admin.models import Answer
 from headrace.admin.redpanda.errors import ERRORS, NOT_FOUND, REFUSED, RedpandaRoute
 from headrace.admin.state import State  # noqa: TC001 - FastAPI reads it at run time
 from headrace.errors import InvalidArgumentError
-from headrace.transforms.catalogue import Owner
+from headrace.transforms.catalog import Owner
 from headrace.transforms.code import CODE_BYTES_MAX
 from headrace.transforms.definition import Definition, Variable
-from headrace.transforms.standing import Lane, standings
+from headrace.transforms.status import PartitionProgress, statuses
 from headrace.web.login import host_of
 from headrace.web.numbers import NUMBER
 
@@ -204,7 +204,7 @@ async def list_transforms(request: Request, state: State) -> list[Transform]:
 
     Variable values are redacted unless the caller has the alter permission on the cluster.
     """
-    found = await standings(state.transforms)
+    found = await statuses(state.transforms)
     with_values = await _may_deploy(request, state)
     return [
         Transform(
@@ -219,7 +219,7 @@ async def list_transforms(request: Request, state: State) -> list[Transform]:
     ]
 
 
-def _status(lane: Lane) -> PartitionStatus:
+def _status(lane: PartitionProgress) -> PartitionStatus:
     is_barred = lane.state == "paused" and lane.error
     return PartitionStatus(
         node_id=-1 if lane.node is None else lane.node,

@@ -9,9 +9,9 @@ from starlette.exceptions import HTTPException
 from starlette.routing import Route
 
 from headrace.cli.errors import CliError
-from headrace.cli.limits import limits, who
 from headrace.console.page import Asked, form_of
 from headrace.errors import InvalidArgumentError
+from headrace.quota_syntax import limits, who
 from headrace.web.login import SECURITY_PROPERTIES
 
 if TYPE_CHECKING:

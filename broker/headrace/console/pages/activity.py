@@ -10,12 +10,12 @@ from typing import TYPE_CHECKING, Any
 from starlette.exceptions import HTTPException
 from starlette.routing import Route
 
+from headrace.cluster.kafka import TopicPartition
 from headrace.console.lists import of_each_node
 from headrace.console.page import Asked, form_of, whole_number
 from headrace.console.pages.records import newest_of, record_at
 from headrace.console.scan import Row
 from headrace.console.undo import in_words, put_back
-from headrace.proxy.kafka import Place
 
 if TYPE_CHECKING:
     from starlette.requests import Request
@@ -93,7 +93,7 @@ async def _back(request: Request) -> Response:
     """Puts back what a line of the log has changed."""
     asked, form = Asked(request), await form_of(request)
     partition, _, offset = form.get("place", "").partition("-")
-    place = Place(LOG, whole_number(partition, "place"))
+    place = TopicPartition(LOG, whole_number(partition, "place"))
     event = event_of(Row(place, await record_at(asked, *place, whole_number(offset, "place"))))
     if event is None or event.changed is None:
         raise HTTPException(404, "there is nothing to put back")

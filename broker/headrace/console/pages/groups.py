@@ -10,12 +10,12 @@ from urllib.parse import quote
 from starlette.exceptions import HTTPException
 from starlette.routing import Route
 
+from headrace.cluster.kafka import TopicPartition
 from headrace.console.page import PAGE_ROWS, Asked, form_of, pages, whole_number
 from headrace.console.pages.records import moment_of
 from headrace.console.plots import DAY_S
 from headrace.console.reading import Read, Reads, groups_of, reads, waiting_since
 from headrace.proxy.errors import ProxyError
-from headrace.proxy.kafka import Place
 from headrace.words import plural
 
 if TYPE_CHECKING:
@@ -66,7 +66,7 @@ async def _members(asked: Asked, group: str, kind: str) -> tuple[str, list[dict[
             {
                 **{name: member[name] for name in MEMBER_FIELDS},
                 "places": [
-                    Place(topic["topic_name"], partition)
+                    TopicPartition(topic["topic_name"], partition)
                     for topic in member["assignment"]["topic_partitions"]
                     for partition in topic["partitions"]
                 ],
@@ -80,7 +80,7 @@ async def _members(asked: Asked, group: str, kind: str) -> tuple[str, list[dict[
         {
             **{name: member[name] for name in MEMBER_FIELDS},
             "places": [
-                Place(topic["topic"], partition)
+                TopicPartition(topic["topic"], partition)
                 for topic in member["member_assignment"]
                 for partition in topic["partitions"]
             ],
@@ -121,7 +121,9 @@ async def _group(request: Request) -> Response:
     )
 
 
-async def _targets(asked: Asked, found: list[Read], form: dict[str, str]) -> dict[Place, int]:
+async def _targets(
+    asked: Asked, found: list[Read], form: dict[str, str]
+) -> dict[TopicPartition, int]:
     """The offsets that a form means. Raises HTTPException."""
     places, to, value = (
         [read.place for read in found],
@@ -151,7 +153,7 @@ async def _reset(request: Request) -> Response:
     asked, form = Asked(request), await form_of(request)
     name = request.path_params["group"]
     topic, _, partition = form.get("place", "").rpartition("/")
-    chosen = Place(topic, whole_number(partition, "place")) if topic else None
+    chosen = TopicPartition(topic, whole_number(partition, "place")) if topic else None
     found = [read for read in await reads(asked, name) if chosen in {None, read.place}]
     if "sure" in form:
         targets = {

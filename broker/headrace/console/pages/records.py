@@ -10,6 +10,7 @@ from starlette.exceptions import HTTPException
 from starlette.responses import Response, StreamingResponse
 from starlette.routing import Route
 
+from headrace.cluster.kafka import EARLIEST, LATEST, TopicPartition
 from headrace.console.download import lines
 from headrace.console.follow import follow
 from headrace.console.look import zone
@@ -19,7 +20,6 @@ from headrace.console.reader import Reader
 from headrace.console.reading import committed
 from headrace.console.scan import ROWS, Positions, Scan, Search, check
 from headrace.proxy.errors import NO_TOPIC, KafkaError, ProxyError
-from headrace.proxy.kafka import EARLIEST, LATEST, Place
 
 if TYPE_CHECKING:
     from starlette.requests import Request
@@ -45,14 +45,14 @@ def _need_records(asked: Asked) -> None:
         raise HTTPException(403, NOT_SHOWN)
 
 
-def _cursor(text: str, topic: str) -> dict[Place, int]:
+def _cursor(text: str, topic: str) -> dict[TopicPartition, int]:
     """`0-41800.1-400`: partitions and offsets. Raises HTTPException."""
     found = {}
     for part in text.split(".") if text else []:
         partition, _, offset = part.partition("-")
         if not (partition.isdecimal() and offset.isdecimal() and int(offset) <= OFFSET_MAX):
             raise HTTPException(400, f"at: {part!r} is no partition and offset, as 0-41800")
-        found[Place(topic, int(partition))] = int(offset)
+        found[TopicPartition(topic, int(partition))] = int(offset)
     return found
 
 
@@ -75,8 +75,11 @@ def moment_of(text: str) -> int:
 
 
 async def _starts(
-    asked: Asked, places: list[Place], first: dict[Place, int], end: dict[Place, int]
-) -> dict[Place, int]:
+    asked: Asked,
+    places: list[TopicPartition],
+    first: dict[TopicPartition, int],
+    end: dict[TopicPartition, int],
+) -> dict[TopicPartition, int]:
     """Where reading forward begins."""
     start, value = asked.query("start"), asked.query("value")
     if start == "time" and value:
@@ -91,13 +94,13 @@ async def _starts(
     return first
 
 
-def chosen(asked: Asked, topic: dict[str, Any]) -> list[Place]:
+def chosen(asked: Asked, topic: dict[str, Any]) -> list[TopicPartition]:
     """The partitions that are asked for and can be read. Raises HTTPException."""
     wanted = asked.query("partition")
     if wanted and not wanted.isdecimal():
         raise HTTPException(400, f"partition: {wanted!r} is no number")
     return [
-        Place(topic["name"], one["partition_index"])
+        TopicPartition(topic["name"], one["partition_index"])
         for one in topic["partitions"]
         if one["leader_id"] >= 0 and wanted in {"", str(one["partition_index"])}
     ]
@@ -105,7 +108,7 @@ def chosen(asked: Asked, topic: dict[str, Any]) -> list[Place]:
 
 async def _scan(
     asked: Asked, reader: Reader, topic: dict[str, Any]
-) -> tuple[Scan, dict[Place, int], dict[Place, int]]:
+) -> tuple[Scan, dict[TopicPartition, int], dict[TopicPartition, int]]:
     name, places = topic["name"], chosen(asked, topic)
     if not places:
         return Scan(), {}, {}
@@ -138,7 +141,7 @@ async def newest_of(asked: Asked, topic: str, like: str, at: str = "") -> Scan |
         if error.code == NO_TOPIC:
             return None
         raise
-    places = [Place(topic, one["partition_index"]) for one in found["partitions"]]
+    places = [TopicPartition(topic, one["partition_index"]) for one in found["partitions"]]
     first = await asked.kafka.offsets(dict.fromkeys(places, EARLIEST))
     end = await asked.kafka.offsets(dict.fromkeys(places, LATEST))
     onward = {place: offset for place, offset in _cursor(at, topic).items() if place in end}
@@ -202,7 +205,7 @@ async def _all(request: Request) -> Response:
 async def record_at(asked: Asked, topic: str, partition: int, offset: int) -> list[Any]:
     """The record at a place. Raises ProxyError or HTTPException."""
     _need_records(asked)
-    place = Place(topic, partition)
+    place = TopicPartition(topic, partition)
     # A copy here may be a moment behind.
     answers = await asked.kafka.fetch({place: offset}, wait_s=WAIT_S)
     found: dict[str, Any] = answers[0] if answers else {"error": 0, "records": []}
@@ -242,7 +245,7 @@ async def _follow(request: Request) -> Response:
     _need_records(asked)
     name = request.path_params["topic"]
     (topic,) = await asked.kafka.topics([name])
-    places = [Place(name, one["partition_index"]) for one in topic["partitions"]]
+    places = [TopicPartition(name, one["partition_index"]) for one in topic["partitions"]]
     reader = Reader(asked.console.schemas(asked.user), request.path_params["topic"])
     stream = follow(asked.kafka, reader, places)
     return StreamingResponse(stream, media_type="text/event-stream")

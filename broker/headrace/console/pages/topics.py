@@ -11,13 +11,13 @@ from starlette.exceptions import HTTPException
 from starlette.routing import Route
 
 from headrace.cli.errors import CliError
-from headrace.cli.values import config_value
+from headrace.cluster.kafka import EARLIEST, LATEST, TopicPartition
 from headrace.console.lists import sizes_of, topics_page
 from headrace.console.page import PAGE_ROWS, Asked, form_of, pages
 from headrace.console.plots import DAY_S
 from headrace.console.reading import reads_of
 from headrace.proxy.errors import KafkaError
-from headrace.proxy.kafka import EARLIEST, LATEST, Place
+from headrace.units import config_value
 
 if TYPE_CHECKING:
     from starlette.requests import Request
@@ -106,7 +106,11 @@ async def _partitions(request: Request) -> Response:
     rows = sorted(head["topic"]["partitions"], key=lambda one: one["partition_index"])
     start = asked.number("from")
     shown = rows[start : start + 2 * PAGE_ROWS]
-    places = [Place(head["name"], one["partition_index"]) for one in shown if one["leader_id"] >= 0]
+    places = [
+        TopicPartition(head["name"], one["partition_index"])
+        for one in shown
+        if one["leader_id"] >= 0
+    ]
     first, end = await asyncio.gather(
         asked.kafka.offsets(dict.fromkeys(places, EARLIEST)),
         asked.kafka.offsets(dict.fromkeys(places, LATEST)),

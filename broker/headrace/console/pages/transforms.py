@@ -13,7 +13,7 @@ from headrace.console.page import Asked, form_of
 from headrace.console.pages.records import newest_of
 from headrace.proxy.errors import ProxyError
 from headrace.transforms.logs import LOGS, line_of
-from headrace.transforms.standing import standings
+from headrace.transforms.status import statuses
 from headrace.words import plural
 
 if TYPE_CHECKING:
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from starlette.responses import Response
 
     from headrace.transforms.logs import Line
-    from headrace.transforms.standing import Standing
+    from headrace.transforms.status import TransformStatus
 
 
 async def _transforms(request: Request) -> Response:
@@ -32,19 +32,19 @@ async def _transforms(request: Request) -> Response:
         "transforms.html",
         title="Transforms",
         enabled=transforms.enabled,
-        transforms=await standings(transforms),
+        transforms=await statuses(transforms),
     )
 
 
-async def _found(asked: Asked) -> tuple[str, Standing]:
+async def _found(asked: Asked) -> tuple[str, TransformStatus]:
     name = asked.request.path_params["name"]
-    found = await standings(asked.console.state.transforms)
+    found = await statuses(asked.console.state.transforms)
     if name not in found:
         raise HTTPException(404, f"there is no transform {name}")
     return name, found[name]
 
 
-def _stopped(found: Standing) -> str:
+def _stopped(found: TransformStatus) -> str:
     """The records at which partitions have stopped: `0-41800.1-400`."""
     stopped = (lane for lane in found.lanes if lane.state == "stopped")
     return ".".join(f"{lane.partition}-{lane.offset}" for lane in stopped)

@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING, Annotated, Any
 from fastapi import Depends, Path, Request
 from pydantic import BaseModel, ConfigDict
 
+from headrace.cluster.kafka import Kafka, User
 from headrace.proxy.errors import NO_PARTITION, ProxyError
-from headrace.proxy.kafka import Kafka, User
 from headrace.proxy.logins import Login
 from headrace.web.login import names_of
 

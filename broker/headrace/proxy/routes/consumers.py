@@ -10,11 +10,11 @@ from urllib.parse import quote
 from fastapi import APIRouter, Body, Depends, Path, Query, Request, Response
 from pydantic import AliasChoices, BeforeValidator, Field
 
+from headrace.cluster.kafka import EARLIEST, LATEST
 from headrace.proxy.consumer import Options
 from headrace.proxy.errors import INVALID, OTHER_FORMAT, ProxyError
 from headrace.proxy.formats import Delivery, json_array
 from headrace.proxy.frame import WANTED
-from headrace.proxy.kafka import EARLIEST, LATEST
 from headrace.proxy.routes import INT_MAX, LONG_MAX, Authenticated, Model, base_url, proxy_of
 from headrace.web.numbers import NUMBER
 

@@ -8,9 +8,9 @@ from fastapi import APIRouter, Header, Query, Request
 from fastapi.responses import Response
 from pydantic import AfterValidator
 
+from headrace.cluster.kafka import EARLIEST, LATEST, Kafka
 from headrace.proxy.errors import TOO_MANY, ProxyError
 from headrace.proxy.events import Events, positions
-from headrace.proxy.kafka import EARLIEST, LATEST, Kafka
 from headrace.proxy.routes import LONG_MAX, login_of, proxy_of
 
 router = APIRouter(tags=["events"])

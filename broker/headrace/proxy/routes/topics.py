@@ -7,11 +7,11 @@ from typing import TYPE_CHECKING, Annotated, Any
 from fastapi import APIRouter, Query, Request
 from fastapi.responses import Response
 
+from headrace.cluster.kafka import TopicPartition
 from headrace.proxy import produce
 from headrace.proxy.errors import KafkaError, ProxyError
 from headrace.proxy.formats import json_array, readable
 from headrace.proxy.frame import WANTED
-from headrace.proxy.kafka import Place
 from headrace.proxy.routes import (
     LONG_MAX,
     AsUser,
@@ -23,7 +23,7 @@ from headrace.proxy.routes import (
 )
 
 if TYPE_CHECKING:
-    from headrace.proxy.kafka import Kafka
+    from headrace.cluster.kafka import Kafka
 
 router = APIRouter(tags=["v2: topics"])
 TOPIC = 2
@@ -112,7 +112,7 @@ async def partition(kafka: AsUser, topic: TopicName, partition: PartitionNumber)
 async def offsets(kafka: AsUser, topic: TopicName, partition: PartitionNumber) -> dict[str, int]:
     """The first offset, and the one that the next record gets."""
     partition_of((await kafka.topics([topic]))[0], partition)
-    place = Place(topic, partition)
+    place = TopicPartition(topic, partition)
     first, end = await kafka.bounds(place)
     return {"beginning_offset": first, "end_offset": end}
 
@@ -139,7 +139,7 @@ async def read(
     """From an offset on, without a consumer: any node answers, and nothing is remembered."""
     partition_of((await kafka.topics([topic]))[0], partition)
     decode = proxy_of(request).decoder(who, request.scope[WANTED] or "binary")
-    place = Place(topic, partition)
+    place = TopicPartition(topic, partition)
     found = await kafka.fetch({place: offset}, wait_s=wait_ms / 1000, max_bytes=max_bytes)
     records: list[str] = []
     for answer in await decode(found):

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any
 from google.protobuf.descriptor_pb2 import FileDescriptorProto, FileDescriptorSet
 from google.protobuf.message import DecodeError
 
-from headrace.node.engine import load_engine
+from headrace.bridge.client import load_engine
 from headrace.registry.formats import protobuf_changes
 from headrace.registry.formats.base import PARTS_MAX, Finding, InvalidSchemaError, Parsed
 from headrace.registry.formats.protobuf_text import Printer

@@ -7,8 +7,8 @@ from urllib.parse import quote
 
 from fastapi import Depends, Path, Request
 
+from headrace.cluster.kafka import Kafka
 from headrace.proxy.errors import ProxyError
-from headrace.proxy.kafka import Kafka
 from headrace.proxy.routes import AsUser, base_url
 
 PREFIX = "/clusters/{cluster_id}"

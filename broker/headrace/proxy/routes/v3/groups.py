@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 from fastapi import APIRouter, Path
 
+from headrace.cluster.kafka import LATEST, TopicPartition
 from headrace.proxy.errors import NO_GROUP, KafkaError, ProxyError
-from headrace.proxy.kafka import LATEST, Place
 from headrace.proxy.routes import PartitionNumber, TopicName
 from headrace.proxy.routes.v3.cluster import PREFIX, Named
 
@@ -29,7 +29,7 @@ class Member:
     id: str
     instance: str | None
     client: str
-    places: list[Place]
+    places: list[TopicPartition]
 
 
 @dataclass(frozen=True)
@@ -60,7 +60,7 @@ async def _find(cluster: Cluster, group: str) -> Known:
             one["instance_id"],
             one["client_id"],
             [
-                Place(topic["topic_name"], partition)
+                TopicPartition(topic["topic_name"], partition)
                 for topic in one["assignment"]["topic_partitions"]
                 for partition in topic["partitions"]
             ],
@@ -82,7 +82,7 @@ async def _classic(cluster: Cluster, group: str) -> Known:
             one["group_instance_id"],
             one["client_id"],
             [
-                Place(topic["topic"], partition)
+                TopicPartition(topic["topic"], partition)
                 for topic in one["member_assignment"]
                 for partition in topic["partitions"]
             ],
@@ -222,7 +222,7 @@ async def _lags(cluster: Cluster, group: str) -> list[dict[str, Any]]:
     request = {"groups": [{"group_id": group, "topics": None}], "require_stable": False}
     answer = await cluster.kafka.of_group("OffsetFetch", request, group, inside="groups")
     stored = {
-        Place(topic["name"], one["partition_index"]): one["committed_offset"]
+        TopicPartition(topic["name"], one["partition_index"]): one["committed_offset"]
         for topic in answer["topics"]
         for one in topic["partitions"]
         if one["committed_offset"] >= 0

@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING, Annotated, Any
 from fastapi import APIRouter, Response
 from pydantic import Field
 
+from headrace.cluster.kafka import TopicPartition
 from headrace.proxy.errors import KafkaError, ProxyError
-from headrace.proxy.kafka import Place
 from headrace.proxy.routes import INT_MAX, Model, PartitionNumber, TopicName, partition_of
 from headrace.proxy.routes.v3.cluster import PREFIX, Named
 from headrace.proxy.routes.v3.clusters import BrokerId
@@ -217,7 +217,7 @@ async def partition(cluster: Named, topic: TopicName, partition: PartitionNumber
 async def offset(cluster: Named, topic: TopicName, partition: PartitionNumber) -> dict[str, Any]:
     """Its first offset, and the one that the next record gets."""
     partition_of(await _find(cluster, topic), partition)
-    place = Place(topic, partition)
+    place = TopicPartition(topic, partition)
     first, end = await cluster.kafka.bounds(place)
     return cluster.item(
         "PartitionOffset",

@@ -1,0 +1,1 @@
+"""The admin API and Kafka clients that commands use."""

@@ -1,0 +1,1 @@
+"""`headrace dev`: local clusters for development and tests."""

@@ -1,0 +1,1 @@
+"""Commands that configure, tune or run the local node."""

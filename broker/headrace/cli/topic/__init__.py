@@ -1,0 +1,1 @@
+"""`headrace topic`: manage topics, produce and consume."""

@@ -1,0 +1,1 @@
+"""`headrace transform`: build, test and deploy data transforms."""

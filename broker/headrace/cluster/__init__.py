@@ -1,0 +1,1 @@
+"""Typed operations on the cluster, shared by the HTTP services."""
