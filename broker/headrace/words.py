@@ -1,8 +1,8 @@
-"""Small help with the words that people read."""
+"""Text helpers for user-facing messages."""
 
 from __future__ import annotations
 
 
 def plural(noun: str, number: int) -> str:
-    """The noun as it stands behind that number: 1 record, 2 records."""
+    """Inflect a regular noun for a count: 1 record, 2 records."""
     return noun if number == 1 else f"{noun}s"

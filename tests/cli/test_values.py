@@ -4,9 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from headrace.cli.errors import CliError
 from headrace.cli.topic.produce import _Parting, _unescaped
-from headrace.units import config_value
+from headrace.units import InvalidValueError, config_value
 
 
 @pytest.mark.parametrize(
@@ -31,7 +30,7 @@ def test_times_and_sizes(key: str, text: str, value: str) -> None:
 
 
 def test_a_unit_of_another_kind_is_named() -> None:
-    with pytest.raises(CliError, match=r"retention\.ms=10GB: write a number, or one like 7d"):
+    with pytest.raises(InvalidValueError, match=r"retention\.ms=10GB: expected a number .* 7d"):
         config_value("retention.ms", "10GB")
 
 

@@ -15,7 +15,7 @@ from headrace.cli.security.acl import ACLS, KINDS, parted, principal_of, rule_of
 from headrace.cli.security.quota import QUOTAS
 from headrace.cli.security.role import ROLES, member_of, path_of, text_of_member
 from headrace.cli.security.user import USERS
-from headrace.quota_syntax import limits, name_of, who
+from headrace.quota_syntax import format_entity, parse_entity, parse_limits
 
 CONFIG = "/v1/cluster_config"
 RULE = re.compile(r"(?:(allow|deny)\s+)?(\S+)\s+(.+?)(?:\s+from\s+(\S+))?", re.IGNORECASE)
@@ -81,7 +81,7 @@ class Changes:
             for name, role in wanted.roles.items()
         }
         absent = [parted(name) for name in wanted.absent]
-        quotas = [(who(name.split()), limits(of or {})) for name, of in wanted.quotas.items()]
+        quotas = [(parse_entity(name.split()), parse_limits(of or {})) for name, of in wanted.quotas.items()]
         passwords = {name: user.password for name, user in wanted.users.items() if user}
         known = self._api.get(USERS)
         for name, password in passwords.items():
@@ -145,10 +145,10 @@ class Changes:
 
     def _quotas(self, wanted: list[tuple[dict[str, str], dict[str, Any]]]) -> None:
         present = {
-            name_of(one): _given(one["limits"]) for one in (self._api.get(QUOTAS) if wanted else [])
+            format_entity(one): _given(one["limits"]) for one in (self._api.get(QUOTAS) if wanted else [])
         }
         for entity, new in wanted:
-            name = name_of(entity)
+            name = format_entity(entity)
             if _given(new) != present.get(name, {}):
                 text = ", ".join(f"{key}={value}" for key, value in _given(new).items())
                 quota = {**entity, "limits": new}

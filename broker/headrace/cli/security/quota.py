@@ -8,7 +8,7 @@ from headrace.cli.clients.admin import AdminApi, admin_addresses
 from headrace.cli.errors import USAGE, CliError
 from headrace.cli.options import AdminOption, Format, FormatOption, TimeoutOption
 from headrace.cli.output import emit, table
-from headrace.quota_syntax import limits, name_of, who
+from headrace.quota_syntax import format_entity, parse_entity, parse_limits
 
 app = typer.Typer(help="Set, list and delete quotas.", no_args_is_help=True, rich_markup_mode=None)
 QUOTAS = "/v1/security/quotas"
@@ -39,13 +39,13 @@ def set_quota(
     form: FormatOption = Format.TEXT,
 ) -> None:
     """Limit what somebody uses of each node, e.g. `quota set user:ann producer_byte_rate=10MiB`."""
-    entity = who([word for word in words if "=" not in word])
+    entity = parse_entity([word for word in words if "=" not in word])
     pairs = dict(word.split("=", 1) for word in words if "=" in word)
     if not pairs:
         raise CliError("write what is limited, e.g. producer_byte_rate=10MiB", USAGE)
     api = AdminApi(admin_addresses(admin), timeout)
     known = [quota for quota in api.get(QUOTAS) if entity == _entity(quota)]
-    merged = {**(known[0]["limits"] if known else {}), **limits(pairs)}
+    merged = {**(known[0]["limits"] if known else {}), **parse_limits(pairs)}
     quota = api.put(QUOTAS, {**entity, "limits": merged})
     emit(form, quota, _table([quota]))
 
@@ -67,9 +67,9 @@ def delete(
     form: FormatOption = Format.TEXT,
 ) -> None:
     """Take all limits of somebody away."""
-    entity = who(of)
+    entity = parse_entity(of)
     AdminApi(admin_addresses(admin), timeout).put(QUOTAS, {**entity, "limits": {}})
-    emit(form, entity, f"no quota for {name_of(entity)}")
+    emit(form, entity, f"no quota for {format_entity(entity)}")
 
 
 def _entity(quota: dict[str, Any]) -> dict[str, str]:
@@ -78,7 +78,7 @@ def _entity(quota: dict[str, Any]) -> dict[str, str]:
 
 def _table(quotas: list[dict[str, Any]]) -> str:
     rows = [
-        (name_of(quota), key, value)
+        (format_entity(quota), key, value)
         for quota in quotas
         for key, value in quota["limits"].items()
         if value is not None
