@@ -36,6 +36,18 @@ class HeadraceError(Exception):
     """Anything that a user is told in one line. `exit_status` is what a command ends with."""
 
     exit_status = EXIT_FAILED
+    http_status = 500
+
+
+class CodedError(HeadraceError):
+    """An error with a Confluent-style code: an HTTP status, optionally followed by two digits."""
+
+    def __init__(self, code: int, message: str) -> None:
+        super().__init__(message)
+        self.code = code
+        self.message = message
+        self.http_status = int(str(code)[:3])
+        self.status = self.http_status  # OLD
 
 
 class VersionMismatchError(HeadraceError):
@@ -50,8 +62,6 @@ class EngineError(HeadraceError):
     `code` is one of TABLE's keys; `setting` names the property to change (as in headrace.yaml)
     or is empty; `http_status` is what the admin API answers.
     """
-
-    http_status = 500
 
     def __init__(self, code: str, message: str, setting: str = "") -> None:
         super().__init__(message)

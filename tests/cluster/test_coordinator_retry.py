@@ -7,8 +7,8 @@ import asyncio
 import pytest
 
 from headrace.cluster import kafka
+from headrace.cluster.errors import KafkaError
 from headrace.cluster.kafka import Kafka, TopicPartition, User
-from headrace.proxy.errors import KafkaError
 
 NOT_COORDINATOR = 16
 
@@ -32,7 +32,7 @@ class Engine:
 
 @pytest.fixture
 def asked(monkeypatch):
-    monkeypatch.setattr(kafka, "PATIENCE_S", 0.3)
+    monkeypatch.setattr(kafka, "COORDINATOR_TIMEOUT_S", 0.3)
 
     def ask(refusals):
         cluster = Kafka(Engine(refusals), User(("User:ann",), "127.0.0.1"))

@@ -12,7 +12,6 @@ from starlette.exceptions import HTTPException
 from starlette.routing import Route
 
 from headrace import __version__
-from headrace.admin import metrics
 from headrace.admin.errors import error_answer, problems
 from headrace.admin.login import SCHEMES, admit
 from headrace.admin.models import ErrorBody
@@ -153,6 +152,8 @@ class _Api(FastAPI):
 
 
 async def _metrics(request: Request, state: State) -> Response:
+    from headrace.admin import metrics  # noqa: PLC0415 - keeps prometheus_client out of startup
+
     text, content_type = metrics.render(state, request.headers.get("accept", ""))
     return PlainTextResponse(text, headers={"content-type": content_type})
 

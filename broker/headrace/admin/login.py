@@ -6,7 +6,7 @@ from fastapi import Request  # noqa: TC002 - FastAPI reads it at run time
 from starlette.exceptions import HTTPException
 
 from headrace.admin.state import State  # noqa: TC001 - as above
-from headrace.web import audit
+from headrace.bridge import audit
 from headrace.web.login import host_of, names_of
 
 SCHEMES = {

@@ -1,142 +1,105 @@
-"""Metrics of the engine and of the process, for Prometheus.
-
-The engine writes OpenMetrics text. A scraper that asks for it gets it; others get the older text
-format, in which a counter's name carries `_total` in its TYPE line as well.
-"""
+"""Prometheus metrics: the engine's OpenMetrics text, followed by the control plane's metrics."""
 
 from __future__ import annotations
 
-import os
-import resource
+import re
+from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from prometheus_client import PROCESS_COLLECTOR, generate_latest
+from prometheus_client.core import CounterMetricFamily as Counter
+from prometheus_client.core import GaugeMetricFamily as Gauge
+from prometheus_client.openmetrics import exposition as openmetrics
+
 from headrace import __version__
+from headrace.web.accept import accepted_types
 
 if TYPE_CHECKING:
+    from collections.abc import Iterator, Mapping
+
+    from prometheus_client import Metric
+
     from headrace.admin.state import AdminState
+    from headrace.cluster.lag import GroupLags
+    from headrace.proxy.service import Proxy
 
 OPENMETRICS = "application/openmetrics-text; version=1.0.0; charset=utf-8"
 TEXT = "text/plain; version=0.0.4; charset=utf-8"
-PROC = Path("/proc/self")
 
 
 def render(state: AdminState, accept: str) -> tuple[str, str]:
-    """The metrics and their content type, as the Accept header asks."""
-    text = state.engine.metrics() + _node(state) + _registry(state) + _proxy(state) + _process()
-    if state.lags is not None:
-        text += state.lags.text()
-    if "application/openmetrics-text" in accept:
-        return text + "# EOF\n", OPENMETRICS
-    return _older(text), TEXT
+    """Return the metrics and their content type, as negotiated by the Accept header."""
+    engine_text, collector = state.engine.metrics(), _NodeCollector(state)
+    if "application/openmetrics-text" in accepted_types(accept):
+        text = openmetrics.generate_latest(collector)  # type: ignore[no-untyped-call]
+        return engine_text + text.decode(), OPENMETRICS
+    return _to_text_format(engine_text) + generate_latest(collector).decode(), TEXT
 
 
-def _family(name: str, kind: str, text: str, value: float, labels: str = "") -> str:
-    sample = f"{name}_total" if kind == "counter" else name
-    return f"# HELP {name} {text}\n# TYPE {name} {kind}\n{sample}{labels} {value:.17g}\n"
+@dataclass
+class _NodeCollector:
+    state: AdminState
+
+    def collect(self) -> Iterator[Metric]:
+        state = self.state
+        # Dashboards expect the second name.
+        for name in ("headrace_build", "headrace_build_info"):
+            build = Gauge(name, "Always 1, labeled with the version.", labels=["version"])
+            build.add_metric([__version__], 1)
+            yield build
+        is_ready = state.phase == "ready" and state.trouble() is None
+        yield Gauge("headrace_ready", "1 if the node is ready to serve clients.", is_ready)
+        if state.registry is not None:
+            subjects = len(state.registry.log.state.subjects)
+            yield Gauge("headrace_schema_registry_subjects", "Registered subjects.", subjects)
+            yield _responses("headrace_schema_registry_answers", state.registry.answers)
+        if state.proxy is not None:
+            yield from _proxy(state.proxy)
+        if state.lags is not None:
+            yield from _consumer_lag(state.lags)
+        yield from PROCESS_COLLECTOR.collect()
+        threads = len(list(Path("/proc/self/task").iterdir()))
+        yield Gauge("process_threads", "Number of OS threads.", threads)
 
 
-def _node(state: AdminState) -> str:
-    labels = f'{{version="{__version__}"}}'
-    about = "Always 1; the version is a label."
-    # The second name is the one that dashboards look for.
-    return (
-        _family("headrace_build", "gauge", about, 1, labels)
-        + _family("headrace_build_info", "gauge", about, 1, labels)
-        + _family(
-            "headrace_ready",
-            "gauge",
-            "1 while the node serves.",
-            1 if state.phase == "ready" and state.trouble() is None else 0,
-        )
+def _responses(name: str, counts: Mapping[int, int]) -> Metric:
+    responses = Counter(name, "HTTP responses by status class.", labels=["status"])
+    for status_class, count in sorted(counts.items()):
+        responses.add_metric([f"{status_class}xx"], count)
+    return responses
+
+
+def _proxy(proxy: Proxy) -> Iterator[Metric]:
+    prefix, counts = "headrace_http_proxy", proxy.counts
+    yield Gauge(f"{prefix}_consumers", "Open consumer instances.", len(proxy.consumers))
+    yield Gauge(f"{prefix}_streams", "Open event streams.", counts["streams"])
+    yield Counter(f"{prefix}_records", "Records received.", counts["records"])
+    description = "Records rejected, including those in responses with status 200."
+    yield Counter(f"{prefix}_failed_records", description, counts["failed_records"])
+    yield _responses(f"{prefix}_answers", proxy.answers)
+
+
+def _consumer_lag(lags: GroupLags) -> tuple[Metric, Metric]:
+    prefix, labels = "headrace_consumer_group_lag", ["group", "topic"]
+    records = Gauge(f"{prefix}_records", "Consumer lag in records.", labels=labels)
+    seconds = Gauge(
+        f"{prefix}_seconds", "Age of the oldest unconsumed record.", labels=labels, unit="seconds"
     )
+    for group_and_topic, lag in lags.by_group_and_topic.items():
+        records.add_metric(group_and_topic, lag.records)
+        seconds.add_metric(group_and_topic, round(lag.seconds, 3))
+    return records, seconds
 
 
-def _registry(state: AdminState) -> str:
-    if state.registry is None:
-        return ""
-    name = "headrace_schema_registry"
-    known = state.registry.log.state
-    answers = "".join(
-        f'{name}_answers_total{{status="{status}xx"}} {count}\n'
-        for status, count in sorted(state.registry.answers.items())
+def _to_text_format(text: str) -> str:
+    """Convert OpenMetrics to format 0.0.4, which names counters with `_total` and has no units.
+
+    Only comment lines differ. Parsing every per-topic sample would block the event loop.
+    """
+    counters = set(re.findall(r"(?m)^# TYPE (\S+) counter$", text))
+    return re.sub(
+        r"(?m)^# (?:HELP|TYPE) (\S+)",
+        lambda match: f"{match[0]}_total" if match[1] in counters else match[0],
+        re.sub(r"(?m)^# (?:UNIT|EOF).*\n", "", text),
     )
-    return "".join(
-        (
-            _family(f"{name}_subjects", "gauge", "Subjects with a schema.", len(known.subjects)),
-            f"# HELP {name}_answers Answers to requests, by the status' first digit.\n",
-            f"# TYPE {name}_answers counter\n{answers}",
-        )
-    )
-
-
-def _proxy(state: AdminState) -> str:
-    if state.proxy is None:
-        return ""
-    name, proxy = "headrace_http_proxy", state.proxy
-    answers = "".join(
-        f'{name}_answers_total{{status="{status}xx"}} {count}\n'
-        for status, count in sorted(proxy.answers.items())
-    )
-    counts = proxy.counts
-    return "".join(
-        (
-            _family(f"{name}_consumers", "gauge", "Consumers of clients.", len(proxy.consumers)),
-            _family(f"{name}_streams", "gauge", "Open event streams.", counts["streams"]),
-            _family(f"{name}_records", "counter", "Records that came.", counts["records"]),
-            _family(
-                f"{name}_failed_records",
-                "counter",
-                "Those of them that were refused, also in answers with status 200.",
-                counts["failed_records"],
-            ),
-            f"# HELP {name}_answers Answers to requests, by the status' first digit.\n",
-            f"# TYPE {name}_answers counter\n{answers}",
-        )
-    )
-
-
-def _process() -> str:
-    """The families that Prometheus' own client libraries export, from /proc."""
-    usage = resource.getrusage(resource.RUSAGE_SELF)
-    resident_pages = int((PROC / "statm").read_text().split()[1])
-    open_fds = len(list((PROC / "fd").iterdir()))
-    max_fds = resource.getrlimit(resource.RLIMIT_NOFILE)[0]
-    # The name in the second field may hold blanks; what counts comes after its bracket.
-    fields = (PROC / "stat").read_text().rpartition(")")[2].split()
-    threads, start_ticks = int(fields[17]), int(fields[19])
-    boot = next(
-        int(line.split()[1])
-        for line in Path("/proc/stat").read_text().splitlines()
-        if line.startswith("btime")
-    )
-    started = boot + start_ticks / os.sysconf("SC_CLK_TCK")
-    resident = resident_pages * os.sysconf("SC_PAGE_SIZE")
-    return "".join(
-        (
-            _family("process_cpu_seconds", "counter", "CPU time.", usage.ru_utime + usage.ru_stime),
-            _family("process_resident_memory_bytes", "gauge", "Resident memory.", resident),
-            _family("process_open_fds", "gauge", "Open file descriptors.", open_fds),
-            _family("process_max_fds", "gauge", "Limit of open file descriptors.", max_fds),
-            _family("process_threads", "gauge", "Threads.", threads),
-            _family("process_start_time_seconds", "gauge", "Start, Unix time.", started),
-        )
-    )
-
-
-def _older(text: str) -> str:
-    """OpenMetrics as Prometheus' text format 0.0.4."""
-    counters = {
-        line.split(" ")[2]
-        for line in text.splitlines()
-        if line.startswith("# TYPE ") and line.endswith(" counter")
-    }
-    lines = []
-    for line in text.splitlines():
-        if line.startswith(("# HELP ", "# TYPE ")):
-            mark, kind, name, *rest = line.split(" ")
-            renamed = f"{name}_total" if name in counters else name
-            lines.append(" ".join((mark, kind, renamed, *rest)))
-        elif not line.startswith(("# EOF", "# UNIT")):
-            lines.append(line)
-    return "\n".join(lines) + "\n"

@@ -10,13 +10,14 @@ from fastapi import Depends, Request
 from headrace.admin.leaving import Leaving
 from headrace.bridge.client import stall
 from headrace.bridge.peers import Peers
+from headrace.cluster.api import Cluster
 from headrace.errors import UnavailableError
 from headrace.settings.table import NodeSettings
 from headrace.transforms.manager import Transforms
 
 if TYPE_CHECKING:
-    from headrace.admin.lags import GroupLags
     from headrace.bridge.client import EngineApi
+    from headrace.cluster.lag import GroupLags
     from headrace.proxy.service import Proxy
     from headrace.registry.service import Registry
 
@@ -33,12 +34,14 @@ class AdminState:
     registry: Registry | None = None
     proxy: Proxy | None = None
     lags: GroupLags | None = None
+    cluster: Cluster = field(init=False)
     peers: Peers = field(init=False)
     transforms: Transforms = field(init=False)
     leaving: Leaving = field(init=False)
 
     def __post_init__(self) -> None:
         """Asks nobody yet."""
+        self.cluster = Cluster(self.engine)
         self.peers = Peers(self.engine)
         self.leaving = Leaving(self)
         self.transforms = Transforms(

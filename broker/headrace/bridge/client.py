@@ -11,6 +11,7 @@ import json
 from typing import TYPE_CHECKING, Any, Protocol
 
 from headrace import __version__
+from headrace.bridge import audit
 from headrace.errors import (
     DeadlineError,
     EngineError,
@@ -19,7 +20,6 @@ from headrace.errors import (
     engine_error,
     engine_error_from_json,
 )
-from headrace.web import audit
 
 if TYPE_CHECKING:
     from types import ModuleType

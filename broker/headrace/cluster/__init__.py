@@ -1,1 +1,1 @@
-"""Typed operations on the cluster, shared by the HTTP services."""
+"""Typed cluster operations, shared by all HTTP listeners. `api` has the entry points."""

@@ -1,63 +1,88 @@
-"""Kafka's requests in the name of a user: the engine runs them as it runs those of clients."""
+"""An in-process Kafka client. The engine handles its requests like those of any other client."""
 
 from __future__ import annotations
 
 import asyncio
 import time
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple, TypedDict
 
+from headrace.cluster.errors import (
+    INVALID,
+    NOT_REACHABLE,
+    TOO_MANY,
+    KafkaError,
+    RequestError,
+    raise_for_error,
+)
+from headrace.cluster.nodes import Nodes
 from headrace.errors import DeadlineError, EngineError, InvalidArgumentError, UnavailableError
-from headrace.proxy.errors import INVALID, NOT_REACHABLE, KafkaError, ProxyError
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
 
     from headrace.bridge.client import EngineApi
 
-DOOR = "http_proxy"
-# A coordinator that moves is back within seconds.
-PATIENCE_S = 10.0
-PAUSE_S = 0.1
-MOVING = frozenset({"COORDINATOR_LOAD_IN_PROGRESS", "COORDINATOR_NOT_AVAILABLE", "NOT_COORDINATOR"})
+# Coordinator failover takes a few seconds at most.
+COORDINATOR_TIMEOUT_S = 10.0
+RETRY_BACKOFF_S = 0.1
+BROADCAST_TIMEOUT_S = 2.0
+COORDINATOR_ERRORS = frozenset(
+    {"COORDINATOR_LOAD_IN_PROGRESS", "COORDINATOR_NOT_AVAILABLE", "NOT_COORDINATOR"}
+)
+MOVING = COORDINATOR_ERRORS  # OLD
 LATEST, EARLIEST = -1, -2
 # From this feature level on, every node runs version 0.3 or later.
 UPGRADED_LEVEL = 3
+ANONYMOUS = ("User:ANONYMOUS",)
 
 
 class TopicPartition(NamedTuple):
-    """A partition."""
-
     topic: str
     partition: int
 
 
+class BrokerEndpoint(TypedDict):
+    broker_id: int
+    host: str
+    port: int
+    rack: str | None
+
+
+class ClusterDescription(TypedDict):
+    cluster_id: str
+    controller_id: int
+    brokers: list[BrokerEndpoint]
+
+
 @dataclass(frozen=True)
 class User:
-    """Who calls: `User:ann` and the groups of a token, and from where."""
+    """The caller of a request."""
 
+    # The user principal (`User:ann`), followed by the group principals of its token.
     names: tuple[str, ...]
     host: str
-    # The port, as the audit log has it.
-    door: str = DOOR
+    # The listener name that the audit log records for Kafka requests.
+    listener: str = "http_proxy"
 
-    def asking(self) -> dict[str, Any]:
-        """As questions about rights begin."""
-        return {"principal": self.names[0], "groups": self.names[1:], "host": self.host}
+    @property
+    def principal(self) -> str:
+        return self.names[0]
 
-    def told(self) -> dict[str, Any]:
-        """As the engine wants it."""
-        return {"names": self.names, "host": self.host, "door": self.door}
+    def identity(self) -> dict[str, Any]:
+        """Return the arguments that identify the caller in an authorization check."""
+        return {"principal": self.principal, "groups": list(self.names[1:]), "host": self.host}
+
+    asking = identity  # OLD
 
 
 class Kafka:
-    """The cluster, as one user may use it."""
+    """Sends Kafka requests as one user. Methods raise RequestError."""
 
     def __init__(self, engine: EngineApi, user: User) -> None:
-        """Asks nothing yet."""
         self.engine = engine
         self.user = user
-        self._user = user.told()
+        self._user = {"names": user.names, "host": user.host, "door": user.listener}
 
     async def _engine(self, operation: str, timeout_s: float = 30.0, **arguments: Any) -> Any:
         arguments["user"] = self._user
@@ -67,17 +92,17 @@ class Kafka:
         try:
             return await self.engine.call(operation, arguments, timeout_s)
         except InvalidArgumentError as error:
-            raise ProxyError(INVALID, str(error)) from error
+            raise RequestError(INVALID, str(error)) from error
         except (UnavailableError, DeadlineError) as error:
-            code = 429 if error.code == "busy" else NOT_REACHABLE
-            raise ProxyError(code, str(error)) from error
+            code = TOO_MANY if error.code == "busy" else NOT_REACHABLE
+            raise RequestError(code, str(error)) from error
         except EngineError as error:
-            raise ProxyError(500, str(error)) from error
+            raise RequestError(500, str(error)) from error
 
     async def is_upgraded(self) -> bool:
-        """Whether all nodes understand compact event ids and this node's consumer requests."""
-        cluster = await self._operation("cluster_info", {}, PATIENCE_S)
-        return bool(cluster["feature_level"] >= UPGRADED_LEVEL)
+        """Return whether all nodes support compact event IDs and this node's consumer requests."""
+        cluster = await self._operation("cluster_info", {}, COORDINATOR_TIMEOUT_S)
+        return cluster["feature_level"] >= UPGRADED_LEVEL
 
     async def call(
         self,
@@ -87,116 +112,121 @@ class Kafka:
         node: int | None = None,
         group: str | None = None,
     ) -> dict[str, Any]:
-        """The answer of this node, of another, or of a group's coordinator.
+        """Send a request to this broker, to `node`, or to the coordinator of `group`.
 
-        What that refuses is in it. Raises ProxyError if nobody answers.
+        Error codes in the response are left for the caller to check.
         """
-        arguments: dict[str, Any] = {"api": api, "request": request, "node": node, "group": group}
-        answer: dict[str, Any] = await self._engine("kafka", **arguments)
-        return answer
+        return await self._engine("kafka", api=api, request=request, node=node, group=group)
 
-    async def of_group(
-        self, api: str, request: dict[str, Any], group: str, *, inside: str = ""
+    async def broadcast(
+        self, api: str, request: dict[str, Any]
+    ) -> tuple[dict[int, dict[str, Any]], list[int]]:
+        """Return the response of each broker, and the brokers that are down or timed out."""
+        brokers = await Nodes(self.engine).brokers()
+
+        async def send(node: int) -> tuple[int, dict[str, Any] | None]:
+            try:
+                async with asyncio.timeout(BROADCAST_TIMEOUT_S):
+                    return node, await self.call(api, request, node=node)
+            except (RequestError, TimeoutError):
+                return node, None
+
+        attempts = await asyncio.gather(*(send(b["id"]) for b in brokers if b["is_alive"]))
+        responses = {node: response for node, response in attempts if response is not None}
+        return responses, [broker["id"] for broker in brokers if broker["id"] not in responses]
+
+    async def call_coordinator(
+        self, api: str, request: dict[str, Any], group: str
     ) -> dict[str, Any]:
-        """The answer of a group's coordinator, or what it says of the group (in the list `inside`).
+        """Send a request about one group, and return the group's entry in the response."""
+        response = await self._retry_coordinator(
+            api, request, group, lambda response: raise_for_error(response["groups"][0], group)
+        )
+        return response["groups"][0]
 
-        Raises ProxyError with what it refuses.
-        """
+    async def of_group(self, api: str, request: Any, group: str, **_: str) -> Any:  # OLD
+        return await self.call_coordinator(api, request, group)  # OLD
 
-        def found_in(answer: dict[str, Any]) -> dict[str, Any]:
-            found: dict[str, Any] = answer[inside][0] if inside else answer
-            return found
-
-        def refusal(answer: dict[str, Any]) -> KafkaError | None:
-            found = found_in(answer)
-            number = found.get("error_code", 0)
-            return KafkaError(number, found.get("error_message"), group) if number else None
-
-        return found_in(await self._ask_coordinator(api, request, group, refusal))
-
-    async def _ask_coordinator(
-        self,
-        api: str,
-        request: dict[str, Any],
-        group: str,
-        refusal: Callable[[dict[str, Any]], KafkaError | None],
+    async def _retry_coordinator(
+        self, api: str, request: dict[str, Any], group: str, check: Callable[[dict[str, Any]], None]
     ) -> dict[str, Any]:
-        """Its answer, once it has moved if it is doing so; raises what `refusal` finds in it."""
-        deadline = time.monotonic() + PATIENCE_S
-        while error := refusal(answer := await self.call(api, request, group=group)):
-            if error.name not in MOVING or time.monotonic() > deadline:
-                raise error
-            await asyncio.sleep(PAUSE_S)
-        return answer
+        """Return the coordinator's response, retrying while `check` raises a failover error."""
+        deadline = time.monotonic() + COORDINATOR_TIMEOUT_S
+        while True:
+            response = await self.call(api, request, group=group)
+            try:
+                check(response)
+            except KafkaError as error:
+                if error.name not in COORDINATOR_ERRORS or time.monotonic() > deadline:
+                    raise
+                await asyncio.sleep(RETRY_BACKOFF_S)
+            else:
+                return response
+
+    async def describe_cluster(self) -> ClusterDescription:
+        return await self._engine("kafka", api="DescribeCluster", request={}, node=None, group=None)
 
     async def topics(self, names: Iterable[str] | None = None) -> list[dict[str, Any]]:
-        """What Metadata says of these topics, or of all. Raises ProxyError if one is refused."""
-        asked = None if names is None else [{"name": name} for name in names]
-        request = {"topics": asked, "allow_auto_topic_creation": False}
-        found: list[dict[str, Any]] = (await self.call("Metadata", request))["topics"]
-        if asked is not None:
-            for topic in found:
-                # LEADER_NOT_AVAILABLE and such stand at partitions
-                if topic["error_code"]:
-                    raise KafkaError(topic["error_code"], about=topic["name"] or "")
-        return found
+        """Return the metadata of the named topics, or of all topics."""
+        requested = None if names is None else [{"name": name} for name in names]
+        request = {"topics": requested, "allow_auto_topic_creation": False}
+        topics = (await self.call("Metadata", request))["topics"]
+        if requested is not None:
+            for topic in topics:
+                # Errors such as LEADER_NOT_AVAILABLE are per partition and do not raise.
+                raise_for_error(topic, topic["name"] or "")
+        return topics
 
     async def produce(self, topic: str, records: list[Any]) -> list[dict[str, Any]]:
-        """Writes records: partition, key, value, headers, timestamp, with data in base64."""
-        found: list[dict[str, Any]] = await self._engine("produce", topic=topic, records=records)
-        return found
+        """Produce records given as (partition, key, value, headers, timestamp), bytes in base64."""
+        return await self._engine("produce", topic=topic, records=records)
 
     async def fetch(
-        self, positions: dict[TopicPartition, int], *, wait_s: float, **how: Any
+        self, positions: dict[TopicPartition, int], *, wait_s: float, **options: Any
     ) -> list[dict[str, Any]]:
-        """Records from these offsets on, as soon as a partition has something to say."""
+        """Fetch from the given offsets; return as soon as any partition has records or an error."""
         partitions = [
-            {"topic": place.topic, "partition": place.partition, "offset": offset}
-            for place, offset in positions.items()
+            {"topic": topic, "partition": partition, "offset": offset}
+            for (topic, partition), offset in positions.items()
         ]
-        how = {"max_bytes": 1 << 20, "min_bytes": 1, "read_committed": False} | how
-        how["wait_ms"] = int(wait_s * 1000)
-        found: list[dict[str, Any]] = await self._engine(
-            "fetch", wait_s + 20, partitions=partitions, how=how
-        )
-        return found
+        options = {"max_bytes": 1 << 20, "min_bytes": 1, "read_committed": False} | options
+        options["wait_ms"] = int(wait_s * 1000)
+        return await self._engine("fetch", wait_s + 20, partitions=partitions, how=options)
 
-    async def offsets(self, sought: dict[TopicPartition, int]) -> dict[TopicPartition, int]:
-        """Offsets by time: of the end, the beginning, or a moment (Unix milliseconds).
-
-        Raises ProxyError if a partition has no answer.
-        """
+    async def offsets(self, timestamps: dict[TopicPartition, int]) -> dict[TopicPartition, int]:
+        """Look up offsets by timestamp: LATEST, EARLIEST or Unix milliseconds."""
         partitions = [
-            {"topic": place.topic, "partition": place.partition, "timestamp": timestamp}
-            for place, timestamp in sought.items()
+            {"topic": topic, "partition": partition, "timestamp": timestamp}
+            for (topic, partition), timestamp in timestamps.items()
         ]
-        found = await self._engine("offsets", partitions=partitions)
-        for one in found:
-            if one["error"]:
-                raise KafkaError(one["error"], about=f"{one['topic']}-{one['partition']}")
-        return {TopicPartition(one["topic"], one["partition"]): one["offset"] for one in found}
+        offsets = {}
+        for entry in await self._engine("offsets", partitions=partitions):
+            if entry["error"]:
+                raise KafkaError(entry["error"], about=f"{entry['topic']}-{entry['partition']}")
+            offsets[TopicPartition(entry["topic"], entry["partition"])] = entry["offset"]
+        return offsets
 
-    async def bounds(self, place: TopicPartition) -> tuple[int, int]:
-        """A partition's first offset, and the one that its next record gets. Raises ProxyError."""
-        first = await self.offsets({place: EARLIEST})
-        end = await self.offsets({place: LATEST})
-        return first[place], end[place]
+    async def bounds(self, partition: TopicPartition) -> tuple[int, int]:
+        """Return the start and end offsets of a partition."""
+        start = await self.offsets({partition: EARLIEST})
+        end = await self.offsets({partition: LATEST})
+        return start[partition], end[partition]
 
     async def committed(
-        self, group: str, places: Iterable[TopicPartition]
+        self, group: str, partitions: Iterable[TopicPartition]
     ) -> dict[TopicPartition, dict[str, Any]]:
-        """What a group has committed of these partitions. Raises ProxyError."""
+        """Return a group's stable committed offsets, with their metadata."""
         by_topic: dict[str, list[int]] = {}
-        for place in places:
-            by_topic.setdefault(place.topic, []).append(place.partition)
-        topics = [{"name": name, "partition_indexes": found} for name, found in by_topic.items()]
+        for name, index in partitions:
+            by_topic.setdefault(name, []).append(index)
+        topics = [{"name": name, "partition_indexes": by_topic[name]} for name in by_topic]
         request = {"groups": [{"group_id": group, "topics": topics}], "require_stable": True}
-        answer = await self.of_group("OffsetFetch", request, group, inside="groups")
+        response = await self.call_coordinator("OffsetFetch", request, group)
         return {
-            TopicPartition(topic["name"], one["partition_index"]): one
-            for topic in answer["topics"]
-            for one in topic["partitions"]
-            if one["committed_offset"] >= 0
+            TopicPartition(topic["name"], partition["partition_index"]): partition
+            for topic in response["topics"]
+            for partition in topic["partitions"]
+            if partition["committed_offset"] >= 0
         }
 
     async def commit(
@@ -207,29 +237,24 @@ class Kafka:
         epoch: int = -1,
         metadata: dict[TopicPartition, str] | None = None,
     ) -> None:
-        """Stores offsets for a group. Raises ProxyError."""
         by_topic: dict[str, list[dict[str, Any]]] = {}
-        for place, offset in offsets.items():
+        for topic_partition, offset in offsets.items():
             entry = {
-                "partition_index": place.partition,
+                "partition_index": topic_partition.partition,
                 "committed_offset": offset,
-                "committed_metadata": (metadata or {}).get(place, ""),
+                "committed_metadata": (metadata or {}).get(topic_partition, ""),
             }
-            by_topic.setdefault(place.topic, []).append(entry)
+            by_topic.setdefault(topic_partition.topic, []).append(entry)
         request = {
             "group_id": group,
             "generation_id_or_member_epoch": epoch,
             "member_id": member,
-            "topics": [{"name": name, "partitions": found} for name, found in by_topic.items()],
+            "topics": [{"name": name, "partitions": entries} for name, entries in by_topic.items()],
         }
 
-        def refusal(answer: dict[str, Any]) -> KafkaError | None:
-            refused = (
-                KafkaError(one["error_code"], about=f"{topic['name']}-{one['partition_index']}")
-                for topic in answer["topics"]
-                for one in topic["partitions"]
-                if one["error_code"]
-            )
-            return next(refused, None)
+        def check(response: dict[str, Any]) -> None:
+            for topic in response["topics"]:
+                for partition in topic["partitions"]:
+                    raise_for_error(partition, f"{topic['name']}-{partition['partition_index']}")
 
-        await self._ask_coordinator("OffsetCommit", request, group, refusal)
+        await self._retry_coordinator("OffsetCommit", request, group, check)

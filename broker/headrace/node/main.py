@@ -180,10 +180,10 @@ class _Node:
         if not await self._wait_ready(engine):
             return
         state.phase = "ready"
-        from headrace.admin.lags import GroupLags  # noqa: PLC0415 - loaded while others start
+        from headrace.cluster.lag import GroupLags  # noqa: PLC0415 - loaded while others start
 
         state.lags = GroupLags(engine)
-        self.beside.append(asyncio.create_task(state.lags.follow()))
+        self.beside.append(asyncio.create_task(state.lags.run()))
         self.beside.append(asyncio.create_task(state.peers.follow()))
         self.beside.append(asyncio.create_task(state.leaving.come_back()))
         self.beside.append(asyncio.create_task(state.transforms.follow()))

@@ -7,7 +7,7 @@ from fastapi import APIRouter, Query, Request
 from headrace.admin.login import caller, require
 from headrace.admin.models import ClusterConfigChange, ClusterConfigResult, ConfigEntry
 from headrace.admin.state import State
-from headrace.web import audit
+from headrace.bridge import audit
 from headrace.web.login import SECURITY_PROPERTIES
 
 router = APIRouter(prefix="/v1/cluster_config", tags=["configuration"])

@@ -81,7 +81,10 @@ class Changes:
             for name, role in wanted.roles.items()
         }
         absent = [parted(name) for name in wanted.absent]
-        quotas = [(parse_entity(name.split()), parse_limits(of or {})) for name, of in wanted.quotas.items()]
+        quotas = [
+            (parse_entity(name.split()), parse_limits(of or {}))
+            for name, of in wanted.quotas.items()
+        ]
         passwords = {name: user.password for name, user in wanted.users.items() if user}
         known = self._api.get(USERS)
         for name, password in passwords.items():
@@ -145,7 +148,8 @@ class Changes:
 
     def _quotas(self, wanted: list[tuple[dict[str, str], dict[str, Any]]]) -> None:
         present = {
-            format_entity(one): _given(one["limits"]) for one in (self._api.get(QUOTAS) if wanted else [])
+            format_entity(one): _given(one["limits"])
+            for one in (self._api.get(QUOTAS) if wanted else [])
         }
         for entity, new in wanted:
             name = format_entity(entity)

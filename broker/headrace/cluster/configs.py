@@ -1,0 +1,134 @@
+"""Read and change the configuration of topics, brokers, groups and the cluster."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from enum import IntEnum
+from typing import TYPE_CHECKING, NamedTuple, TypedDict
+
+from headrace.cluster.errors import raise_for_error
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Mapping
+
+    from headrace.bridge import models
+    from headrace.bridge.client import EngineApi
+    from headrace.cluster.kafka import Kafka, User
+
+# Changing these requires ALTER on the cluster in addition to ALTER_CONFIGS. The engine applies the
+# same rule to Kafka requests (`properties::PROTECTED`).
+SECURITY_PROPERTIES = frozenset(
+    {"allow.everyone.if.no.acl.found", "audit.log.enable", "authorization", "super.users"}
+)
+_SET, _DELETE = 0, 1
+
+
+class ResourceType(IntEnum):
+    TOPIC = 2
+    BROKER = 4
+    CLIENT_METRICS = 16
+    GROUP = 32
+
+
+class ConfigSource(IntEnum):
+    UNKNOWN = 0
+    DYNAMIC_TOPIC_CONFIG = 1
+    DYNAMIC_BROKER_CONFIG = 2
+    DYNAMIC_DEFAULT_BROKER_CONFIG = 3
+    STATIC_BROKER_CONFIG = 4
+    DEFAULT_CONFIG = 5
+    DYNAMIC_BROKER_LOGGER_CONFIG = 6
+    DYNAMIC_CLIENT_METRICS_CONFIG = 7
+    DYNAMIC_GROUP_CONFIG = 8
+
+
+class Synonym(TypedDict):
+    name: str
+    value: str | None
+    source: int
+
+
+class ConfigEntry(TypedDict):
+    name: str
+    value: str | None
+    config_source: int
+    read_only: bool
+    is_sensitive: bool
+    synonyms: list[Synonym]
+    documentation: str | None
+
+
+class ConfigChange(NamedTuple):
+    name: str
+    value: str | None = None
+    delete: bool = False
+
+
+@dataclass(frozen=True)
+class Configs:
+    """Kafka's config APIs. `node` is the broker that handles the request; default: this one."""
+
+    _kafka: Kafka
+
+    async def describe(
+        self,
+        resource_type: ResourceType,
+        name: str,
+        *,
+        keys: list[str] | None = None,
+        documentation: bool = False,
+        node: int | None = None,
+    ) -> list[ConfigEntry]:
+        resource = {"resource_type": resource_type, "resource_name": name}
+        request = {
+            "resources": [resource | {"configuration_keys": keys}],
+            "include_synonyms": True,
+            "include_documentation": documentation,
+        }
+        described = (await self._kafka.call("DescribeConfigs", request, node=node))["results"][0]
+        raise_for_error(described, name)
+        return described["configs"]
+
+    async def alter(
+        self,
+        resource_type: ResourceType,
+        name: str,
+        changes: Iterable[ConfigChange],
+        *,
+        validate_only: bool = False,
+        node: int | None = None,
+    ) -> None:
+        """Apply all of the changes, or none."""
+        configs = [
+            {"name": key, "value": value, "config_operation": _DELETE if delete else _SET}
+            for key, value, delete in changes
+        ]
+        resource = {"resource_type": resource_type, "resource_name": name, "configs": configs}
+        request = {"resources": [resource], "validate_only": validate_only}
+        response = await self._kafka.call("IncrementalAlterConfigs", request, node=node)
+        raise_for_error(response["responses"][0], name)
+
+
+@dataclass(frozen=True)
+class ClusterConfig:
+    _engine: EngineApi
+
+    async def describe(self) -> list[models.ConfigProperty]:
+        return await self._engine.call("cluster_config")
+
+    async def alter(
+        self,
+        user: User,
+        upsert: Mapping[str, str],
+        remove: Iterable[str] = (),
+        *,
+        validate_only: bool = False,
+    ) -> None:
+        """Apply all of the changes, or none. The audit log attributes them to `user`."""
+        arguments = {
+            "set": dict(upsert),
+            "remove": list(remove),
+            "validate_only": validate_only,
+            "by": {"principal": user.principal, "host": user.host},
+        }
+        await self._engine.call("set_cluster_config", arguments)

@@ -1,0 +1,60 @@
+"""Cluster membership, health, maintenance mode and the restart permit."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from headrace.bridge import models
+    from headrace.bridge.client import EngineApi
+
+
+@dataclass(frozen=True)
+class Nodes:
+    _engine: EngineApi
+
+    async def cluster_info(self) -> models.ClusterInfo:
+        return await self._engine.call("cluster_info")
+
+    async def brokers(self) -> list[models.Broker]:
+        return await self._engine.call("brokers")
+
+    async def health(self, limit: int = 128) -> models.HealthOverview:
+        """Return the cluster's health, with at most `limit` partitions per list."""
+        return await self._engine.call("health_overview", {"limit": limit})
+
+    async def loads(self) -> list[models.NodeUsage]:
+        return await self._engine.call("balance")
+
+    async def counters(self) -> str:
+        """Return this node's counters in Prometheus text format, without per-topic series."""
+        return await self._engine.call("counters")
+
+    async def restart_probe(self, node_id: int, limit: int) -> models.RestartProbe:
+        """Return the risks of stopping a node, with at most `limit` partitions per list."""
+        return await self._engine.call("restart_probe", {"node_id": node_id, "limit": limit})
+
+    async def set_maintenance(self, node_id: int, *, enabled: bool) -> None:
+        await self._engine.call("maintenance", {"node_id": node_id, "on": enabled})
+
+    async def decommission(self, node_id: int) -> None:
+        await self._engine.call("decommission", {"node_id": node_id, "on": True})
+
+    async def recommission(self, node_id: int) -> None:
+        await self._engine.call("decommission", {"node_id": node_id, "on": False})
+
+    async def finalize_upgrade(self) -> int:
+        """Raise the feature level to the highest that all nodes support, and return it."""
+        return (await self._engine.call("finalize"))["level"]
+
+    async def restart_permit(self) -> models.RestartPermit | None:
+        return (await self._engine.call("moves"))["permit"]
+
+    async def acquire_restart_permit(self, holder: str, node_id: int | None, seconds: int) -> None:
+        """Acquire or renew the permit, and put `node_id` into maintenance mode."""
+        arguments = {"holder": holder, "node_id": node_id, "for_ms": seconds * 1000}
+        await self._engine.call("permit", arguments)
+
+    async def release_restart_permit(self, holder: str) -> None:
+        await self.acquire_restart_permit(holder, None, 0)

@@ -1,0 +1,39 @@
+"""The state of topics and partitions in the cluster metadata, and leadership transfer."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from headrace.bridge import models
+    from headrace.bridge.client import EngineApi
+
+
+@dataclass(frozen=True)
+class Partitions:
+    _engine: EngineApi
+
+    async def topics(self) -> list[models.TopicSummary]:
+        return await self._engine.call("topics")
+
+    async def topic(self, name: str) -> models.TopicDetail:
+        return await self._engine.call("topic", {"name": name})
+
+    async def states(self, topic: str | None = None) -> list[models.PartitionState]:
+        """Return the partitions of one topic, or of all topics."""
+        return await self._engine.call("partitions", None if topic is None else {"topic": topic})
+
+    async def local_replicas(self) -> list[models.Replica]:
+        return await self._engine.call("replicas")
+
+    async def local_end_offsets(self) -> dict[str, int]:
+        """Return, per topic, the sum of the end offsets of the partitions that this node leads."""
+        return await self._engine.call("topic_ends")
+
+    async def transfer_leadership(
+        self, topic: str | None, partition: int, target: int | None
+    ) -> int:
+        """Transfer leadership and return the new leader. A `topic` of None is the controller."""
+        arguments = {"topic": topic, "partition": partition, "target": target}
+        return (await self._engine.call("transfer_leadership", arguments))["leader_id"]

@@ -1,0 +1,24 @@
+"""The parts of a running node that the HTTP proxy and the console depend on."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Protocol
+
+if TYPE_CHECKING:
+    from headrace.bridge.client import EngineApi
+    from headrace.bridge.peers import Peers
+    from headrace.cluster.api import Cluster
+    from headrace.cluster.lag import GroupLags
+    from headrace.registry.service import Registry
+    from headrace.settings.table import NodeSettings
+    from headrace.transforms.manager import Transforms
+
+
+class NodeServices(Protocol):
+    engine: EngineApi
+    cluster: Cluster
+    peers: Peers
+    settings: NodeSettings
+    transforms: Transforms
+    registry: Registry | None
+    lags: GroupLags | None
