@@ -161,10 +161,20 @@ def test_spellings_of_a_decimal(text):
     assert decode(PRICE, encode(PRICE, text)) == "1234567.98"
 
 
-@pytest.mark.parametrize("amount", ["0.53", "125.94", "32230.89"])
-def test_decimal_bytes_that_look_like_digits_can_be_sent_back(amount):
-    text = decode(PRICE, encode(PRICE, amount), Style.PROXY)
-    assert decode(PRICE, encode(PRICE, text)) == amount
+@pytest.mark.parametrize("digits", ["5", "12", "123", "9.99", "-1e5"])
+def test_decimal_bytes_that_look_like_a_number_round_trip_unchanged(digits):
+    text, data = json.dumps(digits), digits.encode()
+    fixed = {**PRICE, "type": "fixed", "name": "F", "size": len(data)}
+    for schema, payload in ((PRICE, wire.sized(data)), (fixed, data)):
+        assert decode(schema, payload, Style.PROXY) == text
+        assert encode(schema, text) == payload
+
+
+def test_big_decimal_string_is_a_number_only_if_it_is_invalid_as_bytes():
+    # "2" is the length 25, and the last character is the scale.
+    payload = wire.sized(b"2" * 27)
+    assert encode(BIG_DECIMAL, decode(BIG_DECIMAL, payload, Style.PROXY)) == payload
+    assert encode(BIG_DECIMAL, '"1.20"') == encode(BIG_DECIMAL, "1.20")
 
 
 @pytest.mark.parametrize(
@@ -188,7 +198,6 @@ def test_decimal_bytes_that_look_like_digits_can_be_sent_back(amount):
         (PRICE, "100000000", "does not fit"),
         (PRICE, "1e999999999", "does not fit"),
         (PRICE, "NaN", "does not fit"),
-        (PRICE, '"9.99"', "ambiguous"),
         (PRICE, '"twelve euros"', "not a valid"),
     ],
 )

@@ -21,8 +21,6 @@ T = TypeVar("T")
 
 NON_FINITE = {"nan": "NaN", "inf": "Infinity", "-inf": "-Infinity"}
 NUMERIC = re.compile(r"[-+]?(?:[0-9]+(?:\.[0-9]*)?|\.[0-9]+)(?:[eE][-+]?[0-9]+)?")
-# Shorter strings of digits are the bytes of everyday amounts: "5" is 0.53.
-AMBIGUOUS_CHARS_MIN = 3
 DECIMAL_DIGITS_MAX = 4_000
 # Array items such as null take no bytes, so the payload's size does not bound their number.
 EMPTY_ITEMS_MAX = 100_000
@@ -242,10 +240,6 @@ def _shifted(number: Decimal, places: int) -> Number:
     return Number(f"{mantissa}e{int(exponent) + places}")
 
 
-def _is_ambiguous(text: str) -> bool:
-    return len(text) >= AMBIGUOUS_CHARS_MIN and NUMERIC.fullmatch(text) is not None
-
-
 class _Decimal(_Bytes):
     def __init__(self, name: str, size: int | None, precision: int, scale: int) -> None:
         super().__init__(name, size)
@@ -257,18 +251,13 @@ class _Decimal(_Bytes):
     def _parse(self, value: Any) -> bytes:
         if is_number(value):
             return self._from_number(exact(value))
+        # In Avro's JSON encoding a string holds bytes, even if they happen to be ASCII digits.
         try:
-            data = self._from_bytes(value)
+            return self._from_bytes(value)
         except ValueError:
             if isinstance(value, str) and NUMERIC.fullmatch(value):
                 return self._from_number(Number(value))
             raise
-        if _is_ambiguous(value):
-            raise ValueError(
-                f"{excerpt(value)} is ambiguous: read as Avro bytes it is "
-                f"{_scaled(data, self._scale)}; send the decimal as a JSON number"
-            )
-        return data
 
     def _from_bytes(self, value: Any) -> bytes:
         data = super()._parse(value)
@@ -285,11 +274,18 @@ class _Decimal(_Bytes):
         raise ValueError(f"{str(number)[:80]} does not fit {self._description}")
 
     def _present(self, data: bytes, style: Style) -> Any:
-        if style is not Style.PROXY:
-            return _scaled(data, self._scale)
-        text = data.decode("latin-1")
-        # A leading zero byte does not change the value, and lets a client send it back.
-        return f"\0{text}" if self._size is None and _is_ambiguous(text) else text
+        return data.decode("latin-1") if style is Style.PROXY else _scaled(data, self._scale)
+
+
+def _is_big_decimal(text: str) -> bool:
+    """Return whether ASCII text, read as bytes, is exactly an unscaled value and a scale."""
+    cursor = Cursor(text.encode())
+    try:
+        cursor.sized()
+        cursor.varint()
+    except ValueError:
+        return False
+    return cursor.position == len(text)
 
 
 class _BigDecimal(_Bytes):
@@ -300,7 +296,7 @@ class _BigDecimal(_Bytes):
         self.kind = "decimal"
 
     def _parse(self, value: Any) -> bytes:
-        if isinstance(value, str) and NUMERIC.fullmatch(value):
+        if isinstance(value, str) and NUMERIC.fullmatch(value) and not _is_big_decimal(value):
             value = Number(value)
         if not is_number(value):
             data = super()._parse(value)
