@@ -1,4 +1,4 @@
-"""The registries of a cluster's nodes."""
+"""Registry clients and unique names."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ SERIAL = itertools.count()
 
 @pytest.fixture(scope="session")
 def registry(dev_cluster: DevCluster) -> Iterator[RegistryClient]:
-    """Each request goes to the next node: what one has written, another must know."""
+    """A client that rotates through the nodes, which checks read-after-write across them."""
     with RegistryClient([node["registry"] for node in dev_cluster.info["nodes"]]) as client:
         yield client
 
@@ -35,18 +35,19 @@ def own_registry(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RegistryC
 
 @pytest.fixture
 def subject() -> str:
-    """A subject that no other test has."""
     return f"subject-{next(SERIAL)}"
 
 
 @pytest.fixture
 def record() -> Callable[..., dict[str, Any]]:
-    """Makes records of a name that no other test has, with int fields."""
+    """A factory for Avro records with int fields and a name unique to the test."""
     name = f"Record{next(SERIAL)}"
 
     def make(*fields: str, **defaults: int) -> dict[str, Any]:
-        plain = [{"name": field, "type": "int"} for field in fields]
-        more = [{"name": key, "type": "int", "default": value} for key, value in defaults.items()]
-        return {"type": "record", "name": name, "fields": plain + more}
+        required = [{"name": field, "type": "int"} for field in fields]
+        optional = [
+            {"name": key, "type": "int", "default": value} for key, value in defaults.items()
+        ]
+        return {"type": "record", "name": name, "fields": required + optional}
 
     return make

@@ -1,4 +1,4 @@
-"""Users and rules of the cluster count at the schema registry, too."""
+"""Authentication and ACLs in the schema registry."""
 
 from __future__ import annotations
 
@@ -19,34 +19,34 @@ BODY = {"schema": '"string"'}
 
 @pytest.fixture(scope="module")
 def ann(tmp_path_factory: pytest.TempPathFactory) -> Iterator[httpx.Client]:
-    """Logs in; may do what `allow` says."""
+    """A client authenticated as a user who starts without permissions."""
     with secured_cluster(tmp_path_factory.mktemp("secured")) as cluster:
-        node, folder = cluster.node(0), cluster.folder
-        trusted = ssl.create_default_context(cafile=folder / "secured/ca.crt")
+        node, directory = cluster.node(0), cluster.folder
+        tls_context = ssl.create_default_context(cafile=directory / "secured/ca.crt")
         with httpx.Client(
-            base_url=node["registry"], auth=("ann", PASSWORD), verify=trusted, timeout=60
+            base_url=node["registry"], auth=("ann", PASSWORD), verify=tls_context, timeout=60
         ) as client:
             client.headers["x-admin"] = node["admin"]
-            client.trusted = trusted
+            client.tls_context = tls_context
             yield client
 
 
-def allow(client: httpx.Client, *rule: str) -> None:
-    headrace("acl", "create", "ann", *rule, "--admin", client.headers["x-admin"])
+def allow(client: httpx.Client, *acl: str) -> None:
+    headrace("acl", "create", "ann", *acl, "--admin", client.headers["x-admin"])
 
 
-def test_nobody_gets_in_without_a_login(ann):
+def test_missing_or_wrong_credentials_are_rejected(ann):
     for auth in (None, ("ann", "wrong")):
-        with httpx.Client(base_url=ann.base_url, verify=ann.trusted) as other:
-            answer = other.get("/subjects", auth=auth)
-            assert (answer.status_code, answer.json()["error_code"]) == (401, 401)
-            assert "Basic" in answer.headers["www-authenticate"]
-            assert other.get("/schemas/types", auth=auth).status_code == 200
+        with httpx.Client(base_url=ann.base_url, verify=ann.tls_context) as client:
+            response = client.get("/subjects", auth=auth)
+            assert (response.status_code, response.json()["error_code"]) == (401, 401)
+            assert "Basic" in response.headers["www-authenticate"]
+            assert client.get("/schemas/types", auth=auth).status_code == 200
 
 
-def test_each_right_opens_its_endpoints_and_no_other(ann):
+def test_each_permission_allows_only_its_endpoints(ann):
     path = "/subjects/orders-value"
-    asked = {
+    requests = {
         "write": ("POST", f"{path}/versions", BODY),
         "read": ("GET", f"{path}/versions/1", None),
         "describe": ("GET", f"{path}/versions", None),
@@ -56,24 +56,24 @@ def test_each_right_opens_its_endpoints_and_no_other(ann):
     }
     granted: set[str] = set()
 
-    def may(right: str) -> bool:
-        method, url, body = asked[right]
-        answer = ann.request(method, url, json=body)
-        if answer.status_code == 403:
-            assert answer.json()["error_code"] == 40301
-            assert "User:ann" in answer.json()["message"]
-        return answer.status_code != 403
+    def is_allowed(permission: str) -> bool:
+        method, url, body = requests[permission]
+        response = ann.request(method, url, json=body)
+        if response.status_code == 403:
+            assert response.json()["error_code"] == 40301
+            assert "User:ann" in response.json()["message"]
+        return response.status_code != 403
 
-    # a right to more comes with describe, and altering with seeing
+    # As in Kafka, some permissions imply the matching describe permission.
     implied = {"describe": {"write", "read", "delete"}, "describe_configs": {"alter_configs"}}
-    for right in asked:
-        assert may(right) is bool(granted & {right, *implied.get(right, ())})
-        allow(ann, right, "subject:orders-*")
-        granted.add(right)
-        assert may(right)
+    for permission in requests:
+        assert is_allowed(permission) is bool(granted & {permission, *implied.get(permission, ())})
+        allow(ann, permission, "subject:orders-*")
+        granted.add(permission)
+        assert is_allowed(permission)
 
 
-def test_lists_show_what_may_be_seen(ann):
+def test_lists_omit_unauthorized_subjects(ann):
     for name in ("seen-value", "hidden-value"):
         allow(ann, "write", f"subject:{name}")
         assert ann.post(f"/subjects/{name}/versions", json=BODY).status_code == 200
@@ -85,43 +85,43 @@ def test_lists_show_what_may_be_seen(ann):
     assert "hidden-value" not in json.dumps(ann.get("/schemas").json())
 
 
-def test_neither_alias_nor_reference_opens_another_subject(ann):
+def test_aliases_and_references_do_not_bypass_acls(ann):
     secret = json.dumps({"type": "record", "name": "Secret", "fields": []})
     outer = {"type": "record", "name": "Outer", "fields": [{"name": "inner", "type": "Secret"}]}
-    needs = [{"name": "Secret", "subject": "vault-value", "version": 1}]
+    references = [{"name": "Secret", "subject": "vault-value", "version": 1}]
     allow(ann, "write", "subject:vault-value")
     assert ann.post("/subjects/vault-value/versions", json={"schema": secret}).status_code == 200
-    rule = ("write", "subject:vault-value", "--admin", ann.headers["x-admin"])
-    headrace("acl", "delete", "ann", *rule)
-    for right in ("read", "write", "delete", "alter_configs"):
-        allow(ann, right, "subject:mine-*")
+    acl = ("write", "subject:vault-value", "--admin", ann.headers["x-admin"])
+    headrace("acl", "delete", "ann", *acl)
+    for permission in ("read", "write", "delete", "alter_configs"):
+        allow(ann, permission, "subject:mine-*")
     assert ann.put("/config/mine-alias", json={"alias": "vault-value"}).status_code == 200
     by_alias = ("GET", "/subjects/mine-alias/versions/1", None)
     by_reference = (
         "POST",
         "/subjects/mine-value/versions",
-        {"schema": json.dumps(outer), "references": needs},
+        {"schema": json.dumps(outer), "references": references},
     )
-    others = [
+    denied = [
         ("POST", "/subjects/mine-alias/versions", BODY),
         ("POST", "/compatibility/subjects/mine-alias/versions", BODY),
         ("DELETE", "/subjects/mine-alias/versions/1", None),
         ("DELETE", "/subjects/mine-alias", None),
     ]
-    for method, path, body in (by_alias, by_reference, *others):
+    for method, path, body in (by_alias, by_reference, *denied):
         assert ann.request(method, path, json=body).status_code == 403, path
     allow(ann, "read", "subject:vault-value")
     for method, path, body in (by_alias, by_reference):
         assert ann.request(method, path, json=body).status_code == 200, path
 
 
-def test_what_counts_everywhere_needs_a_right_to_the_registry(ann):
+def test_global_config_needs_registry_permission(ann):
     assert ann.put("/config", json={"compatibility": "FULL"}).status_code == 403
     allow(ann, "alter_configs", "registry")
     assert ann.put("/config", json={"compatibility": "FULL"}).status_code == 200
 
 
-def test_new_clients_find_no_associations_without_any_right(ann):
+def test_associations_need_no_permission(ann):
     assert ann.get("/associations/resources/-/orders?resourceType=topic").json() == []
 
 

@@ -1,4 +1,4 @@
-"""`headrace registry`, and records by schemas at the command line."""
+"""`headrace registry`, and producing and consuming with schemas from the CLI."""
 
 from __future__ import annotations
 
@@ -28,39 +28,38 @@ SCHEMAS = {
 
 
 @pytest.mark.parametrize("name", SCHEMAS)
-def test_lines_are_written_by_a_schema_and_read_again(
-    name, dev_cluster, make_topic, subject, tmp_path
-):
+def test_records_round_trip_with_a_schema(name, dev_cluster, make_topic, subject, tmp_path):
     text, value = SCHEMAS[name]
     file, lines = tmp_path / name, tmp_path / "lines"
-    # as Windows saves it
+    # Windows editors add a byte order mark.
     file.write_bytes(b"\xef\xbb\xbf" + text.encode())
     lines.write_text(f"{json.dumps(value)}\n" * 3)
     topic, registry = make_topic(), ("--registry", dev_cluster.info["nodes"][1]["registry"])
     headrace("registry", "schema", "register", subject, str(file), *registry)
     brokers = ("--brokers", dev_cluster.bootstrap)
-    by = ("--schema", subject, "--file", str(lines))
-    headrace("topic", "produce", topic, *by, *registry, *brokers)
-    read = ("--until-end", "--format", "json", *brokers)
-    found = headrace("topic", "consume", topic, "--decode", *read, *registry).splitlines()
-    assert [json.loads(line)["value"] for line in found] == [value] * 3
-    raw = json.loads(headrace("topic", "consume", topic, *read).splitlines()[0])["value"]
-    assert raw != value, "without --decode records are printed as they are"
+    produce_options = ("--schema", subject, "--file", str(lines))
+    headrace("topic", "produce", topic, *produce_options, *registry, *brokers)
+    consume_options = ("--until-end", "--format", "json", *brokers)
+    output = headrace(
+        "topic", "consume", topic, "--decode", *consume_options, *registry
+    ).splitlines()
+    assert [json.loads(line)["value"] for line in output] == [value] * 3
+    raw = json.loads(headrace("topic", "consume", topic, *consume_options).splitlines()[0])["value"]
+    assert raw != value, "records are decoded only with --decode"
 
 
-def test_schemas_are_copied_with_their_ids(registry, subject, tmp_path, dev_cluster):
+def test_import_preserves_schema_ids(registry, subject, tmp_path, dev_cluster):
     names = [f"{subject}-import-{name}" for name in ("a", "b", "c")]
     inner = registry.register(names[0], json.dumps(USER))
     outer = {"type": "record", "name": "Team", "fields": [{"name": "boss", "type": "User"}]}
-    needs = [{"name": "User", "subject": names[0], "version": 1}]
-    # what needs another one comes first in the alphabet's order of a second run
-    team = registry.register(names[1], outer, references=needs)
-    gone = registry.register(names[2], '"string"')
+    references = [{"name": "User", "subject": names[0], "version": 1}]
+    team = registry.register(names[1], outer, references=references)
+    deleted = registry.register(names[2], '"string"')
     registry.ask("DELETE", f"/subjects/{names[2]}")
     registry.ask("PUT", f"/config/{names[0]}", {"compatibility": "FULL"})
-    other = DevCluster.up(tmp_path / "other", 1)
+    target = DevCluster.up(tmp_path / "other", 1)
     try:
-        url = other.info["nodes"][0]["registry"]
+        url = target.info["nodes"][0]["registry"]
         source = (
             "--from",
             dev_cluster.info["nodes"][0]["registry"],
@@ -71,11 +70,11 @@ def test_schemas_are_copied_with_their_ids(registry, subject, tmp_path, dev_clus
         assert json.loads(headrace(*command)) == {"schemas": 3, "subjects": 3, "there": 0}
         assert json.loads(headrace(*command)) == {"schemas": 0, "subjects": 0, "there": 3}
         with RegistryClient([url]) as copied:
-            for name, schema in zip(names, (inner, team, gone), strict=True):
-                found = copied.get(f"/subjects/{name}/versions/1?deleted=true")
-                assert (found["id"], found["guid"]) == (schema["id"], schema["guid"])
+            for name, schema in zip(names, (inner, team, deleted), strict=True):
+                version = copied.get(f"/subjects/{name}/versions/1?deleted=true")
+                assert (version["id"], version["guid"]) == (schema["id"], schema["guid"])
             assert names[2] not in copied.get("/subjects")
             assert copied.get(f"/config/{names[0]}")["compatibilityLevel"] == "FULL"
-            assert copied.register("new", '"int"')["id"] > max(team["id"], gone["id"])
+            assert copied.register("new", '"int"')["id"] > max(team["id"], deleted["id"])
     finally:
-        other.down()
+        target.down()

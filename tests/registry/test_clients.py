@@ -1,4 +1,4 @@
-"""Confluent's own client with its serializers, while a node is killed."""
+"""Confluent's serializers and Flink against the registry, including node failures."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ ROUNDS = 12
 FLINK = "1.20.0"
 JAVA = Path(__file__).parents[1] / "clients/java"
 
-# the client leaves its sockets to the collector
+# The client leaves its sockets to the garbage collector.
 pytestmark = pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning")
 
 
@@ -44,7 +44,7 @@ def protobuf(client):
 
 
 @pytest.mark.parametrize("kind", [avro, json_schema, protobuf])
-def test_records_go_there_and_back(kind, dev_cluster, make_topic):
+def test_serializers_round_trip(kind, dev_cluster, make_topic):
     topic = make_topic()
     urls = ",".join(node["registry"] for node in dev_cluster.info["nodes"])
     serialize, deserialize, value = kind(SchemaRegistryClient({"url": urls}))
@@ -63,12 +63,12 @@ def test_records_go_there_and_back(kind, dev_cluster, make_topic):
     message = consumer.poll(WAIT_SECONDS)
     consumer.close()
     assert deserialize(message.value(), context) == value
-    # another client has to ask for the schema by its id
+    # A new client has to fetch the schema by ID.
     _, fresh, _ = kind(SchemaRegistryClient({"url": urls.split(",")[-1]}))
     assert fresh(message.value(), context) == value
 
 
-def test_a_client_goes_on_while_nodes_are_killed(tmp_path):
+def test_client_survives_node_failures(tmp_path):
     cluster = DevCluster.up(tmp_path / "cluster", 3)
     try:
         urls = ",".join(node["registry"] for node in cluster.info["nodes"])
@@ -88,17 +88,17 @@ def test_a_client_goes_on_while_nodes_are_killed(tmp_path):
 
 
 @pytest.mark.timeout(900)
-def test_flink_writes_and_reads_by_the_registry_while_nodes_die(tmp_path):
+def test_flink_uses_the_registry_during_node_failures(tmp_path):
     tools = JavaTools.assemble(FLINK, JAVA / "flink.xml", "flink-registry")
     cluster = DevCluster.up(tmp_path / "cluster", 3)
     try:
         url = cluster.info["nodes"][-1]["registry"]
         with cluster.deaths():
-            done = tools.run(str(JAVA / "FlinkRegistryCheck.java"), url, "users-value", AVRO)
+            process = tools.run(str(JAVA / "FlinkRegistryCheck.java"), url, "users-value", AVRO)
         with RegistryClient([url]) as registry:
             id_ = registry.get("/subjects/users-value/versions/latest")["id"]
     finally:
         cluster.down()
-    written, read = done.stdout.splitlines()
+    written, read = process.stdout.splitlines()
     assert written == f"00{id_:08x}06616e6e"
     assert json.loads(read) == {"name": "ann"}

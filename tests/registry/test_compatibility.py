@@ -1,7 +1,7 @@
-"""Which data can be read by which schema: the answers are the specifications', not ours.
+"""Compatibility rules, with expected results taken from the specifications.
 
-Avro: "Schema Resolution" of its specification. Protobuf: "Updating A Message Type" of its language
-guide, and Confluent's "Schema Evolution and Compatibility", whose rules for JSON Schema hold, too.
+Avro: "Schema Resolution" in its specification. Protobuf: "Updating A Message Type" in its language
+guide. Protobuf and JSON Schema: Confluent's "Schema Evolution and Compatibility".
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ def reads(kind: str, new: str, old: str) -> bool:
 
 # -- Avro --
 
-# A row for each written type: what may read it.
+# The reader types that can read each writer type.
 PROMOTIONS = {
     "null": "null",
     "boolean": "boolean",
@@ -36,7 +36,7 @@ PROMOTIONS = {
     "bytes": "bytes string",
     "string": "string bytes",
 }
-AROUND = {
+CONTAINERS = {
     "alone": lambda kind: kind,
     "in an array": lambda kind: {"type": "array", "items": kind},
     "in a map": lambda kind: {"type": "map", "values": kind},
@@ -48,44 +48,49 @@ AROUND = {
 }
 
 
-@pytest.mark.parametrize("around", AROUND)
-@pytest.mark.parametrize("written", PROMOTIONS)
-@pytest.mark.parametrize("read", PROMOTIONS)
-def test_avro_promotes_types(read, written, around):
-    wrap = AROUND[around]
-    can = read in PROMOTIONS[written].split()
-    assert reads(AVRO, json.dumps(wrap(read)), json.dumps(wrap(written))) is can
+@pytest.mark.parametrize("container", CONTAINERS)
+@pytest.mark.parametrize("writer", PROMOTIONS)
+@pytest.mark.parametrize("reader", PROMOTIONS)
+def test_avro_promotes_types(reader, writer, container):
+    wrap = CONTAINERS[container]
+    compatible = reader in PROMOTIONS[writer].split()
+    assert reads(AVRO, json.dumps(wrap(reader)), json.dumps(wrap(writer))) is compatible
 
 
-def record(*fields, name="R", **more):
-    return {"type": "record", "name": name, "fields": list(fields), **more}
+def record(*fields, name="R", **extra):
+    return {"type": "record", "name": name, "fields": list(fields), **extra}
 
 
-def field(name, kind, **more):
-    return {"name": name, "type": kind, **more}
+def field(name, kind, **extra):
+    return {"name": name, "type": kind, **extra}
 
 
-def enum(*symbols, name="E", **more):
-    return {"type": "enum", "name": name, "symbols": list(symbols), **more}
+def enum(*symbols, name="E", **extra):
+    return {"type": "enum", "name": name, "symbols": list(symbols), **extra}
 
 
-def fixed(size, name="F", **more):
-    return {"type": "fixed", "name": name, "size": size, **more}
+def fixed(size, name="F", **extra):
+    return {"type": "fixed", "name": name, "size": size, **extra}
 
 
 A, B = field("a", "int"), field("b", "string")
 TREE = record(field("v", "int"), field("next", ["null", "R"]))
-# What it is, the schema that wrote, the one that reads, whether it can.
+# Test ID, writer schema, reader schema, and whether they are compatible.
 AVRO_CASES = [
-    ("a field less", record(A, B), record(A), True),
-    ("a field more, with a default", record(A), record(A, field("b", "string", default="")), True),
-    ("a field more, without one", record(A), record(A, B), False),
+    ("a field removed", record(A, B), record(A), True),
+    ("a field added, with a default", record(A), record(A, field("b", "string", default="")), True),
+    ("a field added, without one", record(A), record(A, B), False),
     ("null as default", record(A), record(A, field("b", ["null", "int"], default=None)), True),
-    ("a union with null is no default", record(A), record(A, field("b", ["null", "int"])), False),
+    (
+        "a union with null is not a default",
+        record(A),
+        record(A, field("b", ["null", "int"])),
+        False,
+    ),
     ("fields in another order", record(A, B), record(B, A), True),
     ("a field renamed, with an alias", record(A), record(field("c", "int", aliases=["a"])), True),
     ("a field renamed, without one", record(A), record(field("c", "int")), False),
-    ("an alias that names another", record(A), record(field("c", "int", aliases=["b"])), False),
+    ("an alias for a different field", record(A), record(field("c", "int", aliases=["b"])), False),
     ("another type of field", record(A), record(field("a", "string")), False),
     ("a wider type of field", record(A), record(field("a", "long")), True),
     ("another name", record(A), record(A, name="S"), False),
@@ -104,11 +109,11 @@ AVRO_CASES = [
         False,
     ),
     ("doc and order", record(A), record(field("a", "int", doc="x", order="ignore"), doc="y"), True),
-    ("a logical type more", "long", {"type": "long", "logicalType": "timestamp-millis"}, True),
-    ("a symbol more", enum("A"), enum("A", "B"), True),
-    ("a symbol less", enum("A", "B"), enum("A"), False),
-    ("a symbol less, with a default", enum("A", "B"), enum("A", default="A"), True),
-    ("the writer's default does not count", enum("A", "B", default="A"), enum("A"), False),
+    ("a logical type added", "long", {"type": "long", "logicalType": "timestamp-millis"}, True),
+    ("a symbol added", enum("A"), enum("A", "B"), True),
+    ("a symbol removed", enum("A", "B"), enum("A"), False),
+    ("a symbol removed, with a default", enum("A", "B"), enum("A", default="A"), True),
+    ("the writer's default is ignored", enum("A", "B", default="A"), enum("A"), False),
     ("symbols in another order", enum("A", "B"), enum("B", "A"), True),
     ("an enum renamed", enum("A"), enum("A", name="X"), False),
     ("an enum renamed, with an alias", enum("A"), enum("A", name="X", aliases=["E"]), True),
@@ -118,13 +123,13 @@ AVRO_CASES = [
     ("another size", fixed(4), fixed(8), False),
     ("a fixed renamed", fixed(4), fixed(4, name="X"), False),
     ("a fixed as bytes", fixed(4), "bytes", False),
-    ("a branch more", ["int"], ["int", "string"], True),
-    ("a branch less", ["int", "string"], ["int"], False),
+    ("a branch added", ["int"], ["int", "string"], True),
+    ("a branch removed", ["int", "string"], ["int"], False),
     ("branches in another order", ["int", "string"], ["string", "int"], True),
     ("a type into a union that has it", "int", ["null", "int"], True),
     ("a type into a union that has a wider one", "int", ["null", "long"], True),
     ("a type into a union without it", "string", ["null", "int"], False),
-    ("a union into one type that takes all", ["int", "long"], "double", True),
+    ("a union into one type that reads all branches", ["int", "long"], "double", True),
     ("a union into one of its types", ["null", "int"], "int", False),
     ("an empty union was never written", [], "int", True),
     (
@@ -139,15 +144,15 @@ AVRO_CASES = [
         {"type": "map", "values": enum("A", default="A")},
         True,
     ),
-    ("a record that holds itself", TREE, TREE, True),
+    ("a recursive record", TREE, TREE, True),
     (
-        "a record that holds itself, narrower",
+        "a recursive record, narrower",
         TREE,
         record(field("v", "string"), field("next", ["null", "R"])),
         False,
     ),
     (
-        "a record that holds itself, with a field more",
+        "a recursive record, with a field added",
         TREE,
         record(*TREE["fields"], field("w", "int", default=0)),
         True,
@@ -170,10 +175,10 @@ AVRO_CASES = [
 
 
 @pytest.mark.parametrize(
-    ("written", "read", "can"), [c[1:] for c in AVRO_CASES], ids=[c[0] for c in AVRO_CASES]
+    ("writer", "reader", "compatible"), [c[1:] for c in AVRO_CASES], ids=[c[0] for c in AVRO_CASES]
 )
-def test_avro_resolves_schemas(written, read, can):
-    assert reads(AVRO, json.dumps(read), json.dumps(written)) is can
+def test_avro_resolves_schemas(writer, reader, compatible):
+    assert reads(AVRO, json.dumps(reader), json.dumps(writer)) is compatible
 
 
 # -- Protobuf --
@@ -200,16 +205,16 @@ def message(fields):
     return proto(f"message M {{ {fields} }}")
 
 
-@pytest.mark.parametrize("written", SCALARS)
-@pytest.mark.parametrize("read", SCALARS)
-def test_protobuf_types_are_alike_within_their_group(read, written):
-    can = any({read, written} <= set(group.split()) for group in GROUPS)
-    assert reads(PROTOBUF, message(f"{read} f = 1;"), message(f"{written} f = 1;")) is can
+@pytest.mark.parametrize("writer", SCALARS)
+@pytest.mark.parametrize("reader", SCALARS)
+def test_protobuf_types_are_compatible_within_their_group(reader, writer):
+    compatible = any({reader, writer} <= set(group.split()) for group in GROUPS)
+    assert reads(PROTOBUF, message(f"{reader} f = 1;"), message(f"{writer} f = 1;")) is compatible
 
 
 PROTOBUF_CASES = [
-    ("a field more", message("int32 a = 1;"), message("int32 a = 1; int32 b = 2;"), True),
-    ("a field less", message("int32 a = 1; int32 b = 2;"), message("int32 a = 1;"), True),
+    ("a field added", message("int32 a = 1;"), message("int32 a = 1; int32 b = 2;"), True),
+    ("a field removed", message("int32 a = 1; int32 b = 2;"), message("int32 a = 1;"), True),
     ("a field renamed", message("int32 a = 1;"), message("int32 z = 1;"), True),
     (
         "a field renumbered to another type",
@@ -217,18 +222,18 @@ PROTOBUF_CASES = [
         message("string b = 1;"),
         False,
     ),
-    ("a message more", message(""), message("") + "message N {}", True),
-    ("a message less", message("") + "message N {}", message(""), False),
+    ("a message added", message(""), message("") + "message N {}", True),
+    ("a message removed", message("") + "message N {}", message(""), False),
     (
-        "a message moved behind another",
+        "a message moved after another",
         proto("message M {} message N {}"),
         proto("message N {} message M {}"),
         True,
     ),
     ("another package", proto("message M {}"), proto("message M {}", "b"), False),
-    ("an enum less", message("") + "enum X { Z = 0; }", message(""), True),
+    ("an enum removed", message("") + "enum X { Z = 0; }", message(""), True),
     (
-        "a constant less",
+        "a constant removed",
         message("") + "enum X { Z = 0; Y = 1; }",
         message("") + "enum X { Z = 0; }",
         True,
@@ -267,20 +272,25 @@ PROTOBUF_CASES = [
         True,
     ),
     (
-        "a oneof added whole",
+        "an entire oneof added",
         message("int32 a = 1;"),
         message("int32 a = 1; oneof x { int32 b = 2; int32 c = 3; }"),
         True,
     ),
-    ("a oneof removed whole", message("oneof x { int32 b = 2; int32 c = 3; }"), message(""), True),
     (
-        "a field more in a oneof",
+        "an entire oneof removed",
+        message("oneof x { int32 b = 2; int32 c = 3; }"),
+        message(""),
+        True,
+    ),
+    (
+        "a field added to a oneof",
         message("oneof x { int32 a = 1; }"),
         message("oneof x { int32 a = 1; int32 b = 2; }"),
         True,
     ),
     (
-        "a field less in a oneof",
+        "a field removed from a oneof",
         message("oneof x { int32 a = 1; int32 b = 2; }"),
         message("oneof x { int32 a = 1; }"),
         False,
@@ -310,13 +320,13 @@ PROTOBUF_CASES = [
         False,
     ),
     (
-        "a required field more",
+        "a required field added",
         'syntax="proto2"; message M {}',
         'syntax="proto2"; message M { required int32 a = 1; }',
         False,
     ),
     (
-        "a required field less",
+        "a required field removed",
         'syntax="proto2"; message M { required int32 a = 1; }',
         'syntax="proto2"; message M {}',
         False,
@@ -331,10 +341,12 @@ PROTOBUF_CASES = [
 
 
 @pytest.mark.parametrize(
-    ("written", "read", "can"), [c[1:] for c in PROTOBUF_CASES], ids=[c[0] for c in PROTOBUF_CASES]
+    ("writer", "reader", "compatible"),
+    [c[1:] for c in PROTOBUF_CASES],
+    ids=[c[0] for c in PROTOBUF_CASES],
 )
-def test_protobuf_schemas_evolve(written, read, can):
-    assert reads(PROTOBUF, read, written) is can
+def test_protobuf_schemas_evolve(writer, reader, compatible):
+    assert reads(PROTOBUF, reader, writer) is compatible
 
 
 # -- JSON Schema --
@@ -343,8 +355,8 @@ INT, STR, NUM = {"type": "integer"}, {"type": "string"}, {"type": "number"}
 CLOSED = {"additionalProperties": False}
 
 
-def obj(properties=None, **more):
-    return {"type": "object", "properties": properties or {}, **more}
+def obj(properties=None, **extra):
+    return {"type": "object", "properties": properties or {}, **extra}
 
 
 def limited(kind, **limits):
@@ -366,17 +378,15 @@ LIMITS = [
 ]
 
 
-@pytest.mark.parametrize(
-    ("limit", "kind", "strict", "loose"), LIMITS, ids=[one[0] for one in LIMITS]
-)
-def test_limits_of_json_may_only_be_loosened(limit, kind, strict, loose):
-    tight, wide, free = (
-        json.dumps(limited(kind, **how)) for how in ({limit: strict}, {limit: loose}, {})
+@pytest.mark.parametrize(("limit", "kind", "strict", "loose"), LIMITS, ids=[c[0] for c in LIMITS])
+def test_json_bounds_can_only_be_loosened(limit, kind, strict, loose):
+    tight, wide, unbounded = (
+        json.dumps(limited(kind, **bounds)) for bounds in ({limit: strict}, {limit: loose}, {})
     )
     assert reads(JSON, wide, tight)
-    assert reads(JSON, free, tight)
+    assert reads(JSON, unbounded, tight)
     assert not reads(JSON, tight, wide)
-    assert not reads(JSON, tight, free)
+    assert not reads(JSON, tight, unbounded)
 
 
 JSON_CASES = [
@@ -385,52 +395,52 @@ JSON_CASES = [
     ("another type", INT, STR, False),
     ("more types", STR, {"type": ["string", "null"]}, True),
     ("fewer types", {"type": ["string", "null"]}, STR, False),
-    ("true takes everything", INT, True, True),
-    ("an empty schema takes everything", obj({"a": INT}), {}, True),
-    ("a pattern more", STR, limited("string", pattern="^a"), False),
-    ("a pattern less", limited("string", pattern="^a"), STR, True),
+    ("true accepts everything", INT, True, True),
+    ("an empty schema accepts everything", obj({"a": INT}), {}, True),
+    ("a pattern added", STR, limited("string", pattern="^a"), False),
+    ("a pattern removed", limited("string", pattern="^a"), STR, True),
     ("another pattern", limited("string", pattern="^a"), limited("string", pattern="^b"), False),
     ("a divisor", limited("integer", multipleOf=10), limited("integer", multipleOf=5), True),
     ("a multiple", limited("integer", multipleOf=5), limited("integer", multipleOf=10), False),
-    ("multiples only", INT, limited("integer", multipleOf=5), False),
-    ("different items only", limited("array"), limited("array", uniqueItems=True), False),
-    ("equal items, too", limited("array", uniqueItems=True), limited("array"), True),
+    ("multipleOf added", INT, limited("integer", multipleOf=5), False),
+    ("uniqueItems added", limited("array"), limited("array", uniqueItems=True), False),
+    ("uniqueItems removed", limited("array", uniqueItems=True), limited("array"), True),
     ("more values", {"enum": ["a"]}, {"enum": ["a", "b"]}, True),
     ("fewer values", {"enum": ["a", "b"]}, {"enum": ["a"]}, False),
-    ("values only", STR, {"type": "string", "enum": ["a"]}, False),
-    ("one required less", obj({"a": INT}, required=["a"]), obj({"a": INT}), True),
-    ("one required more", obj({"a": INT}), obj({"a": INT}, required=["a"]), False),
+    ("enum added", STR, {"type": "string", "enum": ["a"]}, False),
+    ("a required property removed", obj({"a": INT}, required=["a"]), obj({"a": INT}), True),
+    ("a required property added", obj({"a": INT}), obj({"a": INT}, required=["a"]), False),
     (
-        "one required more, with a default",
+        "a required property added, with a default",
         obj({"a": INT}),
         obj({"a": {**INT, "default": 1}}, required=["a"]),
         True,
     ),
-    ("a property more, closed", obj({}, **CLOSED), obj({"a": INT}, **CLOSED), True),
-    ("a property more, open", obj({}), obj({"a": INT}), False),
-    ("a free property more, open", obj({}), obj({"a": {}}), True),
-    ("a property less, open", obj({"a": INT}), obj({}), True),
-    ("a property less, closed", obj({"a": INT}, **CLOSED), obj({}, **CLOSED), False),
+    ("a property added, closed", obj({}, **CLOSED), obj({"a": INT}, **CLOSED), True),
+    ("a property added, open", obj({}), obj({"a": INT}), False),
+    ("an unconstrained property added, open", obj({}), obj({"a": {}}), True),
+    ("a property removed, open", obj({"a": INT}), obj({}), True),
+    ("a property removed, closed", obj({"a": INT}, **CLOSED), obj({}, **CLOSED), False),
     (
-        "a property more that was covered",
+        "a property added that was covered",
         obj({}, additionalProperties=INT),
         obj({"a": INT}, additionalProperties=INT),
         True,
     ),
     (
-        "a property more that was not",
+        "a property added that was not covered",
         obj({}, additionalProperties=STR),
         obj({"a": INT}, additionalProperties=STR),
         False,
     ),
     (
-        "a property less that is covered",
+        "a property removed that is covered",
         obj({"a": INT}, additionalProperties=INT),
         obj({}, additionalProperties=INT),
         True,
     ),
     (
-        "a property less that is not",
+        "a property removed that is not covered",
         obj({"a": INT}, additionalProperties=STR),
         obj({}, additionalProperties=STR),
         False,
@@ -444,36 +454,36 @@ JSON_CASES = [
     ("another type of a property", obj({"a": INT}), obj({"a": STR}), False),
     ("closed", obj({"a": INT}), obj({"a": INT}, **CLOSED), False),
     ("opened", obj({"a": INT}, **CLOSED), obj({"a": INT}), True),
-    ("others limited", obj({}), obj({}, additionalProperties=INT), False),
-    ("others freed", obj({}, additionalProperties=INT), obj({}), True),
-    ("a dependency less", obj({}, dependencies={"a": ["b"]}), obj({}), True),
-    ("a dependency more", obj({}), obj({}, dependencies={"a": ["b"]}), False),
-    ("a branch more", {"oneOf": [INT]}, {"oneOf": [INT, STR]}, True),
-    ("a branch less", {"oneOf": [INT, STR]}, {"oneOf": [INT]}, False),
+    ("additionalProperties restricted", obj({}), obj({}, additionalProperties=INT), False),
+    ("additionalProperties relaxed", obj({}, additionalProperties=INT), obj({}), True),
+    ("a dependency removed", obj({}, dependencies={"a": ["b"]}), obj({}), True),
+    ("a dependency added", obj({}), obj({}, dependencies={"a": ["b"]}), False),
+    ("a branch added", {"oneOf": [INT]}, {"oneOf": [INT, STR]}, True),
+    ("a branch removed", {"oneOf": [INT, STR]}, {"oneOf": [INT]}, False),
     (
         "branches in another order",
         {"anyOf": [INT, STR, {"type": "null"}]},
         {"anyOf": [{"type": "null"}, INT, STR]},
         True,
     ),
-    ("one of the branches from now on", {"anyOf": [INT, STR]}, INT, False),
-    ("a branch from now on", INT, {"anyOf": [STR, INT]}, True),
+    ("anyOf reduced to one branch", {"anyOf": [INT, STR]}, INT, False),
+    ("a type wrapped in anyOf", INT, {"anyOf": [STR, INT]}, True),
     (
-        "a condition less",
+        "a condition removed",
         {"allOf": [obj({"a": INT}), obj({"b": INT})]},
         {"allOf": [obj({"a": INT})]},
         True,
     ),
     (
-        "a condition more",
+        "a condition added",
         {"allOf": [obj({"a": INT})]},
         {"allOf": [obj({"a": INT}), obj({"b": INT}, required=["b"])]},
         False,
     ),
-    ("less refused", {"not": {"enum": [1, 2]}}, {"not": {"enum": [1]}}, True),
-    ("more refused", {"not": {"enum": [1]}}, {"not": {"enum": [1, 2]}}, False),
+    ("negation narrowed", {"not": {"enum": [1, 2]}}, {"not": {"enum": [1]}}, True),
+    ("negation widened", {"not": {"enum": [1]}}, {"not": {"enum": [1, 2]}}, False),
     (
-        "words for people",
+        "annotations removed",
         {**INT, "title": "a", "description": "b", "default": 1, "$id": "x"},
         INT,
         True,
@@ -481,7 +491,7 @@ JSON_CASES = [
     ("items of another type", limited("array", items=INT), limited("array", items=STR), False),
     ("items of a wider type", limited("array", items=INT), limited("array", items=NUM), True),
     (
-        "the same by a reference",
+        "the same type through a different reference",
         {"$defs": {"n": INT}, "type": "array", "items": {"$ref": "#/$defs/n"}},
         {"definitions": {"m": INT}, "type": "array", "items": {"$ref": "#/definitions/m"}},
         True,
@@ -493,7 +503,7 @@ JSON_CASES = [
         False,
     ),
     (
-        "a schema that holds itself",
+        "a recursive schema",
         {"$defs": {"n": obj({"v": INT, "next": {"$ref": "#/$defs/n"}})}, "$ref": "#/$defs/n"},
         {"$defs": {"n": obj({"v": NUM, "next": {"$ref": "#/$defs/n"}})}, "$ref": "#/$defs/n"},
         True,
@@ -502,21 +512,23 @@ JSON_CASES = [
 
 
 @pytest.mark.parametrize(
-    ("written", "read", "can"), [c[1:] for c in JSON_CASES], ids=[c[0] for c in JSON_CASES]
+    ("writer", "reader", "compatible"), [c[1:] for c in JSON_CASES], ids=[c[0] for c in JSON_CASES]
 )
-def test_json_schemas_evolve(written, read, can):
-    assert reads(JSON, json.dumps(read), json.dumps(written)) is can
+def test_json_schemas_evolve(writer, reader, compatible):
+    assert reads(JSON, json.dumps(reader), json.dumps(writer)) is compatible
 
 
-def test_the_lenient_policy_takes_new_properties():
-    old, new = (parsed(JSON, json.dumps(one)) for one in (obj({}), obj({"a": INT})))
+def test_lenient_policy_allows_new_properties():
+    old, new = (parsed(JSON, json.dumps(schema)) for schema in (obj({}), obj({"a": INT})))
     assert not new.reads(old, lenient=True)
     other = parsed(JSON, json.dumps(obj({"a": STR})))
-    assert other.reads(new, lenient=True), "another type stays another type"
+    assert other.reads(new, lenient=True), "a type change is still incompatible"
 
 
-def test_a_finding_names_the_field_and_the_way_out():
-    (found,) = parsed(AVRO, json.dumps(record(A, B))).reads(parsed(AVRO, json.dumps(record(A))))
-    assert found.text().startswith("{errorType:'READER_FIELD_MISSING_DEFAULT_VALUE', description:'")
-    assert "'b'" in found.description
-    assert "default" in found.description
+def test_finding_names_the_field_and_the_fix():
+    (finding,) = parsed(AVRO, json.dumps(record(A, B))).reads(parsed(AVRO, json.dumps(record(A))))
+    assert finding.text().startswith(
+        "{errorType:'READER_FIELD_MISSING_DEFAULT_VALUE', description:'"
+    )
+    assert "'b'" in finding.description
+    assert "default" in finding.description

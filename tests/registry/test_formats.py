@@ -1,4 +1,4 @@
-"""Texts: one schema has one, however it was written."""
+"""Parsing, validation and canonical printing of schemas."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ USER = (
     '"default":null},'
     '{"name":"next","type":["null","User"]}],"weight":1.0E10,"aliases":["Old","c.D"]}'
 )
-AS_WRITTEN = """\ufeff// people comment
+AS_WRITTEN = """\ufeff// a comment
 {"weight": 1e10, "aliases": ["a.b.Old", "c.D"], "namespace": "a.b", "name": "User", "doc": "x",
  "fields": [
    {"default": 0, "type": {"logicalType": "timestamp-millis", "type": "long"}, "name": "id"},
@@ -38,15 +38,15 @@ AS_WRITTEN = """\ufeff// people comment
 
 
 @pytest.mark.parametrize("text", [USER, AS_WRITTEN, AS_WRITTEN.replace("\n", "\r\n")])
-def test_avro_is_printed_as_by_java(text):
+def test_avro_text_matches_java(text):
     assert parse(AVRO, text, is_new=True).text == USER
 
 
 def test_normalized_avro_has_its_properties_in_order():
-    one = '{"type":"array","items":"int","z":1,"a":{"d":1,"c":2}}'
-    other = '{"a":{"c":2,"d":1},"type":"array","z":1,"items":"int"}'
-    assert parse(AVRO, one).text != parse(AVRO, other).text
-    assert parse(AVRO, one).normalized().text == parse(AVRO, other).normalized().text
+    first = '{"type":"array","items":"int","z":1,"a":{"d":1,"c":2}}'
+    second = '{"a":{"c":2,"d":1},"type":"array","z":1,"items":"int"}'
+    assert parse(AVRO, first).text != parse(AVRO, second).text
+    assert parse(AVRO, first).normalized().text == parse(AVRO, second).normalized().text
 
 
 def test_references_can_be_inlined():
@@ -55,9 +55,9 @@ def test_references_can_be_inlined():
         AVRO, '{"type":"record","name":"Order","fields":[{"name":"by","type":"a.b.User"}]}', [user]
     )
     assert '"type":"a.b.User"' in order.text
-    whole = order.formatted("resolved")
-    assert json.loads(whole)["fields"][0]["type"]["name"] == "User"
-    assert parse(AVRO, whole).text == whole, "it stands for itself"
+    resolved = order.formatted("resolved")
+    assert json.loads(resolved)["fields"][0]["type"]["name"] == "User"
+    assert parse(AVRO, resolved).text == resolved, "the result is self-contained"
 
 
 PROTO = """\
@@ -96,51 +96,51 @@ def test_protobuf_is_the_same_from_text_and_from_a_descriptor():
     written = PROTO.replace("\n\n", "\n // a comment\n").replace(" Line>", " .io.acme.Order.Line>")
     order = parse(PROTOBUF, written, is_new=True)
     assert order.text == PROTO
-    # as Python's and .NET's clients register it
+    # The Python and .NET clients register serialized descriptors.
     assert parse(PROTOBUF, order.formatted("serialized")).text == PROTO
     assert order.names()[0,] == "io.acme.Order"
 
 
 def test_json_keeps_the_order_of_its_keys():
     assert parse(JSON, '{ "type" : "object",\n "a": 1.0 }').text == '{"type":"object","a":1.0}'
-    one, other = (
+    first, second = (
         parse(JSON, text).normalized().text for text in ('{"a":1,"b":2}', '{"b":2,"a":1}')
     )
-    assert one == other
+    assert first == second
 
 
-def test_a_reference_of_json_is_found_by_its_name():
+def test_json_reference_resolves_by_name():
     address = Referenced("address.json", '{"type":"string"}')
     text = '{"$id":"http://acme.com/user.json","properties":{"home":{"$ref":"address.json"}}}'
     parse(JSON, text, [address], is_new=True)
-    with pytest.raises(InvalidSchemaError, match="nothing is fetched"):
+    with pytest.raises(InvalidSchemaError, match="are not fetched"):
         parse(JSON, text, is_new=True)
 
 
-def test_a_guid_is_the_digest_that_clients_carry_in_headers():
-    # what `printf '"string"' | md5sum` says
+def test_guid_matches_confluent():
+    # From `printf '"string"' | md5sum`.
     assert Content.of(AVRO, '"string"').guid == "095d71cf-1255-6b9d-5e33-0ad575b3df5d"
-    # what the client of Confluent's registry 7.5 makes of that reference
-    needs = Content.of(AVRO, "", (Reference("User", "u-value", 3),))
-    assert needs.digest.hex() == "fa343871bb12efdd3079c27bd10fb24d"
+    # The digest that Confluent's 7.5 client computes for this reference.
+    with_reference = Content.of(AVRO, "", (Reference("User", "u-value", 3),))
+    assert with_reference.digest.hex() == "fa343871bb12efdd3079c27bd10fb24d"
     plain = Content.of(AVRO, '"string"')
-    others = [
+    variants = [
         Content.of(AVRO, '"string"', (Reference("a", "b", 1),)),
         Content.of(AVRO, '"string"', metadata={"properties": {"a": "b"}}),
         Content.of(AVRO, '"string"', rules={"domainRules": [{"name": "a", "type": "CEL"}]}),
     ]
-    assert len({one.guid for one in (plain, *others)}) == 4
+    assert len({content.guid for content in (plain, *variants)}) == 4
 
 
 @pytest.mark.parametrize(
-    ("kind", "text", "why"),
+    ("kind", "text", "message"),
     [
-        (AVRO, "{", "no JSON"),
+        (AVRO, "{", "not valid JSON"),
         (AVRO, '"nothing"', "Undefined name"),
         (AVRO, '{"type":"record","name":"A"}', "no list of fields"),
         (AVRO, '{"type":"record","name":"1","fields":[]}', "not a valid Avro name"),
         (AVRO, '{"type":"enum","name":"E","symbols":["A","A"]}', "Duplicate symbol"),
-        (AVRO, '{"type":"enum","name":"E","symbols":["A"],"default":"B"}', "no symbol"),
+        (AVRO, '{"type":"enum","name":"E","symbols":["A"],"default":"B"}', "not a symbol"),
         (AVRO, '["int","int"]', "already in Union"),
         (
             AVRO,
@@ -158,7 +158,7 @@ def test_a_guid_is_the_digest_that_clients_carry_in_headers():
         (JSON, '{"$id":5}', "not of type 'string'"),
         (JSON, '{"items":{"$id":[]}}', "items"),
         (JSON, '{"$id":"http://["}', "malformed"),
-        (JSON, "5", "an object, or true or false"),
+        (JSON, "5", "an object or a boolean"),
         (JSON, '{"not":' * 10_000 + "{}" + "}" * 10_000, "nested too deeply"),
         (JSON, '{"not":' * 300 + "{}" + "}" * 300, "nested"),
         (PROTOBUF, 'syntax = "proto3"; message A { B b = 1; }', "'B' is not defined"),
@@ -166,23 +166,23 @@ def test_a_guid_is_the_digest_that_clients_carry_in_headers():
         (PROTOBUF, "message A {" * 10_000 + "}" * 10_000, "nested more than"),
     ],
 )
-def test_what_is_no_schema_is_refused_with_the_reason(kind, text, why):
-    with pytest.raises(InvalidSchemaError, match=why):
+def test_invalid_schema_is_rejected_with_a_reason(kind, text, message):
+    with pytest.raises(InvalidSchemaError, match=message):
         parse(kind, text, is_new=True)
 
 
-def test_a_comparison_that_would_take_long_is_refused():
+def test_comparison_over_the_step_limit_is_rejected():
     def branches(kind):
-        named = ({"const": f"{kind}{at}"} for at in range(1_000))
-        return parse(JSON, json.dumps({"anyOf": list(named)}))
+        constants = ({"const": f"{kind}{index}"} for index in range(1_000))
+        return parse(JSON, json.dumps({"anyOf": list(constants)}))
 
-    with pytest.raises(InvalidSchemaError, match="too large to be compared"):
+    with pytest.raises(InvalidSchemaError, match="too large to compare"):
         branches("a").reads(branches("b"))
 
 
-def avro_record(*types, name="R", **more):
+def avro_record(*types, name="R", **extra):
     fields = [{"name": f"f{index}", "type": kind} for index, kind in enumerate(types)]
-    return {"type": "record", "name": name, "fields": fields, **more}
+    return {"type": "record", "name": name, "fields": fields, **extra}
 
 
 def test_avro_type_may_be_defined_again_only_identically():
@@ -214,7 +214,7 @@ def test_normalization_puts_only_known_logical_types_first(logical_type, order):
 
 @pytest.mark.parametrize("opening", ["/* ", '\\"', "// /*"])
 def test_unterminated_comments_and_strings_are_scanned_once(opening):
-    with pytest.raises(InvalidSchemaError, match="no JSON"):
+    with pytest.raises(InvalidSchemaError, match="not valid JSON"):
         parse(JSON, "/**/" + opening * 300_000)
 
 

@@ -1,4 +1,4 @@
-"""Too large, too deep, too many: refused soon, while the node goes on answering."""
+"""Oversized and expensive schemas are rejected while the node stays responsive."""
 
 from __future__ import annotations
 
@@ -9,9 +9,9 @@ import time
 import httpx
 import pytest
 
-# A busy machine takes its time; a check that stops the event loop takes minutes.
-SECONDS = 20
-DEEP = 10_000
+# Generous for a busy machine; a check that blocked the event loop would take minutes.
+TIMEOUT_S = 20
+DEPTH = 10_000
 
 
 def references(count):
@@ -19,9 +19,9 @@ def references(count):
 
 
 BODIES = {
-    "deep Avro": {"schema": '{"type":"array","items":' * DEEP + '"int"' + "}" * DEEP},
-    "deep JSON": {"schema": '{"not":' * DEEP + "{}" + "}" * DEEP, "schemaType": "JSON"},
-    "deep Protobuf": {"schema": "message A {" * DEEP + "}" * DEEP, "schemaType": "PROTOBUF"},
+    "deep Avro": {"schema": '{"type":"array","items":' * DEPTH + '"int"' + "}" * DEPTH},
+    "deep JSON": {"schema": '{"not":' * DEPTH + "{}" + "}" * DEPTH, "schemaType": "JSON"},
+    "deep Protobuf": {"schema": "message A {" * DEPTH + "}" * DEPTH, "schemaType": "PROTOBUF"},
     "10 MB": {"schema": json.dumps({"type": "enum", "name": "E", "doc": "x" * 10_000_000})},
     "1,000 references": {"schema": '"int"', "references": references(1_000)},
     "many parts": {
@@ -33,31 +33,31 @@ BODIES = {
 }
 
 
-@pytest.mark.parametrize("what", BODIES)
-def test_what_is_too_large_is_refused_while_health_checks_are_answered(
-    dev_cluster, registry, subject, what
+@pytest.mark.parametrize("case", BODIES)
+def test_oversized_schema_is_rejected_while_health_checks_pass(
+    dev_cluster, registry, subject, case
 ):
     registry.register("many", '"int"')
     node = dev_cluster.info["nodes"][0]
-    answers, done = [], threading.Event()
+    statuses, done = [], threading.Event()
 
-    def look() -> None:
-        with httpx.Client(timeout=SECONDS) as client:
-            while not (answers and done.is_set()):
-                answers.append(client.get(f"http://{node['admin']}/v1/status/ready").status_code)
+    def poll_health() -> None:
+        with httpx.Client(timeout=TIMEOUT_S) as client:
+            while not (statuses and done.is_set()):
+                statuses.append(client.get(f"http://{node['admin']}/v1/status/ready").status_code)
                 time.sleep(0.05)
 
-    looking = threading.Thread(target=look)
-    looking.start()
+    poller = threading.Thread(target=poll_health)
+    poller.start()
     try:
         url = f"{node['registry']}/subjects/{subject}/versions"
-        answer = httpx.post(url, json=BODIES[what], timeout=SECONDS)
+        response = httpx.post(url, json=BODIES[case], timeout=TIMEOUT_S)
     finally:
         done.set()
-        looking.join()
-    assert answer.status_code == 422, answer.text[:500]
-    assert answer.json()["error_code"] in {42201, 42209}
-    assert set(answers) == {200}
+        poller.join()
+    assert response.status_code == 422, response.text[:500]
+    assert response.json()["error_code"] in {42201, 42209}
+    assert set(statuses) == {200}
 
 
 def test_backtracking_pattern_ends_at_its_cpu_limit(registry, subject):

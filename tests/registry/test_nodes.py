@@ -1,4 +1,4 @@
-"""All nodes are one registry, also while they are asked at once and one of them dies."""
+"""Consistency across nodes under concurrent requests and node failures."""
 
 from __future__ import annotations
 
@@ -30,29 +30,31 @@ def schema(number: int) -> str:
     return json.dumps({"type": "record", "name": f"Once{number}", "fields": []})
 
 
-def test_registrations_at_the_same_time_give_one_id(registry, subject):
-    """Three times each, at whichever node is next."""
+def test_concurrent_registrations_get_the_same_id(registry, subject):
+    """Register each schema three times, through different nodes."""
     with ThreadPoolExecutor(12) as threads:
-        asked = [number for number in range(SUBJECTS) for _ in range(3)]
-        found = list(
-            threads.map(lambda n: (n, registry.register(f"{subject}-{n}", schema(n))["id"]), asked)
+        numbers = [number for number in range(SUBJECTS) for _ in range(3)]
+        assigned = list(
+            threads.map(
+                lambda n: (n, registry.register(f"{subject}-{n}", schema(n))["id"]), numbers
+            )
         )
-    ids = dict(found)
-    assert all(ids[number] == id_ for number, id_ in found)
+    ids = dict(assigned)
+    assert all(ids[number] == id_ for number, id_ in assigned)
     assert len(set(ids.values())) == SUBJECTS
     for number in range(SUBJECTS):
         assert registry.get(f"/subjects/{subject}-{number}/versions") == [1]
 
 
-def test_versions_written_at_the_same_time_are_all_there(registry, subject):
+def test_concurrent_versions_are_all_stored(registry, subject):
     registry.ask("PUT", f"/config/{subject}", {"compatibility": "NONE"})
     with ThreadPoolExecutor(12) as threads:
-        answers = list(threads.map(lambda n: registry.register(subject, schema(n)), range(30)))
-    assert sorted(answer["version"] for answer in answers) == list(range(1, 31))
+        responses = list(threads.map(lambda n: registry.register(subject, schema(n)), range(30)))
+    assert sorted(response["version"] for response in responses) == list(range(1, 31))
     assert registry.get(f"/subjects/{subject}/versions") == list(range(1, 31))
 
 
-def serves(url: str) -> bool:
+def is_ready(url: str) -> bool:
     try:
         return httpx.get(f"{url}/status/ready").status_code == 200
     except httpx.TransportError:
@@ -66,31 +68,38 @@ def cluster(tmp_path: Path) -> Iterator[DevCluster]:
     running.down()
 
 
-def test_a_port_that_is_taken_is_used_when_it_is_free(cluster):
-    """The registry that ran there before may still hold it."""
+def test_registry_starts_once_its_port_is_free(cluster):
+    """During a migration, the previous registry may still hold the port."""
     node = cluster.info["nodes"][0]
     address = urlsplit(node["registry"])
     cluster.kill(node["id"])
     # The kernel closes a killed process's ports a moment after it has gone.
-    eventually(lambda: is_free(address.port), "the port is given up")
+    eventually(lambda: is_free(address.port), "the port is released")
     with socket.socket() as other:
         other.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         other.bind((address.hostname, address.port))
         other.listen()
-        folder = Path(node["dir"])
-        command = [sys.executable, "-m", "headrace", "start", "--config", folder / "headrace.yaml"]
+        directory = Path(node["dir"])
+        command = [
+            sys.executable,
+            "-m",
+            "headrace",
+            "start",
+            "--config",
+            directory / "headrace.yaml",
+        ]
         environment = {**os.environ, "PYTHONPATH": str(ROOT / "broker")}
-        with (folder / "log").open("a") as log:
+        with (directory / "log").open("a") as log:
             process = subprocess.Popen(command, env=environment, stdout=log, stderr=log)
-        said = "no schema registry on this node yet"
-        eventually(lambda: said in (folder / "log").read_text(), "the node says why")
-    eventually(lambda: serves(node["registry"]), "clients find the registry")
+        message = "no schema registry on this node yet"
+        eventually(lambda: message in (directory / "log").read_text(), "the node logs the conflict")
+    eventually(lambda: is_ready(node["registry"]), "clients find the registry")
     process.terminate()
     assert process.wait(60) == 0
 
 
-def test_any_node_may_die(cluster):
-    """Registrations go on at the others, and nothing that was answered is lost."""
+def test_registry_survives_the_loss_of_any_node(cluster):
+    """Registration continues on the other nodes, and no acknowledged write is lost."""
     urls = [node["registry"] for node in cluster.info["nodes"]]
     ids = {}
 
@@ -106,9 +115,9 @@ def test_any_node_may_die(cluster):
         with RegistryClient([other for other in urls if other != url]) as client:
             register(client, 10)
         cluster.restart_ended()
-        eventually(lambda url=url: serves(url), "the node that was killed serves again")
+        eventually(lambda url=url: is_ready(url), "the node that was killed serves again")
     assert len(set(ids.values())) == len(ids)
     for url in urls:
         with RegistryClient([url]) as client:
-            found = {n: client.get(f"/subjects/s{n}/versions/1")["id"] for n in ids}
-        assert found == ids
+            assigned = {n: client.get(f"/subjects/s{n}/versions/1")["id"] for n in ids}
+        assert assigned == ids

@@ -1,4 +1,4 @@
-"""Topics that take only records whose schemas are registered for them."""
+"""Broker-side schema validation of produced records."""
 
 from __future__ import annotations
 
@@ -13,10 +13,10 @@ PROTO = 'syntax = "proto3"; package acme; message Order {} message Line { messag
 
 @pytest.fixture
 def send(bootstrap):
-    """Sends a value; returns the error's code, or None."""
+    """A function that produces a record and returns its error code, or None."""
     producer = Producer({"bootstrap.servers": bootstrap, "linger.ms": 0})
 
-    def sent(topic, value, key=None, headers=None):
+    def produce(topic, value, key=None, headers=None):
         outcome = []
         producer.produce(
             topic, value, key, headers=headers, on_delivery=lambda error, _: outcome.append(error)
@@ -24,67 +24,67 @@ def send(bootstrap):
         assert producer.flush(WAIT_SECONDS) == 0
         return outcome[0] and outcome[0].code()
 
-    return sent
+    return produce
 
 
 def framed(id_, data=b"\x02"):
     return b"\0" + id_.to_bytes(4, "big") + data
 
 
-REFUSED = KafkaError.INVALID_RECORD
+REJECTED = KafkaError.INVALID_RECORD
 
 
 @pytest.mark.parametrize(
-    "switch", ["confluent.value.schema.validation", "redpanda.value.schema.id.validation"]
+    "setting", ["confluent.value.schema.validation", "redpanda.value.schema.id.validation"]
 )
-def test_a_value_needs_a_schema_of_its_topic(switch, make_topic, registry, send, record):
-    topic = make_topic(**{switch: "true"})
+def test_value_schema_must_be_registered_for_the_topic(setting, make_topic, registry, send, record):
+    topic = make_topic(**{setting: "true"})
     other = registry.register(f"{topic}-other", record("a"))
-    assert send(topic, b"plain text") == REFUSED
-    assert send(topic, framed(99_999_999)) == REFUSED
-    assert send(topic, framed(other["id"])) == REFUSED, "it is registered for another topic"
-    # what was missing a moment ago is there now
-    own = registry.register(f"{topic}-value", record("b"))
-    eventually(lambda: send(topic, framed(own["id"])) is None, "the new schema is taken")
-    header = [("__value_schema_id", b"\1" + UUID(own["guid"]).bytes)]
+    assert send(topic, b"plain text") == REJECTED
+    assert send(topic, framed(99_999_999)) == REJECTED
+    assert send(topic, framed(other["id"])) == REJECTED, "it is registered for another topic"
+    # A newly registered schema is accepted despite the earlier misses.
+    registered = registry.register(f"{topic}-value", record("b"))
+    eventually(lambda: send(topic, framed(registered["id"])) is None, "the new schema is accepted")
+    header = [("__value_schema_id", b"\1" + UUID(registered["guid"]).bytes)]
     assert send(topic, b"\x02", headers=header) is None
-    assert send(topic, None, key=b"k") is None, "a deletion has no schema"
+    assert send(topic, None, key=b"k") is None, "a tombstone has no schema"
     registry.ask("DELETE", f"/subjects/{topic}-value")
-    eventually(lambda: send(topic, framed(own["id"])) == REFUSED, "the schema was deleted")
+    eventually(lambda: send(topic, framed(registered["id"])) == REJECTED, "the schema was deleted")
 
 
-def test_keys_have_a_switch_of_their_own(make_topic, registry, send, record):
+def test_key_validation_is_enabled_separately(make_topic, registry, send, record):
     topic = make_topic(**{"confluent.key.schema.validation": "true"})
-    own = registry.register(f"{topic}-key", record("a"))
-    assert send(topic, b"any value", key=framed(own["id"])) is None
-    assert send(topic, b"any value", key=b"plain") == REFUSED
+    registered = registry.register(f"{topic}-key", record("a"))
+    assert send(topic, b"any value", key=framed(registered["id"])) is None
+    assert send(topic, b"any value", key=b"plain") == REJECTED
     assert send(topic, b"any value") is None
 
 
-def test_a_subject_may_be_the_record_s_name(make_topic, registry, send, record):
-    names = "io.confluent.kafka.serializers.subject"
+def test_topic_record_name_strategy(make_topic, registry, send, record):
+    package = "io.confluent.kafka.serializers.subject"
     topic = make_topic(
         **{
             "confluent.value.schema.validation": "true",
-            "confluent.value.subject.name.strategy": f"{names}.TopicRecordNameStrategy",
+            "confluent.value.subject.name.strategy": f"{package}.TopicRecordNameStrategy",
         }
     )
     schema = record("a")
-    wrong = registry.register(f"{topic}-value", schema)
-    assert send(topic, framed(wrong["id"])) == REFUSED
+    registered = registry.register(f"{topic}-value", schema)
+    assert send(topic, framed(registered["id"])) == REJECTED
     registry.register(f"{topic}-{schema['name']}", schema)
-    eventually(lambda: send(topic, framed(wrong["id"])) is None, "it has the record's name now")
+    eventually(lambda: send(topic, framed(registered["id"])) is None, "the schema is accepted")
 
 
-def test_messages_of_one_protobuf_file_are_told_apart(make_topic, registry, send):
+def test_protobuf_messages_are_validated_individually(make_topic, registry, send):
     topic = make_topic(
         **{
             "redpanda.value.schema.id.validation": "true",
             "redpanda.value.subject.name.strategy": "RecordNameStrategy",
         }
     )
-    found = registry.register("acme.Line.Part", PROTO, schemaType="PROTOBUF")
-    # indexes 1 and 0: the first message inside of the second
-    assert send(topic, framed(found["id"], b"\x04\x02\x00")) is None
-    assert send(topic, framed(found["id"], b"\x00")) == REFUSED
-    assert send(topic, framed(found["id"], b"\x02\x02")) == REFUSED
+    registered = registry.register("acme.Line.Part", PROTO, schemaType="PROTOBUF")
+    # Indexes [1, 0] select the first nested message of the second message.
+    assert send(topic, framed(registered["id"], b"\x04\x02\x00")) is None
+    assert send(topic, framed(registered["id"], b"\x00")) == REJECTED
+    assert send(topic, framed(registered["id"], b"\x02\x02")) == REJECTED

@@ -1,4 +1,4 @@
-"""The table, the loader's errors, and edits of a real file."""
+"""Setting definitions, validation errors and file edits."""
 
 from __future__ import annotations
 
@@ -16,8 +16,10 @@ from hypothesis import strategies as st
 from headrace import __version__
 from headrace.settings import ConfigError, Settings, check, cores, find_config, load, parse
 from headrace.settings.bootstrap import bootstrap, parse_endpoint
+from headrace.settings.cluster_keys import CLUSTER_KEYS
 from headrace.settings.describe import properties
 from headrace.settings.edit import UNSET, ConfigFile, write_atomically
+from headrace.settings.generate_reference import page
 from headrace.settings.loader import split_key
 from headrace.settings.modes import apply_mode, parse_mode
 from headrace.settings.source import text_value
@@ -25,7 +27,7 @@ from headrace.settings.table import NodeSettings
 
 ROOT = Path(__file__).parents[2]
 TEMPLATE = ROOT / "broker" / "headrace" / "settings" / "default_config.yaml"
-SEVERAL_NODES = """headrace:
+MULTI_NODE = """headrace:
   message_max_bytes: 150000000
   kafka_request_max_bytes: 150000000
   seed_servers: [{host: a}, {host: b}]
@@ -46,22 +48,22 @@ def problems(text: str) -> list[str]:
     return [str(problem) for problem in caught.value.problems]
 
 
-def test_the_version_is_the_engines() -> None:
+def test_version_matches_the_engine() -> None:
     manifest = (ROOT / "broker" / "engine" / "Cargo.toml").read_text(encoding="utf-8")
     assert f'version = "{__version__}"' in manifest
 
 
-def test_the_shipped_file_loads_and_is_the_defaults_but_for_the_mode(file: Path) -> None:
+def test_packaged_file_matches_the_defaults_except_for_mode_and_listeners(file: Path) -> None:
     shipped = load(file).model_dump()
     defaults = Settings().model_dump()
     assert shipped["headrace"].pop("developer_mode") is True
     assert defaults["headrace"].pop("developer_mode") is False
-    # The file spells out what the default derives.
-    told = shipped["headrace"].pop("advertised_kafka_api")
-    for one, listener in zip(told, shipped["headrace"]["kafka_api"], strict=True):
-        assert one.items() <= listener.items()
+    # The file sets explicitly what the default derives from the listeners.
+    advertised = shipped["headrace"].pop("advertised_kafka_api")
+    for entry, listener in zip(advertised, shipped["headrace"]["kafka_api"], strict=True):
+        assert entry.items() <= listener.items()
     assert defaults["headrace"].pop("advertised_kafka_api") == []
-    # Nothing new listens after an upgrade that keeps its file.
+    # An upgrade that keeps its configuration file must not open new ports.
     assert shipped["headrace"].pop("schema_registry")["port"] == 8081
     assert defaults["headrace"].pop("schema_registry") is None
     assert shipped["headrace"].pop("http_proxy")["port"] == 8082
@@ -71,7 +73,7 @@ def test_the_shipped_file_loads_and_is_the_defaults_but_for_the_mode(file: Path)
     assert shipped == defaults
 
 
-def test_every_property_says_what_it_is() -> None:
+def test_every_setting_is_documented() -> None:
     for key, entry in properties().items():
         assert len(entry.doc) > 8, key
         assert entry.accepts, key
@@ -79,6 +81,12 @@ def test_every_property_says_what_it_is() -> None:
     for key, entry in properties().items():
         if key.endswith(units):
             assert entry.unit is not None, f"{key} has no unit"
+
+
+def test_reference_describes_nested_keys_and_marks_cluster_properties() -> None:
+    text = page()
+    assert all(entry.doc in text for entry in properties().values())
+    assert text.count("**Initial value only.**") == len(CLUSTER_KEYS)
 
 
 def test_empty_sections_and_an_empty_file_mean_the_defaults() -> None:
@@ -97,55 +105,64 @@ def test_empty_sections_and_an_empty_file_mean_the_defaults() -> None:
         ("headrace:\n  rpc_server: {adres: 1.2.3.4, port: 1}\n", ["rpc_server.address?"]),
         ("headrace:\n  rpc_server: {address: 1.2.3.4}\n", [":2:", "rpc_server.port", "is missing"]),
         ("headrace:\n  node_id: -1\n", [":2:", "-1", "from 0 to 2147483646"]),
-        ("headrace:\n  node_id: '1'\n", [":2:", "'1'", "a whole number"]),
-        ("headrace:\n  node_id: 1.0\n", [":2:", "a whole number"]),
+        ("headrace:\n  node_id: '1'\n", [":2:", "'1'", "an integer"]),
+        ("headrace:\n  node_id: 1.0\n", [":2:", "an integer"]),
         ("headrace:\n\n  developer_mode: yes\n", [":3:", "'yes'", "true or false"]),
         ("headrace:\n  log_level: loud\n", ["one of error, warn, info, debug, trace"]),
         ("headrace:\n  data_directory: data\n", ["an absolute path"]),
         ("headrace:\n  journal_bytes: 12\n", ["bytes from 1048576 to"]),
         ("headrace:\n  seed_servers: [10.0.0.1]\n", ["seed_servers[0]", "{host, port}"]),
-        ("headrace:\n  seed_servers:\n    - {host: a:1}\n", [":3:", "under `port`"]),
-        ("headrace:\n  seed_servers:\n    - {host: a}\n    - {host: a}\n", [":4:", "repeats a"]),
+        ("headrace:\n  seed_servers:\n    - {host: a:1}\n", [":3:", "with `port`"]),
+        (
+            "headrace:\n  seed_servers:\n    - {host: a}\n    - {host: a}\n",
+            [":4:", "duplicate seed a"],
+        ),
         ("headrace:\n  seed_servers: [{host: 0.0.0.0}]\n", ["0.0.0.0", "no other node"]),
         ("headrace:\n  empty_seed_starts_cluster: false\n", [":2:", "config bootstrap"]),
         ("headrace:\n  kafka_api: [{address: 0.0.0.0}]\n", ["advertised_kafka_api", "internal"]),
         ("headrace:\n  kafka_api: []\n", ["kafka_api", "a list of"]),
         (
             "headrace:\n  advertised_kafka_api: [{name: x, address: a}]\n",
-            ["advertised_kafka_api[0]", "'x'", "kafka_api has internal"],
+            ["advertised_kafka_api[0]", "'x'", "kafka_api defines internal"],
         ),
         ("headrace:\n  rpc_server: {address: 0.0.0.0, port: 1}\n", ["advertised_rpc_api"]),
         (
             "headrace:\n  admin: {address: 127.0.0.1, port: 9092}\n",
-            [":2:", "headrace.admin", "as kafka_api[0] does"],
+            [":2:", "headrace.admin", "already used by kafka_api[0]"],
         ),
         (
             "headrace:\n  raft_heartbeat_interval_ms: 1000\n",
             ["raft_election_timeout_ms", "at least 3 times", "(1000)"],
         ),
         ("headrace:\n  message_max_bytes: 209715200\n", ["kafka_request_max_bytes (104857600)"]),
-        (SEVERAL_NODES, [":2:", "message_max_bytes", "seed_servers", "125829120"]),
+        (MULTI_NODE, [":2:", "message_max_bytes", "multi-node", "125829120"]),
         ("headrace:\n  rack: a\n  rack: b\n", [":3:", "duplicate key"]),
         ("headrace:\n  rack: [\n", ["not valid YAML"]),
         ("headrace:\n\track: a\n", [":2:", "not valid YAML"]),
         ("- a\n", [":1:", "must be a mapping"]),
-        ("headrace: 5\n", [":1:", "write a mapping"]),
+        ("headrace: 5\n", [":1:", "expected a mapping"]),
         ("a: 1\n---\nb: 2\n", ["not valid YAML"]),
+        ("headrace: {token_login: {keys: x}}", ["expected an HTTP", "(a non-empty string)"]),
+        ("headrace: {console: {public_url: x}}", ["URL without a path"]),
+        ("headrace: {console: {openid: {client_secret_file: x}}}", ["expected an absolute path"]),
+        ("headrace: {tls: {principal_mapping_rules: [x]}}", ["expected `DEFAULT` or `RULE:"]),
+        ("headrace: {admin: {allowed_hosts: [1 2]}}", ["expected an IP address or a host name"]),
+        ("headrace: {http_proxy: {allow_origins: x}}", ["a list, each element a string"]),
     ],
 )
-def test_an_error_names_line_key_and_what_is_accepted(text: str, expected: list[str]) -> None:
-    shown = "\n".join(problems(text))
+def test_error_names_line_key_and_expected_value(text: str, expected: list[str]) -> None:
+    output = "\n".join(problems(text))
     for part in expected:
-        assert part in shown
-    assert shown.startswith("f.yaml")
+        assert part in output
+    assert output.startswith("f.yaml")
 
 
-def test_all_problems_are_listed_in_the_order_of_their_lines() -> None:
-    found = problems("headrace:\n  rakc: a\n  node_id: -1\ntuner:\n  tune_x: 1\n")
-    assert [line.split(":")[1] for line in found] == ["2", "3", "5"]
+def test_problems_are_sorted_by_line() -> None:
+    messages = problems("headrace:\n  rakc: a\n  node_id: -1\ntuner:\n  tune_x: 1\n")
+    assert [line.split(":")[1] for line in messages] == ["2", "3", "5"]
 
 
-def test_a_value_may_stand_in_an_environment_variable(monkeypatch) -> None:
+def test_environment_variables_are_substituted(monkeypatch) -> None:
     text = """headrace:
   rack: ${env:ZONE}
   shards: ${env:CORES}
@@ -153,7 +170,7 @@ def test_a_value_may_stand_in_an_environment_variable(monkeypatch) -> None:
   advertised_rpc_api: {address: "${env:POD}.nodes", port: "3${env:PORT}"}
 """
     assert problems(text) == [
-        f"f.yaml:{line}: headrace.{key}: names the environment variable {name}, which is not set"
+        f"f.yaml:{line}: headrace.{key}: the environment variable {name} is not set"
         for line, key, name in (
             (2, "rack", "ZONE"),
             (3, "shards", "CORES"),
@@ -165,22 +182,22 @@ def test_a_value_may_stand_in_an_environment_variable(monkeypatch) -> None:
         monkeypatch.setenv(name, value)
     node = check(parse(text, Path("f.yaml"))).headrace
     assert (node.rack, node.shards, str(node.rpc_advertised())) == ("08", 2, "a.nodes:33146")
-    # A host without a zone: Kubernetes gives an empty variable.
+    # Kubernetes sets an empty variable on a host without a zone.
     monkeypatch.setenv("ZONE", "")
     assert check(parse(text, Path("f.yaml"))).headrace.rack is None
     monkeypatch.setenv("CORES", "two")
     (problem,) = problems(text)
-    assert problem.startswith("f.yaml:3: headrace.shards: 'two' is not accepted; write a whole")
+    assert problem.startswith("f.yaml:3: headrace.shards: invalid value 'two'; expected an integer")
 
 
-def test_where_the_file_is_looked_for() -> None:
+def test_config_file_search_order() -> None:
     assert find_config(Path("/x"), {"HEADRACE_CONFIG": "/y"}) == Path("/x")
     assert find_config(None, {"HEADRACE_CONFIG": "/y"}) == Path("/y")
     assert find_config(None, {}) == Path("/etc/headrace/headrace.yaml")
 
 
-def test_unreadable_files_are_refused(tmp_path: Path) -> None:
-    for name, content, words in (
+def test_unreadable_files_are_rejected(tmp_path: Path) -> None:
+    for name, content, message in (
         ("none", None, "no such file"),
         ("latin", b"headrace:\n  rack: \xe9\n", ":2: is not UTF-8"),
         ("big", b"# " + b"x" * (1024 * 1024), "larger than"),
@@ -188,7 +205,7 @@ def test_unreadable_files_are_refused(tmp_path: Path) -> None:
         path = tmp_path / name
         if content is not None:
             path.write_bytes(content)
-        with pytest.raises(ConfigError, match=words):
+        with pytest.raises(ConfigError, match=message):
             load(path)
     with pytest.raises(ConfigError, match="cannot be read"):
         load(tmp_path)
@@ -213,8 +230,8 @@ def test_advertised_addresses_follow_the_listeners() -> None:
     ]
     assert node.shard_count() >= 1
     assert NodeSettings().offsets_replication() == 1
-    three = [{"host": host} for host in ("a", "b", "c", "d")]
-    assert NodeSettings.model_validate({"seed_servers": three}).offsets_replication() == 3
+    seeds = [{"host": host} for host in ("a", "b", "c", "d")]
+    assert NodeSettings.model_validate({"seed_servers": seeds}).offsets_replication() == 3
 
 
 @pytest.mark.parametrize(
@@ -232,7 +249,9 @@ def test_advertised_addresses_follow_the_listeners() -> None:
         ("1:cpu:/", {"cpu/cpu.cfs_quota_us": "-1", "cpu/cpu.cfs_period_us": "100000"}, 8),
     ],
 )
-def test_a_quota_counts_as_cores(tmp_path, monkeypatch, membership, files, expected) -> None:
+def test_cgroup_quota_limits_usable_cores(
+    tmp_path, monkeypatch, membership, files, expected
+) -> None:
     for name, text in files.items():
         file = tmp_path / "groups" / name
         file.parent.mkdir(parents=True, exist_ok=True)
@@ -247,7 +266,7 @@ def test_a_quota_counts_as_cores(tmp_path, monkeypatch, membership, files, expec
 # -- editing ------------------------------------------------------------------------------------
 
 
-def test_an_edit_keeps_everything_else(file: Path) -> None:
+def test_edit_preserves_other_lines(file: Path) -> None:
     before = file.read_text(encoding="utf-8").splitlines()
     edited = ConfigFile(file)
     edited.set(("headrace", "rack"), "zone-a")
@@ -258,7 +277,7 @@ def test_an_edit_keeps_everything_else(file: Path) -> None:
     assert load(file).headrace.rack == "zone-a"
 
 
-def test_a_result_that_would_not_load_is_not_written(file: Path) -> None:
+def test_invalid_result_is_not_written(file: Path) -> None:
     before = file.read_bytes()
     for path, value in (
         (("headrace", "node_id"), "x"),
@@ -291,17 +310,17 @@ def test_an_invalid_file_can_be_repaired_by_an_edit(file: Path) -> None:
     assert load(file).headrace.rack == "a"
 
 
-def test_an_edit_meanwhile_is_not_overwritten(file: Path) -> None:
+def test_concurrent_edit_is_not_overwritten(file: Path) -> None:
     edited = ConfigFile(file)
     edited.set(("headrace", "rack"), "a")
     other = file.read_text(encoding="utf-8") + "# by hand\n"
     file.write_text(other, encoding="utf-8")
-    with pytest.raises(ConfigError, match="by somebody else"):
+    with pytest.raises(ConfigError, match="by another process"):
         edited.save()
     assert file.read_text(encoding="utf-8") == other
 
 
-def test_mode_owner_and_links_stay(file: Path, tmp_path: Path) -> None:
+def test_mode_owner_and_symlink_are_preserved(file: Path, tmp_path: Path) -> None:
     file.chmod(0o604)
     if os.geteuid() == 0:
         os.chown(file, 12345, 54321)
@@ -310,10 +329,10 @@ def test_mode_owner_and_links_stay(file: Path, tmp_path: Path) -> None:
     edited = ConfigFile(link)
     edited.set(("headrace", "rack"), "a")
     edited.save()
-    found = file.stat()
-    assert stat.S_IMODE(found.st_mode) == 0o604
+    status = file.stat()
+    assert stat.S_IMODE(status.st_mode) == 0o604
     if os.geteuid() == 0:
-        assert (found.st_uid, found.st_gid) == (12345, 54321)
+        assert (status.st_uid, status.st_gid) == (12345, 54321)
     assert link.is_symlink()
     assert sorted(entry.name for entry in tmp_path.iterdir()) == ["headrace.yaml", "link.yaml"]
 
@@ -350,13 +369,13 @@ def test_get_and_unset(file: Path) -> None:
         ("headrace.kafka_api.0.port", ("headrace", "kafka_api", 0, "port")),
     ],
 )
-def test_keys(text: str, path: tuple[object, ...]) -> None:
+def test_key_is_split_into_a_path(text: str, path: tuple[object, ...]) -> None:
     assert split_key(text) == path
 
 
 @pytest.mark.parametrize("text", ["", ".", "a.", "a[", "a[x]", "a[-1]", "a]b", "a b"])
-def test_bad_keys(text: str) -> None:
-    with pytest.raises(ValueError, match="is not a key"):
+def test_malformed_key_is_rejected(text: str) -> None:
+    with pytest.raises(ValueError, match="invalid key"):
         split_key(text)
 
 
@@ -365,7 +384,7 @@ def test_bad_keys(text: str) -> None:
 DURABILITY = ("min_insync", "journal", "fsync", "write", "retention", "segment", "replication")
 
 
-def test_a_mode_changes_one_key_and_nothing_about_durability(file: Path) -> None:
+def test_mode_changes_only_developer_mode(file: Path) -> None:
     original = file.read_text(encoding="utf-8")
     for mode in ("production", "development"):
         edited = ConfigFile(file)
@@ -373,10 +392,10 @@ def test_a_mode_changes_one_key_and_nothing_about_durability(file: Path) -> None
         assert [change.key for change in edited.changes] == ["headrace.developer_mode"]
         assert not any(word in c.key for c in edited.changes for word in DURABILITY)
         edited.save()
-        again = ConfigFile(file)
-        apply_mode(again, mode)
-        assert again.changes == []
-    # There and back again: the very same file.
+        repeated = ConfigFile(file)
+        apply_mode(repeated, mode)
+        assert repeated.changes == []
+    # Switching back restores the original text.
     assert file.read_text(encoding="utf-8") == original
 
 
@@ -392,7 +411,7 @@ def test_a_mode_changes_one_key_and_nothing_about_durability(file: Path) -> None
         ("productions", None),
     ],
 )
-def test_any_prefix_of_a_mode_will_do(text: str, mode: str | None) -> None:
+def test_mode_can_be_abbreviated(text: str, mode: str | None) -> None:
     assert parse_mode(text) == mode
 
 
@@ -409,12 +428,12 @@ def test_bootstrap_fills_in_seeds_and_placeholders_only(file: Path) -> None:
     comments = [line for line in original.splitlines() if line.lstrip().startswith("#")]
     after = file.read_text(encoding="utf-8").splitlines()
     assert [line for line in after if line.lstrip().startswith("#")] == comments
-    again = ConfigFile(file)
-    bootstrap(again, "10.0.0.1", SEEDS, None)
-    assert again.changes == []
+    repeated = ConfigFile(file)
+    bootstrap(repeated, "10.0.0.1", SEEDS, None)
+    assert repeated.changes == []
 
 
-def test_bootstrap_leaves_chosen_addresses(file: Path) -> None:
+def test_bootstrap_keeps_custom_addresses(file: Path) -> None:
     file.write_text(
         "headrace:\n"
         "  rpc_server: {address: 192.168.7.7, port: 1234}\n"
@@ -436,7 +455,7 @@ def test_bootstrap_leaves_chosen_addresses(file: Path) -> None:
     assert node.empty_seed_starts_cluster is True
 
 
-def test_bootstrap_tells_clients_another_address(file: Path) -> None:
+def test_bootstrap_sets_the_advertised_kafka_address(file: Path) -> None:
     edited = ConfigFile(file)
     bootstrap(edited, "10.0.0.1", SEEDS, ("kafka.example", 19092))
     edited.save()
@@ -471,10 +490,10 @@ def test_importing_the_package_is_cheap() -> None:
     heavy = ("pydantic", "typer", "confluent_kafka", "httpx", "ruamel")
     code = f"import sys, headrace, headrace.cli; print([m for m in {heavy} if m in sys.modules])"
     environment = {**os.environ, "PYTHONPATH": str(ROOT / "broker")}
-    done = subprocess.run(
+    process = subprocess.run(
         [sys.executable, "-c", code], env=environment, capture_output=True, text=True, check=True
     )
-    assert done.stdout.strip() == "[]"
+    assert process.stdout.strip() == "[]"
 
 
 RACKS = ["08", "09", "1e3", "0o17", "1", "1.50", "true", "no", "2026-12-19", "#1", "a # b", "1:30"]
@@ -484,14 +503,14 @@ RACKS = ["08", "09", "1e3", "0o17", "1", "1.50", "true", "no", "2026-12-19", "#1
     st.sampled_from(RACKS)
     | st.text(st.characters(categories=["L", "N", "P", "S"]), min_size=1, max_size=20)
 )
-def test_text_outlives_tools_of_an_older_yaml(rack: str) -> None:
-    """Ansible writes the node's file by YAML 1.1, the node reads it by 1.2."""
+def test_strings_written_as_yaml_1_1_are_preserved(rack: str) -> None:
+    """Ansible writes the file as YAML 1.1, and the node reads it as YAML 1.2."""
     written = yaml.safe_dump({"headrace": {"rack": rack}}, allow_unicode=True)
     assert check(parse(written, Path("headrace.yaml"))).headrace.rack == rack
 
 
 @pytest.mark.parametrize("rack", RACKS)
-def test_typed_text_is_taken_as_it_is(file: Path, rack: str) -> None:
+def test_string_input_is_stored_verbatim(file: Path, rack: str) -> None:
     edited = ConfigFile(file)
     edited.set(("headrace", "rack"), text_value(rack))
     edited.save()
@@ -499,7 +518,7 @@ def test_typed_text_is_taken_as_it_is(file: Path, rack: str) -> None:
     assert text_value(f"'{rack}'") == rack
 
 
-def test_numbers_without_quotes_name_a_rack() -> None:
+def test_unquoted_numeric_rack_is_a_string() -> None:
     for text, rack in [("08", "08"), ("1", "1"), ("1e3", "1e3"), ("07 # east", "07")]:
         settings = check(parse(f"headrace:\n  rack: {text}\n", Path("headrace.yaml")))
         assert settings.headrace.rack == rack

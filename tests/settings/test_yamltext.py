@@ -1,4 +1,4 @@
-"""Edits of YAML text: exactly the asked change, every comment and every other line kept."""
+"""YAML edits change only the requested value, preserving comments and all other lines."""
 
 from __future__ import annotations
 
@@ -26,18 +26,20 @@ SCALARS = st.one_of(
 )
 VALUES = st.recursive(
     SCALARS,
-    lambda below: st.one_of(st.lists(below, max_size=3), st.dictionaries(NAMES, below, max_size=3)),
+    lambda children: st.one_of(
+        st.lists(children, max_size=3), st.dictionaries(NAMES, children, max_size=3)
+    ),
     max_leaves=6,
 )
 
 
 class Document:
-    """YAML text that is made by hand, so that each comment's place is known."""
+    """A generated YAML document that records the position of each comment."""
 
     def __init__(self, draw: Any) -> None:
         self.draw = draw
         self.lines: list[str] = []
-        # Comment text to the path of the key or item that it stands beside or inside.
+        # Maps each comment to the path of the key or item that it belongs to.
         self.comments: dict[str, tuple[Any, ...]] = {}
         self.paths: list[tuple[Any, ...]] = []
 
@@ -46,7 +48,7 @@ class Document:
         self.comments[text] = path
         return text
 
-    def beside(self, path: tuple[Any, ...]) -> str:
+    def trailing_comment(self, path: tuple[Any, ...]) -> str:
         return f"  {self.comment(path)}" if self.draw(st.booleans()) else ""
 
     def filler(self, path: tuple[Any, ...], pad: str) -> None:
@@ -61,44 +63,44 @@ class Document:
         keys = self.draw(st.lists(NAMES, min_size=1, max_size=4, unique=True))
         for key in keys:
             self.filler(path, pad)
-            here = (*path, key)
-            self.paths.append(here)
+            child_path = (*path, key)
+            self.paths.append(child_path)
             kind = self.draw(st.sampled_from(["scalar", "flow", "map", "list", "empty"]))
             if depth >= 3 and kind in {"map", "list"}:
                 kind = "scalar"
             if kind == "scalar":
                 text = scalar(self.draw(SCALARS))
-                self.lines.append(f"{pad}{key}: {text}{self.beside(here)}")
+                self.lines.append(f"{pad}{key}: {text}{self.trailing_comment(child_path)}")
             elif kind == "flow":
                 text = self.draw(st.sampled_from(["[]", "{}", "[1, 2]", "{a: 1}", "[{a: 1}, 'x']"]))
-                self.lines.append(f"{pad}{key}: {text}{self.beside(here)}")
+                self.lines.append(f"{pad}{key}: {text}{self.trailing_comment(child_path)}")
             elif kind == "empty":
-                self.lines.append(f"{pad}{key}:{self.beside(here)}")
+                self.lines.append(f"{pad}{key}:{self.trailing_comment(child_path)}")
             else:
-                self.lines.append(f"{pad}{key}:{self.beside(here)}")
+                self.lines.append(f"{pad}{key}:{self.trailing_comment(child_path)}")
                 step = self.draw(st.integers(1, 4))
                 if kind == "map":
-                    self.mapping(here, column + step, depth + 1)
+                    self.mapping(child_path, column + step, depth + 1)
                 else:
-                    self.items(here, column + self.draw(st.integers(0, 3)))
+                    self.items(child_path, column + self.draw(st.integers(0, 3)))
 
     def items(self, path: tuple[Any, ...], column: int) -> None:
         pad = " " * column
         for index in range(self.draw(st.integers(1, 3))):
-            here = (*path, index)
-            self.paths.append(here)
-            # Comments above an item count as inside the list: they go when the list goes.
+            child_path = (*path, index)
+            self.paths.append(child_path)
+            # A comment above an item belongs to the list and is removed with it.
             if self.draw(st.booleans()):
                 self.lines.append(pad + self.comment((*path, "above")))
             kind = self.draw(st.sampled_from(["scalar", "flow", "map"]))
             if kind == "scalar":
                 text = scalar(self.draw(SCALARS.filter(lambda value: value is not None)))
-                self.lines.append(f"{pad}- {text}{self.beside(here)}")
+                self.lines.append(f"{pad}- {text}{self.trailing_comment(child_path)}")
             elif kind == "flow":
-                self.lines.append(f"{pad}- {{a: 1, b: x}}{self.beside(here)}")
+                self.lines.append(f"{pad}- {{a: 1, b: x}}{self.trailing_comment(child_path)}")
             else:
-                self.lines.append(f"{pad}- k: 1{self.beside((*here, 'k'))}")
-                self.lines.append(f"{pad}  l: x{self.beside((*here, 'l'))}")
+                self.lines.append(f"{pad}- k: 1{self.trailing_comment((*child_path, 'k'))}")
+                self.lines.append(f"{pad}  l: x{self.trailing_comment((*child_path, 'l'))}")
 
 
 @st.composite
@@ -128,7 +130,7 @@ def replaced(data: Any, path: tuple[Any, ...], value: Any) -> Any:
 
 def same(left: Any, right: Any) -> bool:
     if isinstance(left, dict) and isinstance(right, dict):
-        # Order counts: a key keeps its place, a new one comes last.
+        # Order matters: existing keys keep their position, and new keys come last.
         return list(left) == list(right) and all(same(left[key], right[key]) for key in left)
     if isinstance(left, list) and isinstance(right, list):
         return len(left) == len(right) and all(map(same, left, right))
@@ -137,17 +139,17 @@ def same(left: Any, right: Any) -> bool:
 
 @settings(max_examples=150)
 @given(st.data(), documents())
-def test_a_value_is_replaced_and_all_else_stays(data: Any, document: Document) -> None:
+def test_replacing_a_value_preserves_everything_else(data: Any, document: Document) -> None:
     text = "\n".join(document.lines) + data.draw(st.sampled_from(["\n", ""]))
     path = data.draw(st.sampled_from(document.paths))
     value = data.draw(SCALARS)
     before = load_plain(text)
     after = set_value(text, path, value)
     assert same(load_plain(after), replaced(before, path, value))
-    for comment, place in document.comments.items():
-        inside = place[: len(path)] == path and len(place) > len(path)
+    for comment, owner in document.comments.items():
+        inside = owner[: len(path)] == path and len(owner) > len(path)
         if not inside:
-            assert comment in after, f"{comment} at {place} is gone"
+            assert comment in after, f"{comment} at {owner} is gone"
     if not isinstance(lookup(before, path), dict | list):
         changed = [
             (old, new)
@@ -159,7 +161,7 @@ def test_a_value_is_replaced_and_all_else_stays(data: Any, document: Document) -
 
 @settings(max_examples=150)
 @given(st.data(), documents())
-def test_any_value_can_be_put_anywhere_or_is_refused(data: Any, document: Document) -> None:
+def test_any_value_is_set_correctly_or_rejected(data: Any, document: Document) -> None:
     text = "\n".join(document.lines) + "\n"
     path = data.draw(st.sampled_from(document.paths))
     value = data.draw(VALUES)
@@ -167,15 +169,15 @@ def test_any_value_can_be_put_anywhere_or_is_refused(data: Any, document: Docume
     try:
         after = set_value(text, path, value)
     except EditError:
-        # Refused: the caller keeps the old text. Never for the shapes that settings have.
+        # Only collections may be rejected.
         assert isinstance(value, dict | list)
         return
-    got = load_plain(after)
-    wanted = replaced(before, path, value)
+    actual = load_plain(after)
+    expected = replaced(before, path, value)
     # Mappings that are updated in place may keep the old order of keys that they share.
-    assert got == wanted or value in ({}, [])
-    for comment, place in document.comments.items():
-        inside = place[: len(path)] == path and len(place) > len(path)
+    assert actual == expected or value in ({}, [])
+    for comment, owner in document.comments.items():
+        inside = owner[: len(path)] == path and len(owner) > len(path)
         if not inside:
             assert comment in after
 
@@ -197,14 +199,15 @@ def test_a_new_key_is_added_at_the_end_of_its_section(
     kept = [line for line in after.splitlines() if line in old]
     section = lookup(before, path[:-1])
     if path[:-1] == () or (section and "{" not in text):
-        assert [line for line in old if line in kept] == [line for line in old if line in kept]
+        remaining = iter(kept)
+        assert all(line in remaining for line in old), "existing lines keep their order"
         assert len(kept) >= len(old)
     assert all(comment in after for comment in document.comments)
 
 
 @settings(max_examples=150)
 @given(st.data(), documents())
-def test_a_removed_key_takes_only_its_own_comments(data: Any, document: Document) -> None:
+def test_removing_a_key_keeps_other_comments(data: Any, document: Document) -> None:
     text = "\n".join(document.lines) + "\n"
     path = data.draw(st.sampled_from(document.paths))
     before = load_plain(text)
@@ -213,26 +216,26 @@ def test_a_removed_key_takes_only_its_own_comments(data: Any, document: Document
     except EditError:
         assert len(path) == 1 or isinstance(path[-1], int)
         return
-    wanted = load_plain(text)
-    holder = lookup(wanted, path[:-1])
-    del holder[path[-1]]
-    got = load_plain(after)
-    assert got == wanted or (got is None and wanted == {})
+    expected = load_plain(text)
+    parent = lookup(expected, path[:-1])
+    del parent[path[-1]]
+    actual = load_plain(after)
+    assert actual == expected or (actual is None and expected == {})
     emptied = len(lookup(before, path[:-1])) == 1
-    for comment, place in document.comments.items():
-        own = place[: len(path)] == path
-        beside_emptied = emptied and place[: len(path) - 1] == path[:-1]
-        if not own and not beside_emptied:
-            assert comment in after, f"{comment} at {place} went with {path}"
+    for comment, owner in document.comments.items():
+        is_inside = owner[: len(path)] == path
+        in_emptied_parent = emptied and owner[: len(path) - 1] == path[:-1]
+        if not is_inside and not in_emptied_parent:
+            assert comment in after, f"{comment} at {owner} was removed with {path}"
 
 
 @given(SCALARS)
-def test_a_scalar_reads_back_as_itself(value: Any) -> None:
+def test_scalar_round_trips(value: Any) -> None:
     for text in (f"k: {scalar(value)}", f"[{scalar(value)}]", f"{{k: {scalar(value)}}}"):
         read = load_plain(text)
-        got = read[0] if isinstance(read, list) else read["k"]
-        assert type(got) is type(value)
-        assert got == value
+        actual = read[0] if isinstance(read, list) else read["k"]
+        assert type(actual) is type(value)
+        assert actual == value
 
 
 @pytest.mark.parametrize(
@@ -245,16 +248,16 @@ def test_a_scalar_reads_back_as_itself(value: Any) -> None:
         ("a: {b: 1}\n", ("a", 0), 2),
     ],
 )
-def test_what_it_does_not_understand_it_refuses(text: str, path: Any, value: Any) -> None:
+def test_unsupported_edit_is_rejected(text: str, path: Any, value: Any) -> None:
     try:
         after = set_value(text, path, value)
     except EditError:
         return
-    # A merge key may be overridden beside it: then the result must be what was asked for.
+    # Overriding a merged key is allowed, provided that the anchor is unchanged.
     assert load_plain(after)["b"]["k"] == 2
     assert load_plain(after).get("a", load_plain(after).get("base")) == {"k": 1}
 
 
-def test_line_endings_stay() -> None:
+def test_line_endings_are_preserved() -> None:
     text = "a: 1\r\nb:\r\n  - x\r\n"
     assert set_value(text, ("b", 1), "y") == "a: 1\r\nb:\r\n  - x\r\n  - y\r\n"

@@ -1,4 +1,4 @@
-"""Code that is tried in a worker, with and without a cluster."""
+"""Runs transform code in a worker process, without a cluster."""
 
 from __future__ import annotations
 
@@ -17,8 +17,8 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
 
-class Tried(NamedTuple):
-    """What became of a record."""
+class Outcome(NamedTuple):
+    """The outcome of transforming one record."""
 
     results: list[tuple[str, bytes | None, bytes | None, list[tuple[str, bytes | None]], int]]
     error: str | None
@@ -30,23 +30,23 @@ class Tried(NamedTuple):
 
 
 @pytest.fixture
-def run(tmp_path: Path) -> Callable[..., list[Tried]]:
-    """Runs values through code: the text of a transform.py, or a module's file."""
+def run(tmp_path: Path) -> Callable[..., list[Outcome]]:
+    """A function that runs values through Python source text or a WebAssembly file."""
 
-    def run(code: str | Path, *values: Any, locked: bool = True, **setup: Any) -> list[Tried]:
-        where = code
+    def run(code: str | Path, *values: Any, sandboxed: bool = True, **setup: Any) -> list[Outcome]:
+        project = code
         if isinstance(code, str):
-            where = tmp_path / "project"
-            where.mkdir(exist_ok=True)
-            (where / "transform.py").write_text(code, encoding="utf-8")
-        packed = code_of(Path(where))
-        folder = tmp_path / f"code-{len(list(tmp_path.iterdir()))}"
-        unpack(packed, folder)
-        told = {
-            "name": "tried",
+            project = tmp_path / "project"
+            project.mkdir(exist_ok=True)
+            (project / "transform.py").write_text(code, encoding="utf-8")
+        packed = code_of(Path(project))
+        directory = tmp_path / f"code-{len(list(tmp_path.iterdir()))}"
+        unpack(packed, directory)
+        spec = {
+            "name": "test",
             "revision": 1,
             "language": language_of(packed),
-            "folder": str(folder),
+            "folder": str(directory),
             "input": "in",
             "outputs": ["out", "other"],
             "dead_letters": None,
@@ -57,11 +57,13 @@ def run(tmp_path: Path) -> Callable[..., list[Tried]]:
             "compression": None,
             **setup,
         }
-        command = worker.command() + ([] if locked else ["--open"])
+        command = worker.command() + ([] if sandboxed else ["--open"])
         records = [
             (number, 1_000 + number, b"key", value, [("h", b"1")])
             for number, value in enumerate(values)
         ]
-        return [Tried(*one) for one in _engine.try_transform(command, json.dumps(told), records)]
+        return [
+            Outcome(*fields) for fields in _engine.try_transform(command, json.dumps(spec), records)
+        ]
 
     return run

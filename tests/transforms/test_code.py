@@ -1,4 +1,4 @@
-"""What becomes of code that was damaged on its way."""
+"""Unpacking of corrupt code archives."""
 
 from __future__ import annotations
 
@@ -9,19 +9,19 @@ from headrace.errors import InvalidArgumentError
 from headrace.transforms.code import unpack
 
 
-def test_a_damaged_zip_is_refused_or_whole(tmp_path):
+def test_corrupt_zip_is_never_partially_unpacked(tmp_path):
     packed = io.BytesIO()
     with zipfile.ZipFile(packed, "w", zipfile.ZIP_DEFLATED) as archive:
         archive.writestr("transform.py", "def transform(record):\n    return record\n" * 20)
-    sound = packed.getvalue()
-    refusals = set()
-    for at in range(2, len(sound)):
-        damaged = bytearray(sound)
-        damaged[at] ^= 0xFF
-        folder = tmp_path / str(at)
+    intact = packed.getvalue()
+    errors = set()
+    for position in range(2, len(intact)):
+        damaged = bytearray(intact)
+        damaged[position] ^= 0xFF
+        directory = tmp_path / str(position)
         try:
-            unpack(bytes(damaged), folder)
+            unpack(bytes(damaged), directory)
         except InvalidArgumentError as error:
-            refusals.add(str(error))
-            assert not folder.exists()
-    assert any("while decompressing" in why for why in refusals), refusals
+            errors.add(str(error))
+            assert not directory.exists()
+    assert any("while decompressing" in message for message in errors), errors

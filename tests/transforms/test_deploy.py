@@ -1,4 +1,4 @@
-"""A transform's life in a cluster, from its deploy to its end."""
+"""The lifecycle of a transform in a cluster."""
 
 from __future__ import annotations
 
@@ -17,8 +17,8 @@ import os
 def transform(record):
     print("sees", record.text())
     if record.text() == "poison":
-        raise ValueError("I do not like it")
-    if record.text() == "death":
+        raise ValueError("bad record")
+    if record.text() == "crash":
         os.abort()
     return record
 """
@@ -45,56 +45,61 @@ def results(bootstrap, topic, partition=0):
     return read_committed(bootstrap, topic)[partition]
 
 
-def test_a_life(transform, make_topic, write, bootstrap):
+def test_deploy_pause_resume_delete(transform, make_topic, write, bootstrap):
     source, target = make_topic(partitions=3), make_topic(partitions=3)
     write(source, "before", partition=2)
-    said = transform.deploy("life", UPPER, "-i", source, "-o", target)
-    assert "life: revision 1 runs on 3 partitions" in said
+    stdout = transform.deploy("life", UPPER, "-i", source, "-o", target)
+    assert "life: revision 1 runs on 3 partitions" in stdout
     assert "is deployed" in transform("deploy", "life.py", "-i", source, "-o", target, status=3)
     write(source, "a", "b", partition=2)
     write(source, "c", partition=0)
-    eventually(lambda: results(bootstrap, target, 2) == [b"A", b"B"], "results come")
-    eventually(lambda: results(bootstrap, target, 0) == [b"C"], "in the same partition")
+    eventually(lambda: results(bootstrap, target, 2) == [b"A", b"B"], "the output is written")
+    eventually(lambda: results(bootstrap, target, 0) == [b"C"], "the partition is preserved")
 
     transform("pause", "life")
     write(source, "d", partition=2)
-    assert {one["state"] for one in transform.partitions("life")} == {"paused"}
+    assert {partition["state"] for partition in transform.partitions("life")} == {"paused"}
     transform("resume", "life")
-    eventually(lambda: results(bootstrap, target, 2) == [b"A", b"B", b"D"], "it goes on")
+    eventually(lambda: results(bootstrap, target, 2) == [b"A", b"B", b"D"], "processing resumes")
 
     transform("delete", "life", "--yes")
-    assert "there is no transform 'life'" in transform("list", "life", status=3)
+    assert "transform 'life' not found" in transform("list", "life", status=3)
     write(source, "e", partition=2)
     transform.deploy("life", UPPER, "-i", source, "-o", target, "--from-offset", "+0")
-    everything = [b"A", b"B", b"D", b"BEFORE", b"A", b"B", b"D", b"E"]
-    eventually(lambda: results(bootstrap, target, 2) == everything, "a new one begins anew")
+    expected = [b"A", b"B", b"D", b"BEFORE", b"A", b"B", b"D", b"E"]
+    eventually(lambda: results(bootstrap, target, 2) == expected, "the input is reprocessed")
     transform("delete", "life", "--yes")
 
 
-@pytest.mark.parametrize("poison", ["poison", "death"])
+@pytest.mark.parametrize("poison", ["poison", "crash"])
 def test_a_bad_record_stops_its_partition_only(transform, make_topic, write, bootstrap, poison):
     name = f"picky-{poison}"
     source, target = make_topic(partitions=2), make_topic(partitions=2)
     transform.deploy(name, POISON, "-i", source, "-o", target)
     write(source, "a", poison, "b", partition=0)
     write(source, "c", "d", partition=1)
-    eventually(lambda: results(bootstrap, target, 1) == [b"c", b"d"], "the other one goes on")
+    eventually(lambda: results(bootstrap, target, 1) == [b"c", b"d"], "partition 1 continues")
 
     def stopped():
-        return next((one for one in transform.partitions(name) if one["state"] == "stopped"), None)
+        return next(
+            (
+                partition
+                for partition in transform.partitions(name)
+                if partition["state"] == "stopped"
+            ),
+            None,
+        )
 
-    found = eventually(stopped, "it stops")
-    assert (found["partition"], found["offset"], found["lag"]) == (0, 1, 2)
-    why = (
-        "ValueError: I do not like it" if poison == "poison" else "its worker was ended by signal 6"
-    )
-    assert why in found["error"]
+    status = eventually(stopped, "partition 0 stops")
+    assert (status["partition"], status["offset"], status["lag"]) == (0, 1, 2)
+    message = "ValueError: bad record" if poison == "poison" else "its worker was ended by signal 6"
+    assert message in status["error"]
     assert results(bootstrap, target, 0) == [b"a"]
-    # trying again changes nothing
+    # A retry fails on the same record.
     transform("resume", name)
-    eventually(stopped, "it stops again")
+    eventually(stopped, "partition 0 stops again")
     assert "passed over: partition 0 at 1" in transform("resume", name, "--skip")
-    eventually(lambda: results(bootstrap, target, 0) == [b"a", b"b"], "it goes on behind it")
+    eventually(lambda: results(bootstrap, target, 0) == [b"a", b"b"], "the record is skipped")
     log = eventually(lambda: transform("logs", name), "the log is written")
     eventually(lambda: "sees b" in transform("logs", name), "the log is complete")
     assert f"0:1  sees {poison}" in log
@@ -102,16 +107,16 @@ def test_a_bad_record_stops_its_partition_only(transform, make_topic, write, boo
 
 
 def test_dead_letters(transform, make_topic, write, bootstrap):
-    source, target, dead = make_topic(), make_topic(), make_topic()
+    source, target, dead_letters = make_topic(), make_topic(), make_topic()
     (transform.folder / "transform.yaml").write_text(
         f"Name: letters\r\ninput_topic: {source}\r\noutput-topics: {target}\r\n"
-        f"on-error: dead-letter\r\ndead-letter-topic: {dead}\r\n"
+        f"on-error: dead-letter\r\ndead-letter-topic: {dead_letters}\r\n"
     )
     (transform.folder / "transform.py").write_text(POISON)
     transform("deploy")
-    write(source, "a", "poison", "death", "b")
-    eventually(lambda: results(bootstrap, target) == [b"a", b"b"], "others pass")
-    assert results(bootstrap, dead) == [b"poison", b"death"]
+    write(source, "a", "poison", "crash", "b")
+    eventually(lambda: results(bootstrap, target) == [b"a", b"b"], "valid records are processed")
+    assert results(bootstrap, dead_letters) == [b"poison", b"crash"]
     transform("delete", "letters", "--yes")
 
 
@@ -136,78 +141,78 @@ def test_an_upgrade_loses_and_repeats_nothing(transform, make_topic, bootstrap):
     (transform.folder / "transform.yaml").write_text(
         f"input-topic: {source}\noutput-topics: {target}"
     )
-    refused = transform("upgrade", "renewed.py", status=3)
-    assert "No module named 'nothing_of_the_kind'" in refused
+    stderr = transform("upgrade", "renewed.py", status=3)
+    assert "No module named 'nothing_of_the_kind'" in stderr
     send(500)
-    said = transform.deploy("renewed", code.format(2), verb="upgrade")
-    assert "revision 2" in said
+    stdout = transform.deploy("renewed", code.format(2), verb="upgrade")
+    assert "revision 2" in stdout
     send(500)
     transform("upgrade", "--name", "renewed", "--to", "1")
     send(500)
 
-    def all_there():
-        found = read_committed(bootstrap, target)
-        return found if all(len(values) == sent for values in found.values()) else None
+    def complete_output():
+        output = read_committed(bootstrap, target)
+        return output if all(len(values) == sent for values in output.values()) else None
 
-    for values in eventually(all_there, "every record has its result").values():
+    for values in eventually(complete_output, "every record has its result").values():
         pairs = [value.decode().split(":") for value in values]
         assert [int(number) for number, _ in pairs] == list(range(sent))
         revisions = "".join(revision for _, revision in pairs)
-        assert revisions.strip("1").strip("2") == "", "revisions take turns"
+        assert revisions.strip("1").strip("2") == "", "revisions do not interleave"
         assert "2" in revisions
         assert revisions.endswith("1")
     transform("delete", "renewed", "--yes")
 
 
-def test_what_cannot_run_is_refused_with_its_reason(transform, make_topic):
+def test_invalid_deployment_is_rejected_with_a_reason(transform, make_topic):
     a, b = make_topic(), make_topic()
     (transform.folder / "code.py").write_text(UPPER)
-    for options, why in [
+    for options, message in [
         (
             ["-i", a, "-o", "nowhere"],
-            "there is no topic nowhere; to make it: headrace topic create",
+            "topic nowhere not found; create it with: headrace topic create",
         ),
-        (["-i", a, "-o", a], f"its results would come back to it: {a} → {a}"),
-        (["-i", a, "-o", b, "--from-offset", "last"], "write +N or -N"),
+        (["-i", a, "-o", a], f"would create a cycle: {a} → {a}"),
+        (["-i", a, "-o", b, "--from-offset", "last"], "expected +N"),
         (["-i", a, "-o", b, "--name", "a b"], "name: String should match pattern"),
     ]:
-        assert why in transform("deploy", "code.py", *options, status=3)
+        assert message in transform("deploy", "code.py", *options, status=3)
     transform.deploy("one-way", UPPER, "-i", a, "-o", b)
     assert f"{b} → {a} → {b}" in transform("deploy", "code.py", "-i", b, "-o", a, status=3)
     transform("delete", "one-way", "--yes")
-    assert "there is no transform 'gone'" in transform("resume", "gone", status=3)
+    assert "transform 'gone' not found" in transform("resume", "gone", status=3)
 
 
-def test_redpandas_tools_find_their_routes(dev_cluster, make_topic, write, bootstrap):
+def test_redpanda_admin_routes(dev_cluster, make_topic, write, bootstrap):
     source, target = make_topic(), make_topic()
     base = f"http://{dev_cluster.info['nodes'][1]['admin']}/v1/transform"
 
-    def ask(method, path="", body=b""):
-        answer = httpx.request(method, f"{base}{path}", content=body, timeout=60)
-        assert answer.is_success, answer.text
-        return answer.json() if answer.content else None
+    def request(method, path="", body=b""):
+        response = httpx.request(method, f"{base}{path}", content=body, timeout=60)
+        assert response.is_success, response.text
+        return response.json() if response.content else None
 
-    about = {
+    definition = {
         "name": "as-rpk",
         "input_topic": source,
         "output_topics": [target],
         "environment": [{"key": "A", "value": "ü"}],
     }
     code = (GUESTS / "identity.wasm").read_bytes()
-    ask("POST", "/deploy", json.dumps(about, ensure_ascii=False).encode() + code)
+    request("POST", "/deploy", json.dumps(definition, ensure_ascii=False).encode() + code)
 
     def status():
-        (found,) = [one for one in ask("GET") if one["name"] == "as-rpk"]
-        assert found["environment"] == about["environment"]
-        return {one["status"] for one in found["status"]}
+        (deployed,) = [entry for entry in request("GET") if entry["name"] == "as-rpk"]
+        assert deployed["environment"] == definition["environment"]
+        return {entry["status"] for entry in deployed["status"]}
 
-    eventually(lambda: status() == {"running"}, "it runs")
+    eventually(lambda: status() == {"running"}, "the transform runs")
     write(source, "same")
     eventually(lambda: results(bootstrap, target) == [b"same"], "the module runs")
-    ask("PUT", "/as-rpk/meta", b'{"is_paused": true}')
-    eventually(lambda: status() == {"inactive"}, "it is paused")
-    ask("DELETE", "/as-rpk")
-    assert not [one for one in ask("GET") if one["name"] == "as-rpk"]
+    request("PUT", "/as-rpk/meta", b'{"is_paused": true}')
+    eventually(lambda: status() == {"inactive"}, "the transform is paused")
+    request("DELETE", "/as-rpk")
+    assert not [entry for entry in request("GET") if entry["name"] == "as-rpk"]
 
 
 def test_modules_look_up_schemas(transform, dev_cluster, make_topic, write, bootstrap):
@@ -218,18 +223,18 @@ def test_modules_look_up_schemas(transform, dev_cluster, make_topic, write, boot
         url = f"{registry}/subjects/{source}/versions"
         httpx.post(url, json=body).raise_for_status()
         httpx.put(f"{registry}/config/{source}", json={"compatibility": "NONE"}).raise_for_status()
-    more = ("-i", source, "-o", target)
-    transform.deploy("curious", GUESTS / "schemas.wasm", *more)
+    options = ("-i", source, "-o", target)
+    transform.deploy("curious", GUESTS / "schemas.wasm", *options)
     write(source, source, "no such subject")
-    (found,) = eventually(lambda: results(bootstrap, target), "the schema is found")
-    assert found.startswith(b"SchemaVersion(2) Avro ")
-    assert json.loads(found.split(b"Avro ")[1])["name"] == "R"
+    (value,) = eventually(lambda: results(bootstrap, target), "the schema is found")
+    assert value.startswith(b"SchemaVersion(2) Avro ")
+    assert json.loads(value.split(b"Avro ")[1])["name"] == "R"
 
     def stopped():
         (partition,) = transform.partitions("curious")
         return partition["state"] == "stopped" and partition
 
-    assert eventually(stopped, "the other one fails")["offset"] == 1
+    assert eventually(stopped, "the second lookup fails")["offset"] == 1
     transform("delete", "curious", "--yes")
 
 
@@ -240,16 +245,16 @@ def post_module(cluster, module: str, **definition) -> httpx.Response:
 
 
 @pytest.mark.parametrize("module", ["workload", "workload_go"])
-def test_a_module_handles_turns_and_failures_inside_a_batch(
+def test_module_handles_output_limits_and_failures_inside_a_batch(
     dev_cluster, transform, make_topic, bootstrap, module
 ):
-    source, target, dead = make_topic(), make_topic(), make_topic()
+    source, target, dead_letters = make_topic(), make_topic(), make_topic()
     good = [b"%03d" % number * 1_000 for number in range(100)]
     producer = Producer({"bootstrap.servers": bootstrap, "linger.ms": 1_000})
     for value in [b"skipped", b"bad", *good[:50], b"panic", b"bad", *good[50:], b"panic"]:
         producer.produce(source, value)
     assert producer.flush(60) == 0
-    # The results exceed the 8 MiB of one turn.
+    # The output exceeds the limit of 8 MiB per iteration.
     copies = 32
     response = post_module(
         dev_cluster,
@@ -258,12 +263,14 @@ def test_a_module_handles_turns_and_failures_inside_a_batch(
         input_topic=source,
         output_topics=[target],
         on_error="dead-letter",
-        dead_letter_topic=dead,
+        dead_letter_topic=dead_letters,
         from_offset="+1",
         environment=[{"key": "COPIES", "value": str(copies)}],
     )
     assert response.status_code == 200, response.text
-    eventually(lambda: results(bootstrap, dead) == [b"bad", b"panic"] * 2, "four records fail")
+    eventually(
+        lambda: results(bootstrap, dead_letters) == [b"bad", b"panic"] * 2, "four records fail"
+    )
     expected = [value for value in good for _ in range(copies)]
     eventually(lambda: results(bootstrap, target) == expected, "all other records are transformed")
     transform("delete", module, "--yes")

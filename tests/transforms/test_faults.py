@@ -1,4 +1,4 @@
-"""While nodes and workers die: committed results are the function of the input, once each."""
+"""Committed output is exactly-once while nodes and workers are killed."""
 
 from __future__ import annotations
 
@@ -18,8 +18,8 @@ if TYPE_CHECKING:
     from devcluster import DevCluster
 
 PARTITIONS = 4
-SECONDS_BETWEEN_DEATHS = 0.7
-# Drops a third, writes a third twice.
+KILL_INTERVAL_S = 0.7
+# Drops a third of the records and duplicates another third.
 FUNCTION = """
 def transform(record):
     kind = sum(record.value) % 3
@@ -28,12 +28,12 @@ def transform(record):
 """
 
 
-def by_function(values):
+def expected_output(values):
     return [b"%d %s" % (copy, value) for value in values for copy in range(sum(value) % 3)]
 
 
 def kill_workers(cluster: DevCluster) -> None:
-    """Ends the children of the cluster's nodes: they have no others."""
+    """Kill the nodes' child processes, all of which are workers."""
     for node in cluster.info["nodes"]:
         try:
             children = Path(f"/proc/{node['pid']}/task").glob("*/children")
@@ -41,20 +41,20 @@ def kill_workers(cluster: DevCluster) -> None:
             for pid in pids:
                 os.kill(pid, signal.SIGKILL)
         except OSError:
-            # the node has died as well
+            # The node was killed too.
             continue
 
 
-def torture(cluster: DevCluster, folder: Path, records: int) -> None:
+def run_with_crashes(cluster: DevCluster, directory: Path, records: int) -> None:
     for topic in ("input", "by-function", "by-module"):
         make_topic(cluster.bootstrap, topic, PARTITIONS)
-    transform = Commands(cluster, folder)
+    transform = Commands(cluster, directory)
     transform.deploy("function", FUNCTION, "-i", "input", "-o", "by-function")
     transform.deploy("module", GUESTS / "identity.wasm", "-i", "input", "-o", "by-module")
-    over = threading.Event()
+    finished = threading.Event()
 
     def kill() -> None:
-        while not over.wait(SECONDS_BETWEEN_DEATHS):
+        while not finished.wait(KILL_INTERVAL_S):
             kill_workers(cluster)
 
     killer = threading.Thread(target=kill)
@@ -63,32 +63,32 @@ def torture(cluster: DevCluster, folder: Path, records: int) -> None:
         with SteadyLoad(cluster.bootstrap, "input") as load, cluster.deaths():
             load.wait_for(records)
     finally:
-        over.set()
+        finished.set()
         killer.join()
     load.check()
 
-    given = read_committed(cluster.bootstrap, "input")
-    assert sum(map(len, given.values())) >= records
-    for topic, function in (("by-function", by_function), ("by-module", list)):
-        expected = {number: function(values) for number, values in given.items()}
+    inputs = read_committed(cluster.bootstrap, "input")
+    assert sum(map(len, inputs.values())) >= records
+    for topic, function in (("by-function", expected_output), ("by-module", list)):
+        expected = {number: function(values) for number, values in inputs.items()}
 
         def is_complete(topic=topic, expected=expected):
-            found = read_committed(cluster.bootstrap, topic)
-            if all(len(found[number]) >= len(values) for number, values in expected.items()):
-                return found
+            outputs = read_committed(cluster.bootstrap, topic)
+            if all(len(outputs[number]) >= len(values) for number, values in expected.items()):
+                return outputs
             return None
 
-        found = eventually(is_complete, f"{topic} has all results", 90)
+        outputs = eventually(is_complete, f"{topic} has all results", 90)
         for number, values in expected.items():
-            assert found[number] == values, f"{topic}/{number}"
+            assert outputs[number] == values, f"{topic}/{number}"
     assert not cluster.unexpected_log_lines()
 
 
-def test_everything_dies(start_cluster, tmp_path):
-    torture(start_cluster(3), tmp_path, 6_000)
+def test_exactly_once_under_crashes(start_cluster, tmp_path):
+    run_with_crashes(start_cluster(3), tmp_path, 6_000)
 
 
 @pytest.mark.long
 @pytest.mark.timeout(1_200)
-def test_everything_dies_for_long(start_cluster, tmp_path):
-    torture(start_cluster(3), tmp_path, 150_000)
+def test_exactly_once_under_crashes_soak(start_cluster, tmp_path):
+    run_with_crashes(start_cluster(3), tmp_path, 150_000)

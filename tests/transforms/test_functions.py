@@ -1,10 +1,10 @@
-"""What a function gets, and what it may return."""
+"""Inputs, return values and errors of Python transforms."""
 
 from __future__ import annotations
 
 import pytest
 
-EACH = """
+EVAL = """
 def transform(record):
     return eval(record.text(), {"record": record, "several": several})
 
@@ -15,55 +15,58 @@ def several(record):
 """
 
 
-def test_results(run):
-    tried = run(
-        EACH,
+def test_return_values(run):
+    outcomes = run(
+        EVAL,
         b"None",
         b"record",
         b"several(record)",
         b"record.replace(json={'a': [1.5, None, 'gr\\xfc\\xdfe']}).to('other')",
         b"[]",
     )
-    assert [len(one.results) for one in tried] == [0, 1, 2, 1, 0]
-    assert tried[1].results == [("out", b"key", b"record", [("h", b"1")], 1_001)]
-    assert tried[2].results[1] == ("out", None, b"2", [("a", b"b"), ("a", None)], 5)
-    assert tried[2].log == [(False, "two of them")]
-    assert tried[3].results[0][:3:2] == ("other", '{"a":[1.5,null,"grüße"]}'.encode())
-    assert not any(one.error for one in tried)
+    assert [len(outcome.results) for outcome in outcomes] == [0, 1, 2, 1, 0]
+    assert outcomes[1].results == [("out", b"key", b"record", [("h", b"1")], 1_001)]
+    assert outcomes[2].results[1] == ("out", None, b"2", [("a", b"b"), ("a", None)], 5)
+    assert outcomes[2].log == [(False, "two of them")]
+    assert outcomes[3].results[0][:3:2] == ("other", '{"a":[1.5,null,"grüße"]}'.encode())
+    assert not any(outcome.error for outcome in outcomes)
 
 
 @pytest.mark.parametrize(
-    ("value", "why"),
+    ("value", "message"),
     [
-        (b"1", "returned int: return a Record, several, or None"),
+        (b"1", "returned int: return a Record, an iterable of Records, or None"),
         (b"'text'", "returned str: return"),
         (b"[record, {}]", "returned dict: return"),
-        (b"record.to('elsewhere')", "'elsewhere' is none of its output topics (out, other)"),
+        (
+            b"record.to('elsewhere')",
+            "'elsewhere' is not an output topic of this transform (out, other)",
+        ),
         (b"record.json()", "JSONDecodeError: Expecting value"),
         (b"record.replace(json=float('nan'))", "not JSON compliant"),
-        (b"record.replace(value=1)", "a value is bytes, text or None, not int"),
+        (b"record.replace(value=1)", "a value must be bytes, str or None, not int"),
         (b"record.replace(value='x' * 2_000_000)", "takes 2000"),
         (b"__import__('sys').exit(3)", "SystemExit: 3 (transform.py, line 3)"),
         (b"'x' * (1 << 28)", "MemoryError"),
         (b"[record.replace(value=bytes(10_000_000)) for _ in range(100)]", "MemoryError"),
     ],
 )
-def test_failures_say_what_is_wrong(run, value, why):
-    failed, next_one = run(EACH, value, b"record")
-    assert why in failed.error
-    assert not failed.results, "nothing of a record that fails is written"
-    assert next_one.values == [b"record"]
+def test_failure_is_reported_with_a_reason(run, value, message):
+    failed, following = run(EVAL, value, b"record")
+    assert message in failed.error
+    assert not failed.results, "a failed record produces no output"
+    assert following.values == [b"record"]
 
 
-def test_a_loop_without_an_end_is_ended(run):
+def test_infinite_loop_is_stopped(run):
     code = "def transform(record):\n    while record.offset == 1: pass\n    return record"
-    # without the lock it need not wait until others leave it a processor
-    before, endless, after = run(code, b"a", b"b", b"c", locked=False)
+    # Unsandboxed, so that the worker does not have to wait for an idle CPU.
+    before, endless, after = run(code, b"a", b"b", b"c", sandboxed=False)
     assert endless.error == "it took more than 3 s of a processor"
     assert before.values + after.values == [b"a", b"c"]
 
 
-def test_code_prepares_itself_once_with_its_variables(run):
+def test_setup_runs_once_with_the_environment(run):
     code = """
 import logging, os
 def setup(env):
@@ -71,19 +74,19 @@ def setup(env):
     greeting = env["GREETING"]
     logging.info("prepared")
 def transform(record):
-    import decimal, zoneinfo  # late imports work behind the lock
+    import decimal, zoneinfo  # late imports work in the sandbox
     zone = zoneinfo.ZoneInfo("Europe/Berlin")
     logging.warning("%s %s", os.environ, zone)
     return record.replace(value=greeting)
 """
-    tried = run(code, b"", b"", environment={"GREETING": "grüß dich"})
-    assert [one.values for one in tried] == [["grüß dich".encode()]] * 2
-    assert tried[0].log[0] == (False, "prepared")
-    assert tried[1].log == [(True, "environ({'GREETING': 'grüß dich'}) Europe/Berlin")]
+    outcomes = run(code, b"", b"", environment={"GREETING": "grüß dich"})
+    assert [outcome.values for outcome in outcomes] == [["grüß dich".encode()]] * 2
+    assert outcomes[0].log[0] == (False, "prepared")
+    assert outcomes[1].log == [(True, "environ({'GREETING': 'grüß dich'}) Europe/Berlin")]
 
 
 @pytest.mark.parametrize(
-    ("code", "why"),
+    ("code", "message"),
     [
         (
             "def transform(record)\n    return record",
@@ -98,10 +101,10 @@ def transform(record):
         ("def setup(env): env['A']\ndef transform(r): ...", "KeyError: 'A' (transform.py, line 1)"),
     ],
 )
-def test_code_that_cannot_be_run_says_why(run, code, why):
-    with pytest.raises(ValueError, match=r".") as refused:
+def test_load_failure_is_reported_with_a_reason(run, code, message):
+    with pytest.raises(ValueError, match=r".") as raised:
         run(code, b"")
-    assert why in str(refused.value)
+    assert message in str(raised.value)
 
 
 def test_a_function_gets_its_memory_limit(run):

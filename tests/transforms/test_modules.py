@@ -1,4 +1,4 @@
-"""Modules that exist: the examples of Redpanda's SDK for Rust, as its crate ships them."""
+"""WebAssembly transforms, including the unmodified examples of Redpanda's Rust SDK."""
 
 from __future__ import annotations
 
@@ -6,27 +6,27 @@ import pytest
 from guests import GUESTS
 
 SAMPLES = [b'{"a": 1}', b"no json", None, b"a,b\nx,1\ny,2\n", b"", "grüße".encode()]
-SAME = [[value] for value in SAMPLES]
+UNCHANGED = [[value] for value in SAMPLES]
 
 
 @pytest.mark.parametrize(
     ("module", "expected"),
     [
-        ("identity", SAME),
-        ("identity_logging", SAME),
+        ("identity", UNCHANGED),
+        ("identity_logging", UNCHANGED),
         ("tee", [[value, value] for value in SAMPLES]),
         ("validation_filter", [[SAMPLES[0]], [], [], [], [], []]),
         ("transcoder", [[], [], [], [b'{"a":"x","b":1}', b'{"a":"y","b":2}'], [], []]),
     ],
 )
 def test_examples_run_unchanged(run, module, expected):
-    tried = run(GUESTS / f"{module}.wasm", *SAMPLES)
-    assert not any(one.error for one in tried)
-    assert [one.values for one in tried] == expected
-    for one in tried:
-        assert {result[1] for result in one.results} <= {b"key"}
+    outcomes = run(GUESTS / f"{module}.wasm", *SAMPLES)
+    assert not any(outcome.error for outcome in outcomes)
+    assert [outcome.values for outcome in outcomes] == expected
+    for outcome in outcomes:
+        assert {result[1] for result in outcome.results} <= {b"key"}
     if module == "identity_logging":
-        assert (True, 'key:{"a": 1}') in tried[0].log
+        assert (True, 'key:{"a": 1}') in outcomes[0].log
 
 
 @pytest.mark.parametrize("module", ["workload", "workload_go"])

@@ -1,4 +1,4 @@
-"""Tuners on a made-up machine: a folder in place of /proc and /sys."""
+"""Tuners on a fake host, with a temporary directory in place of /proc and /sys."""
 
 from __future__ import annotations
 
@@ -61,7 +61,7 @@ DEFAULTS = {
 
 
 class Machine:
-    """A fake root folder with one NVMe disk (259:0) and its partition (259:1)."""
+    """A fake root directory with one NVMe disk (259:0) and its partition (259:1)."""
 
     def __init__(self, root: Path) -> None:
         self.root = root
@@ -105,7 +105,7 @@ def machine(tmp_path: Path) -> Machine:
 
 @pytest.fixture
 def brackets(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Files like `a [b] c` answer a write as the kernel does: the brackets move."""
+    """Emulate the kernel for files such as `a [b] c`: a write moves the brackets."""
     original = base._write
 
     def write_setting(setting: Any) -> str:
@@ -113,8 +113,8 @@ def brackets(monkeypatch: pytest.MonkeyPatch) -> None:
         failure = original(setting)
         if "[" in before and not failure:
             words = before.replace("[", "").replace("]", "").split()
-            shown = (f"[{w}]" if w == setting.wanted else w for w in words)
-            setting.file.write_text(" ".join(shown) + "\n")
+            marked = (f"[{w}]" if w == setting.wanted else w for w in words)
+            setting.file.write_text(" ".join(marked) + "\n")
         return failure
 
     monkeypatch.setattr(base, "_write", write_setting)
@@ -138,8 +138,8 @@ def test_check_and_dry_run_change_nothing(machine: Machine) -> None:
     dry = run(tuners(), machine.host(), Action.DRY_RUN)
     assert dry.ok
     assert snapshot(machine.root) == before
-    wanted = {setting.file.name for tuner in tuners() for setting in tuner.plan(machine.host())}
-    assert wanted == {
+    planned = {setting.file.name for tuner in tuners() for setting in tuner.plan(machine.host())}
+    assert planned == {
         "nr_open",
         "sched_autogroup_enabled",
         "swappiness",
@@ -177,7 +177,7 @@ def test_apply_tunes_all_and_a_second_run_changes_nothing(machine: Machine) -> N
     assert run(tuners(), machine.host(), Action.CHECK).ok
 
 
-def test_larger_values_and_other_good_choices_stay(machine: Machine) -> None:
+def test_acceptable_values_are_kept(machine: Machine) -> None:
     machine.put("proc/sys/net/core/somaxconn", "65535")
     machine.put("proc/sys/vm/swappiness", "0")
     machine.put("sys/kernel/mm/transparent_hugepage/enabled", "always madvise [never]")
@@ -191,7 +191,7 @@ def test_larger_values_and_other_good_choices_stay(machine: Machine) -> None:
     assert "[never]" in machine.get("sys/kernel/mm/transparent_hugepage/enabled")
 
 
-def test_all_cores_handle_packets_of_a_card_with_one_queue(machine: Machine) -> None:
+def test_rps_is_enabled_for_a_single_queue_card(machine: Machine) -> None:
     run([by_name()["packet_steering"]], machine.host(), Action.APPLY)
     queue = "sys/class/net/eth0/queues/rx-0"
     assert (machine.get(f"{queue}/rps_cpus"), machine.get(f"{queue}/rps_flow_cnt")) == (
@@ -199,40 +199,40 @@ def test_all_cores_handle_packets_of_a_card_with_one_queue(machine: Machine) -> 
         "32768",
     )
     assert machine.get("proc/sys/net/core/rps_sock_flow_entries") == "32768"
-    # A bond's members do the work, and one queue to send through is nobody's choice.
+    # The bond itself is not tuned, and a single transmit queue needs no XPS.
     assert machine.get("sys/class/net/bond0/queues/rx-0/rps_cpus") == "0"
     assert machine.get("sys/class/net/eth0/queues/tx-0/xps_cpus") == "0"
     machine.put("sys/class/net/eth0/queues/rx-1/rps_cpus", "0")
     assert by_name()["packet_steering"].plan(machine.host()) == []
 
 
-def test_each_interrupt_gets_a_core_unless_somebody_sees_to_it(machine: Machine) -> None:
+def test_interrupts_are_distributed_unless_irqbalance_runs(machine: Machine) -> None:
     affinity = by_name()["interrupt_affinity"]
-    numbers = ("proc/irq/30/smp_affinity_list", "proc/irq/31/smp_affinity_list")
+    files = ("proc/irq/30/smp_affinity_list", "proc/irq/31/smp_affinity_list")
     machine.put("proc/78/comm", "irqbalance")
     assert affinity.check(machine.host()).state is State.UNSUPPORTED
     (machine.root / "proc/78/comm").unlink()
     run([affinity], machine.host(), Action.APPLY)
-    assert [machine.get(file) for file in numbers] == ["0", "1"]
-    for file, core in zip(numbers, "10", strict=True):
+    assert [machine.get(file) for file in files] == ["0", "1"]
+    for file, core in zip(files, "10", strict=True):
         machine.put(file, core)
-    assert affinity.plan(machine.host()) == [], "any order serves"
+    assert affinity.plan(machine.host()) == [], "any distribution is accepted"
 
 
-def test_only_deep_sleep_is_turned_off(machine: Machine) -> None:
+def test_only_deep_idle_states_are_disabled(machine: Machine) -> None:
     run([by_name()["idle_states"]], machine.host(), Action.APPLY)
     states = "sys/devices/system/cpu/cpu0/cpuidle"
-    assert [machine.get(f"{states}/state{at}/disable") for at in (1, 3)] == ["0", "1"]
+    assert [machine.get(f"{states}/state{index}/disable") for index in (1, 3)] == ["0", "1"]
 
 
-def test_a_clock_that_nobody_keeps_is_told(machine: Machine) -> None:
+def test_missing_time_sync_is_reported(machine: Machine) -> None:
     (machine.root / "proc/77/comm").unlink()
     finding = by_name()["time_sync"].check(machine.host())
-    assert finding.is_tuned, "nothing that a tuner could change"
+    assert finding.is_tuned, "the check is only advisory"
     assert "install chrony" in finding.items[0].reason
 
 
-def test_undo_puts_back_what_was_there_first(machine: Machine) -> None:
+def test_undo_restores_the_original_values(machine: Machine) -> None:
     before = {name: machine.get(name) for name in DEFAULTS if name.startswith("proc/")}
     run(tuners(), machine.host(), Action.APPLY)
     machine.put("proc/sys/vm/swappiness", "100")
@@ -243,16 +243,14 @@ def test_undo_puts_back_what_was_there_first(machine: Machine) -> None:
     assert undo(machine.host()) == {}
 
 
-def test_a_script_says_what_would_be_written(machine: Machine) -> None:
+def test_script_lists_the_planned_writes(machine: Machine) -> None:
     text = script([by_name()["swappiness"], by_name()["cpu_governor"]], machine.host())
     assert "printf %s 1 >/proc/sys/vm/swappiness" in text
     assert "performance >/sys/devices/system/cpu/cpu0/cpufreq/scaling_governor" in text
     assert machine.get("proc/sys/vm/swappiness") == "60"
 
 
-def test_a_write_that_does_not_take_is_a_failure(
-    machine: Machine, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_ineffective_write_is_a_failure(machine: Machine, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(base, "_write", lambda _: "")
     report = run([by_name()["swappiness"]], machine.host(), Action.APPLY)
     assert not report.ok
@@ -266,20 +264,20 @@ def test_a_write_that_does_not_take_is_a_failure(
     [
         (PermissionError(13, "Permission denied"), State.FAILED, "run it as root"),
         (OSError(22, "Invalid argument"), State.FAILED, "Invalid argument"),
-        (OSError(5, "Input/output error"), State.UNSUPPORTED, "driver keeps this to itself"),
+        (OSError(5, "Input/output error"), State.UNSUPPORTED, "managed by the device driver"),
     ],
 )
-def test_a_refused_write_is_reported_with_the_reason(
+def test_rejected_write_is_reported_with_the_reason(
     machine: Machine, monkeypatch: pytest.MonkeyPatch, error: OSError, state: State, reason: str
 ) -> None:
     original = Path.open
 
-    def refuse(file: Path, mode: str = "r", *rest: Any, **named: Any) -> Any:
+    def failing_open(file: Path, mode: str = "r", *rest: Any, **options: Any) -> Any:
         if "w" in mode:
             raise error
-        return original(file, mode, *rest, **named)
+        return original(file, mode, *rest, **options)
 
-    monkeypatch.setattr(Path, "open", refuse)
+    monkeypatch.setattr(Path, "open", failing_open)
     report = run([by_name()["swappiness"]], machine.host(), Action.APPLY)
     assert report.ok == (state is State.UNSUPPORTED)
     [item] = report.findings[0].items
@@ -287,15 +285,15 @@ def test_a_refused_write_is_reported_with_the_reason(
     assert reason in item.reason
 
 
-def test_a_missing_file_is_unsupported_never_done(machine: Machine) -> None:
+def test_missing_file_is_unsupported(machine: Machine) -> None:
     (machine.root / "proc/sys/net/core/netdev_max_backlog").unlink()
     (machine.root / "sys/kernel/mm/transparent_hugepage/enabled").unlink()
     report = run(
         [by_name()["network"], by_name()["transparent_hugepages"]], machine.host(), Action.APPLY
     )
-    found = items(report.findings[0])["/proc/sys/net/core/netdev_max_backlog"]
-    assert (found.state, found.current, found.changed) == (State.UNSUPPORTED, None, False)
-    assert "does not exist" in found.reason
+    item = items(report.findings[0])["/proc/sys/net/core/netdev_max_backlog"]
+    assert (item.state, item.current, item.changed) == (State.UNSUPPORTED, None, False)
+    assert "does not exist" in item.reason
     assert report.findings[1].state is State.UNSUPPORTED
     assert report.ok
 
@@ -309,7 +307,7 @@ def test_a_missing_file_is_unsupported_never_done(machine: Machine) -> None:
         ("proc/1/environ", "A=b\0container=lxc\0", "lxc"),
     ],
 )
-def test_in_a_container_the_hosts_settings_are_left_alone(
+def test_host_settings_are_not_changed_in_a_container(
     machine: Machine, marker: str, text: str, kind: str
 ) -> None:
     machine.put(marker, text)
@@ -343,22 +341,22 @@ def test_disks_below_lvm_and_raid_are_found_once(machine: Machine) -> None:
     for name, target in (("sda", slow), ("nvme0n1p1", machine.root / "sys/dev/block/259:1")):
         (top / "slaves").mkdir(exist_ok=True)
         (top / "slaves" / name).symlink_to(target)
-    found = data_disks(machine.host((253, 0)))
-    assert [disk.name for disk in found] == ["nvme0n1", "sda"]
-    wanted = {
+    disks = data_disks(machine.host((253, 0)))
+    assert [disk.name for disk in disks] == ["nvme0n1", "sda"]
+    schedulers = {
         s.file.parents[1].name: s.wanted
         for s in by_name()["disk_scheduler"].settings(machine.host((253, 0)))
     }
-    assert wanted == {"nvme0n1": "none", "sda": "mq-deadline"}
+    assert schedulers == {"nvme0n1": "none", "sda": "mq-deadline"}
 
 
 def test_without_a_disk_the_scheduler_is_unsupported(machine: Machine) -> None:
     report = run([by_name()["disk_scheduler"]], machine.host((0, 55)), Action.CHECK)
     assert report.findings[0].state is State.UNSUPPORTED
-    assert "no disk" in report.findings[0].items[0].reason
+    assert "no local disk" in report.findings[0].items[0].reason
 
 
-def test_mount_source_of_a_folder(machine: Machine) -> None:
+def test_mount_source_of_a_directory(machine: Machine) -> None:
     machine.put(
         "proc/self/mountinfo",
         "22 1 0:20 / / rw - overlay overlay rw\n"
@@ -378,9 +376,9 @@ def test_drop_ins_override_the_unit(machine: Machine) -> None:
     assert unit_nofile(machine.host()) == "800000"
     machine.put("etc/systemd/system/headrace.service.d/10.conf", "[Service]\nLimitNOFILE=1024:4096")
     assert unit_nofile(machine.host()) == "4096"
-    found = items(by_name()["file_limits"].check(machine.host()))["headrace.service LimitNOFILE"]
-    assert found.state is State.FAILED
-    assert "systemctl edit headrace.service" in found.reason
+    item = items(by_name()["file_limits"].check(machine.host()))["headrace.service LimitNOFILE"]
+    assert item.state is State.FAILED
+    assert "systemctl edit headrace.service" in item.reason
     machine.put("etc/systemd/system/headrace.service.d/20.conf", "[Service]\nLimitNOFILE=infinity")
     assert (
         items(by_name()["file_limits"].check(machine.host()))["headrace.service LimitNOFILE"].state
@@ -404,13 +402,13 @@ def test_a_running_tuned_with_the_same_settings_is_reported(machine: Machine) ->
     assert len(report.conflicts) == 2
     assert any("vm.swappiness" in text for text in report.conflicts)
     assert any("elevator" in text for text in report.conflicts)
-    # Its process gone, it no longer counts.
+    # There is no conflict once tuned has exited.
     (machine.root / "proc/77/comm").unlink()
     (machine.root / "proc/77").rmdir()
     assert run(tuners(), machine.host(), Action.CHECK).conflicts == ()
 
 
-def test_the_report_can_be_read_by_all(machine: Machine) -> None:
+def test_report_is_world_readable(machine: Machine) -> None:
     file = machine.root / "run/headrace-tuner/report.json"
     write(run(tuners(), machine.host(), Action.CHECK, "production"), file)
     data = json.loads(file.read_text())
@@ -422,17 +420,17 @@ def test_the_report_can_be_read_by_all(machine: Machine) -> None:
     assert [entry.name for entry in file.parent.iterdir()] == ["report.json"]
 
 
-def test_switches_choose_tuners_and_development_mode_rests_them() -> None:
-    every = Settings()
-    assert [t.name for t in enabled_tuners(every)] == [t.name for t in tuners()]
-    some = Settings.model_validate({"tuner": {"tune_network": False}})
-    assert "network" not in [t.name for t in enabled_tuners(some)]
+def test_switches_select_tuners_and_development_mode_disables_all() -> None:
+    defaults = Settings()
+    assert [t.name for t in enabled_tuners(defaults)] == [t.name for t in tuners()]
+    without_network = Settings.model_validate({"tuner": {"tune_network": False}})
+    assert "network" not in [t.name for t in enabled_tuners(without_network)]
     assert enabled_tuners(Settings.model_validate({"headrace": {"developer_mode": True}})) == []
     switches = {tuner.switch for tuner in tuners()}
-    assert switches == set(type(every.tuner).model_fields)
+    assert switches == set(type(defaults.tuner).model_fields)
 
 
-def test_each_tuner_explains_itself() -> None:
+def test_every_tuner_is_documented() -> None:
     for tuner in tuners():
         assert len(tuner.explain()) > 150
         assert tuner.summary

@@ -108,8 +108,8 @@ class _Record(Type):
                     # A nullable field may be omitted even if it has no default.
                     parts.append(field.write_default(self.defaults.get(name)))
             except ValueError as error:
-                why = error if name in value else "the field is missing and has no valid default"
-                raise ValueError(f"{name}: {why}") from None
+                reason = error if name in value else "the field is missing and has no valid default"
+                raise ValueError(f"{name}: {reason}") from None
         return b"".join(parts)
 
     def write_default(self, value: Any) -> bytes:

@@ -174,5 +174,5 @@ def utf8(text: str) -> bytes:
     try:
         return text.encode()
     except UnicodeEncodeError:
-        why = f"{excerpt(text)} contains an unpaired surrogate, which UTF-8 cannot represent"
-        raise ValueError(why) from None
+        message = f"{excerpt(text)} contains an unpaired surrogate, which UTF-8 cannot represent"
+        raise ValueError(message) from None

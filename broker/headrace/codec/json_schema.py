@@ -80,12 +80,14 @@ class Codec:
         registry = parsed.registry
         with contextlib.suppress(NoSuchResource, Unretrievable, TypeError, AttributeError):
             for reference in parsed.references:
-                registry = registry.get_or_retrieve(urljoin(parsed.home, reference.name)).registry
+                registry = registry.get_or_retrieve(
+                    urljoin(parsed.base_uri, reference.name)
+                ).registry
             registry = registry.crawl()
         # Added last, because a subschema or a reference may repeat the root's $id.
-        home = urldefrag(parsed.home).url
-        registry = registry.with_resource(home, parsed.registry[parsed.home])
-        self._validator = dialect({"$ref": home}, registry=registry)
+        base_uri = urldefrag(parsed.base_uri).url
+        registry = registry.with_resource(base_uri, parsed.registry[parsed.base_uri])
+        self._validator = dialect({"$ref": base_uri}, registry=registry)
 
     def encode(self, value: Any) -> bytes:
         """Validate and print a parsed JSON value. Raise ValueError."""

@@ -48,7 +48,7 @@ def framing(data: bytes, header: bytes | None) -> Framing | None:
 
 
 def framing_of_base64(data: str, headers: list[Any], name: str) -> Framing | None:
-    """Do the same for a record from the engine, whose data and header values are base64."""
+    """Return the framing of a record from the engine, whose data and headers are base64."""
     header = dict(headers).get(name) if headers else None
     return framing(b64decode(data[:8]), b64decode(header)) if header else _by_prefix(data[:8])
 

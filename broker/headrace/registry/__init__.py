@@ -1,1 +1,1 @@
-"""The schema registry: which schemas records are written with, at every node alike."""
+"""The Confluent-compatible schema registry."""

@@ -1,4 +1,4 @@
-"""Which earlier schemas a new one must get on with, and what it is told if it does not."""
+"""Checks a new schema against the earlier versions of its subject."""
 
 from __future__ import annotations
 
@@ -18,55 +18,59 @@ if TYPE_CHECKING:
 DEFAULT_LEVEL = "BACKWARD"
 LEVELS = {
     "NONE",
-    *(f"{way}{reach}" for way in ("BACKWARD", "FORWARD", "FULL") for reach in ("", "_TRANSITIVE")),
+    *(
+        f"{direction}{suffix}"
+        for direction in ("BACKWARD", "FORWARD", "FULL")
+        for suffix in ("", "_TRANSITIVE")
+    ),
 }
-# An old schema that a message shows.
-SHOWN_CHARS = 2_000
+# The maximum length of an earlier schema quoted in an error.
+EXCERPT_CHARS = 2_000
 
 
-def level_of(state: State, subject: str) -> str:
-    """The level that counts for a subject."""
+def effective_level(state: State, subject: str) -> str:
+    """Return the effective compatibility level of a subject."""
     return str(state.setting(subject, "compatibilityLevel") or DEFAULT_LEVEL)
 
 
-def to_compare(state: State, subject: str, metadata: dict[str, Any] | None) -> list[Version]:
-    """The versions that a new schema is held against, the latest first."""
+def versions_to_check(state: State, subject: str, metadata: dict[str, Any] | None) -> list[Version]:
+    """Return the versions that a new schema must be compatible with, newest first."""
     versions = state.versions(subject)
     group = state.setting(subject, "compatibilityGroup")
     if group:
-        # major versions live side by side in one subject
-        wanted = _property(metadata, group)
-        versions = [v for v in versions if _property(v.content.metadata, group) == wanted]
-    if not level_of(state, subject).endswith("_TRANSITIVE"):
+        # A compatibility group lets incompatible major versions share a subject.
+        group_value = _property(metadata, group)
+        versions = [v for v in versions if _property(v.content.metadata, group) == group_value]
+    if not effective_level(state, subject).endswith("_TRANSITIVE"):
         versions = versions[-1:]
     return versions[::-1]
 
 
 def _property(metadata: dict[str, Any] | None, name: str) -> str | None:
-    found: str | None = ((metadata or {}).get("properties") or {}).get(name)
-    return found
+    value: str | None = ((metadata or {}).get("properties") or {}).get(name)
+    return value
 
 
 async def problems(
     reader: Reader, state: State, subject: str, new: Source, versions: Sequence[Version]
 ) -> list[str]:
-    """What keeps a new schema from its place: nothing if it gets on with all versions."""
-    level = level_of(state, subject)
+    """Return the messages for the first incompatible version, or an empty list."""
+    level = effective_level(state, subject)
     if level == "NONE":
         return []
     lenient = state.setting(subject, "compatibilityPolicy") == "LENIENT"
     for version in versions:
         if version.content.type != new.type:
-            found = ["Incompatible because of different schema type"]
+            messages = ["Incompatible because of different schema type"]
         else:
-            found = await _differences(reader, state, new, version, level, lenient=lenient)
-        if found:
+            messages = await _differences(reader, state, new, version, level, lenient=lenient)
+        if messages:
             text = version.content.text
-            shown = text if len(text) <= SHOWN_CHARS else f"{text[:SHOWN_CHARS]}…"
+            excerpt = text if len(text) <= EXCERPT_CHARS else f"{text[:EXCERPT_CHARS]}…"
             return [
-                *found,
+                *messages,
                 f"{{oldSchemaVersion: {version.number}}}",
-                f"{{oldSchema: '{shown}'}}",
+                f"{{oldSchema: '{excerpt}'}}",
                 f"{{compatibility: '{level}'}}",
             ]
     return []

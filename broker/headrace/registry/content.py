@@ -1,4 +1,4 @@
-"""A schema with all that makes it another one: text, references, metadata and rules."""
+"""The parts that identify a schema: text, references, metadata and rules."""
 
 from __future__ import annotations
 
@@ -13,14 +13,14 @@ from headrace.registry.formats import AVRO
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
 
-# The quickest gives two thirds already.
-COMPRESSION = 1
+# The fastest zlib level already saves two thirds.
+COMPRESSION_LEVEL = 1
 RULE_LISTS = ("migrationRules", "domainRules", "encodingRules")
 ENABLE_AT = "enableAt"
 
 
 class Reference(NamedTuple):
-    """Another subject's schema, and what this one calls it."""
+    """A reference to a version of another subject, under the name that the schema uses."""
 
     name: str
     subject: str
@@ -29,15 +29,15 @@ class Reference(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Content:
-    """What is the same wherever it is registered."""
+    """A schema, independent of the subjects that it is registered under."""
 
     type: str
-    # Compressed: a node has all schemas in memory, and is seldom asked for the same one twice.
+    # Compressed, because a node holds every schema in memory and reads each one rarely.
     packed: bytes
     references: tuple[Reference, ...]
     metadata: dict[str, Any] | None
     rules: dict[str, Any] | None
-    # MD5 over the rest but for the type, as Confluent's registry has it. Records may carry it.
+    # MD5 of everything except the type, computed as in Confluent's registry.
     digest: bytes
 
     @classmethod
@@ -49,35 +49,34 @@ class Content:
         metadata: dict[str, Any] | None = None,
         rules: dict[str, Any] | None = None,
     ) -> Content:
-        """With its digest."""
+        """Create the content and compute its digest."""
         digest = digest_of(text, references, metadata, rules)
         return cls(type_, cls.pack(text), references, metadata, rules, digest)
 
     @staticmethod
     def pack(text: str) -> bytes:
         """Compress a schema. Within a process, equal texts give equal bytes."""
-        return zlib.compress(text.encode(), COMPRESSION)
+        return zlib.compress(text.encode(), COMPRESSION_LEVEL)
 
     @property
     def text(self) -> str:
-        """The schema."""
         return zlib.decompress(self.packed).decode()
 
     @property
     def guid(self) -> str:
-        """The name that records carry in their headers."""
+        """The identifier used in record headers."""
         return str(UUID(bytes=self.digest))
 
     def parts(self) -> dict[str, Any]:
-        """For answers and records; what is empty stays out, and so does AVRO, the first type."""
-        found: dict[str, Any] = {"schemaType": self.type} if self.type != AVRO else {}
+        """Return the JSON fields, omitting empty ones and the default type AVRO."""
+        fields: dict[str, Any] = {"schemaType": self.type} if self.type != AVRO else {}
         if self.references:
-            found["references"] = [reference._asdict() for reference in self.references]
+            fields["references"] = [reference._asdict() for reference in self.references]
         if self.metadata:
-            found["metadata"] = self.metadata
+            fields["metadata"] = self.metadata
         if self.rules:
-            found["ruleSet"] = self.rules
-        return {**found, "schema": self.text}
+            fields["ruleSet"] = self.rules
+        return {**fields, "schema": self.text}
 
 
 def digest_of(
@@ -87,11 +86,11 @@ def digest_of(
     rules: dict[str, Any] | None,
 ) -> bytes:
     """Return the MD5 digest from which a schema's GUID is derived."""
-    data = b"".join(_hashed(text, references, metadata, rules))
+    data = b"".join(_digest_input(text, references, metadata, rules))
     return hashlib.md5(data, usedforsecurity=False).digest()
 
 
-def _hashed(
+def _digest_input(
     text: str,
     references: tuple[Reference, ...],
     metadata: dict[str, Any] | None,
@@ -126,13 +125,13 @@ def _rule(rule: Mapping[str, Any]) -> bytes:
 
 
 def content_of(value: Mapping[str, Any]) -> Content:
-    """The content of a stored record. Raises ValueError, KeyError or TypeError."""
+    """Parse the content of a stored record. Raise ValueError, KeyError or TypeError."""
     references = tuple(
-        Reference(str(one["name"]), str(one["subject"]), int(one["version"]))
-        for one in value.get("references") or ()
+        Reference(str(reference["name"]), str(reference["subject"]), int(reference["version"]))
+        for reference in value.get("references") or ()
     )
     text = value["schema"]
     if not isinstance(text, str):
-        raise TypeError("the schema is no text")
+        raise TypeError("the schema is not a string")
     type_ = value.get("schemaType") or AVRO
     return Content.of(type_, text, references, value.get("metadata"), value.get("ruleSet"))

@@ -1,4 +1,4 @@
-"""The topic `_schemas`, and the ids that schemas get."""
+"""The `_schemas` topic and schema ID allocation."""
 
 from __future__ import annotations
 
@@ -7,9 +7,10 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
 from headrace.bridge.shared_log import SharedLog
+from headrace.cluster.nodes import Nodes
 from headrace.errors import EngineError
 from headrace.registry.content import ENABLE_AT
-from headrace.registry.errors import NOT_NOW, NOT_PERMITTED, TOO_LARGE, RegistryError
+from headrace.registry.errors import NOT_PERMITTED, TOO_LARGE, UNAVAILABLE, RegistryError
 from headrace.registry.state import State
 
 if TYPE_CHECKING:
@@ -21,19 +22,16 @@ REFRESH_TIMEOUT_S = 2.0
 
 
 class SchemaLog(SharedLog[State]):
-    """The registry's state, as far as the log was read. Raises RegistryError."""
+    """The registry's shared log. Its methods raise RegistryError."""
 
     def __init__(self, engine: EngineApi) -> None:
-        """Nothing was read yet."""
         super().__init__(engine, "schema", State)
 
-    def not_now(self, why: str) -> Exception:
-        """The log cannot be reached."""
-        return RegistryError(NOT_NOW, f"the schema registry has to wait: {why}")
+    def not_now(self, reason: str) -> Exception:
+        return RegistryError(UNAVAILABLE, f"the schema registry is unavailable: {reason}")
 
-    def too_large(self, why: str) -> Exception:
-        """The schema is too long."""
-        return RegistryError(TOO_LARGE, f"Schema is too large: {why}")
+    def too_large(self, reason: str) -> Exception:
+        return RegistryError(TOO_LARGE, f"Schema is too large: {reason}")
 
     async def refresh(self) -> None:
         """Read new records if possible. Reads by id must work while the log is unavailable."""
@@ -42,7 +40,7 @@ class SchemaLog(SharedLog[State]):
 
     async def is_upgraded(self) -> bool:
         """Return whether records no longer have to be usable by release 0.2."""
-        return bool((await self._engine.call("cluster_info"))["feature_level"] >= UPGRADED_LEVEL)
+        return (await Nodes(self._engine).cluster_info())["feature_level"] >= UPGRADED_LEVEL
 
     async def check_storable(self, rules: dict[str, Any] | None) -> None:
         """Reject `enableAt` during an upgrade: release 0.2 corrupts it when it merges rule sets."""
@@ -51,15 +49,15 @@ class SchemaLog(SharedLog[State]):
             raise RegistryError(NOT_PERMITTED, reason)
 
     async def next_id(self, context: str) -> int:
-        """An id that no schema of the context ever had."""
-        return await self._count(context, take=True)
+        """Allocate an ID that has never been used in the context."""
+        return await self._advance_counter(context, take=True)
 
-    async def keep_ids(self, context: str) -> None:
-        """Sees to it that no id comes back when records are deleted."""
-        await self._count(context, take=False)
+    async def persist_last_id(self, context: str) -> None:
+        """Persist the highest ID before records are deleted, so that it is never reused."""
+        await self._advance_counter(context, take=False)
 
-    async def _count(self, context: str, *, take: bool) -> int:
-        known = self.state.contexts[context].last_id if context in self.state.contexts else 0
-        arguments: dict[str, Any] = {"context": context, "known": known, "take": take}
-        found: int = (await self._engine.call("schema_id", arguments))["id"]
-        return found
+    async def _advance_counter(self, context: str, *, take: bool) -> int:
+        last_id = self.state.contexts[context].last_id if context in self.state.contexts else 0
+        arguments: dict[str, Any] = {"context": context, "known": last_id, "take": take}
+        schema_id: int = (await self._engine.call("schema_id", arguments))["id"]
+        return schema_id

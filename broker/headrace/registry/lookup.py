@@ -1,4 +1,4 @@
-"""Schemas for code inside of the cluster: what data transforms look up."""
+"""Schema lookups for data transforms."""
 
 from __future__ import annotations
 
@@ -14,34 +14,34 @@ if TYPE_CHECKING:
 LATEST = -1
 
 
-async def look_up(registry: Registry, question: dict[str, Any]) -> dict[str, Any]:
-    """The schema of an id, or of a subject's version: `{"id": 7}`, `{"version": ["s", -1]}`."""
-    found = None
+async def look_up(registry: Registry, request: dict[str, Any]) -> dict[str, Any]:
+    """Find a schema by ID, `{"id": 7}`, or by subject and version, `{"version": ["s", -1]}`."""
+    version = None
     try:
-        # only what is missing may be new; and the latest may be another one
-        is_latest = question.get("version", [""])[-1] == LATEST
-        found = None if is_latest else _find(registry.log.state, question)
-        found = found or _find(await registry.state(), question)
+        # Catch up with the log only on a miss, or when the latest version is requested.
+        is_latest = request.get("version", [""])[-1] == LATEST
+        version = None if is_latest else _find(registry.log.state, request)
+        version = version or _find(await registry.state(), request)
     except RegistryError:
-        # it cannot be asked now, which code hears as a schema that is not found
+        # The transform sees an unavailable registry as a missing schema.
         pass
-    if found is None:
+    if version is None:
         return {"schema": None}
-    content = found.content
+    content = version.content
     return {
         "schema": {
-            "id": found.id,
-            "version": found.number,
+            "id": version.id,
+            "version": version.number,
             "kind": content.type,
             "text": content.text,
-            "references": [list(one) for one in content.references],
+            "references": [list(reference) for reference in content.references],
         }
     }
 
 
-def _find(state: State, question: dict[str, Any]) -> Version | None:
-    if "id" in question:
-        return next(iter(state.holders(names.DEFAULT, question["id"])), None)
-    subject, number = question["version"]
+def _find(state: State, request: dict[str, Any]) -> Version | None:
+    if "id" in request:
+        return next(iter(state.holders(names.DEFAULT, request["id"])), None)
+    subject, number = request["version"]
     subject = names.normal(subject)
     return state.latest(subject) if number == LATEST else state.version(subject, number)

@@ -1,4 +1,4 @@
-"""Bodies of requests. Fields that nobody knows are passed over, as by Confluent's registry."""
+"""Request bodies. Unknown fields are ignored, as in Confluent's registry."""
 
 from __future__ import annotations
 
@@ -9,29 +9,26 @@ from pydantic import BaseModel, BeforeValidator, ConfigDict, Field
 from headrace.web.numbers import NUMBER
 
 
-def _or_nothing(value: Any) -> Any:
-    """Null means absent."""
+def _null_as_empty(value: Any) -> Any:
     return [] if value is None else value
 
 
 class Model(BaseModel):
-    """What all bodies share."""
-
     model_config = ConfigDict(extra="ignore")
 
 
 class ReferenceModel(Model):
-    """Another schema that this one needs."""
+    """A reference to another schema."""
 
-    name: str = Field(description="What the schema calls it: a type, a file, a `$ref`.")
-    subject: str = Field(description="Where it is registered.")
+    name: str = Field(description="Type name, import path or `$ref` used in the schema.")
+    subject: str = Field(description="Subject of the referenced schema.")
     version: Annotated[int, NUMBER] = Field(
-        description="Its version; -1: the latest.", ge=-1, le=2**31 - 1
+        description="Version of the referenced schema, or -1 for the latest.", ge=-1, le=2**31 - 1
     )
 
 
 class Metadata(Model):
-    """What people and programs say about a schema."""
+    """Tags and properties attached to a schema."""
 
     tags: dict[str, list[str]] | None = None
     properties: dict[str, str] | None = None
@@ -39,7 +36,7 @@ class Metadata(Model):
 
 
 class Rule(Model):
-    """A rule of a data contract, for clients."""
+    """A data contract rule."""
 
     name: str = Field(pattern=r"^[^\W\d][\w-]*$", max_length=64)
     doc: str | None = None
@@ -55,7 +52,7 @@ class Rule(Model):
 
 
 class RuleSet(Model):
-    """Rules that clients carry out when they write and read."""
+    """Rules that clients apply when they serialize and deserialize."""
 
     migrationRules: list[Rule] | None = None  # noqa: N815
     domainRules: list[Rule] | None = None  # noqa: N815
@@ -64,7 +61,7 @@ class RuleSet(Model):
 
 
 class SchemaBody(Model):
-    """A schema to register, to look for or to compare."""
+    """A schema to register, look up or check for compatibility."""
 
     schema_: str | None = Field(
         default=None,
@@ -74,15 +71,15 @@ class SchemaBody(Model):
     schemaType: str | None = Field(  # noqa: N815
         default=None, description="AVRO (the default), PROTOBUF or JSON."
     )
-    references: Annotated[list[ReferenceModel], BeforeValidator(_or_nothing)] = []
+    references: Annotated[list[ReferenceModel], BeforeValidator(_null_as_empty)] = []
     metadata: Metadata | None = None
     ruleSet: RuleSet | None = None  # noqa: N815
     id: Annotated[int, Field(le=2**31 - 1), NUMBER] | None = Field(
-        default=None, description="In mode IMPORT only."
+        default=None, description="Schema ID to assign. Allowed only in IMPORT mode."
     )
     version: Annotated[int, Field(le=2**31 - 1), NUMBER] | None = Field(
         default=None,
-        description="The next one, or -1: an older schema becomes the latest again.",
+        description="The expected next version, or -1 to make an earlier schema the latest again.",
     )
     guid: str | None = Field(default=None, description="In IMPORT mode: the GUID at the source.")
 
@@ -93,7 +90,7 @@ class SchemaBody(Model):
 
 
 class ConfigBody(Model):
-    """What to set. Null takes back what was set, what is absent stays."""
+    """Settings to update. Null removes a setting; omitted settings are unchanged."""
 
     model_config = ConfigDict(extra="allow")
 

@@ -1,7 +1,7 @@
-"""Names of subjects: `orders-value` is one of the default context, `:.old:orders-value` of `.old`.
+"""Subject names: `orders-value` is in the default context, `:.old:orders-value` in `.old`.
 
-Each context has its own subjects and ids. The context `.__GLOBAL` has no subjects: what is set for
-it counts for all contexts.
+Each context has its own subjects and IDs. The context `.__GLOBAL` has no subjects; its settings
+apply to all contexts.
 """
 
 from __future__ import annotations
@@ -10,13 +10,13 @@ from headrace.registry.errors import INVALID_SUBJECT, RegistryError
 
 DEFAULT = "."
 GLOBAL = ":.__GLOBAL:"
-EVERYWHERE = ":*:"
+ALL_CONTEXTS = ":*:"
 RESERVED = {"__GLOBAL", "__EMPTY"}
 SUBJECT_CHARS_MAX = 1_000
 
 
 def split(subject: str) -> tuple[str, str]:
-    """Context and name."""
+    """Return the context and the unqualified name."""
     if subject.startswith(":."):
         context, colon, name = subject[1:].partition(":")
         if colon:
@@ -25,8 +25,8 @@ def split(subject: str) -> tuple[str, str]:
 
 
 def join(context: str, name: str) -> str:
-    """The subject `name` of a context. A name that has a context keeps it."""
-    if context == DEFAULT or name.startswith((":.", EVERYWHERE)):
+    """Qualify a name with a context, unless it already has one."""
+    if context == DEFAULT or name.startswith((":.", ALL_CONTEXTS)):
         return normal(name)
     return f":{context}:{name}"
 
@@ -37,13 +37,13 @@ def relative_to(parent: str, subject: str) -> str:
 
 
 def normal(subject: str) -> str:
-    """`:.:orders` is `orders`."""
+    """Drop an explicit default context: `:.:orders` becomes `orders`."""
     context, name = split(subject)
     return name if context == DEFAULT else f":{context}:{name}"
 
 
 def check(subject: str) -> str:
-    """The subject in its normal form, if it may be registered. Raises RegistryError."""
+    """Validate a subject name and return it normalized. Raise RegistryError."""
     name = split(subject)[1]
     printable = all(character.isprintable() or character == " " for character in subject)
     if not name or name in RESERVED or not printable or len(subject) > SUBJECT_CHARS_MAX:
@@ -54,8 +54,8 @@ def check(subject: str) -> str:
 
 
 def matches(subject: str, prefix: str) -> bool:
-    """Whether a list for `prefix` has the subject. `:*:` at its beginning means all contexts."""
-    if prefix.startswith(EVERYWHERE):
-        return split(subject)[1].startswith(prefix.removeprefix(EVERYWHERE))
-    (context, name), (wanted, start) = split(subject), split(prefix)
-    return context == wanted and name.startswith(start)
+    """Return whether the subject matches a prefix. A leading `:*:` matches any context."""
+    if prefix.startswith(ALL_CONTEXTS):
+        return split(subject)[1].startswith(prefix.removeprefix(ALL_CONTEXTS))
+    (context, name), (prefix_context, name_prefix) = split(subject), split(prefix)
+    return context == prefix_context and name.startswith(name_prefix)

@@ -44,8 +44,8 @@ def search(pattern: str, text: str, cpu_s: float | None = None) -> bool:
     try:
         return _compile(pattern).search(text, timeout=cpu_s) is not None
     except TimeoutError:
-        why = f"matching the pattern {pattern[:100]!r} exceeded {cpu_s} s of CPU time"
-        raise ValueError(why) from None
+        reason = f"matching the pattern {pattern[:100]!r} exceeded {cpu_s} s of CPU time"
+        raise ValueError(reason) from None
 
 
 @lru_cache(maxsize=512)

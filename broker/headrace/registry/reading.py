@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, TypeVar, TypeVarTuple, cast
 from headrace import workers
 from headrace.registry import names
 from headrace.registry.content import Content, Reference
-from headrace.registry.errors import INVALID_SCHEMA, NOT_NOW, RegistryError
+from headrace.registry.errors import INVALID_SCHEMA, UNAVAILABLE, RegistryError
 from headrace.registry.formats import InvalidSchemaError, Referenced, Source
 from headrace.registry.jobs import MESSAGE_CHARS_MAX
 
@@ -40,7 +40,6 @@ class Reader:
     """Runs the functions of `jobs` in worker processes and caches their results."""
 
     def __init__(self) -> None:
-        """Start with an empty cache."""
         self._results: OrderedDict[bytes, tuple[object, int]] = OrderedDict()
         self._cached_bytes = 0
 
@@ -57,7 +56,7 @@ class Reader:
         except (InvalidSchemaError, workers.LimitError) as error:
             raise invalid_schema(str(error)) from None
         except workers.BusyError as error:
-            raise RegistryError(NOT_NOW, str(error)) from None
+            raise RegistryError(UNAVAILABLE, str(error)) from None
         size_bytes = len(pickle.dumps(result)) + CACHE_ENTRY_OVERHEAD_BYTES
         if key not in self._results and size_bytes <= CACHE_BYTES_MAX:
             self._results[key] = result, size_bytes

@@ -1,6 +1,6 @@
-"""Keys and values of the topic `_schemas`: Confluent's format, to the byte.
+"""Keys and values of the `_schemas` topic, byte for byte in Confluent's format.
 
-Compaction compares bytes, so a deletion must repeat the key as it was written, by whomever.
+Compaction compares bytes, so a tombstone must repeat the key exactly as it was written.
 """
 
 from __future__ import annotations
@@ -20,59 +20,58 @@ CLEAR_SUBJECT = "CLEAR_SUBJECT"
 CONTEXT = "CONTEXT"
 NOOP = "NOOP"
 
-# A record to write: its key, and its value unless the key is deleted.
+# A key and a value, which is None for a tombstone.
 Change = tuple[str, str | None]
 
 
 class Key(NamedTuple):
-    """What a record is about. The subject of what counts everywhere is empty."""
+    """A record key. The subject is empty for settings of the default context."""
 
     kind: str
     subject: str = ""
     version: int = 0
-    # of a context's own record
+    # Set only in CONTEXT records.
     context: str = ""
 
 
-def text_of(value: Any) -> str:
-    """JSON without blanks, as Java writes it."""
+def to_json(value: Any) -> str:
+    """Print compact JSON, as Java does."""
     return json.dumps(value, separators=(",", ":"), ensure_ascii=False)
 
 
 def write_key(key: Key) -> str:
-    """As Confluent's registry writes it."""
-    out: dict[str, Any] = {"keytype": key.kind}
+    fields: dict[str, Any] = {"keytype": key.kind}
     if key.context:
-        return text_of({**out, "tenant": "default", "context": key.context, "magic": 0})
+        return to_json({**fields, "tenant": "default", "context": key.context, "magic": 0})
     if key.subject:
-        out["subject"] = key.subject
+        fields["subject"] = key.subject
     if key.kind == SCHEMA:
-        out["version"] = key.version
-    return text_of({**out, "magic": int(key.kind == SCHEMA)})
+        fields["version"] = key.version
+    return to_json({**fields, "magic": int(key.kind == SCHEMA)})
 
 
 def read_key(text: str) -> Key:
-    """Raises ValueError, KeyError or TypeError for what is no key."""
-    found = json.loads(text)
-    version = found.get("version") or 0
+    """Parse a key. Raise ValueError, KeyError or TypeError if it is malformed."""
+    fields = json.loads(text)
+    version = fields.get("version") or 0
     if not isinstance(version, int):
-        raise TypeError("the version is no number")
-    context = str(found.get("context") or "")
-    return Key(str(found["keytype"]), str(found.get("subject") or ""), version, context)
+        raise TypeError("the version is not an integer")
+    context = str(fields.get("context") or "")
+    return Key(str(fields["keytype"]), str(fields.get("subject") or ""), version, context)
 
 
 def read_value(text: str | None) -> dict[str, Any] | None:
-    """Null deletes the key. Raises ValueError or TypeError."""
-    found = None if text is None else json.loads(text)
-    if found is not None and not isinstance(found, dict):
-        raise TypeError("the value is no object")
-    return found
+    """Parse a value, returning None for a tombstone. Raise ValueError or TypeError."""
+    fields = None if text is None else json.loads(text)
+    if fields is not None and not isinstance(fields, dict):
+        raise TypeError("the value is not an object")
+    return fields
 
 
 def schema_value(version: Version) -> str:
-    """The value of one version."""
+    """Serialize a version as a record value."""
     content = version.content
-    out: dict[str, Any] = {
+    fields: dict[str, Any] = {
         "subject": version.subject,
         "version": version.number,
         "id": version.id,
@@ -81,7 +80,7 @@ def schema_value(version: Version) -> str:
     }
     # An empty object from another registry is part of the digest, so it must survive a rewrite.
     contract = {"metadata": content.metadata, "ruleSet": content.rules}
-    out |= {name: part for name, part in contract.items() if part is not None}
+    fields |= {name: part for name, part in contract.items() if part is not None}
     if not version.is_legacy:
-        out["md5"] = b64encode(content.digest).decode()
-    return text_of(out)
+        fields["md5"] = b64encode(content.digest).decode()
+    return to_json(fields)

@@ -1,40 +1,39 @@
-"""The registry's part in a node's life: from the first look at the log to the last answer."""
+"""Runs the registry's HTTP server and background tasks."""
 
 from __future__ import annotations
 
 import asyncio
 from typing import TYPE_CHECKING, Any
 
-from starlette.responses import JSONResponse
-
 from headrace.registry import validation
 from headrace.registry.app import create_app
+from headrace.registry.errors import ACCESS_DENIED
 from headrace.registry.lookup import look_up
 from headrace.registry.service import Registry
+from headrace.web.errors import confluent_error
 from headrace.web.origin import OriginGuard
 from headrace.web.port import Port
 from headrace.web.server import make_server
 
 if TYPE_CHECKING:
+    from starlette.responses import JSONResponse
+
     from headrace.bridge.client import EngineApi
     from headrace.settings.addresses import RegistryListener
     from headrace.web.certificate import Certificate
 
-# Every producer and consumer asks when it starts, and they may all start at once.
+# All producers and consumers may start, and query the registry, at the same time.
 CONNECTIONS_MAX = 4_096
 
 
 def _forbidden(reason: str) -> JSONResponse:
-    return JSONResponse({"error_code": 40301, "message": reason}, 403)
+    return confluent_error(ACCESS_DENIED, reason)
 
 
 class RegistryServer:
-    """Serves the schema registry."""
-
     def __init__(
         self, engine: EngineApi, listener: RegistryListener, certificate: Certificate | None
     ) -> None:
-        """Opens nothing yet."""
         self._engine = engine
         self.registry = Registry(engine)
         app = create_app(self.registry, engine, login=listener.login)
@@ -42,27 +41,27 @@ class RegistryServer:
         server = make_server(OriginGuard(app, listener, _forbidden), certificate, CONNECTIONS_MAX)
         self._port = Port("schema_registry", "schema registry", listener, server)
 
-    async def look_up(self, question: dict[str, Any]) -> dict[str, Any]:
-        """A schema for a data transform."""
-        return await look_up(self.registry, question)
+    async def look_up(self, request: dict[str, Any]) -> dict[str, Any]:
+        """Look up a schema for a data transform."""
+        return await look_up(self.registry, request)
 
     async def serve(self) -> None:
-        """Serves until `stop`. While another has its port, the node checks records all the same."""
-        beside = [
-            asyncio.create_task(work)
-            for work in (
+        """Serve until `stop`. Schema validation runs even while the port is unavailable."""
+        tasks = [
+            asyncio.create_task(coroutine)
+            for coroutine in (
                 self.registry.log.follow(),
-                validation.answer(self.registry, self._engine),
-                validation.tell_deletions(self.registry, self._engine),
+                validation.serve_requests(self.registry, self._engine),
+                validation.invalidate_on_deletion(self.registry, self._engine),
             )
         ]
         try:
             await self._port.serve()
         finally:
-            for task in beside:
+            for task in tasks:
                 task.cancel()
             self.registry.reader.close()
 
     def stop(self) -> None:
-        """Lets requests in work finish, for a moment."""
+        """Stop after a short grace period for in-flight requests."""
         self._port.stop()

@@ -1,4 +1,4 @@
-"""The registry's rules: what is registered, looked up and deleted, and under which conditions."""
+"""Registration, lookup and deletion of schemas."""
 
 from __future__ import annotations
 
@@ -19,10 +19,10 @@ from headrace.registry.errors import (
     VERSION_NOT_SOFT_DELETED,
     VERSION_SOFT_DELETED,
     RegistryError,
-    no_schema,
-    no_subject,
-    no_version,
+    schema_not_found,
     still_referenced,
+    subject_not_found,
+    version_not_found,
 )
 from headrace.registry.formats import AVRO, PROTOBUF, Source
 from headrace.registry.log import SchemaLog
@@ -45,17 +45,16 @@ UNASSIGNED = -1
 
 
 class Registry:
-    """All that can be asked of it, but for settings, which are in `settings`."""
+    """The operations on schemas. Configuration and modes are in `settings`."""
 
     def __init__(self, engine: EngineApi) -> None:
-        """Knows nothing until the log was read."""
         self.log = SchemaLog(engine)
         self.reader = Reader()
-        # How many, by the first digit of their status.
+        # Response counts by status class.
         self.answers: Counter[int] = Counter()
 
     async def state(self) -> State:
-        """Everything that was written before this was asked."""
+        """Return the state, including every write that completed before this call."""
         await self.log.catch_up()
         return self.log.state
 
@@ -63,41 +62,41 @@ class Registry:
 
     @staticmethod
     def versions(state: State, subject: str, *, deleted: bool = False) -> list[Version]:
-        """A subject's versions. Raises RegistryError if it has none."""
-        found = state.versions(subject, deleted=deleted)
-        if not found:
-            raise no_subject(subject)
-        return found
+        """Return a subject's versions. Raise RegistryError if it has none."""
+        versions = state.versions(subject, deleted=deleted)
+        if not versions:
+            raise subject_not_found(subject)
+        return versions
 
     @staticmethod
-    def version(state: State, subject: str, wanted: str, *, deleted: bool = False) -> Version:
-        """One version, by its number or as `latest` or -1. Raises RegistryError."""
-        number = number_of(wanted)
+    def version(state: State, subject: str, requested: str, *, deleted: bool = False) -> Version:
+        """Return a version by number, `latest` or -1. Raise RegistryError."""
+        number = parse_version(requested)
         if not state.versions(subject, deleted=deleted):
-            raise no_subject(subject)
-        found = state.latest(subject) if number == -1 else state.version(subject, number)
-        if found is None or (found.deleted and not deleted):
-            raise no_version(wanted)
-        return found
+            raise subject_not_found(subject)
+        version = state.latest(subject) if number == -1 else state.version(subject, number)
+        if version is None or (version.deleted and not deleted):
+            raise version_not_found(requested)
+        return version
 
     async def look_up(
         self, state: State, subject: str, body: SchemaBody, *, normalize: bool, deleted: bool
     ) -> Version:
-        """The version that is this schema. Raises RegistryError."""
+        """Return the version that equals the submitted schema. Raise RegistryError."""
         versions = self.versions(state, subject, deleted=deleted)
         if not body.has_schema:
-            raise no_schema()
+            raise schema_not_found()
         submission = Submission(self.reader, state, subject, body, normalize=normalize)
         match = await submission.find(versions, lookup=True)
         match = match or await submission.find_legacy(versions)
         if match is None:
-            raise no_schema()
+            raise schema_not_found()
         return match
 
     # -- registering --
 
     async def register(self, subject: str, body: SchemaBody, *, normalize: bool) -> Version:
-        """Registers a schema, unless it is there. Raises RegistryError."""
+        """Register a schema, or return its existing version. Raise RegistryError."""
         subject = names.check(subject)
         context = names.split(subject)[0]
         new_id = None
@@ -105,7 +104,7 @@ class Registry:
         async def plan(state: State) -> tuple[Version, bool]:
             """Return the resulting version, and whether it has to be written."""
             settings.check_writable(state, subject)
-            if settings.mode_of(state, subject) == settings.IMPORT:
+            if settings.effective_mode(state, subject) == settings.IMPORT:
                 return await self._import(state, subject, body)
             if body.id is not None and body.id > 0:
                 raise RegistryError(NOT_PERMITTED, f"Subject {subject} is not in import mode")
@@ -125,7 +124,7 @@ class Registry:
                 new_id = new_id or await self.log.next_id(context)
                 version = replace(version, id=new_id)
             elif state.version(subject, version.number) is not None:
-                await self.log.keep_ids(context)
+                await self.log.persist_last_id(context)
             return [state.put_version(version), *_superseded(state, version)], version
 
         # Plan before taking the write lock, so that a slow schema does not delay other writers.
@@ -149,18 +148,20 @@ class Registry:
         await submission.validate()
         number = all_versions[-1].number + 1 if all_versions else 1
         if body.version is not None and body.version > 0 and body.version != number:
-            why = f"Invalid schema: its version is {body.version}, and the next one is {number}"
-            raise RegistryError(INVALID_SCHEMA, why)
-        versions = compatibility.to_compare(state, subject, submission.contract.metadata)
+            reason = (
+                f"Invalid schema: version {body.version} was requested, but the next is {number}"
+            )
+            raise RegistryError(INVALID_SCHEMA, reason)
+        versions = compatibility.versions_to_check(state, subject, submission.contract.metadata)
         problems = await compatibility.problems(
             self.reader, state, subject, submission.source, versions
         )
         if problems:
-            why = (
+            reason = (
                 "Schema being registered is incompatible with an earlier schema for subject "
                 f'"{subject}", details: [{", ".join(problems)}]'
             )
-            raise RegistryError(INCOMPATIBLE, why)
+            raise RegistryError(INCOMPATIBLE, reason)
         return Version(subject, number, *await self._identify(submission, number)), True
 
     async def _identify(self, submission: Submission, number: int) -> tuple[int, Content]:
@@ -177,9 +178,9 @@ class Registry:
             contract = contract.with_version(number)
         contents = [submission.content(text, contract) for text in await submission.spellings()]
         for content in contents:
-            for context, holder in state.by_guid(content.digest):
-                if context == names.split(subject)[0] and holder.content.type == content.type:
-                    return holder.id, holder.content
+            for context, existing in state.by_guid(content.digest):
+                if context == names.split(subject)[0] and existing.content.type == content.type:
+                    return existing.id, existing.content
         if submission.verbatim.type == AVRO and len(contents) > 1:
             canonical = await submission.canonical()
             # Nodes of release 0.2 only find the text that they would print themselves.
@@ -188,17 +189,17 @@ class Registry:
         return UNASSIGNED, contents[0]
 
     async def _import(self, state: State, subject: str, body: SchemaBody) -> tuple[Version, bool]:
-        """A schema of another registry, which keeps its id."""
+        """Plan the import of a schema that keeps its ID from another registry."""
         if body.id is None or body.id <= 0:
-            why = f"Subject {subject} is in import mode: a schema needs its id"
-            raise RegistryError(NOT_PERMITTED, why)
+            reason = f"Subject {subject} is in import mode: the schema id is required"
+            raise RegistryError(NOT_PERMITTED, reason)
         submission = Submission(self.reader, state, subject, body, normalize=False)
         content = await _imported_content(submission)
-        if holders := state.holders(names.split(subject)[0], body.id)[:1]:
-            if holders[0].content.digest != content.digest and not await submission.find(holders):
-                why = f"Overwrite new schema with id {body.id} is not permitted."
-                raise RegistryError(NOT_PERMITTED, why)
-            content = holders[0].content
+        if same_id := state.holders(names.split(subject)[0], body.id)[:1]:
+            if same_id[0].content.digest != content.digest and not await submission.find(same_id):
+                reason = f"Overwrite new schema with id {body.id} is not permitted."
+                raise RegistryError(NOT_PERMITTED, reason)
+            content = same_id[0].content
         versions = state.versions(subject, deleted=True)
         number = body.version if body.version is not None and body.version > 0 else None
         for version in versions:
@@ -212,17 +213,23 @@ class Registry:
         return Version(subject, number, body.id, content, is_legacy=True), True
 
     async def compare(
-        self, state: State, subject: str, body: SchemaBody, wanted: str | None, *, normalize: bool
+        self,
+        state: State,
+        subject: str,
+        body: SchemaBody,
+        requested: str | None,
+        *,
+        normalize: bool,
     ) -> list[str]:
-        """What keeps a schema from being registered; `wanted`: beside this version only."""
-        if wanted is None:
+        """Return the incompatibilities with the subject, or only with the `requested` version."""
+        if requested is None:
             versions = None
         elif state.latest(subject) is not None:
-            versions = [self.version(state, subject, wanted)]
-        elif number_of(wanted) == -1:
+            versions = [self.version(state, subject, requested)]
+        elif parse_version(requested) == -1:
             versions = []
         else:
-            raise no_version(wanted)
+            raise version_not_found(requested)
         submission = Submission(self.reader, state, subject, body, normalize=normalize)
         try:
             contracts.check_rules(submission.own_contract.rules)
@@ -232,7 +239,7 @@ class Registry:
             if await submission.find(state.versions(subject)) is None:
                 raise
         if versions is None:
-            versions = compatibility.to_compare(state, subject, submission.contract.metadata)
+            versions = compatibility.versions_to_check(state, subject, submission.contract.metadata)
         return await compatibility.problems(
             self.reader, state, subject, submission.source, versions
         )
@@ -240,16 +247,16 @@ class Registry:
     # -- deleting --
 
     async def _check_referrers(
-        self, state: State, version: Version, *, deleted: bool, but: str = ""
+        self, state: State, version: Version, *, deleted: bool, except_subject: str = ""
     ) -> None:
-        """Raise RegistryError if a schema outside the subject `but` depends on the version."""
+        """Raise RegistryError if a schema outside `except_subject` depends on the version."""
 
-        def counts(other: Version) -> bool:
-            return (deleted or not other.deleted) and other.subject != but
+        def blocks_deletion(other: Version) -> bool:
+            return (deleted or not other.deleted) and other.subject != except_subject
 
-        for other in filter(counts, state.referrers(version)):
+        for other in filter(blocks_deletion, state.referrers(version)):
             raise still_referenced(version, other)
-        for other in list(filter(counts, state.legacy_referrers(version))):
+        for other in list(filter(blocks_deletion, state.legacy_referrers(version))):
             try:
                 source = source_of(state, other)
             except RegistryError:
@@ -258,63 +265,67 @@ class Registry:
                 raise still_referenced(version, other)
 
     async def delete_subject(self, subject: str, *, permanent: bool) -> list[int]:
-        """Deletes all versions, and returns their numbers. Raises RegistryError."""
+        """Delete all versions and return their numbers. Raise RegistryError."""
 
         async def decide(state: State) -> tuple[list[Change], list[int]]:
             settings.check_writable(state, subject)
             live = state.versions(subject)
             all_versions = self.versions(state, subject, deleted=True)
             if permanent and live:
-                why = f"Subject '{subject}' was not deleted first before being permanently deleted"
-                raise RegistryError(SUBJECT_NOT_SOFT_DELETED, why)
+                reason = (
+                    f"Subject '{subject}' was not deleted first before being permanently deleted"
+                )
+                raise RegistryError(SUBJECT_NOT_SOFT_DELETED, reason)
             if not permanent and not live:
-                why = (
+                reason = (
                     f"Subject '{subject}' was soft deleted. Set permanent=true to delete "
                     "permanently"
                 )
-                raise RegistryError(SUBJECT_SOFT_DELETED, why)
-            doomed = all_versions if permanent else live
-            for version in doomed:
-                await self._check_referrers(state, version, deleted=permanent, but=subject)
-            numbers = [version.number for version in doomed]
+                raise RegistryError(SUBJECT_SOFT_DELETED, reason)
+            to_delete = all_versions if permanent else live
+            for version in to_delete:
+                await self._check_referrers(
+                    state, version, deleted=permanent, except_subject=subject
+                )
+            numbers = [version.number for version in to_delete]
             if not permanent:
                 value = {"subject": subject, "version": numbers[-1]}
                 return [state.put(Key(DELETE_SUBJECT, subject), value)], numbers
-            await self.log.keep_ids(names.split(subject)[0])
+            await self.log.persist_last_id(names.split(subject)[0])
             return _tombstones(state, subject, numbers), numbers
 
         return await self.log.change(decide)
 
-    async def delete_version(self, subject: str, wanted: str, *, permanent: bool) -> int:
-        """Deletes one version, and returns its number. Raises RegistryError."""
-        number_of(wanted)
+    async def delete_version(self, subject: str, requested: str, *, permanent: bool) -> int:
+        """Delete one version and return its number. Raise RegistryError."""
+        parse_version(requested)
 
         async def decide(state: State) -> tuple[list[Change], int]:
             settings.check_writable(state, subject)
-            version = self.version(state, subject, wanted, deleted=True)
+            version = self.version(state, subject, requested, deleted=True)
             number = version.number
             if permanent and not version.deleted:
-                why = (
+                reason = (
                     f"Subject '{subject}' Version {number} was not deleted first before being "
                     "permanently deleted"
                 )
-                raise RegistryError(VERSION_NOT_SOFT_DELETED, why)
+                raise RegistryError(VERSION_NOT_SOFT_DELETED, reason)
             if not permanent and version.deleted:
-                why = (
+                reason = (
                     f"Subject '{subject}' Version {number} was soft deleted. Set permanent=true to "
                     "delete permanently"
                 )
-                raise RegistryError(VERSION_SOFT_DELETED, why)
+                raise RegistryError(VERSION_SOFT_DELETED, reason)
             await self._check_referrers(state, version, deleted=permanent)
             if not permanent:
                 return [state.put_version(version, deleted=True)], number
-            await self.log.keep_ids(names.split(subject)[0])
+            await self.log.persist_last_id(names.split(subject)[0])
             return _tombstones(state, subject, [number]), number
 
         return await self.log.change(decide)
 
     async def delete_context(self, context: str) -> None:
-        """Forgets a context without subjects, and what was set for it. Raises RegistryError."""
+        """Delete an empty context and its settings. Raise RegistryError."""
         scope = f":{context}:"
 
         async def decide(state: State) -> tuple[list[Change], None]:
@@ -328,19 +339,19 @@ class Registry:
         await self.log.change(decide)
 
 
-def number_of(wanted: str) -> int:
-    """A version's number; -1: the latest. Raises RegistryError."""
-    if wanted == LATEST:
+def parse_version(requested: str) -> int:
+    """Parse a version number, returning -1 for the latest. Raise RegistryError."""
+    if requested == LATEST:
         return -1
-    digits = wanted.removeprefix("+")
-    plain = digits.isascii() and digits.isdigit()
-    if wanted == "-1" or (plain and 0 < int(digits[:11]) <= VERSION_MAX):
-        return int(wanted)
-    why = (
-        f"The specified version '{wanted[:100]}' is not a valid version id. Allowed values are "
+    digits = requested.removeprefix("+")
+    is_numeric = digits.isascii() and digits.isdigit()
+    if requested == "-1" or (is_numeric and 0 < int(digits[:11]) <= VERSION_MAX):
+        return int(requested)
+    reason = (
+        f"The specified version '{requested[:100]}' is not a valid version id. Allowed values are "
         f'between [1, 2^31-1] and the string "{LATEST}"'
     )
-    raise RegistryError(INVALID_VERSION, why)
+    raise RegistryError(INVALID_VERSION, reason)
 
 
 async def _imported_content(submission: Submission) -> Content:
@@ -360,7 +371,7 @@ async def _imported_content(submission: Submission) -> Content:
 
 def _superseded(state: State, version: Version) -> list[Change]:
     """Return tombstones for the soft-deleted versions whose id a new version takes over."""
-    if settings.mode_of(state, version.subject) == settings.IMPORT:
+    if settings.effective_mode(state, version.subject) == settings.IMPORT:
         return []
     return [
         change

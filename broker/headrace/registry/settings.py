@@ -1,4 +1,4 @@
-"""Configuration and modes, of a subject, of a context or of everything."""
+"""Configuration and modes at the subject, context and global level."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from headrace.registry.errors import (
     still_referenced,
 )
 from headrace.registry.models import Metadata, RuleSet
-from headrace.registry.records import CONFIG, MODE, SCHEMA, Key, text_of
+from headrace.registry.records import CONFIG, MODE, SCHEMA, Key, to_json
 
 if TYPE_CHECKING:
     from headrace.registry.log import SchemaLog
@@ -31,11 +31,11 @@ READONLY_OVERRIDE = "READONLY_OVERRIDE"
 IMPORT = "IMPORT"
 MODES = (READWRITE, READONLY, READONLY_OVERRIDE, IMPORT)
 LEVEL = "compatibilityLevel"
-WORDS = {
+ENUM_SETTINGS = {
     LEVEL: ("compatibility level", LEVELS),
     "compatibilityPolicy": ("compatibility policy", {"STRICT", "LENIENT"}),
 }
-# What can be set beside the level.
+# The settings other than the compatibility level.
 KEYS = (
     "alias",
     "normalize",
@@ -50,40 +50,39 @@ KEYS = (
 
 
 def plain(model: BaseModel | None) -> dict[str, Any] | None:
-    """Metadata or rules without what is empty; names and tags in order, as they are a set."""
+    """Return metadata or rules as JSON, with sets sorted and empty parts removed."""
     if model is None:
         return None
     return _ordered(model.model_dump(exclude_none=True)) or None
 
 
 def _ordered(value: dict[str, Any]) -> dict[str, Any]:
-    out: dict[str, Any] = {}
+    fields: dict[str, Any] = {}
     for key, inner in value.items():
         if key in {"tags", "properties", "params"} and isinstance(inner, dict):
-            found: Any = {name: inner[name] for name in sorted(inner)}
-            found = {k: sorted(set(v)) if isinstance(v, list) else v for k, v in found.items()}
+            normalized: Any = {name: inner[name] for name in sorted(inner)}
+            normalized = {
+                k: sorted(set(v)) if isinstance(v, list) else v for k, v in normalized.items()
+            }
         elif key in {"tags", "sensitive"}:
-            found = sorted(set(inner))
+            normalized = sorted(set(inner))
         elif isinstance(inner, list):
-            found = [_ordered(one) for one in inner]
+            normalized = [_ordered(rule) for rule in inner]
         else:
-            found = inner
-        if found not in ({}, []):
-            out[key] = found
-    return out
-
-
-# -- what counts --
+            normalized = inner
+        if normalized not in ({}, []):
+            fields[key] = normalized
+    return fields
 
 
 def target(state: State, subject: str) -> str:
-    """The subject that this one is an alias of, or itself."""
+    """Return the target if the subject is an alias, or else the subject itself."""
     alias = state.configs.get(subject, {}).get("alias")
     return names.join(names.split(subject)[0], alias) if alias else subject
 
 
-def mode_of(state: State, subject: str) -> str:
-    """The mode that counts for a subject."""
+def effective_mode(state: State, subject: str) -> str:
+    """Return the effective mode of a subject."""
     modes = [state.modes[scope] for scope in state.scopes(subject) if scope in state.modes]
     # Set with PUT /mode, the override is the one setting that applies to all contexts.
     if READONLY_OVERRIDE in (state.modes.get(""), *modes):
@@ -92,25 +91,21 @@ def mode_of(state: State, subject: str) -> str:
 
 
 def check_writable(state: State, subject: str) -> None:
-    """Raises RegistryError if nothing may be changed there."""
-    if mode_of(state, subject) in {READONLY, READONLY_OVERRIDE}:
-        raise RegistryError(
-            NOT_PERMITTED, f"Subject {subject or 'of any name'} is in read-only mode"
-        )
+    """Raise RegistryError if the subject or context is read-only."""
+    if effective_mode(state, subject) in {READONLY, READONLY_OVERRIDE}:
+        scope = f"Subject {subject}" if subject else "The registry"
+        raise RegistryError(NOT_PERMITTED, f"{scope} is in read-only mode")
 
 
-# -- what is set --
+def effective_config(state: State, subject: str) -> dict[str, Any]:
+    """Return the effective configuration of a subject, including inherited values."""
+    config = {key: state.setting(subject, key) for key in (LEVEL, *KEYS)}
+    return {key: value for key, value in config.items() if value is not None}
 
 
-def shown(state: State, subject: str) -> dict[str, Any]:
-    """All that counts for a subject, wherever it was set."""
-    found = {key: state.setting(subject, key) for key in (LEVEL, *KEYS)}
-    return {key: value for key, value in found.items() if value is not None}
-
-
-async def change(log: SchemaLog, subject: str, given: dict[str, Any]) -> dict[str, Any]:
+async def change(log: SchemaLog, subject: str, updates: dict[str, Any]) -> dict[str, Any]:
     """Update settings, where null removes one. Return those in effect. Raise RegistryError."""
-    changes = _checked(given)
+    changes = _validate(updates)
     for key in ("defaultRuleSet", "overrideRuleSet"):
         check_rules(changes.get(key))
         await log.check_storable(changes.get(key))
@@ -123,43 +118,45 @@ async def change(log: SchemaLog, subject: str, given: dict[str, Any]) -> dict[st
         return [state.put(Key(CONFIG, subject), record)], value
 
     await log.change(decide)
-    return {**changes, LEVEL: DEFAULT_LEVEL, **shown(log.state, subject)}
+    return {**changes, LEVEL: DEFAULT_LEVEL, **effective_config(log.state, subject)}
 
 
-def _checked(given: dict[str, Any]) -> dict[str, Any]:
-    out: dict[str, Any] = {}
-    for key, value in given.items():
+def _validate(updates: dict[str, Any]) -> dict[str, Any]:
+    changes: dict[str, Any] = {}
+    for key, value in updates.items():
         name = LEVEL if key == "compatibility" else key
         if name != LEVEL and name not in KEYS:
             continue
         is_removed = value is None or (value == "" and name in {"alias", "compatibilityGroup"})
-        out[name] = None if is_removed else _value(name, value)
+        changes[name] = None if is_removed else _validate_value(name, value)
     try:
-        text_of(out).encode()
+        to_json(changes).encode()
     except UnicodeEncodeError:
         raise RegistryError(INVALID_LEVEL, "a setting contains an unpaired surrogate") from None
-    return out
+    return changes
 
 
-def _value(key: str, value: Any) -> Any:
-    def refuse(why: str) -> RegistryError:
-        return RegistryError(INVALID_LEVEL, why)
+def _validate_value(key: str, value: Any) -> Any:
+    def invalid(reason: str) -> RegistryError:
+        return RegistryError(INVALID_LEVEL, reason)
 
-    if key in WORDS:
-        called, known = WORDS[key]
-        word = value.upper() if isinstance(value, str) else None
-        if word not in known:
-            raise refuse(f"Invalid {called}. Valid values are {', '.join(sorted(known))}")
-        return word
+    if key in ENUM_SETTINGS:
+        label, choices = ENUM_SETTINGS[key]
+        choice = value.upper() if isinstance(value, str) else None
+        if choice not in choices:
+            raise invalid(f"Invalid {label}. Valid values are {', '.join(sorted(choices))}")
+        return choice
     if key in {"normalize", "validateFields"}:
         if not isinstance(value, bool):
-            raise refuse(f"{key} is true or false")
+            raise invalid(f"{key} must be true or false")
         if key == "validateFields" and value:
-            raise refuse("validateFields is not supported: fields are not checked against metadata")
+            raise invalid(
+                "validateFields is not supported: fields are not checked against metadata"
+            )
         return value
     if key in {"alias", "compatibilityGroup"}:
         if not isinstance(value, str) or not value.isprintable():
-            raise refuse(f"{key} is a name")
+            raise invalid(f"{key} must be a printable string")
         return names.check(value) if key == "alias" else value
     model = Metadata if key.endswith("Metadata") else RuleSet
     try:
@@ -169,22 +166,22 @@ def _value(key: str, value: Any) -> Any:
 
 
 async def set_mode(log: SchemaLog, subject: str, mode: str, *, force: bool) -> str:
-    """Sets the mode. Raises RegistryError."""
-    wanted = mode.upper()
-    if wanted not in MODES:
-        known = ", ".join(MODES)
-        raise RegistryError(INVALID_MODE, f"Invalid mode. Valid values are {known}")
+    """Set the mode and return it in uppercase. Raise RegistryError."""
+    new_mode = mode.upper()
+    if new_mode not in MODES:
+        choices = ", ".join(MODES)
+        raise RegistryError(INVALID_MODE, f"Invalid mode. Valid values are {choices}")
 
     async def decide(state: State) -> tuple[list[Change], str]:
-        value = {"subject": subject, "mode": wanted} if subject else {"mode": wanted}
+        value = {"subject": subject, "mode": new_mode} if subject else {"mode": new_mode}
         changes = [state.put(Key(MODE, subject), value)]
-        if wanted == IMPORT and not force and mode_of(state, subject) != IMPORT:
+        if new_mode == IMPORT and not force and effective_mode(state, subject) != IMPORT:
             purged = _purged_by_import(state, subject)
             for version in purged:
                 changes += state.remove(Key(SCHEMA, version.subject, version.number))
             for context in {names.split(version.subject)[0] for version in purged}:
-                await log.keep_ids(context)
-        return changes, wanted
+                await log.persist_last_id(context)
+        return changes, new_mode
 
     return await log.change(decide)
 
@@ -213,13 +210,13 @@ def _covers(scope: str, subject: str) -> bool:
     return names.split(subject)[0] == context if not name else subject == scope
 
 
-async def forget(log: SchemaLog, kind: str, subject: str) -> Any:
-    """Takes back what was set, and returns it; none: nothing was."""
+async def delete(log: SchemaLog, kind: str, subject: str) -> Any:
+    """Delete a configuration or mode, and return its previous value or None."""
 
     async def decide(state: State) -> tuple[list[Change], Any]:
         if kind == CONFIG:
             check_writable(state, subject)
-        found = (state.configs if kind == CONFIG else state.modes).get(subject)
-        return state.remove(Key(kind, subject)) if found is not None else [], found
+        previous = (state.configs if kind == CONFIG else state.modes).get(subject)
+        return state.remove(Key(kind, subject)) if previous is not None else [], previous
 
     return await log.change(decide)

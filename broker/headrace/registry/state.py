@@ -1,4 +1,4 @@
-"""What the registry knows: all records of `_schemas`, applied in their order."""
+"""The in-memory state of the registry, built by replaying `_schemas`."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 log = logging.getLogger(__name__)
 
-TEXT_SHOWN = 200
+EXCERPT_CHARS = 200
 
 
 @dataclass(slots=True)
@@ -43,7 +43,7 @@ def _number(version: Version) -> int:
 
 @dataclass(slots=True)
 class Context:
-    """The ids of a context."""
+    """The schema ID indexes of a context."""
 
     by_id: dict[int, list[Version]] = field(default_factory=dict)
     by_digest: dict[bytes, int] = field(default_factory=dict)
@@ -51,10 +51,7 @@ class Context:
 
 
 class State:
-    """The registry after some record."""
-
     def __init__(self) -> None:
-        """Nothing is registered."""
         self.subjects: dict[str, list[Version]] = {}
         self.contexts: dict[str, Context] = {names.DEFAULT: Context()}
         # Settings by subject or context. The key of the default context is "".
@@ -62,29 +59,34 @@ class State:
         self.modes: dict[str, str] = {}
         # Referring versions, by the unqualified subject and the version that they refer to.
         self._referrers: dict[tuple[str, int], list[Version]] = {}
-        # Keys that others wrote in other ways than we do.
-        self._spelled: dict[Key, set[str]] = {}
-        # Goes up when a subject may have lost a schema.
+        # Keys that another registry serialized differently.
+        self._key_variants: dict[Key, set[str]] = {}
+        # Incremented whenever a subject may have lost a schema.
         self.deletions = 0
 
     def apply(self, offset: int, key_text: str | None, value_text: str | None) -> None:
-        """Takes in a record. One that makes no sense is passed over, with a line in the log."""
+        """Apply a record. A malformed one is logged and skipped."""
         try:
             key = records.read_key(key_text or "")
             value = records.read_value(value_text)
             if key_text is not None and key_text != records.write_key(key):
-                self._spelled.setdefault(key, set()).add(key_text)
-            self._take(key, value)
+                self._key_variants.setdefault(key, set()).add(key_text)
+            self._apply(key, value)
         except (ValueError, KeyError, TypeError, AttributeError) as error:
-            shown = (key_text or "")[:TEXT_SHOWN]
-            log.warning("record %s of _schemas is passed over (%s): %s", offset, shown, error)
+            excerpt = (key_text or "")[:EXCERPT_CHARS]
+            log.warning(
+                "skipped malformed _schemas record: offset=%s key=%s error=%s",
+                offset,
+                excerpt,
+                error,
+            )
 
-    def _take(self, key: Key, value: dict[str, Any] | None) -> None:
+    def _apply(self, key: Key, value: dict[str, Any] | None) -> None:
         subject = names.normal(key.subject)
         if key.kind == records.SCHEMA:
-            self._take_schema(Key(key.kind, subject, key.version), value)
+            self._apply_schema(Key(key.kind, subject, key.version), value)
         elif value is None:
-            self._forget(key, subject)
+            self._apply_tombstone(key, subject)
         elif key.kind == records.CONFIG:
             self.configs[subject] = {k: v for k, v in value.items() if k != "subject"}
         elif key.kind == records.MODE:
@@ -99,7 +101,7 @@ class State:
         elif key.kind == records.CONTEXT:
             self.contexts.setdefault(key.context, Context())
 
-    def _forget(self, key: Key, subject: str) -> None:
+    def _apply_tombstone(self, key: Key, subject: str) -> None:
         if key.kind == records.CONFIG:
             self.configs.pop(subject, None)
         elif key.kind == records.MODE:
@@ -107,21 +109,21 @@ class State:
         elif key.kind == records.CONTEXT and not self.contexts.get(key.context, Context()).by_id:
             self.contexts.pop(key.context, None)
 
-    def _take_schema(self, key: Key, value: dict[str, Any] | None) -> None:
-        present = self.version(key.subject, key.version)
+    def _apply_schema(self, key: Key, value: dict[str, Any] | None) -> None:
+        existing = self.version(key.subject, key.version)
         if value is None:
-            if present is not None:
-                self._remove(present)
+            if existing is not None:
+                self._remove(existing)
             return
         content = content_of(value)
         context = self.contexts.setdefault(names.split(key.subject)[0], Context())
-        holders = context.by_id.get(value["id"], [])
-        if any(v is not present and v.content.digest != content.digest for v in holders):
+        same_id = context.by_id.get(value["id"], [])
+        if any(v is not existing and v.content.digest != content.digest for v in same_id):
             raise ValueError(f"another schema has the id {value['id']}")
-        if holders and holders[0].content.digest == content.digest:
-            content = holders[0].content
-        if present is not None:
-            self._remove(present)
+        if same_id and same_id[0].content.digest == content.digest:
+            content = same_id[0].content
+        if existing is not None:
+            self._remove(existing)
         deleted = bool(value.get("deleted"))
         version = Version(
             key.subject, key.version, value["id"], content, deleted, is_legacy="md5" not in value
@@ -140,9 +142,9 @@ class State:
         if not versions:
             del self.subjects[version.subject]
         context = self.contexts[names.split(version.subject)[0]]
-        holders = context.by_id[version.id]
-        holders.remove(version)
-        if not holders:
+        same_id = context.by_id[version.id]
+        same_id.remove(version)
+        if not same_id:
             del context.by_id[version.id]
             if context.by_digest.get(version.content.digest) == version.id:
                 del context.by_digest[version.content.digest]
@@ -150,27 +152,29 @@ class State:
             self._referrers[names.split(subject)[1], number].remove(version)
         self.deletions += 1
 
-    # -- questions --
+    # -- queries --
 
     def versions(self, subject: str, *, deleted: bool = False) -> list[Version]:
-        """A subject's versions in order; `deleted`: those too that are."""
-        found = self.subjects.get(subject, [])
-        return list(found) if deleted else [version for version in found if not version.deleted]
+        """Return a subject's versions in order, optionally including soft-deleted ones."""
+        versions = self.subjects.get(subject, [])
+        return (
+            list(versions) if deleted else [version for version in versions if not version.deleted]
+        )
 
     def version(self, subject: str, number: int) -> Version | None:
-        """One version, deleted or not."""
-        found = self.subjects.get(subject, ())
-        return next((version for version in found if version.number == number), None)
+        """Return a version, even if it is soft-deleted."""
+        versions = self.subjects.get(subject, ())
+        return next((version for version in versions if version.number == number), None)
 
     def latest(self, subject: str) -> Version | None:
-        """The latest version that lives."""
-        found = reversed(self.subjects.get(subject, ()))
-        return next((version for version in found if not version.deleted), None)
+        """Return the latest version that is not deleted."""
+        versions = reversed(self.subjects.get(subject, ()))
+        return next((version for version in versions if not version.deleted), None)
 
     def holders(self, context: str, id_: int) -> list[Version]:
-        """All versions that are the schema `id_`."""
-        known = self.contexts.get(context)
-        return known.by_id.get(id_, []) if known is not None else []
+        """Return all versions that have this schema ID."""
+        index = self.contexts.get(context)
+        return index.by_id.get(id_, []) if index is not None else []
 
     def referenced(self, parent: str, reference: Reference) -> Version | None:
         """Return the target of a reference in a schema of the subject `parent`."""
@@ -205,47 +209,47 @@ class State:
         With `anywhere`, an unqualified subject falls back to any context that has the id.
         """
         for candidate in (subject, *self.in_other_contexts(subject)):
-            holders = self.holders(names.split(candidate)[0], id_)
-            if any(version.subject == candidate for version in holders):
-                return sorted(holders, key=lambda version: version.subject != candidate)
+            same_id = self.holders(names.split(candidate)[0], id_)
+            if any(version.subject == candidate for version in same_id):
+                return sorted(same_id, key=lambda version: version.subject != candidate)
         context, name = names.split(subject)
         searches_all = anywhere and name and context == names.DEFAULT
         contexts = [context, *self.contexts] if searches_all else [context]
         return next((list(self.holders(c, id_)) for c in contexts if self.holders(c, id_)), [])
 
     def by_guid(self, digest: bytes) -> Iterator[tuple[str, Version]]:
-        """The schema in each context that has it."""
+        """Yield one version of the schema from each context that contains it."""
         for name, context in self.contexts.items():
             if digest in context.by_digest:
                 yield name, context.by_id[context.by_digest[digest]][0]
 
     def scopes(self, subject: str) -> list[str]:
-        """Where settings for a subject are looked for, the nearest first."""
+        """Return the scopes whose settings apply to a subject, most specific first."""
         context, name = names.split(subject)
-        own = [subject] if name else []
-        return [*own, names.join(context, ""), names.GLOBAL]
+        subject_scope = [subject] if name else []
+        return [*subject_scope, names.join(context, ""), names.GLOBAL]
 
     def setting(self, subject: str, key: str) -> Any:
-        """The nearest value of a configuration key."""
-        found = (self.configs.get(scope, {}).get(key) for scope in self.scopes(subject))
-        return next((value for value in found if value is not None), None)
+        """Return the effective value of a configuration key."""
+        values = (self.configs.get(scope, {}).get(key) for scope in self.scopes(subject))
+        return next((value for value in values if value is not None), None)
 
-    # -- changes, as records --
+    # -- building records --
 
     def put(self, key: Key, value: dict[str, Any]) -> records.Change:
-        """A record that sets something."""
-        written = self._spelled.get(key)
-        text = min(written) if written else records.write_key(key)
-        return text, records.text_of(value)
+        """Return a record that sets a key."""
+        variants = self._key_variants.get(key)
+        text = min(variants) if variants else records.write_key(key)
+        return text, records.to_json(value)
 
     def put_version(self, version: Version, **changes: Any) -> records.Change:
-        """A version's record, with some of it changed."""
+        """Return the record for a version, with `changes` applied."""
         version = replace(version, **changes)
         key = Key(records.SCHEMA, version.subject, version.number)
-        written = self._spelled.get(key)
-        text = min(written) if written else records.write_key(key)
+        variants = self._key_variants.get(key)
+        text = min(variants) if variants else records.write_key(key)
         return text, records.schema_value(version)
 
     def remove(self, key: Key) -> list[records.Change]:
-        """Deletes what the key stands for, in each way in which it was written."""
-        return [(text, None) for text in {records.write_key(key), *self._spelled.get(key, ())}]
+        """Return a tombstone for every serialization of the key."""
+        return [(text, None) for text in {records.write_key(key), *self._key_variants.get(key, ())}]

@@ -1,6 +1,6 @@
-"""Answers the engine's questions about producers' schemas, for topics that take no others.
+"""Schema lookups for topics with broker-side schema validation.
 
-The engine keeps the answers. It is told when schemas were deleted.
+The engine caches the verdicts, so it is notified when schemas are deleted.
 """
 
 from __future__ import annotations
@@ -26,57 +26,61 @@ log = logging.getLogger(__name__)
 
 WAIT_MS = 20_000
 POLL_INTERVAL_S = 2.0
-PAUSE_S = 1.0
+RETRY_INTERVAL_S = 1.0
 
 Verdict = bool | list[tuple[int, ...]]
 
 
-async def answer(registry: Registry, engine: EngineApi) -> None:
-    """Answers for as long as the node lives."""
+async def serve_requests(registry: Registry, engine: EngineApi) -> None:
+    """Respond to the engine's validation requests until canceled."""
     while True:
         try:
-            question = await engine.call("schema_question", {"wait_ms": WAIT_MS})
-            if question is not None:
-                verdict = await _judge(registry, question)
-                await engine.call("schema_answer", {"question": question, "verdict": verdict})
+            request = await engine.call("schema_question", {"wait_ms": WAIT_MS})
+            if request is not None:
+                verdict = await _validate(registry, request)
+                await engine.call("schema_answer", {"question": request, "verdict": verdict})
         except (EngineError, RegistryError) as error:
-            # it is asked again
-            log.info("a producer's schema cannot be looked up: %s", error)
-            await asyncio.sleep(PAUSE_S)
+            # The engine repeats the request.
+            log.info("schema validation lookup failed: error=%s", error)
+            await asyncio.sleep(RETRY_INTERVAL_S)
 
 
-async def tell_deletions(registry: Registry, engine: EngineApi) -> None:
-    """Has the engine ask again after a deletion."""
-    told = (registry.log.state, 0)
+async def invalidate_on_deletion(registry: Registry, engine: EngineApi) -> None:
+    """Clear the engine's cached verdicts after every deletion."""
+    notified = (registry.log.state, 0)
     while True:
         await asyncio.sleep(POLL_INTERVAL_S)
         state = registry.log.state
-        if told != (state, state.deletions):
+        if notified != (state, state.deletions):
             try:
                 await engine.call("schema_forget")
-                told = (state, state.deletions)
+                notified = (state, state.deletions)
             except EngineError as error:
-                log.info("the engine cannot be told of deletions: %s", error)
+                log.info("cannot clear the schema validation cache: error=%s", error)
 
 
-async def _judge(registry: Registry, question: dict[str, Any]) -> Verdict:
-    """Whether the schema is registered where the topic wants it; for Protobuf, which messages."""
-    # only what is missing may be new
-    return await _known(registry, registry.log.state, question) or await _known(
-        registry, await registry.state(), question
+async def _validate(registry: Registry, request: dict[str, Any]) -> Verdict:
+    """Return whether the schema is valid for the topic or, for Protobuf, which messages are."""
+    # Catch up with the log only on a miss.
+    return await _verdict(registry, registry.log.state, request) or await _verdict(
+        registry, await registry.state(), request
     )
 
 
-async def _known(registry: Registry, state: State, question: dict[str, Any]) -> Verdict:
-    found = _find(state, question["schema"])
-    if found is None:
+async def _verdict(registry: Registry, state: State, request: dict[str, Any]) -> Verdict:
+    version = _find(state, request["schema"])
+    if version is None:
         return False
-    subject = _subject(question)
-    if question["subject"] == "topic":
-        return _has(state, subject(""), found)
-    messages = await registry.reader.run(found.subject, jobs.record_names, source_of(state, found))
-    fine = [path for path, name in messages.items() if _has(state, subject(name), found)]
-    return fine if found.content.type == PROTOBUF else bool(fine)
+    subject = _name_strategy(request)
+    if request["subject"] == "topic":
+        return _is_registered(state, subject(""), version)
+    messages = await registry.reader.run(
+        version.subject, jobs.record_names, source_of(state, version)
+    )
+    allowed = [
+        path for path, name in messages.items() if _is_registered(state, subject(name), version)
+    ]
+    return allowed if version.content.type == PROTOBUF else bool(allowed)
 
 
 def _find(state: State, schema: dict[str, Any]) -> Version | None:
@@ -85,17 +89,17 @@ def _find(state: State, schema: dict[str, Any]) -> Version | None:
     return next((version for _, version in state.by_guid(bytes.fromhex(schema["guid"]))), None)
 
 
-def _subject(question: dict[str, Any]) -> Callable[[str], str]:
-    """The subject for a record's name."""
-    topic = question["topic"]
-    part = "key" if question["is_key"] else "value"
+def _name_strategy(request: dict[str, Any]) -> Callable[[str], str]:
+    """Return the topic's subject name strategy, which maps a record name to a subject."""
+    topic = request["topic"]
+    part = "key" if request["is_key"] else "value"
     return {
         "topic": lambda _: f"{topic}-{part}",
         "record": lambda name: name,
         "topic_record": lambda name: f"{topic}-{name}",
-    }[question["subject"]]
+    }[request["subject"]]
 
 
-def _has(state: State, subject: str, wanted: Version) -> bool:
-    """Whether the subject holds the schema, not deleted."""
-    return any(v.content.digest == wanted.content.digest for v in state.versions(subject))
+def _is_registered(state: State, subject: str, version: Version) -> bool:
+    """Return whether the subject has a version of the schema that is not deleted."""
+    return any(v.content.digest == version.content.digest for v in state.versions(subject))

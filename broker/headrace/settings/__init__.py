@@ -1,4 +1,4 @@
-"""The node's configuration: `load()` gives checked `Settings` or raises `ConfigError`."""
+"""The node configuration: `load()` returns validated `Settings` or raises `ConfigError`."""
 
 from headrace.settings.addresses import Address, HostPort, Listener
 from headrace.settings.errors import ConfigError, Problem

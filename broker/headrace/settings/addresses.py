@@ -1,9 +1,10 @@
-"""Where a node listens, where it is reached, and what it asks of who connects."""
+"""Settings for listeners, advertised addresses, TLS and authentication."""
 
 from __future__ import annotations
 
 import ipaddress
 import socket
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Annotated, Any, Literal
 
@@ -13,11 +14,18 @@ HOST_LABEL_MAX_CHARS = 63
 HOST_MAX_CHARS = 253
 DEFAULT_KAFKA_PORT = 9092
 DEFAULT_RPC_PORT = 33145
-OWN = "IP address or host name; to listen on all of this machine's: `any`."
+BIND_HOST_DOC = "Host to listen on or advertise. `any` listens on all interfaces."
+
+
+@dataclass(frozen=True)
+class Format:
+    """Describes the valid values of a string type, for the reference page and error messages."""
+
+    description: str
 
 
 def host(value: str) -> str:
-    """An IP address or a DNS name, without a port, a scheme or blanks."""
+    """Validate an IP address or a DNS name without a port or scheme."""
     try:
         return str(ipaddress.ip_address(value))
     except ValueError:
@@ -29,24 +37,24 @@ def host(value: str) -> str:
         for label in labels
     )
     if not allowed or len(value) > HOST_MAX_CHARS or labels[-1].isdigit():
-        raise ValueError("not an IP address or a host name (write the port under `port`)")
+        raise ValueError("not an IP address or a host name (set the port with `port`)")
     return value
 
 
-def _everywhere(value: str) -> str:
-    """`any`: all addresses of this machine, of both kinds where it has both."""
+def _resolve_any(value: str) -> str:
+    """Resolve `any` to the wildcard address, dual-stack if the host supports IPv6."""
     if value.lower() != "any":
         return value
     try:
         with socket.socket(socket.AF_INET6) as probe:
             probe.bind(("::", 0))
     except OSError:
-        return "0.0.0.0"  # noqa: S104 - as somebody has asked
+        return "0.0.0.0"  # noqa: S104 - explicitly configured
     return "::"
 
 
 def absolute(value: Path) -> Path:
-    """Refuses a path that depends on where the node was started."""
+    """Reject a relative path, which would depend on the working directory."""
     if not value.is_absolute():
         raise ValueError("not an absolute path")
     return value
@@ -57,7 +65,7 @@ def _upper(value: Any) -> Any:
 
 
 def is_wildcard(host: str) -> bool:
-    """True for 0.0.0.0 and ::, which mean "listen everywhere" and cannot be told to others."""
+    """Return whether the host is 0.0.0.0 or ::, which cannot be advertised."""
     try:
         return ipaddress.ip_address(host).is_unspecified
     except ValueError:
@@ -65,19 +73,21 @@ def is_wildcard(host: str) -> bool:
 
 
 def is_loopback(host: str) -> bool:
-    """Whether only this machine reaches it."""
     try:
         return ipaddress.ip_address(host).is_loopback
     except ValueError:
         return host == "localhost"
 
 
-Host = Annotated[str, AfterValidator(host)]
-Own = Annotated[str, AfterValidator(_everywhere), AfterValidator(host)]
+HOST = Format("an IP address or a host name")
+Host = Annotated[str, AfterValidator(host), HOST]
+BindHost = Annotated[str, AfterValidator(_resolve_any), AfterValidator(host), HOST]
 Port = Annotated[int, Field(ge=1, le=65535)]
-Name = Annotated[str, Field(pattern=r"^[A-Za-z0-9_-]{1,64}$")]
+Name = Annotated[
+    str, Field(pattern=r"^[A-Za-z0-9_-]{1,64}$"), Format("1 to 64 letters, digits, _ or -")
+]
 File = Annotated[Path, Field(strict=False), AfterValidator(absolute)]
-# YAML reads 1.2 as a number, and people write names in either case.
+# YAML parses 1.2 as a number.
 Version = Annotated[Literal["1.2", "1.3"], BeforeValidator(str)]
 SecurityProtocol = Annotated[
     Literal["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"], BeforeValidator(_upper)
@@ -85,19 +95,23 @@ SecurityProtocol = Annotated[
 Mechanism = Annotated[
     Literal["SCRAM-SHA-256", "SCRAM-SHA-512", "PLAIN", "OAUTHBEARER"], BeforeValidator(_upper)
 ]
-MappingRule = Annotated[str, Field(pattern=r"^(DEFAULT|RULE:.+/.*/[LU]?)$")]
+MappingRule = Annotated[
+    str,
+    Field(pattern=r"^(DEFAULT|RULE:.+/.*/[LU]?)$"),
+    Format("`DEFAULT` or `RULE:pattern/replacement/[LU]`"),
+]
 
 
 class Model(BaseModel):
-    """What all tables share: no unknown keys, no silent conversions, never changed once loaded."""
+    """Base class of all settings: immutable, with strict types and no unknown keys."""
 
     model_config = ConfigDict(extra="forbid", strict=True, frozen=True, validate_default=False)
 
 
 class HostPort(Model):
-    """Where another node is reached."""
+    """The address of another node."""
 
-    host: Host = Field(description="IP address or host name.")
+    host: Host = Field(description="Host of the node.")
     port: Port = Field(default=DEFAULT_RPC_PORT, description="TCP port.")
 
     def __str__(self) -> str:
@@ -105,128 +119,127 @@ class HostPort(Model):
 
 
 class Address(Model):
-    """Where this node listens or is reached."""
+    """A listen address or an advertised address."""
 
-    address: Own = Field(description=OWN)
+    address: BindHost = Field(description=BIND_HOST_DOC)
     port: Port = Field(description="TCP port.")
 
 
 class HttpListener(Address):
-    """Where this node serves HTTP."""
-
-    tls: bool = Field(default=False, description="HTTPS, with the certificate of `tls`.")
+    tls: bool = Field(
+        default=False, description="Serve HTTPS with the certificate in `headrace.tls`."
+    )
     allowed_hosts: list[Host] = Field(
         default=[],
         max_length=100,
-        description="Further DNS names under which browsers may reach this port without a login. "
-        "IP addresses and the node's own names are always allowed.",
+        description="Additional DNS names that browsers may use for this port when "
+        "authentication is disabled. IP addresses and the node's own names are "
+        "always allowed.",
     )
 
 
 class AdminListener(HttpListener):
-    """Where the admin API listens, and what it asks of who calls."""
-
     login: bool = Field(
         default=False,
-        description="Callers log in as a user of the cluster (HTTP Basic), and access rules for "
-        "the cluster decide what they may do. Commands on the node's own machine need no user.",
+        description="Require authentication (HTTP Basic or a bearer token) and enforce "
+        "cluster ACLs. Commands that use the node's local socket need no "
+        "credentials.",
     )
     metrics_login: bool = Field(
-        default=False, description="The metrics ask for a login, too, where `login` is true."
+        default=False, description="Also require authentication for metrics when `login` is true."
     )
 
 
 class RegistryListener(HttpListener):
-    """Where the schema registry listens, and what it asks of who calls."""
-
     login: bool = Field(
         default=False,
-        description="Callers log in as a user of the cluster (HTTP Basic or a token), and access "
-        "rules for subjects decide what they may do.",
+        description="Require authentication (HTTP Basic or a bearer token) and enforce "
+        "subject ACLs.",
     )
 
 
 class ProxyListener(HttpListener):
-    """Where the HTTP proxy listens, what it asks of who calls, and how much it serves."""
-
     login: bool = Field(
         default=False,
-        description="Callers log in as a user of the cluster (HTTP Basic or a token), and access "
-        "rules decide what they may do, as for Kafka clients.",
+        description="Require authentication (HTTP Basic or a bearer token) and enforce the "
+        "same ACLs as for Kafka clients.",
     )
-    public_url: str | None = Field(
+    public_url: Annotated[str | None, Format("an HTTP or HTTPS URL")] = Field(
         default=None,
         pattern=r"^https?://[^\s/]+(/\S*)?$",
-        description="Where clients reach the proxy, for links in answers: "
-        "`https://events.example.com`. Empty: the address that each client used.",
+        description="Base URL for links in responses, such as `https://events.example.com`. "
+        "If empty, the address of the request is used.",
     )
     allow_origins: list[str] = Field(
         default=[],
         max_length=100,
-        description="Pages of these sites may use the proxy from a browser: "
-        "`https://shop.example.com`, or `*`. Pages of its own address always may.",
+        description="Origins allowed to call the proxy from a browser (CORS), such as "
+        "`https://shop.example.com` or `*`. The proxy's own origin is always "
+        "allowed.",
     )
     consumers_max: int = Field(
-        default=1_000, ge=0, le=100_000, description="Consumers that this node keeps for clients."
+        default=1_000,
+        ge=0,
+        le=100_000,
+        description="Maximum number of consumer instances on this node.",
     )
     consumer_idle_s: int = Field(
         default=300,
         ge=1,
         le=86_400,
-        description="A consumer that its client does not use for so many seconds ends, and leaves "
-        "its group.",
+        description="Seconds after which an idle consumer instance is deleted and leaves its "
+        "group.",
     )
     streams_max: int = Field(
-        default=1_000, ge=0, le=100_000, description="Event streams that are open at once."
+        default=1_000, ge=0, le=100_000, description="Maximum number of open event streams."
     )
     requests_per_s: int | None = Field(
         default=None,
         ge=1,
         le=1_000_000,
-        description="Requests that a user, or without logins an address, may send to this node in "
-        "a second. Empty: any number.",
+        description="Rate limit on this node per user, or per client address if "
+        "authentication is disabled. Empty means unlimited.",
     )
 
 
 class OpenId(Model):
-    """The console as a client of the identity provider (OpenID Connect)."""
+    """The console's OpenID Connect client."""
 
-    client_id: str = Field(min_length=1, description="How the provider knows this console.")
-    client_secret_file: str | None = Field(
+    client_id: str = Field(
+        min_length=1, description="Client ID registered with the identity provider."
+    )
+    client_secret_file: Annotated[str | None, Format("an absolute path")] = Field(
         default=None,
         pattern=r"^/.+$",
-        description="File with its secret; none: a public client, which has PKCE alone.",
+        description="File that contains the client secret. Leave empty for a public client "
+        "that uses only PKCE.",
     )
     scopes: list[str] = Field(
-        default=["profile"], max_length=20, description="What it asks for besides `openid`."
+        default=["profile"], max_length=20, description="Scopes to request in addition to `openid`."
     )
     name: str = Field(
         default="your company",
         min_length=1,
         max_length=60,
-        description="What the button says: Sign in with …",
+        description="Provider name on the button: Sign in with …",
     )
 
 
 class ConsoleListener(HttpListener):
-    """Where the web console listens, what it asks of who comes, and what it lets them do."""
-
     login: bool = Field(
         default=False,
-        description="People sign in as a user of the cluster, and access rules decide what they "
-        "see and may do.",
+        description="Require users to sign in, and enforce their ACLs.",
     )
     mode: Literal["full", "read_only", "no_payloads"] = Field(
         default="full",
-        description="`read_only`: nothing can be changed here. `no_payloads`: records are not "
-        "shown either.",
+        description="`read_only` disables all changes. `no_payloads` also hides records.",
     )
     anonymous: bool = Field(
         default=False,
-        description="Without `login`, people on other machines may do everything. Otherwise they "
-        "see no records and change nothing.",
+        description="Give remote users full access when `login` is false. Otherwise they "
+        "cannot view records or make changes.",
     )
-    public_url: str | None = Field(
+    public_url: Annotated[str | None, Format("an HTTP or HTTPS URL without a path")] = Field(
         default=None,
         pattern=r"^https?://[^\s/?#]+/?$",
         description="The console's address behind a reverse proxy: `https://console.example.com`. "
@@ -234,23 +247,23 @@ class ConsoleListener(HttpListener):
     )
     openid: OpenId | None = Field(
         default=None,
-        description="People may also sign in with the identity provider of `token_login`. Its "
-        "`audience` must name `client_id`.",
+        description="Single sign-on with the identity provider in `token_login`, whose "
+        "`audience` must include `client_id`.",
     )
     masks: dict[str, list[str]] = Field(
         default_factory=dict,
         max_length=100,
-        description="Fields that nobody sees here, by topic, where `*` stands for anything: "
-        "`{payments*: [value.card.number, header.token, key]}`. They cannot be searched either.",
+        description="Record fields to hide and exclude from searches, by topic. `*` is a "
+        "wildcard: `{payments*: [value.card.number, header.token, key]}`.",
     )
     label: str | None = Field(
         default=None,
         min_length=1,
         max_length=40,
-        description="The cluster's name in the console: `production`.",
+        description="Cluster name shown in the console, such as `production`.",
     )
     colour: Literal["grey", "blue", "green", "amber", "red", "violet"] = Field(
-        default="grey", description="The colour of its band, to tell clusters apart."
+        default="grey", description="Banner color, to distinguish clusters."
     )
 
     def is_https(self) -> bool:
@@ -259,39 +272,39 @@ class ConsoleListener(HttpListener):
 
 
 class Listener(Model):
-    """A named Kafka listener. Names pair a listener with the address that clients are told."""
+    """A Kafka listener. Its name links it to an advertised address."""
 
-    name: Name = Field(default="internal", description="Listener name: letters, digits, _ and -.")
-    address: Own = Field(description=OWN)
+    name: Name = Field(default="internal", description="Listener name.")
+    address: BindHost = Field(description=BIND_HOST_DOC)
     port: Port = Field(default=DEFAULT_KAFKA_PORT, description="TCP port.")
 
 
 class KafkaListener(Listener):
-    """A Kafka listener, and what it asks of who connects."""
+    """A Kafka listener with its security settings."""
 
     security_protocol: SecurityProtocol = Field(
         default="PLAINTEXT",
-        description="What clients set as `security.protocol`: SSL encrypts, SASL asks for a login. "
-        "SSL and SASL_SSL need the files of `tls`.",
+        description="The `security.protocol` that clients must use. SSL and SASL_SSL require "
+        "`headrace.tls`.",
     )
     sasl_mechanisms: list[Mechanism] = Field(
         default=[],
         max_length=4,
-        description="The ways to log in. Empty: all that keep the secret, which PLAIN and "
-        "OAUTHBEARER do under SSL only.",
+        description="Enabled SASL mechanisms. If empty, both SCRAM mechanisms are enabled; "
+        "SASL_SSL also enables PLAIN and, with `token_login`, OAUTHBEARER.",
     )
     client_certificates: Literal["none", "requested", "required"] = Field(
         default="none",
-        description="Whether clients show a certificate, signed by `tls.ca` (Kafka's "
-        "`ssl.client.auth`). Without SASL its subject is the user's name: `User:CN=ann,O=Acme`.",
+        description="Whether clients must present a certificate signed by `tls.ca` (Kafka's "
+        "`ssl.client.auth`). Without SASL, its subject is the principal: "
+        "`User:CN=ann,O=Acme`.",
     )
 
     def is_encrypted(self) -> bool:
-        """Whether clients connect by TLS."""
         return self.security_protocol in ("SSL", "SASL_SSL")
 
     def mechanisms(self, *, tokens: bool = False) -> list[str]:
-        """The ways to log in; none where nobody has to. `tokens`: whether there is a provider."""
+        """Return the enabled SASL mechanisms. `tokens` says whether `token_login` is set."""
         if not self.security_protocol.startswith("SASL"):
             return []
         plain = ["PLAIN", *(["OAUTHBEARER"] if tokens else [])] if self.is_encrypted() else []
@@ -299,46 +312,49 @@ class KafkaListener(Listener):
 
 
 class TlsFiles(Model):
-    """Files for encrypted connections, all PEM. What changes in them counts within seconds."""
+    """TLS settings. The PEM files are reloaded within seconds of a change."""
 
     certificate: File = Field(
-        description="The certificate of this node, and behind it those between it and its "
-        "authority. It must name every address that clients connect to."
+        description="The node's certificate, followed by any intermediate certificates "
+        "(PEM). It must cover every address that clients connect to."
     )
-    key: File = Field(description="The certificate's private key, without a password.")
+    key: File = Field(description="Unencrypted private key (PEM).")
     ca: File | None = Field(
-        default=None, description="The authorities whose client certificates are trusted."
+        default=None, description="CA certificates for verifying clients and peers (PEM)."
     )
-    min_version: Version = Field(default="1.2", description="The oldest version of TLS spoken.")
+    min_version: Version = Field(default="1.2", description="Minimum TLS version.")
     principal_mapping_rules: list[MappingRule] = Field(
         default=[],
         max_length=100,
-        description="What makes a user of a client certificate's subject, as Kafka's "
-        "`ssl.principal.mapping.rules`: `RULE:^CN=(.*?),.*$/$1/L`, `DEFAULT`. The first that fits "
-        "counts; where none does, the client is refused. Empty: the subject is the user.",
+        description="Rules that map a client certificate's subject to a principal (Kafka's "
+        "`ssl.principal.mapping.rules`), such as `RULE:^CN=(.*?),.*$/$1/L`. The "
+        "first match applies; a client that matches no rule is rejected. If "
+        "empty, the subject is the principal.",
     )
 
 
 class TokenLogin(Model):
-    """An identity provider (OAuth 2, OpenID Connect), whose tokens log users in."""
+    """Token authentication with an OAuth 2 or OpenID Connect identity provider."""
 
-    keys: str = Field(
+    keys: Annotated[str, Format("an HTTP or HTTPS URL, or an absolute path")] = Field(
         pattern=r"^(https?://\S+|/.+)$",
-        description="Its public keys (a JWK set): URL or file. Read anew each hour, and when a "
-        "token comes whose key is not known.",
+        description="Location of the provider's public keys (JWKS). They are reloaded every "
+        "hour, and when a token uses an unknown key.",
     )
-    issuer: str = Field(min_length=1, description="What a token must say under `iss`.")
+    issuer: str = Field(min_length=1, description="Required value of the `iss` claim.")
     audience: list[str] = Field(
-        min_length=1, max_length=100, description="One of these must be in a token's `aud`."
+        min_length=1,
+        max_length=100,
+        description="The `aud` claim must contain one of these values.",
     )
     user_claim: str = Field(
-        default="sub", min_length=1, description="The claim that names the user."
+        default="sub", min_length=1, description="Claim that contains the user name."
     )
     groups_claim: str | None = Field(
         default=None,
         min_length=1,
-        description="The claim that names the user's groups, for which rules can be written.",
+        description="Claim that contains the user's groups, for use in ACLs.",
     )
     clock_skew_s: int = Field(
-        default=30, ge=0, le=3600, description="How many seconds clocks may differ."
+        default=30, ge=0, le=3600, description="Allowed clock skew in seconds."
     )

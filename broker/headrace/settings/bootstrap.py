@@ -1,4 +1,4 @@
-"""What `headrace config bootstrap` changes: seeds, and addresses that are still the defaults."""
+"""The edits behind `headrace config bootstrap`: seed servers and this node's addresses."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ PORT_MAX = 65535
 
 
 def parse_endpoint(text: str, default_port: int) -> tuple[str, int]:
-    """`HOST`, `HOST:PORT`, `[V6]:PORT` or a bare IPv6 address. Raises ValueError."""
+    """Parse `HOST`, `HOST:PORT`, `[V6]:PORT` or a bare IPv6 address. Raise ValueError."""
     if text.startswith("["):
         host, _, rest = text[1:].partition("]")
         port = rest.removeprefix(":")
@@ -30,7 +30,7 @@ def parse_endpoint(text: str, default_port: int) -> tuple[str, int]:
 
 
 def _is_default_address(host: Any) -> bool:
-    """Loopback and wildcard addresses are placeholders; anything else was somebody's choice."""
+    """Return whether the host is a placeholder: unset, loopback or wildcard."""
     if host is UNSET or host == "localhost":
         return True
     try:
@@ -41,62 +41,62 @@ def _is_default_address(host: Any) -> bool:
 
 def bootstrap(
     config: ConfigFile,
-    own: str,
+    node_host: str,
     seeds: list[tuple[str, int]],
     advertised_kafka: tuple[str, int] | None,
 ) -> None:
-    """Sets the seeds and this node's addresses.
+    """Set the seed servers, and replace placeholder addresses with `node_host`.
 
-    - `seed_servers` becomes `seeds`; with more than one, `empty_seed_starts_cluster` becomes false,
-      so that a wrong address cannot start a second cluster.
-    - Where the node listens or advertises a loopback or wildcard address (or nothing), it becomes
-      `own`. Addresses that somebody chose stay. Several Kafka listeners stay as they are.
+    With several seeds, `empty_seed_starts_cluster` becomes false so that a wrong address cannot
+    start a second cluster. Kafka listeners are left unchanged if there is more than one.
     """
     base = ("headrace",)
     config.set((*base, "seed_servers"), [{"host": host, "port": port} for host, port in seeds])
     if len(seeds) > 1:
         config.set((*base, "empty_seed_starts_cluster"), value=False)
-    _own_address(config, "rpc_server", "advertised_rpc_api", own, DEFAULT_RPC_PORT)
-    _own_address(config, "admin", "advertised_admin_api", own, DEFAULT_ADMIN_PORT)
+    _set_address(config, "rpc_server", "advertised_rpc_api", node_host, DEFAULT_RPC_PORT)
+    _set_address(config, "admin", "advertised_admin_api", node_host, DEFAULT_ADMIN_PORT)
     for key, port in (
         ("schema_registry", DEFAULT_REGISTRY_PORT),
         ("http_proxy", DEFAULT_PROXY_PORT),
     ):
         if isinstance(config.get(("headrace", key)), dict):
-            _own_address(config, key, "", own, port)
-    _own_kafka_address(config, own, advertised_kafka)
+            _set_address(config, key, "", node_host, port)
+    _set_kafka_address(config, node_host, advertised_kafka)
 
 
-def _own_address(config: ConfigFile, listens: str, told: str, own: str, port: int) -> None:
-    host = config.get(("headrace", listens, "address"))
-    if config.get(("headrace", listens, "port")) is UNSET:
+def _set_address(
+    config: ConfigFile, listener_key: str, advertised_key: str, node_host: str, port: int
+) -> None:
+    host = config.get(("headrace", listener_key, "address"))
+    if config.get(("headrace", listener_key, "port")) is UNSET:
         if _is_default_address(host):
-            config.set(("headrace", listens), {"address": own, "port": port})
+            config.set(("headrace", listener_key), {"address": node_host, "port": port})
     elif _is_default_address(host):
-        config.set(("headrace", listens, "address"), own)
-    advertised = config.get(("headrace", told)) if told else UNSET
+        config.set(("headrace", listener_key, "address"), node_host)
+    advertised = config.get(("headrace", advertised_key)) if advertised_key else UNSET
     if isinstance(advertised, dict) and _is_default_address(advertised.get("address", UNSET)):
-        config.set(("headrace", told, "address"), own)
+        config.set(("headrace", advertised_key, "address"), node_host)
 
 
-def _own_kafka_address(
-    config: ConfigFile, own: str, advertised_kafka: tuple[str, int] | None
+def _set_kafka_address(
+    config: ConfigFile, node_host: str, advertised_kafka: tuple[str, int] | None
 ) -> None:
     listeners = config.get(("headrace", "kafka_api"))
     if not isinstance(listeners, list) or not listeners:
-        default = {"name": "internal", "address": own, "port": DEFAULT_KAFKA_PORT}
+        default = {"name": "internal", "address": node_host, "port": DEFAULT_KAFKA_PORT}
         config.set(("headrace", "kafka_api"), [default])
         listeners = [default]
     elif len(listeners) == 1 and isinstance(listeners[0], dict):
         if _is_default_address(listeners[0].get("address", UNSET)):
-            config.set(("headrace", "kafka_api", 0, "address"), own)
-    # Several listeners are somebody's layout; only an explicit address is put in.
+            config.set(("headrace", "kafka_api", 0, "address"), node_host)
+    # Several listeners are a custom layout, so only an explicit address is applied.
     elif advertised_kafka is None:
         return
     first = listeners[0] if isinstance(listeners[0], dict) else {}
     name = first.get("name", "internal")
-    told = config.get(("headrace", "advertised_kafka_api"))
-    entries = told if isinstance(told, list) else []
+    advertised = config.get(("headrace", "advertised_kafka_api"))
+    entries = advertised if isinstance(advertised, list) else []
     index = next(
         (
             i
@@ -108,11 +108,11 @@ def _own_kafka_address(
     if advertised_kafka is not None:
         host, port = advertised_kafka
     elif index == len(entries) or _is_default_address(entries[index].get("address", UNSET)):
-        host, port = own, int(first.get("port", DEFAULT_KAFKA_PORT))
+        host, port = node_host, int(first.get("port", DEFAULT_KAFKA_PORT))
     else:
         return
     entry = {"name": name, "address": host, "port": port}
-    if told is UNSET or told is None or told == []:
+    if advertised is UNSET or advertised is None or advertised == []:
         config.set(("headrace", "advertised_kafka_api"), [entry])
     else:
         config.set(("headrace", "advertised_kafka_api", index), entry)

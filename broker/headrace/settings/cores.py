@@ -1,4 +1,4 @@
-"""How many cores this process may use: fewer than it sees, where a cgroup has a quota."""
+"""The number of CPU cores available to this process, taking cgroup quotas into account."""
 
 from __future__ import annotations
 
@@ -8,35 +8,35 @@ from pathlib import Path
 
 CGROUPS = Path("/sys/fs/cgroup")
 MEMBERSHIP = Path("/proc/self/cgroup")
-# Where the quota and its period stand: together in cgroup v2, apart in v1.
+# The files that hold the quota and its period: one in cgroup v2, two in v1.
 QUOTAS = (("cpu.max",), ("cpu.cfs_quota_us", "cpu.cfs_period_us"))
 
 
 def usable_cores() -> int:
-    """At least one; a part of a core counts as a whole one."""
-    quota = min(map(_quota, _own_groups()), default=math.inf)
+    """Return the number of usable cores, rounded up and at least one."""
+    quota = min(map(_quota, _cgroups()), default=math.inf)
     return max(1, math.ceil(min(quota, len(os.sched_getaffinity(0)))))
 
 
-def _own_groups() -> list[Path]:
-    """The folders of this process's cgroups and of those above them: the least quota counts."""
+def _cgroups() -> list[Path]:
+    """Return the directories of this process's cgroups and their ancestors."""
     try:
         lines = MEMBERSHIP.read_text(encoding="utf-8").splitlines()
     except OSError:
         return []
-    found = []
+    cgroups = []
     for line in lines:
         _, controllers, path = line.split(":", 2)
         if controllers and "cpu" not in controllers.split(","):
             continue
         root = CGROUPS / "cpu" if controllers else CGROUPS
-        own = root / path.strip("/")
-        found += [own, *(above for above in own.parents if above.is_relative_to(root))]
-    return found
+        cgroup = root / path.strip("/")
+        cgroups += [cgroup, *(parent for parent in cgroup.parents if parent.is_relative_to(root))]
+    return cgroups
 
 
 def _quota(group: Path) -> float:
-    """Cores, or infinity where there is no limit."""
+    """Return the quota in cores, or infinity if there is none."""
     for names in QUOTAS:
         try:
             words = " ".join((group / name).read_text(encoding="ascii") for name in names).split()

@@ -1,6 +1,6 @@
-"""What keeps headrace.service from a data folder, and the way out.
+"""Explains why headrace.service cannot use a data directory, and how to fix it.
 
-`headrace config lint` asks before a start, and a node that cannot open its folder afterwards.
+Used by `headrace config lint`, and by a node that fails to open its data directory.
 """
 
 from __future__ import annotations
@@ -17,94 +17,96 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
 
 UNIT = "headrace.service"
-# Systemd makes this one, and hands it over where its owner is another (StateDirectory=).
-STATE_FOLDER = Path("/var/lib/headrace")
-# What each switch of the unit's sandbox takes away: unseen, read-only, or deleted at a stop.
+# systemd creates this directory and corrects its owner (StateDirectory=).
+STATE_DIRECTORY = Path("/var/lib/headrace")
+# The paths that each sandbox option hides, makes read-only, or deletes when the unit stops.
 SANDBOX = {
     "ProtectHome": ("/home", "/root", "/run/user"),
-    "PrivateTmp": ("/tmp", "/var/tmp"),  # noqa: S108 - refused, not used
+    "PrivateTmp": ("/tmp", "/var/tmp"),  # noqa: S108 - rejected, not used
     "ProtectSystem": ("/usr", "/boot", "/efi", "/etc"),
 }
 
 
-def unit_access_problem(folder: Path) -> str | None:
-    """What keeps the unit from `folder`; None where nothing does or systemd knows no such unit."""
+def unit_access_problem(directory: Path) -> str | None:
+    """Return why the unit cannot use the directory, or None if it can or is not installed."""
     command = ["systemctl", "show", UNIT, f"--property=LoadState,User,{','.join(SANDBOX)}"]
     try:
-        done = subprocess.run(command, check=False, capture_output=True, text=True)
-        unit = dict(line.partition("=")[::2] for line in done.stdout.splitlines())
+        process = subprocess.run(command, check=False, capture_output=True, text=True)
+        unit = dict(line.partition("=")[::2] for line in process.stdout.splitlines())
         user = pwd.getpwnam(unit.get("User") or "root")
     except (OSError, KeyError):
         return None
     if unit.get("LoadState") != "loaded":
         return None
-    found = sandbox_problem(folder, [name for name in SANDBOX if unit[name] != "no"])
-    if found or os.geteuid() not in {0, user.pw_uid}:
-        return found
-    if folder.is_relative_to(STATE_FOLDER) and not _belongs_to(user, STATE_FOLDER):
+    problem = sandbox_problem(directory, [name for name in SANDBOX if unit[name] != "no"])
+    if problem or os.geteuid() not in {0, user.pw_uid}:
+        return problem
+    if directory.is_relative_to(STATE_DIRECTORY) and not _belongs_to(user, STATE_DIRECTORY):
         return None
     with _acting_as(user):
-        return access_problem(folder)
+        return access_problem(directory)
 
 
-def sandbox_problem(folder: Path, switches: Iterable[str]) -> str | None:
-    """What these switches of the unit's sandbox, which are on, have against `folder`."""
-    place = folder.resolve()
-    for switch in switches:
-        for above in SANDBOX[switch]:
-            if place.is_relative_to(above):
+def sandbox_problem(directory: Path, options: Iterable[str]) -> str | None:
+    """Return a message if one of the enabled sandbox options blocks the directory."""
+    resolved = directory.resolve()
+    for option in options:
+        for parent in SANDBOX[option]:
+            if resolved.is_relative_to(parent):
                 return (
-                    f"{UNIT} can keep nothing below {above}: choose another folder, or change "
-                    f"{switch}= with `systemctl edit {UNIT}`"
+                    f"{UNIT} cannot store data under {parent}: choose another directory, or change "
+                    f"{option}= with `systemctl edit {UNIT}`"
                 )
     return None
 
 
-def access_problem(folder: Path) -> str | None:
-    """What keeps this process's user from making `folder`, or from writing to what is in it."""
-    user = _own_name()
-    quoted = shlex.quote(str(folder))
-    for above in reversed(folder.parents):
-        if above.is_dir() and not _may(os.X_OK, above):
-            return f"{user} may not enter {above}: run `chmod o+x {shlex.quote(str(above))}`"
-    # Never without the question: a folder made now would lie hidden below the disk later.
-    way_out = "if its disk is mounted, run"
-    if not folder.exists():
-        above = next(path for path in folder.parents if path.exists())
+def access_problem(directory: Path) -> str | None:
+    """Return why the effective user cannot create or write to the directory, or None."""
+    user = _user_name()
+    quoted = shlex.quote(str(directory))
+    for parent in reversed(directory.parents):
+        if parent.is_dir() and not _has_access(os.X_OK, parent):
+            return f"{user} cannot access {parent}: run `chmod o+x {shlex.quote(str(parent))}`"
+    # A directory created before its disk is mounted would be hidden by the mount.
+    hint = "if its disk is mounted, run"
+    if not directory.exists():
+        parent = next(path for path in directory.parents if path.exists())
         command = f"install -d -o {user} -m 0750 {quoted}"
-        return None if _may(os.W_OK, above) else f"{user} may not make it: {way_out} `{command}`"
-    if not folder.is_dir():
-        return "is not a folder"
-    if _may(os.R_OK | os.W_OK | os.X_OK, folder):
-        # A new ext4 file system has this one, which stays root's.
-        content = [path for path in folder.iterdir() if path.name != "lost+found"]
-        if all(_may(os.W_OK, path) for path in content):
+        return (
+            None if _has_access(os.W_OK, parent) else f"{user} cannot create it: {hint} `{command}`"
+        )
+    if not directory.is_dir():
+        return "is not a directory"
+    if _has_access(os.R_OK | os.W_OK | os.X_OK, directory):
+        # ext4 creates lost+found, owned by root.
+        content = [path for path in directory.iterdir() if path.name != "lost+found"]
+        if all(_has_access(os.W_OK, path) for path in content):
             return None
     return (
-        f"{user} may not write to all of it: {way_out} `chown -R {user}: {quoted}`, unless "
-        "others keep something there"
+        f"{user} cannot write to it or its contents: {hint} `chown -R {user}: {quoted}`, "
+        "unless the directory is shared"
     )
 
 
-def _own_name() -> str:
-    """A container's user may have a number alone."""
+def _user_name() -> str:
+    """Return the user name, or the UID if it has none, as is common in containers."""
     try:
         return pwd.getpwuid(os.geteuid()).pw_name
     except KeyError:
         return str(os.geteuid())
 
 
-def _may(mode: int, path: Path) -> bool:
+def _has_access(mode: int, path: Path) -> bool:
     return os.access(path, mode, effective_ids=True)
 
 
-def _belongs_to(user: pwd.struct_passwd, folder: Path) -> bool:
-    return folder.is_dir() and folder.stat().st_uid == user.pw_uid
+def _belongs_to(user: pwd.struct_passwd, directory: Path) -> bool:
+    return directory.is_dir() and directory.stat().st_uid == user.pw_uid
 
 
 @contextlib.contextmanager
 def _acting_as(user: pwd.struct_passwd) -> Iterator[None]:
-    """Lets root see files as `user` does; that user itself needs no change."""
+    """Temporarily switch the effective user and groups, if running as root."""
     if os.geteuid() != 0:
         yield
         return

@@ -1,4 +1,4 @@
-"""The table as data: what `config`, the reference page and the error messages say of a property."""
+"""Metadata about each setting, for `headrace config`, the reference page and error messages."""
 
 from __future__ import annotations
 
@@ -18,50 +18,52 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True)
 class Property:
-    """One property. `key` is dotted; `[]` stands for an element of a list."""
+    """A setting. `key` is dotted, with `[]` for any element of a list."""
 
     key: str
     accepts: str
     default: Any
     unit: str | None
     doc: str
-    # Names of the keys below it, for tables and lists of tables.
+    # The nested keys of a mapping, or of each mapping in a list.
     children: tuple[str, ...]
-    # What is written is meant as text, also where YAML would read a number.
+    # The value is a string even if YAML would parse it as a number.
     is_text: bool
+    # The valid elements, if the value is a list.
+    element_accepts: str | None
 
 
 def _strip(annotation: Any) -> tuple[Any, list[Any]]:
-    """The bare type below Annotated, and its metadata."""
+    """Split an Annotated type into its base type and its metadata."""
     metadata: list[Any] = []
     while get_origin(annotation) is Annotated:
-        annotation, *more = get_args(annotation)
-        metadata.extend(more)
+        annotation, *extra_metadata = get_args(annotation)
+        metadata.extend(extra_metadata)
     return annotation, metadata
 
 
 def _constraints(metadata: list[Any]) -> dict[str, Any]:
-    """ge, le, min_length, max_length and pattern out of pydantic's metadata objects."""
-    found: dict[str, Any] = {}
+    """Extract the bounds and the format description from a field's metadata."""
+    constraints: dict[str, Any] = {}
     for item in metadata:
         nested = item.metadata if isinstance(item, FieldInfo) else [item]
         for constraint in nested:
-            for name in ("ge", "le", "min_length", "max_length", "pattern"):
+            for name in ("ge", "le", "min_length", "max_length", "description"):
                 value = getattr(constraint, name, None)
                 if value is not None:
-                    found[name] = value
-    return found
+                    constraints[name] = value
+    return constraints
 
 
-def _model_below(annotation: Any) -> type[BaseModel] | None:
-    """The table that a property holds, directly, optionally or in a list."""
+def _nested_model(annotation: Any) -> type[BaseModel] | None:
+    """Return the model that a setting holds, whether directly, optionally or in a list."""
     annotation, _ = _strip(annotation)
     if isinstance(annotation, type) and issubclass(annotation, BaseModel):
         return annotation
     for argument in get_args(annotation):
-        found = _model_below(argument)
-        if found is not None:
-            return found
+        model = _nested_model(argument)
+        if model is not None:
+            return model
     return None
 
 
@@ -75,9 +77,9 @@ def _is_text(annotation: Any) -> bool:
 def _accepts(  # noqa: C901, PLR0911 - one line for each kind of value
     annotation: Any, metadata: list[Any], unit: str | None
 ) -> str:
-    """In words, what may be written for a property."""
-    annotation, more = _strip(annotation)
-    limits = _constraints([*metadata, *more])
+    """Describe the valid values of a setting."""
+    annotation, extra_metadata = _strip(annotation)
+    limits = _constraints([*metadata, *extra_metadata])
     origin = get_origin(annotation)
     if origin in (Union, types.UnionType):
         kinds = [kind for kind in get_args(annotation) if kind is not type(None)]
@@ -85,31 +87,31 @@ def _accepts(  # noqa: C901, PLR0911 - one line for each kind of value
     if origin is Literal:
         return "one of " + ", ".join(str(value) for value in get_args(annotation))
     if origin is list:
-        below = _model_below(annotation)
-        if below is None:
+        nested = _nested_model(annotation)
+        if nested is None:
             (kind,) = get_args(annotation)
-            return f"a list of {_accepts(kind, [], None).removeprefix('one of ')}"
-        return f"a list of {{{', '.join(below.model_fields)}}}"
+            return f"a list, each element {_accepts(kind, [], None)}"
+        return f"a list of {{{', '.join(nested.model_fields)}}}"
     if origin is dict:
-        return "{NAME: LIST}"
+        return "a mapping of names to lists of strings"
     if isinstance(annotation, type) and issubclass(annotation, BaseModel):
         return f"{{{', '.join(annotation.model_fields)}}}"
     if annotation is bool:
         return "true or false"
     if annotation is int:
-        kind = f"a whole number of {unit}" if unit else "a whole number"
+        kind = f"an integer number of {unit}" if unit else "an integer"
         return f"{kind} from {limits['ge']} to {limits['le']}"
     if annotation is Path:
         return "an absolute path"
-    if "pattern" in limits:
-        return "1 to 64 letters, digits, _ or -"
+    if "description" in limits:
+        return str(limits["description"])
     if "max_length" in limits:
-        return f"text of {limits.get('min_length', 0)} to {limits['max_length']} characters"
-    return "an IP address or a host name"
+        return f"a string of {limits.get('min_length', 0)} to {limits['max_length']} characters"
+    return "a non-empty string" if limits.get("min_length") else "a string"
 
 
 def _plain(value: Any) -> Any:
-    """A default as it would stand in the file."""
+    """Convert a default to plain YAML data."""
     if isinstance(value, BaseModel):
         return value.model_dump(mode="json")
     if isinstance(value, list):
@@ -122,7 +124,9 @@ def _walk(model: type[BaseModel], prefix: str) -> Iterator[Property]:
         key = f"{prefix}{name}"
         extra = field.json_schema_extra
         unit = extra.get("unit") if isinstance(extra, dict) else None
-        below = _model_below(field.annotation)
+        nested = _nested_model(field.annotation)
+        base_type, _ = _strip(field.annotation)
+        is_list = get_origin(base_type) is list
         default = None if field.is_required() else field.get_default(call_default_factory=True)
         yield Property(
             key=key,
@@ -130,21 +134,21 @@ def _walk(model: type[BaseModel], prefix: str) -> Iterator[Property]:
             default=_plain(default),
             unit=str(unit) if unit else None,
             doc=field.description or "",
-            children=tuple(below.model_fields) if below else (),
+            children=tuple(nested.model_fields) if nested else (),
             is_text=_is_text(field.annotation),
+            element_accepts=_accepts(get_args(base_type)[0], [], None) if is_list else None,
         )
-        if below is not None:
-            inner, _ = _strip(field.annotation)
-            yield from _walk(below, f"{key}[]." if get_origin(inner) is list else f"{key}.")
+        if nested is not None:
+            yield from _walk(nested, f"{key}[]." if is_list else f"{key}.")
 
 
 def properties() -> dict[str, Property]:
-    """All properties by dotted key, sections included, in the order of the table."""
+    """Return all sections and settings by dotted key, in definition order."""
     return {entry.key: entry for entry in _walk(Settings, "")}
 
 
 def template_key(path: tuple[str | int, ...]) -> str:
-    """`("headrace", "kafka_api", 0, "port")` as the table names it: `headrace.kafka_api[].port`."""
+    """Format a path without its indexes: `headrace.kafka_api[].port`."""
     text = ""
     for part in path:
         if isinstance(part, int):
@@ -155,7 +159,7 @@ def template_key(path: tuple[str | int, ...]) -> str:
 
 
 def dotted(path: tuple[str | int, ...]) -> str:
-    """`("headrace", "kafka_api", 0, "port")` as people write it: `headrace.kafka_api[0].port`."""
+    """Format a path with its indexes: `headrace.kafka_api[0].port`."""
     text = ""
     for part in path:
         if isinstance(part, int):

@@ -1,6 +1,6 @@
-"""Values that stand in environment variables, where the file names them: `rack: ${env:ZONE}`.
+"""Substitutes environment variables in values, as in `rack: ${env:ZONE}`.
 
-For what is known only when the node starts, such as the address and the zone of a container's host.
+This is for values that are known only at startup, such as the zone of a container's host.
 """
 
 from __future__ import annotations
@@ -16,28 +16,32 @@ from headrace.settings.errors import Problem
 from headrace.settings.source import load_plain
 
 if TYPE_CHECKING:
-    from headrace.settings.source import Path_, Source
+    from headrace.settings.source import KeyPath, Source
 
 REFERENCE = re.compile(r"\$\{env:([^{}]*)\}")
 
 
-def filled(data: Any, source: Source, problems: list[Problem], path: Path_ = ()) -> Any:
-    """`data` with the values of the variables that it names; adds those that there are not."""
+def substitute(data: Any, source: Source, problems: list[Problem], path: KeyPath = ()) -> Any:
+    """Return `data` with variables substituted, adding unset ones to `problems`."""
     if isinstance(data, dict):
-        return {key: filled(value, source, problems, (*path, key)) for key, value in data.items()}
+        return {
+            key: substitute(value, source, problems, (*path, key)) for key, value in data.items()
+        }
     if isinstance(data, list):
-        return [filled(item, source, problems, (*path, at)) for at, item in enumerate(data)]
+        return [
+            substitute(item, source, problems, (*path, index)) for index, item in enumerate(data)
+        ]
     if not isinstance(data, str) or not (names := REFERENCE.findall(data)):
         return data
     if missing := [name for name in names if name not in os.environ]:
-        why = f"names the environment variable {missing[0]}, which is not set"
-        problems.append(Problem(source.file, source.line_of(path), dotted(path), why))
+        message = f"the environment variable {missing[0]} is not set"
+        problems.append(Problem(source.file, source.line_of(path), dotted(path), message))
         return data
-    return _value(REFERENCE.sub(lambda found: os.environ[found[1]], data).strip(), path)
+    return _value(REFERENCE.sub(lambda match: os.environ[match[1]], data).strip(), path)
 
 
-def _value(text: str, path: Path_) -> Any:
-    """As if the text stood in the file."""
+def _value(text: str, path: KeyPath) -> Any:
+    """Parse substituted text as if it had been written in the file."""
     if not text:
         return None
     entry = properties().get(template_key(path))
@@ -46,5 +50,5 @@ def _value(text: str, path: Path_) -> Any:
     try:
         return load_plain(text)
     except YAMLError:
-        # The property says what it accepts.
+        # Validation will report the expected type.
         return text

@@ -1,9 +1,11 @@
-"""What the settings say when they cannot be used."""
+"""Configuration errors."""
 
 from __future__ import annotations
 
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
+
+from headrace.errors import HeadraceError
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -11,10 +13,7 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True)
 class Problem:
-    """One thing that is wrong in a configuration file.
-
-    `line` counts from 1; None where the problem has no line (a missing file, a missing key).
-    """
+    """An error in a configuration file. `line` starts at 1, and is None if no line applies."""
 
     file: Path
     line: int | None
@@ -26,8 +25,8 @@ class Problem:
         return f"{where}: {self.key}: {self.message}" if self.key else f"{where}: {self.message}"
 
 
-class ConfigError(Exception):
-    """The configuration cannot be read, is not valid, or cannot be changed as asked."""
+class ConfigError(HeadraceError):
+    """The configuration is unreadable or invalid, or an edit failed."""
 
     def __init__(self, problems: list[Problem]) -> None:
         super().__init__("\n".join(str(problem) for problem in problems))
@@ -37,5 +36,4 @@ class ConfigError(Exception):
     def single(
         cls, file: Path, message: str, *, line: int | None = None, key: str = ""
     ) -> ConfigError:
-        """An error with one problem."""
         return cls([Problem(file, line, key, message)])

@@ -1,4 +1,4 @@
-"""From a file to checked settings, or to a list of what is wrong with it."""
+"""Finds and validates the configuration file, and reports errors by line."""
 
 from __future__ import annotations
 
@@ -12,9 +12,9 @@ from pydantic import ValidationError
 from ruamel.yaml.nodes import MappingNode, Node, ScalarNode, SequenceNode
 
 from headrace.settings.describe import dotted, properties, template_key
-from headrace.settings.environment import filled
+from headrace.settings.environment import substitute
 from headrace.settings.errors import ConfigError, Problem
-from headrace.settings.source import Path_, Source, child, read
+from headrace.settings.source import KeyPath, Source, child, read
 from headrace.settings.table import Settings
 
 if TYPE_CHECKING:
@@ -24,30 +24,30 @@ if TYPE_CHECKING:
 
 DEFAULT_FILE = Path("/etc/headrace/headrace.yaml")
 ENVIRONMENT = "HEADRACE_CONFIG"
-# Bounds of what an error message repeats.
+# Limits on the length of error messages.
 LISTED_KEYS_MAX = 8
-SHOWN_MAX_CHARS = 60
+EXCERPT_MAX_CHARS = 60
 
 
 def find_config(given: Path | None = None, environ: Mapping[str, str] = os.environ) -> Path:
-    """The file to use: the one that was named, $HEADRACE_CONFIG, or /etc/headrace/headrace.yaml."""
+    """Return the given path, else $HEADRACE_CONFIG, else /etc/headrace/headrace.yaml."""
     if given is not None:
         return given
-    named = environ.get(ENVIRONMENT)
-    return Path(named) if named else DEFAULT_FILE
+    from_environment = environ.get(ENVIRONMENT)
+    return Path(from_environment) if from_environment else DEFAULT_FILE
 
 
 def load(given: Path | None = None) -> Settings:
-    """Finds, reads and checks the node's configuration. Raises ConfigError."""
+    """Find, read and validate the node configuration. Raise ConfigError."""
     return check(read(find_config(given)))
 
 
 def check(source: Source) -> Settings:
-    """Settings out of a parsed file. Raises ConfigError that lists every problem, by line."""
+    """Validate a parsed file. Raise a ConfigError that lists every problem."""
     # An empty section (`tuner:`) means its defaults.
     data = {k: ({} if v is None else v) for k, v in (source.data or {}).items()}
     problems: list[Problem] = []
-    data = filled(_as_written(data, source.root, ()), source, problems)
+    data = substitute(_restore_strings(data, source.root, ()), source, problems)
     if problems:
         raise ConfigError(problems)
     try:
@@ -58,21 +58,25 @@ def check(source: Source) -> Settings:
         raise ConfigError(problems) from error
 
 
-def _as_written(data: Any, node: Node | None, path: Path_) -> Any:
-    """`data` with the text that stands in the file wherever a property takes text.
+def _restore_strings(data: Any, node: Node | None, path: KeyPath) -> Any:
+    """Restore the original text of string settings that YAML parsed as numbers or dates.
 
-    `rack: 08` is a rack's name, though YAML reads a number: other tools, which know an older YAML,
-    write it without quotes.
+    YAML 1.1 tools write `rack: 08` without quotes, which YAML 1.2 parses as the number 8.
     """
     if isinstance(data, dict) and isinstance(node, MappingNode):
-        below = {key: child(node, key) for key in data if isinstance(key, str)}
+        children = {key: child(node, key) for key in data if isinstance(key, str)}
         return {
-            key: _as_written(value, found[1], (*path, key)) if (found := below.get(key)) else value
+            key: _restore_strings(value, pair[1], (*path, key))
+            if (pair := children.get(key))
+            else value
             for key, value in data.items()
         }
     if isinstance(data, list) and isinstance(node, SequenceNode):
         items = zip(data, node.value, strict=False)
-        return [_as_written(item, below, (*path, at)) for at, (item, below) in enumerate(items)]
+        return [
+            _restore_strings(item, item_node, (*path, index))
+            for index, (item, item_node) in enumerate(items)
+        ]
     if isinstance(data, int | float | date) and isinstance(node, ScalarNode):
         entry = properties().get(template_key(path))
         return node.value if entry is not None and entry.is_text else data
@@ -80,7 +84,7 @@ def _as_written(data: Any, node: Node | None, path: Path_) -> Any:
 
 
 def _problem(source: Source, detail: ErrorDetails) -> Problem:
-    path: Path_ = tuple(part for part in detail["loc"] if part != "[key]")
+    path: KeyPath = tuple(part for part in detail["loc"] if part != "[key]")
     if detail["type"] == "rule":
         context = detail.get("ctx", {})
         key = f"{dotted(path)}.{context['key']}"
@@ -97,70 +101,67 @@ def _problem(source: Source, detail: ErrorDetails) -> Problem:
     return Problem(source.file, source.line_of(path), dotted(path), _value_message(path, detail))
 
 
-def unknown_key_message(path: Path_) -> str:
-    """Says that a key is not in the table and which one was probably meant."""
+def unknown_key_message(path: KeyPath) -> str:
+    """Return the error message for an unknown key, with a suggestion if possible."""
     nearest = nearest_key(path)
     if nearest is not None:
         return f"unknown key; did you mean {nearest}?"
-    below = template_key(path[:-1])
-    known = [key.rpartition(".")[2] for key in properties() if key.rpartition(".")[0] == below]
+    parent = template_key(path[:-1])
+    valid_keys = [
+        key.rpartition(".")[2] for key in properties() if key.rpartition(".")[0] == parent
+    ]
     if path[:-1] and isinstance(path[-2], int):
-        known = list(properties()[template_key(path[:-2])].children)
-    if 0 < len(known) <= LISTED_KEYS_MAX:
-        return f"unknown key; there are {', '.join(known)}"
-    return "unknown key; `headrace config print --defaults` lists all"
+        valid_keys = list(properties()[template_key(path[:-2])].children)
+    if 0 < len(valid_keys) <= LISTED_KEYS_MAX:
+        return f"unknown key; valid keys: {', '.join(valid_keys)}"
+    return "unknown key; list all keys with `headrace config print --defaults`"
 
 
-def nearest_key(path: Path_) -> str | None:
-    """The known key that looks most like `path`, first among its neighbours, then everywhere."""
+def nearest_key(path: KeyPath) -> str | None:
+    """Return the most similar valid key, preferring keys in the same section."""
     name = str(path[-1])
     table = properties()
     parent = template_key(path[:-1])
-    peers = {key.rpartition(".")[2]: key for key in table if key.rpartition(".")[0] == parent}
-    close = difflib.get_close_matches(name, peers, n=1, cutoff=0.6)
-    if close:
-        return dotted((*path[:-1], close[0]))
-    # A key may stand in the wrong section, or miss it: compare last names, exact ones first.
+    siblings = {key.rpartition(".")[2]: key for key in table if key.rpartition(".")[0] == parent}
+    matches = difflib.get_close_matches(name, siblings, n=1, cutoff=0.6)
+    if matches:
+        return dotted((*path[:-1], matches[0]))
+    # The key may be in the wrong section, so compare only the last component.
     by_name: dict[str, str] = {}
     for key in table:
         if "[]" not in key:
             by_name.setdefault(key.rpartition(".")[2], key)
-    close = difflib.get_close_matches(name, by_name, n=1, cutoff=0.75)
-    return by_name[close[0]] if close else None
+    matches = difflib.get_close_matches(name, by_name, n=1, cutoff=0.75)
+    return by_name[matches[0]] if matches else None
 
 
-def _value_message(path: Path_, detail: ErrorDetails) -> str:
-    entry = properties().get(template_key(path))
-    if detail["type"] == "value_error" and "error" in detail.get("ctx", {}):
-        reason = f": {detail['ctx']['error']}"
-    else:
-        reason = ""
+def _value_message(path: KeyPath, detail: ErrorDetails) -> str:
+    key = template_key(path)
+    entry = properties().get(key.removesuffix("[]"))
+    message = f"invalid value {_excerpt(detail['input'])}"
     if entry is None:
-        holder = properties().get(template_key(path).removesuffix("[]"))
-        if holder is not None and holder.children:
-            accepts = f"write a mapping {{{', '.join(holder.children)}}}"
-            return f"{_shown(detail['input'])} is not accepted: {accepts}"
-        return f"{_shown(detail['input'])} is not accepted: {detail['msg']}"
-    if detail["type"] in {"model_type", "dict_type"}:
-        return f"{_shown(detail['input'])} is not accepted: write a mapping {entry.accepts}"
-    return f"{_shown(detail['input'])} is not accepted{reason}; write {entry.accepts}"
+        return f"{message}: {detail['msg']}"
+    if detail["type"] == "value_error" and "error" in detail.get("ctx", {}):
+        message += f": {detail['ctx']['error']}"
+    elif detail["type"] in {"too_short", "too_long"}:
+        message += f": {detail['msg']}"
+    accepts = entry.element_accepts if key.endswith("[]") else entry.accepts
+    kind = "a mapping " if detail["type"] == "model_type" else ""
+    return f"{message}; expected {kind}{accepts}"
 
 
-def _shown(value: Any) -> str:
-    """A value as it stood in the file, cut to one short line."""
+def _excerpt(value: Any) -> str:
+    """Format a value for an error message."""
     if value is None:
-        return "an empty value"
+        return "(empty)"
     if isinstance(value, bool):
         return "true" if value else "false"
     text = repr(value)
-    return text if len(text) <= SHOWN_MAX_CHARS else f"{text[: SHOWN_MAX_CHARS - 3]}..."
+    return text if len(text) <= EXCERPT_MAX_CHARS else f"{text[: EXCERPT_MAX_CHARS - 3]}..."
 
 
-def split_key(key: str) -> Path_:
-    """`headrace.kafka_api[0].port` or `headrace.kafka_api.0.port` as a path.
-
-    Raises ValueError for an empty part or a bad index.
-    """
+def split_key(key: str) -> KeyPath:
+    """Parse `headrace.kafka_api[0].port` or `headrace.kafka_api.0.port`. Raise ValueError."""
     path: list[str | int] = []
     for piece in key.replace("[", ".[").split("."):
         if piece.startswith("[") and piece.endswith("]") and piece[1:-1].isdecimal():
@@ -170,5 +171,7 @@ def split_key(key: str) -> Path_:
         elif piece and not set(piece) & set("[] \t"):
             path.append(piece)
         else:
-            raise ValueError(f"{key!r} is not a key like headrace.kafka_api[0].port")
+            raise ValueError(
+                f"invalid key {key!r}; expected a key such as headrace.kafka_api[0].port"
+            )
     return tuple(path)

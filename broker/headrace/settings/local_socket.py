@@ -1,6 +1,6 @@
-"""The node's own door: a socket that only root and the node's user can open.
+"""The local admin socket, which only root and the node's user can open.
 
-Commands on the node's machine come this way: they go on working whatever users and rules there are.
+Commands on the node's host use it, so they work regardless of users and ACLs.
 """
 
 from __future__ import annotations
@@ -19,12 +19,12 @@ BACKLOG = 128
 
 
 def listen(data_directory: Path) -> socket.socket:
-    """Opens the door, in place of one that an earlier process left. Raises OSError."""
+    """Listen on the socket, replacing a stale one. Raise OSError."""
     listener = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
     try:
         with short_path(data_directory) as path:
             Path(path).unlink(missing_ok=True)
-            # what bind then gives the file
+            # bind() gives the socket file this mode.
             os.fchmod(listener.fileno(), 0o600)
             listener.bind(path)
         listener.listen(BACKLOG)
@@ -36,13 +36,13 @@ def listen(data_directory: Path) -> socket.socket:
 
 
 def remove(data_directory: Path) -> None:
-    """Takes the door away: who copies the folder of a node that has stopped finds files only."""
+    """Remove the socket, so that a stopped node's data directory is easy to copy."""
     with contextlib.suppress(OSError), short_path(data_directory) as path:
         Path(path).unlink(missing_ok=True)
 
 
 def connect(data_directory: Path, timeout_s: float) -> socket.socket:
-    """Goes through the door of the node that runs there. Raises OSError."""
+    """Connect to the node that uses this data directory. Raise OSError."""
     connection = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
     connection.settimeout(timeout_s)
     try:
@@ -56,9 +56,9 @@ def connect(data_directory: Path, timeout_s: float) -> socket.socket:
 
 @contextlib.contextmanager
 def short_path(data_directory: Path) -> Iterator[str]:
-    """The door's path by way of an open folder: the kernel takes no more than 107 bytes."""
-    folder = os.open(data_directory, os.O_PATH | os.O_DIRECTORY)
+    """Yield a path to the socket that fits the kernel's limit of 107 bytes."""
+    descriptor = os.open(data_directory, os.O_PATH | os.O_DIRECTORY)
     try:
-        yield f"/proc/self/fd/{folder}/{NAME}"
+        yield f"/proc/self/fd/{descriptor}/{NAME}"
     finally:
-        os.close(folder)
+        os.close(descriptor)

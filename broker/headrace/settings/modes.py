@@ -1,4 +1,4 @@
-"""What `headrace mode` changes in the file: one key, and never one about durability."""
+"""The edit behind `headrace mode`. The mode never affects durability."""
 
 from __future__ import annotations
 
@@ -12,17 +12,16 @@ MODES: tuple[Mode, ...] = ("development", "production")
 
 
 def parse_mode(text: str) -> Mode | None:
-    """`development` or `production`, or any prefix of one of them; None for anything else."""
+    """Return the mode that starts with `text`, or None."""
     if not text:
         return None
-    found = [mode for mode in MODES if mode.startswith(text.lower())]
-    return found[0] if len(found) == 1 else None
+    matches = [mode for mode in MODES if mode.startswith(text.lower())]
+    return matches[0] if len(matches) == 1 else None
 
 
 def apply_mode(config: ConfigFile, mode: Mode) -> None:
-    """Sets `headrace.developer_mode`.
+    """Set `headrace.developer_mode`.
 
-    The tuner's switches stay as the administrator left them: development mode rests the tuner by
-    itself, so that going back to production brings the same choice back.
+    The tuner switches are left unchanged, so they apply again on return to production mode.
     """
     config.set(("headrace", "developer_mode"), mode == "development")

@@ -1,4 +1,4 @@
-"""A parsed configuration file that remembers on which line each key stands."""
+"""Parses a configuration file, keeping the line number of each key."""
 
 from __future__ import annotations
 
@@ -14,10 +14,10 @@ from headrace.settings.errors import ConfigError
 if TYPE_CHECKING:
     from pathlib import Path
 
-# A node's file has some hundred lines; anything near this is not a configuration.
+# Far above the size of any real configuration.
 FILE_MAX_BYTES = 1024 * 1024
 
-Path_ = tuple[str | int, ...]
+KeyPath = tuple[str | int, ...]
 
 
 @dataclass(frozen=True)
@@ -29,20 +29,20 @@ class Source:
     data: Any
     root: Node | None
 
-    def line_of(self, path: Path_) -> int | None:
-        """Line (from 1) of the deepest part of `path` that the file has."""
+    def line_of(self, path: KeyPath) -> int | None:
+        """Return the 1-based line of the longest prefix of `path` that exists in the file."""
         node, line = self.root, None
         for part in path:
-            found = child(node, part)
-            if found is None:
+            pair = child(node, part)
+            if pair is None:
                 break
-            key, node = found
+            key, node = pair
             line = key.start_mark.line + 1
         return line
 
 
 def child(node: Node | None, part: str | int) -> tuple[Node, Node] | None:
-    """`(key node, value node)` of a mapping's key, or `(item, item)` of a sequence's index."""
+    """Return `(key, value)` nodes for a mapping key, or `(item, item)` for a list index."""
     if isinstance(node, MappingNode) and isinstance(part, str):
         for key, value in node.value:
             if key.value == part:
@@ -58,27 +58,28 @@ def _parser() -> YAML:
 
 
 def compose(text: str) -> Node | None:
-    """The node tree with positions into `text`; None for a file without content."""
+    """Return the node tree with positions in `text`, or None for an empty document."""
     root: Node | None = _parser().compose(text)
     return root
 
 
 def load_plain(text: str) -> Any:
-    """The data alone. Raises ruamel's YAMLError."""
+    """Parse YAML into plain data. Raise YAMLError."""
     return _parser().load(text)
 
 
 def text_value(text: str) -> Any:
-    """A value that is typed for a property that takes text: only quotes and null are YAML's.
-
-    Raises ruamel's YAMLError.
-    """
-    typed = text.strip()
-    return load_plain(typed) if typed[:1] in {"", "'", '"', "~"} or typed == "null" else typed
+    """Parse input for a string setting, interpreting only quotes and null. Raise YAMLError."""
+    stripped = text.strip()
+    return (
+        load_plain(stripped)
+        if stripped[:1] in {"", "'", '"', "~"} or stripped == "null"
+        else stripped
+    )
 
 
 def parse(text: str, file: Path) -> Source:
-    """Parses a file's text. Raises ConfigError with the line of the first mistake."""
+    """Parse a file's text. Raise ConfigError with the line of the first error."""
     try:
         data = load_plain(text)
         root = compose(text)
@@ -101,13 +102,13 @@ def parse(text: str, file: Path) -> Source:
 
 
 def read(file: Path) -> Source:
-    """Reads and parses a file. Raises ConfigError."""
+    """Read and parse a file. Raise ConfigError."""
     try:
         with file.open("rb") as stream:
             raw = stream.read(FILE_MAX_BYTES + 1)
     except FileNotFoundError as error:
         raise ConfigError.single(
-            file, "there is no such file (`headrace config init` writes one)"
+            file, "no such file; create one with `headrace config init`"
         ) from error
     except OSError as error:
         raise ConfigError.single(file, f"cannot be read: {error.strerror}") from error

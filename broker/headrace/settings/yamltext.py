@@ -1,9 +1,11 @@
-"""Changes one value in YAML text and leaves every other byte as it was.
+"""Changes one value in YAML text and preserves every other byte.
 
-The parser's node tree gives the position of each key and value; an edit is a replacement between
-two positions. What this does not understand (an alias, a merge key, a value that shares its line
-in an odd way) it does not guess: every edit is parsed again and compared with what was asked for,
-and refused if it differs. Callers then tell the user to edit that spot by hand.
+An edit replaces the text between two positions from the parser's node tree. The result is parsed
+again and rejected if it differs from the intended data, as can happen with aliases and merge keys.
+
+ruamel's round-trip mode is not a substitute. It attaches each comment to the preceding value, so
+replacing or removing a value also deletes the comment above the next key. It also reformats lines
+that were not edited.
 """
 
 from __future__ import annotations
@@ -16,29 +18,28 @@ from typing import Any
 from ruamel.yaml.error import YAMLError
 from ruamel.yaml.nodes import MappingNode, Node, ScalarNode, SequenceNode
 
-from headrace.settings.source import Path_, child, compose, load_plain
+from headrace.errors import HeadraceError
+from headrace.settings.source import KeyPath, child, compose, load_plain
 
 INDENT = 2
+NOT_EDITABLE = "cannot be changed automatically; edit the file"
 _PLAIN = re.compile(r"[A-Za-z0-9_./][A-Za-z0-9_./:@+-]*")
 # Characters that YAML forbids in a document although JSON does not escape them.
 _FORBIDDEN = re.compile("[\x7f-\x9f\u2028\u2029\ud800-\udfff\ufeff\ufffe\uffff]")
 
 
-class EditError(Exception):
-    """The text cannot be changed as asked; the message says why."""
+class EditError(HeadraceError):
+    """The edit cannot be applied."""
 
 
-def set_value(text: str, path: Path_, value: Any) -> str:
-    """`text` with `value` (plain data) at `path`; an index may be one past the end of its list.
-
-    Raises EditError.
-    """
-    wanted = _with_value(load_plain(text), path, value)
-    return _checked(_Editor(text).set(path, value), wanted)
+def set_value(text: str, path: KeyPath, value: Any) -> str:
+    """Return `text` with `value` at `path`. An index just past the end appends to a list."""
+    expected = _with_value(load_plain(text), path, value)
+    return _verified(_Editor(text).set(path, value), expected)
 
 
-def remove(text: str, path: Path_) -> str:
-    """`text` without the key or list item at `path`. Raises EditError when there is none."""
+def remove(text: str, path: KeyPath) -> str:
+    """Return `text` without the key or list item at `path`. Raise EditError if it is absent."""
     data = load_plain(text)
     parent = data
     for part in path[:-1]:
@@ -47,21 +48,21 @@ def remove(text: str, path: Path_) -> str:
     if not _has(parent, last):
         raise EditError("is not set")
     del parent[last]
-    return _checked(_Editor(text).remove(path), data)
+    return _verified(_Editor(text).remove(path), data)
 
 
-def _checked(text: str, wanted: Any) -> str:
+def _verified(text: str, expected: Any) -> str:
     try:
-        got = load_plain(text)
+        actual = load_plain(text)
     except (YAMLError, ValueError) as error:
-        raise EditError("stands in a place that only an editor can change") from error
-    if not _same(got, wanted):
-        raise EditError("stands in a place that only an editor can change")
+        raise EditError(NOT_EDITABLE) from error
+    if not _same(actual, expected):
+        raise EditError(NOT_EDITABLE)
     return text
 
 
 def _same(left: Any, right: Any) -> bool:
-    """Equality that tells 1 from true and 1.0, and takes an empty section for a missing one."""
+    """Compare by type and value, treating null and empty collections as equal."""
     if isinstance(left, dict) and isinstance(right, dict):
         return left.keys() == right.keys() and all(_same(left[key], right[key]) for key in left)
     if isinstance(left, list) and isinstance(right, list):
@@ -83,19 +84,19 @@ def _has(data: Any, part: str | int) -> bool:
     return isinstance(data, list) and part < len(data)
 
 
-def _with_value(data: Any, path: Path_, value: Any) -> Any:
-    """A deep copy of `data` with the value set; makes the mappings and lists on the way."""
+def _with_value(data: Any, path: KeyPath, value: Any) -> Any:
+    """Return a copy of `data` with the value set, creating missing parents."""
     if not path:
         return copy.deepcopy(value)
     head, rest = path[0], path[1:]
     if isinstance(head, str):
         if data is not None and not isinstance(data, dict):
-            raise EditError(f"cannot hold {head!r}: there is a value or a list in its place")
+            raise EditError(f"cannot set {head!r}: its parent is not a mapping")
         result = dict(data or {})
         result[head] = _with_value(result.get(head), rest, value)
         return result
     if data is not None and not isinstance(data, list):
-        raise EditError(f"cannot hold the index {head}: there is no list in its place")
+        raise EditError(f"cannot set index {head}: its parent is not a list")
     items = list(data or [])
     if head > len(items):
         raise EditError(f"has {len(items)} items: the next index is {len(items)}, not {head}")
@@ -109,7 +110,7 @@ def _with_value(data: Any, path: Path_, value: Any) -> Any:
 
 
 def scalar(value: Any) -> str:
-    """One scalar on one line, quoted only where YAML would read it as something else."""
+    """Render a scalar on one line, quoting it only if necessary."""
     if value is None:
         return "null"
     if isinstance(value, bool):
@@ -117,7 +118,7 @@ def scalar(value: Any) -> str:
     if isinstance(value, int | float):
         return json.dumps(value)
     if not isinstance(value, str):
-        raise EditError(f"cannot be written: {type(value).__name__}")
+        raise EditError(f"unsupported value type: {type(value).__name__}")
     if _PLAIN.fullmatch(value) and not value.endswith(":"):
         try:
             if load_plain(f"[{value}]") == [value]:
@@ -129,7 +130,7 @@ def scalar(value: Any) -> str:
 
 
 def flow(value: Any) -> str:
-    """A value on one line, as `{a: 1, b: [x]}`."""
+    """Render a value in flow style: `{a: 1, b: [x]}`."""
     if isinstance(value, dict):
         return "{" + ", ".join(f"{scalar(k)}: {flow(v)}" for k, v in value.items()) + "}"
     if isinstance(value, list):
@@ -138,18 +139,18 @@ def flow(value: Any) -> str:
 
 
 def block(value: Any, column: int) -> list[str]:
-    """A non-empty mapping or list as indented lines."""
+    """Render a non-empty mapping or list in block style."""
     pad = " " * column
     lines: list[str] = []
     if isinstance(value, dict):
-        for key, below in value.items():
-            if _is_collection(below):
+        for key, nested in value.items():
+            if _is_collection(nested):
                 lines.append(f"{pad}{scalar(key)}:")
-                lines.extend(block(below, column + INDENT))
+                lines.extend(block(nested, column + INDENT))
             else:
-                lines.append(f"{pad}{scalar(key)}: {flow(below)}")
+                lines.append(f"{pad}{scalar(key)}: {flow(nested)}")
         return lines
-    # Small tables in a list read best on one line: `- {host: 10.0.0.1, port: 33145}`.
+    # Small mappings in a list read best on one line: `- {host: 10.0.0.1, port: 33145}`.
     return [f"{pad}- {flow(item)}" for item in value]
 
 
@@ -161,15 +162,15 @@ def _is_collection(value: Any) -> bool:
 
 
 class _Editor:
-    """One edit of one text."""
+    """Applies a single edit. Node positions are invalid afterward."""
 
     def __init__(self, text: str) -> None:
         self.text = text
         self.newline = "\r\n" if "\r\n" in text else "\n"
         self.root = compose(text)
 
-    def set(self, path: Path_, value: Any) -> str:
-        """See `set_value`. Lists and mappings are changed item by item, so that comments stay."""
+    def set(self, path: KeyPath, value: Any) -> str:
+        """Set a value. Collections are updated item by item to preserve their comments."""
         if self.root is None:
             head = self.text
             if head and not head.endswith("\n"):
@@ -178,23 +179,21 @@ class _Editor:
             for part in reversed(path):
                 nested = {part: nested} if isinstance(part, str) else [nested]
             return head + self._lines(block(nested, 0))
-        holder: Node = self.root
-        holders: list[Node] = []
+        parent: Node = self.root
         for depth, part in enumerate(path):
-            holders.append(holder)
-            found = child(holder, part)
-            if found is None:
+            pair = child(parent, part)
+            if pair is None:
                 rest: Any = value
                 for missing in reversed(path[depth + 1 :]):
                     rest = {missing: rest} if isinstance(missing, str) else [rest]
-                return self._insert(path[:depth], holder, part, rest)
-            holder = found[1]
-        return self._replace(path, holder, value)
+                return self._insert(path[:depth], parent, part, rest)
+            parent = pair[1]
+        return self._replace(path, parent, value)
 
     def _lines(self, lines: list[str]) -> str:
         return "".join(line + self.newline for line in lines)
 
-    def _replace(self, path: Path_, node: Node, value: Any) -> str:
+    def _replace(self, path: KeyPath, node: Node, value: Any) -> str:
         if isinstance(node, MappingNode) and isinstance(value, dict) and value and node.value:
             return self._update_mapping(path, node, value)
         if isinstance(node, SequenceNode) and isinstance(value, list) and value and node.value:
@@ -206,16 +205,16 @@ class _Editor:
             return self._replace_inline(path, node, flow(value))
         return self._replace_by_block(path, node, value)
 
-    def _update_mapping(self, path: Path_, node: MappingNode, value: dict[str, Any]) -> str:
+    def _update_mapping(self, path: KeyPath, node: MappingNode, value: dict[str, Any]) -> str:
         text = self.text
-        for key, below in value.items():
-            text = _Editor(text).set((*path, key), below)
+        for key, nested in value.items():
+            text = _Editor(text).set((*path, key), nested)
         for key_node, _ in node.value:
             if key_node.value not in value:
                 text = _Editor(text).remove((*path, key_node.value))
         return text
 
-    def _update_list(self, path: Path_, node: SequenceNode, value: list[Any]) -> str:
+    def _update_list(self, path: KeyPath, node: SequenceNode, value: list[Any]) -> str:
         text = self.text
         for index in range(len(node.value) - 1, len(value) - 1, -1):
             text = _Editor(text).remove((*path, index))
@@ -223,41 +222,41 @@ class _Editor:
             text = _Editor(text).set((*path, index), item)
         return text
 
-    def _in_flow(self, path: Path_) -> bool:
-        """Whether the value at `path` stands inside `{…}` or `[…]`."""
+    def _in_flow(self, path: KeyPath) -> bool:
+        """Return whether the value at `path` is inside `{…}` or `[…]`."""
         node: Node | None = self.root
         for part in path:
             if node is None or getattr(node, "flow_style", False):
                 return node is not None
-            found = child(node, part)
-            node = found[1] if found else None
+            pair = child(node, part)
+            node = pair[1] if pair else None
         return False
 
-    def _span(self, path: Path_, node: Node) -> tuple[int, int]:
-        """Start and end of a value's text. An empty value starts right after its colon or dash."""
+    def _span(self, path: KeyPath, node: Node) -> tuple[int, int]:
+        """Return the start and end of a value. An empty one follows its colon or dash."""
         start, end = node.start_mark.index, _content_end(self.text, node)
         if end < 0:
-            # The parser puts an empty value at the next token, behind any comments.
-            holder = self._node(path[:-1])
+            # The parser positions an empty value at the next token, after any comments.
+            parent = self._node(path[:-1])
             if isinstance(path[-1], str):
-                found = child(holder, path[-1])
-                assert found is not None  # noqa: S101 - the caller found it there
-                start = self.text.index(":", found[0].end_mark.index) + 1
-            elif isinstance(holder, SequenceNode):
-                start = _dash(self.text, holder, path[-1]) + 1
+                pair = child(parent, path[-1])
+                assert pair is not None  # noqa: S101 - the caller found it there
+                start = self.text.index(":", pair[0].end_mark.index) + 1
+            elif isinstance(parent, SequenceNode):
+                start = _dash(self.text, parent, path[-1]) + 1
             end = start
         return start, end
 
-    def _node(self, path: Path_) -> Node:
+    def _node(self, path: KeyPath) -> Node:
         node = self.root
         for part in path:
-            found = child(node, part)
-            assert found is not None  # noqa: S101 - the caller walked it before
-            node = found[1]
+            pair = child(node, part)
+            assert pair is not None  # noqa: S101 - the caller walked it before
+            node = pair[1]
         assert node is not None  # noqa: S101
         return node
 
-    def _replace_inline(self, path: Path_, node: Node, rendered: str) -> str:
+    def _replace_inline(self, path: KeyPath, node: Node, rendered: str) -> str:
         start, end = self._span(path, node)
         if start == end:
             return f"{self.text[:start]} {rendered}{self.text[end:]}"
@@ -265,19 +264,19 @@ class _Editor:
         first_line_start = head.rfind("\n") + 1
         own_line = not head[first_line_start:].strip()
         if own_line and isinstance(path[-1], str):
-            # A block below its key becomes a scalar beside it; the key's comment stays.
-            found = child(self._node(path[:-1]), path[-1])
-            assert found is not None  # noqa: S101
-            colon = self.text.index(":", found[0].end_mark.index) + 1
+            # Replace the block with a value on the key's line, keeping the key's comment.
+            pair = child(self._node(path[:-1]), path[-1])
+            assert pair is not None  # noqa: S101
+            colon = self.text.index(":", pair[0].end_mark.index) + 1
             rest = _drop_to_line_end(self.text, end)
             return f"{self.text[:colon]} {rendered}{self.text[colon:first_line_start]}{rest}"
         return f"{head}{rendered}{self.text[end:]}"
 
-    def _replace_by_block(self, path: Path_, node: Node, value: Any) -> str:
-        """Puts an indented block in place of what stood there, below the key's line."""
+    def _replace_by_block(self, path: KeyPath, node: Node, value: Any) -> str:
+        """Replace a value with an indented block below its key."""
         start, end = self._span(path, node)
-        holder = self._node(path[:-1])
-        column = holder.start_mark.column + INDENT
+        parent = self._node(path[:-1])
+        column = parent.start_mark.column + INDENT
         if isinstance(path[-1], int):
             # A list item: one line in flow style keeps the dash where it is.
             return f"{self.text[:start]}{flow(value)}{self.text[end:]}"
@@ -289,30 +288,30 @@ class _Editor:
         if line_end < 0:
             head = self.text[:start].rstrip() + self.text[end:]
             return head + self.newline + lines
-        # Between the removed value and the line's end there may be a comment: it stays.
+        # Keep any trailing comment.
         tail = self.text[end : line_end + 1]
         head = self.text[:start].rstrip(" ")
         return head + tail + lines + self.text[line_end + 1 :]
 
-    def _insert(self, path: Path_, holder: Node, part: str | int, value: Any) -> str:
-        if not isinstance(holder, MappingNode | SequenceNode) or not holder.value:
+    def _insert(self, path: KeyPath, parent: Node, part: str | int, value: Any) -> str:
+        if not isinstance(parent, MappingNode | SequenceNode) or not parent.value:
             entry = {part: value} if isinstance(part, str) else [value]
             if not path:
                 raise EditError("cannot be added to this document")
             in_flow = self._in_flow(path)
             if in_flow:
-                return self._replace_inline(path, holder, flow(entry))
-            return self._replace_by_block(path, holder, entry)
-        if holder.flow_style:
-            end = _content_end(self.text, holder) - 1
+                return self._replace_inline(path, parent, flow(entry))
+            return self._replace_by_block(path, parent, entry)
+        if parent.flow_style:
+            end = _content_end(self.text, parent) - 1
             body = self.text[:end].rstrip()
             gap = self.text[len(body) : end]
             comma = "" if body.endswith(",") else ","
             piece = f"{scalar(part)}: {flow(value)}" if isinstance(part, str) else flow(value)
             return f"{body}{comma} {piece}{gap}{self.text[end:]}"
-        column = holder.start_mark.column
+        column = parent.start_mark.column
         rendered = block({part: value}, column) if isinstance(part, str) else block([value], column)
-        return self._insert_lines_after(_content_end(self.text, holder), rendered)
+        return self._insert_lines_after(_content_end(self.text, parent), rendered)
 
     def _insert_lines_after(self, position: int, lines: list[str]) -> str:
         line_end = self.text.find("\n", position)
@@ -320,25 +319,25 @@ class _Editor:
             return self.text + self.newline + self._lines(lines)
         return self.text[: line_end + 1] + self._lines(lines) + self.text[line_end + 1 :]
 
-    def remove(self, path: Path_) -> str:
-        """See `remove`. Comments beside and inside what is removed go with it."""
-        holder = self._node(path[:-1])
-        found = child(holder, path[-1])
-        if found is None or not isinstance(holder, MappingNode | SequenceNode):
+    def remove(self, path: KeyPath) -> str:
+        """Remove a value together with its trailing and nested comments."""
+        parent = self._node(path[:-1])
+        pair = child(parent, path[-1])
+        if pair is None or not isinstance(parent, MappingNode | SequenceNode):
             raise EditError("is not set")
-        key, node = found
-        if len(holder.value) == 1 and path[:-1]:
-            empty = "{}" if isinstance(holder, MappingNode) else "[]"
-            return self._replace_inline(path[:-1], holder, empty)
+        key, node = pair
+        if len(parent.value) == 1 and path[:-1]:
+            empty = "{}" if isinstance(parent, MappingNode) else "[]"
+            return self._replace_inline(path[:-1], parent, empty)
         end = _content_end(self.text, node)
-        if isinstance(holder, MappingNode):
+        if isinstance(parent, MappingNode):
             end = max(end, self.text.index(":", key.end_mark.index) + 1)
-        if holder.flow_style:
+        if parent.flow_style:
             return self._remove_from_flow(key.start_mark.index, end)
         start = self.text.rfind("\n", 0, key.start_mark.index) + 1
         before = self.text[start : key.start_mark.index]
         if before.strip(" -") or (before.strip() == "-") != isinstance(path[-1], int):
-            raise EditError("shares its line with something else: edit it by hand")
+            raise EditError("shares its line with another value; edit the file")
         return self.text[:start] + _drop_to_line_end(self.text, end)
 
     def _remove_from_flow(self, start: int, end: int) -> str:
@@ -352,16 +351,15 @@ class _Editor:
 
 
 def _drop_to_line_end(text: str, position: int) -> str:
-    """The text after the line that `position` is on."""
+    """Return the text after the line that contains `position`."""
     line_end = text.find("\n", position)
     return "" if line_end < 0 else text[line_end + 1 :]
 
 
 def _content_end(text: str, node: Node) -> int:
-    """Where a node's own text ends; -1 for an empty value, which has none.
+    """Return the end of a node's last scalar or bracket, or -1 for an empty value.
 
-    The parser ends a block at the next token, behind the comments that follow; this is the end of
-    its last scalar or closing bracket.
+    The parser's own end mark for a block includes the comments that follow it.
     """
     if isinstance(node, MappingNode) and not node.flow_style and node.value:
         key, value = node.value[-1]
@@ -380,22 +378,21 @@ def _content_end(text: str, node: Node) -> int:
 
 
 def _dash(text: str, node: SequenceNode, index: int) -> int:
-    """Position of the dash of a block list's item."""
+    """Return the position of the dash that starts a list item."""
     if index == 0:
         return int(node.start_mark.index)
     previous = _content_end(text, node.value[index - 1])
     position = max(_dash(text, node, index - 1) + 1, previous)
-    # Only comments and blank lines stand between two items.
+    # Only comments and blank lines can separate two items.
     while (line_end := text.find("\n", position)) >= 0:
         position = line_end + 1
         indent = len(text[position:]) - len(text[position:].lstrip(" "))
         if text.startswith("-", position + indent):
             return position + indent
-    raise EditError("stands in a place that only an editor can change")
+    raise EditError(NOT_EDITABLE)
 
 
 def _plain_scalar(text: str, node: ScalarNode) -> Any:
-    """The value of one scalar node."""
     piece = text[node.start_mark.index : node.end_mark.index]
     try:
         return load_plain(piece) if piece.strip() else None

@@ -1,7 +1,6 @@
-"""Data transforms: functions on records, in processes beside the engine that only compute.
+"""Data transforms: user functions that process records in sandboxed worker processes.
 
-A transform's own code imports `Record` from here; the rest of this package brings transforms to the
-nodes and runs them.
+User code imports `Record` from here. The rest of the package deploys and runs transforms.
 """
 
 from headrace.transforms.record import Record

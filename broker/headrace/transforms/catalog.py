@@ -1,8 +1,8 @@
-"""The topic `_headrace_transforms`: transforms and their code, as records say it.
+"""The transforms and code stored in the topic `_headrace_transforms`.
 
 key                       value
-transform/NAME            a Deployed in JSON
-code/DIGEST/NUMBER        a piece of code in base64; DIGEST is the SHA-256 of the whole
+transform/NAME            a Deployment as JSON
+code/DIGEST/NUMBER        a chunk of code in base64; DIGEST is the SHA-256 of the complete code
 """
 
 from __future__ import annotations
@@ -16,8 +16,8 @@ from headrace.transforms.definition import Definition  # noqa: TC001 - pydantic 
 
 log = logging.getLogger(__name__)
 
-# Revisions that one can go back to.
-KEPT = 3
+# The number of earlier revisions available for rollback.
+REVISIONS_RETAINED = 3
 
 
 class Revision(BaseModel):
@@ -28,13 +28,13 @@ class Revision(BaseModel):
     number: int
     definition: Definition
     language: Literal["python", "wasm"]
-    # the digest of the code, and in how many records it is
+    # The digest of the code, and its number of chunks.
     code: str
     pieces: int
 
 
 class Owner(BaseModel):
-    """Whose rights count while it runs."""
+    """The principal whose permissions the transform runs with."""
 
     model_config = ConfigDict(frozen=True)
 
@@ -43,77 +43,79 @@ class Owner(BaseModel):
     host: str
 
 
-class Deployed(BaseModel):
-    """A transform that the cluster has."""
+class Deployment(BaseModel):
+    """A deployed transform with its revision history."""
 
     model_config = ConfigDict(frozen=True)
 
     revision: Revision
     previous: list[Revision] = []
-    # where partitions begin
+    # Start offsets by partition.
     start: dict[int, int] = {}
     owner: Owner | None = None
     is_paused: bool = False
-    # counted up when stopped partitions shall try again
+    # Incremented to make stopped partitions retry.
     resumed: int = 0
-    # offsets to pass over, by partition
+    # The offset to skip, by partition.
     skip: dict[int, int] = {}
 
-    def codes(self) -> set[str]:
-        """The code that it needs, or may need again."""
+    def digests(self) -> set[str]:
+        """Return the code digests of the current and retained revisions."""
         return {self.revision.code, *(revision.code for revision in self.previous)}
 
 
-class Catalogue:
-    """What the records come to."""
+class Catalog:
+    """The state built by replaying the topic."""
 
     def __init__(self) -> None:
-        """Nothing yet."""
-        self.transforms: dict[str, Deployed] = {}
-        # By digest: the offset of each piece. The pieces themselves stay in the log.
+        self.transforms: dict[str, Deployment] = {}
+        # Chunk offsets by digest and chunk number. The chunks themselves stay in the log.
         self.code: dict[str, dict[int, int]] = {}
 
     def apply(self, offset: int, key: str | None, value: str | None) -> None:
-        """Takes a record. One that makes no sense is passed over, with a line in the log."""
+        """Apply a record, skipping it if it is malformed."""
         kind, _, rest = (key or "").partition("/")
         if kind == "transform":
             if value is None:
                 self.transforms.pop(rest, None)
                 return
             try:
-                self.transforms[rest] = Deployed.model_validate_json(value)
+                self.transforms[rest] = Deployment.model_validate_json(value)
             except ValidationError as error:
-                log.warning("transform %s was written by another release: %s", rest, error)
+                log.warning(
+                    "skipped unreadable transform, possibly from another release: name=%s error=%s",
+                    rest,
+                    error,
+                )
         elif kind == "code":
             digest, _, number = rest.partition("/")
             if not number.isdecimal():
                 return
-            pieces = self.code.setdefault(digest, {})
+            chunks = self.code.setdefault(digest, {})
             if value is not None:
-                pieces[int(number)] = offset
+                chunks[int(number)] = offset
             else:
-                pieces.pop(int(number), None)
-            if not pieces:
+                chunks.pop(int(number), None)
+            if not chunks:
                 del self.code[digest]
 
-    def is_whole(self, revision: Revision) -> bool:
-        """Whether all of its code is there."""
+    def has_all_chunks(self, revision: Revision) -> bool:
         return self.code.get(revision.code, {}).keys() >= set(range(revision.pieces))
 
-    def circle(self, new: Definition) -> list[str]:
-        """Topics by which results of `new` would come back to its input; empty: they do not."""
-        leads: dict[str, list[str]] = {}
-        others = (one.revision.definition for one in self.transforms.values())
-        for one in (new, *(other for other in others if other.name != new.name)):
-            leads.setdefault(one.input_topic, []).extend(one.written())
-        ways = [[new.input_topic]]
+    def find_cycle(self, new: Definition) -> list[str]:
+        """Return the topics through which `new` would feed its own input, or an empty list."""
+        outputs: dict[str, list[str]] = {}
+        others = (deployment.revision.definition for deployment in self.transforms.values())
+        for definition in (new, *(other for other in others if other.name != new.name)):
+            outputs.setdefault(definition.input_topic, []).extend(definition.written())
+        paths = [[new.input_topic]]
         seen: set[str] = set()
-        while ways:
-            way = ways.pop()
-            for topic in leads.get(way[-1], ()):
+        while paths:
+            path = paths.pop()
+            for topic in outputs.get(path[-1], ()):
                 if topic == new.input_topic:
-                    return [*way, topic]
+                    return [*path, topic]
                 if topic not in seen:
                     seen.add(topic)
-                    ways.append([*way, topic])
+                    paths.append([*path, topic])
         return []

@@ -1,4 +1,4 @@
-"""A transform's code on its way: one file for the cluster, a folder for a worker."""
+"""Splits a transform's code into chunks for storage, and unpacks it for workers."""
 
 from __future__ import annotations
 
@@ -17,57 +17,55 @@ if TYPE_CHECKING:
     from pathlib import Path
 
 MIB = 1024 * 1024
-# As it is sent, and when it is unpacked.
 CODE_BYTES_MAX = 10 * MIB
 UNPACKED_BYTES_MAX = 100 * MIB
 FILES_MAX = 10_000
-# In base64 a piece stays below what a topic takes.
-PIECE_BYTES = 700_000
+# Small enough to fit the topic's record size limit after base64 encoding.
+CHUNK_BYTES = 700_000
 WASM_MODULE = "module.wasm"
-# A folder that is not whole yet.
-PART = ".part"
+# Marks a directory that is still being unpacked.
+PARTIAL_SUFFIX = ".part"
 
 
 def language_of(code: bytes) -> Literal["python", "wasm"]:
-    """What the bytes are. Raises InvalidArgumentError."""
+    """Detect the language from the magic bytes. Raise InvalidArgumentError."""
     if code.startswith(b"\0asm"):
         return "wasm"
     if code.startswith(b"PK"):
         return "python"
     raise InvalidArgumentError(
-        "invalid_argument", "this is neither a WebAssembly module nor a zip with transform.py"
+        "invalid_argument", "the code is neither a WebAssembly module nor a zip with transform.py"
     )
 
 
 def digest_of(code: bytes) -> str:
-    """By which it is known."""
     return hashlib.sha256(code).hexdigest()
 
 
-def pieces_of(code: bytes) -> Iterator[str]:
-    """Pieces that fit into records."""
-    for start in range(0, len(code), PIECE_BYTES):
-        yield base64.b64encode(code[start : start + PIECE_BYTES]).decode("ascii")
+def chunks_of(code: bytes) -> Iterator[str]:
+    """Yield base64 chunks that each fit in a record."""
+    for start in range(0, len(code), CHUNK_BYTES):
+        yield base64.b64encode(code[start : start + CHUNK_BYTES]).decode("ascii")
 
 
-def unpack(code: bytes, folder: Path) -> None:
-    """Puts the code where a worker reads it; whole, or not at all. Raises InvalidArgumentError."""
-    if folder.exists():
+def unpack(code: bytes, directory: Path) -> None:
+    """Unpack the code into a directory atomically. Raise InvalidArgumentError."""
+    if directory.exists():
         return
-    parts = folder.with_name(f"{folder.name}{PART}")
-    shutil.rmtree(parts, ignore_errors=True)
-    parts.mkdir(parents=True)
+    staging = directory.with_name(f"{directory.name}{PARTIAL_SUFFIX}")
+    shutil.rmtree(staging, ignore_errors=True)
+    staging.mkdir(parents=True)
     try:
         if language_of(code) == "wasm":
-            (parts / WASM_MODULE).write_bytes(code)
+            (staging / WASM_MODULE).write_bytes(code)
         else:
-            _unzip(code, parts)
-        parts.rename(folder)
+            _unzip(code, staging)
+        staging.rename(directory)
     finally:
-        shutil.rmtree(parts, ignore_errors=True)
+        shutil.rmtree(staging, ignore_errors=True)
 
 
-def _unzip(code: bytes, folder: Path) -> None:
+def _unzip(code: bytes, directory: Path) -> None:
     try:
         with zipfile.ZipFile(io.BytesIO(code)) as archive:
             files = archive.infolist()
@@ -75,12 +73,12 @@ def _unzip(code: bytes, folder: Path) -> None:
             if len(files) > FILES_MAX or size > UNPACKED_BYTES_MAX:
                 raise InvalidArgumentError(
                     "invalid_argument",
-                    f"the code has {len(files)} files of {size // MIB} MiB; "
-                    f"{FILES_MAX} of {UNPACKED_BYTES_MAX // MIB} MiB are allowed",
+                    f"the archive has {len(files)} files totaling {size // MIB} MiB; the limits "
+                    f"are {FILES_MAX} files and {UNPACKED_BYTES_MAX // MIB} MiB",
                 )
-            # names that lead out of the folder lose what leads there
-            archive.extractall(folder)
+            # extractall strips path components that would escape the directory.
+            archive.extractall(directory)
     except (zipfile.BadZipFile, zlib.error, EOFError, OSError, RuntimeError, ValueError) as error:
-        # RuntimeError: it has a password, or is compressed in a way that Python does not know
-        why = f"the zip cannot be unpacked: {error}"
-        raise InvalidArgumentError("invalid_argument", why) from None
+        # RuntimeError means an encrypted archive or an unsupported compression method.
+        message = f"the zip cannot be unpacked: {error}"
+        raise InvalidArgumentError("invalid_argument", message) from None

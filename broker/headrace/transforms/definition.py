@@ -1,4 +1,4 @@
-"""What a transform is: its topics, and how it is run."""
+"""The user-supplied configuration of a transform."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ Topic = Annotated[str, Field(min_length=1, max_length=249)]
 
 
 class Variable(BaseModel):
-    """Something that the user tells the code."""
+    """An environment variable for a transform."""
 
     model_config = ConfigDict(extra="forbid", frozen=True)
 
@@ -24,59 +24,60 @@ class Variable(BaseModel):
 
 
 class Definition(BaseModel):
-    """A transform as it is deployed."""
+    """The configuration of a transform."""
 
     model_config = ConfigDict(extra="forbid", frozen=True)
 
     name: str = Field(
-        min_length=1, max_length=128, pattern=NAME_PATTERN, description="Its name in the cluster."
+        min_length=1,
+        max_length=128,
+        pattern=NAME_PATTERN,
+        description="Unique name of the transform.",
     )
-    input_topic: Topic = Field(description="The topic that it reads.")
+    input_topic: Topic = Field(description="Topic to read from.")
     output_topics: list[Topic] = Field(
-        min_length=1, max_length=8, description="Where it may write to; the first by default."
+        min_length=1, max_length=8, description="Topics to write to. The first is the default."
     )
     environment: list[Variable] = Field(
-        default=[], max_length=128, description="Variables for its code."
+        default=[], max_length=128, description="Environment variables for the transform."
     )
     compression: Literal["none", "gzip", "snappy", "lz4", "zstd"] | None = Field(
-        default=None, description="Of results. Empty: as their records are compressed."
+        default=None, description="Output compression. Defaults to that of the input."
     )
     on_error: Literal["stop", "skip", "dead-letter"] = Field(
-        default="stop", description="What becomes of a record that fails, and of its partition."
+        default="stop", description="Action to take when a record fails."
     )
     dead_letter_topic: Topic | None = Field(
-        default=None, description="Where failed records go, for `dead-letter`."
+        default=None, description="Topic for failed records when `on_error` is `dead-letter`."
     )
     delivery: Literal["exactly-once", "at-least-once"] = Field(
         default="exactly-once",
-        description="How often a result is there for consumers that read committed records.",
+        description="Delivery guarantee for `read_committed` consumers of the output.",
     )
     partition_by: Literal["input", "key"] = Field(
         default="input",
-        description="Results go to the partition of the same number, or to their key's.",
+        description="Partition the output by input partition number or by record key.",
     )
     memory_bytes: Annotated[int, NUMBER] = Field(
         default=MEMORY_BYTES,
         ge=MIB,
         le=64 * 1024 * MIB,
-        description="What its code may use in each process.",
+        description="Memory limit per worker process.",
     )
     workers: Annotated[int, NUMBER] = Field(
-        default=1, ge=1, le=64, description="Processes on each node."
+        default=1, ge=1, le=64, description="Number of worker processes per node."
     )
 
     @model_validator(mode="after")
-    def _topics_go_together(self) -> Definition:
+    def _validate_topics(self) -> Definition:
         if len(set(self.output_topics)) < len(self.output_topics):
-            raise ValueError("output_topics names a topic twice")
+            raise ValueError("output_topics lists a topic twice")
         if (self.dead_letter_topic is not None) != (self.on_error == "dead-letter"):
-            raise ValueError("on_error 'dead-letter' and dead_letter_topic go together")
+            raise ValueError("on_error 'dead-letter' and dead_letter_topic must be set together")
         if self.dead_letter_topic in self.output_topics:
-            raise ValueError(
-                "dead_letter_topic is among output_topics: dead letters need their own"
-            )
+            raise ValueError("dead_letter_topic must not be one of output_topics")
         return self
 
     def written(self) -> list[str]:
-        """All topics that it writes to."""
+        """Return the output topics and the dead-letter topic."""
         return [*self.output_topics, *filter(None, [self.dead_letter_topic])]

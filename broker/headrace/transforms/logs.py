@@ -1,19 +1,19 @@
-"""What transforms' code has printed and logged, as the cluster keeps it: OpenTelemetry's JSON."""
+"""Parses transform logs, which are stored as OpenTelemetry JSON."""
 
 from __future__ import annotations
 
 import json
 from dataclasses import dataclass
 
-# Where Redpanda's tools look for it, with the transform's name as the key.
+# The topic that Redpanda's tools read. Records are keyed by transform name.
 LOGS = "_redpanda.transform_logs"
-# How OpenTelemetry numbers warnings.
+# OpenTelemetry's severity number for warnings.
 WARNING = 13
 
 
 @dataclass(frozen=True)
 class Line:
-    """A line, and the record at which it came."""
+    """A log line, with the position of the record that was being processed."""
 
     at_ms: int
     node: int | None
@@ -24,19 +24,19 @@ class Line:
 
     @property
     def is_warning(self) -> bool:
-        """Written to standard error, or logged as a warning or worse."""
+        """Whether the line went to standard error or was logged at warning level or above."""
         return self.severity >= WARNING
 
 
 def line_of(value: bytes) -> Line:
-    """Reads a record's value. Raises ValueError, KeyError or TypeError if it is none of ours."""
-    found = json.loads(value)
-    about = {one["key"]: one["value"].get("intValue") for one in found["attributes"]}
+    """Parse a record's value. Raise ValueError, KeyError or TypeError if it is malformed."""
+    entry = json.loads(value)
+    attributes = {pair["key"]: pair["value"].get("intValue") for pair in entry["attributes"]}
     return Line(
-        found["timeUnixNano"] // 1_000_000,
-        about.get("node"),
-        about.get("partition"),
-        about.get("offset"),
-        found["severityNumber"],
-        found["body"]["stringValue"],
+        entry["timeUnixNano"] // 1_000_000,
+        attributes.get("node"),
+        attributes.get("partition"),
+        attributes.get("offset"),
+        entry["severityNumber"],
+        entry["body"]["stringValue"],
     )

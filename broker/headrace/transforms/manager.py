@@ -1,4 +1,4 @@
-"""Transforms in the cluster: deployed at any node, run by all."""
+"""Deploys transforms to the cluster and keeps this node's engine in sync with them."""
 
 from __future__ import annotations
 
@@ -11,10 +11,13 @@ import time
 from typing import TYPE_CHECKING, Any
 
 from headrace.bridge.shared_log import POLL_INTERVAL_S, SharedLog
+from headrace.cluster.api import Cluster
+from headrace.cluster.kafka import User
 from headrace.errors import EngineError, InvalidArgumentError, NotFoundError, RefusedError
+from headrace.retry import LogOnce
 from headrace.transforms import worker
-from headrace.transforms.catalog import KEPT, Catalogue, Deployed, Owner, Revision
-from headrace.transforms.code import PART, digest_of, language_of, pieces_of, unpack
+from headrace.transforms.catalog import REVISIONS_RETAINED, Catalog, Deployment, Owner, Revision
+from headrace.transforms.code import PARTIAL_SUFFIX, chunks_of, digest_of, language_of, unpack
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -26,128 +29,126 @@ if TYPE_CHECKING:
 
 log = logging.getLogger(__name__)
 
-PORT = "transforms"
+PEER_SERVICE = "transforms"
 SETTING = "headrace.data_transforms_enabled"
-# Another node's answer, with the reading of what is new.
-ANSWER_S = 5.0
-# Loading a module with large libraries.
-CHECK_S = 60.0
-# How often owners' rights are looked at again.
-RIGHTS_EVERY_S = 10.0
-# How long lanes of a deleted transform may take to end.
-END_S = 15.0
-PAUSE_S = 0.2
+# Includes the time that the peer needs to catch up with the log.
+PEER_TIMEOUT_S = 5.0
+# Allows for loading a module with large libraries.
+VALIDATION_TIMEOUT_S = 60.0
+AUTHORIZATION_INTERVAL_S = 10.0
+STOP_TIMEOUT_S = 15.0
+STOP_POLL_INTERVAL_S = 0.2
 LATEST, EARLIEST = -1, -2
 
 
 class Transforms:
-    """The cluster's transforms, and this node's part in them."""
+    """Manages the cluster's transforms from one node."""
 
-    def __init__(self, engine: EngineApi, peers: Peers, folder: Path, *, enabled: bool) -> None:
-        """`folder` is for code. Reads nothing yet."""
+    def __init__(self, engine: EngineApi, peers: Peers, directory: Path, *, enabled: bool) -> None:
+        """Create the manager without reading the log. Code is unpacked under `directory`."""
         self.enabled = enabled
         self._engine = engine
+        self._cluster = Cluster(engine)
         self._peers = peers
-        self._folder = folder
-        self._log = SharedLog(engine, "transform", Catalogue)
-        self._told: list[dict[str, Any]] | None = None
-        self._telling = asyncio.Lock()
-        # Code that is being tried, and not in the log yet.
-        self._tried: set[str] = set()
-        # why a transform does not run here
-        self._barred: dict[str, str] = {}
-        self._rights_at = 0.0
-        peers.serve(PORT, self._answer)
+        self._directory = directory
+        self._log = SharedLog(engine, "transform", Catalog)
+        self._applied_specs: list[dict[str, Any]] | None = None
+        self._reconcile_lock = asyncio.Lock()
+        # Digests of code that is being validated and is not in the log yet.
+        self._validating: set[str] = set()
+        # The authorization error of each transform whose owner has lost access.
+        self._denied: dict[str, str] = {}
+        self._authorized_at = 0.0
+        peers.serve(PEER_SERVICE, self._local_status)
 
-    # -- this node's part --
+    # -- local reconciliation --
 
     async def follow(self) -> None:
-        """Runs what the cluster has, for as long as the node lives."""
-        said = ""
+        """Follow the log and reconcile the engine until canceled."""
+        # OSError includes a full disk while unpacking code.
+        attempt = LogOnce(log.info, "cannot update data transforms, retrying", EngineError, OSError)
         while self.enabled:
-            try:
+            with attempt:
                 await self._log.read()
-                await self._tell()
-                said = ""
-            except (EngineError, OSError) as error:
-                # also where the disk has no room for code
-                if str(error) != said:
-                    said = str(error)
-                    log.info("data transforms have to wait: %s", said)
+                await self._reconcile()
             await asyncio.sleep(POLL_INTERVAL_S)
 
-    async def _tell(self) -> None:
-        """Brings the engine what is new."""
-        async with self._telling:
+    async def _reconcile(self) -> None:
+        """Send the desired set of transforms to the engine if it has changed."""
+        async with self._reconcile_lock:
             transforms = self._log.state.transforms
-            if time.monotonic() - self._rights_at >= RIGHTS_EVERY_S:
-                refusals = {name: await self._bar(one) for name, one in transforms.items()}
-                self._barred = {name: why for name, why in refusals.items() if why}
-                self._rights_at = time.monotonic()
-            told = []
-            for name, one in transforms.items():
-                if self._log.state.is_whole(one.revision):
-                    await self._fetch(one.revision)
-                    told.append(self._engines(one, is_barred=name in self._barred))
-            if told != self._told:
-                arguments = {"command": worker.command(), "transforms": told}
+            if time.monotonic() - self._authorized_at >= AUTHORIZATION_INTERVAL_S:
+                denials = {
+                    name: await self._reauthorize(deployment)
+                    for name, deployment in transforms.items()
+                }
+                self._denied = {name: message for name, message in denials.items() if message}
+                self._authorized_at = time.monotonic()
+            specs = []
+            for name, deployment in transforms.items():
+                if self._log.state.has_all_chunks(deployment.revision):
+                    await self._fetch_code(deployment.revision)
+                    specs.append(self._engine_spec(deployment, is_denied=name in self._denied))
+            if specs != self._applied_specs:
+                arguments = {"command": worker.command(), "transforms": specs}
                 await self._engine.call("set_transforms", arguments)
-                self._told = told
-                needed = {one.revision.code for one in transforms.values()} | self._tried
-                await asyncio.to_thread(self._sweep, needed)
+                self._applied_specs = specs
+                needed = {
+                    deployment.revision.code for deployment in transforms.values()
+                } | self._validating
+                await asyncio.to_thread(self._delete_unused_code, needed)
 
-    def _sweep(self, needed: set[str]) -> None:
-        """Deletes code that nothing here runs."""
-        for folder in self._folder.glob("*"):
-            if folder.name not in needed and folder.suffix != PART:
-                shutil.rmtree(folder, ignore_errors=True)
+    def _delete_unused_code(self, needed: set[str]) -> None:
+        for directory in self._directory.glob("*"):
+            if directory.name not in needed and directory.suffix != PARTIAL_SUFFIX:
+                shutil.rmtree(directory, ignore_errors=True)
 
-    async def _bar(self, one: Deployed) -> str:
-        """Why its owner may not have it any more; empty: it may."""
-        return await self._refusal(one.owner, one.revision.definition) if one.owner else ""
+    async def _reauthorize(self, deployment: Deployment) -> str:
+        """Return why the owner is no longer authorized, or an empty string."""
+        return (
+            await self._authorization_error(deployment.owner, deployment.revision.definition)
+            if deployment.owner
+            else ""
+        )
 
-    async def _refusal(self, owner: Owner, definition: Definition) -> str:
+    async def _authorization_error(self, owner: Owner, definition: Definition) -> str:
+        user = User((owner.principal, *owner.groups), owner.host)
         for operation, topics in (
             ("read", [definition.input_topic]),
             ("write", definition.written()),
         ):
-            question = {
-                **owner.model_dump(),
-                "operation": operation,
-                "resource_type": "topic",
-                "resources": topics,
-            }
-            allowed = await self._engine.call("may_each", question)
-            for topic, may in zip(topics, allowed, strict=True):
-                if not may:
-                    return f"{owner.principal} may not {operation} topic '{topic}'"
+            allowed = await self._cluster.access.are_allowed(user, operation, "topic", topics)
+            for topic, is_allowed in zip(topics, allowed, strict=True):
+                if not is_allowed:
+                    return f"{owner.principal} is not authorized to {operation} topic '{topic}'"
         return ""
 
-    async def _fetch(self, revision: Revision) -> None:
-        """Has the code in its folder."""
-        folder = self._folder / revision.code
-        if folder.exists():
+    async def _fetch_code(self, revision: Revision) -> None:
+        """Read a revision's code from the log and unpack it, unless it is already on disk."""
+        directory = self._directory / revision.code
+        if directory.exists():
             return
         code = bytearray()
         for _, offset in sorted(self._log.state.code[revision.code].items()):
             page = await self._engine.call("transform_log", {"offset": offset})
-            found = next((value for at, _, value in page["records"] if at == offset), None)
-            if found is None:
+            chunk = next(
+                (value for position, _, value in page["records"] if position == offset), None
+            )
+            if chunk is None:
                 raise NotFoundError("not_found", f"code of {revision.definition.name} is missing")
-            code += base64.b64decode(found)
-        await asyncio.to_thread(unpack, bytes(code), folder)
+            code += base64.b64decode(chunk)
+        await asyncio.to_thread(unpack, bytes(code), directory)
 
-    def _engines(self, one: Deployed, *, is_barred: bool = False) -> dict[str, Any]:
-        """As the engine wants it."""
-        definition = one.revision.definition
+    def _engine_spec(self, deployment: Deployment, *, is_denied: bool = False) -> dict[str, Any]:
+        definition = deployment.revision.definition
         return {
-            "setup": self._setup(one.revision),
+            "setup": self._setup(deployment.revision),
             "delivery": definition.delivery,
             "workers": definition.workers,
-            "is_paused": one.is_paused or is_barred,
-            "start": one.start,
-            "resumed": one.resumed,
-            "skip": one.skip,
+            "is_paused": deployment.is_paused or is_denied,
+            "start": deployment.start,
+            "resumed": deployment.resumed,
+            "skip": deployment.skip,
         }
 
     def _setup(self, revision: Revision) -> dict[str, Any]:
@@ -156,61 +157,62 @@ class Transforms:
             "name": definition.name,
             "revision": revision.number,
             "language": revision.language,
-            "folder": str((self._folder / revision.code).absolute()),
+            "folder": str((self._directory / revision.code).absolute()),
             "input": definition.input_topic,
             "outputs": definition.output_topics,
             "dead_letters": definition.dead_letter_topic,
-            "environment": {one.key: one.value for one in definition.environment},
+            "environment": {variable.key: variable.value for variable in definition.environment},
             "memory_bytes": definition.memory_bytes,
             "on_error": definition.on_error,
             "by_key": definition.partition_by == "key",
             "compression": definition.compression,
         }
 
-    async def _answer(self, question: dict[str, Any]) -> dict[str, Any]:
-        """What this node tells others, after it has read as far as they have."""
+    async def _local_status(self, request: dict[str, Any]) -> dict[str, Any]:
+        """Return this node's status, after catching up to the requester's log offset."""
         if not self.enabled:
             return {"enabled": False, "transforms": []}
-        if self._log.next < question["until"]:
+        if self._log.next < request["until"]:
             await self._log.read()
-            await self._tell()
-        found = await self._engine.call("transforms")
-        return {"enabled": True, "transforms": found, "barred": self._barred}
+            await self._reconcile()
+        statuses = await self._engine.call("transforms")
+        return {"enabled": True, "transforms": statuses, "barred": self._denied}
 
-    # -- the cluster's --
+    # -- cluster-wide operations --
 
-    async def stand(self) -> tuple[dict[str, Deployed], dict[int, dict[str, Any]]]:
-        """All transforms, and what each node says of its own."""
+    async def cluster_status(self) -> tuple[dict[str, Deployment], dict[int, dict[str, Any]]]:
+        """Return all transforms by name, and each node's status by node ID."""
         if not self.enabled:
             return {}, {}
         await self._log.catch_up()
-        await self._tell()
-        question = {"until": self._log.next}
-        here = self._engine.status()["node_id"]
-        others = await self._peers.broadcast(PORT, question, ANSWER_S)
-        return self._log.state.transforms, {here: await self._answer(question), **others}
+        await self._reconcile()
+        request = {"until": self._log.next}
+        node_id = self._engine.status()["node_id"]
+        responses = await self._peers.broadcast(PEER_SERVICE, request, PEER_TIMEOUT_S)
+        return self._log.state.transforms, {node_id: await self._local_status(request), **responses}
 
     @property
     def is_idle(self) -> bool:
-        """Whether there is nothing to run, as far as this node has read."""
+        """Whether this node knows of no transforms."""
         return not self._log.state.transforms
 
     async def partitions(self) -> dict[str, int]:
-        """How many each topic has."""
-        return {one["name"]: one["partitions"] for one in await self._engine.call("topics")}
+        """Return the partition count of each topic."""
+        return {
+            topic["name"]: topic["partitions"] for topic in await self._cluster.partitions.topics()
+        }
 
     def _check_enabled(self) -> None:
         if not self.enabled:
-            why = f"data transforms are off on this node: set {SETTING} to true and restart it"
-            raise RefusedError("refused", why)
+            message = (
+                f"data transforms are disabled on this node: set {SETTING} to true and restart it"
+            )
+            raise RefusedError("refused", message)
 
     async def deploy(
         self, definition: Definition, code: bytes, owner: Owner | None, from_offset: str | None
     ) -> int:
-        """Puts a transform into the cluster, or another revision of it. Returns its number.
-
-        Raises EngineError: why not.
-        """
+        """Deploy a transform and return its new revision number. Raise EngineError."""
         self._check_enabled()
         await self._log.catch_up()
         await self._check(definition, owner)
@@ -219,228 +221,246 @@ class Transforms:
             definition=definition,
             language=language_of(code),
             code=digest_of(code),
-            pieces=sum(1 for _ in pieces_of(code)),
+            pieces=sum(1 for _ in chunks_of(code)),
         )
-        self._tried.add(revision.code)
+        self._validating.add(revision.code)
         try:
             return await self._deploy(revision, code, owner, from_offset)
         finally:
-            self._tried.discard(revision.code)
+            self._validating.discard(revision.code)
 
     async def _deploy(
         self, revision: Revision, code: bytes, owner: Owner | None, from_offset: str | None
     ) -> int:
         definition = revision.definition
-        await asyncio.to_thread(unpack, code, self._folder / revision.code)
-        asked = {"command": worker.command(), "setup": self._setup(revision)}
-        await self._engine.call("check_transform", asked, CHECK_S)
-        known = self._log.state.transforms.get(definition.name)
-        start = known.start if known is not None else {}
-        if known is None:
-            # of one with the same name, that ended when nobody answered
+        await asyncio.to_thread(unpack, code, self._directory / revision.code)
+        request = {"command": worker.command(), "setup": self._setup(revision)}
+        await self._engine.call("check_transform", request, VALIDATION_TIMEOUT_S)
+        current = self._log.state.transforms.get(definition.name)
+        start = current.start if current is not None else {}
+        if current is None:
+            # Clear any offsets left by an incomplete deletion of a transform with this name.
             await self._engine.call("forget_transform", {"name": definition.name})
-        if known is None or known.revision.definition.input_topic != definition.input_topic:
-            start = await self._start(definition.input_topic, from_offset)
-        for number, piece in enumerate(pieces_of(code)):
-            await self._upload(f"code/{revision.code}/{number}", revision.code, number, piece)
+        if current is None or current.revision.definition.input_topic != definition.input_topic:
+            start = await self._start_offsets(definition.input_topic, from_offset)
+        for number, chunk in enumerate(chunks_of(code)):
+            await self._upload(f"code/{revision.code}/{number}", revision.code, number, chunk)
 
-        async def decide(state: Catalogue) -> tuple[list[Change], int]:
-            if not state.is_whole(revision):
-                raise RefusedError("refused", "somebody deleted the same code: deploy it again")
-            return self._next(state, revision, start, owner)
+        async def decide(state: Catalog) -> tuple[list[Change], int]:
+            if not state.has_all_chunks(revision):
+                raise RefusedError("refused", "the code was deleted concurrently; deploy it again")
+            return self._add_revision(state, revision, start, owner)
 
         number = await self._log.change(decide)
-        await self._tell()
-        log.info("transform %s: revision %d is deployed", definition.name, number)
+        await self._reconcile()
+        log.info("transform deployed: name=%s revision=%d", definition.name, number)
         return number
 
-    async def _upload(self, key: str, digest: str, number: int, piece: str) -> None:
-        async def decide(state: Catalogue) -> tuple[list[Change], None]:
-            is_there = number in state.code.get(digest, {})
-            return [] if is_there else [(key, piece)], None
+    async def _upload(self, key: str, digest: str, number: int, chunk: str) -> None:
+        async def decide(state: Catalog) -> tuple[list[Change], None]:
+            is_stored = number in state.code.get(digest, {})
+            return [] if is_stored else [(key, chunk)], None
 
         await self._log.change(decide)
 
-    def _next(
-        self, state: Catalogue, revision: Revision, start: dict[int, int], owner: Owner | None
+    def _add_revision(
+        self, state: Catalog, revision: Revision, start: dict[int, int], owner: Owner | None
     ) -> tuple[list[Change], int]:
-        """The records by which a revision follows the one before."""
+        """Return the records that make a revision current, and its number."""
         name = revision.definition.name
-        known = state.transforms.get(name)
-        before = [known.revision, *known.previous][:KEPT] if known is not None else []
-        number = before[0].number + 1 if before else 1
-        new = Deployed(
+        current = state.transforms.get(name)
+        history = (
+            [current.revision, *current.previous][:REVISIONS_RETAINED]
+            if current is not None
+            else []
+        )
+        number = history[0].number + 1 if history else 1
+        new = Deployment(
             revision=revision.model_copy(update={"number": number}),
-            previous=before,
+            previous=history,
             start=start,
             owner=owner,
-            resumed=known.resumed if known is not None else 0,
+            resumed=current.resumed if current is not None else 0,
         )
         changes: list[Change] = [(f"transform/{name}", new.model_dump_json())]
-        return [*changes, *_unused(state, name, new)], number
+        return [*changes, *_code_tombstones(state, name, new)], number
 
     async def _check(self, definition: Definition, owner: Owner | None) -> None:
-        """Raises EngineError if the cluster cannot run it."""
-        named = [definition.input_topic, *definition.written()]
-        there = await self.partitions()
-        if missing := [topic for topic in dict.fromkeys(named) if topic not in there]:
+        """Raise EngineError if the cluster cannot run the transform."""
+        topics = [definition.input_topic, *definition.written()]
+        existing = await self.partitions()
+        if missing := [topic for topic in dict.fromkeys(topics) if topic not in existing]:
             command = f"headrace topic create {' '.join(missing)}"
             raise NotFoundError(
-                "not_found", f"there is no topic {', '.join(missing)}; to make it: {command}"
+                "not_found", f"topic {', '.join(missing)} not found; create it with: {command}"
             )
-        if circle := self._log.state.circle(definition):
-            why = f"its results would come back to it: {' → '.join(circle)}"
-            raise InvalidArgumentError("invalid_argument", why)
-        if owner is not None and (refusal := await self._refusal(owner, definition)):
-            raise RefusedError("refused", refusal)
-        question = {"until": self._log.next}
-        others = await self._peers.broadcast(PORT, question, ANSWER_S)
-        if off := sorted(node for node, answer in others.items() if not answer["enabled"]):
-            nodes = ", ".join(map(str, off))
+        if cycle := self._log.state.find_cycle(definition):
+            message = f"the transform would create a cycle: {' → '.join(cycle)}"
+            raise InvalidArgumentError("invalid_argument", message)
+        if owner is not None and (denial := await self._authorization_error(owner, definition)):
+            raise RefusedError("refused", denial)
+        request = {"until": self._log.next}
+        responses = await self._peers.broadcast(PEER_SERVICE, request, PEER_TIMEOUT_S)
+        if disabled := sorted(
+            node for node, response in responses.items() if not response["enabled"]
+        ):
+            nodes = ", ".join(map(str, disabled))
             raise RefusedError(
                 "refused",
-                f"data transforms are off on node {nodes}, whose partitions would not be read: set "
-                f"{SETTING} to true there and restart it",
+                f"data transforms are disabled on node {nodes}, so its partitions would not be "
+                f"processed: set {SETTING} to true there and restart it",
             )
 
-    async def _start(self, topic: str, from_offset: str | None) -> dict[int, int]:
-        """Where each partition begins: `@T`, `+N`, `-N`, or at its end. Raises EngineError."""
+    async def _start_offsets(self, topic: str, from_offset: str | None) -> dict[int, int]:
+        """Resolve `@T`, `+N` or `-N` to an offset per partition. The default is the log end."""
         parts = re.fullmatch(r"([@+-])\s*(\d{1,18})", (from_offset or "-0").strip())
         if parts is None:
-            why = (
-                f"from_offset {from_offset!r}: write +N or -N, records behind the start or "
-                "before the end of each partition, or @T, a time in milliseconds since 1970"
+            message = (
+                f"invalid from_offset {from_offset!r}: expected +N (records after the start of "
+                "each partition), -N (records before the end) or @T (Unix time in milliseconds)"
             )
-            raise InvalidArgumentError("invalid_argument", why)
+            raise InvalidArgumentError("invalid_argument", message)
         sign, number = parts[1], int(parts[2])
         starts, ends = await self._offsets(topic, EARLIEST), await self._offsets(topic, LATEST)
         if sign == "@":
-            found = await self._offsets(topic, number)
-            return {at: found[at] if found[at] >= 0 else end for at, end in ends.items()}
+            by_time = await self._offsets(topic, number)
+            return {
+                partition: by_time[partition] if by_time[partition] >= 0 else end
+                for partition, end in ends.items()
+            }
         if sign == "+":
-            return {at: min(starts[at] + number, end) for at, end in ends.items()}
-        return {at: max(end - number, starts[at]) for at, end in ends.items()}
+            return {
+                partition: min(starts[partition] + number, end) for partition, end in ends.items()
+            }
+        return {partition: max(end - number, starts[partition]) for partition, end in ends.items()}
 
     async def _offsets(self, topic: str, timestamp: int) -> dict[int, int]:
-        asked = {"topic": topic, "timestamp": timestamp}
-        found = await self._engine.call("transform_offsets", asked)
-        if any(one["error"] for one in found):
-            why = f"a partition of topic '{topic}' has no leader at the moment"
-            raise RefusedError("refused", why)
-        return {one["partition"]: one["offset"] for one in found}
+        request = {"topic": topic, "timestamp": timestamp}
+        partitions = await self._engine.call("transform_offsets", request)
+        if any(partition["error"] for partition in partitions):
+            message = f"a partition of topic '{topic}' has no leader; retry later"
+            raise RefusedError("refused", message)
+        return {partition["partition"]: partition["offset"] for partition in partitions}
 
     async def change(self, name: str, **update: Any) -> None:
-        """Changes how a transform is run. Raises NotFoundError."""
+        """Update a deployment without creating a revision. Raise NotFoundError."""
 
-        async def decide(state: Catalogue) -> tuple[list[Change], None]:
-            known = _known(state, name)
-            new = known.model_copy(update=update)
-            return [(f"transform/{name}", new.model_dump_json())] if new != known else [], None
+        async def decide(state: Catalog) -> tuple[list[Change], None]:
+            current = _require(state, name)
+            new = current.model_copy(update=update)
+            return [(f"transform/{name}", new.model_dump_json())] if new != current else [], None
 
         self._check_enabled()
         await self._log.change(decide)
-        await self._tell()
+        await self._reconcile()
 
     async def pause(self, name: str) -> None:
-        """Has a transform do nothing; what it was at is written when this returns."""
+        """Pause a transform and wait for its in-flight output to be written."""
         await self.change(name, is_paused=True)
-        await self._end(name)
+        await self._wait_until_stopped(name)
 
-    async def _end(self, name: str) -> None:
-        """Waits until no partition of it is at work any more, wherever that can be known."""
-        deadline = time.monotonic() + END_S
+    async def _wait_until_stopped(self, name: str) -> None:
+        """Wait, up to a timeout, until no reachable node is running the transform."""
+        deadline = time.monotonic() + STOP_TIMEOUT_S
         while time.monotonic() < deadline:
-            _, nodes = await self.stand()
-            known = (one for node in nodes.values() for one in node["transforms"])
-            if not any(one["partitions"] for one in known if one["name"] == name):
+            _, nodes = await self.cluster_status()
+            statuses = (status for node in nodes.values() for status in node["transforms"])
+            if not any(status["partitions"] for status in statuses if status["name"] == name):
                 return
-            await asyncio.sleep(PAUSE_S)
+            await asyncio.sleep(STOP_POLL_INTERVAL_S)
 
     async def set_variables(self, name: str, environment: Any, compression: str | None) -> None:
-        """A revision with the same code and other variables, or another compression."""
+        """Create a revision with the same code and a new environment or compression."""
 
-        async def decide(state: Catalogue) -> tuple[list[Change], None]:
-            known = _known(state, name)
-            given = {"environment": environment, "compression": compression}
-            update = {key: value for key, value in given.items() if value is not None}
-            definition = known.revision.definition.model_copy(update=update)
-            revision = known.revision.model_copy(update={"definition": definition})
-            return self._next(state, revision, known.start, known.owner)[0], None
+        async def decide(state: Catalog) -> tuple[list[Change], None]:
+            current = _require(state, name)
+            fields = {"environment": environment, "compression": compression}
+            update = {key: value for key, value in fields.items() if value is not None}
+            definition = current.revision.definition.model_copy(update=update)
+            revision = current.revision.model_copy(update={"definition": definition})
+            return self._add_revision(state, revision, current.start, current.owner)[0], None
 
         self._check_enabled()
         await self._log.change(decide)
-        await self._tell()
+        await self._reconcile()
 
     async def resume(self, name: str, *, skip: bool) -> dict[int, int]:
-        """Has stopped partitions try again, or go on behind the record that stopped them.
+        """Resume a transform, retrying or skipping the records that stopped it.
 
-        Returns the records that are passed over.
+        Return the skipped offsets by partition.
         """
         self._check_enabled()
-        known, nodes = await self.stand()
-        one = _known_in(known, name)
-        passed = {
-            lane["partition"]: lane["next"]
+        deployments, nodes = await self.cluster_status()
+        deployment = _require_in(deployments, name)
+        skipped = {
+            processor["partition"]: processor["next"]
             for node in nodes.values()
-            for found in node["transforms"]
-            for lane in found["partitions"]
-            if skip and found["name"] == name and lane["state"] == "stopped"
+            for status in node["transforms"]
+            for processor in status["partitions"]
+            if skip and status["name"] == name and processor["state"] == "stopped"
         }
         await self.change(
-            name, is_paused=False, resumed=one.resumed + 1, skip={**one.skip, **passed}
+            name,
+            is_paused=False,
+            resumed=deployment.resumed + 1,
+            skip={**deployment.skip, **skipped},
         )
-        return passed
+        return skipped
 
     async def go_back(self, name: str, number: int) -> int:
-        """Another revision, the same as an earlier one. Returns its number."""
+        """Redeploy an earlier revision, and return the new revision number."""
 
-        async def decide(state: Catalogue) -> tuple[list[Change], int]:
-            known = _known(state, name)
-            found = next((one for one in known.previous if one.number == number), None)
-            if found is None:
-                kept = ", ".join(str(one.number) for one in known.previous) or "none"
-                why = f"{name} has no revision {number} to go back to (kept: {kept})"
-                raise NotFoundError("not_found", why)
-            return self._next(state, found, known.start, known.owner)
+        async def decide(state: Catalog) -> tuple[list[Change], int]:
+            current = _require(state, name)
+            revision = next(
+                (earlier for earlier in current.previous if earlier.number == number), None
+            )
+            if revision is None:
+                available = ", ".join(str(earlier.number) for earlier in current.previous) or "none"
+                message = (
+                    f"revision {number} of {name} not found (available for rollback: {available})"
+                )
+                raise NotFoundError("not_found", message)
+            return self._add_revision(state, revision, current.start, current.owner)
 
         self._check_enabled()
         new = await self._log.change(decide)
-        await self._tell()
+        await self._reconcile()
         return new
 
     async def delete(self, name: str) -> None:
-        """Ends it everywhere and deletes its code and offsets. Its topics stay."""
+        """Stop a transform and delete its code and offsets, but not its topics."""
 
-        async def decide(state: Catalogue) -> tuple[list[Change], None]:
-            _known(state, name)
-            return [(f"transform/{name}", None), *_unused(state, name, None)], None
+        async def decide(state: Catalog) -> tuple[list[Change], None]:
+            _require(state, name)
+            return [(f"transform/{name}", None), *_code_tombstones(state, name, None)], None
 
         self._check_enabled()
         await self._log.change(decide)
-        await self._end(name)
+        await self._wait_until_stopped(name)
         await self._engine.call("forget_transform", {"name": name})
-        log.info("transform %s is deleted", name)
+        log.info("transform deleted: name=%s", name)
 
 
-def _known(state: Catalogue, name: str) -> Deployed:
-    return _known_in(state.transforms, name)
+def _require(state: Catalog, name: str) -> Deployment:
+    return _require_in(state.transforms, name)
 
 
-def _known_in(transforms: dict[str, Deployed], name: str) -> Deployed:
+def _require_in(transforms: dict[str, Deployment], name: str) -> Deployment:
     if name not in transforms:
-        raise NotFoundError("not_found", f"there is no transform '{name}'")
+        raise NotFoundError("not_found", f"transform '{name}' not found")
     return transforms[name]
 
 
-def _unused(state: Catalogue, name: str, new: Deployed | None) -> list[Change]:
-    """Deletes code that nobody needs once `name` is `new`."""
-    known = state.transforms.get(name)
-    needed = new.codes() if new is not None else set()
-    for other, one in state.transforms.items():
-        needed |= one.codes() if other != name else set()
-    gone = (known.codes() if known is not None else set()) - needed
+def _code_tombstones(state: Catalog, name: str, new: Deployment | None) -> list[Change]:
+    """Return tombstones for the code that becomes unused when `new` replaces `name`."""
+    current = state.transforms.get(name)
+    needed = new.digests() if new is not None else set()
+    for other, deployment in state.transforms.items():
+        needed |= deployment.digests() if other != name else set()
+    unused = (current.digests() if current is not None else set()) - needed
     return [
         (f"code/{digest}/{number}", None)
-        for digest in gone
+        for digest in unused
         for number in state.code.get(digest, ())
     ]

@@ -1,4 +1,4 @@
-"""What a transform gets and gives."""
+"""The input and output type of Python transforms."""
 
 from __future__ import annotations
 
@@ -8,24 +8,24 @@ from typing import TYPE_CHECKING, Any
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-# Nothing was given; None is a value of its own.
-_SAME: Any = object()
+# Marks an omitted argument, since None is a valid value.
+_UNCHANGED: Any = object()
 
 
-def _bytes(value: bytes | str | None, what: str) -> bytes | None:
+def _bytes(value: bytes | str | None, field: str) -> bytes | None:
     if isinstance(value, str):
         return value.encode()
     if value is None or isinstance(value, bytes):
         return value
     if isinstance(value, bytearray | memoryview):
         return bytes(value)
-    raise TypeError(f"a {what} is bytes, text or None, not {type(value).__name__}")
+    raise TypeError(f"a {field} must be bytes, str or None, not {type(value).__name__}")
 
 
 class Record:
-    """A record: key, value, headers and time, and where it comes from.
+    """A Kafka record with its source topic and offset.
 
-    Records are not changed: `replace` and `to` make new ones.
+    Treat records as immutable: `replace` and `to` return copies.
     """
 
     __slots__ = ("headers", "key", "offset", "output", "timestamp", "topic", "value")
@@ -36,7 +36,7 @@ class Record:
     timestamp: int
     offset: int
     topic: str
-    # The topic that it goes to; None: the first output.
+    # The destination topic, or None for the first output topic.
     output: str | None
 
     def __init__(
@@ -49,7 +49,7 @@ class Record:
         offset: int = 0,
         topic: str = "",
     ) -> None:
-        """Text becomes UTF-8. `timestamp`: milliseconds since 1970."""
+        """Create a record. Strings are encoded as UTF-8; `timestamp` is Unix milliseconds."""
         self.value = _bytes(value, "value")
         self.key = _bytes(key, "key")
         self.headers = tuple((name, _bytes(content, "header")) for name, content in headers)
@@ -59,41 +59,41 @@ class Record:
         self.output = None
 
     def text(self) -> str:
-        """The value as text. Raises ValueError if it is none."""
+        """Decode the value as UTF-8. Raise ValueError if it is null or invalid."""
         if self.value is None:
             raise ValueError("the record has no value")
         return self.value.decode()
 
     def json(self) -> Any:
-        """What the value says in JSON. Raises ValueError if it is none."""
+        """Parse the value as JSON. Raise ValueError if it is null or invalid."""
         if self.value is None:
             raise ValueError("the record has no value")
         return _json.loads(self.value)
 
     def header(self, name: str) -> bytes | None:
-        """The last header of that name."""
-        found = (content for key, content in reversed(self.headers) if key == name)
-        return next(found, None)
+        """Return the value of the last header with this name, or None."""
+        values = (content for key, content in reversed(self.headers) if key == name)
+        return next(values, None)
 
     def replace(
         self,
         *,
-        value: bytes | str | None = _SAME,
-        json: Any = _SAME,
-        key: bytes | str | None = _SAME,
-        headers: Iterable[tuple[str, bytes | str | None]] = _SAME,
-        timestamp: int = _SAME,
+        value: bytes | str | None = _UNCHANGED,
+        json: Any = _UNCHANGED,
+        key: bytes | str | None = _UNCHANGED,
+        headers: Iterable[tuple[str, bytes | str | None]] = _UNCHANGED,
+        timestamp: int = _UNCHANGED,
     ) -> Record:
-        """The same record with something else in it. `json` is written as the value."""
-        if json is not _SAME:
-            if value is not _SAME:
-                raise TypeError("a record has one value: give `value` or `json`")
+        """Return a copy with the given fields replaced. `json` is serialized as the value."""
+        if json is not _UNCHANGED:
+            if value is not _UNCHANGED:
+                raise TypeError("pass either `value` or `json`, not both")
             value = _json.dumps(json, ensure_ascii=False, separators=(",", ":"), allow_nan=False)
         other = Record(
-            self.value if value is _SAME else value,
-            key=self.key if key is _SAME else key,
-            headers=self.headers if headers is _SAME else headers,
-            timestamp=self.timestamp if timestamp is _SAME else timestamp,
+            self.value if value is _UNCHANGED else value,
+            key=self.key if key is _UNCHANGED else key,
+            headers=self.headers if headers is _UNCHANGED else headers,
+            timestamp=self.timestamp if timestamp is _UNCHANGED else timestamp,
             offset=self.offset,
             topic=self.topic,
         )
@@ -101,26 +101,24 @@ class Record:
         return other
 
     def to(self, topic: str) -> Record:
-        """The same record for this output topic, instead of the first."""
+        """Return a copy that is routed to the given output topic."""
         other = self.replace()
         other.output = topic
         return other
 
     def __eq__(self, other: object) -> bool:
-        """Whether both would be written alike."""
+        """Compare the fields that are written, ignoring the source topic and offset."""
         if not isinstance(other, Record):
             return NotImplemented
-        return self._written() == other._written()
+        return self._output_fields() == other._output_fields()
 
     def __hash__(self) -> int:
-        """As equal records have it."""
-        return hash(self._written())
+        return hash(self._output_fields())
 
-    def _written(self) -> tuple[Any, ...]:
+    def _output_fields(self) -> tuple[Any, ...]:
         return self.output, self.key, self.value, self.headers, self.timestamp
 
     def __repr__(self) -> str:
-        """As a test shows it."""
         rest = {name: getattr(self, name) for name in ("key", "headers", "timestamp")}
         parts = [f"{name}={value!r}" for name, value in rest.items() if value]
         text = f"Record({', '.join([repr(self.value), *parts])})"

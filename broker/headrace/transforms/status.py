@@ -1,4 +1,4 @@
-"""How transforms get on: what each node tells, put together by partition."""
+"""Combines the transform status from all nodes by partition."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
-    from headrace.transforms.catalog import Deployed
+    from headrace.transforms.catalog import Deployment
     from headrace.transforms.manager import Transforms
 
 # Worst first.
@@ -18,11 +18,11 @@ class PartitionProgress:
     """One partition of a transform's input."""
 
     partition: int
-    # Who leads it, one of STATES, and why it does not go on.
+    # The partition's leader.
     node: int | None
     state: str
     error: str | None
-    # The next record, and how many wait, where somebody knows.
+    # The next offset to process. These three are None if no node reports the partition.
     offset: int | None = None
     lag: int | None = None
     revision: int | None = None
@@ -30,58 +30,68 @@ class PartitionProgress:
 
 @dataclass(frozen=True)
 class TransformStatus:
-    """A transform, and how it gets on."""
-
-    deployed: Deployed
+    deployed: Deployment
     lanes: list[PartitionProgress]
-    # Nodes that still run another revision, and why this one does not start there.
+    # The startup error of each node that still runs an earlier revision.
     refused: dict[int, str]
 
     @property
     def state(self) -> str:
-        """The worst of its partitions."""
-        return min((lane.state for lane in self.lanes), key=STATES.index, default="running")
+        """The worst state of any partition."""
+        return min(
+            (partition.state for partition in self.lanes), key=STATES.index, default="running"
+        )
 
     @property
     def halted(self) -> list[PartitionProgress]:
-        """Partitions that do not go on by themselves, or try in vain."""
-        return [lane for lane in self.lanes if lane.state in {"stopped", "failing"}]
+        """The partitions that are stopped or keep failing."""
+        return [partition for partition in self.lanes if partition.state in {"stopped", "failing"}]
 
     @property
     def lag(self) -> int:
-        """Records that wait, as far as somebody counts them."""
-        return sum(lane.lag or 0 for lane in self.lanes)
+        """The total lag of the partitions that report one."""
+        return sum(partition.lag or 0 for partition in self.lanes)
 
 
 async def statuses(transforms: Transforms) -> dict[str, TransformStatus]:
-    """All transforms of the cluster, by name."""
-    known, nodes = await transforms.stand()
-    counts = await transforms.partitions() if known else {}
-    found = {}
-    for name, one in sorted(known.items()):
-        told = {
-            node: each
-            for node, answer in nodes.items()
-            for each in answer["transforms"]
-            if each["name"] == name
+    """Return the status of every transform by name."""
+    deployments, nodes = await transforms.cluster_status()
+    counts = await transforms.partitions() if deployments else {}
+    by_name = {}
+    for name, deployment in sorted(deployments.items()):
+        reports = {
+            node: report
+            for node, response in nodes.items()
+            for report in response["transforms"]
+            if report["name"] == name
         }
-        at_work = {
-            lane["partition"]: _lane(node, each["revision"], lane)
-            for node, each in told.items()
-            for lane in each["partitions"]
+        active = {
+            partition["partition"]: _progress(node, report["revision"], partition)
+            for node, report in reports.items()
+            for partition in report["partitions"]
         }
-        barred = next(filter(None, (a.get("barred", {}).get(name) for a in nodes.values())), None)
-        idle = "paused" if one.is_paused or barred else "unknown"
-        lanes = [
-            at_work.get(number) or PartitionProgress(number, None, idle, barred)
-            for number in range(counts.get(one.revision.definition.input_topic, 0))
+        denial = next(
+            filter(None, (node.get("barred", {}).get(name) for node in nodes.values())), None
+        )
+        idle_state = "paused" if deployment.is_paused or denial else "unknown"
+        partitions = [
+            active.get(number) or PartitionProgress(number, None, idle_state, denial)
+            for number in range(counts.get(deployment.revision.definition.input_topic, 0))
         ]
-        refused = {node: each["refused"] for node, each in told.items() if each["refused"]}
-        found[name] = TransformStatus(one, lanes, refused)
-    return found
+        startup_errors = {
+            node: report["refused"] for node, report in reports.items() if report["refused"]
+        }
+        by_name[name] = TransformStatus(deployment, partitions, startup_errors)
+    return by_name
 
 
-def _lane(node: int, revision: int, told: dict[str, Any]) -> PartitionProgress:
+def _progress(node: int, revision: int, processor: dict[str, Any]) -> PartitionProgress:
     return PartitionProgress(
-        told["partition"], node, told["state"], told["error"], told["next"], told["lag"], revision
+        processor["partition"],
+        node,
+        processor["state"],
+        processor["error"],
+        processor["next"],
+        processor["lag"],
+        revision,
     )

@@ -1,13 +1,13 @@
-"""The process that runs a transform. Its node starts it with `python -I -S worker.py`.
+"""The worker process of a transform, started with `python -I -S worker.py`.
 
-It has no site packages, no environment and, before a line of the transform is read, no way to
-files, sockets or other processes. `--open` leaves that lock out, for tests of what it holds back.
+It has no site packages and no environment. The sandbox blocks access to files, sockets and other
+processes before any user code is loaded. `--open` disables the sandbox, for tests.
 """
 
 import sys
 from pathlib import Path
 
-# What the language and its libraries read when something is imported late.
+# Paths that must stay readable for imports inside the sandbox.
 LIBRARIES = (
     "/lib",
     "/lib64",
@@ -23,16 +23,16 @@ LIBRARIES = (
 
 
 def command() -> list[str]:
-    """How to start this process."""
+    """Return the command line that starts a worker."""
     return [sys.executable, "-I", "-S", str(Path(__file__).resolve())]
 
 
 def main() -> None:
-    """Serves until the node is gone."""
+    """Serve requests until the node exits."""
     readable = [*sys.path, *LIBRARIES]
     package = str(Path(__file__).resolve().parents[2])
     sys.path.append(package)
-    from headrace import _engine  # noqa: PLC0415 - found by now
+    from headrace import _engine  # noqa: PLC0415 - needs the path above
     from headrace.transforms.function import load  # noqa: PLC0415
 
     sys.path.remove(package)

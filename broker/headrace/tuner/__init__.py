@@ -1,4 +1,4 @@
-"""Checks and fixes of the host that a node runs on."""
+"""Checks and tunes the kernel settings of a node's host."""
 
 from headrace.tuner.base import Finding, Item, State, Tuner
 from headrace.tuner.host import Host

@@ -1,4 +1,4 @@
-"""What a tuner is, and what it says about a host."""
+"""The tuner interface and its result types."""
 
 from __future__ import annotations
 
@@ -13,35 +13,32 @@ if TYPE_CHECKING:
 
     from headrace.tuner.host import Host
 
-# How a driver refuses what it decides by itself.
-KEPT = "the device's driver keeps this to itself"
+# The reason reported when a write fails with EIO.
+DRIVER_MANAGED = "managed by the device driver"
 
 
 class State(StrEnum):
-    """How a setting stands."""
-
     TUNED = "tuned"
     NOT_TUNED = "not tuned"
-    # It cannot be changed here; `reason` says why.
+    # The setting cannot be changed on this host.
     UNSUPPORTED = "unsupported"
-    # It was written, and did not take; `reason` says why.
+    # The setting could not be applied.
     FAILED = "failed"
 
 
 @dataclass(frozen=True)
 class Item:
-    """One setting of the host. `current` is None where it cannot be read."""
+    """The status of one setting. `current` is None if it cannot be read."""
 
     target: str
     current: str | None
     wanted: str
     state: State
     reason: str = ""
-    # True when `apply` changed it just now.
+    # Whether this run changed the setting.
     changed: bool = False
 
     def as_json(self) -> dict[str, Any]:
-        """For the report."""
         return {
             "target": self.target,
             "current": self.current,
@@ -54,14 +51,14 @@ class Item:
 
 @dataclass(frozen=True)
 class Finding:
-    """All settings of one tuner."""
+    """The status of all settings of one tuner."""
 
     tuner: str
     items: tuple[Item, ...]
 
     @property
     def state(self) -> State:
-        """The worst of the settings: failed, not tuned, unsupported, tuned."""
+        """The worst state of any setting."""
         states = {item.state for item in self.items}
         for state in (State.FAILED, State.NOT_TUNED, State.UNSUPPORTED):
             if state in states:
@@ -70,11 +67,10 @@ class Finding:
 
     @property
     def is_tuned(self) -> bool:
-        """Whether nothing is left that could be changed here."""
+        """Whether every setting that can be changed is tuned."""
         return self.state in (State.TUNED, State.UNSUPPORTED)
 
     def as_json(self) -> dict[str, Any]:
-        """For the report."""
         return {
             "name": self.tuner,
             "state": self.state.value,
@@ -84,17 +80,17 @@ class Finding:
 
 @dataclass(frozen=True)
 class Setting:
-    """A kernel file and what it should hold."""
+    """A file in /proc or /sys and its target value."""
 
     file: Path
     wanted: str
 
     def current(self, text: str) -> str:
-        """The value in the file's content."""
+        """Extract the value from the file's content."""
         return text
 
     def suffices(self, current: str) -> bool:
-        """Whether the current value already serves."""
+        """Return whether the current value is acceptable."""
         return current == self.wanted
 
 
@@ -103,7 +99,6 @@ class Minimum(Setting):
     """A number that must be at least `wanted`."""
 
     def suffices(self, current: str) -> bool:
-        """A larger number is somebody's choice and serves as well."""
         return current.isdecimal() and int(current) >= int(self.wanted)
 
 
@@ -112,95 +107,91 @@ class Maximum(Setting):
     """A number that must be at most `wanted`."""
 
     def suffices(self, current: str) -> bool:
-        """A smaller number is somebody's choice and serves as well."""
         return current.isdecimal() and int(current) <= int(self.wanted)
 
 
 @dataclass(frozen=True)
 class Choice(Setting):
-    """A file like `always [madvise] never`, in which the value in force is in brackets."""
+    """A file such as `always [madvise] never`, with the active value in brackets."""
 
+    # Other acceptable values.
     also: tuple[str, ...] = ()
 
     def current(self, text: str) -> str:
-        """The word in brackets."""
         for word in text.split():
             if word.startswith("[") and word.endswith("]"):
                 return word[1:-1]
         return text
 
     def suffices(self, current: str) -> bool:
-        """`also` lists values that serve as well."""
         return current == self.wanted or current in self.also
 
 
 class Tuner(ABC):
-    """Looks after some settings of the host."""
+    """Checks and applies a group of related settings."""
 
     name: str
     # Name of the switch in the configuration's `tuner` section.
     switch: str
     summary: str
-    # What the settings do, why these values, what it costs.
+    # The effect of the settings, the reason for the values, and the trade-off.
     explanation: str
 
     @abstractmethod
     def settings(self, host: Host) -> list[Setting]:
-        """The kernel files of this host and what they should hold."""
+        """Return the settings to tune on this host."""
 
     def observed(self, host: Host) -> list[Item]:
-        """What is checked but not changed."""
+        """Return the status of anything that is checked but never changed."""
         del host
         return []
 
     def unsupported(self, host: Host) -> Item | None:
-        """A single item that says why this tuner does not apply here at all."""
+        """Return the reason if the tuner does not apply to this host."""
         del host
         return None
 
     def explain(self) -> str:
-        """The tuner's text for people."""
         return self.explanation
 
     def check(self, host: Host) -> Finding:
-        """Reads all settings. Changes nothing."""
-        nothing = self.unsupported(host)
-        if nothing is not None:
-            return Finding(self.name, (nothing,))
-        items = [_look(host, setting) for setting in self.settings(host)]
+        """Read all settings without changing them."""
+        unsupported = self.unsupported(host)
+        if unsupported is not None:
+            return Finding(self.name, (unsupported,))
+        items = [_inspect(host, setting) for setting in self.settings(host)]
         return Finding(self.name, (*items, *self.observed(host)))
 
     def plan(self, host: Host) -> list[Setting]:
-        """What `apply` would write."""
+        """Return the settings that `apply` would write."""
         if self.unsupported(host) is not None:
             return []
-        return [s for s in self.settings(host) if _look(host, s).state is State.NOT_TUNED]
+        return [s for s in self.settings(host) if _inspect(host, s).state is State.NOT_TUNED]
 
     def apply(self, host: Host) -> Finding:
-        """Writes what is not tuned and reads it back. Never raises for what the host refuses."""
-        changed = {host.shown(s.file): _write(s) for s in self.plan(host)}
+        """Write the untuned settings and read them back. Failures are reported, not raised."""
+        write_errors = {host.shown(s.file): _write(s) for s in self.plan(host)}
         items = []
         for item in self.check(host).items:
-            if item.target not in changed:
+            if item.target not in write_errors:
                 items.append(item)
                 continue
-            failure = changed[item.target]
+            failure = write_errors[item.target]
             if item.state is State.TUNED:
-                items.append(_with(item, State.TUNED, "", changed=True))
-            elif failure == KEPT:
-                items.append(_with(item, State.UNSUPPORTED, failure, changed=False))
+                items.append(_with_state(item, State.TUNED, "", changed=True))
+            elif failure == DRIVER_MANAGED:
+                items.append(_with_state(item, State.UNSUPPORTED, failure, changed=False))
             else:
-                reason = failure or "it was written but reads back unchanged"
-                items.append(_with(item, State.FAILED, reason, changed=False))
+                reason = failure or "the value was written but reads back unchanged"
+                items.append(_with_state(item, State.FAILED, reason, changed=False))
         return Finding(self.name, tuple(items))
 
 
-def _with(item: Item, state: State, reason: str, *, changed: bool) -> Item:
+def _with_state(item: Item, state: State, reason: str, *, changed: bool) -> Item:
     return Item(item.target, item.current, item.wanted, state, reason, changed)
 
 
-def _look(host: Host, setting: Setting) -> Item:
-    """How one setting stands."""
+def _inspect(host: Host, setting: Setting) -> Item:
     target = host.shown(setting.file)
     text = host.read(setting.file)
     current = setting.current(text) if text is not None else None
@@ -215,15 +206,15 @@ def _look(host: Host, setting: Setting) -> Item:
 
 
 def _write(setting: Setting) -> str:
-    """Writes a kernel file. Returns why it failed, or an empty string."""
+    """Write a setting. Return the error message, or an empty string on success."""
     try:
-        # One write call: kernel files take a value whole.
+        # The kernel expects the whole value in a single write.
         with setting.file.open("w", encoding="ascii") as stream:
             stream.write(setting.wanted)
     except PermissionError:
         return "permission denied: run it as root"
     except OSError as error:
         if error.errno == errno.EIO:
-            return KEPT
+            return DRIVER_MANAGED
         return error.strerror or str(error)
     return ""

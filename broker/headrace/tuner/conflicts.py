@@ -1,4 +1,4 @@
-"""Whether the `tuned` daemon sets the same things: two owners of one setting undo each other."""
+"""Detects settings that the `tuned` daemon also manages and could overwrite."""
 
 from __future__ import annotations
 
@@ -10,36 +10,36 @@ if TYPE_CHECKING:
     from headrace.tuner.base import Finding
     from headrace.tuner.host import Host
 
-# Profiles include others; a chain longer than this is a loop.
+# The maximum number of profiles to follow through `include`.
 INCLUDES_MAX = 10
-PROFILE_FOLDERS = ("etc/tuned", "etc/tuned/profiles", "usr/lib/tuned", "usr/lib/tuned/profiles")
-# How tuned's profiles name what is not a sysctl.
-OTHER_NAMES = {
+PROFILE_DIRECTORIES = ("etc/tuned", "etc/tuned/profiles", "usr/lib/tuned", "usr/lib/tuned/profiles")
+# tuned's names for settings that are not sysctls.
+TUNED_NAMES = {
     "transparent_hugepage/enabled": "transparent_hugepages",
     "queue/scheduler": "elevator",
 }
 
 
 def conflicts(host: Host, findings: list[Finding]) -> list[str]:
-    """One sentence for each setting of ours that the active tuned profile sets as well."""
+    """Return a warning for each setting that the active tuned profile also sets."""
     profile = active_profile(host)
     if profile is None:
         return []
     keys = _profile_keys(host, profile.split())
-    found = []
+    warnings = []
     for finding in findings:
         for item in finding.items:
             name = _tuned_name(item.target)
             if name in keys:
-                found.append(
-                    f"tuned (profile {profile}) sets {name} as well and may undo {finding.tuner}; "
-                    f"take it out of the profile, or set tuner.tune_{finding.tuner} to false"
+                warnings.append(
+                    f"tuned (profile {profile}) also sets {name} and may undo {finding.tuner}; "
+                    f"remove it from the profile, or set tuner.tune_{finding.tuner} to false"
                 )
-    return found
+    return warnings
 
 
 def active_profile(host: Host) -> str | None:
-    """The profile that a running tuned applies; None when it does not run."""
+    """Return the active profile, or None if tuned is not running."""
     pid = host.read(host.root / "run/tuned/tuned.pid")
     if not pid or not pid.isdecimal() or not (host.proc / pid).exists():
         return None
@@ -47,35 +47,35 @@ def active_profile(host: Host) -> str | None:
 
 
 def _tuned_name(target: str) -> str:
-    for ending, name in OTHER_NAMES.items():
-        if target.endswith(ending):
+    for suffix, name in TUNED_NAMES.items():
+        if target.endswith(suffix):
             return name
     return target.removeprefix("/proc/sys/").replace("/", ".")
 
 
 def _profile_keys(host: Host, profiles: list[str]) -> set[str]:
-    """Names of all options in the profiles and those they include."""
+    """Return the option names in these profiles and the profiles they include."""
     keys: set[str] = set()
-    waiting, seen = list(profiles), set[str]()
-    while waiting and len(seen) < INCLUDES_MAX:
-        profile = waiting.pop()
+    pending, seen = list(profiles), set[str]()
+    while pending and len(seen) < INCLUDES_MAX:
+        profile = pending.pop()
         if profile in seen:
             continue
         seen.add(profile)
         file = _profile_file(host, profile)
         for line in (host.read(file) or "").splitlines() if file else []:
-            key, sign, value = line.partition("=")
-            if not sign or key.lstrip().startswith(("#", ";")):
+            key, separator, value = line.partition("=")
+            if not separator or key.lstrip().startswith(("#", ";")):
                 continue
             if key.strip() == "include":
-                waiting.extend(value.replace(",", " ").split())
+                pending.extend(value.replace(",", " ").split())
             keys.add(key.strip())
     return keys
 
 
 def _profile_file(host: Host, profile: str) -> Path | None:
-    for folder in PROFILE_FOLDERS:
-        file = host.root / folder / profile / "tuned.conf"
+    for directory in PROFILE_DIRECTORIES:
+        file = host.root / directory / profile / "tuned.conf"
         if file.is_file():
             return file
     return None

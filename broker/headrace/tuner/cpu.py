@@ -1,4 +1,4 @@
-"""How cores are shared."""
+"""Tuners for CPU scheduling, power management and the clock source."""
 
 from __future__ import annotations
 
@@ -11,8 +11,8 @@ if TYPE_CHECKING:
 
     from headrace.tuner.host import Host
 
-# How long a core may take to come back from its sleep.
-WAKE_UP_MAX_US = 100
+# The highest acceptable exit latency of an idle state.
+EXIT_LATENCY_MAX_US = 100
 
 
 class Autogroup(Tuner):
@@ -20,17 +20,15 @@ class Autogroup(Tuner):
 
     name = "autogroup"
     switch = "tune_autogroup"
-    summary = "cores are shared by thread, not by session: kernel.sched_autogroup_enabled = 0"
+    summary = "disable scheduler autogrouping: kernel.sched_autogroup_enabled = 0"
     explanation = (
-        "With 1 the kernel shares the cores among sessions before it shares them among threads, "
-        "which serves desktops: a compiler in a terminal, or a cron job, weighs as much as the "
-        "broker with all its threads, whatever its nice value. A busy neighbour was seen to keep "
-        "a node from any core for five seconds (Linux 6.18), long enough for elections. "
-        "Services in control groups with a CPU weight of their own do not depend on it."
+        "Autogrouping divides CPU time between sessions first, which suits desktops. A compiler "
+        "or a cron job then gets as much CPU as the whole broker, regardless of its nice value. "
+        "On Linux 6.18, a busy process was seen to starve a node for five seconds, long enough "
+        "to trigger elections. Services in a cgroup with its own CPU weight are not affected."
     )
 
     def settings(self, host: Host) -> list[Setting]:
-        """Off."""
         return [Setting(host.proc / "sys/kernel/sched_autogroup_enabled", "0")]
 
 
@@ -39,24 +37,22 @@ class Governor(Tuner):
 
     name = "cpu_governor"
     switch = "tune_cpu_governor"
-    summary = "cores keep their highest speed: the governor `performance`"
+    summary = "set the CPU frequency governor to `performance`"
     explanation = (
-        "Other governors slow a core down while it has little to do and speed it up again some "
-        "milliseconds after it has more: a broker's load comes in bursts that are shorter. The "
-        "price is power. Virtual machines have no governor; their host decides."
+        "Other governors slow down an idle core and take milliseconds to speed it up again, "
+        "which is longer than a broker's bursts of load. The trade-off is higher power "
+        "consumption. On virtual machines, the hypervisor controls the frequency."
     )
 
     def settings(self, host: Host) -> list[Setting]:
-        """One a core."""
         cores = host.sys / "devices/system/cpu"
         files = sorted(cores.glob("cpu[0-9]*/cpufreq/scaling_governor"))
         return [Setting(file, "performance") for file in files]
 
     def unsupported(self, host: Host) -> Item | None:
-        """Where somebody else decides."""
         if self.settings(host):
             return None
-        reason = "the speed of this host's cores is not its own to choose"
+        reason = "CPU frequency scaling is not available on this host"
         return Item("scaling_governor", None, "performance", State.UNSUPPORTED, reason)
 
 
@@ -65,28 +61,26 @@ class IdleStates(Tuner):
 
     name = "idle_states"
     switch = "tune_idle_states"
-    summary = f"cores sleep no deeper than they wake up from within {WAKE_UP_MAX_US} µs"
+    summary = f"disable CPU idle states with an exit latency above {EXIT_LATENCY_MAX_US} µs"
     explanation = (
-        "A core without work goes to sleep, the longer the deeper, and needs up to a millisecond "
-        "to come back from the deepest state. A broker waits for disks and other nodes many "
-        "thousand times a second, and each of these waits may end with that. The price is power. "
-        "Virtual machines leave it to their host."
+        "A core takes up to a millisecond to leave its deepest idle state. A broker waits for "
+        "disks and peers thousands of times per second, and each wait can incur that delay. The "
+        "trade-off is higher power consumption. On virtual machines, the hypervisor controls "
+        "idle states."
     )
 
     def settings(self, host: Host) -> list[Setting]:
-        """One for each state of a core that is too deep."""
         states = sorted((host.sys / "devices/system/cpu").glob("cpu[0-9]*/cpuidle/state[0-9]*"))
         return [
             Setting(state / "disable", "1")
             for state in states
-            if int(host.read(state / "latency") or 0) > WAKE_UP_MAX_US
+            if int(host.read(state / "latency") or 0) > EXIT_LATENCY_MAX_US
         ]
 
     def unsupported(self, host: Host) -> Item | None:
-        """Where somebody else decides, or no state is deep."""
         if self.settings(host):
             return None
-        reason = "this host's cores have no state from which they wake up late"
+        reason = "this host has no deep CPU idle states"
         return Item("cpuidle", None, "disabled", State.UNSUPPORTED, reason)
 
 
@@ -95,22 +89,20 @@ class NumaBalancing(Tuner):
 
     name = "numa_balancing"
     switch = "tune_numa_balancing"
-    summary = "memory stays where it is: kernel.numa_balancing = 0"
+    summary = "disable automatic NUMA balancing: kernel.numa_balancing = 0"
     explanation = (
-        "On hosts with several memory nodes the kernel takes pages away now and then, to see who "
-        "uses them, and moves them. Each of these faults holds a thread up. Headrace's shards keep "
-        "to their memory as well as the scheduler lets them."
+        "On NUMA hosts, the kernel periodically unmaps pages to find out which threads use them, "
+        "and then migrates them. Each resulting page fault stalls a thread. Shards already keep "
+        "their memory local as far as the scheduler allows."
     )
 
     def settings(self, host: Host) -> list[Setting]:
-        """Off, where there is more than one node."""
         return [Setting(host.proc / "sys/kernel/numa_balancing", "0")]
 
     def unsupported(self, host: Host) -> Item | None:
-        """One memory node has nothing to balance."""
         if (host.sys / "devices/system/node/node1").exists():
             return None
-        reason = "this host has one memory node"
+        reason = "this host has a single NUMA node"
         return Item("/proc/sys/kernel/numa_balancing", None, "0", State.UNSUPPORTED, reason)
 
 
@@ -119,27 +111,25 @@ class ClockSource(Tuner):
 
     name = "clock_source"
     switch = "tune_clock_source"
-    summary = "the time is read without asking the kernel: tsc, or what the hypervisor offers"
+    summary = "use a fast clock source: tsc or the hypervisor's equivalent"
     explanation = (
-        "A node reads the clock several times for each request. With `tsc` (or `kvm-clock`, "
-        "`hyperv_clocksource_tsc_page`) that takes 20 ns; with `hpet` or `acpi_pm` it is a call to "
-        "the kernel that waits for a device. It is changed where the kernel offers a fast one."
+        "A node reads the clock several times per request. That takes 20 ns with `tsc`, "
+        "`kvm-clock` or `hyperv_clocksource_tsc_page`, but needs a system call and a device read "
+        "with `hpet` or `acpi_pm`. A fast source is selected if the kernel offers one."
     )
     fast = ("tsc", "kvm-clock", "hyperv_clocksource_tsc_page", "arch_sys_counter", "xen")
 
-    def _folder(self, host: Host) -> Path:
+    def _directory(self, host: Host) -> Path:
         return host.sys / "devices/system/clocksource/clocksource0"
 
     def settings(self, host: Host) -> list[Setting]:
-        """The fastest of those that the kernel trusts."""
-        offered = (host.read(self._folder(host) / "available_clocksource") or "").split()
-        best = next((name for name in self.fast if name in offered), None)
-        file = self._folder(host) / "current_clocksource"
+        available = (host.read(self._directory(host) / "available_clocksource") or "").split()
+        best = next((name for name in self.fast if name in available), None)
+        file = self._directory(host) / "current_clocksource"
         return [Choice(file, best, also=self.fast)] if best else []
 
     def unsupported(self, host: Host) -> Item | None:
-        """Nothing better is there."""
         if self.settings(host):
             return None
-        reason = "this kernel offers no faster clock"
+        reason = "no faster clock source is available"
         return Item("current_clocksource", None, "tsc", State.UNSUPPORTED, reason)

@@ -1,4 +1,4 @@
-"""Which cores handle the network: interrupts, and the work that follows them."""
+"""Tuners that spread network interrupts and packet processing across cores."""
 
 from __future__ import annotations
 
@@ -11,27 +11,27 @@ if TYPE_CHECKING:
 
     from headrace.tuner.host import Host
 
-# Flows that are remembered with the core on which their program runs.
+# The size of the RFS flow table.
 FLOWS = 32_768
 GROUP_BITS = 32
 
 
 def cards(host: Host) -> list[Path]:
-    """Folders in /sys of the network cards: every member of a bond, nothing virtual."""
+    """Return the /sys directories of the physical network cards, including bond members."""
     net = host.sys / "class/net"
-    found = sorted(net.iterdir()) if net.is_dir() else []
-    return [card for card in found if (card / "device").exists()]
+    interfaces = sorted(net.iterdir()) if net.is_dir() else []
+    return [card for card in interfaces if (card / "device").exists()]
 
 
 def cores(host: Host) -> int:
-    """How many cores are online."""
-    folders = (host.sys / "devices/system/cpu").glob("cpu[0-9]*")
-    online = [cpu for cpu in folders if host.read(cpu / "online") in (None, "1")]
+    """Return the number of online cores."""
+    cpus = (host.sys / "devices/system/cpu").glob("cpu[0-9]*")
+    online = [cpu for cpu in cpus if host.read(cpu / "online") in (None, "1")]
     return max(len(online), 1)
 
 
 def mask(numbers: range) -> str:
-    """A set of cores as the kernel writes it: groups of 32 bits in hex, the highest first."""
+    """Format a CPU mask as 32-bit hex groups, most significant first."""
     bits = sum(1 << number for number in numbers)
     groups: list[str] = []
     while bits or not groups:
@@ -41,15 +41,14 @@ def mask(numbers: range) -> str:
 
 
 class Mask(Setting):
-    """A set of cores; the kernel leaves leading zeros out."""
+    """A CPU mask, compared numerically because the kernel omits leading zeros."""
 
     def suffices(self, current: str) -> bool:
-        """The same set, however it is written."""
         try:
-            has, wants = (int(text.replace(",", ""), 16) for text in (current, self.wanted))
+            actual, expected = (int(text.replace(",", ""), 16) for text in (current, self.wanted))
         except ValueError:
             return False
-        return has == wants
+        return actual == expected
 
 
 class PacketSteering(Tuner):
@@ -57,48 +56,45 @@ class PacketSteering(Tuner):
 
     name = "packet_steering"
     switch = "tune_packet_steering"
-    summary = "packets are handled by all cores, and by the one whose program wants them"
+    summary = "spread packet processing across cores: RPS, RFS and XPS"
     explanation = (
-        "A card with fewer queues than the host has cores gives all its packets to a few of them, "
-        "and a core that is busy with packets answers late. With RPS all cores share that work, "
-        "with RFS a packet goes to the core on which its program runs, and with XPS each core "
-        "sends through a queue of its own. Cards with a queue for each core have all that "
-        "already and are left alone. Every member of a bond is looked at."
+        "A network card with fewer queues than cores sends all packets to a few cores, which "
+        "adds latency. RPS spreads that work across all cores, RFS steers a packet to the core "
+        "that runs its receiver, and XPS assigns each core a transmit queue. Cards with a queue "
+        "per core are left unchanged. Bond members are tuned individually."
     )
 
     def settings(self, host: Host) -> list[Setting]:
-        """For each queue of the cards that have too few."""
-        found: list[Setting] = []
+        settings: list[Setting] = []
         count = cores(host)
         for card in cards(host):
-            receiving = sorted((card / "queues").glob("rx-*"))
-            sending = sorted((card / "queues").glob("tx-*"))
-            if count == 1 or len(receiving) >= count:
+            rx_queues = sorted((card / "queues").glob("rx-*"))
+            tx_queues = sorted((card / "queues").glob("tx-*"))
+            if count == 1 or len(rx_queues) >= count:
                 continue
-            for queue in receiving:
-                found.append(Mask(queue / "rps_cpus", mask(range(count))))
-                found.append(Minimum(queue / "rps_flow_cnt", str(FLOWS // len(receiving))))
-            for at, queue in enumerate(sending if len(sending) > 1 else []):
-                found.append(Mask(queue / "xps_cpus", mask(range(at, count, len(sending)))))
-        if found:
+            for queue in rx_queues:
+                settings.append(Mask(queue / "rps_cpus", mask(range(count))))
+                settings.append(Minimum(queue / "rps_flow_cnt", str(FLOWS // len(rx_queues))))
+            for index, queue in enumerate(tx_queues if len(tx_queues) > 1 else []):
+                settings.append(Mask(queue / "xps_cpus", mask(range(index, count, len(tx_queues)))))
+        if settings:
             flows = host.proc / "sys/net/core/rps_sock_flow_entries"
-            found.append(Minimum(flows, str(FLOWS)))
-        return found
+            settings.append(Minimum(flows, str(FLOWS)))
+        return settings
 
     def unsupported(self, host: Host) -> Item | None:
-        """Nothing to do on a machine without cards of its own."""
         if cards(host):
             return None
-        reason = "this host has no network card of its own"
+        reason = "this host has no physical network card"
         return Item("rps_cpus", None, "all cores", State.UNSUPPORTED, reason)
 
 
 def interrupts(host: Host, card: Path) -> list[Path]:
-    """Folders in /proc of a card's interrupts; a virtual card's are those of its PCI device."""
+    """Return the /proc directories of a card's interrupts, or those of its parent PCI device."""
     device = (card / "device").resolve()
-    for folder in (device, device.parent):
-        if (folder / "msi_irqs").is_dir():
-            numbers = sorted(int(irq.name) for irq in (folder / "msi_irqs").iterdir())
+    for directory in (device, device.parent):
+        if (directory / "msi_irqs").is_dir():
+            numbers = sorted(int(irq.name) for irq in (directory / "msi_irqs").iterdir())
             return [host.proc / f"irq/{number}" for number in numbers]
     return []
 
@@ -108,36 +104,38 @@ class InterruptAffinity(Tuner):
 
     name = "interrupt_affinity"
     switch = "tune_interrupt_affinity"
-    summary = "the interrupts of network cards are shared out, each to a core of its own"
+    summary = "distribute network interrupts across cores"
     explanation = (
-        "A card with several queues has an interrupt for each. Where all of them end at one core, "
-        "that core is busy with the network alone, and what else runs on it waits. They are given "
-        "to the cores in turn. Where `irqbalance` runs it does so by load, and is left to it; so "
-        "is a card whose driver keeps the choice to itself."
+        "A multi-queue network card has one interrupt per queue. If they all go to one core, "
+        "other work on that core is delayed. This tuner assigns them round-robin, unless "
+        "`irqbalance` is running or the driver manages the affinity."
     )
 
     def settings(self, host: Host) -> list[Setting]:
-        """One an interrupt, unless somebody has shared them out already."""
+        """Return one setting per interrupt, keeping an existing distribution."""
         count = cores(host)
-        found: list[Setting] = []
+        settings: list[Setting] = []
         for card in cards(host):
             files = [irq / "smp_affinity_list" for irq in interrupts(host, card)]
-            now = [host.read(file) or "" for file in files]
-            shared_out = len(set(now)) == min(len(now), count) and all(
-                one.isdecimal() for one in now
+            affinities = [host.read(file) or "" for file in files]
+            is_distributed = len(set(affinities)) == min(len(affinities), count) and all(
+                affinity.isdecimal() for affinity in affinities
             )
-            wanted = now if shared_out else [str(at % count) for at in range(len(files))]
-            found += [Setting(file, core) for file, core in zip(files, wanted, strict=True)]
-        return found
+            targets = (
+                affinities
+                if is_distributed
+                else [str(index % count) for index in range(len(files))]
+            )
+            settings += [Setting(file, core) for file, core in zip(files, targets, strict=True)]
+        return settings
 
     def unsupported(self, host: Host) -> Item | None:
-        """Nothing to share out, or somebody does it."""
         if cores(host) == 1:
             reason = "this host has one core"
         elif host.runs("irqbalance"):
-            reason = "irqbalance shares them out"
+            reason = "managed by irqbalance"
         elif not self.settings(host):
-            reason = "this host's network cards have no interrupts of their own"
+            reason = "the network cards have no dedicated interrupts"
         else:
             return None
-        return Item("smp_affinity_list", None, "a core each", State.UNSUPPORTED, reason)
+        return Item("smp_affinity_list", None, "one core each", State.UNSUPPORTED, reason)

@@ -9,12 +9,12 @@ from headrace.tuner.base import Item, Minimum, Setting, State, Tuner
 if TYPE_CHECKING:
     from headrace.tuner.host import Host
 
-# Two files a segment and one socket a client: a million is far above what a node can use.
+# Far more than a node needs, at two files per segment and one socket per client.
 FILES_MAX = 1_048_576
-# A process may open this many; the unit's LimitNOFILE must be at least this.
+# The lowest acceptable LimitNOFILE.
 NOFILE_MIN = 100_000
 UNIT = "headrace.service"
-UNIT_FOLDERS = (
+UNIT_DIRECTORIES = (
     "etc/systemd/system",
     "run/systemd/system",
     "usr/lib/systemd/system",
@@ -27,18 +27,16 @@ class FileLimits(Tuner):
 
     name = "file_limits"
     switch = "tune_file_limits"
-    summary = "room for open files: fs.file-max, fs.nr_open, the unit's LimitNOFILE"
+    summary = "raise open file limits (fs.file-max, fs.nr_open) and check the unit's LimitNOFILE"
     explanation = (
-        "A node holds open the files of every segment and a socket for every client and every "
-        "other node. When it runs out of descriptors it can neither accept a client nor open a "
-        "segment. fs.file-max (whole host) and fs.nr_open (ceiling for one process) are raised "
-        f"to at least {FILES_MAX}. LimitNOFILE in {UNIT} is checked, not changed: the package "
-        f"sets it; a drop-in of yours must keep it at {NOFILE_MIN} or more. Costs nothing until "
-        "the files are open."
+        "A node keeps segment files open, plus a socket for every client and peer. Without free "
+        "descriptors it cannot accept connections or open segments. fs.file-max (per host) and "
+        f"fs.nr_open (per process) are raised to at least {FILES_MAX}. LimitNOFILE in {UNIT} is "
+        f"set by the package and only checked; drop-ins must keep it at {NOFILE_MIN} or more. "
+        "Higher limits cost nothing until files are opened."
     )
 
     def settings(self, host: Host) -> list[Setting]:
-        """Both kernel limits."""
         fs = host.proc / "sys/fs"
         return [
             Minimum(fs / "file-max", str(FILES_MAX)),
@@ -46,31 +44,29 @@ class FileLimits(Tuner):
         ]
 
     def observed(self, host: Host) -> list[Item]:
-        """The unit's limit, from its file and its drop-ins."""
-        target, wanted = f"{UNIT} LimitNOFILE", str(NOFILE_MIN)
-        found = unit_nofile(host)
-        if found is None:
+        target, minimum = f"{UNIT} LimitNOFILE", str(NOFILE_MIN)
+        limit = unit_nofile(host)
+        if limit is None:
             reason = f"{UNIT} is not installed on this host"
-            return [Item(target, None, wanted, State.UNSUPPORTED, reason)]
-        if found == "infinity" or (found.isdecimal() and int(found) >= NOFILE_MIN):
-            return [Item(target, found, wanted, State.TUNED)]
+            return [Item(target, None, minimum, State.UNSUPPORTED, reason)]
+        if limit == "infinity" or (limit.isdecimal() and int(limit) >= NOFILE_MIN):
+            return [Item(target, limit, minimum, State.TUNED)]
         reason = f"raise LimitNOFILE with `systemctl edit {UNIT}`: tune does not edit units"
-        return [Item(target, found or None, wanted, State.FAILED, reason)]
+        return [Item(target, limit or None, minimum, State.FAILED, reason)]
 
 
 def unit_nofile(host: Host) -> str | None:
-    """LimitNOFILE's hard value of the broker's unit; "" when unset, None without a unit.
+    """Return the unit's hard LimitNOFILE: "" if unset, None if the unit is not installed.
 
-    As systemd does it: the first unit file found in its folders, then all drop-ins in the order of
-    their names; the last assignment counts.
+    Like systemd, read the first unit file found, then the drop-ins by name. The last value wins.
     """
-    units = [host.root / folder / UNIT for folder in UNIT_FOLDERS]
+    units = [host.root / directory / UNIT for directory in UNIT_DIRECTORIES]
     unit = next((file for file in units if file.is_file()), None)
     if unit is None:
         return None
     drop_ins = {}
-    for folder in reversed(UNIT_FOLDERS):
-        for file in (host.root / folder / f"{UNIT}.d").glob("*.conf"):
+    for directory in reversed(UNIT_DIRECTORIES):
+        for file in (host.root / directory / f"{UNIT}.d").glob("*.conf"):
             drop_ins[file.name] = file
     value = ""
     for file in (unit, *(drop_ins[name] for name in sorted(drop_ins))):
@@ -82,17 +78,17 @@ def unit_nofile(host: Host) -> str | None:
 
 
 class AioEvents(Tuner):
-    """fs.aio-max-nr: of no use any more, and still a name that scripts and files have."""
+    """A no-op, kept for scripts and configuration files that name it."""
 
     name = "aio_events"
     switch = "tune_aio_events"
-    summary = "nothing: the broker uses no asynchronous I/O of the kernel"
+    summary = "no effect: Headrace does not use kernel AIO"
     explanation = (
-        "The kernel limits asynchronous I/O requests of all programs together (fs.aio-max-nr). "
-        "Headrace makes none, so there is nothing to tune. The name stays for scripts that have it."
+        "This tuner has no effect. Headrace does not use kernel asynchronous I/O, so "
+        "fs.aio-max-nr needs no tuning. The name is accepted for compatibility with existing "
+        "scripts."
     )
 
     def settings(self, host: Host) -> list[Setting]:
-        """None."""
         del host
         return []

@@ -1,4 +1,4 @@
-"""Swapping and huge pages."""
+"""Tuners for swapping, huge pages and writeback."""
 
 from __future__ import annotations
 
@@ -15,16 +15,15 @@ class Swappiness(Tuner):
 
     name = "swappiness"
     switch = "tune_swappiness"
-    summary = "keep the node's memory off the swap: vm.swappiness = 1"
+    summary = "minimize swapping: vm.swappiness = 1"
     explanation = (
-        "With the default of 60 the kernel swaps out memory of a quiet program to keep more of "
-        "the page cache. A Raft heartbeat that waits for the swap comes too late, and a leader "
-        "election follows. 1 means: swap only when memory is about to run out. 0 is left alone "
-        "where somebody set it. The price is a smaller page cache under memory pressure."
+        "At the default of 60, the kernel swaps out idle memory in favor of the page cache. A "
+        "Raft heartbeat delayed by swapping can trigger a leader election. At 1, the kernel "
+        "swaps only when memory is nearly exhausted. An existing value of 0 is kept. The "
+        "trade-off is a smaller page cache under memory pressure."
     )
 
     def settings(self, host: Host) -> list[Setting]:
-        """1, or 0 where that was somebody's choice."""
         return [Choice(host.proc / "sys/vm/swappiness", "1", also=("0",))]
 
 
@@ -33,28 +32,22 @@ class TransparentHugePages(Tuner):
 
     name = "transparent_hugepages"
     switch = "tune_transparent_hugepages"
-    summary = "huge pages only where a program asks for them: madvise"
+    summary = "set transparent huge pages to madvise"
     explanation = (
-        "With `always` the kernel gives and compacts 2 MiB pages behind a program's back: "
-        "memory grows beyond what is used, and a page fault may wait for a compaction, which "
-        "shows in the highest percentiles of latency. `madvise` leaves the choice to the "
-        "program; `never` is left alone where somebody set it."
+        "With `always`, the kernel allocates and compacts 2 MiB pages for every program. Memory "
+        "use grows, and page faults can stall on compaction, which raises tail latency. With "
+        "`madvise`, programs must opt in. An existing value of `never` is kept."
     )
 
-    def _file(self, host: Host) -> list[Setting]:
+    def settings(self, host: Host) -> list[Setting]:
         file = host.sys / "kernel/mm/transparent_hugepage/enabled"
         return [Choice(file, "madvise", also=("never",))]
 
-    def settings(self, host: Host) -> list[Setting]:
-        """Madvise."""
-        return self._file(host)
-
     def unsupported(self, host: Host) -> Item | None:
-        """Kernels may be built without them."""
-        setting = self._file(host)[0]
+        setting = self.settings(host)[0]
         if setting.file.exists():
             return None
-        reason = "this kernel has no transparent huge pages: there is nothing to tune"
+        reason = "this kernel does not support transparent huge pages"
         return Item(host.shown(setting.file), None, setting.wanted, State.UNSUPPORTED, reason)
 
 
@@ -63,13 +56,13 @@ class DirtyPages(Tuner):
 
     name = "dirty_pages"
     switch = "tune_dirty_pages"
-    summary = "what is written goes to the disk early: vm.dirty_background_ratio = 5"
+    summary = "start background writeback earlier: vm.dirty_background_ratio = 5"
     explanation = (
-        "The kernel begins to write pages back when a tenth of the memory waits for it: gigabytes "
-        "on a large host, which then keep the disk from the journal for seconds. With 5 it begins "
-        "sooner, and writes less at a time. A smaller value is left alone."
+        "By default, writeback starts when 10% of memory is dirty. On a large host that is "
+        "gigabytes, which can delay journal writes for seconds. At 5%, writeback starts sooner "
+        "and writes less at a time. A lower existing value is kept."
     )
 
     def settings(self, host: Host) -> list[Setting]:
-        """At most 5; 0 says that somebody has chosen bytes."""
+        # A value of 0 means that vm.dirty_background_bytes is in use.
         return [Maximum(host.proc / "sys/vm/dirty_background_ratio", "5")]

@@ -1,4 +1,4 @@
-"""Queues of the network stack."""
+"""The tuner for network backlogs."""
 
 from __future__ import annotations
 
@@ -19,18 +19,16 @@ class Network(Tuner):
 
     name = "network"
     switch = "tune_network"
-    summary = "backlogs for connections and packets that arrive in bursts"
+    summary = "raise the connection and packet backlogs"
     explanation = (
-        "After a node restarts, all its clients connect at once. Connections beyond the backlog "
-        "are dropped, and the client tries again a second or more later. net.core.somaxconn "
-        "(accepted, waiting for the program) and net.ipv4.tcp_max_syn_backlog (half open) "
-        f"become at least {SOMAXCONN_MIN}; net.core.netdev_max_backlog (packets that wait for "
-        f"the kernel) at least {NETDEV_BACKLOG_MIN}. Costs a little kernel memory during a "
-        "burst."
+        "After a node restarts, all its clients reconnect at once. Connections that exceed the "
+        "backlog are dropped and retried a second or more later. net.core.somaxconn (accept "
+        "queue) and net.ipv4.tcp_max_syn_backlog (half-open connections) are raised to at least "
+        f"{SOMAXCONN_MIN}, and net.core.netdev_max_backlog (incoming packets) to at least "
+        f"{NETDEV_BACKLOG_MIN}. This uses a little more kernel memory during bursts."
     )
 
     def settings(self, host: Host) -> list[Setting]:
-        """The three queues."""
         net = host.proc / "sys/net"
         return [
             Minimum(net / "core/somaxconn", str(SOMAXCONN_MIN)),

@@ -1,4 +1,4 @@
-"""The list of tuners, and which of them a configuration turns on."""
+"""The list of tuners."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 
 def tuners() -> list[Tuner]:
-    """All tuners, in the order in which they run."""
+    """Return all tuners in execution order."""
     return [
         FileLimits(),
         AioEvents(),
@@ -42,12 +42,12 @@ def tuners() -> list[Tuner]:
 
 
 def enabled_tuners(settings: Settings) -> list[Tuner]:
-    """Those whose switch is on; none in development mode."""
+    """Return the enabled tuners. Development mode disables all of them."""
     if settings.headrace.developer_mode:
         return []
     return [tuner for tuner in tuners() if getattr(settings.tuner, tuner.switch)]
 
 
 def host(settings: Settings) -> Host:
-    """This machine, with the data directory of the configuration."""
+    """Return the local host with the configured data directory."""
     return Host(data_directory=settings.headrace.data_directory)

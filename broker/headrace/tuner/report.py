@@ -1,34 +1,32 @@
-"""Runs tuners and says what came of it."""
+"""Runs tuners, reports the results and undoes their changes."""
 
 from __future__ import annotations
 
 import contextlib
 import json
-import os
 import shlex
-import tempfile
 import time
 from dataclasses import dataclass
 from enum import StrEnum
-from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from headrace import __version__
+from headrace.files import write_atomically
 from headrace.tuner.base import Finding, State
 from headrace.tuner.conflicts import conflicts
 
 if TYPE_CHECKING:
+    from pathlib import Path
+
     from headrace.tuner.base import Tuner
     from headrace.tuner.host import Host
 
 
-# Settings last until the next boot, and so does this.
-BEFORE = "run/headrace-tuner/before.json"
+# Kept in /run because the tuned values are also reset at boot.
+ORIGINALS_FILE = "run/headrace-tuner/before.json"
 
 
 class Action(StrEnum):
-    """What to do with each tuner."""
-
     APPLY = "apply"
     CHECK = "check"
     DRY_RUN = "dry run"
@@ -46,13 +44,12 @@ class Report:
 
     @property
     def ok(self) -> bool:
-        """Apply: nothing failed. Check: nothing is left to tune. Dry run: always."""
+        """Whether nothing is left to tune. Always true for a dry run."""
         if self.action is Action.DRY_RUN:
             return True
         return all(finding.is_tuned for finding in self.findings)
 
     def as_json(self) -> dict[str, Any]:
-        """The report that headrace-tuner.service leaves behind."""
         states = [finding.state for finding in self.findings]
         return {
             "version": __version__,
@@ -68,20 +65,22 @@ class Report:
 
 
 def run(tuners: list[Tuner], host: Host, action: Action, mode: str | None = None) -> Report:
-    """Checks the tuners, or applies them one after another."""
+    """Check or apply each tuner in order."""
     if action is Action.APPLY:
-        # Who may not write there may not change a setting either.
+        # A user who cannot write this file cannot change kernel settings either.
         with contextlib.suppress(OSError):
-            remember(tuners, host)
-    work = [tuner.apply(host) if action is Action.APPLY else tuner.check(host) for tuner in tuners]
-    return Report(action, mode, host.container(), tuple(work), tuple(conflicts(host, work)))
+            save_originals(tuners, host)
+    findings = [
+        tuner.apply(host) if action is Action.APPLY else tuner.check(host) for tuner in tuners
+    ]
+    return Report(action, mode, host.container(), tuple(findings), tuple(conflicts(host, findings)))
 
 
 def script(tuners: list[Tuner], host: Host) -> str:
-    """A shell script that writes what `apply` would, for people who want to read it first."""
+    """Return a shell script that makes the same changes as `apply`."""
     lines = [
         "#!/bin/sh",
-        "# What `headrace tune` would change on this host. Run it as root.",
+        "# The changes that `headrace tune` would make on this host. Run as root.",
         "set -eu",
     ]
     for tuner in tuners:
@@ -94,40 +93,34 @@ def script(tuners: list[Tuner], host: Host) -> str:
     return "\n".join(lines) + "\n"
 
 
-def remember(tuners: list[Tuner], host: Host) -> None:
-    """Keeps what `apply` is about to change, so that `undo` can put it back. Raises OSError."""
-    file = host.root / BEFORE
-    known: dict[str, str] = json.loads(host.read(file) or "{}")
+def save_originals(tuners: list[Tuner], host: Host) -> None:
+    """Save the values that `apply` is about to change, for `undo`. Raise OSError."""
+    file = host.root / ORIGINALS_FILE
+    originals: dict[str, str] = json.loads(host.read(file) or "{}")
     for setting in (setting for tuner in tuners for setting in tuner.plan(host)):
         current = host.read(setting.file)
         if current is not None:
-            # The first value counts: later ones are ours.
-            known.setdefault(host.shown(setting.file), setting.current(current))
-    if known:
+            # Keep the first value; later ones may come from an earlier tuner run.
+            originals.setdefault(host.shown(setting.file), setting.current(current))
+    if originals:
         file.parent.mkdir(parents=True, exist_ok=True)
-        file.write_text(json.dumps(known, indent=1))
+        file.write_text(json.dumps(originals, indent=1))
 
 
 def undo(host: Host) -> dict[str, str]:
-    """Puts back what was there before the first change since the last boot; what that was."""
-    file = host.root / BEFORE
-    known: dict[str, str] = json.loads(host.read(file) or "{}")
-    for target, value in known.items():
+    """Restore and return the values from before the first change since boot."""
+    file = host.root / ORIGINALS_FILE
+    originals: dict[str, str] = json.loads(host.read(file) or "{}")
+    for target, value in originals.items():
         (host.root / target.lstrip("/")).write_text(value)
     file.unlink(missing_ok=True)
-    return known
+    return originals
 
 
 def write(report: Report, file: Path) -> None:
-    """Writes the report for all to read, whole or not at all. Raises OSError."""
+    """Write the report atomically to a world-readable file. Raise OSError."""
     file.parent.mkdir(parents=True, exist_ok=True)
-    descriptor, name = tempfile.mkstemp(prefix=f".{file.name}.", dir=file.parent)
-    try:
-        with os.fdopen(descriptor, "w", encoding="utf-8") as stream:
-            os.fchmod(descriptor, 0o644)
-            json.dump(report.as_json(), stream, indent=2)
-            stream.write("\n")
-        Path(name).replace(file)
-    except BaseException:
-        Path(name).unlink(missing_ok=True)
-        raise
+    # This runs as root, so a symbolic link is replaced rather than followed.
+    if file.is_symlink():
+        file.unlink()
+    write_atomically(file, json.dumps(report.as_json(), indent=2) + "\n", new_file_mode=0o644)

@@ -1,4 +1,4 @@
-"""The formats that schemas are written in."""
+"""The supported schema formats."""
 
 from __future__ import annotations
 
@@ -86,12 +86,12 @@ _cache: OrderedDict[Source, Parsed] = OrderedDict()
 def parse(
     schema_type: str, text: str, references: Sequence[Referenced] = (), *, is_new: bool = False
 ) -> Parsed:
-    """Reads a schema. `references` has all that it needs, what is needed first.
+    """Parse a schema, given all its direct and indirect references, dependencies first.
 
     Raises:
-        InvalidSchemaError: It is none, or larger than what is checked in a moment.
+        InvalidSchemaError: The schema is invalid or exceeds a size limit.
     """
-    read = _reader(schema_type)
+    read = _parser(schema_type)
     first_by_name: dict[str, Referenced] = {}
     for reference in references:
         first_by_name.setdefault(reference.name, reference)
@@ -108,10 +108,12 @@ def parse(
         return parsed
 
 
-def _reader(schema_type: str) -> Callable[..., Parsed]:
-    """Each format has its libraries, which a node loads when it meets its first schema."""
+def _parser(schema_type: str) -> Callable[..., Parsed]:
+    """Return a format's parser, importing its libraries on first use."""
     if schema_type not in TYPES:
-        raise InvalidSchemaError(f"Invalid schema type {schema_type}: there are {', '.join(TYPES)}")
+        raise InvalidSchemaError(
+            f"Invalid schema type {schema_type}: expected one of {', '.join(TYPES)}"
+        )
     name = {AVRO: "avro", JSON: "json_schema", PROTOBUF: "protobuf"}[schema_type]
     read: Callable[..., Parsed] = import_module(f"{__name__}.{name}").read
     return read

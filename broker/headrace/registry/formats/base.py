@@ -1,4 +1,4 @@
-"""What the formats have in common: parsed schemas, what keeps two apart, and bounds."""
+"""The interface, errors and limits that all schema formats share."""
 
 from __future__ import annotations
 
@@ -7,21 +7,23 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
+from headrace.errors import HeadraceError
+
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
-# Schemas in schemas. People write a dozen; parsers need some calls for each.
+# Real schemas nest about a dozen levels, and parsers use several stack frames per level.
 DEPTH_MAX = 100
-# Parts of a schema, references included.
+# The maximum number of subschemas, including those in references.
 PARTS_MAX = 50_000
-# Pairs of parts that one comparison may look at: about two seconds.
+# The maximum number of subschema pairs in one comparison, which takes about two seconds.
 STEPS_MAX = 500_000
 # Incompatibilities reported for one comparison.
 FINDINGS_MAX = 100
 
 
-class InvalidSchemaError(Exception):
-    """The text is no schema of its format, or larger than what is checked in a moment."""
+class InvalidSchemaError(HeadraceError):
+    """The schema is invalid or exceeds a size limit."""
 
 
 class TooComplexError(InvalidSchemaError):
@@ -43,7 +45,7 @@ def as_invalid_schema() -> Iterator[None]:
 
 @dataclass(frozen=True, slots=True)
 class Referenced:
-    """A schema that another one refers to: by this name, and so written."""
+    """The text of a referenced schema, and the name that it is referenced by."""
 
     name: str
     text: str
@@ -51,15 +53,14 @@ class Referenced:
 
 @dataclass(frozen=True, slots=True)
 class Finding:
-    """Why data of one schema cannot be read by another."""
+    """An incompatibility between two schemas."""
 
     kind: str
     path: str
-    # Names the part and what to do about it.
     description: str
 
     def text(self) -> str:
-        """As clients' tools show it."""
+        """Format the finding as Confluent's registry does."""
         return (
             f"{{errorType:'{self.kind}', description:'{self.description}', "
             f"additionalInfo:'{self.path}'}}"
@@ -67,30 +68,29 @@ class Finding:
 
 
 class Steps:
-    """Counts what a comparison does, and ends it in time."""
+    """A budget that bounds the work of one comparison."""
 
     def __init__(self, limit: int = STEPS_MAX) -> None:
-        """`limit` steps may be taken."""
         self._left = limit
 
     def take(self) -> None:
-        """One more. Raises TooComplexError."""
+        """Consume one step. Raise TooComplexError when none are left."""
         self._left -= 1
         if self._left < 0:
-            raise TooComplexError("the schemas are too large to be compared in time")
+            raise TooComplexError("the schemas are too large to compare")
 
 
 class Parsed(ABC):
-    """A schema that was read."""
+    """A parsed schema."""
 
-    # As it is stored and compared: the same for all ways to write it.
+    # The canonical text, which is stored and compared.
     text: str
-    # What makes one schema of another's text, as `text` for AVRO with all references inlined.
+    # Direct and indirect references, dependencies first.
     references: Sequence[Referenced]
 
     @abstractmethod
     def normalized(self) -> Parsed:
-        """The same with everything sorted whose order means nothing."""
+        """Return a copy in which all order-independent parts are sorted."""
 
     def legacy_text(self, *, normalize: bool) -> str:
         """Return the text that release 0.2 stores for this schema."""
@@ -102,12 +102,12 @@ class Parsed(ABC):
 
     @abstractmethod
     def formatted(self, form: str) -> str:
-        """The text in another form; an unknown one means `text`."""
+        """Return the schema in the given format, or `text` if the format is unknown."""
 
     @abstractmethod
     def names(self) -> dict[tuple[int, ...], str]:
-        """The full names of the records it describes, by a Protobuf message's indexes."""
+        """Return the full names of the schema's records, keyed by Protobuf message indexes."""
 
     @abstractmethod
     def reads(self, written: Any, *, lenient: bool = False) -> list[Finding]:
-        """What keeps this schema from reading all data that was written with another one."""
+        """Return the reasons why this schema cannot read data written with `written`."""

@@ -1,8 +1,8 @@
-"""Whether a JSON Schema takes all that another one took.
+"""JSON Schema compatibility: whether a new schema accepts everything that an old one did.
 
-There is no specification of it; these are the rules of Confluent's registry. Where they cannot tell
-they say no. An object is open if it takes properties that it does not name: additionalProperties
-is absent or true. With false it is closed, with a schema or patternProperties partly open.
+No specification exists, so these are the rules of Confluent's registry. Undecidable changes are
+incompatible. An object's content model is open if additionalProperties is absent or true, closed if
+it is false, and partially open if it is a schema or there are patternProperties.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
 TYPES = {"array", "boolean", "integer", "null", "number", "object", "string"}
 COMBINED = ("allOf", "anyOf", "oneOf")
-# Taken under the policy LENIENT.
+# Changes that the LENIENT policy allows.
 LENIENT = {
     "ADDITIONAL_PROPERTIES_NARROWED",
     "ADDITIONAL_PROPERTIES_REMOVED",
@@ -31,7 +31,7 @@ LENIENT = {
     "PROPERTY_ADDED_NOT_COVERED_BY_PARTIALLY_OPEN_CONTENT_MODEL",
     "PROPERTY_REMOVED_NOT_COVERED_BY_PARTIALLY_OPEN_CONTENT_MODEL",
 }
-# Bounds by type: the keyword, its name in findings, and whether less is stricter.
+# Bounds by type: the keyword, its name in findings, and whether a lower value is stricter.
 BOUNDS = {
     "string": (("maxLength", "MAX_LENGTH", True), ("minLength", "MIN_LENGTH", False)),
     "number": (
@@ -49,51 +49,53 @@ BOUNDS = {
 
 
 def compare(reader: JsonParsed, writer: JsonParsed, *, lenient: bool = False) -> list[Finding]:
-    """What keeps `reader` from taking all that `writer` took."""
-    comparison = _Comparison(reader, writer)
-    found = comparison.compare(
-        _Part(reader.tree, reader.place, reader), _Part(writer.tree, writer.place, writer), "#"
+    """Return the reasons why `reader` may reject data that `writer` accepts."""
+    comparison = _Comparison()
+    findings = comparison.compare(
+        _Subschema(reader.tree, reader.resolver, reader),
+        _Subschema(writer.tree, writer.resolver, writer),
+        "#",
     )
-    return [one for one in found if not lenient or one.kind not in LENIENT]
+    return [finding for finding in findings if not lenient or finding.kind not in LENIENT]
 
 
 @dataclass(frozen=True, slots=True)
-class _Part:
-    """A schema, and where its references are seen from."""
+class _Subschema:
+    """A subschema, with the resolver for its references."""
 
     schema: Any
-    place: Resolver[Any]
-    whole: JsonParsed
+    resolver: Resolver[Any]
+    root: JsonParsed
 
-    def of(self, schema: Any) -> _Part:
-        """A part of it, with references followed."""
-        place = self.whole.inside(schema, self.place)
+    def of(self, schema: Any) -> _Subschema:
+        """Wrap a nested schema, following its references."""
+        resolver = self.root.resolver_for(schema, self.resolver)
         for _ in range(100):
             reference = schema.get("$ref") if isinstance(schema, dict) else None
             if not isinstance(reference, str):
                 break
-            found = place.lookup(reference)
-            others = {key: value for key, value in schema.items() if key != "$ref"}
-            schema, place = found.contents, found.resolver
-            if others.keys() & _LIMITS and isinstance(schema, dict):
-                schema = {"allOf": [schema, others]}
+            resolved = resolver.lookup(reference)
+            siblings = {key: value for key, value in schema.items() if key != "$ref"}
+            schema, resolver = resolved.contents, resolved.resolver
+            if siblings.keys() & _CONSTRAINTS and isinstance(schema, dict):
+                schema = {"allOf": [schema, siblings]}
                 break
-        return _Part(schema, place, self.whole)
+        return _Subschema(schema, resolver, self.root)
 
     def get(self, key: str, default: Any = None) -> Any:
         return self.schema.get(key, default) if isinstance(self.schema, dict) else default
 
     def types(self) -> set[str]:
-        """What it takes; number has integer in it."""
-        given = self.get("type")
-        if given is None:
+        """Return the accepted types. `number` implies `integer`."""
+        declared = self.get("type")
+        if declared is None:
             return _types_of_values(self.get("enum"), self.get("const", ...))
-        types = {given} if isinstance(given, str) else set(given)
+        types = {declared} if isinstance(declared, str) else set(declared)
         return types | {"integer"} if "number" in types else types
 
 
-# Keywords that count beside a `$ref`.
-_LIMITS = {
+# Keywords that still constrain a value when they appear next to `$ref`.
+_CONSTRAINTS = {
     "type", "properties", "required", "enum", "const", "items", "additionalProperties", "pattern",
     "allOf", "anyOf", "oneOf", "not", "unevaluatedProperties", "unevaluatedItems",
     *(keyword for bounds in BOUNDS.values() for keyword, *_ in bounds),
@@ -110,51 +112,50 @@ def _types_of_values(values: Any, const: Any) -> set[str]:
 
 
 class _Comparison:
-    def __init__(self, reader: JsonParsed, writer: JsonParsed) -> None:
+    def __init__(self) -> None:
         self._steps = Steps()
-        self._ends = (reader, writer)
-        # Pairs that were looked at; one in work counts as good, since a schema may hold itself.
-        self._known: dict[tuple[int, int], list[Finding]] = {}
-        # what was made for a moment must not share its identity with what comes after it
-        self._kept: list[Any] = []
+        # Results by pair. A pair in progress is assumed compatible, which terminates recursion.
+        self._results: dict[tuple[int, int], list[Finding]] = {}
+        # Keeps temporary schemas alive, so that their id() is not reused.
+        self._temporaries: list[Any] = []
 
-    def compare(self, new: _Part, old: _Part, path: str) -> list[Finding]:
+    def compare(self, new: _Subschema, old: _Subschema, path: str) -> list[Finding]:
         new, old = new.of(new.schema), old.of(old.schema)
         pair = id(new.schema), id(old.schema)
-        if pair in self._known:
-            return self._known[pair]
+        if pair in self._results:
+            return self._results[pair]
         self._steps.take()
-        self._kept += (new.schema, old.schema)
-        self._known[pair] = []
-        self._known[pair] = found = list(dict.fromkeys(self._differences(new, old, path)))
-        return found
+        self._temporaries += (new.schema, old.schema)
+        self._results[pair] = []
+        self._results[pair] = findings = list(dict.fromkeys(self._differences(new, old, path)))
+        return findings
 
-    def _differences(self, new: _Part, old: _Part, path: str) -> Iterator[Finding]:
+    def _differences(self, new: _Subschema, old: _Subschema, path: str) -> Iterator[Finding]:
         if new.schema is True or new.schema == {} or old.schema is False:
             return
-        # the same text may refer to other things
-        if new.schema == old.schema and not _refers(new.schema):
+        # Equal schemas can still differ through their references.
+        if new.schema == old.schema and not _has_ref(new.schema):
             return
         if new.schema is False:
-            yield _finding("TYPE_NARROWED", path, "takes nothing any more")
+            yield _finding("TYPE_NARROWED", path, "no longer accepts any value")
         elif any(part.get(key) is not None for part in (new, old) for key in COMBINED):
             yield from self._combined(new, old, path)
         else:
             yield from self._plain(new, old, path)
 
-    def _plain(self, new: _Part, old: _Part, path: str) -> Iterator[Finding]:
+    def _plain(self, new: _Subschema, old: _Subschema, path: str) -> Iterator[Finding]:
         before, after = old.types(), new.types()
         if not before <= after:
             # Kafka Connect writes the same decimal as a number or as a base64 string.
             if new.get("connect.type") == old.get("connect.type") == "bytes":
                 return
-            was, now = sorted(before), sorted(after)
+            old_types, new_types = " or ".join(sorted(before)), " or ".join(sorted(after))
             kind = "TYPE_NARROWED" if before & after else "TYPE_CHANGED"
-            why = f"is {' or '.join(now)} and was {' or '.join(was)}: keep the types that it had"
-            yield _finding(kind, path, why)
+            reason = f"changed type from {old_types} to {new_types}: keep the old types"
+            yield _finding(kind, path, reason)
             return
         yield from _values(new, old, path)
-        checks: dict[str, Callable[[_Part, _Part, str], Iterator[Finding]]] = {
+        checks: dict[str, Callable[[_Subschema, _Subschema, str], Iterator[Finding]]] = {
             "string": _strings,
             "number": _numbers,
             "array": self._arrays,
@@ -169,168 +170,187 @@ class _Comparison:
         if new.get("if") is not None and old.get("if") is None:
             yield _finding("CONDITION_CHANGED", f"{path}/if", "is a new condition")
 
-    def _not(self, new: _Part, old: _Part, path: str) -> Iterator[Finding]:
+    def _not(self, new: _Subschema, old: _Subschema, path: str) -> Iterator[Finding]:
         if new.get("not") is None:
             return
-        refused, before = new.of(new.get("not")), old.get("not")
-        # what is refused now must have been refused before
-        if before is None or self.compare(old.of(before), refused, f"{path}/not"):
-            yield _finding("NOT_TYPE_EXTENDED", f"{path}/not", "refuses more than before")
+        negated, before = new.of(new.get("not")), old.get("not")
+        # Everything that is rejected now must have been rejected before.
+        if before is None or self.compare(old.of(before), negated, f"{path}/not"):
+            yield _finding("NOT_TYPE_EXTENDED", f"{path}/not", "rejects more values than before")
 
     # -- combined schemas --
 
     def _combined(  # noqa: C901 - a case for each pair of keywords
-        self, new: _Part, old: _Part, path: str
+        self, new: _Subschema, old: _Subschema, path: str
     ) -> Iterator[Finding]:
-        (before, its), (after, ours) = _branches(old), _branches(new)
-        rest_before, rest_after = _rest(old), _rest(new)
-        if rest_after is not None:
-            # what stands beside the branches counts for each of them
-            inside = old if rest_before is None else old.of(self._keep(rest_before))
-            if before is None or rest_before is not None or before == "allOf":
-                yield from self._plain(new.of(self._keep(rest_after)), inside, path)
+        (old_keyword, old_branches), (new_keyword, new_branches) = _branches(old), _branches(new)
+        old_siblings, new_siblings = _siblings(old), _siblings(new)
+        if new_siblings is not None:
+            # Sibling keywords apply to every branch.
+            old_base = old if old_siblings is None else old.of(self._retain(old_siblings))
+            if old_keyword is None or old_siblings is not None or old_keyword == "allOf":
+                yield from self._plain(new.of(self._retain(new_siblings)), old_base, path)
             else:
-                for at, branch in enumerate(its):
+                for index, branch in enumerate(old_branches):
                     yield from self.compare(
-                        new.of(self._keep(rest_after)), old.of(branch), f"{path}/{before}/{at}"
+                        new.of(self._retain(new_siblings)),
+                        old.of(branch),
+                        f"{path}/{old_keyword}/{index}",
                     )
-        if after is None:
+        if new_keyword is None:
             return
-        if before is None:
-            its, before = [old.schema], after
-        if after == "allOf" and before != "allOf":
-            its, before = [old.schema], "allOf"
-        matched = self._matched(new, ours, old, its, path)
-        if after == "allOf":
-            if matched < len(ours):
-                why = (
-                    "has a condition that older data may not fulfil: allOf may lose conditions only"
+        if old_keyword is None:
+            old_branches, old_keyword = [old.schema], new_keyword
+        if new_keyword == "allOf" and old_keyword != "allOf":
+            old_branches, old_keyword = [old.schema], "allOf"
+        matched = self._matched(new, new_branches, old, old_branches, path)
+        if new_keyword == "allOf":
+            if matched < len(new_branches):
+                reason = (
+                    "adds a condition that older data may not meet: allOf can only lose conditions"
                 )
-                yield _finding("PRODUCT_TYPE_EXTENDED", f"{path}/allOf", why)
-        elif before == "allOf":
+                yield _finding("PRODUCT_TYPE_EXTENDED", f"{path}/allOf", reason)
+        elif old_keyword == "allOf":
             if not matched:
-                why = "takes none of what it took: keep what was there as a branch"
-                yield _finding("COMBINED_TYPE_CHANGED", f"{path}/{after}", why)
-        elif matched < len(its) or (after == "oneOf" and before == "anyOf" and len(its) > 1):
-            why = f"lacks branches that it had: {after} may get more of them only"
-            yield _finding("SUM_TYPE_NARROWED", f"{path}/{after}", why)
+                reason = "matches none of the old subschemas: keep the old schema as a branch"
+                yield _finding("COMBINED_TYPE_CHANGED", f"{path}/{new_keyword}", reason)
+        elif matched < len(old_branches) or (
+            new_keyword == "oneOf" and old_keyword == "anyOf" and len(old_branches) > 1
+        ):
+            reason = f"no longer has all its branches: {new_keyword} can only gain branches"
+            yield _finding("SUM_TYPE_NARROWED", f"{path}/{new_keyword}", reason)
 
-    def _keep(self, schema: Any) -> Any:
-        self._kept.append(schema)
+    def _retain(self, schema: Any) -> Any:
+        self._temporaries.append(schema)
         return schema
 
-    def _matched(self, new: _Part, ours: list[Any], old: _Part, its: list[Any], path: str) -> int:
-        """Pairs in which a new branch takes what an old one took: as many as there can be."""
+    def _matched(
+        self,
+        new: _Subschema,
+        new_branches: list[Any],
+        old: _Subschema,
+        old_branches: list[Any],
+        path: str,
+    ) -> int:
+        """Return the size of a maximum matching between compatible new and old branches."""
         partner: dict[int, int] = {}
 
         @cache
-        def fits(one: int, other: int) -> bool:
-            return not self.compare(new.of(ours[one]), old.of(its[other]), f"{path}/{one}")
+        def is_compatible(new_index: int, old_index: int) -> bool:
+            return not self.compare(
+                new.of(new_branches[new_index]),
+                old.of(old_branches[old_index]),
+                f"{path}/{new_index}",
+            )
 
-        def place(one: int, seen: set[int]) -> bool:
-            for other in _nearest_first(one, len(its)):
+        def augment(new_index: int, seen: set[int]) -> bool:
+            for old_index in _nearest_first(new_index, len(old_branches)):
                 self._steps.take()
-                if other not in seen and fits(one, other):
-                    seen.add(other)
-                    if other not in partner or place(partner[other], seen):
-                        partner[other] = one
+                if old_index not in seen and is_compatible(new_index, old_index):
+                    seen.add(old_index)
+                    if old_index not in partner or augment(partner[old_index], seen):
+                        partner[old_index] = new_index
                         return True
             return False
 
-        return sum(place(one, set()) for one in range(len(ours)))
+        return sum(augment(new_index, set()) for new_index in range(len(new_branches)))
 
     # -- arrays --
 
-    def _arrays(self, new: _Part, old: _Part, path: str) -> Iterator[Finding]:
+    def _arrays(self, new: _Subschema, old: _Subschema, path: str) -> Iterator[Finding]:
         if new.get("uniqueItems") is True and old.get("uniqueItems") is not True:
-            why = "asks for different items, which older data may lack"
-            yield _finding("UNIQUE_ITEMS_ADDED", f"{path}/uniqueItems", why)
-        (before, rest), (after, other) = _items(old), _items(new)
-        for at in range(max(len(before), len(after))):
-            was = before[at] if at < len(before) else rest
-            now = after[at] if at < len(after) else other
-            yield from self.compare(new.of(now), old.of(was), f"{path}/items/{at}")
-        yield from self.compare(new.of(other), old.of(rest), f"{path}/items")
+            reason = "now requires unique items, but older data may have duplicates"
+            yield _finding("UNIQUE_ITEMS_ADDED", f"{path}/uniqueItems", reason)
+        (before, old_rest), (after, new_rest) = _items(old), _items(new)
+        for index in range(max(len(before), len(after))):
+            old_item = before[index] if index < len(before) else old_rest
+            new_item = after[index] if index < len(after) else new_rest
+            yield from self.compare(new.of(new_item), old.of(old_item), f"{path}/items/{index}")
+        yield from self.compare(new.of(new_rest), old.of(old_rest), f"{path}/items")
 
     # -- objects --
 
-    def _objects(self, new: _Part, old: _Part, path: str) -> Iterator[Finding]:
+    def _objects(self, new: _Subschema, old: _Subschema, path: str) -> Iterator[Finding]:
         before, after = _properties(old), _properties(new)
         for name in before.keys() | after.keys():
-            at = f"{path}/properties/{name}"
+            subpath = f"{path}/properties/{name}"
             if name not in before:
-                yield from self._added(new, old, name, at)
+                yield from self._added(new, old, name, subpath)
             elif name not in after:
-                yield from self._removed(new, old, name, at)
+                yield from self._removed(new, old, name, subpath)
             else:
-                yield from self.compare(new.of(after[name]), old.of(before[name]), at)
+                yield from self.compare(new.of(after[name]), old.of(before[name]), subpath)
         yield from _required(new, old, path)
-        yield from self._others(new, old, path)
+        yield from self._additional_properties(new, old, path)
         yield from self._dependencies(new, old, path)
 
-    def _added(self, new: _Part, old: _Part, name: str, path: str) -> Iterator[Finding]:
+    def _added(self, new: _Subschema, old: _Subschema, name: str, path: str) -> Iterator[Finding]:
         schema = _properties(new)[name]
         if schema is True or schema == {}:
             return
-        covering, is_partly = _covering(old, name)
+        covering, is_partially_open = _covering(old, name)
         if covering is False:
             return
-        if not is_partly:
-            why = (
-                f"is a new property '{name}' of an object that took any property before, so that "
-                "older data may hold something else under this name. Objects can get properties "
-                'if they have "additionalProperties": false from the beginning; or set the '
-                "compatibility policy LENIENT, or the level FORWARD"
+        if not is_partially_open:
+            reason = (
+                f"adds the property '{name}' to an open content model, so older data may use this "
+                'name with another type. To add properties, set "additionalProperties": false '
+                "from the first version, or use the compatibility policy LENIENT or the level "
+                "FORWARD"
             )
-            yield _finding("PROPERTY_ADDED_TO_OPEN_CONTENT_MODEL", path, why)
+            yield _finding("PROPERTY_ADDED_TO_OPEN_CONTENT_MODEL", path, reason)
         elif self.compare(new.of(schema), old.of(covering), path):
-            why = f"is a new property '{name}', which older data may hold with another type"
+            reason = f"adds the property '{name}', which may have another type in older data"
             kind = "PROPERTY_ADDED_NOT_COVERED_BY_PARTIALLY_OPEN_CONTENT_MODEL"
-            yield _finding(kind, path, why)
+            yield _finding(kind, path, reason)
 
-    def _removed(self, new: _Part, old: _Part, name: str, path: str) -> Iterator[Finding]:
+    def _removed(self, new: _Subschema, old: _Subschema, name: str, path: str) -> Iterator[Finding]:
         schema = _properties(old)[name]
-        covering, is_partly = _covering(new, name)
-        if schema is False or (covering is True and not is_partly):
+        covering, is_partially_open = _covering(new, name)
+        if schema is False or (covering is True and not is_partially_open):
             return
         if covering is False:
-            why = f"has no property '{name}' any more and takes no other: keep it"
-            yield _finding("PROPERTY_REMOVED_FROM_CLOSED_CONTENT_MODEL", path, why)
+            reason = f"removes the property '{name}' from a closed content model: keep it"
+            yield _finding("PROPERTY_REMOVED_FROM_CLOSED_CONTENT_MODEL", path, reason)
         elif self.compare(new.of(covering), old.of(schema), path):
-            why = f"has no property '{name}' any more, and takes others only with another type"
+            reason = (
+                f"removes the property '{name}', whose type is not allowed for additional "
+                "properties"
+            )
             kind = "PROPERTY_REMOVED_NOT_COVERED_BY_PARTIALLY_OPEN_CONTENT_MODEL"
-            yield _finding(kind, path, why)
+            yield _finding(kind, path, reason)
 
-    def _others(self, new: _Part, old: _Part, path: str) -> Iterator[Finding]:
-        """Properties that have no name here."""
-        at = f"{path}/additionalProperties"
+    def _additional_properties(
+        self, new: _Subschema, old: _Subschema, path: str
+    ) -> Iterator[Finding]:
+        subpath = f"{path}/additionalProperties"
         before, after = _additional(old), _additional(new)
         if after is False and before is not False:
-            why = "takes no other properties any more, which older data may have"
-            yield _finding("ADDITIONAL_PROPERTIES_REMOVED", at, why)
-        elif self.compare(new.of(after), old.of(before), at):
-            why = "takes fewer other properties than before"
-            yield _finding("ADDITIONAL_PROPERTIES_NARROWED", at, why)
+            reason = "no longer allows additional properties, which older data may have"
+            yield _finding("ADDITIONAL_PROPERTIES_REMOVED", subpath, reason)
+        elif self.compare(new.of(after), old.of(before), subpath):
+            reason = "restricts additional properties more than before"
+            yield _finding("ADDITIONAL_PROPERTIES_NARROWED", subpath, reason)
 
-    def _dependencies(self, new: _Part, old: _Part, path: str) -> Iterator[Finding]:
+    def _dependencies(self, new: _Subschema, old: _Subschema, path: str) -> Iterator[Finding]:
         before, after = _dependent(old), _dependent(new)
-        for name, needed in after.items():
-            at = f"{path}/dependencies/{name}"
+        for name, dependency in after.items():
+            subpath = f"{path}/dependencies/{name}"
             if name not in before:
-                why = f"asks for more where '{name}' is set, which older data may lack"
-                yield _finding("DEPENDENCY_ADDED", at, why)
-            elif isinstance(needed, list) and isinstance(before[name], list):
-                if not set(needed) <= set(before[name]):
-                    why = f"asks for more properties where '{name}' is set"
-                    yield _finding("DEPENDENCY_ARRAY_EXTENDED", at, why)
-            elif isinstance(needed, list) or isinstance(before[name], list):
-                yield _finding("DEPENDENCY_CHANGED", at, "asks for something else than before")
+                reason = f"adds a dependency for '{name}' that older data may not meet"
+                yield _finding("DEPENDENCY_ADDED", subpath, reason)
+            elif isinstance(dependency, list) and isinstance(before[name], list):
+                if not set(dependency) <= set(before[name]):
+                    reason = f"requires more properties when '{name}' is set"
+                    yield _finding("DEPENDENCY_ARRAY_EXTENDED", subpath, reason)
+            elif isinstance(dependency, list) or isinstance(before[name], list):
+                yield _finding("DEPENDENCY_CHANGED", subpath, "changes the kind of dependency")
             else:
-                yield from self.compare(new.of(needed), old.of(before[name]), at)
+                yield from self.compare(new.of(dependency), old.of(before[name]), subpath)
 
 
-def _finding(kind: str, path: str, why: str) -> Finding:
-    return Finding(kind, path, f"What is at path '{path}' {why}")
+def _finding(kind: str, path: str, reason: str) -> Finding:
+    return Finding(kind, path, f"The schema at path '{path}' {reason}")
 
 
 def _nearest_first(start: int, count: int) -> Iterator[int]:
@@ -352,34 +372,34 @@ def _hashable(value: Any) -> Any:
     return type(value) is bool, value
 
 
-def _refers(schema: Any) -> bool:
+def _has_ref(schema: Any) -> bool:
     return '"$ref"' in str(schema).replace("'", '"')
 
 
-def _branches(part: _Part) -> tuple[str | None, list[Any]]:
-    found = [(key, part.get(key)) for key in COMBINED if part.get(key) is not None]
-    if len(found) > 1:
-        # all of them count
-        return "allOf", [{key: branches} for key, branches in found]
-    if not found:
+def _branches(part: _Subschema) -> tuple[str | None, list[Any]]:
+    combined = [(key, part.get(key)) for key in COMBINED if part.get(key) is not None]
+    if len(combined) > 1:
+        # Several combining keywords must all hold.
+        return "allOf", [{key: branches} for key, branches in combined]
+    if not combined:
         return None, []
-    keyword, branches = found[0]
+    keyword, branches = combined[0]
     return keyword, list({_hashable(branch): branch for branch in branches}.values())
 
 
-def _rest(part: _Part) -> dict[str, Any] | None:
-    """What a combined schema asks for beside its branches."""
+def _siblings(part: _Subschema) -> dict[str, Any] | None:
+    """Return the constraints next to allOf, anyOf or oneOf, or None if there are none."""
     if not isinstance(part.schema, dict):
         return None
     rest = {key: value for key, value in part.schema.items() if key not in COMBINED}
-    return rest if rest.keys() & _LIMITS else None
+    return rest if rest.keys() & _CONSTRAINTS else None
 
 
-def _values(new: _Part, old: _Part, path: str) -> Iterator[Finding]:
-    def allowed(part: _Part) -> list[Any] | None:
+def _values(new: _Subschema, old: _Subschema, path: str) -> Iterator[Finding]:
+    def allowed(part: _Subschema) -> list[Any] | None:
         const = part.get("const", ...)
-        found: list[Any] | None = part.get("enum") if const is ... else [const]
-        return found
+        values: list[Any] | None = part.get("enum") if const is ... else [const]
+        return values
 
     before, after = allowed(old), allowed(new)
     if after is None:
@@ -387,48 +407,48 @@ def _values(new: _Part, old: _Part, path: str) -> Iterator[Finding]:
     remaining = set(map(_hashable, after))
     missing = [value for value in before or () if _hashable(value) not in remaining]
     if before is None or missing:
-        gone = f" lacks {', '.join(map(str, missing))[:200]}" if missing else " is new"
+        change = f" lacks {', '.join(map(str, missing))[:200]}" if missing else " is new"
         kind = "ENUM_ARRAY_NARROWED" if missing else "ENUM_ARRAY_ADDED"
-        yield _finding(kind, f"{path}/enum", f"takes fewer values: its list{gone}")
+        yield _finding(kind, f"{path}/enum", f"accepts fewer values: its enum{change}")
 
 
-def _bounds(new: _Part, old: _Part, kind: str, path: str) -> Iterator[Finding]:
+def _bounds(new: _Subschema, old: _Subschema, kind: str, path: str) -> Iterator[Finding]:
     for keyword, name, less_is_stricter in BOUNDS[kind]:
         before, after = old.get(keyword), new.get(keyword)
         if after is None or isinstance(after, bool):
-            # in draft-04 it says only how to read the other bound
+            # In draft-04, this is a flag that makes minimum or maximum exclusive.
             if after is True and before is not True:
-                yield _finding(f"{name}_ADDED", f"{path}/{keyword}", "excludes its bound now")
+                yield _finding(f"{name}_ADDED", f"{path}/{keyword}", "makes its bound exclusive")
         elif before is None or isinstance(before, bool):
             if not less_is_stricter and after <= 0 and kind != "number":
                 continue
-            why = f"has {keyword} {after}, and had none: older data may lie outside"
-            yield _finding(f"{name}_ADDED", f"{path}/{keyword}", why)
+            reason = f"adds {keyword} {after}, which older data may violate"
+            yield _finding(f"{name}_ADDED", f"{path}/{keyword}", reason)
         elif after != before and (after < before) == less_is_stricter:
-            moved = "DECREASED" if after < before else "INCREASED"
-            why = f"has {keyword} {after}, and had {before}: older data may lie outside"
-            yield _finding(f"{name}_{moved}", f"{path}/{keyword}", why)
+            direction = "DECREASED" if after < before else "INCREASED"
+            reason = f"changes {keyword} from {before} to {after}, which older data may violate"
+            yield _finding(f"{name}_{direction}", f"{path}/{keyword}", reason)
 
 
-def _strings(new: _Part, old: _Part, path: str) -> Iterator[Finding]:
+def _strings(new: _Subschema, old: _Subschema, path: str) -> Iterator[Finding]:
     before, after = old.get("pattern"), new.get("pattern")
     if after is not None and after != before:
         kind = "PATTERN_ADDED" if before is None else "PATTERN_CHANGED"
-        why = "has a pattern that older data may not match: patterns can only be removed"
-        yield _finding(kind, f"{path}/pattern", why)
+        reason = "has a pattern that older data may not match: patterns can only be removed"
+        yield _finding(kind, f"{path}/pattern", reason)
 
 
-def _numbers(new: _Part, old: _Part, path: str) -> Iterator[Finding]:
+def _numbers(new: _Subschema, old: _Subschema, path: str) -> Iterator[Finding]:
     before, after = old.get("multipleOf"), new.get("multipleOf")
     if after is None or (before is not None and (before / after).is_integer()):
         return
     kind = "MULTIPLE_OF_ADDED" if before is None else "MULTIPLE_OF_CHANGED"
-    why = f"takes only multiples of {after}: older data may hold others"
-    yield _finding(kind, f"{path}/multipleOf", why)
+    reason = f"now requires multiples of {after}, which older data may violate"
+    yield _finding(kind, f"{path}/multipleOf", reason)
 
 
-def _items(part: _Part) -> tuple[list[Any], Any]:
-    """Schemas by position, and that of the items after them."""
+def _items(part: _Subschema) -> tuple[list[Any], Any]:
+    """Return the positional item schemas, and the schema for the remaining items."""
     first, rest = part.get("prefixItems"), part.get("unevaluatedItems", True)
     if first is not None:
         return first, part.get("items", rest)
@@ -436,30 +456,30 @@ def _items(part: _Part) -> tuple[list[Any], Any]:
     return (items, part.get("additionalItems", rest)) if isinstance(items, list) else ([], items)
 
 
-def _properties(part: _Part) -> dict[str, Any]:
-    found: dict[str, Any] = part.get("properties") or {}
-    return found
+def _properties(part: _Subschema) -> dict[str, Any]:
+    properties: dict[str, Any] = part.get("properties") or {}
+    return properties
 
 
-def _additional(part: _Part) -> Any:
+def _additional(part: _Subschema) -> Any:
     """Return the schema for properties that the object does not declare."""
     return part.get("additionalProperties", part.get("unevaluatedProperties", True))
 
 
-def _covering(part: _Part, name: str) -> tuple[Any, bool]:
-    """What an object asks of a property that it does not name, and whether that is a schema."""
+def _covering(part: _Subschema, name: str) -> tuple[Any, bool]:
+    """Return the schema for an undeclared property, and whether the model is partially open."""
     for pattern, schema in (part.get("patternProperties") or {}).items():
         try:
             if search(pattern, name):
                 return schema, True
         except ValueError:
-            # Java's patterns are not all Python's
+            # Not every Java pattern is valid here.
             return False, True
-    others = _additional(part)
-    return others, isinstance(others, dict) and bool(others)
+    additional = _additional(part)
+    return additional, isinstance(additional, dict) and bool(additional)
 
 
-def _required(new: _Part, old: _Part, path: str) -> Iterator[Finding]:
+def _required(new: _Subschema, old: _Subschema, path: str) -> Iterator[Finding]:
     before, properties = old.get("required"), _properties(new)
     before = set(before) if isinstance(before, list) else set()
     was_open = _additional(old) is True and not old.get("patternProperties")
@@ -471,10 +491,12 @@ def _required(new: _Part, old: _Part, path: str) -> Iterator[Finding]:
             continue
         has_default = isinstance(schema, dict) and "default" in schema
         if name not in before and not has_default:
-            why = f"asks for the property '{name}', which older data may lack: give it a default"
-            yield _finding("REQUIRED_ATTRIBUTE_ADDED", f"{path}/required/{name}", why)
+            reason = f"requires the property '{name}', which older data may lack: give it a default"
+            yield _finding("REQUIRED_ATTRIBUTE_ADDED", f"{path}/required/{name}", reason)
 
 
-def _dependent(part: _Part) -> dict[str, Any]:
+def _dependent(part: _Subschema) -> dict[str, Any]:
     keywords = ("dependencies", "dependentRequired", "dependentSchemas")
-    return {name: needed for key in keywords for name, needed in (part.get(key) or {}).items()}
+    return {
+        name: dependency for key in keywords for name, dependency in (part.get(key) or {}).items()
+    }

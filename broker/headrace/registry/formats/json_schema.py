@@ -1,7 +1,7 @@
-"""JSON Schemas: checked by the `jsonschema` library, references found by `referencing`.
+"""JSON Schema, validated with `jsonschema` and resolved with `referencing`.
 
-Nothing is fetched: a schema refers to itself, to what was registered as its reference, and to the
-dialects' own schemas.
+References are never fetched. They resolve to the schema itself, its registered references, or a
+metaschema.
 """
 
 from __future__ import annotations
@@ -33,51 +33,51 @@ if TYPE_CHECKING:
 
     from headrace.registry.formats.base import Referenced
 
-# Where a schema without an address of its own stands.
-HOME = "headrace:/schema"
-# What says nothing of its dialect has this one, as Confluent's clients take it.
-DIALECT = "http://json-schema.org/draft-07/schema#"
+# The base URI of a schema without `$id`.
+DEFAULT_BASE_URI = "headrace:/schema"
+# The dialect of a schema without `$schema`, as in Confluent's clients.
+DEFAULT_DIALECT = "http://json-schema.org/draft-07/schema#"
 
-# Keywords with a schema, a list of them, and schemas by name.
-ONE = ("additionalItems", "additionalProperties", "contains", "else", "if", "items", "not",
-       "propertyNames", "then", "unevaluatedItems", "unevaluatedProperties")  # fmt: skip
-SOME = ("allOf", "anyOf", "items", "oneOf", "prefixItems")
-NAMED = ("$defs", "definitions", "dependencies", "dependentSchemas", "patternProperties",
-         "properties")  # fmt: skip
+# Keywords whose value is a schema, a list of schemas, or a map of schemas.
+SCHEMA_KEYWORDS = (
+    "additionalItems", "additionalProperties", "contains", "else", "if", "items", "not",
+    "propertyNames", "then", "unevaluatedItems", "unevaluatedProperties",
+)  # fmt: skip
+LIST_KEYWORDS = ("allOf", "anyOf", "items", "oneOf", "prefixItems")
+MAP_KEYWORDS = (
+    "$defs", "definitions", "dependencies", "dependentSchemas", "patternProperties", "properties",
+)  # fmt: skip
 
 
 def read(text: str, references: Sequence[Referenced] = (), *, is_new: bool = False) -> Parsed:
-    """Reads a schema. A new one must be sound by its dialect. Raises InvalidSchemaError."""
+    """Parse a schema. A new one must be valid in its dialect. Raise InvalidSchemaError."""
     return JsonParsed(load(text), tuple(references), is_new=is_new)
 
 
 class JsonParsed(Parsed):
-    """A JSON Schema."""
-
     def __init__(self, tree: Any, references: Sequence[Referenced], *, is_new: bool) -> None:
-        """`tree` is its JSON."""
         if not isinstance(tree, dict | bool):
-            raise InvalidSchemaError("a JSON Schema is an object, or true or false")
+            raise InvalidSchemaError("a JSON Schema must be an object or a boolean")
         self.references = references
         self.tree = tree
         self.text = dump(tree)
         dialect = tree.get("$schema") if isinstance(tree, dict) else None
-        dialect = dialect if isinstance(dialect, str) else DIALECT
-        known = specification_with(DIALECT)
-        self.specification = specification_with(dialect, default=known)
+        dialect = dialect if isinstance(dialect, str) else DEFAULT_DIALECT
+        default = specification_with(DEFAULT_DIALECT)
+        self.specification = specification_with(dialect, default=default)
         root = self.specification.create_resource(tree)
-        self.home = urljoin(HOME, _id_of(root))
-        self.registry = self._registry(self.home).with_resource(self.home, root)
-        self.place = self.registry.resolver(self.home)
+        self.base_uri = urljoin(DEFAULT_BASE_URI, _id_of(root))
+        self.registry = self._registry(self.base_uri).with_resource(self.base_uri, root)
+        self.resolver = self.registry.resolver(self.base_uri)
         if is_new:
             # First, because it also enforces the size limits.
-            self._check_references(tree, self.place)
+            self._check_references(tree, self.resolver)
             _check(tree, dialect)
 
-    def _registry(self, home: str) -> Registry[Any]:
-        """References are found by their names, and by those as seen from the schema."""
-        texts = {urljoin(home, one.name): one.text for one in self.references}
-        texts |= {one.name: one.text for one in self.references}
+    def _registry(self, base_uri: str) -> Registry[Any]:
+        """Index the references by name, both as written and resolved against the base URI."""
+        texts = {urljoin(base_uri, reference.name): reference.text for reference in self.references}
+        texts |= {reference.name: reference.text for reference in self.references}
 
         @cache
         def retrieve(uri: str) -> Resource[Any]:
@@ -89,75 +89,74 @@ class JsonParsed(Parsed):
                 load(texts[max(matches, key=len)]), default_specification=self.specification
             )
 
-        known: Registry[Any] = Registry(retrieve=retrieve)  # type: ignore[call-arg]
-        return known.combine(validators.SPECIFICATIONS)
+        registry: Registry[Any] = Registry(retrieve=retrieve)  # type: ignore[call-arg]
+        return registry.combine(validators.SPECIFICATIONS)
 
-    def inside(self, schema: Any, place: Resolver[Any]) -> Resolver[Any]:
-        """Where references in a part of a schema are seen from."""
+    def resolver_for(self, schema: Any, resolver: Resolver[Any]) -> Resolver[Any]:
+        """Return the resolver for a subschema, whose `$id` may change the base URI."""
         if isinstance(schema, dict) and ("$id" in schema or "id" in schema):
             part = self.specification.create_resource(schema)
             if _id_of(part):
-                return place.in_subresource(part)
-        return place
+                return resolver.in_subresource(part)
+        return resolver
 
     def is_complete(self) -> bool:
         """Return whether every `$ref` resolves, including those in referenced schemas."""
         try:
-            self._check_references(self.tree, self.place)
+            self._check_references(self.tree, self.resolver)
             for reference in self.references:
-                target = self.place.lookup(reference.name)
+                target = self.resolver.lookup(reference.name)
                 self._check_references(target.contents, target.resolver)
         except (InvalidSchemaError, Unresolvable):
             return False
         return True
 
-    def _check_references(self, tree: Any, resolver: Resolver[Any]) -> None:
-        for path, schema, place in self._parts(tree, resolver):
+    def _check_references(self, tree: Any, root_resolver: Resolver[Any]) -> None:
+        for path, schema, resolver in self._walk(tree, root_resolver):
             reference = schema.get("$ref") if isinstance(schema, dict) else None
             if not isinstance(reference, str):
                 continue
             try:
-                place.lookup(reference)
+                resolver.lookup(reference)
             except (Unresolvable, ValueError) as error:
-                why = f"the $ref {reference!r} at {path} leads nowhere"
+                reason = f"cannot resolve the $ref {reference!r} at {path}"
                 if name := reference.partition("#")[0]:
-                    why += (
-                        ", as nothing is fetched: register what it refers to under a subject, and "
-                        f"name that as a reference called {name!r}"
+                    reason += (
+                        "; remote schemas are not fetched, so register the target under a "
+                        f"subject and add it as a reference named {name!r}"
                     )
-                raise InvalidSchemaError(why) from error
+                raise InvalidSchemaError(reason) from error
 
-    def _parts(
-        self, tree: Any, resolver: Resolver[Any]
+    def _walk(
+        self, tree: Any, root_resolver: Resolver[Any]
     ) -> Iterator[tuple[str, Any, Resolver[Any]]]:
-        """All schemas in this one. Raises InvalidSchemaError."""
-        waiting = [("#", tree, resolver, 0)]
+        """Yield every subschema. Raise InvalidSchemaError if a size limit is exceeded."""
+        pending = [("#", tree, root_resolver, 0)]
         for _ in range(PARTS_MAX):
-            if not waiting:
+            if not pending:
                 return
-            path, schema, place, depth = waiting.pop()
-            place = self.inside(schema, place)
-            yield path, schema, place
+            path, schema, resolver, depth = pending.pop()
+            resolver = self.resolver_for(schema, resolver)
+            yield path, schema, resolver
             if depth >= DEPTH_MAX:
                 raise InvalidSchemaError(f"schemas are nested more than {DEPTH_MAX} deep")
-            waiting += ((f"{path}/{key}", part, place, depth + 1) for key, part in parts(schema))
+            pending += (
+                (f"{path}/{key}", part, resolver, depth + 1) for key, part in subschemas(schema)
+            )
         raise InvalidSchemaError(f"the schema has more than {PARTS_MAX} parts")
 
     def normalized(self) -> Parsed:
-        """Keys sorted."""
         return JsonParsed(_sorted(self.tree), self.references, is_new=False)
 
     def formatted(self, form: str) -> str:  # noqa: ARG002
-        """There is no other form."""
         return self.text
 
     def names(self) -> dict[tuple[int, ...], str]:
-        """The title, by which Confluent's clients call it."""
+        """Return the title, which Confluent's clients use as the record name."""
         title = self.tree.get("title") if isinstance(self.tree, dict) else None
         return {(): title} if isinstance(title, str) else {}
 
     def reads(self, written: Any, *, lenient: bool = False) -> list[Finding]:
-        """By the rules of json_changes."""
         try:
             return json_changes.compare(self, written, lenient=lenient)
         except Unresolvable as error:
@@ -172,17 +171,17 @@ def _id_of(resource: Resource[Any]) -> str:
         return ""
 
 
-def parts(schema: Any) -> Iterator[tuple[str, Any]]:
-    """The schemas right below this one, with their paths from there."""
+def subschemas(schema: Any) -> Iterator[tuple[str, Any]]:
+    """Yield the direct subschemas with their relative paths."""
     if not isinstance(schema, dict):
         return
-    for key in ONE:
+    for key in SCHEMA_KEYWORDS:
         if isinstance(schema.get(key), dict | bool):
             yield key, schema[key]
-    for key in SOME:
+    for key in LIST_KEYWORDS:
         if isinstance(schema.get(key), list):
             yield from ((f"{key}/{index}", part) for index, part in enumerate(schema[key]))
-    for key in NAMED:
+    for key in MAP_KEYWORDS:
         if isinstance(schema.get(key), dict):
             named = schema[key].items()
             yield from ((f"{key}/{name}", p) for name, p in named if isinstance(p, dict | bool))
@@ -202,4 +201,4 @@ def _check(tree: Any, dialect: str) -> None:
 def _sorted(value: Any) -> Any:
     if isinstance(value, dict):
         return {key: _sorted(value[key]) for key in sorted(value)}
-    return [_sorted(one) for one in value] if isinstance(value, list) else value
+    return [_sorted(element) for element in value] if isinstance(value, list) else value

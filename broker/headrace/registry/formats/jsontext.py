@@ -1,4 +1,4 @@
-"""JSON as people write it and as Java's libraries print it."""
+"""Lenient JSON parsing, and printing that matches Java's Jackson library."""
 
 from __future__ import annotations
 
@@ -18,25 +18,25 @@ SHORT_CONTROLS = re.compile(r"\\u00[0-9a-f]{2}|\\.")
 PLAIN_MIN, PLAIN_MAX = 1e-3, 1e7
 
 
-def _refuse_constant(name: str) -> Any:
-    raise ValueError(f"{name} is no JSON")
+def _reject_constant(name: str) -> Any:
+    raise ValueError(f"{name} is not valid JSON")
 
 
 def load(text: str) -> Any:
-    """Reads JSON, comments and a byte order mark allowed. Raises InvalidSchemaError."""
+    """Parse JSON, allowing comments and a byte order mark. Raise InvalidSchemaError."""
     text = text.removeprefix("\ufeff")
     if "//" in text or "/*" in text:
         text = COMMENTS.sub(lambda match: " " if match[1] else match[0], text)
     try:
-        return json.loads(text, parse_constant=_refuse_constant)
+        return json.loads(text, parse_constant=_reject_constant)
     except RecursionError:
         raise InvalidSchemaError("the schema is nested too deeply") from None
     except ValueError as error:
-        raise InvalidSchemaError(f"it is no JSON: {error}") from None
+        raise InvalidSchemaError(f"not valid JSON: {error}") from None
 
 
 def dump(value: Any) -> str:
-    """Without blanks, keys in their order, numbers and escapes as Java's Jackson has them."""
+    """Print compact JSON with Jackson's number format and escapes, keeping the key order."""
     if isinstance(value, dict):
         return "{" + ",".join(f"{quote(key)}:{dump(inner)}" for key, inner in value.items()) + "}"
     if isinstance(value, list):
@@ -49,12 +49,12 @@ def dump(value: Any) -> str:
 
 
 def quote(text: str) -> str:
-    """A string in quotes."""
+    """Quote a string, with uppercase hex digits in escapes."""
     quoted = encode_basestring(text)
     if "\\u00" not in quoted:
         return quoted
     return SHORT_CONTROLS.sub(
-        lambda found: "\\u" + found[0][2:].upper() if found[0][1] == "u" else found[0], quoted
+        lambda match: "\\u" + match[0][2:].upper() if match[0][1] == "u" else match[0], quoted
     )
 
 
@@ -62,8 +62,8 @@ def _java_double(value: float) -> str:
     if value == 0 or PLAIN_MIN <= abs(value) < PLAIN_MAX:
         return repr(value)
     if math.isinf(value):
-        raise InvalidSchemaError("a number is larger than any double")
-    # the fewest digits that mean this number
+        raise InvalidSchemaError("a number is outside the range of double")
+    # Use the fewest digits that round-trip.
     texts = (f"{value:.{precision}e}" for precision in range(1, 18))
     mantissa, _, exponent = next(text for text in texts if float(text) == value).partition("e")
     return f"{mantissa}E{int(exponent)}"

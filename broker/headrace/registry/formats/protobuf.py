@@ -1,4 +1,4 @@
-"""Protobuf schemas: read by the engine (`protox`), or as the descriptors that some clients send."""
+"""Protobuf schemas, as source text or serialized descriptors, compiled by the engine's `protox`."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 
     from headrace.registry.formats.base import Referenced
 
-# What a schema is called among the files that it imports.
+# The file name under which the schema itself is compiled.
 MAIN = "default.proto"
 GOOGLE_TYPES = "google/type/"
 BASE64 = re.compile(r"[A-Za-z0-9+/\s]++={0,2}\s*\Z")
@@ -42,53 +42,51 @@ def read(
     text: str,
     references: Sequence[Referenced] = (),
     *,
-    is_new: bool = False,  # noqa: ARG001 - here the old ones are checked alike
+    is_new: bool = False,  # noqa: ARG001 - new and stored schemas get the same checks
 ) -> Parsed:
-    """Reads a file of Protobuf's language, or its descriptor. Raises InvalidSchemaError."""
+    """Parse .proto source or a base64 descriptor. Raise InvalidSchemaError."""
     files = {referenced.name: referenced.text for referenced in references}
-    for name, text_of_it in files.items():
-        files[name] = _as_source(text_of_it)
-    described = _descriptor(text)
-    if described is None:
-        found = _compile(MAIN, {**files, MAIN: text.removeprefix("\ufeff")})
-        main = found.pop()
+    for name, file_text in files.items():
+        files[name] = _as_source(file_text)
+    descriptor = _descriptor(text)
+    if descriptor is None:
+        descriptors = _compile(MAIN, {**files, MAIN: text.removeprefix("\ufeff")})
+        main = descriptors.pop()
     else:
-        # its imports are read by way of a file that has nothing else
-        imports = "".join(f'import "{name}";\n' for name in described.dependency)
-        found = _compile(MAIN, {**files, MAIN: f'syntax = "proto3";\n{imports}'})[:-1]
-        main = described
+        # Compile a stub file to get the descriptors of the imports.
+        imports = "".join(f'import "{name}";\n' for name in descriptor.dependency)
+        descriptors = _compile(MAIN, {**files, MAIN: f'syntax = "proto3";\n{imports}'})[:-1]
+        main = descriptor
         main.name = MAIN
-        source = Printer(main, found).text()
-        # whatever the descriptor lacks or has too much of, the reader finds
+        source = Printer(main, descriptors).text()
+        # Recompiling the printed source validates and canonicalizes the descriptor.
         main = _compile(MAIN, {**files, MAIN: source}).pop()
-    return ProtobufParsed(main, found, tuple(references))
+    return ProtobufParsed(main, descriptors, tuple(references))
 
 
 class ProtobufParsed(Parsed):
-    """A file of Protobuf's language."""
-
     def __init__(
         self,
         file: FileDescriptorProto,
         imported: list[FileDescriptorProto],
         references: Sequence[Referenced],
     ) -> None:
-        """A file and all that it imports, what is needed first."""
+        """`imported` lists all direct and indirect imports, dependencies first."""
         self.file = file
         self.imported = imported
         self.references = references
         self.text = Printer(file, imported).text()
 
     def normalized(self) -> ProtobufParsed:
-        """Imports and options sorted. Names of types are the same in any schema's text."""
+        """Sort imports and options. Type names are already canonical."""
         file = FileDescriptorProto()
         file.CopyFrom(self.file)
         del file.dependency[:], file.public_dependency[:], file.weak_dependency[:]
         file.dependency.extend(sorted(self.file.dependency))
         for kind in ("public_dependency", "weak_dependency"):
             names = {self.file.dependency[index] for index in getattr(self.file, kind)}
-            at = [index for index, name in enumerate(file.dependency) if name in names]
-            getattr(file, kind).extend(at)
+            indexes = [index for index, name in enumerate(file.dependency) if name in names]
+            getattr(file, kind).extend(indexes)
         parsed = ProtobufParsed(file, self.imported, self.references)
         parsed.text = Printer(file, self.imported, is_sorted=True).text()
         return parsed
@@ -108,24 +106,22 @@ class ProtobufParsed(Parsed):
         return self.text
 
     def names(self) -> dict[tuple[int, ...], str]:
-        """Of all its messages."""
-        found: dict[tuple[int, ...], str] = {}
+        names: dict[tuple[int, ...], str] = {}
 
         def walk(messages: Any, path: tuple[int, ...], scope: str) -> None:
             for index, message in enumerate(messages):
-                found[*path, index] = f"{scope}{message.name}"
+                names[*path, index] = f"{scope}{message.name}"
                 walk(message.nested_type, (*path, index), f"{scope}{message.name}.")
 
         walk(self.file.message_type, (), f"{self.file.package}." if self.file.package else "")
-        return found
+        return names
 
     def reads(self, written: Any, *, lenient: bool = False) -> list[Finding]:  # noqa: ARG002
-        """By the rules of protobuf_changes."""
         return protobuf_changes.compare(self, written)
 
 
 def _descriptor(text: str) -> FileDescriptorProto | None:
-    """What Python's and .NET's clients register."""
+    """Parse a base64 descriptor, as sent by the Python and .NET clients, or return None."""
     if not BASE64.match(text):
         return None
     try:
@@ -135,21 +131,21 @@ def _descriptor(text: str) -> FileDescriptorProto | None:
 
 
 def _as_source(text: str) -> str:
-    described = _descriptor(text)
-    return text if described is None else Printer(described, []).text()
+    descriptor = _descriptor(text)
+    return text if descriptor is None else Printer(descriptor, []).text()
 
 
 def _compile(name: str, files: dict[str, str]) -> list[FileDescriptorProto]:
-    """The descriptors of a file and of what it imports; its own is the last."""
-    given = {**_known_files(any(GOOGLE_TYPES in text for text in files.values())), **files}
+    """Return the descriptors of a file's imports, followed by its own."""
+    sources = {**_builtin_files(any(GOOGLE_TYPES in text for text in files.values())), **files}
     try:
-        encoded = _run_compiler(name, given)
+        encoded = _run_compiler(name, sources)
     except ValueError as error:
         raise InvalidSchemaError(str(error)) from None
-    found = list(FileDescriptorSet.FromString(encoded).file)
+    descriptors = list(FileDescriptorSet.FromString(encoded).file)
     if len(encoded) > PARTS_MAX * 100:
-        raise InvalidSchemaError("the schema and what it imports are too large")
-    return found
+        raise InvalidSchemaError("the schema and its imports are too large")
+    return descriptors
 
 
 def _run_compiler(name: str, files: dict[str, str]) -> bytes:
@@ -178,14 +174,14 @@ def _run_compiler(name: str, files: dict[str, str]) -> bytes:
 
 
 @cache
-def _known_files(has_google_types: bool) -> dict[str, str]:
-    """What clients import without registering it; the engine has google/protobuf/ itself."""
+def _builtin_files(has_google_types: bool) -> dict[str, str]:
+    """Return the files that clients import without registering, except google/protobuf/."""
     if not has_google_types:
         return CONFLUENT
-    folder = resources.files("google.type")
+    directory = resources.files("google.type")
     types = {
         GOOGLE_TYPES + file.name: file.read_text(encoding="utf-8")
-        for file in folder.iterdir()
+        for file in directory.iterdir()
         if file.name.endswith(".proto")
     }
     return {**CONFLUENT, **types}

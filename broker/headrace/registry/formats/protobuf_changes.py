@@ -1,7 +1,4 @@
-"""Whether data of one Protobuf schema can be read by another. Fields are compared by number.
-
-There is no specification of it; these are the rules of Confluent's registry.
-"""
+"""Protobuf compatibility, by the rules of Confluent's registry. Fields are matched by number."""
 
 from __future__ import annotations
 
@@ -38,16 +35,16 @@ KINDS = {
     Field.TYPE_MESSAGE: "message",
     Field.TYPE_GROUP: "group",
 }
-# The last value and all values in a row are read alike.
+# For these kinds, singular and repeated fields are wire-compatible.
 REPEATABLE = {"text", "message"}
 
 
 def compare(reader: ProtobufParsed, writer: ProtobufParsed) -> list[Finding]:
-    """What keeps `reader` from reading all that `writer` wrote."""
+    """Return the reasons why `reader` cannot read data written with `writer`."""
     before, after = writer.file.package, reader.file.package
     if before != after:
-        why = f"The package was '{before}' and is '{after}': keep it, as messages are named by it"
-        return [Finding("PACKAGE_CHANGED", "#/", why)]
+        reason = f"The package changed from '{before}' to '{after}', which renames its messages"
+        return [Finding("PACKAGE_CHANGED", "#/", reason)]
     return list(_Comparison(reader, writer).all_messages())
 
 
@@ -56,18 +53,18 @@ class _Comparison:
         self._steps = Steps()
         self._new = dict(_messages([reader.file, *reader.imported]))
         self._old = dict(_messages([writer.file, *writer.imported]))
-        # entries of maps are compared with their fields
-        own = _messages([writer.file])
-        self._own = [name for name, message in own if not message.options.map_entry]
+        # Map entries are compared as part of their map field.
+        declared = _messages([writer.file])
+        self._declared = [name for name, message in declared if not message.options.map_entry]
         self._compared: set[tuple[str, str]] = set()
         self._new_files = _files_by_message(reader)
         self._old_files = _files_by_message(writer)
 
     def all_messages(self) -> Iterator[Finding]:
-        for name in self._own:
+        for name in self._declared:
             if name not in self._new:
-                why = f"The message {name} is gone: keep it, older data may hold it"
-                yield Finding("MESSAGE_REMOVED", f"#/{name}", why)
+                reason = f"The message {name} was removed: keep it, because older data may use it"
+                yield Finding("MESSAGE_REMOVED", f"#/{name}", reason)
             else:
                 yield from self._message(name, name)
 
@@ -90,12 +87,12 @@ class _Comparison:
             is_numeric = KINDS[after[number].type] not in REPEATABLE
             # Like Confluent's registry, compare only labels that are written out.
             if is_numeric and Field.LABEL_REPEATED in labels and len(labels - {None}) > 1:
-                why = (
+                reason = (
                     f"The field '{after[number].name}' (number {number}) of {name} is repeated in "
-                    "one schema only: use another number for it"
+                    "only one of the schemas: use a new field number"
                 )
-                yield Finding("FIELD_NUMERIC_LABEL_CHANGED", f"#/{name}/{number}", why)
-        yield from _choices(name, old, new)
+                yield Finding("FIELD_NUMERIC_LABEL_CHANGED", f"#/{name}/{number}", reason)
+        yield from _oneofs(name, old, new)
 
     def _required(
         self, name: str, before: dict[int, Field], after: dict[int, Field]
@@ -103,35 +100,37 @@ class _Comparison:
         for number in before.keys() ^ after.keys():
             field = before.get(number) or after[number]
             if field.label == Field.LABEL_REQUIRED:
-                kind, was = ("REMOVED", "gone") if number in before else ("ADDED", "new")
-                why = (
-                    f"The required field '{field.name}' of {name} is {was}: either schema refuses "
-                    "what the other writes. Make it optional"
+                kind = "REMOVED" if number in before else "ADDED"
+                reason = (
+                    f"The required field '{field.name}' of {name} was {kind.lower()}: make it "
+                    "optional"
                 )
-                yield Finding(f"REQUIRED_FIELD_{kind}", f"#/{name}/{number}", why)
+                yield Finding(f"REQUIRED_FIELD_{kind}", f"#/{name}/{number}", reason)
 
     def _field(self, name: str, old: Field, new: Field) -> Iterator[Finding]:
         path = f"#/{name}/{new.number}"
-        called = f"The field '{new.name}' (number {new.number}) of {name}"
+        label = f"The field '{new.name}' (number {new.number}) of {name}"
         before, after = KINDS[old.type], KINDS[new.type]
         if before != after:
             scalar = "" if "message" in {before, after} else "SCALAR_"
             kind = f"FIELD_{scalar}KIND_CHANGED"
-            why = f"{called} is {_type(new)} and was {_type(old)}: use another number for it"
-            yield Finding(kind, path, why)
+            reason = f"{label} changed from {_type(old)} to {_type(new)}: use a new field number"
+            yield Finding(kind, path, reason)
             return
         if before != "message":
             return
-        was, now = old.type_name.removeprefix("."), new.type_name.removeprefix(".")
-        entries = (self._old[was], self._new[now])
+        old_type, new_type = old.type_name.removeprefix("."), new.type_name.removeprefix(".")
+        entries = (self._old[old_type], self._new[new_type])
         if all(entry.options.map_entry for entry in entries):
-            for one, other in zip(entries[0].field, entries[1].field, strict=True):
-                yield from self._field(f"{name}.{new.name}", one, other)
-        elif was != now and _local_name(was, self._old_files) != _local_name(now, self._new_files):
-            why = f"{called} holds a {now} and held a {was}: use another number for it"
-            yield Finding("FIELD_NAMED_TYPE_CHANGED", path, why)
+            for old_field, new_field in zip(entries[0].field, entries[1].field, strict=True):
+                yield from self._field(f"{name}.{new.name}", old_field, new_field)
+        elif old_type != new_type and _local_name(old_type, self._old_files) != _local_name(
+            new_type, self._new_files
+        ):
+            reason = f"{label} changed from {old_type} to {new_type}: use a new field number"
+            yield Finding("FIELD_NAMED_TYPE_CHANGED", path, reason)
         else:
-            yield from self._message(was, now)
+            yield from self._message(old_type, new_type)
 
 
 def _files_by_message(schema: ProtobufParsed) -> dict[str, FileDescriptorProto]:
@@ -155,36 +154,38 @@ def _type(field: Field) -> str:
     return str(Field.Type.Name(field.type).removeprefix("TYPE_").lower())
 
 
-def _choices(name: str, old: DescriptorProto, new: DescriptorProto) -> Iterator[Finding]:
-    """Fields of which only one is set: an older record must not set two."""
-    before, after = _choice_of(old), _choice_of(new)
+def _oneofs(name: str, old: DescriptorProto, new: DescriptorProto) -> Iterator[Finding]:
+    """Compare oneofs. Older data must not be able to set two fields of the same oneof."""
+    before, after = _oneof_by_field(old), _oneof_by_field(new)
     numbers = {field.number for field in old.field}
-    stay = set(before.values()) & set(after.values())
-    for number, choice in before.items():
-        if choice in stay and after.get(number) != choice:
-            why = f"The field number {number} of {name} left the oneof {choice}: keep it there"
-            yield Finding("ONEOF_FIELD_REMOVED", f"#/{name}/{choice}/{number}", why)
-    for choice in dict.fromkeys(after.values()):
-        inside = [number for number, its in after.items() if its == choice and number in numbers]
-        came = [number for number in inside if before.get(number) != choice]
-        if choice in stay and came:
-            why = (
-                f"The field number {came[0]} of {name} moved into the oneof {choice}, which was "
-                "there before: older records may have set both"
+    retained = set(before.values()) & set(after.values())
+    for number, oneof in before.items():
+        if oneof in retained and after.get(number) != oneof:
+            reason = f"Field {number} of {name} was removed from the oneof {oneof}: keep it there"
+            yield Finding("ONEOF_FIELD_REMOVED", f"#/{name}/{oneof}/{number}", reason)
+    for oneof in dict.fromkeys(after.values()):
+        members = [
+            number for number, owner in after.items() if owner == oneof and number in numbers
+        ]
+        moved = [number for number in members if before.get(number) != oneof]
+        if oneof in retained and moved:
+            reason = (
+                f"Field {moved[0]} of {name} moved into the existing oneof {oneof}: older records "
+                "may have set more than one of its fields"
             )
-            yield Finding("FIELD_MOVED_TO_EXISTING_ONEOF", f"#/{name}/{choice}", why)
-        # fields that all come from one oneof were never set together
-        apart = len({before.get(number, -number) for number in inside}) > 1
-        if choice not in stay and apart:
-            why = (
-                f"{len(came)} fields of {name} moved into the oneof {choice}: older records may "
+            yield Finding("FIELD_MOVED_TO_EXISTING_ONEOF", f"#/{name}/{oneof}", reason)
+        # Fields that all come from the same oneof were never set together.
+        were_independent = len({before.get(number, -number) for number in members}) > 1
+        if oneof not in retained and were_independent:
+            reason = (
+                f"{len(moved)} fields of {name} moved into the oneof {oneof}: older records may "
                 "have set several of them"
             )
-            yield Finding("MULTIPLE_FIELDS_MOVED_TO_ONEOF", f"#/{name}/{choice}", why)
+            yield Finding("MULTIPLE_FIELDS_MOVED_TO_ONEOF", f"#/{name}/{oneof}", reason)
 
 
-def _choice_of(message: DescriptorProto) -> dict[int, str | int]:
-    """The oneof that a field's number belongs to."""
+def _oneof_by_field(message: DescriptorProto) -> dict[int, str | int]:
+    """Map field numbers to the name of their oneof."""
     return {
         field.number: message.oneof_decl[field.oneof_index].name
         for field in message.field

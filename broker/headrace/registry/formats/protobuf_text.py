@@ -1,7 +1,7 @@
-"""Protobuf's language from descriptors, laid out as Wire does it, which Confluent's registry uses.
+"""Prints descriptors as .proto source in the layout of Wire, which Confluent's registry uses.
 
-Descriptors have no comments and no order of statements of different kinds; types carry their full
-names. So what is printed is the same however a file was written.
+Descriptors have no comments, group statements by kind and use full type names, so the output does
+not depend on how the source was written.
 """
 
 from __future__ import annotations
@@ -43,7 +43,7 @@ class Printer:
         has_extensions: bool = True,
         has_own_options: bool = True,
     ) -> None:
-        """`imported` has all that the file needs."""
+        """`imported` lists all direct and indirect imports."""
         self._file = file
         self._is_proto3 = file.syntax == "proto3"
         self._is_sorted = is_sorted
@@ -57,17 +57,16 @@ class Printer:
         self._inner_names = set(_inner_names(file, messages)) if defines_options else set()
 
     def text(self) -> str:
-        """The file as text."""
         file, scope = self._file, self._file.package
         head = [f'syntax = "{file.syntax or "proto2"}";\n']
         if file.package:
             head.append(f"package {file.package};\n")
-        marks = dict.fromkeys(file.weak_dependency, "weak ")
-        marks |= dict.fromkeys(file.public_dependency, "public ")
-        imports = [(marks.get(at, ""), name) for at, name in enumerate(file.dependency)]
-        imports.sort(key=lambda one: one[0] == "public ")
+        modifiers = dict.fromkeys(file.weak_dependency, "weak ")
+        modifiers |= dict.fromkeys(file.public_dependency, "public ")
+        imports = [(modifiers.get(index, ""), name) for index, name in enumerate(file.dependency)]
+        imports.sort(key=lambda entry: entry[0] == "public ")
         sections = [
-            [f'import {mark}"{name}";\n' for mark, name in imports],
+            [f'import {modifier}"{name}";\n' for modifier, name in imports],
             self._statements("FileOptions", file),
             [
                 *(self._message(message, scope) for message in file.message_type),
@@ -78,9 +77,9 @@ class Printer:
         ]
         return "".join(head) + "".join("\n" + "".join(lines) for lines in sections if lines)
 
-    def _name(self, full: str, scope: str) -> str:
-        """A type's name as short as it can be said in `scope`."""
-        target = full.removeprefix(".")
+    def _name(self, full_name: str, scope: str) -> str:
+        """Return the shortest name that resolves to the type from `scope`."""
+        target = full_name.removeprefix(".")
         parts = target.split(".")
         for length in range(1, len(parts) + 1):
             if self._resolve(parts[-length:], scope) == target:
@@ -88,12 +87,12 @@ class Printer:
         return f".{target}"
 
     def _resolve(self, parts: list[str], scope: str) -> str | None:
-        """What a name means: the innermost scope that has its first part decides."""
+        """Resolve a name in the innermost scope that defines its first component."""
         while True:
-            inside = f"{scope}." if scope else ""
-            if inside + parts[0] in self._symbols:
-                found = inside + ".".join(parts)
-                return found if found in self._symbols else None
+            prefix = f"{scope}." if scope else ""
+            if prefix + parts[0] in self._symbols:
+                candidate = prefix + ".".join(parts)
+                return candidate if candidate in self._symbols else None
             if not scope:
                 return None
             scope = scope.rpartition(".")[0]
@@ -102,49 +101,49 @@ class Printer:
         return f"message {message.name} {{{self._body(message, scope)}}}\n"
 
     def _body(self, message: DescriptorProto, scope: str) -> str:
-        inside = f"{scope}.{message.name}" if scope else message.name
+        inner_scope = f"{scope}.{message.name}" if scope else message.name
         entries = {t.name: t for t in message.nested_type if t.options.map_entry}
         groups = {
             field.type_name.rpartition(".")[2]
             for field in (*message.field, *message.extension)
             if field.type == FieldDescriptorProto.TYPE_GROUP
         }
-        by_choice: dict[int, list[FieldDescriptorProto]] = {}
+        by_oneof: dict[int, list[FieldDescriptorProto]] = {}
         plain = []
         for field in message.field:
             if field.HasField("oneof_index") and not field.proto3_optional:
-                by_choice.setdefault(field.oneof_index, []).append(field)
+                by_oneof.setdefault(field.oneof_index, []).append(field)
             else:
                 plain.append(field)
 
-        def line(field: FieldDescriptorProto, in_choice: bool = False) -> str:
-            return self._field(field, inside, message, entries, in_choice=in_choice)
+        def line(field: FieldDescriptorProto, in_oneof: bool = False) -> str:
+            return self._field(field, inner_scope, message, entries, in_oneof=in_oneof)
 
-        choices = [
-            self._choice(message.oneof_decl[at], "".join(line(one, True) for one in fields))
-            for at, fields in sorted(by_choice.items())
+        oneofs = [
+            self._oneof(message.oneof_decl[index], "".join(line(field, True) for field in fields))
+            for index, fields in sorted(by_oneof.items())
         ]
         types = [t for t in message.nested_type if t.name not in entries and t.name not in groups]
         return _sections(
             _reserved(message, NUMBERS_MAX),
             self._statements("MessageOptions", message),
             [line(field) for field in plain],
-            choices,
-            [self._extension_range(one) for one in message.extension_range],
+            oneofs,
+            [self._extension_range(span) for span in message.extension_range],
             [
-                *(self._message(one, inside) for one in types),
+                *(self._message(nested, inner_scope) for nested in types),
                 *(self._enum(enum) for enum in message.enum_type),
             ],
-            self._extensions(message.extension, inside, message),
+            self._extensions(message.extension, inner_scope, message),
         )
 
-    def _choice(self, choice: Any, fields: str) -> str:
-        options = "".join(self._statements("OneofOptions", choice))
-        return f"oneof {choice.name} {{\n{_indented(options + fields)}}}\n"
+    def _oneof(self, oneof: Any, fields: str) -> str:
+        options = "".join(self._statements("OneofOptions", oneof))
+        return f"oneof {oneof.name} {{\n{_indented(options + fields)}}}\n"
 
-    def _extension_range(self, one: DescriptorProto.ExtensionRange) -> str:
-        numbers = _range(one.start, one.end - 1, NUMBERS_MAX - 1)
-        return f"extensions {numbers}{self._inline('ExtensionRangeOptions', one)};\n"
+    def _extension_range(self, span: DescriptorProto.ExtensionRange) -> str:
+        numbers = _range(span.start, span.end - 1, NUMBERS_MAX - 1)
+        return f"extensions {numbers}{self._inline('ExtensionRangeOptions', span)};\n"
 
     def _field(
         self,
@@ -153,24 +152,24 @@ class Printer:
         message: DescriptorProto | None,
         entries: dict[str, DescriptorProto],
         *,
-        in_choice: bool = False,
+        in_oneof: bool = False,
     ) -> str:
-        own = field.type_name.rpartition(".")[2]
-        is_own = field.type_name == f".{scope}.{own}"
-        more = list(self._field_extras(field))
-        if is_own and own in entries:
-            key, value = entries[own].field
-            # names in a map are looked for from the message that has it
+        short_name = field.type_name.rpartition(".")[2]
+        is_nested = field.type_name == f".{scope}.{short_name}"
+        extras = list(self._field_extras(field))
+        if is_nested and short_name in entries:
+            key, value = entries[short_name].field
+            # Map types are resolved from the enclosing message, not the entry.
             kind = f"map<{self._type(key, scope)}, {self._type(value, scope)}>"
-            options = self._inline("FieldOptions", field, more)
+            options = self._inline("FieldOptions", field, extras)
             return f"{kind} {field.name} = {field.number}{options};\n"
-        label = "" if in_choice else self._label(field)
+        label = "" if in_oneof else self._label(field)
         if field.type == FieldDescriptorProto.TYPE_GROUP and message is not None:
-            (group,) = (one for one in message.nested_type if one.name == own)
-            options = self._inline("FieldOptions", field, more)
+            (group,) = (nested for nested in message.nested_type if nested.name == short_name)
+            options = self._inline("FieldOptions", field, extras)
             body = self._body(group, scope)
-            return f"{label}group {own} = {field.number}{options} {{{body}}}\n"
-        options = self._inline("FieldOptions", field, more)
+            return f"{label}group {short_name} = {field.number}{options} {{{body}}}\n"
+        options = self._inline("FieldOptions", field, extras)
         return f"{label}{self._type(field, scope)} {field.name} = {field.number}{options};\n"
 
     def _label(self, field: FieldDescriptorProto) -> str:
@@ -199,8 +198,8 @@ class Printer:
 
     def _enum(self, enum: EnumDescriptorProto) -> str:
         values = [
-            f"{one.name} = {one.number}{self._inline('EnumValueOptions', one)};\n"
-            for one in enum.value
+            f"{value.name} = {value.number}{self._inline('EnumValueOptions', value)};\n"
+            for value in enum.value
         ]
         lines = [*_reserved(enum, ENUM_MAX), *self._statements("EnumOptions", enum), *values]
         return f"enum {enum.name} {{\n{_indented(''.join(lines))}}}\n"
@@ -221,21 +220,21 @@ class Printer:
         ]
 
     def _service(self, service: Any, scope: str) -> str:
-        calls = []
-        for call in service.method:
-            taken = "stream " * call.client_streaming + self._name(call.input_type, scope)
-            given = "stream " * call.server_streaming + self._name(call.output_type, scope)
-            options = "".join(self._statements("MethodOptions", call))
+        methods = []
+        for method in service.method:
+            request = "stream " * method.client_streaming + self._name(method.input_type, scope)
+            response = "stream " * method.server_streaming + self._name(method.output_type, scope)
+            options = "".join(self._statements("MethodOptions", method))
             body = f" {{\n{_indented(options)}}}" if options else ""
-            calls.append(f"rpc {call.name} ({taken}) returns ({given}){body};\n")
-        body = _sections(self._statements("ServiceOptions", service), calls)
+            methods.append(f"rpc {method.name} ({request}) returns ({response}){body};\n")
+        body = _sections(self._statements("ServiceOptions", service), methods)
         return f"service {service.name} {{{body}}}\n"
 
     def _statements(self, kind: str, owner: Any) -> list[str]:
         return [f"option {name} = {value};\n" for name, value in self._options(kind, owner)]
 
-    def _inline(self, kind: str, owner: Any, more: Sequence[tuple[str, str]] = ()) -> str:
-        options = [f"{name} = {value}" for name, value in (*more, *self._options(kind, owner))]
+    def _inline(self, kind: str, owner: Any, extras: Sequence[tuple[str, str]] = ()) -> str:
+        options = [f"{name} = {value}" for name, value in (*extras, *self._options(kind, owner))]
         if len(options) < 2:  # noqa: PLR2004
             return "".join(f" [{option}]" for option in options)
         lines = ",\n".join(options) + "\n"
@@ -246,28 +245,28 @@ class Printer:
             return
         options = owner.options
         if self._pool is not None:
-            # here custom options have names
-            described = self._pool.FindMessageTypeByName(OPTIONS + kind)
-            options = GetMessageClass(described).FromString(options.SerializeToString())
+            # Reparse with the pool, in which custom options have names.
+            descriptor = self._pool.FindMessageTypeByName(OPTIONS + kind)
+            options = GetMessageClass(descriptor).FromString(options.SerializeToString())
         fields = options.ListFields()
         if self._is_sorted:
-            fields.sort(key=lambda one: (one[0].is_extension, one[0].full_name))
+            fields.sort(key=lambda entry: (entry[0].is_extension, entry[0].full_name))
         for field, value in fields:
             if field.is_extension and not self._has_extensions:
                 continue
             name = f"({self._option_name(field)})" if field.is_extension else field.name
-            for one in value if field.is_repeated else [value]:
-                yield name, _value(field, one)
+            for entry in value if field.is_repeated else [value]:
+                yield name, _value(field, entry)
 
     def _option_name(self, field: FieldDescriptor) -> str:
         """Omit the package from the file's own options, unless an inner name would shadow them."""
-        full: str = field.full_name
+        full_name: str = field.full_name
         if field.file.name != self._file.name:
-            return full
-        for name in (full.removeprefix(f"{self._file.package}."), full):
+            return full_name
+        for name in (full_name.removeprefix(f"{self._file.package}."), full_name):
             if name.partition(".")[0] not in self._inner_names:
                 return name
-        return f".{full}"
+        return f".{full_name}"
 
 
 def _all_messages(messages: Iterable[DescriptorProto]) -> Iterator[DescriptorProto]:
@@ -287,8 +286,8 @@ def _inner_names(file: FileDescriptorProto, messages: list[DescriptorProto]) -> 
 
 def _value(field: FieldDescriptor, value: Any) -> str:
     if field.type == FieldDescriptor.TYPE_MESSAGE:
-        inside = text_format.MessageToString(value, as_one_line=True, as_utf8=True)
-        return f"{{ {inside} }}" if inside else "{}"
+        body = text_format.MessageToString(value, as_one_line=True, as_utf8=True)
+        return f"{{ {body} }}" if body else "{}"
     if field.type == FieldDescriptor.TYPE_ENUM:
         return str(field.enum_type.values_by_number[value].name)
     if field.type == FieldDescriptor.TYPE_BYTES:
@@ -303,9 +302,9 @@ def _quoted(text: str) -> str:
 
 
 def _json_name(name: str) -> str:
-    """What a field is called in JSON unless its file says otherwise."""
-    first, *others = name.split("_")
-    return first + "".join(part[:1].upper() + part[1:] for part in others)
+    """Return the default JSON name of a field."""
+    first, *rest = name.split("_")
+    return first + "".join(part[:1].upper() + part[1:] for part in rest)
 
 
 def _indented(text: str) -> str:
@@ -323,18 +322,18 @@ def _range(first: int, last: int, end: int) -> str:
 
 
 def _reserved(owner: Any, end: int) -> list[str]:
-    # a message's ranges exclude their end, an enum's include it
+    # Reserved ranges exclude their end in messages, but include it in enums.
     is_enum = isinstance(owner, EnumDescriptorProto)
     ranges = [
-        _range(one.start, one.end if is_enum else one.end - 1, end if is_enum else end - 1)
-        for one in owner.reserved_range
+        _range(span.start, span.end if is_enum else span.end - 1, end if is_enum else end - 1)
+        for span in owner.reserved_range
     ]
     names = [f'"{name}"' for name in owner.reserved_name]
     return [f"reserved {', '.join(line)};\n" for line in (ranges, names) if line]
 
 
 def _symbols(files: Iterable[FileDescriptorProto]) -> Iterator[str]:
-    """All packages and types."""
+    """Yield the full names of all packages and types."""
     for file in files:
         parts = file.package.split(".") if file.package else []
         yield from (".".join(parts[:length]) for length in range(1, len(parts) + 1))
@@ -342,14 +341,14 @@ def _symbols(files: Iterable[FileDescriptorProto]) -> Iterator[str]:
 
 
 def _types(messages: Any, enums: Any, scope: list[str]) -> Iterator[str]:
-    for one in chain(messages, enums):
-        yield ".".join([*scope, one.name])
+    for declaration in chain(messages, enums):
+        yield ".".join([*scope, declaration.name])
     for message in messages:
         yield from _types(message.nested_type, message.enum_type, [*scope, message.name])
 
 
 def _pool(files: Iterable[FileDescriptorProto]) -> DescriptorPool | None:
-    """What gives custom options their names; nobody has any without these files."""
+    """Return a pool that resolves custom options, or None if the files cannot define any."""
     files = list(files)
     if not any(file.name == DESCRIPTORS for file in files):
         return None

@@ -1,4 +1,4 @@
-"""Files that Confluent's clients import and never register. Numbers and names are theirs."""
+"""Files that Confluent's clients import without registering. Names and numbers must match."""
 
 _META = """\
 syntax = "proto3";

@@ -1,4 +1,4 @@
-"""The registry's paths, by what they are about."""
+"""Dependencies, parameters and helpers shared by the registry's routes."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from pydantic import BeforeValidator
 
 from headrace.registry import jobs, names
 from headrace.registry.access import Caller
-from headrace.registry.frame import CONTEXT
+from headrace.registry.middleware import CONTEXT
 from headrace.registry.reading import resolved, source_of
 from headrace.registry.service import Registry
 from headrace.registry.settings import target
@@ -36,40 +36,41 @@ async def _caller(request: Request) -> Caller:
 
 
 def context_of(request: Request) -> str:
-    """The context that the path names; the default one if it names none."""
-    given = request.scope.get(CONTEXT, names.DEFAULT).strip(":")
-    return given if given.startswith(".") else f".{given}"
+    """Return the context from the path prefix, or the default context."""
+    context = request.scope.get(CONTEXT, names.DEFAULT).strip(":")
+    return context if context.startswith(".") else f".{context}"
 
 
 def _subject(
     request: Request,
     subject: Annotated[
-        str, Path(description="The subject; in other contexts `:.context:subject`.", min_length=1)
+        str,
+        Path(
+            description="Subject name, optionally qualified as `:.context:subject`.", min_length=1
+        ),
     ],
 ) -> str:
     return names.join(context_of(request), subject)
 
 
 def _flag(value: Any) -> Any:
-    """Python's clients send True; what is not true is false."""
+    """Parse a flag: `true` in any letter case is true, and everything else is false."""
     return value.lower() == "true" if isinstance(value, str) else value
 
 
 IS_TRUE = BeforeValidator(_flag)
 
 Service = Annotated[Registry, Depends(_registry)]
-Who = Annotated[Caller, Depends(_caller)]
+CurrentCaller = Annotated[Caller, Depends(_caller)]
 Subject = Annotated[str, Depends(_subject)]
-VersionText = Annotated[str, Path(description="A number, `latest` or -1.")]
+VersionText = Annotated[str, Path(description="Version number, or `latest` or -1.")]
 Normalize = Annotated[
-    bool, IS_TRUE, Query(description="Compare what is written in another order as the same.")
+    bool,
+    IS_TRUE,
+    Query(description="Normalize the schema, so that insignificant ordering is ignored."),
 ]
-Deleted = Annotated[
-    bool, IS_TRUE, Query(description="With those that were deleted, but not for good.")
-]
-DeletedOnly = Annotated[
-    bool, IS_TRUE, Query(description="Only those that were deleted, but not for good.")
-]
+Deleted = Annotated[bool, IS_TRUE, Query(description="Include soft-deleted entries.")]
+DeletedOnly = Annotated[bool, IS_TRUE, Query(description="Return only soft-deleted entries.")]
 Form = Annotated[
     str,
     Query(
@@ -77,28 +78,28 @@ Form = Annotated[
         description="`resolved` (AVRO), `serialized` or `ignore_extensions` (PROTOBUF).",
     ),
 ]
-Offset = Annotated[int, Query(description="Leave out so many.", ge=0, le=INT_MAX)]
+Offset = Annotated[int, Query(description="The number of results to skip.", ge=0, le=INT_MAX)]
 Limit = Annotated[
     int, Query(description="The maximum number of results; 0 or -1: no limit.", ge=-1, le=INT_MAX)
 ]
 
 
 async def opened(
-    registry: Registry, who: Caller, operation: str, subject: str, body: SchemaBody | None = None
+    registry: Registry, caller: Caller, operation: str, subject: str, body: SchemaBody | None = None
 ) -> tuple[State, str]:
-    """The newest state, and the subject that is meant: another one, if this is its alias.
+    """Authorize a request, and return the current state and the subject with its alias resolved.
 
-    Whoever may set an alias, or refer to a schema, gets no right to what is behind it by that.
-    Raises RegistryError.
+    The caller also needs permission on the alias target and on referenced subjects. Raise
+    RegistryError.
     """
-    await who.check(operation, subject)
+    await caller.check(operation, subject)
     state = await registry.state()
-    meant = target(state, subject)
-    if meant != subject:
-        await who.check(operation, meant)
+    actual = target(state, subject)
+    if actual != subject:
+        await caller.check(operation, actual)
     if body is not None:
-        await who.check_each("read", subjects_read(state, meant, body))
-    return state, meant
+        await caller.check_each("read", subjects_read(state, actual, body))
+    return state, actual
 
 
 def subjects_read(state: State, subject: str, body: SchemaBody) -> set[str]:
@@ -114,14 +115,13 @@ def subjects_read(state: State, subject: str, body: SchemaBody) -> set[str]:
 
 
 def page(items: Iterable[T], offset: int, limit: int) -> list[T]:
-    """A part of a list."""
     return list(islice(items, offset, None if limit <= 0 else offset + limit))
 
 
-async def shown(registry: Registry, version: Version, form: str = "") -> dict[str, Any]:
-    """A version with all of its parts."""
+async def version_response(registry: Registry, version: Version, form: str = "") -> dict[str, Any]:
+    """Return the response body for a version."""
     content = version.content
-    found: dict[str, Any] = {
+    response: dict[str, Any] = {
         "subject": version.subject,
         "version": version.number,
         "id": version.id,
@@ -130,7 +130,9 @@ async def shown(registry: Registry, version: Version, form: str = "") -> dict[st
     }
     if form:
         source = source_of(registry.log.state, version)
-        found["schema"] = await registry.reader.run(version.subject, jobs.formatted, source, form)
+        response["schema"] = await registry.reader.run(
+            version.subject, jobs.formatted, source, form
+        )
     if version.deleted:
-        found["deleted"] = True
-    return found
+        response["deleted"] = True
+    return response

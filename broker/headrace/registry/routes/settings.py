@@ -1,4 +1,4 @@
-"""Configuration, modes, and whether a schema gets on with earlier ones."""
+"""Routes for configuration, modes and compatibility checks."""
 
 from __future__ import annotations
 
@@ -8,16 +8,21 @@ from fastapi import APIRouter, Depends, Query, Request
 
 from headrace.registry import names, settings
 from headrace.registry.compatibility import DEFAULT_LEVEL
-from headrace.registry.errors import NO_LEVEL, NO_MODE, RegistryError, no_subject
+from headrace.registry.errors import (
+    LEVEL_NOT_CONFIGURED,
+    MODE_NOT_CONFIGURED,
+    RegistryError,
+    subject_not_found,
+)
 from headrace.registry.models import ConfigBody, ModeBody, SchemaBody
 from headrace.registry.records import CONFIG, MODE
 from headrace.registry.routes import (
     IS_TRUE,
+    CurrentCaller,
     Normalize,
     Service,
     Subject,
     VersionText,
-    Who,
     context_of,
     opened,
 )
@@ -26,11 +31,13 @@ if TYPE_CHECKING:
     from headrace.registry.state import State
 
 router = APIRouter(tags=["settings"])
-ToGlobal = Annotated[
-    bool, IS_TRUE, Query(description="If the subject has none of its own, what counts for it.")
+DefaultToGlobal = Annotated[
+    bool,
+    IS_TRUE,
+    Query(description="Fall back to the inherited value if the subject has no override."),
 ]
 Force = Annotated[bool, IS_TRUE, Query(description="Enter IMPORT mode and keep existing schemas.")]
-Verbose = Annotated[bool, IS_TRUE, Query(description="With the reasons.")]
+Verbose = Annotated[bool, IS_TRUE, Query(description="Include the reasons for an incompatibility.")]
 
 
 def _scope(request: Request) -> str:
@@ -43,191 +50,200 @@ Scope = Annotated[str, Depends(_scope)]
 
 
 @router.get("/config", summary="Get the configuration of the context")
-async def config(registry: Service, who: Who, scope: Scope) -> dict[str, Any]:
-    """The level BACKWARD, unless it was changed."""
-    await who.check("describe_configs")
-    return {settings.LEVEL: DEFAULT_LEVEL, **settings.shown(await registry.state(), scope)}
+async def config(registry: Service, caller: CurrentCaller, scope: Scope) -> dict[str, Any]:
+    """The default compatibility level is BACKWARD."""
+    await caller.check("describe_configs")
+    return {
+        settings.LEVEL: DEFAULT_LEVEL,
+        **settings.effective_config(await registry.state(), scope),
+    }
 
 
-@router.get("/config/{subject:quoted}", summary="What counts for a subject")
+@router.get("/config/{subject:quoted}", summary="Get the configuration of a subject")
 async def subject_config(
     registry: Service,
-    who: Who,
+    caller: CurrentCaller,
     subject: Subject,
-    defaultToGlobal: ToGlobal = False,
+    defaultToGlobal: DefaultToGlobal = False,
 ) -> dict[str, Any]:
-    """Refused where the subject has nothing of its own, unless asked otherwise."""
-    await who.check_scope("describe_configs", subject)
+    """Return 404 if the subject has no override, unless `defaultToGlobal` is set."""
+    await caller.check_scope("describe_configs", subject)
     state = await registry.state()
     if defaultToGlobal:
-        return {settings.LEVEL: DEFAULT_LEVEL, **settings.shown(state, subject)}
+        return {settings.LEVEL: DEFAULT_LEVEL, **settings.effective_config(state, subject)}
     if subject not in state.configs:
-        why = f"Subject '{subject}' does not have subject-level compatibility configured"
-        raise RegistryError(NO_LEVEL, why)
+        reason = f"Subject '{subject}' does not have subject-level compatibility configured"
+        raise RegistryError(LEVEL_NOT_CONFIGURED, reason)
     return state.configs[subject]
 
 
 async def _change(registry: Service, scope: str, body: ConfigBody) -> dict[str, Any]:
-    given = body.model_dump(exclude_unset=True)
-    changed = await settings.change(registry.log, scope, given)
+    updates = body.model_dump(exclude_unset=True)
+    changed = await settings.change(registry.log, scope, updates)
     return {("compatibility" if k == settings.LEVEL else k): v for k, v in changed.items()}
 
 
 @router.put("/config", summary="Update the configuration of the context")
-async def set_config(registry: Service, who: Who, scope: Scope, body: ConfigBody) -> dict[str, Any]:
-    """What is absent stays."""
-    await who.check("alter_configs")
+async def set_config(
+    registry: Service, caller: CurrentCaller, scope: Scope, body: ConfigBody
+) -> dict[str, Any]:
+    """Omitted settings are unchanged."""
+    await caller.check("alter_configs")
     response = await _change(registry, scope, body)
-    await who.note()
+    await caller.note()
     return response
 
 
-@router.put("/config/{subject:quoted}", summary="Change what counts for a subject")
+@router.put("/config/{subject:quoted}", summary="Update the configuration of a subject")
 async def set_subject_config(
-    registry: Service, who: Who, subject: Subject, body: ConfigBody
+    registry: Service, caller: CurrentCaller, subject: Subject, body: ConfigBody
 ) -> dict[str, Any]:
     """The subject need not exist."""
-    await who.check_scope("alter_configs", subject)
+    await caller.check_scope("alter_configs", subject)
     response = await _change(registry, subject, body)
-    await who.note()
+    await caller.note()
     return response
 
 
 @router.delete("/config", summary="Delete the configuration of the context")
-async def delete_config(registry: Service, who: Who, scope: Scope) -> dict[str, Any]:
-    """Returns what was set."""
-    await who.check("alter_configs")
-    found = await settings.forget(registry.log, CONFIG, scope)
-    await who.note()
-    return found or {settings.LEVEL: DEFAULT_LEVEL}
+async def delete_config(registry: Service, caller: CurrentCaller, scope: Scope) -> dict[str, Any]:
+    """Return the previous configuration."""
+    await caller.check("alter_configs")
+    previous = await settings.delete(registry.log, CONFIG, scope)
+    await caller.note()
+    return previous or {settings.LEVEL: DEFAULT_LEVEL}
 
 
-@router.delete("/config/{subject:quoted}", summary="Take back what counts for a subject")
-async def delete_subject_config(registry: Service, who: Who, subject: Subject) -> dict[str, Any]:
-    """Returns what was set."""
-    await who.check_scope("alter_configs", subject)
-    found: dict[str, Any] | None = await settings.forget(registry.log, CONFIG, subject)
-    if found is None:
-        raise no_subject(subject)
-    await who.note()
-    return found
+@router.delete("/config/{subject:quoted}", summary="Delete the configuration of a subject")
+async def delete_subject_config(
+    registry: Service, caller: CurrentCaller, subject: Subject
+) -> dict[str, Any]:
+    """Return the previous configuration."""
+    await caller.check_scope("alter_configs", subject)
+    previous: dict[str, Any] | None = await settings.delete(registry.log, CONFIG, subject)
+    if previous is None:
+        raise subject_not_found(subject)
+    await caller.note()
+    return previous
 
 
 @router.get("/mode", summary="Get the mode of the context")
-async def mode(registry: Service, who: Who, scope: Scope) -> dict[str, str]:
-    """READWRITE, unless it was changed."""
-    await who.check("describe_configs")
-    return {"mode": settings.mode_of(await registry.state(), scope)}
+async def mode(registry: Service, caller: CurrentCaller, scope: Scope) -> dict[str, str]:
+    """The default mode is READWRITE."""
+    await caller.check("describe_configs")
+    return {"mode": settings.effective_mode(await registry.state(), scope)}
 
 
-@router.get("/mode/{subject:quoted}", summary="A subject's mode")
+@router.get("/mode/{subject:quoted}", summary="Get the mode of a subject")
 async def subject_mode(
     registry: Service,
-    who: Who,
+    caller: CurrentCaller,
     subject: Subject,
-    defaultToGlobal: ToGlobal = False,
+    defaultToGlobal: DefaultToGlobal = False,
 ) -> dict[str, str]:
-    """Refused where the subject has none of its own, unless asked otherwise."""
-    await who.check_scope("describe_configs", subject)
+    """Return 404 if the subject has no override, unless `defaultToGlobal` is set."""
+    await caller.check_scope("describe_configs", subject)
     state = await registry.state()
     if defaultToGlobal:
-        return {"mode": settings.mode_of(state, subject)}
+        return {"mode": settings.effective_mode(state, subject)}
     if subject not in state.modes:
-        why = f"Subject '{subject}' does not have subject-level mode configured"
-        raise RegistryError(NO_MODE, why)
+        reason = f"Subject '{subject}' does not have subject-level mode configured"
+        raise RegistryError(MODE_NOT_CONFIGURED, reason)
     return {"mode": state.modes[subject]}
 
 
 @router.put("/mode", summary="Set the mode of the context")
 async def set_mode(
-    registry: Service, who: Who, scope: Scope, body: ModeBody, force: Force = False
+    registry: Service, caller: CurrentCaller, scope: Scope, body: ModeBody, force: Force = False
 ) -> dict[str, str]:
-    """READONLY takes no schema, IMPORT only such that bring their ids."""
-    await who.check("alter_configs")
+    """READONLY rejects all changes. IMPORT accepts only schemas with an explicit ID."""
+    await caller.check("alter_configs")
     response = {"mode": await settings.set_mode(registry.log, scope, body.mode, force=force)}
-    await who.note()
+    await caller.note()
     return response
 
 
-@router.put("/mode/{subject:quoted}", summary="Change a subject's mode")
+@router.put("/mode/{subject:quoted}", summary="Set the mode of a subject")
 async def set_subject_mode(
-    registry: Service, who: Who, subject: Subject, body: ModeBody, force: Force = False
+    registry: Service, caller: CurrentCaller, subject: Subject, body: ModeBody, force: Force = False
 ) -> dict[str, str]:
     """The subject need not exist."""
-    await who.check_scope("alter_configs", subject)
+    await caller.check_scope("alter_configs", subject)
     response = {"mode": await settings.set_mode(registry.log, subject, body.mode, force=force)}
-    await who.note()
+    await caller.note()
     return response
 
 
 @router.delete("/mode", summary="Delete the mode of the context")
-async def delete_mode(registry: Service, who: Who, scope: Scope) -> dict[str, str]:
-    """Returns what it was."""
-    await who.check("alter_configs")
-    response = {"mode": await settings.forget(registry.log, MODE, scope) or settings.READWRITE}
-    await who.note()
+async def delete_mode(registry: Service, caller: CurrentCaller, scope: Scope) -> dict[str, str]:
+    """Return the previous mode."""
+    await caller.check("alter_configs")
+    response = {"mode": await settings.delete(registry.log, MODE, scope) or settings.READWRITE}
+    await caller.note()
     return response
 
 
-@router.delete("/mode/{subject:quoted}", summary="Take back a subject's mode")
-async def delete_subject_mode(registry: Service, who: Who, subject: Subject) -> dict[str, str]:
-    """Returns what it was."""
-    await who.check_scope("alter_configs", subject)
-    found: str | None = await settings.forget(registry.log, MODE, subject)
-    if found is None:
-        raise no_subject(subject)
-    await who.note()
-    return {"mode": found}
+@router.delete("/mode/{subject:quoted}", summary="Delete the mode of a subject")
+async def delete_subject_mode(
+    registry: Service, caller: CurrentCaller, subject: Subject
+) -> dict[str, str]:
+    """Return the previous mode."""
+    await caller.check_scope("alter_configs", subject)
+    previous: str | None = await settings.delete(registry.log, MODE, subject)
+    if previous is None:
+        raise subject_not_found(subject)
+    await caller.note()
+    return {"mode": previous}
 
 
 async def _compare(
     registry: Service,
-    where: tuple[State, str],
+    resolved: tuple[State, str],
     body: SchemaBody,
     version: str | None,
-    how: tuple[bool, bool],
+    flags: tuple[bool, bool],
 ) -> dict[str, Any]:
-    normalize, verbose = how
-    state, target = where
+    normalize, verbose = flags
+    state, target = resolved
     try:
-        found = await registry.compare(state, target, body, version, normalize=normalize)
+        messages = await registry.compare(state, target, body, version, normalize=normalize)
     except RegistryError as error:
-        if not verbose or error.status != 422:  # noqa: PLR2004
+        if not verbose or error.http_status != 422:  # noqa: PLR2004
             raise
-        found = [error.message]
-    return {"is_compatible": not found, **({"messages": found} if verbose else {})}
+        messages = [error.message]
+    return {"is_compatible": not messages, **({"messages": messages} if verbose else {})}
 
 
 @router.post(
     "/compatibility/subjects/{subject:quoted}/versions/{version:quoted}",
-    summary="Whether a schema gets on with a version",
+    summary="Check compatibility with a version",
 )
 async def compatible_with(
     registry: Service,
-    who: Who,
+    caller: CurrentCaller,
     subject: Subject,
     version: VersionText,
     body: SchemaBody,
     normalize: Normalize = False,
     verbose: Verbose = False,
 ) -> dict[str, Any]:
-    """By the subject's level."""
-    found = await opened(registry, who, "read", subject, body)
-    return await _compare(registry, found, body, version, (normalize, verbose))
+    """Use the subject's compatibility level."""
+    resolved = await opened(registry, caller, "read", subject, body)
+    return await _compare(registry, resolved, body, version, (normalize, verbose))
 
 
 @router.post(
     "/compatibility/subjects/{subject:quoted}/versions",
-    summary="Whether a schema could be registered",
+    summary="Check compatibility with a subject",
 )
 async def compatible(
     registry: Service,
-    who: Who,
+    caller: CurrentCaller,
     subject: Subject,
     body: SchemaBody,
     normalize: Normalize = False,
     verbose: Verbose = False,
 ) -> dict[str, Any]:
-    """Held against the versions that the subject's level asks for."""
-    found = await opened(registry, who, "read", subject, body)
-    return await _compare(registry, found, body, None, (normalize, verbose))
+    """Check the schema against every version that the subject's compatibility level requires."""
+    resolved = await opened(registry, caller, "read", subject, body)
+    return await _compare(registry, resolved, body, None, (normalize, verbose))

@@ -1,4 +1,4 @@
-"""Subjects and their versions."""
+"""Routes for subjects and their versions."""
 
 from __future__ import annotations
 
@@ -9,10 +9,11 @@ from fastapi import APIRouter, Query, Request
 from fastapi.responses import PlainTextResponse, Response
 
 from headrace.registry import names
-from headrace.registry.errors import VERSION_NOT_FOUND, RegistryError, no_subject
+from headrace.registry.errors import VERSION_NOT_FOUND, RegistryError, subject_not_found
 from headrace.registry.models import SchemaBody
 from headrace.registry.routes import (
     IS_TRUE,
+    CurrentCaller,
     Deleted,
     DeletedOnly,
     Form,
@@ -22,12 +23,11 @@ from headrace.registry.routes import (
     Service,
     Subject,
     VersionText,
-    Who,
     context_of,
     opened,
     page,
-    shown,
     subjects_read,
+    version_response,
 )
 
 if TYPE_CHECKING:
@@ -36,211 +36,213 @@ if TYPE_CHECKING:
     from headrace.registry.state import State, Version
 
 router = APIRouter(tags=["subjects"])
-Permanent = Annotated[bool, IS_TRUE, Query(description="Delete for good what was deleted before.")]
+Permanent = Annotated[
+    bool, IS_TRUE, Query(description="Delete permanently. Requires a prior soft delete.")
+]
 JSON = "application/json"
 
 
 async def _in_any_context(
-    state: State, who: Who, subject: str, find: Callable[[str], Awaitable[Version]]
+    state: State, caller: CurrentCaller, subject: str, find: Callable[[str], Awaitable[Version]]
 ) -> Version:
-    """Search a subject, then its namesakes in other contexts that the caller may read."""
+    """Search a subject, then readable subjects with the same name in other contexts."""
     try:
         return await find(subject)
     except RegistryError as error:
-        if error.status != HTTPStatus.NOT_FOUND:
+        if error.http_status != HTTPStatus.NOT_FOUND:
             raise
-        for other in sorted(await who.among("read", state.in_other_contexts(subject))):
+        for other in sorted(await caller.among("read", state.in_other_contexts(subject))):
             try:
                 return await find(other)
             except RegistryError as other_error:
-                if other_error.status >= HTTPStatus.INTERNAL_SERVER_ERROR:
+                if other_error.http_status >= HTTPStatus.INTERNAL_SERVER_ERROR:
                     raise
         raise
 
 
 async def _version(
-    registry: Service, who: Who, subject: str, number: str, *, deleted: bool
+    registry: Service, caller: CurrentCaller, subject: str, number: str, *, deleted: bool
 ) -> Version:
-    state, target = await opened(registry, who, "read", subject)
+    state, target = await opened(registry, caller, "read", subject)
 
     async def find(name: str) -> Version:
         return registry.version(state, name, number, deleted=deleted)
 
-    return await _in_any_context(state, who, target, find)
+    return await _in_any_context(state, caller, target, find)
 
 
-@router.get("/subjects", summary="Names of subjects")
+@router.get("/subjects", summary="List subjects")
 async def subjects(
     request: Request,
     registry: Service,
-    who: Who,
+    caller: CurrentCaller,
     subjectPrefix: Annotated[
-        str | None, Query(description="Their beginning; `:*:` means all contexts.")
+        str | None, Query(description="Subject prefix to filter by. `:*:` matches all contexts.")
     ] = None,
     deleted: Deleted = False,
     deletedOnly: DeletedOnly = False,
     offset: Offset = 0,
     limit: Limit = -1,
 ) -> list[str]:
-    """In the order of their names."""
+    """Return the subject names in sorted order."""
     state = await registry.state()
     context = context_of(request)
     prefix = subjectPrefix
     if prefix is None:
-        prefix = names.EVERYWHERE if context == names.DEFAULT else f":{context}:"
+        prefix = names.ALL_CONTEXTS if context == names.DEFAULT else f":{context}:"
     else:
         prefix = names.join(context, prefix)
-    found = []
+    matching = []
     for name in sorted(state.subjects):
         if not names.matches(name, prefix):
             continue
-        lives = state.latest(name) is not None
-        if lives != deletedOnly or (deleted and not deletedOnly):
-            found.append(name)
-    visible = await who.among("describe", found)
-    return page((name for name in found if name in visible), offset, limit)
+        is_active = state.latest(name) is not None
+        if is_active != deletedOnly or (deleted and not deletedOnly):
+            matching.append(name)
+    visible = await caller.among("describe", matching)
+    return page((name for name in matching if name in visible), offset, limit)
 
 
-@router.post("/subjects/{subject:quoted}", summary="Look for a schema under a subject")
+@router.post("/subjects/{subject:quoted}", summary="Look up a schema under a subject")
 async def look_up(
     registry: Service,
-    who: Who,
+    caller: CurrentCaller,
     subject: Subject,
     body: SchemaBody,
     normalize: Normalize = False,
     form: Form = "",
     deleted: Deleted = False,
 ) -> dict[str, Any]:
-    """Registers nothing."""
-    state, target = await opened(registry, who, "read", subject, body)
+    """Return the matching version without registering anything."""
+    state, target = await opened(registry, caller, "read", subject, body)
 
     async def find(name: str) -> Version:
         if name != target:
-            await who.check_each("read", subjects_read(state, name, body))
+            await caller.check_each("read", subjects_read(state, name, body))
         return await registry.look_up(state, name, body, normalize=normalize, deleted=deleted)
 
-    version = await _in_any_context(state, who, target, find)
-    return await shown(registry, version, form)
+    version = await _in_any_context(state, caller, target, find)
+    return await version_response(registry, version, form)
 
 
 @router.delete("/subjects/{subject:quoted}", summary="Delete a subject")
 async def delete_subject(
-    registry: Service, who: Who, subject: Subject, permanent: Permanent = False
+    registry: Service, caller: CurrentCaller, subject: Subject, permanent: Permanent = False
 ) -> list[int]:
-    """Its versions can still be read by id, until it is deleted for good."""
-    _, target = await opened(registry, who, "delete", subject)
+    """Soft-deleted versions remain readable by ID until they are permanently deleted."""
+    _, target = await opened(registry, caller, "delete", subject)
     deleted = await registry.delete_subject(target, permanent=permanent)
-    await who.note()
+    await caller.note()
     return deleted
 
 
-@router.get("/subjects/{subject:quoted}/metadata", summary="The latest version with metadata")
+@router.get("/subjects/{subject:quoted}/metadata", summary="Find a version by metadata")
 async def with_metadata(
     registry: Service,
-    who: Who,
+    caller: CurrentCaller,
     subject: Subject,
-    key: Annotated[list[str], Query(description="A property; may be repeated.")],
-    value: Annotated[list[str], Query(description="Its value, in the same order.")],
+    key: Annotated[list[str], Query(description="Metadata property name. Can be repeated.")],
+    value: Annotated[list[str], Query(description="Property value, one for each `key`.")],
     deleted: Deleted = False,
     form: Form = "",
 ) -> dict[str, Any]:
-    """The highest one whose properties have all of these values."""
-    state, target = await opened(registry, who, "read", subject)
-    wanted = dict(zip(key, value, strict=False)).items()
+    """Return the latest version whose metadata has all the given properties."""
+    state, target = await opened(registry, caller, "read", subject)
+    required = dict(zip(key, value, strict=False)).items()
     versions = registry.versions(state, target, deleted=deleted)
     for version in reversed(versions):
         properties = (version.content.metadata or {}).get("properties") or {}
-        if wanted <= properties.items():
-            return await shown(registry, version, form)
+        if required <= properties.items():
+            return await version_response(registry, version, form)
     raise RegistryError(VERSION_NOT_FOUND, "Version with this metadata not found.")
 
 
-@router.get("/subjects/{subject:quoted}/versions", summary="A subject's versions")
+@router.get("/subjects/{subject:quoted}/versions", summary="List the versions of a subject")
 async def versions(
     registry: Service,
-    who: Who,
+    caller: CurrentCaller,
     subject: Subject,
     deleted: Deleted = False,
     deletedOnly: DeletedOnly = False,
     offset: Offset = 0,
     limit: Limit = -1,
 ) -> list[int]:
-    """Their numbers."""
-    state, target = await opened(registry, who, "describe", subject)
-    found = registry.versions(state, target, deleted=deleted or deletedOnly)
+    """Return the version numbers."""
+    state, target = await opened(registry, caller, "describe", subject)
+    matching = registry.versions(state, target, deleted=deleted or deletedOnly)
     if deletedOnly:
-        found = [version for version in found if version.deleted]
-        if not found:
-            raise no_subject(target)
-    return page((version.number for version in found), offset, limit)
+        matching = [version for version in matching if version.deleted]
+        if not matching:
+            raise subject_not_found(target)
+    return page((version.number for version in matching), offset, limit)
 
 
 @router.post("/subjects/{subject:quoted}/versions", summary="Register a schema")
 async def register(
     registry: Service,
-    who: Who,
+    caller: CurrentCaller,
     subject: Subject,
     body: SchemaBody,
     normalize: Normalize = False,
     form: Form = "",
 ) -> dict[str, Any]:
-    """Under a subject, which need not exist. What is there already keeps its id and version."""
-    _, target = await opened(registry, who, "write", subject, body)
+    """Create the subject if necessary. An already registered schema keeps its ID and version."""
+    _, target = await opened(registry, caller, "write", subject, body)
     version = await registry.register(target, body, normalize=normalize)
-    await who.note()
-    found = await shown(registry, version, form)
-    return {key: value for key, value in found.items() if key not in {"subject", "deleted"}}
+    await caller.note()
+    response = await version_response(registry, version, form)
+    return {key: value for key, value in response.items() if key not in {"subject", "deleted"}}
 
 
-@router.get("/subjects/{subject:quoted}/versions/{version:quoted}", summary="One version")
+@router.get("/subjects/{subject:quoted}/versions/{version:quoted}", summary="Get a version")
 async def version(
     registry: Service,
-    who: Who,
+    caller: CurrentCaller,
     subject: Subject,
     version: VersionText,
     form: Form = "",
     deleted: Deleted = False,
 ) -> dict[str, Any]:
-    """With its schema."""
-    found = await _version(registry, who, subject, version, deleted=deleted)
-    return await shown(registry, found, form)
+    """Return the schema with its ID, references and metadata."""
+    stored = await _version(registry, caller, subject, version, deleted=deleted)
+    return await version_response(registry, stored, form)
 
 
 @router.get(
     "/subjects/{subject:quoted}/versions/{version:quoted}/schema",
-    summary="The schema of one version",
+    summary="Get the schema text of a version",
     response_class=PlainTextResponse,
 )
 async def schema(
     registry: Service,
-    who: Who,
+    caller: CurrentCaller,
     subject: Subject,
     version: VersionText,
     form: Form = "",
     deleted: Deleted = False,
 ) -> Response:
-    """Its text alone."""
-    found = await _version(registry, who, subject, version, deleted=deleted)
-    return Response((await shown(registry, found, form))["schema"], media_type=JSON)
+    """Return only the schema, without a JSON wrapper."""
+    stored = await _version(registry, caller, subject, version, deleted=deleted)
+    return Response((await version_response(registry, stored, form))["schema"], media_type=JSON)
 
 
 @router.get(
     "/subjects/{subject:quoted}/versions/{version:quoted}/referencedby",
-    summary="Schemas that refer to a version",
+    summary="List the schemas that reference a version",
 )
 async def referenced_by(
     registry: Service,
-    who: Who,
+    caller: CurrentCaller,
     subject: Subject,
     version: VersionText,
     deleted: Deleted = False,
     offset: Offset = 0,
     limit: Limit = -1,
 ) -> list[int]:
-    """Their ids."""
-    state, target = await opened(registry, who, "describe", subject)
-    found = registry.version(state, target, version, deleted=True)
-    referrers = state.referrers(found)
+    """Return the IDs of the referencing schemas."""
+    state, target = await opened(registry, caller, "describe", subject)
+    stored = registry.version(state, target, version, deleted=True)
+    referrers = state.referrers(stored)
     ids = sorted({other.id for other in referrers if deleted or not other.deleted})
     return page(ids, offset, limit)
 
@@ -248,13 +250,13 @@ async def referenced_by(
 @router.delete("/subjects/{subject:quoted}/versions/{version:quoted}", summary="Delete a version")
 async def delete_version(
     registry: Service,
-    who: Who,
+    caller: CurrentCaller,
     subject: Subject,
     version: VersionText,
     permanent: Permanent = False,
 ) -> int:
-    """Returns its number."""
-    _, target = await opened(registry, who, "delete", subject)
+    """Return the number of the deleted version."""
+    _, target = await opened(registry, caller, "delete", subject)
     number = await registry.delete_version(target, version, permanent=permanent)
-    await who.note()
+    await caller.note()
     return number

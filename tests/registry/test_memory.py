@@ -1,4 +1,4 @@
-"""A large company's schemas: what they cost a node that has nothing to do."""
+"""Memory use of an idle node with many schemas."""
 
 from __future__ import annotations
 
@@ -16,31 +16,31 @@ RESIDENT_MIB_MAX = 120
 
 
 def schema(number):
-    """Of the size that generated ones have."""
+    """Return a schema of typical size."""
     fields = [
-        {"name": f"field_{at}", "type": ["null", "string"], "default": None, "doc": "what it is"}
-        for at in range(8)
+        {"name": f"field_{index}", "type": ["null", "string"], "default": None, "doc": "field docs"}
+        for index in range(8)
     ]
     return json.dumps({"type": "record", "name": f"Order{number}", "fields": fields})
 
 
 @pytest.mark.long
 @pytest.mark.timeout(1800)
-def test_twenty_thousand_subjects_fit_into_an_idle_node(tmp_path):
+def test_memory_stays_bounded_with_twenty_thousand_subjects(tmp_path):
     cluster = DevCluster.up(tmp_path / "cluster", 1)
     try:
         url = cluster.info["nodes"][0]["registry"]
         with RegistryClient([url]) as client, ThreadPoolExecutor(THREADS) as threads:
-            done = threads.map(
+            responses = threads.map(
                 lambda n: client.register(f"com.acme.topic{n}-value", schema(n)), range(SUBJECTS)
             )
-            assert len({answer["id"] for answer in done}) == SUBJECTS
+            assert len({response["id"] for response in responses}) == SUBJECTS
         cluster.kill(0)
         cluster.restart_ended()
         with RegistryClient([url]) as client:
-            eventually(lambda: len(client.get("/subjects")) == SUBJECTS, "all were read again")
+            eventually(lambda: len(client.get("/subjects")) == SUBJECTS, "all subjects are loaded")
             pid = cluster.node(0)["pid"]
-            # what the start needed goes back within seconds
+            # Memory used during startup is released within seconds.
             eventually(lambda: resident_mib(pid) < RESIDENT_MIB_MAX, "the node is idle")
     finally:
         cluster.down()

@@ -1,4 +1,4 @@
-"""Requests drawn from the description in /openapi.json: no one makes the node fail."""
+"""Fuzzes the registry with requests generated from its OpenAPI description."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ schema = schemathesis.openapi.from_dict(app.openapi(), config=schemathesis.Confi
 
 @pytest.fixture(scope="module")
 def url(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
-    """Of a cluster whose settings nobody else needs."""
+    """A dedicated registry, because the requests change global settings."""
     cluster = DevCluster.up(tmp_path_factory.mktemp("described") / "cluster", 1)
     yield cluster.info["nodes"][0]["registry"]
     cluster.down()
@@ -33,14 +33,14 @@ def url(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
 @pytest.mark.random
 @schema.parametrize()
 @settings(max_examples=40)
-def test_no_request_makes_the_node_fail(case, url):
-    answer = case.call(base_url=url)
-    assert answer.status_code < 500, answer.text
-    if answer.status_code >= 400:
-        assert answer.json().keys() == {"error_code", "message"}
+def test_no_request_causes_a_server_error(case, url):
+    response = case.call(base_url=url)
+    assert response.status_code < 500, response.text
+    if response.status_code >= 400:
+        assert response.json().keys() == {"error_code", "message"}
 
 
-def test_every_operation_is_explained():
+def test_every_operation_is_documented():
     for path, methods in app.openapi()["paths"].items():
         for method, operation in methods.items():
             assert operation["description"], f"{method} {path}"
