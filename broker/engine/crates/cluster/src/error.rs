@@ -1,4 +1,4 @@
-//! What can go wrong, for the callers of this crate.
+//! The crate's error types.
 
 use std::io;
 use std::path::PathBuf;
@@ -7,142 +7,122 @@ use crate::controller;
 use crate::identity::IdentityError;
 use crate::image::NodeId;
 
-/// Why a partition did not do what was asked.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PartitionError {
-    /// This replica does not lead, or not yet: ask `leader`, or again after a moment.
-    #[error("this node does not lead the partition")]
+    /// This replica is not serving as leader. Retry at `leader` or after a delay.
+    #[error("this node is not the partition leader")]
     NotLeader {
-        /// Who does, if known.
+        /// The current leader, if known.
         leader: Option<NodeId>,
     },
     /// The offset is not in the log.
-    #[error("offset out of range: the log holds {start} up to {end}")]
+    #[error("offset out of range: the log spans offsets {start} to {end}")]
     OutOfRange {
-        /// The first offset.
         start: i64,
         /// The offset after the last one that may be read.
         end: i64,
     },
-    /// Fewer replicas are in sync than min.insync.replicas asks for; nothing was appended.
+    /// The ISR is smaller than `min.insync.replicas`. Nothing was appended.
     #[error("too few replicas are in sync")]
     NotEnoughReplicas,
-    /// As before, but the batch was appended and may yet be committed.
+    /// The ISR shrank after the append. The batch may still be committed.
     #[error("too few replicas are in sync to acknowledge an appended batch")]
     NotEnoughReplicasAfterAppend,
-    /// No answer in time; the batch may yet be committed.
-    #[error("no answer in time")]
+    /// The batch may still be committed.
+    #[error("the request timed out")]
     TimedOut,
     /// A gap in an idempotent producer's sequence numbers (KIP-98).
     #[error("the producer's sequence number is out of order")]
     OutOfOrderSequence,
-    /// A newer instance of the producer has written already (KIP-98).
-    #[error("the producer's epoch is older than one seen before")]
+    /// A newer instance of the producer has already written (KIP-98).
+    #[error("the producer epoch is stale")]
     InvalidProducerEpoch,
-    /// The partition knows nothing of the producer.
-    #[error("the producer is not known")]
+    #[error("unknown producer")]
     UnknownProducer,
-    /// A record outside of a transaction while the producer has one open here.
+    /// A non-transactional batch from a producer with an open transaction.
     #[error("the producer has an open transaction, but the batch is not part of it")]
     InvalidTransaction,
-    /// The batch would begin a transaction here: its coordinator must say first that the partition
-    /// belongs to it (KIP-890). Append again with the guard, see [`crate::ProducerRules`].
+    /// The batch would start a transaction that the coordinator has not verified (KIP-890). Verify
+    /// it and retry with the guard; see [`crate::ProducerChecks`].
     #[error("the transaction is not verified")]
     Unverified {
-        /// What the next append names.
+        /// The verification guard to pass on retry.
         guard: u64,
     },
-    /// A marker of a coordinator that was replaced.
-    #[error("another coordinator decides about the transaction now")]
+    /// The marker comes from a coordinator with a stale epoch.
+    #[error("the transaction coordinator has been fenced")]
     CoordinatorFenced,
     /// The caller expects an older leader epoch than this (KIP-320).
-    #[error("the leader epoch has moved on")]
+    #[error("the leader epoch is stale")]
     FencedEpoch,
     /// The caller expects a newer leader epoch than this (KIP-320).
     #[error("the leader epoch is newer than this replica's")]
     UnknownEpoch,
     /// The log no longer ends where the writer expects it to.
-    #[error("the log has gone on since it was read")]
+    #[error("the log end offset has changed since it was read")]
     EndMoved,
-    /// The batch is larger than what replicas can be sent.
-    #[error("the batch has {size} bytes; replicas can be sent {limit}")]
-    BatchTooLarge {
-        /// Its size.
-        size: usize,
-        /// The largest size.
-        limit: usize,
-    },
-    /// The bytes are not one sound batch.
+    /// The batch is too large to replicate.
+    #[error("the batch size of {size} bytes exceeds the replication limit of {limit}")]
+    BatchTooLarge { size: usize, limit: usize },
     #[error("invalid batch: {0}")]
     InvalidBatch(String),
-    /// This replica is broken on this node; others may serve.
+    /// The local replica has failed. Other replicas may still serve.
     #[error("the replica is out of service on this node: {0}")]
     Fenced(String),
-    /// The log could not be read or written.
     #[error("storage failed: {0}")]
     Storage(String),
-    /// The disk is nearly full: there is room again when records were deleted, or expired.
-    #[error("the disk of this node is nearly full")]
+    /// Clears once deletion or retention frees space.
+    #[error("this node's disk is nearly full")]
     DiskFull,
-    /// Too many appends are under way: slow down and try again.
-    #[error("too many appends are under way")]
+    /// Retry with backoff.
+    #[error("too many appends are in flight")]
     Overloaded,
-    /// The node is stopping.
     #[error("the node is shutting down")]
     ShuttingDown,
 }
 
-/// Why a node cannot start. The texts are for the person who started it.
+/// A startup failure, with a message for the operator.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// A setting makes no sense.
-    #[error("{setting}: {why}")]
+    /// A setting is invalid.
+    #[error("{setting}: {reason}")]
     Config {
         /// The setting's name in [`crate::NodeConfig`].
         setting: &'static str,
-        /// What is wrong with it.
-        why: String,
+        reason: String,
     },
-    /// The data folder cannot be used, or belongs to someone else.
+    /// The data directory is unusable or belongs to another node or cluster.
     #[error(transparent)]
     Identity(#[from] IdentityError),
-    /// Another process works on the data folder.
+    /// Another process has locked the data directory.
     #[error(
-        "{path} is in use by another process; stop that one, or give this node a data_directory \
-         of its own"
+        "{path} is in use by another process; stop that process or set a different data_directory"
     )]
     Locked {
         /// The lock file.
         path: PathBuf,
     },
-    /// The RPC port cannot be had.
+    /// The RPC port cannot be bound.
     #[error("rpc_server: cannot listen on {address}: {source}")]
-    Bind {
-        /// The address.
-        address: String,
-        /// What the operating system said.
-        source: io::Error,
-    },
+    Bind { address: String, source: io::Error },
     /// The logs cannot be opened.
-    #[error("cannot open the logs in {path}: {why}")]
+    #[error("cannot open the logs in {path}: {reason}")]
     Storage {
-        /// The shard's folder.
+        /// The shard's directory.
         path: PathBuf,
-        /// What is wrong.
-        why: String,
+        reason: String,
     },
-    /// The operating system refuses something else.
-    #[error("{what}: {source}")]
+    /// Any other I/O error.
+    #[error("{operation}: {source}")]
     Io {
-        /// What was tried.
-        what: String,
-        /// What the operating system said.
+        /// The operation that failed.
+        operation: String,
         source: io::Error,
     },
 }
 
 impl StartError {
-    /// The setting that the error is about, as [`crate::NodeConfig`] names it.
+    /// Returns the name of the related [`crate::NodeConfig`] setting.
     pub fn setting(&self) -> &'static str {
         match self {
             StartError::Config { setting, .. } => setting,
@@ -152,35 +132,33 @@ impl StartError {
     }
 }
 
-/// Why the controller gave no reply.
+/// A failed controller request.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ControllerError {
-    /// The state machine's answer is no: a Kafka error code and a sentence.
+    /// The state machine rejected the command.
     #[error(transparent)]
     Refused(#[from] controller::ControllerError),
-    /// No node leads the controller's group now.
-    #[error("the cluster has no controller at the moment")]
+    #[error("the cluster has no controller")]
     NoLeader,
-    /// No answer in time. The command may yet be applied.
-    #[error("the controller did not answer in time")]
+    /// The command may still be applied.
+    #[error("the controller request timed out")]
     TimedOut,
-    /// The node is stopping.
     #[error("the node is shutting down")]
     ShuttingDown,
 }
 
-/// Why another node gave no answer.
+/// A failed request to a peer.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ForwardError {
-    /// It was never asked.
-    #[error("the node cannot be asked: {0}")]
+    /// The peer did not execute the request.
+    #[error("cannot send the request to the node: {0}")]
     NotSent(String),
-    /// It may have done what was asked.
-    #[error("the node gave no answer: {0}")]
+    /// The peer may have executed the request.
+    #[error("no response from the node: {0}")]
     Unknown(String),
 }
 
-/// The node was not ready in time, and what it still waits for.
+/// The node did not become ready in time. Holds the reason.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the node is not ready: {0}")]
 pub struct NotReady(pub String);

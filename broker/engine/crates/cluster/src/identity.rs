@@ -1,12 +1,11 @@
-//! Whose data a folder holds: `identity.json` in the data folder.
+//! `identity.json`, which binds a data directory to a node and cluster.
 //!
-//! It is the first file that a node writes and the first that it reads. A folder that belongs to
-//! another cluster or node is refused before anything in it is opened, as a replica that starts
-//! under a wrong name would break promises that were made under the right one.
+//! It is the first file that a node writes and reads. A directory that belongs to another cluster
+//! or node is rejected before any log is opened, because a replica running under the wrong ID would
+//! violate Raft's guarantees.
 //!
-//! The file is JSON with a format version and a CRC-32C over its fields, replaced whole: a
-//! temporary file is synced, then renamed, then the folder is synced. Its copy stands in for it
-//! when it is damaged or gone.
+//! The file is JSON with a format version and a CRC-32C. It is replaced atomically (write, fsync,
+//! rename, fsync the directory). A backup copy is used if it is corrupt or missing.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -17,96 +16,76 @@ use uuid::Uuid;
 
 use crate::image::{HostPort, NodeId};
 
-/// The file's name in the data folder.
 pub const FILE_NAME: &str = "identity.json";
-const COPY_NAME: &str = "identity.json.copy";
+const BACKUP_NAME: &str = "identity.json.copy";
 const TEMPORARY_NAME: &str = "identity.json.new";
 const FORMAT: u32 = 1;
-/// Far more than the file ever has; a larger one is not ours.
+/// Far larger than any valid file.
 const MAX_FILE_BYTES: u64 = 64 * 1024;
 
-/// One of group 0's first voters.
+/// One of the controller group's initial voters.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Founder {
-    /// Its node id.
     pub node_id: NodeId,
-    /// Its data folder.
+    /// The UUID of its data directory.
     pub node_uuid: Uuid,
-    /// Where the other nodes reach it.
     pub rpc: HostPort,
 }
 
-/// Who a data folder belongs to.
+/// The owner of a data directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Identity {
-    /// The folder's own name, made when it was first used.
+    /// Generated when the directory is first used.
     pub node_uuid: Uuid,
-    /// The node's id, once the controller gave it one.
+    /// `None` until an ID is assigned.
     pub node_id: Option<NodeId>,
     /// The cluster, once the node belongs to one.
     pub cluster_uuid: Option<Uuid>,
-    /// Group 0's first voters; empty until the node knows them.
+    /// The controller group's initial voters. Empty until known.
     pub founders: Vec<Founder>,
-    /// The id that the node's configuration gives it, and that it had until its data was lost.
+    /// The configured node ID, if the node lost its data and rejoined under a new ID.
     pub instead_of: Option<NodeId>,
 }
 
-/// Why a data folder cannot be used.
+/// The reason a data directory is unusable.
 #[derive(Debug, thiserror::Error)]
 pub enum IdentityError {
-    /// The disk said no.
-    #[error("cannot use the data folder: {path}: {source}")]
-    Io {
-        /// The file or folder.
-        path: PathBuf,
-        /// What the operating system said.
-        source: io::Error,
-    },
-    /// The file is not what this software wrote.
+    #[error("cannot use the data directory: {path}: {source}")]
+    Io { path: PathBuf, source: io::Error },
+    /// The file is corrupt.
     #[error(
-        "{path} is damaged ({why}); restore it from a copy, or empty the folder: the node \
-         then joins its cluster under a new id and gets its replicas from the others"
+        "{path} is damaged ({reason}); restore it from a backup, or empty the data directory so \
+         that the node rejoins under a new ID and replicates its data from its peers"
     )]
-    Damaged {
-        /// The file.
-        path: PathBuf,
-        /// What is wrong with it.
-        why: String,
-    },
+    Damaged { path: PathBuf, reason: String },
     /// A newer release wrote it.
-    #[error("{path} has format {found}, newer than {FORMAT}: this version cannot read it")]
-    Newer {
-        /// The file.
-        path: PathBuf,
-        /// Its format.
-        found: u32,
-    },
+    #[error("{path} has format {found}, but this version supports only up to {FORMAT}")]
+    Newer { path: PathBuf, found: u32 },
     /// The data belongs to another cluster.
     #[error(
-        "the data folder belongs to cluster {found}, but the seeds answer for cluster {expected}; \
-         set another data_directory or correct the seeds"
+        "the data directory belongs to cluster {found}, but the seeds belong to cluster \
+         {expected}; set a different data_directory or correct the seeds"
     )]
     OtherCluster {
-        /// The folder's cluster.
+        /// The cluster recorded in the directory.
         found: Uuid,
         /// The cluster that the node was about to join.
         expected: Uuid,
     },
-    /// The node was taken out of its cluster.
+    /// The node was decommissioned.
     #[error(
-        "this node was taken out of its cluster, and its replicas are elsewhere; with an empty \
-         data_directory it can join as a new one"
+        "this node was decommissioned and its replicas were reassigned; start it with an empty \
+         data_directory to join as a new node"
     )]
     Left,
     /// The data belongs to another node of the cluster.
     #[error(
-        "the data folder belongs to node {found}, but this node shall be {expected}; \
-         set another data_directory or correct node_id"
+        "the data directory belongs to node {found}, but this node is configured as {expected}; \
+         set a different data_directory or correct node_id"
     )]
     OtherNode {
-        /// The folder's node.
+        /// The node ID recorded in the directory.
         found: NodeId,
-        /// The node that was about to use it.
         expected: NodeId,
     },
 }
@@ -125,12 +104,12 @@ struct File {
 }
 
 #[derive(Deserialize)]
-struct AnyFormat {
+struct FormatHeader {
     format: u32,
 }
 
 impl Identity {
-    /// A new folder's identity: a random name and nothing else yet.
+    /// Creates an identity with a random UUID and no cluster.
     pub fn fresh(random: &dyn Random) -> Identity {
         Identity {
             node_uuid: random_uuid(random),
@@ -141,18 +120,18 @@ impl Identity {
         }
     }
 
-    /// This identity as a member of `cluster_uuid` under `node_id`.
+    /// Returns this identity bound to `cluster_uuid` and `node_id`.
     ///
     /// # Errors
-    /// [`IdentityError::OtherCluster`] or [`IdentityError::OtherNode`] if it is one already, and
-    /// of another.
+    /// [`IdentityError::OtherCluster`] or [`IdentityError::OtherNode`] if it is already bound to
+    /// different values.
     pub fn joined(self, cluster_uuid: Uuid, node_id: NodeId) -> Result<Identity, IdentityError> {
         self.check_cluster(cluster_uuid)?;
         self.check_node(node_id)?;
         Ok(Identity { cluster_uuid: Some(cluster_uuid), node_id: Some(node_id), ..self })
     }
 
-    /// Refuses a folder of another cluster; one of none is welcome.
+    /// Checks that the directory is not bound to another cluster.
     ///
     /// # Errors
     /// [`IdentityError::OtherCluster`].
@@ -165,7 +144,7 @@ impl Identity {
         }
     }
 
-    /// Refuses a folder of another node; one of none is welcome.
+    /// Checks that the directory is not bound to another node.
     ///
     /// # Errors
     /// [`IdentityError::OtherNode`].
@@ -184,26 +163,26 @@ impl Identity {
             self.node_id.map_or("-".to_string(), |id| id.to_string()),
             self.cluster_uuid.map_or("-".to_string(), |uuid| uuid.to_string()),
         );
-        for founder in &self.founders {
-            text += &format!("/{}/{}/{}", founder.node_id, founder.node_uuid, founder.rpc);
+        for member in &self.founders {
+            text += &format!("/{}/{}/{}", member.node_id, member.node_uuid, member.rpc);
         }
-        if let Some(lost) = self.instead_of {
-            text += &format!("/instead of {lost}");
+        if let Some(replaced_id) = self.instead_of {
+            text += &format!("/instead of {replaced_id}");
         }
         crc32c::crc32c(text.as_bytes())
     }
 }
 
-/// A random (version 4) UUID from the environment's randomness.
+/// Generates a version 4 UUID from `random`.
 pub fn random_uuid(random: &dyn Random) -> Uuid {
     let bits = (u128::from(random.next_u64()) << 64) | u128::from(random.next_u64());
     uuid::Builder::from_random_bytes(bits.to_be_bytes()).into_uuid()
 }
 
-/// The identity in `data_dir`, or `None` for a folder that was never used.
+/// Reads the identity. Returns `None` for a missing or unused directory.
 ///
 /// # Errors
-/// See [`IdentityError`]; never for a missing folder.
+/// See [`IdentityError`].
 pub fn read(disk: &dyn Disk, data_dir: &Path) -> Result<Option<Identity>, IdentityError> {
     let read = |name| {
         let path = data_dir.join(name);
@@ -214,15 +193,15 @@ pub fn read(disk: &dyn Disk, data_dir: &Path) -> Result<Option<Identity>, Identi
     };
     match read(FILE_NAME) {
         Ok(Some(identity)) => Ok(Some(identity)),
-        found @ (Ok(None) | Err(IdentityError::Damaged { .. } | IdentityError::Io { .. })) => {
-            match read(COPY_NAME) {
+        primary @ (Ok(None) | Err(IdentityError::Damaged { .. } | IdentityError::Io { .. })) => {
+            match read(BACKUP_NAME) {
                 Ok(Some(copy)) => {
                     let path = data_dir.join(FILE_NAME);
-                    tracing::warn!(path = %path.display(), "its copy stands in for it");
+                    tracing::warn!(path = %path.display(), "using the identity file backup");
                     Ok(Some(copy))
                 }
-                Err(error) if found.is_ok() => Err(error),
-                _ => found,
+                Err(error) if primary.is_ok() => Err(error),
+                _ => primary,
             }
         }
         newer => newer,
@@ -234,8 +213,8 @@ fn read_file(disk: &dyn Disk, path: &Path) -> Result<Vec<u8>, IdentityError> {
     let file = disk.open(path, OpenMode::Read).map_err(io_error)?;
     let len = file.len().map_err(io_error)?;
     if len > MAX_FILE_BYTES {
-        let why = format!("{len} bytes are too many");
-        return Err(IdentityError::Damaged { path: path.to_path_buf(), why });
+        let reason = format!("too large at {len} bytes");
+        return Err(IdentityError::Damaged { path: path.to_path_buf(), reason });
     }
     let mut bytes = vec![0; usize::try_from(len).unwrap_or(0)];
     file.read_exact_at(&mut bytes, 0).map_err(io_error)?;
@@ -243,8 +222,9 @@ fn read_file(disk: &dyn Disk, path: &Path) -> Result<Vec<u8>, IdentityError> {
 }
 
 fn parse(bytes: &[u8], path: &Path) -> Result<Identity, IdentityError> {
-    let damaged = |why: String| IdentityError::Damaged { path: path.to_path_buf(), why };
-    let AnyFormat { format } = serde_json::from_slice(bytes).map_err(|e| damaged(e.to_string()))?;
+    let damaged = |reason: String| IdentityError::Damaged { path: path.to_path_buf(), reason };
+    let FormatHeader { format } =
+        serde_json::from_slice(bytes).map_err(|e| damaged(e.to_string()))?;
     if format > FORMAT {
         return Err(IdentityError::Newer { path: path.to_path_buf(), found: format });
     }
@@ -257,15 +237,15 @@ fn parse(bytes: &[u8], path: &Path) -> Result<Identity, IdentityError> {
         instead_of: file.instead_of,
     };
     if identity.checksum() != file.crc32c {
-        return Err(damaged("its checksum does not match".to_string()));
+        return Err(damaged("checksum mismatch".to_string()));
     }
     Ok(identity)
 }
 
-/// Writes the identity and its copy; it is durable when this returns.
+/// Durably writes the identity and its backup.
 ///
 /// # Errors
-/// [`IdentityError::Io`]; the old identity is still there then.
+/// [`IdentityError::Io`]. The directory then holds either the old or the new identity.
 pub fn write(disk: &dyn Disk, data_dir: &Path, identity: &Identity) -> Result<(), IdentityError> {
     let file = File {
         format: FORMAT,
@@ -282,7 +262,7 @@ pub fn write(disk: &dyn Disk, data_dir: &Path, identity: &Identity) -> Result<()
         bytes.push(b'\n');
         if !disk.exists(data_dir) {
             disk.create_dir_all(data_dir)?;
-            // The folder's own name must survive too, or the file in it is lost with it.
+            // The directory entry must be durable too, or a crash could lose the file with it.
             if let Some(parent) = data_dir.parent().filter(|p| !p.as_os_str().is_empty()) {
                 disk.sync_dir(parent)?;
             }
@@ -294,18 +274,18 @@ pub fn write(disk: &dyn Disk, data_dir: &Path, identity: &Identity) -> Result<()
         disk.rename(&temporary, &data_dir.join(name))?;
         disk.sync_dir(data_dir)
     };
-    let written = write(FILE_NAME).and_then(|()| write(COPY_NAME));
+    let written = write(FILE_NAME).and_then(|()| write(BACKUP_NAME));
     written.map_err(|source| IdentityError::Io { path: temporary.clone(), source })
 }
 
-/// The folder's identity; a fresh one is written if it has none.
+/// Loads the identity, creating one if the directory has none.
 ///
 /// # Errors
 /// See [`IdentityError`].
 pub fn load_or_create(env: &Env, data_dir: &Path) -> Result<Identity, IdentityError> {
     let disk = env.disk.as_ref();
     let identity = match read(disk, data_dir)? {
-        Some(identity) if is_whole(disk, data_dir) => return Ok(identity),
+        Some(identity) if backup_matches(disk, data_dir) => return Ok(identity),
         Some(identity) => identity,
         None => Identity::fresh(env.random.as_ref()),
     };
@@ -313,10 +293,10 @@ pub fn load_or_create(env: &Env, data_dir: &Path) -> Result<Identity, IdentityEr
     Ok(identity)
 }
 
-/// Whether the file and its copy say the same.
-fn is_whole(disk: &dyn Disk, data_dir: &Path) -> bool {
+/// Returns whether the file and its backup are identical.
+fn backup_matches(disk: &dyn Disk, data_dir: &Path) -> bool {
     let read = |name| read_file(disk, &data_dir.join(name)).ok();
-    read(FILE_NAME).is_some_and(|file| read(COPY_NAME) == Some(file))
+    read(FILE_NAME).is_some_and(|file| read(BACKUP_NAME) == Some(file))
 }
 
 #[cfg(test)]
@@ -335,7 +315,7 @@ mod tests {
     }
 
     #[test]
-    fn a_folder_gets_a_name_once_and_keeps_it() {
+    fn identity_is_created_once_and_persists() {
         let sim = SimEnv::new(7);
         let first = load_or_create(&sim.env, &dir()).unwrap();
         assert_eq!(load_or_create(&sim.env, &dir()).unwrap(), first);
@@ -350,43 +330,43 @@ mod tests {
     }
 
     #[test]
-    fn another_cluster_and_another_node_are_refused() {
+    fn mismatched_cluster_or_node_is_rejected() {
         let sim = SimEnv::new(1);
         let cluster = random_uuid(sim.env.random.as_ref());
         let member = Identity::fresh(sim.env.random.as_ref()).joined(cluster, 2).unwrap();
-        let stranger = random_uuid(sim.env.random.as_ref());
-        let message = member.clone().joined(stranger, 2).unwrap_err().to_string();
+        let other_cluster = random_uuid(sim.env.random.as_ref());
+        let message = member.clone().joined(other_cluster, 2).unwrap_err().to_string();
         assert!(message.contains(&cluster.to_string()), "{message}");
-        assert!(message.contains(&stranger.to_string()), "{message}");
+        assert!(message.contains(&other_cluster.to_string()), "{message}");
         assert!(matches!(
             member.clone().joined(cluster, 3),
             Err(IdentityError::OtherNode { found: 2, expected: 3 })
         ));
         assert_eq!(member.clone().joined(cluster, 2).unwrap(), member);
-        let back = Identity { instead_of: Some(0), ..member };
-        assert!(back.check_node(0).is_ok() && back.check_node(2).is_ok());
-        assert!(back.check_node(1).is_err(), "a wrong folder is refused as before");
+        let rejoined = Identity { instead_of: Some(0), ..member };
+        assert!(rejoined.check_node(0).is_ok() && rejoined.check_node(2).is_ok());
+        assert!(rejoined.check_node(1).is_err(), "other node IDs are still rejected");
     }
 
     #[test]
-    fn a_damaged_or_newer_file_is_refused() {
+    fn corrupt_or_newer_file_is_rejected() {
         let sim = SimEnv::new(3);
         let disk = sim.env.disk.as_ref();
         load_or_create(&sim.env, &dir()).unwrap();
         let good = String::from_utf8(read_file(disk, &dir().join(FILE_NAME)).unwrap()).unwrap();
         for bad in ["", "{}", "not json", &good[..good.len() / 2], &good.replace("null", "1")] {
             overwrite(disk, FILE_NAME, bad.as_bytes());
-            let copied = read(disk, &dir()).expect("the copy stands in").expect("it is there");
+            let copied = read(disk, &dir()).expect("the backup is readable").expect("exists");
             assert_eq!(copied, load_or_create(&sim.env, &dir()).unwrap(), "{bad}");
             assert_eq!(read_file(disk, &dir().join(FILE_NAME)).unwrap(), good.as_bytes(), "{bad}");
             overwrite(disk, FILE_NAME, bad.as_bytes());
-            overwrite(disk, COPY_NAME, bad.as_bytes());
+            overwrite(disk, BACKUP_NAME, bad.as_bytes());
             let outcome = read(disk, &dir());
             assert!(matches!(outcome, Err(IdentityError::Damaged { .. })), "{bad}: {outcome:?}");
-            overwrite(disk, COPY_NAME, good.as_bytes());
+            overwrite(disk, BACKUP_NAME, good.as_bytes());
         }
         disk.remove_file(&dir().join(FILE_NAME)).unwrap();
-        assert!(read(disk, &dir()).unwrap().is_some(), "a file that is gone");
+        assert!(read(disk, &dir()).unwrap().is_some(), "the backup replaces a missing file");
         load_or_create(&sim.env, &dir()).unwrap();
         overwrite(disk, FILE_NAME, good.replace("\"format\": 1", "\"format\": 2").as_bytes());
         assert!(matches!(read(disk, &dir()), Err(IdentityError::Newer { found: 2, .. })));
@@ -403,11 +383,11 @@ mod tests {
             sim.disk.cut_power_after(step);
             let written = write(sim.env.disk.as_ref(), &dir(), &new);
             sim.disk.crash(sim.env.random.as_ref());
-            let found = read(sim.env.disk.as_ref(), &dir()).unwrap().unwrap();
+            let recovered = read(sim.env.disk.as_ref(), &dir()).unwrap().unwrap();
             if written.is_ok() {
-                assert_eq!(found, new, "step {step}");
+                assert_eq!(recovered, new, "step {step}");
             } else {
-                assert!(found == old || found == new, "step {step}");
+                assert!(recovered == old || recovered == new, "step {step}");
             }
         }
     }

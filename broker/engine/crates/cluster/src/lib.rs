@@ -1,9 +1,8 @@
-//! Nodes, partitions and the controller: replication of every topic over many Raft groups.
+//! Nodes, partitions and the controller: replicates every topic using one Raft group per partition.
 //!
-//! Entry point: [`Node`]. A node hosts replicas; each belongs to one shard, a thread that owns the
-//! replica's Raft peer and log without locks ([`shard`]). [`controller`] is the cluster's metadata
-//! as a state machine over group 0, `rpc` carries frames between nodes, `runtime` holds the
-//! threads. See README.md for how they fit.
+//! Start at [`Node`]. Each replica belongs to one [`shard`], a thread that owns its Raft state and
+//! log without locks. [`controller`] holds the cluster metadata, `rpc` connects nodes, and
+//! `runtime` runs the threads. See README.md for an overview.
 
 pub mod clocks;
 mod config;

@@ -1,4 +1,4 @@
-//! What a node counts: per node and shard, never per partition.
+//! Node-level replication metrics. There are no per-partition series.
 
 use headrace_env::Space;
 use prometheus_client::encoding::text::encode;
@@ -7,7 +7,6 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::{exponential_buckets, Histogram};
 use prometheus_client::registry::{Registry, Unit};
 
-/// All counters of the replication plane.
 #[derive(Debug)]
 pub struct Metrics {
     registry: Registry,
@@ -51,57 +50,57 @@ impl Default for Metrics {
         let round_seconds = Histogram::new(exponential_buckets(0.000_05, 2.0, 16));
         registry.register_with_unit(
             "journal_round",
-            "Time to write and sync one round of the journal",
+            "Time to write and fsync one journal round",
             Unit::Seconds,
             round_seconds.clone(),
         );
         let r = &mut registry;
         Metrics {
             round_seconds,
-            rounds: counter(r, "journal_rounds", "Rounds written and synced"),
-            appended_batches: counter(r, "appended_batches", "Batches appended by leaders here"),
-            appended_bytes: counter(r, "appended_bytes", "Their bytes"),
-            elections_won: counter(r, "elections_won", "Times that a replica here began to lead"),
-            leaderships_lost: counter(r, "leaderships_lost", "Times that a replica ceased to lead"),
+            rounds: counter(r, "journal_rounds", "Journal rounds written and fsynced"),
+            appended_batches: counter(r, "appended_batches", "Batches appended as leader"),
+            appended_bytes: counter(r, "appended_bytes", "Bytes appended as leader"),
+            elections_won: counter(r, "elections_won", "Leader elections won"),
+            leaderships_lost: counter(r, "leaderships_lost", "Times a local leader stepped down"),
             journal_backlog_bytes: gauge(
                 r,
                 "journal_backlog_bytes",
-                "Bytes that were taken in and wait for the journal to be synced",
+                "Bytes waiting for a journal fsync",
             ),
-            group_sleeps: counter(r, "group_sleeps", "Times that a replica here fell asleep"),
-            rpc_sent_bytes: counter(r, "rpc_sent_bytes", "Bytes sent to other nodes"),
-            rpc_received_bytes: counter(r, "rpc_received_bytes", "Bytes received from nodes"),
+            group_sleeps: counter(r, "group_sleeps", "Times a local replica quiesced"),
+            rpc_sent_bytes: counter(r, "rpc_sent_bytes", "Bytes sent to peers"),
+            rpc_received_bytes: counter(r, "rpc_received_bytes", "Bytes received from peers"),
             rpc_dropped_frames: counter(
                 r,
                 "rpc_dropped_frames",
-                "Frames to other nodes that were dropped: they did not take them in time",
+                "Outgoing frames dropped because the peer was slow or unreachable",
             ),
-            rpc_dropped_bytes: counter(r, "rpc_dropped_bytes", "Their bytes"),
+            rpc_dropped_bytes: counter(r, "rpc_dropped_bytes", "Bytes in dropped frames"),
             fenced_replicas: counter(r, "fenced_replicas", "Replicas taken out of service"),
-            failed_journals: gauge(r, "failed_journals", "Shards that stopped as a write failed"),
-            disk_total_bytes: gauge(r, "disk_total_bytes", "Size of the data folder's volume"),
-            disk_free_bytes: gauge(r, "disk_free_bytes", "What may still be written there"),
+            failed_journals: gauge(r, "failed_journals", "Shards stopped by a disk error"),
+            disk_total_bytes: gauge(r, "disk_total_bytes", "Capacity of the data volume"),
+            disk_free_bytes: gauge(r, "disk_free_bytes", "Free space on the data volume"),
             disk_reserve_bytes: gauge(
                 r,
                 "disk_reserve_bytes",
-                "With less than this free, clients' records are refused",
+                "Free space threshold below which produce requests are rejected",
             ),
             replicas: gauge(r, "replicas", "Replicas hosted on this node"),
-            leaders: gauge(r, "leaders", "Replicas that lead"),
+            leaders: gauge(r, "leaders", "Leader replicas on this node"),
             under_replicated: gauge(
                 r,
                 "under_replicated_partitions",
-                "Partitions led here of which a replica is not in sync",
+                "Under-replicated partitions led by this node",
             ),
             wrong_clocks: gauge(
                 r,
                 "nodes_with_wrong_clock",
-                "Nodes whose clocks most others contradict, as this one sees them",
+                "Nodes whose clock disagrees with the majority, as seen by this node",
             ),
             leaderless: gauge(
                 r,
                 "leaderless_partitions",
-                "Partitions of the cluster without a living leader, as this node sees them",
+                "Partitions in the cluster without a live leader, as seen by this node",
             ),
             registry,
         }
@@ -109,7 +108,6 @@ impl Default for Metrics {
 }
 
 impl Metrics {
-    /// How much room there is, and how much is kept free.
     pub(crate) fn disk(&self, space: Space, reserve: u64) {
         let bytes = |count: u64| i64::try_from(count).unwrap_or(i64::MAX);
         self.disk_total_bytes.set(bytes(space.total));
@@ -117,7 +115,7 @@ impl Metrics {
         self.disk_reserve_bytes.set(bytes(reserve));
     }
 
-    /// A frame to another node was dropped.
+    /// Records a dropped outgoing frame.
     pub(crate) fn dropped(&self, bytes: usize) {
         self.rpc_dropped_frames.inc();
         self.rpc_dropped_bytes.inc_by(bytes as u64);
@@ -137,7 +135,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_text_can_be_continued() {
+    fn text_has_no_eof_marker() {
         let metrics = Metrics::default();
         metrics.rounds.inc();
         let text = metrics.text();

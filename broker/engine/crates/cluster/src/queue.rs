@@ -1,27 +1,25 @@
-//! A bounded queue to one thread that sleeps while there is nothing to do.
+//! A bounded multi-producer, single-consumer queue that never spins.
 //!
-//! The usual channels spin and yield for a while before they sleep. That is well where a core is
-//! idle anyway; with more busy threads than cores it takes time from the threads that are waited
-//! for (docs/decisions/0006). Here a receiver takes all that waits in one go, and sleeps at once
-//! when that is nothing.
+//! Common channels spin and yield before they park. With more busy threads than cores, that steals
+//! CPU time from the threads being waited for (docs/decisions/0006). This receiver drains all items
+//! at once and parks immediately if there are none.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard};
 use std::time::Instant;
 
-/// Why something was not queued; it comes back.
+/// Returns the item that could not be queued.
 #[derive(Debug)]
 pub(crate) enum Refused<T> {
-    /// As many wait as may.
     Full(T),
-    /// The receiver is gone.
+    /// The receiver was dropped.
     Closed(T),
 }
 
 struct State<T> {
     waiting: VecDeque<T>,
-    receiver_sleeps: bool,
-    senders_sleep: usize,
+    receiver_parked: bool,
+    parked_senders: usize,
     senders: usize,
     closed: bool,
 }
@@ -29,8 +27,8 @@ struct State<T> {
 struct Shared<T> {
     max: usize,
     state: Mutex<State<T>>,
-    filled: Condvar,
-    emptied: Condvar,
+    not_empty: Condvar,
+    not_full: Condvar,
 }
 
 impl<T> Shared<T> {
@@ -39,22 +37,25 @@ impl<T> Shared<T> {
     }
 }
 
-/// A queue in which at most `max` wait, beside as many that the receiver has taken already.
+/// Creates a queue for `max` items. The receiver can buffer up to `max` more.
 pub(crate) fn queue<T>(max: usize) -> (Sender<T>, Receiver<T>) {
     let state = State {
         waiting: VecDeque::new(),
-        receiver_sleeps: false,
-        senders_sleep: 0,
+        receiver_parked: false,
+        parked_senders: 0,
         senders: 1,
         closed: false,
     };
-    let shared =
-        Shared { max, state: Mutex::new(state), filled: Condvar::new(), emptied: Condvar::new() };
+    let shared = Shared {
+        max,
+        state: Mutex::new(state),
+        not_empty: Condvar::new(),
+        not_full: Condvar::new(),
+    };
     let shared = Arc::new(shared);
-    (Sender(shared.clone()), Receiver { shared, taken: VecDeque::new() })
+    (Sender(shared.clone()), Receiver { shared, buffered: VecDeque::new() })
 }
 
-/// Puts into the queue.
 pub(crate) struct Sender<T>(Arc<Shared<T>>);
 
 impl<T> std::fmt::Debug for Sender<T> {
@@ -82,13 +83,13 @@ impl<T> Drop for Sender<T> {
         state.senders -= 1;
         if state.senders == 0 {
             drop(state);
-            self.0.filled.notify_one();
+            self.0.not_empty.notify_one();
         }
     }
 }
 
 impl<T> Sender<T> {
-    /// Queues `item` if there is room.
+    /// Queues `item` without blocking.
     pub fn try_send(&self, item: T) -> Result<(), Refused<T>> {
         let state = self.0.state();
         if state.closed {
@@ -101,13 +102,13 @@ impl<T> Sender<T> {
         Ok(())
     }
 
-    /// Queues `item`; sleeps until there is room. It comes back when the receiver is gone.
+    /// Queues `item`, blocking while the queue is full. Fails if the receiver was dropped.
     pub fn send(&self, item: T) -> Result<(), T> {
         let mut state = self.0.state();
         while state.waiting.len() >= self.0.max && !state.closed {
-            state.senders_sleep += 1;
-            state = self.0.emptied.wait(state).unwrap_or_else(|e| e.into_inner());
-            state.senders_sleep -= 1;
+            state.parked_senders += 1;
+            state = self.0.not_full.wait(state).unwrap_or_else(|e| e.into_inner());
+            state.parked_senders -= 1;
         }
         if state.closed {
             return Err(item);
@@ -118,18 +119,17 @@ impl<T> Sender<T> {
 
     fn put(&self, mut state: MutexGuard<'_, State<T>>, item: T) {
         state.waiting.push_back(item);
-        let wake = std::mem::take(&mut state.receiver_sleeps);
+        let wake = std::mem::take(&mut state.receiver_parked);
         drop(state);
         if wake {
-            self.0.filled.notify_one();
+            self.0.not_empty.notify_one();
         }
     }
 }
 
-/// Takes from the queue.
 pub(crate) struct Receiver<T> {
     shared: Arc<Shared<T>>,
-    taken: VecDeque<T>,
+    buffered: VecDeque<T>,
 }
 
 impl<T> Drop for Receiver<T> {
@@ -138,59 +138,60 @@ impl<T> Drop for Receiver<T> {
         state.closed = true;
         let dropped = std::mem::take(&mut state.waiting);
         drop(state);
-        self.shared.emptied.notify_all();
+        self.shared.not_full.notify_all();
         drop(dropped);
     }
 }
 
 impl<T> Receiver<T> {
-    /// The next one, if there is one now.
+    /// Returns the next item without blocking.
     pub fn try_recv(&mut self) -> Option<T> {
-        if self.taken.is_empty() {
+        if self.buffered.is_empty() {
             self.take(self.shared.clone().state());
         }
-        self.taken.pop_front()
+        self.buffered.pop_front()
     }
 
-    /// The next one, or `None` at `deadline` and when all senders are gone.
+    /// Blocks for the next item. Returns `None` at `deadline` or once all senders are dropped.
     pub fn recv_deadline(&mut self, deadline: Instant) -> Option<T> {
         self.wait(Some(deadline))
     }
 
-    /// The next one, or `None` when all senders are gone.
+    /// Blocks for the next item. Returns `None` once all senders are dropped.
     pub fn recv(&mut self) -> Option<T> {
         self.wait(None)
     }
 
     fn wait(&mut self, deadline: Option<Instant>) -> Option<T> {
-        if let Some(item) = self.taken.pop_front() {
+        if let Some(item) = self.buffered.pop_front() {
             return Some(item);
         }
         let shared = self.shared.clone();
         let mut state = shared.state();
         while state.waiting.is_empty() && state.senders > 0 {
-            state.receiver_sleeps = true;
-            let left = deadline.map(|deadline| deadline.saturating_duration_since(Instant::now()));
-            state = match left {
-                Some(left) if left.is_zero() => break,
-                Some(left) => {
-                    let waited = shared.filled.wait_timeout(state, left);
+            state.receiver_parked = true;
+            let remaining =
+                deadline.map(|deadline| deadline.saturating_duration_since(Instant::now()));
+            state = match remaining {
+                Some(remaining) if remaining.is_zero() => break,
+                Some(remaining) => {
+                    let waited = shared.not_empty.wait_timeout(state, remaining);
                     waited.unwrap_or_else(|e| e.into_inner()).0
                 }
-                None => shared.filled.wait(state).unwrap_or_else(|e| e.into_inner()),
+                None => shared.not_empty.wait(state).unwrap_or_else(|e| e.into_inner()),
             };
         }
-        state.receiver_sleeps = false;
+        state.receiver_parked = false;
         self.take(state);
-        self.taken.pop_front()
+        self.buffered.pop_front()
     }
 
     fn take(&mut self, mut state: MutexGuard<'_, State<T>>) {
-        std::mem::swap(&mut state.waiting, &mut self.taken);
-        let wake = state.senders_sleep > 0;
+        std::mem::swap(&mut state.waiting, &mut self.buffered);
+        let wake = state.parked_senders > 0;
         drop(state);
         if wake {
-            self.shared.emptied.notify_all();
+            self.shared.not_full.notify_all();
         }
     }
 }
@@ -201,34 +202,35 @@ mod tests {
     use std::time::Duration;
 
     #[test]
-    fn everything_arrives_in_each_sender_s_order_through_a_narrow_queue() {
+    fn per_sender_order_is_preserved_under_contention() {
         let (sender, mut receiver) = queue(3);
         let threads: Vec<_> = (0..4)
-            .map(|who| {
+            .map(|sender_id| {
                 let sender = sender.clone();
                 std::thread::spawn(move || {
-                    (0..1000).for_each(|n| sender.send((who, n)).expect("it is there"));
+                    (0..1000)
+                        .for_each(|n| sender.send((sender_id, n)).expect("the receiver is open"));
                 })
             })
             .collect();
         drop(sender);
         let mut next = [0; 4];
-        while let Some((who, n)) = receiver.recv() {
-            assert_eq!(n, next[who], "of {who}");
-            next[who] += 1;
+        while let Some((sender_id, n)) = receiver.recv() {
+            assert_eq!(n, next[sender_id], "sender {sender_id}");
+            next[sender_id] += 1;
         }
         assert_eq!(next, [1000; 4]);
         threads.into_iter().for_each(|thread| thread.join().expect("no panic"));
     }
 
     #[test]
-    fn a_full_queue_and_a_gone_receiver_refuse_and_give_back() {
+    fn full_or_closed_queue_returns_the_item() {
         let (sender, mut receiver) = queue(2);
-        sender.try_send(1).expect("room");
-        sender.try_send(2).expect("room");
+        sender.try_send(1).expect("has capacity");
+        sender.try_send(2).expect("has capacity");
         assert!(matches!(sender.try_send(3), Err(Refused::Full(3))));
         assert_eq!(receiver.try_recv(), Some(1));
-        sender.try_send(3).expect("room again");
+        sender.try_send(3).expect("capacity was freed");
         assert_eq!((receiver.try_recv(), receiver.try_recv()), (Some(2), Some(3)));
         assert_eq!(receiver.try_recv(), None);
         drop(receiver);
@@ -237,7 +239,7 @@ mod tests {
     }
 
     #[test]
-    fn waiting_ends_at_the_deadline_with_an_item_and_with_the_last_sender() {
+    fn recv_returns_on_deadline_item_or_disconnect() {
         let (sender, mut receiver) = queue::<u8>(1);
         let soon = Instant::now() + Duration::from_millis(10);
         assert_eq!(receiver.recv_deadline(soon), None);
@@ -250,9 +252,9 @@ mod tests {
     }
 
     #[test]
-    fn a_sender_that_waits_for_room_hears_of_the_receiver_s_end() {
+    fn blocked_sender_wakes_when_the_receiver_is_dropped() {
         let (sender, receiver) = queue(1);
-        sender.try_send(1).expect("room");
+        sender.try_send(1).expect("has capacity");
         let thread = std::thread::spawn(move || sender.send(2));
         std::thread::sleep(Duration::from_millis(20));
         drop(receiver);

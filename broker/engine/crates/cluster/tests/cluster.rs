@@ -4,7 +4,7 @@ mod common;
 
 use std::sync::Arc;
 
-use common::{batch, free_port, local, numbered, read_values, Cluster};
+use common::{batch, free_port, idempotent_batch, local, read_values, Cluster};
 use headrace_cluster::{Acks, AppendOptions, Isolation, PartitionError, RaftGroupId};
 use headrace_env::sim::SimDisk;
 use headrace_env::{Clock, Env};
@@ -16,20 +16,20 @@ const ALL: AppendOptions = AppendOptions::new(Acks::All);
 async fn three_seeds_form_a_cluster_and_replicate() {
     let mut cluster = Cluster::started(3).await;
     let uuid = cluster.node(0).identity().expect("known").cluster_uuid;
-    for (at, node) in cluster.up().enumerate() {
+    for (index, node) in cluster.up().enumerate() {
         let identity = node.identity().expect("known");
-        assert_eq!((identity.cluster_uuid, identity.node_id), (uuid, at as i32));
+        assert_eq!((identity.cluster_uuid, identity.node_id), (uuid, index as i32));
     }
     let groups = cluster.create_topic(1, "flights", 6, 3, &[]).await;
     for &group in &groups {
         cluster.leader(group).await;
     }
-    // They ask for votes at once; a timeout would have made any replica the leader.
-    let led = |at: usize| {
-        let node = cluster.node(at);
+    // Preferred leaders campaign immediately. After a timeout, any replica could have won.
+    let led = |index: usize| {
+        let node = cluster.node(index);
         groups.iter().filter(|&&g| node.partition(g).unwrap().offsets().is_leader).count()
     };
-    assert_eq!([led(0), led(1), led(2)], [2, 2, 2], "the first replicas lead");
+    assert_eq!([led(0), led(1), led(2)], [2, 2, 2], "the preferred replicas lead");
     for &group in &groups {
         for n in 0..20 {
             let appended = cluster.append(group, batch(&format!("{group}/{n}"))).await;
@@ -50,23 +50,26 @@ async fn another_replica_takes_over_and_the_old_one_catches_up() {
     let mut cluster = Cluster::started(3).await;
     let group = cluster.create_topic(0, "t", 1, 3, &[]).await[0];
     for n in 0..10 {
-        cluster.append(group, numbered(5, 0, n)).await;
+        cluster.append(group, idempotent_batch(5, 0, n)).await;
     }
     let old = cluster.leader(group).await;
     let epoch = cluster.node(old).partition(group).unwrap().offsets().epoch;
     cluster.stop(old).await;
-    // A retry of the last batch, sent to the next leader, is known there.
-    let again = cluster.append(group, numbered(5, 0, 9)).await;
-    let lacks_one = "headrace_under_replicated_partitions 1\n";
+    // The new leader deduplicates a retry of the last batch.
+    let retried = cluster.append(group, idempotent_batch(5, 0, 9)).await;
+    let gauge = "headrace_under_replicated_partitions 1\n";
     cluster
         .until("the missing replica to be counted", |c| {
-            c.up().any(|node| node.metrics_text().contains(lacks_one)).then_some(())
+            c.up().any(|node| node.metrics_text().contains(gauge)).then_some(())
         })
         .await;
-    assert_eq!(again.base_offset, 9);
-    assert!(again.epoch > epoch);
+    assert_eq!(retried.base_offset, 9);
+    assert!(retried.epoch > epoch);
     for n in 10..30 {
-        assert_eq!(cluster.append(group, numbered(5, 0, n)).await.base_offset, i64::from(n));
+        assert_eq!(
+            cluster.append(group, idempotent_batch(5, 0, n)).await.base_offset,
+            i64::from(n)
+        );
     }
     cluster.start(old);
     cluster.ready().await;
@@ -77,12 +80,12 @@ async fn another_replica_takes_over_and_the_old_one_catches_up() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn everything_survives_a_restart_of_all() {
+async fn data_survives_a_full_cluster_restart() {
     let mut cluster = Cluster::started(3).await;
     let groups = cluster.create_topic(2, "t", 3, 3, &[]).await;
     for &group in &groups {
         for n in 0..5 {
-            cluster.append(group, numbered(1, 0, n)).await;
+            cluster.append(group, idempotent_batch(1, 0, n)).await;
         }
     }
     let uuid = cluster.node(0).identity();
@@ -92,23 +95,27 @@ async fn everything_survives_a_restart_of_all() {
     assert_eq!(cluster.node(0).identity(), uuid);
     for &group in &groups {
         cluster.until("the replica", |c| c.node(0).partition(group).map(|_| ())).await;
-        assert_eq!(cluster.append(group, numbered(1, 0, 4)).await.base_offset, 4, "known again");
-        assert_eq!(cluster.append(group, numbered(1, 0, 5)).await.base_offset, 5);
+        assert_eq!(
+            cluster.append(group, idempotent_batch(1, 0, 4)).await.base_offset,
+            4,
+            "duplicate"
+        );
+        assert_eq!(cluster.append(group, idempotent_batch(1, 0, 5)).await.base_offset, 5);
         assert_eq!(cluster.read_all(group).await.len(), 6);
     }
     cluster.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_cluster_whose_nodes_have_all_moved_finds_itself_by_its_seeds() {
+async fn cluster_recovers_through_seeds_after_all_addresses_change() {
     let mut cluster = Cluster::started(3).await;
     let group = cluster.create_topic(0, "t", 1, 3, &[]).await[0];
-    cluster.append(group, numbered(1, 0, 0)).await;
+    cluster.append(group, idempotent_batch(1, 0, 0)).await;
     cluster.stop_all().await;
     cluster.seeds = (0..3).map(|_| local(free_port())).collect();
     cluster.start_all();
     cluster.ready().await;
-    assert_eq!(cluster.append(group, numbered(1, 0, 1)).await.base_offset, 1);
+    assert_eq!(cluster.append(group, idempotent_batch(1, 0, 1)).await.base_offset, 1);
     cluster.caught_up(group).await;
     cluster.stop_all().await;
 }
@@ -118,10 +125,10 @@ async fn deleted_records_stay_deleted_on_every_replica() {
     let mut cluster = Cluster::started(3).await;
     let group = cluster.create_topic(0, "t", 1, 3, &[]).await[0];
     for n in 0..20 {
-        cluster.append(group, numbered(5, 0, n)).await;
+        cluster.append(group, idempotent_batch(5, 0, n)).await;
     }
     let old = cluster.leader(group).await;
-    let leader = cluster.node(old).partition(group).expect("it leads");
+    let leader = cluster.node(old).partition(group).expect("is leader");
     assert_eq!(leader.delete_records(12).await, Ok(12));
     assert_eq!(leader.delete_records(7).await, Ok(12), "the start never moves back");
     let beyond = Err(PartitionError::OutOfRange { start: 12, end: 20 });
@@ -132,24 +139,24 @@ async fn deleted_records_stay_deleted_on_every_replica() {
     drop(leader);
     cluster.stop(old).await;
     let next = cluster.leader(group).await;
-    let leader = cluster.node(next).partition(group).expect("it leads");
+    let leader = cluster.node(next).partition(group).expect("is leader");
     assert_eq!(leader.offsets().log_start, 12);
     assert_eq!(leader.delete_records(-1).await, Ok(20));
-    assert_eq!(cluster.append(group, numbered(5, 0, 20)).await.base_offset, 20);
+    assert_eq!(cluster.append(group, idempotent_batch(5, 0, 20)).await.base_offset, 20);
     drop(leader);
     cluster.stop_all().await;
     cluster.start_all();
     cluster.ready().await;
-    let at = cluster.leader(group).await;
-    let offsets = cluster.node(at).partition(group).expect("it leads").offsets();
+    let index = cluster.leader(group).await;
+    let offsets = cluster.node(index).partition(group).expect("is leader").offsets();
     assert_eq!((offsets.log_start, offsets.log_end), (20, 21));
     cluster.stop_all().await;
 }
 
-/// A clock that somebody has set a week ahead.
-struct Ahead(Arc<dyn Clock>);
+/// A clock that is one week fast.
+struct SkewedClock(Arc<dyn Clock>);
 
-impl Clock for Ahead {
+impl Clock for SkewedClock {
     fn now_ms(&self) -> i64 {
         self.0.now_ms() + 7 * 86_400_000
     }
@@ -160,15 +167,15 @@ impl Clock for Ahead {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn old_records_go_everywhere_alike_and_not_by_a_wrong_clock() {
+async fn retention_is_replicated_and_pauses_on_clock_skew() {
     let mut cluster = Cluster::new(3, false);
     let env = headrace_env::real();
-    cluster.start_in(1, Env { clock: Arc::new(Ahead(env.clock.clone())), ..env.clone() });
+    cluster.start_in(1, Env { clock: Arc::new(SkewedClock(env.clock.clone())), ..env.clone() });
     cluster.start_all();
     cluster.ready().await;
-    for at in 0..3 {
-        let is_named = |c: &Cluster| (c.node(at).wrong_clocks() == [1]).then_some(());
-        cluster.until("the wrong clock to be named", is_named).await;
+    for index in 0..3 {
+        let is_reported = |c: &Cluster| (c.node(index).wrong_clocks() == [1]).then_some(());
+        cluster.until("clock skew to be reported", is_reported).await;
     }
     let groups = cluster.create_topic(0, "t", 3, 3, &[("retention.ms", "60000")]).await;
     let mut old = BatchBuilder::new();
@@ -177,30 +184,30 @@ async fn old_records_go_everywhere_alike_and_not_by_a_wrong_clock() {
     let mut led = Vec::new();
     for group in groups {
         cluster.append(group, old.clone()).await;
-        let at = cluster.leader(group).await;
-        led.push((group, at, epoch(&cluster, at, group)));
+        let index = cluster.leader(group).await;
+        led.push((group, index, epoch(&cluster, index, group)));
     }
     let starts = |c: &Cluster, group: RaftGroupId| -> Vec<i64> {
         c.up().filter_map(|node| Some(node.partition(group)?.offsets().log_start)).collect()
     };
-    for &(group, ..) in led.iter().filter(|(_, at, _)| *at != 1) {
-        let gone = |c: &Cluster| (starts(c, group) == [1; 3]).then_some(());
-        cluster.until("an old record to go on all nodes", gone).await;
+    for &(group, ..) in led.iter().filter(|(_, index, _)| *index != 1) {
+        let deleted = |c: &Cluster| (starts(c, group) == [1; 3]).then_some(());
+        cluster.until("the expired record to be deleted on all nodes", deleted).await;
     }
-    for &(group, at, before) in led.iter().filter(|(_, at, _)| *at == 1) {
+    for &(group, index, before) in led.iter().filter(|(_, index, _)| *index == 1) {
         let kept = starts(&cluster, group);
         // Had another node taken over, it would have deleted the record.
-        assert!(kept == [0; 3] || epoch(&cluster, at, group) != before, "{kept:?}");
+        assert!(kept == [0; 3] || epoch(&cluster, index, group) != before, "{kept:?}");
     }
     cluster.stop_all().await;
 }
 
-fn epoch(cluster: &Cluster, at: usize, group: RaftGroupId) -> i32 {
-    cluster.node(at).partition(group).expect("is hosted").offsets().epoch
+fn epoch(cluster: &Cluster, index: usize, group: RaftGroupId) -> i32 {
+    cluster.node(index).partition(group).expect("is hosted").offsets().epoch
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn one_node_is_a_cluster() {
+async fn single_node_cluster_serves_reads_and_writes() {
     let mut cluster = Cluster::new(1, true);
     cluster.start_all();
     cluster.ready().await;
@@ -226,13 +233,13 @@ async fn one_node_is_a_cluster() {
     ));
     assert!(handle.read(102, 1, Isolation::ReadCommitted).expect("empty").batches.is_empty());
     cluster.stop_all().await;
-    let refused = handle.append(batch("z"), ALL).await;
-    assert!(refused.is_err());
+    let rejected = handle.append(batch("z"), ALL).await;
+    assert!(rejected.is_err());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_whose_journal_failed_is_not_ready() {
-    // A simulated disk, since a real one fails no sync on request.
+    // The disk is simulated, because a real one cannot fail an fsync on demand.
     let disk = SimDisk::new();
     let env = Env { disk: Arc::new(disk.clone()), ..headrace_env::real() };
     let mut cluster = Cluster::new(1, true);
@@ -244,9 +251,9 @@ async fn a_node_whose_journal_failed_is_not_ready() {
     let handle = cluster.node(0).partition(group).expect("hosted");
     handle.append(batch("y"), ALL).await.expect_err("not durable");
     cluster.until("the failure to show", |c| (!c.node(0).is_ready()).then_some(())).await;
-    let trouble = cluster.node(0).own_trouble().expect("it says so");
-    assert!(trouble.contains("a journal failed"), "{trouble}");
-    assert_eq!(cluster.node(0).broken(), Some(trouble));
+    let reason = cluster.node(0).own_trouble().expect("degraded");
+    assert!(reason.contains("a journal failed"), "{reason}");
+    assert_eq!(cluster.node(0).broken(), Some(reason));
     let metrics = cluster.node(0).metrics_text();
     for line in ["headrace_failed_journals 1\n", "headrace_fenced_replicas_total "] {
         assert!(metrics.contains(line), "{metrics}");

@@ -1,4 +1,4 @@
-//! Births, joins, wiped folders, other clusters, leaving.
+//! Bootstrap, joining, wiped nodes, reassignment and decommissioning.
 
 mod common;
 
@@ -16,8 +16,8 @@ use headrace_cluster::{
 
 const ALL: AppendOptions = AppendOptions::new(Acks::All);
 
-/// A node that is no seed.
-fn guest_config(cluster: &Cluster, name: &str) -> NodeConfig {
+/// Returns the configuration of a non-seed node.
+fn non_seed_config(cluster: &Cluster, name: &str) -> NodeConfig {
     let address = local(free_port());
     NodeConfig {
         data_dir: cluster.dir.path().join(name),
@@ -32,7 +32,7 @@ fn start(config: NodeConfig) -> Node {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_first_seed_alone_founds_and_the_others_become_voters() {
+async fn first_seed_bootstraps_alone_and_the_others_become_voters() {
     let mut cluster = Cluster::new(3, true);
     cluster.start(0);
     cluster.ready().await;
@@ -44,55 +44,56 @@ async fn the_first_seed_alone_founds_and_the_others_become_voters() {
     cluster
         .until("three voters", |c| c.up().all(|n| n.controller_voters() == [0, 1, 2]).then_some(()))
         .await;
-    // The founder is not needed any more.
+    // The cluster no longer depends on the first seed.
     cluster.stop(0).await;
     cluster.until("another controller", |c| c.node(1).controller().filter(|&id| id != 0)).await;
-    // Until it is missed, a new replica may be placed on it.
-    cluster.until("it to be missed", |c| c.up().all(|n| !n.is_alive(0)).then_some(())).await;
+    // Until it is detected as down, new replicas may be placed on it.
+    cluster.until("node 0 to be down", |c| c.up().all(|n| !n.is_alive(0)).then_some(())).await;
     let group = cluster.create_topic(1, "t", 1, 2, &[]).await[0];
     cluster.append(group, batch("x")).await;
     cluster.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_first_client_finds_the_file_s_properties_and_all_founders() {
+async fn ready_node_has_the_file_properties_and_all_initial_members() {
     let mut cluster = Cluster::new(3, false);
-    for at in 0..3 {
+    for index in 0..3 {
         let cluster_properties =
             [("num.partitions", "6"), ("min.insync.replicas", "2"), ("log.roll.ms", "0")]
                 .map(|(key, value)| (key.to_string(), value.to_string()))
                 .into();
-        cluster.nodes[at] = Some(start(NodeConfig { cluster_properties, ..cluster.config(at) }));
+        cluster.nodes[index] =
+            Some(start(NodeConfig { cluster_properties, ..cluster.config(index) }));
     }
-    // As clients are let in: each node by itself, as soon as it is ready.
-    let look = async |node: Node| {
+    // Check each node as soon as it is ready, which is when clients can connect.
+    let check = async |node: Node| {
         while !node.is_ready() {
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
         let image = node.image();
         let overrides = &image.cluster().overrides;
         assert_eq!(overrides.get("min.insync.replicas").map(String::as_str), Some("2"));
-        assert_eq!(overrides.get("log.roll.ms"), None, "one that is refused holds up no other");
+        assert_eq!(overrides.get("log.roll.ms"), None, "only the invalid value is skipped");
         assert_eq!((image.nodes().len(), image.cluster().num_partitions), (3, 6));
     };
-    let [a, b, c] = [0, 1, 2].map(|at| cluster.node(at).clone());
-    let all = async { tokio::join!(look(a), look(b), look(c)) };
+    let [a, b, c] = [0, 1, 2].map(|index| cluster.node(index).clone());
+    let all = async { tokio::join!(check(a), check(b), check(c)) };
     tokio::time::timeout(WAIT, all).await.expect("in time");
     let groups = cluster.create_topic(1, "t", -1, -1, &[]).await;
     let image = cluster.node(1).image();
-    assert_eq!((groups.len(), image.partition("t", 0).expect("is there").replicas.len()), (6, 3));
+    assert_eq!((groups.len(), image.partition("t", 0).expect("exists").replicas.len()), (6, 3));
     cluster.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_is_no_seed_joins_and_holds_replicas() {
+async fn non_seed_node_joins_and_hosts_replicas() {
     let mut cluster = Cluster::started(3).await;
-    let config = guest_config(&cluster, "guest");
-    let guest = start(config.clone());
-    guest.wait_ready(WAIT).await.expect("joins");
-    assert_eq!(guest.node_id(), Some(3));
-    assert_eq!(guest.controller_voters(), [0, 1, 2]);
-    cluster.nodes.push(Some(guest));
+    let config = non_seed_config(&cluster, "guest");
+    let joiner = start(config.clone());
+    joiner.wait_ready(WAIT).await.expect("joins");
+    assert_eq!(joiner.node_id(), Some(3));
+    assert_eq!(joiner.controller_voters(), [0, 1, 2]);
+    cluster.nodes.push(Some(joiner));
     cluster.until("all to see it", |c| c.up().all(|n| n.is_alive(3)).then_some(())).await;
     let groups = cluster.create_topic(3, "t", 4, 4, &[]).await;
     for &group in &groups {
@@ -116,10 +117,10 @@ async fn a_wiped_seed_comes_back_under_a_new_id() {
     cluster.start(2);
     cluster.ready().await;
     let id = cluster.node(2).node_id().expect("has one");
-    assert!(id > 2, "the old id {id} was given again");
+    assert!(id > 2, "the old id {id} was reused");
     let voters = [0, 1, id];
     cluster
-        .until("it to take the old one's place", |c| {
+        .until("the new ID to replace the old voter", |c| {
             c.up().all(|n| n.controller_voters() == voters).then_some(())
         })
         .await;
@@ -129,34 +130,34 @@ async fn a_wiped_seed_comes_back_under_a_new_id() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_data_of_another_cluster_is_refused() {
+async fn data_from_another_cluster_is_rejected() {
     let mut other = Cluster::new(1, true);
     other.start_all();
     other.ready().await;
-    let found = other.node(0).identity().expect("known").cluster_uuid;
+    let foreign = other.node(0).identity().expect("known").cluster_uuid;
     other.stop_all().await;
     let mut cluster = Cluster::started(3).await;
     let expected = cluster.node(0).identity().expect("known").cluster_uuid;
-    let config = NodeConfig { data_dir: other.data_dir(0), ..guest_config(&cluster, "unused") };
-    let stranger = start(config);
-    let said = stranger.wait_ready(WAIT).await.expect_err("is refused");
-    assert!(said.0.contains(&found.to_string()), "{said}");
-    let failure = stranger.failure().expect("is final");
+    let config = NodeConfig { data_dir: other.data_dir(0), ..non_seed_config(&cluster, "unused") };
+    let foreign_node = start(config);
+    let error = foreign_node.wait_ready(WAIT).await.expect_err("rejected");
+    assert!(error.0.contains(&foreign.to_string()), "{error}");
+    let failure = foreign_node.failure().expect("is final");
     let StartError::Identity(IdentityError::OtherCluster { found: f, expected: e }) = &*failure
     else {
         panic!("{failure:?}")
     };
-    assert_eq!((*f, *e), (found, expected));
-    stranger.shutdown().await;
+    assert_eq!((*f, *e), (foreign, expected));
+    foreign_node.shutdown().await;
     cluster.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_in_use_is_refused_with_its_name() {
+async fn startup_errors_name_the_conflicting_resource() {
     let mut cluster = Cluster::new(1, true);
     cluster.start_all();
     cluster.ready().await;
-    let start = |config| Node::start(config, headrace_env::real()).expect_err("is refused");
+    let start = |config| Node::start(config, headrace_env::real()).expect_err("rejected");
     let error = start(cluster.config(0));
     assert!(matches!(error, StartError::Locked { .. }), "{error:?}");
     let other_dir = NodeConfig { data_dir: cluster.dir.path().join("b"), ..cluster.config(0) };
@@ -164,7 +165,7 @@ async fn what_is_in_use_is_refused_with_its_name() {
     assert_eq!(error.setting(), "rpc_listen");
     assert!(error.to_string().contains(&cluster.seeds[0].to_string()), "{error}");
     cluster.stop_all().await;
-    // The folder is free again, and belongs to node 0.
+    // The directory is unlocked but still bound to node 0.
     let error = start(NodeConfig { node_id: Some(7), ..cluster.config(0) });
     assert!(error.to_string().contains("node 0"), "{error}");
     cluster.start_all();
@@ -173,7 +174,7 @@ async fn what_is_in_use_is_refused_with_its_name() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leaving_node_hands_everything_over_and_gets_nothing_back() {
+async fn draining_node_transfers_all_leadership_and_receives_none() {
     let mut cluster = Cluster::started(3).await;
     let groups = cluster.create_topic(0, "t", 9, 3, &[]).await;
     for &group in &groups {
@@ -190,9 +191,9 @@ async fn a_leaving_node_hands_everything_over_and_gets_nothing_back() {
         cluster.append(group, batch("y")).await;
     }
     tokio::time::sleep(Duration::from_secs(5)).await;
-    assert_eq!(led(&cluster), 0, "leadership came back to a node that leaves");
+    assert_eq!(led(&cluster), 0, "leadership returned to a draining node");
     assert_ne!(cluster.node(1).controller(), Some(0));
-    // After its restart it gets back what it should lead.
+    // After a restart it regains its preferred leaderships.
     cluster.stop(0).await;
     cluster.start(0);
     cluster.ready().await;
@@ -201,25 +202,27 @@ async fn a_leaving_node_hands_everything_over_and_gets_nothing_back() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn leadership_goes_where_it_is_sent() {
+async fn leadership_transfers_to_the_requested_node() {
     let mut cluster = Cluster::started(3).await;
     let group = cluster.create_topic(0, "t", 1, 3, &[]).await[0];
     let old = cluster.leader(group).await;
     let to = (old + 1) % 3;
-    let asked = (old + 2) % 3;
-    cluster.until("gossip", |c| c.node(asked).leader(group).filter(|l| l.in_sync.len() == 3)).await;
-    let goes = cluster.node(asked).transfer_leadership(group, Some(to as i32)).await;
-    assert_eq!(goes, Ok(to as i32));
+    let requester = (old + 2) % 3;
+    cluster
+        .until("gossip", |c| c.node(requester).leader(group).filter(|l| l.in_sync.len() == 3))
+        .await;
+    let target = cluster.node(requester).transfer_leadership(group, Some(to as i32)).await;
+    assert_eq!(target, Ok(to as i32));
     cluster
         .until("the new leader", |c| c.node(to).partition(group)?.offsets().is_leader.then_some(()))
         .await;
-    let refused = cluster.node(asked).transfer_leadership(group, Some(77)).await;
-    assert_eq!(refused, Err(PartitionError::NotEnoughReplicas));
+    let rejected = cluster.node(requester).transfer_leadership(group, Some(77)).await;
+    assert_eq!(rejected, Err(PartitionError::NotEnoughReplicas));
     cluster.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn min_insync_replicas_counts_the_living() {
+async fn min_insync_replicas_counts_only_live_replicas() {
     let mut cluster = Cluster::started(3).await;
     let group = cluster.create_topic(0, "t", 1, 3, &[("min.insync.replicas", "3")]).await[0];
     let leader = cluster.leader(group).await;
@@ -227,10 +230,10 @@ async fn min_insync_replicas_counts_the_living() {
     let first = handle.append(batch("x"), ALL).await;
     assert_eq!(first.expect("waits for the followers of a new leader").base_offset, 0);
     cluster.stop((leader + 1) % 3).await;
-    let refused = cluster.until("the replica to be missed", |c| {
+    let isr_shrunk = cluster.until("the ISR to shrink", |c| {
         c.node(leader).leader(group).filter(|l| l.in_sync.len() == 2)
     });
-    refused.await;
+    isr_shrunk.await;
     assert_eq!(handle.append(batch("y"), ALL).await, Err(PartitionError::NotEnoughReplicas));
     let leader_only = AppendOptions::new(Acks::Leader);
     assert_eq!(handle.append(batch("y"), leader_only).await.expect("appended").base_offset, 1);
@@ -246,7 +249,7 @@ async fn min_insync_replicas_counts_the_living() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_deleted_topic_leaves_nothing_and_its_name_is_free() {
+async fn deleting_a_topic_removes_its_files_and_frees_its_name() {
     use headrace_cluster::controller::command::TopicRef;
     let mut cluster = Cluster::started(3).await;
     let group = cluster.create_topic(0, "t", 1, 3, &[]).await[0];
@@ -256,51 +259,51 @@ async fn a_deleted_topic_leaves_nothing_and_its_name_is_free() {
     let reply = cluster.node(1).controller_request(command).await.expect("is deleted");
     let ControllerReply::Topics(results) = reply else { panic!("{reply:?}") };
     assert_eq!(results[0].error, None);
-    let again = cluster.create_topic(0, "t", 1, 2, &[]).await[0];
-    assert_ne!(again, group);
-    assert_eq!(cluster.append(again, batch("y")).await.base_offset, 0);
-    // The node that was away removes its replica too.
+    let recreated = cluster.create_topic(0, "t", 1, 2, &[]).await[0];
+    assert_ne!(recreated, group);
+    assert_eq!(cluster.append(recreated, batch("y")).await.base_offset, 0);
+    // The node that was offline also removes its replica.
     cluster.start(2);
     cluster.ready().await;
-    let kept = |at: usize, group: u64| {
+    let log_exists = |index: usize, group: u64| {
         (0..2).any(|shard| {
-            let groups = cluster.data_dir(at).join(format!("shard-{shard}/groups"));
+            let groups = cluster.data_dir(index).join(format!("shard-{shard}/groups"));
             groups.join(format!("{group:016x}")).exists()
         })
     };
-    assert!((0..3).any(|at| kept(at, again)), "the test looks in the wrong place");
-    let folder = |at: usize| kept(at, group);
-    for at in 0..3 {
-        cluster.until("the files to go", |_| (!folder(at)).then_some(())).await;
-        assert!(cluster.node(at).partition(group).is_none());
+    assert!((0..3).any(|index| log_exists(index, recreated)), "wrong log directory path");
+    let old_log_exists = |index: usize| log_exists(index, group);
+    for index in 0..3 {
+        cluster.until("the files to be deleted", |_| (!old_log_exists(index)).then_some(())).await;
+        assert!(cluster.node(index).partition(group).is_none());
     }
     cluster.stop_all().await;
 }
 
-/// Asks for other replicas of the topic's first partition.
-async fn reassign(cluster: &Cluster, at: usize, topic: &str, replicas: Vec<i32>) {
+/// Reassigns the topic's first partition.
+async fn reassign(cluster: &Cluster, index: usize, topic: &str, replicas: Vec<i32>) {
     let change = Reassignment { topic: topic.into(), partition: 0, replicas: Some(replicas) };
     let command = ControllerCommand::AlterReassignments {
         changes: vec![change],
         allow_factor_change: true,
         automatic: false,
     };
-    let reply = cluster.node(at).controller_request(command).await.expect("an answer");
+    let reply = cluster.node(index).controller_request(command).await.expect("a response");
     assert_eq!(reply, ControllerReply::Reassignments(vec![None]));
 }
 
-/// Waits until the first partition of the topic lives on these nodes, and on no other.
-async fn moved(cluster: &Cluster, topic: &str, group: u64, replicas: &[i32]) {
+/// Waits until exactly these nodes host the topic's first partition.
+async fn wait_for_reassignment(cluster: &Cluster, topic: &str, group: u64, replicas: &[i32]) {
     cluster
         .until("the replicas to have moved", |c| {
-            let there = |node: &Node| {
+            let converged = |node: &Node| {
                 let image = node.image();
-                let p = image.partition(topic, 0).expect("is there");
+                let p = image.partition(topic, 0).expect("exists");
                 let hosts = node.partition(group).is_some();
-                let holds = node.node_id().is_some_and(|id| replicas.contains(&id));
-                !p.is_moving() && p.replicas == replicas && hosts == holds
+                let assigned = node.node_id().is_some_and(|id| replicas.contains(&id));
+                !p.is_moving() && p.replicas == replicas && hosts == assigned
             };
-            c.up().all(there).then_some(())
+            c.up().all(converged).then_some(())
         })
         .await;
 }
@@ -309,82 +312,82 @@ async fn moved(cluster: &Cluster, topic: &str, group: u64, replicas: &[i32]) {
 async fn replicas_move_to_other_nodes_and_back() {
     let mut cluster = Cluster::started(4).await;
     let group = cluster.create_topic(0, "t", 1, 3, &[]).await[0];
-    let before = cluster.node(0).image().partition("t", 0).expect("is there").replicas.clone();
+    let before = cluster.node(0).image().partition("t", 0).expect("exists").replicas.clone();
     for n in 0..20 {
         cluster.append(group, batch(&format!("{n}"))).await;
     }
     let other = (0..4).find(|id| !before.contains(id)).expect("four nodes");
-    // its preferred leader leaves, too
+    // This also removes the preferred leader.
     let target = vec![other, before[1], before[2]];
     reassign(&cluster, 0, "t", target.clone()).await;
-    moved(&cluster, "t", group, &target).await;
+    wait_for_reassignment(&cluster, "t", group, &target).await;
     cluster.append(group, batch("after")).await;
     assert_eq!(cluster.read_all(group).await.len(), 21);
     reassign(&cluster, 1, "t", before.clone()).await;
-    moved(&cluster, "t", group, &before).await;
+    wait_for_reassignment(&cluster, "t", group, &before).await;
     cluster.append(group, batch("back")).await;
     cluster.caught_up(group).await;
     assert_eq!(cluster.read_all(group).await.len(), 22);
     cluster.stop_all().await;
 }
 
-/// The advice for a lost or damaged data folder: empty it and start the node again.
+/// Covers the documented remedy for a damaged data directory: empty it and restart the node.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_wiped_node_comes_back_and_gets_its_replicas_though_its_id_is_configured() {
+async fn wiped_node_with_a_configured_id_rejoins_and_recovers_its_replicas() {
     let mut cluster = Cluster::new(3, false);
-    let own = |cluster: &Cluster, at: usize| NodeConfig {
-        node_id: i32::try_from(at).ok(),
-        ..cluster.config(at)
+    let config_with_id = |cluster: &Cluster, index: usize| NodeConfig {
+        node_id: i32::try_from(index).ok(),
+        ..cluster.config(index)
     };
-    for at in 0..3 {
-        cluster.nodes[at] = Some(start(own(&cluster, at)));
+    for index in 0..3 {
+        cluster.nodes[index] = Some(start(config_with_id(&cluster, index)));
     }
     cluster.ready().await;
     let group = cluster.create_topic(0, "t", 1, 3, &[]).await[0];
     cluster.append(group, batch("x")).await;
     cluster.stop(2).await;
     std::fs::remove_dir_all(cluster.data_dir(2)).expect("is wiped");
-    cluster.nodes[2] = Some(start(own(&cluster, 2)));
+    cluster.nodes[2] = Some(start(config_with_id(&cluster, 2)));
     cluster.ready().await;
     let id = cluster.node(2).node_id().expect("has one");
-    assert!(id > 2, "the old id {id} was given again");
+    assert!(id > 2, "the old id {id} was reused");
     cluster
-        .until("the new id to have all that the old one had", |c| {
+        .until("the new ID to take over all replicas", |c| {
             let image = c.node(0).image();
             let mut replicas = image.partition("t", 0)?.target();
             replicas.sort_unstable();
             let in_sync = c.node(0).leader(group)?.in_sync;
-            let whole = replicas == [0, 1, id] && in_sync == replicas;
-            (whole && image.node(2).is_none()).then_some(())
+            let recovered = replicas == [0, 1, id] && in_sync == replicas;
+            (recovered && image.node(2).is_none()).then_some(())
         })
         .await;
     assert_eq!(cluster.read_all(group).await.len(), 1);
-    // With the same file it starts again.
+    // It restarts with the same configuration.
     cluster.stop(2).await;
-    cluster.nodes[2] = Some(start(own(&cluster, 2)));
+    cluster.nodes[2] = Some(start(config_with_id(&cluster, 2)));
     cluster.ready().await;
     assert_eq!(cluster.node(2).node_id(), Some(id));
-    // Another node that is given its id by mistake is refused.
-    let config = NodeConfig { node_id: Some(0), ..guest_config(&cluster, "guest") };
-    let guest = start(config);
-    let said = guest.wait_ready(WAIT).await.expect_err("is refused").to_string();
-    assert!(said.contains(&cluster.seeds[0].to_string()) && said.contains("node_id"), "{said}");
-    guest.shutdown().await;
+    // A different node configured with an ID that is in use is rejected.
+    let config = NodeConfig { node_id: Some(0), ..non_seed_config(&cluster, "guest") };
+    let joiner = start(config);
+    let error = joiner.wait_ready(WAIT).await.expect_err("rejected").to_string();
+    assert!(error.contains(&cluster.seeds[0].to_string()) && error.contains("node_id"), "{error}");
+    joiner.shutdown().await;
     cluster.stop_all().await;
 }
 
 /// Starts `count` nodes that join the cluster.
 async fn grow(cluster: &mut Cluster, count: usize) {
     for number in 0..count {
-        let guest = start(guest_config(cluster, &format!("guest-{number}")));
-        guest.wait_ready(WAIT).await.expect("joins");
-        cluster.nodes.push(Some(guest));
+        let joiner = start(non_seed_config(cluster, &format!("guest-{number}")));
+        joiner.wait_ready(WAIT).await.expect("joins");
+        cluster.nodes.push(Some(joiner));
     }
 }
 
 /// Removes the journals and saved states of a stopped node.
-fn lose_journals(cluster: &Cluster, at: usize) {
-    for shard in ["shard-0", "shard-1"].map(|shard| cluster.data_dir(at).join(shard)) {
+fn lose_journals(cluster: &Cluster, index: usize) {
+    for shard in ["shard-0", "shard-1"].map(|shard| cluster.data_dir(index).join(shard)) {
         std::fs::remove_dir_all(shard.join("journal")).expect("exists");
         for states in ["states", "states.before"] {
             let _ = std::fs::remove_file(shard.join(states));
@@ -453,7 +456,7 @@ async fn the_last_replica_leads_again_after_it_lost_its_journal() {
         cluster.node(0).controller_request(command).await.expect("ids");
     }
     reassign(&cluster, 0, "t", vec![2]).await;
-    moved(&cluster, "t", group, &[2]).await;
+    wait_for_reassignment(&cluster, "t", group, &[2]).await;
     cluster.stop(2).await;
     lose_journals(&cluster, 2);
     cluster.start(2);
@@ -463,13 +466,13 @@ async fn the_last_replica_leads_again_after_it_lost_its_journal() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_founder_that_lost_its_journal_does_not_act_as_the_only_replica() {
+async fn initial_member_that_lost_its_journal_does_not_act_as_the_only_replica() {
     let mut cluster = Cluster::started(1).await;
     let group = cluster.create_topic(0, "t", 1, 1, &[]).await[0];
     cluster.append(group, batch("before")).await;
     grow(&mut cluster, 2).await;
     reassign(&cluster, 0, "t", vec![0, 1, 2]).await;
-    moved(&cluster, "t", group, &[0, 1, 2]).await;
+    wait_for_reassignment(&cluster, "t", group, &[0, 1, 2]).await;
     cluster
         .until("three voters", |c| c.up().all(|n| n.controller_voters().len() == 3).then_some(()))
         .await;
@@ -513,7 +516,7 @@ async fn a_cluster_that_shrank_to_one_node_starts_without_its_journal() {
     cluster.node(0).controller_request(decommission).await.expect("accepted");
     cluster.until("node 1 to leave", |c| c.node(0).image().node(1).is_none().then_some(())).await;
     let deadline = tokio::time::Instant::now() + WAIT;
-    while cluster.node(0).progress(CONTROLLER_GROUP).await.expect("it leads").members.len() > 1 {
+    while cluster.node(0).progress(CONTROLLER_GROUP).await.expect("is leader").members.len() > 1 {
         assert!(tokio::time::Instant::now() < deadline, "node 1 is still a controller member");
         tokio::time::sleep(Duration::from_millis(10)).await;
     }

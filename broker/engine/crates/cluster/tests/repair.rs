@@ -1,22 +1,22 @@
-//! Followers that are far behind, logs that lost entries, the controller's compaction.
+//! Recovery of lagging followers and damaged logs, and its interaction with compaction.
 
 mod common;
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use common::{batch, now_ms, numbered, read_values, Cluster};
+use common::{batch, idempotent_batch, now_ms, read_values, Cluster};
 use headrace_cluster::{ControllerCommand, ControllerReply, Isolation, Node};
 use headrace_wire::records::{read_all, BatchBuilder};
 
 fn largest_segment(dir: &Path, group: u64) -> PathBuf {
     let mut best: Option<(u64, PathBuf)> = None;
     for shard in 0..2 {
-        let folder = dir.join(format!("shard-{shard}/groups/{group:016x}"));
-        let Ok(files) = std::fs::read_dir(folder) else { continue };
+        let directory = dir.join(format!("shard-{shard}/groups/{group:016x}"));
+        let Ok(files) = std::fs::read_dir(directory) else { continue };
         for file in files.flatten() {
-            let len = file.metadata().expect("is there").len();
-            if best.as_ref().is_none_or(|(most, _)| len > *most) {
+            let len = file.metadata().expect("exists").len();
+            if best.as_ref().is_none_or(|(largest, _)| len > *largest) {
                 best = Some((len, file.path()));
             }
         }
@@ -29,7 +29,7 @@ async fn a_truncated_log_is_fetched_again() {
     let mut cluster = Cluster::started(3).await;
     let group = cluster.create_topic(0, "t", 1, 3, &[]).await[0];
     for n in 0..50 {
-        cluster.append(group, numbered(3, 0, n)).await;
+        cluster.append(group, idempotent_batch(3, 0, n)).await;
     }
     let leader = cluster.leader(group).await;
     let victim = (leader + 1) % 3;
@@ -37,22 +37,22 @@ async fn a_truncated_log_is_fetched_again() {
     cluster.stop(victim).await;
     let segment = largest_segment(&cluster.data_dir(victim), group);
     let file = std::fs::OpenOptions::new().write(true).open(&segment).expect("opens");
-    file.set_len(file.metadata().expect("is there").len() / 2).expect("is cut");
+    file.set_len(file.metadata().expect("exists").len() / 2).expect("is cut");
     cluster.start(victim);
     cluster.ready().await;
     cluster
-        .until("the damaged log to be whole", |c| {
+        .until("the damaged log to recover", |c| {
             let handle = c.node(victim).partition(group)?;
             assert_eq!(handle.fenced(), None);
             (handle.offsets().high_watermark == 50).then_some(())
         })
         .await;
     assert_eq!(read_values(cluster.node(victim), group).len(), 50);
-    // It is a full member again: with it and one other, work goes on.
+    // The repaired replica can form a majority again.
     cluster.stop(leader).await;
-    let again = cluster.append(group, numbered(3, 0, 49)).await;
-    assert_eq!(again.base_offset, 49);
-    assert_eq!(cluster.append(group, numbered(3, 0, 50)).await.base_offset, 50);
+    let retried = cluster.append(group, idempotent_batch(3, 0, 49)).await;
+    assert_eq!(retried.base_offset, 49);
+    assert_eq!(cluster.append(group, idempotent_batch(3, 0, 50)).await.base_offset, 50);
     cluster.stop_all().await;
 }
 
@@ -71,7 +71,7 @@ async fn a_follower_behind_the_controllers_log_gets_its_snapshot() {
         highest = first + 1;
     }
     cluster
-        .until("the log to be cut", |c| {
+        .until("the log to be truncated", |c| {
             let status = c.node(0).hosted().into_iter().find(|s| s.group == 0)?;
             (status.offsets.log_start > 900).then_some(())
         })
@@ -86,7 +86,7 @@ async fn a_follower_behind_the_controllers_log_gets_its_snapshot() {
         })
         .await;
     cluster.caught_up(group).await;
-    // And all restart from it.
+    // All nodes can restart from the snapshot.
     cluster.stop_all().await;
     cluster.start_all();
     cluster.ready().await;
@@ -99,41 +99,44 @@ async fn a_follower_behind_the_controllers_log_gets_its_snapshot() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_follower_behind_a_partitions_start_gets_what_is_left() {
+async fn follower_behind_the_log_start_catches_up_from_a_snapshot() {
     let mut cluster = Cluster::started(3).await;
     let small = [("segment.bytes", "1048576"), ("retention.bytes", "1048576")];
     let group = cluster.create_topic(0, "t", 1, 3, &small).await[0];
     let leader = cluster.leader(group).await;
-    let away = (leader + 1) % 3;
-    cluster.append(group, numbered(8, 0, 0)).await;
+    let offline = (leader + 1) % 3;
+    cluster.append(group, idempotent_batch(8, 0, 0)).await;
     cluster.caught_up(group).await;
-    cluster.stop(away).await;
+    cluster.stop(offline).await;
     let value = "v".repeat(100_000);
     for _ in 0..60 {
         cluster.append(group, batch(&value)).await;
     }
-    cluster.append(group, numbered(9, 0, 0)).await;
+    cluster.append(group, idempotent_batch(9, 0, 0)).await;
     let start = cluster
         .until("retention", |c| {
             let offsets = c.node(leader).partition(group)?.offsets();
             (offsets.log_start > 20).then_some(offsets.log_start)
         })
         .await;
-    cluster.start(away);
+    cluster.start(offline);
     cluster.ready().await;
-    cluster.until("the replica", |c| c.node(away).partition(group).map(|_| ())).await;
+    cluster.until("the replica", |c| c.node(offline).partition(group).map(|_| ())).await;
     cluster.caught_up(group).await;
-    let there = |c: &Cluster| c.node(away).partition(group).expect("hosted").offsets();
-    cluster.until("its start", |c| (there(c).log_start >= start).then_some(())).await;
-    assert_eq!(there(&cluster).log_end, 62);
-    // Producers came along, also those whose batches are gone.
+    let follower_offsets =
+        |c: &Cluster| c.node(offline).partition(group).expect("hosted").offsets();
+    cluster
+        .until("the log start offset", |c| (follower_offsets(c).log_start >= start).then_some(()))
+        .await;
+    assert_eq!(follower_offsets(&cluster).log_end, 62);
+    // The snapshot includes producers whose batches were deleted.
     cluster.stop(leader).await;
-    assert_eq!(cluster.append(group, numbered(9, 0, 0)).await.base_offset, 61);
-    assert_eq!(cluster.append(group, numbered(8, 0, 0)).await.base_offset, 0);
+    assert_eq!(cluster.append(group, idempotent_batch(9, 0, 0)).await.base_offset, 61);
+    assert_eq!(cluster.append(group, idempotent_batch(8, 0, 0)).await.base_offset, 0);
     cluster.stop_all().await;
 }
 
-/// The offsets of the records that compaction has left on this node.
+/// Returns the offsets of the records that compaction has left on this node.
 fn remaining_offsets(node: &Node, group: u64) -> Vec<i64> {
     let replica = node.partition(group).expect("is hosted");
     let (mut offsets, mut next) = (Vec::new(), 0);
@@ -141,7 +144,7 @@ fn remaining_offsets(node: &Node, group: u64) -> Vec<i64> {
         let read =
             replica.read_replica(next, 1 << 20, Isolation::ReadUncommitted).expect("readable");
         next = read.next_offset;
-        let records = read.batches.into_iter().flat_map(|batch| read_all(batch).expect("sound"));
+        let records = read.batches.into_iter().flat_map(|batch| read_all(batch).expect("valid"));
         offsets.extend(records.map(|record| record.offset));
     }
     offsets

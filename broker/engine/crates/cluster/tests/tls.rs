@@ -1,4 +1,4 @@
-//! Nodes that talk by TLS, and the way there for a cluster that is up.
+//! TLS between nodes, including migration of a running cluster.
 
 mod common;
 
@@ -11,18 +11,18 @@ use serde_json::{json, Value};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-/// Writes a certificate of a node of `cluster`, with its key and its authority.
-fn files(place: &Cluster, authority: &Authority, name: &str, cluster: Option<&str>) -> Files {
-    let issued = authority.issue(name, &["127.0.0.1"], cluster).expect("a certificate");
+/// Writes a node certificate for `cluster`, with its key and CA certificate.
+fn files(fixture: &Cluster, ca: &Authority, name: &str, cluster: Option<&str>) -> Files {
+    let issued = ca.issue(name, &["127.0.0.1"], cluster).expect("a certificate");
     let write = |kind: &str, text: &str| {
-        let file = place.dir.path().join(format!("{name}.{kind}"));
+        let file = fixture.dir.path().join(format!("{name}.{kind}"));
         std::fs::write(&file, text).expect("is written");
         file
     };
     Files {
         certificate: write("crt", &issued.certificate),
         key: write("key", &issued.key),
-        ca: Some(write("ca", authority.certificate())),
+        ca: Some(write("ca", ca.certificate())),
         min_version: MinVersion::V13,
         client_certificates: ClientCertificates::None,
     }
@@ -33,19 +33,18 @@ fn start(config: NodeConfig) -> Node {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_cluster_changes_to_tls_node_by_node_and_loses_nothing() {
-    let authority = Authority::new("one").expect("an authority");
+async fn rolling_migration_to_tls_loses_no_records() {
+    let ca = Authority::new("one").expect("a CA");
     let mut cluster = Cluster::started(3).await;
-    let files =
-        [0, 1, 2].map(|at| files(&cluster, &authority, &format!("node-{at}"), Some("blue")));
+    let files = [0, 1, 2].map(|index| files(&cluster, &ca, &format!("node-{index}"), Some("blue")));
     let group = cluster.create_topic(0, "t", 1, 3, &[("min.insync.replicas", "2")]).await[0];
     let mut written = 0;
-    for step in [RpcTls::Accepted, RpcTls::Preferred, RpcTls::Required] {
-        for (at, files) in files.iter().enumerate() {
-            cluster.stop(at).await;
+    for mode in [RpcTls::Accepted, RpcTls::Preferred, RpcTls::Required] {
+        for (index, files) in files.iter().enumerate() {
+            cluster.stop(index).await;
             let tls = Some(files.clone());
-            let config = NodeConfig { rpc_tls: step, tls, ..cluster.config(at) };
-            cluster.nodes[at] = Some(start(config));
+            let config = NodeConfig { rpc_tls: mode, tls, ..cluster.config(index) };
+            cluster.nodes[index] = Some(start(config));
             cluster.ready().await;
             cluster.append(group, batch("x")).await;
             written += 1;
@@ -53,42 +52,42 @@ async fn a_cluster_changes_to_tls_node_by_node_and_loses_nothing() {
         }
     }
     assert_eq!(cluster.read_all(group).await.len(), written);
-    // now nobody is heard who speaks plain text
+    // Plaintext connections are now rejected.
     let mut caller = TcpStream::connect(cluster.seeds[0].to_string()).await.expect("it listens");
     caller.write_all(b"HRR\x01").await.expect("is sent");
-    let read = tokio::time::timeout(WAIT, caller.read(&mut [0; 9])).await.expect("an end");
+    let read = tokio::time::timeout(WAIT, caller.read(&mut [0; 9])).await.expect("closes");
     assert!(matches!(read, Ok(0) | Err(_)), "{read:?}");
     cluster.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_with_another_cluster_s_certificate_stays_outside() {
-    let authority = Authority::new("one").expect("an authority");
+async fn node_with_a_foreign_certificate_cannot_join() {
+    let ca = Authority::new("one").expect("a CA");
     let mut cluster = Cluster::new(1, true);
-    let secured = |cluster: &Cluster, name: &str, of: &str| NodeConfig {
+    let secured = |cluster: &Cluster, name: &str, cluster_name: &str| NodeConfig {
         rpc_tls: RpcTls::Required,
-        tls: Some(files(cluster, &authority, name, Some(of))),
+        tls: Some(files(cluster, &ca, name, Some(cluster_name))),
         ..cluster.config(0)
     };
     cluster.nodes[0] = Some(start(secured(&cluster, "member", "blue")));
     cluster.ready().await;
-    let join = |name: &str, of: &str| {
+    let join = |name: &str, cluster_name: &str| {
         let address = local(free_port());
         start(NodeConfig {
             data_dir: cluster.dir.path().join(name),
             rpc_listen: address.clone(),
             rpc_advertised: address,
-            ..secured(&cluster, name, of)
+            ..secured(&cluster, name, cluster_name)
         })
     };
-    let stranger = join("stranger", "green");
-    let friend = join("friend", "blue");
-    friend.wait_ready(WAIT).await.expect("joins");
-    let refused = stranger.wait_ready(Duration::from_secs(2)).await;
-    let said = refused.expect_err("is no member").to_string();
-    assert!(said.contains("green") && said.contains("blue"), "{said}");
-    stranger.shutdown().await;
-    friend.shutdown().await;
+    let foreign = join("stranger", "green");
+    let trusted = join("friend", "blue");
+    trusted.wait_ready(WAIT).await.expect("joins");
+    let rejected = foreign.wait_ready(Duration::from_secs(2)).await;
+    let error = rejected.expect_err("rejected").to_string();
+    assert!(error.contains("green") && error.contains("blue"), "{error}");
+    foreign.shutdown().await;
+    trusted.shutdown().await;
     cluster.stop_all().await;
 }
 
@@ -143,24 +142,24 @@ fn hello_of(node: &Node) -> Value {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn certificates_are_marked_node_by_node_and_clients_never_connect() {
-    let authority = Authority::new("one").expect("an authority");
+    let ca = Authority::new("one").expect("a CA");
     let mut cluster = Cluster::new(3, false);
-    let start_with = |cluster: &mut Cluster, at: usize, mark: Option<&str>| {
-        let tls = Some(files(cluster, &authority, &format!("node-{at}"), mark));
-        let config = NodeConfig { rpc_tls: RpcTls::Required, tls, ..cluster.config(at) };
-        cluster.nodes[at] = Some(start(config));
+    let start_with = |cluster: &mut Cluster, index: usize, mark: Option<&str>| {
+        let tls = Some(files(cluster, &ca, &format!("node-{index}"), mark));
+        let config = NodeConfig { rpc_tls: RpcTls::Required, tls, ..cluster.config(index) };
+        cluster.nodes[index] = Some(start(config));
     };
-    for at in 0..3 {
-        start_with(&mut cluster, at, None);
+    for index in 0..3 {
+        start_with(&mut cluster, index, None);
     }
     cluster.ready().await;
     let group = cluster.create_topic(0, "t", 1, 3, &[("min.insync.replicas", "2")]).await[0];
     // These are valid for the nodes' own address.
     let outsiders = [("app", None), ("other", Some("green"))]
-        .map(|(name, mark)| files(&cluster, &authority, name, mark));
-    for at in 0..3 {
-        cluster.stop(at).await;
-        start_with(&mut cluster, at, Some("blue"));
+        .map(|(name, mark)| files(&cluster, &ca, name, mark));
+    for index in 0..3 {
+        cluster.stop(index).await;
+        start_with(&mut cluster, index, Some("blue"));
         cluster.ready().await;
         cluster.append(group, batch("x")).await;
         cluster.caught_up(group).await;
@@ -175,9 +174,9 @@ async fn certificates_are_marked_node_by_node_and_clients_never_connect() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn only_current_members_are_served() {
-    let authority = Authority::new("one").expect("an authority");
+    let ca = Authority::new("one").expect("a CA");
     let mut cluster = Cluster::new(1, true);
-    let files = files(&cluster, &authority, "node", Some("blue"));
+    let files = files(&cluster, &ca, "node", Some("blue"));
     let config =
         NodeConfig { rpc_tls: RpcTls::Required, tls: Some(files.clone()), ..cluster.config(0) };
     cluster.nodes[0] = Some(start(config.clone()));

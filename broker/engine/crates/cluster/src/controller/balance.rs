@@ -1,12 +1,10 @@
-//! Which replicas go elsewhere by themselves: off nodes that leave, over racks, and from nodes that
-//! have much to those that have little.
+//! Plans automatic partition reassignments.
 //!
-//! A pure function of what the controller's leader knows; what it returns are ordinary
-//! reassignments. In this order: a node that leaves is emptied; replicas of a partition that share
-//! a rack part; then one replica after the other moves, whichever brings the nodes closest together
-//! in number of replicas, bytes on disk, bytes written a second and leaderships. Small differences,
-//! and clusters with little in them, are left alone, so that the result is stable. Nobody moves
-//! what a person has placed, unless its node leaves.
+//! The planner is a pure function of the controller leader's view. It first drains decommissioning
+//! nodes, then separates replicas that share a rack, then greedily moves the replica that best
+//! evens out replica count, disk usage, write rate and leader count. Small imbalances and lightly
+//! loaded clusters are ignored, which keeps the result stable. Manually assigned partitions move
+//! only when their node is decommissioned.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -17,67 +15,66 @@ use super::command::Reassignment;
 use super::internal_topics;
 use crate::image::{Image, NodeId, NodeInfo, RaftGroupId};
 
-/// What a partition costs each node that holds it.
+/// The load that a partition puts on each of its replicas.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct Size {
     /// Bytes on disk.
     pub bytes: u64,
-    /// Bytes that are written to it a second.
+    /// Write rate.
     pub bytes_per_second: u64,
 }
 
-/// What the controller's leader knows.
+/// The controller leader's view of the cluster.
 pub struct Facts<'a> {
-    /// The metadata.
     pub image: &'a Image,
-    /// Partitions without an entry count as empty.
+    /// Partitions without an entry are treated as empty.
     pub sizes: &'a HashMap<RaftGroupId, Size>,
-    /// The sizes of the nodes' disks, as far as they are known.
+    /// Disk capacity in bytes, where known.
     pub disks: &'a BTreeMap<NodeId, u64>,
-    /// Whether a node can get replicas now.
+    /// Whether a node can currently receive replicas.
     pub may_take: &'a dyn Fn(NodeId) -> bool,
-    /// Whether a partition has a leader: nothing moves without.
+    /// Whether a partition has a leader, which reassignment requires.
     pub is_led: &'a dyn Fn(RaftGroupId) -> bool,
-    /// Whether partitions stay where people have placed them.
+    /// Whether manual assignments are preserved.
     pub heeds_hands: bool,
 }
 
-/// What a person wants of the partitions' places.
+/// The goal of an operator-requested plan.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Aim {
-    /// Each node has its share, and copies lie in different racks.
+    /// Balances load across nodes and spreads replicas across racks.
     Even,
-    /// A node holds nothing.
+    /// Moves all replicas off a node.
     Empty(NodeId),
-    /// Each partition of a topic has so many copies.
+    /// Sets a topic's replication factor.
     Copies(String, usize),
 }
 
-/// What is to be spread evenly.
-const KINDS: usize = 4;
+/// The number of balanced dimensions.
+const DIMENSIONS: usize = 4;
 const LEADERS: usize = 3;
-/// Replicas, bytes on disk, bytes written a second, leaderships.
-type Amounts = [f64; KINDS];
-/// How far a node may be from its share, as a part of that.
+/// Replica count, bytes on disk, bytes written per second, leader count.
+type Amounts = [f64; DIMENSIONS];
+/// Allowed relative deviation from a node's fair share.
 const TOLERANCE: Amounts = [0.1, 0.2, 0.3, 0.1];
-/// Nodes must have so much on average before it is worth moving something for it.
-const WORTH_IT: Amounts = [10.0, 1e9, 1e6, 10.0];
-/// The topic's property that says in which racks its leaders shall be.
+/// A dimension is balanced only once the average load per node reaches this value.
+const MIN_AVERAGE_LOAD: Amounts = [10.0, 1e9, 1e6, 10.0];
+/// The topic property that lists preferred leader racks.
 const LEADERS_PREFERENCE: &str = "redpanda.leaders.preference";
-/// A change that brings less is not made.
-const LEAST_GAIN: f64 = 1e-6;
+/// Moves with a smaller gain are skipped.
+const MIN_GAIN: f64 = 1e-6;
 
-/// No node has this id.
-const NOBODY: NodeId = -1;
-/// More than evenness can be worth.
-const ASKED_FOR: f64 = 1e12;
+/// No node has this ID.
+const NO_NODE: NodeId = -1;
+/// Outweighs any gain from balancing.
+const PREFERRED_RACK_BONUS: f64 = 1e12;
 
 struct Side {
     id: NodeId,
     rack: Option<String>,
     may_take: bool,
-    /// Its part of all that there is.
+    /// The node's fair fraction of the total load.
     share: Amounts,
     has: Amounts,
 }
@@ -89,71 +86,71 @@ struct Movable<'a> {
     replicas: Vec<NodeId>,
     size: Size,
     by_hand: bool,
-    /// The racks that its leader shall be in; empty: any.
+    /// Preferred leader racks. Empty means any.
     leader_racks: Vec<&'a str>,
 }
 
 struct Plan<'a> {
-    sides: Vec<Side>,
+    node_loads: Vec<Side>,
     total: Amounts,
     movable: Vec<Movable<'a>>,
     moves: BTreeMap<(&'a str, i32), Vec<NodeId>>,
-    room: usize,
+    budget: usize,
 }
 
-/// The next moves, at most `room` of them, and as many changes of preferred leaders. Only off nodes
-/// that leave unless `even`.
-pub fn plan(facts: &Facts<'_>, room: usize, even: bool) -> Vec<Reassignment> {
-    let mut plan = Plan::new(facts, room);
+/// Plans up to `budget` reassignments, plus preferred leader changes. Unless `rebalance` is set,
+/// only drains decommissioning nodes.
+pub fn plan(inputs: &Facts<'_>, budget: usize, rebalance: bool) -> Vec<Reassignment> {
+    let mut plan = Plan::new(inputs, budget);
     let leaving: BTreeSet<NodeId> =
-        facts.image.nodes().filter(|node| node.leaving).map(|node| node.id).collect();
-    plan.empty(&leaving);
-    if even && leaving.is_empty() {
-        plan.part_racks();
-        plan.even_out();
-        plan.even_leaders();
+        inputs.image.nodes().filter(|node| node.leaving).map(|node| node.id).collect();
+    plan.drain(&leaving);
+    if rebalance && leaving.is_empty() {
+        plan.spread_across_racks();
+        plan.balance_replicas();
+        plan.balance_leaders();
     }
     plan.changes()
 }
 
-/// Reassignments that adapt internal topics to the size of the cluster, at most `room` of them.
-/// Partitions that an operator has assigned never grow.
-pub fn plan_internal_topics(facts: &Facts<'_>, room: usize) -> Vec<Reassignment> {
-    let image = facts.image;
+/// Plans up to `budget` reassignments that adapt internal topics to the cluster size. Manually
+/// assigned partitions never grow.
+pub fn plan_internal_topics(inputs: &Facts<'_>, budget: usize) -> Vec<Reassignment> {
+    let image = inputs.image;
     let remaining = internal_topics::remaining_nodes(image);
-    let mut plan = Plan::new(facts, room);
-    let available = plan.sides.iter().filter(|side| side.may_take).count();
+    let mut plan = Plan::new(inputs, budget);
+    let available = plan.node_loads.iter().filter(|node_load| node_load.may_take).count();
     let mut movable = std::mem::take(&mut plan.movable);
     for (topic, target) in internal_topics::targets(image) {
         (plan.movable, movable) = movable.into_iter().partition(|p| *p.topic == *topic.name);
         let too_wide = plan.movable.iter().filter(|p| p.replicas.len() > remaining);
-        for partition in too_wide.take(plan.room) {
+        for partition in too_wide.take(plan.budget) {
             let mut replicas = partition.replicas.clone();
             replicas.sort_by_key(|&id| image.node(id).is_none_or(|node| node.leaving));
             replicas.truncate(remaining);
             plan.moves.insert((partition.topic, partition.partition), replicas);
-            plan.room -= 1;
+            plan.budget -= 1;
         }
         // Stopping at two replicas out of three would only add a node that must not fail.
         if available >= target {
             plan.movable.retain(|p| !p.by_hand && p.replicas.len() < target);
-            plan.copy(&topic.name, target);
+            plan.set_replication_factor(&topic.name, target);
         }
     }
     plan.changes()
 }
 
-/// The moves that bring about what somebody wants, at most `room` of them.
-pub fn plan_for(facts: &Facts<'_>, aim: &Aim, room: usize) -> Vec<Reassignment> {
-    let mut plan = Plan::new(facts, room);
-    match aim {
+/// Plans up to `budget` reassignments toward `goal`.
+pub fn plan_for(inputs: &Facts<'_>, goal: &Aim, budget: usize) -> Vec<Reassignment> {
+    let mut plan = Plan::new(inputs, budget);
+    match goal {
         Aim::Even => {
-            plan.part_racks();
-            plan.even_out();
-            plan.even_leaders();
+            plan.spread_across_racks();
+            plan.balance_replicas();
+            plan.balance_leaders();
         }
-        Aim::Empty(node) => plan.empty(&BTreeSet::from([*node])),
-        Aim::Copies(topic, copies) => plan.copy(topic, *copies),
+        Aim::Empty(node) => plan.drain(&BTreeSet::from([*node])),
+        Aim::Copies(topic, factor) => plan.set_replication_factor(topic, *factor),
     }
     plan.changes()
 }
@@ -163,35 +160,40 @@ fn amounts(size: Size, leads: bool) -> Amounts {
 }
 
 impl<'a> Plan<'a> {
-    fn new(facts: &Facts<'a>, room: usize) -> Plan<'a> {
-        let nodes: Vec<_> = facts.image.nodes().collect();
+    fn new(inputs: &Facts<'a>, budget: usize) -> Plan<'a> {
+        let nodes: Vec<_> = inputs.image.nodes().collect();
         let disks: Vec<f64> = nodes
             .iter()
-            .map(|node| facts.disks.get(&node.id).copied().unwrap_or_default() as f64)
+            .map(|node| inputs.disks.get(&node.id).copied().unwrap_or_default() as f64)
             .collect();
-        let (equal, all) = (1.0 / nodes.len().max(1) as f64, disks.iter().sum::<f64>());
-        let known = disks.iter().all(|&disk| disk > 0.0);
-        let side = |(node, disk): (&&Arc<NodeInfo>, &f64)| Side {
+        let (equal, total_capacity) = (1.0 / nodes.len().max(1) as f64, disks.iter().sum::<f64>());
+        let capacities_known = disks.iter().all(|&disk| disk > 0.0);
+        let node_load = |(node, disk): (&&Arc<NodeInfo>, &f64)| Side {
             id: node.id,
             rack: node.rack.clone(),
-            may_take: !node.leaving && (facts.may_take)(node.id),
-            share: [equal, if known { disk / all } else { equal }, equal, equal],
+            may_take: !node.leaving && (inputs.may_take)(node.id),
+            share: [
+                equal,
+                if capacities_known { disk / total_capacity } else { equal },
+                equal,
+                equal,
+            ],
             has: Amounts::default(),
         };
-        let sides = nodes.iter().zip(&disks).map(side).collect();
+        let node_loads = nodes.iter().zip(&disks).map(node_load).collect();
         let (total, movable, moves) = Default::default();
-        let mut plan = Plan { sides, total, movable, moves, room };
-        for topic in facts.image.topics() {
+        let mut plan = Plan { node_loads, total, movable, moves, budget };
+        for topic in inputs.image.topics() {
             let racks =
                 topic.overrides.get(LEADERS_PREFERENCE).and_then(|v| v.strip_prefix("racks:"));
             let leader_racks: Vec<&str> = racks.map_or(Vec::new(), |v| v.split(',').collect());
             for (partition, p) in (0..).zip(&topic.partitions) {
-                let size = facts.sizes.get(&p.group).copied().unwrap_or_default();
+                let size = inputs.sizes.get(&p.group).copied().unwrap_or_default();
                 plan.count(&p.target(), size);
-                // What moves already is left to come to its end.
-                if !p.is_moving() && (facts.is_led)(p.group) {
+                // Reassignments in progress are left to finish.
+                if !p.is_moving() && (inputs.is_led)(p.group) {
                     let (topic, replicas) = (&*topic.name, p.replicas.clone());
-                    let by_hand = p.by_hand && facts.heeds_hands;
+                    let by_hand = p.by_hand && inputs.heeds_hands;
                     let leader_racks = leader_racks.clone();
                     let movable =
                         Movable { topic, partition, replicas, size, by_hand, leader_racks };
@@ -212,47 +214,49 @@ impl<'a> Plan<'a> {
     }
 
     fn count(&mut self, replicas: &[NodeId], size: Size) {
-        for (place, node) in replicas.iter().enumerate() {
-            let amounts = amounts(size, place == 0);
-            (0..KINDS).for_each(|kind| self.total[kind] += amounts[kind]);
-            if let Some(side) = self.sides.iter_mut().find(|side| side.id == *node) {
-                (0..KINDS).for_each(|kind| side.has[kind] += amounts[kind]);
+        for (position, node) in replicas.iter().enumerate() {
+            let amounts = amounts(size, position == 0);
+            (0..DIMENSIONS).for_each(|kind| self.total[kind] += amounts[kind]);
+            if let Some(node_load) =
+                self.node_loads.iter_mut().find(|node_load| node_load.id == *node)
+            {
+                (0..DIMENSIONS).for_each(|kind| node_load.has[kind] += amounts[kind]);
             }
         }
     }
 
     fn at(&self, node: NodeId) -> Option<usize> {
-        self.sides.iter().position(|side| side.id == node)
+        self.node_loads.iter().position(|node_load| node_load.id == node)
     }
 
-    /// How far a node is from its share, with something added: 0 is near enough.
-    fn cost(&self, at: usize, added: &Amounts, sign: f64) -> f64 {
-        let side = &self.sides[at];
-        let nodes = self.sides.len() as f64;
+    /// Returns a node's imbalance after adding `sign * added`. Zero is within tolerance.
+    fn cost(&self, node_index: usize, added: &Amounts, sign: f64) -> f64 {
+        let node_load = &self.node_loads[node_index];
+        let nodes = self.node_loads.len() as f64;
         let cost = |kind: usize| {
-            if self.total[kind] < WORTH_IT[kind] * nodes {
+            if self.total[kind] < MIN_AVERAGE_LOAD[kind] * nodes {
                 return 0.0;
             }
-            let fair = self.total[kind] * side.share[kind];
-            let off = ((side.has[kind] + sign * added[kind]) / fair - 1.0).abs();
-            (off - TOLERANCE[kind]).max(0.0).powi(2)
+            let fair = self.total[kind] * node_load.share[kind];
+            let deviation = ((node_load.has[kind] + sign * added[kind]) / fair - 1.0).abs();
+            (deviation - TOLERANCE[kind]).max(0.0).powi(2)
         };
-        (0..KINDS).map(cost).sum()
+        (0..DIMENSIONS).map(cost).sum()
     }
 
-    /// What is won when `amounts` go from one node to another.
+    /// Returns the cost reduction from moving `amounts` between two nodes.
     fn gain(&self, from: usize, to: usize, amounts: &Amounts) -> f64 {
-        let none = Amounts::default();
-        let before = self.cost(from, &none, 0.0) + self.cost(to, &none, 0.0);
+        let zero = Amounts::default();
+        let before = self.cost(from, &zero, 0.0) + self.cost(to, &zero, 0.0);
         before - self.cost(from, amounts, -1.0) - self.cost(to, amounts, 1.0)
     }
 
-    /// Replicas of a partition in the rack of `at`, without the one on `leaving`.
-    fn in_rack(&self, replicas: &[NodeId], leaving: NodeId, at: usize) -> usize {
-        let rack = &self.sides[at].rack;
+    /// Counts the replicas in the same rack as `node_index`, excluding the one on `leaving`.
+    fn in_rack(&self, replicas: &[NodeId], leaving: NodeId, node_index: usize) -> usize {
+        let rack = &self.node_loads[node_index].rack;
         let shares = |node: &&NodeId| {
             **node != leaving
-                && self.at(**node).is_some_and(|other| self.sides[other].rack == *rack)
+                && self.at(**node).is_some_and(|other| self.node_loads[other].rack == *rack)
         };
         if rack.is_none() {
             0
@@ -261,35 +265,38 @@ impl<'a> Plan<'a> {
         }
     }
 
-    /// Nodes that could take a replica from `from`.
-    fn takers(&self, replicas: &[NodeId]) -> impl Iterator<Item = usize> + use<'_, 'a> {
+    /// Returns the nodes that can receive another replica of the partition.
+    fn destinations(&self, replicas: &[NodeId]) -> impl Iterator<Item = usize> + use<'_, 'a> {
         let held: Vec<NodeId> = replicas.to_vec();
-        (0..self.sides.len())
-            .filter(move |&at| self.sides[at].may_take && !held.contains(&self.sides[at].id))
+        (0..self.node_loads.len()).filter(move |&node_index| {
+            self.node_loads[node_index].may_take && !held.contains(&self.node_loads[node_index].id)
+        })
     }
 
-    /// Moves one replica, in its place in the list.
+    /// Moves one replica, keeping its position in the replica list.
     fn take(&mut self, movable: usize, from: NodeId, to: usize) {
-        let id = self.sides[to].id;
-        let moved = &mut self.movable[movable];
-        let Some(place) = moved.replicas.iter().position(|node| *node == from) else { return };
-        moved.replicas[place] = id;
-        let (amounts, from) = (amounts(moved.size, place == 0), self.at(from));
+        let id = self.node_loads[to].id;
+        let candidate = &mut self.movable[movable];
+        let Some(position) = candidate.replicas.iter().position(|node| *node == from) else {
+            return;
+        };
+        candidate.replicas[position] = id;
+        let (amounts, from) = (amounts(candidate.size, position == 0), self.at(from));
         for (kind, amount) in amounts.into_iter().enumerate() {
-            self.sides[to].has[kind] += amount;
+            self.node_loads[to].has[kind] += amount;
             if let Some(from) = from {
-                self.sides[from].has[kind] -= amount;
+                self.node_loads[from].has[kind] -= amount;
             }
         }
-        let moved = &self.movable[movable];
-        let key = (moved.topic, moved.partition);
-        if self.moves.insert(key, moved.replicas.clone()).is_none() {
-            self.room = self.room.saturating_sub(1);
+        let candidate = &self.movable[movable];
+        let key = (candidate.topic, candidate.partition);
+        if self.moves.insert(key, candidate.replicas.clone()).is_none() {
+            self.budget = self.budget.saturating_sub(1);
         }
     }
 
-    /// Replicas on nodes that leave go to where there is least, over racks first.
-    fn empty(&mut self, leaving: &BTreeSet<NodeId>) {
+    /// Moves all replicas off the `leaving` nodes.
+    fn drain(&mut self, leaving: &BTreeSet<NodeId>) {
         for movable in 0..self.movable.len() {
             let held: Vec<NodeId> = self.movable[movable]
                 .replicas
@@ -298,123 +305,137 @@ impl<'a> Plan<'a> {
                 .filter(|n| leaving.contains(n))
                 .collect();
             for from in held {
-                if self.room == 0 {
+                if self.budget == 0 {
                     return;
                 }
-                if let Some(to) = self.emptiest(&self.movable[movable].replicas, from) {
+                if let Some(to) = self.least_loaded(&self.movable[movable].replicas, from) {
                     self.take(movable, from, to);
                 }
             }
         }
     }
 
-    /// Who has least, over racks first; `without` one that leaves.
-    fn emptiest(&self, replicas: &[NodeId], without: NodeId) -> Option<usize> {
-        let rank = |&at: &usize| (self.in_rack(replicas, without, at), self.fullness(at));
-        self.takers(replicas).min_by(|a, b| {
+    /// Returns the best destination, by rack diversity and then by load. Ignores the replica on
+    /// `without`.
+    fn least_loaded(&self, replicas: &[NodeId], without: NodeId) -> Option<usize> {
+        let rank = |&node_index: &usize| {
+            (self.in_rack(replicas, without, node_index), self.relative_load(node_index))
+        };
+        self.destinations(replicas).min_by(|a, b| {
             let ((a_rack, a), (b_rack, b)) = (rank(a), rank(b));
             a_rack.cmp(&b_rack).then(a.total_cmp(&b))
         })
     }
 
-    fn fullness(&self, at: usize) -> f64 {
-        let side = &self.sides[at];
-        let part = |kind: usize| side.has[kind] / (side.share[kind] * self.total[kind]);
-        (0..KINDS).filter(|&kind| self.total[kind] > 0.0).map(part).sum()
+    fn relative_load(&self, node_index: usize) -> f64 {
+        let node_load = &self.node_loads[node_index];
+        let part = |kind: usize| node_load.has[kind] / (node_load.share[kind] * self.total[kind]);
+        (0..DIMENSIONS).filter(|&kind| self.total[kind] > 0.0).map(part).sum()
     }
 
-    /// More copies of a topic's partitions, or fewer: then the fullest nodes lose theirs, but not
-    /// who leads.
-    fn copy(&mut self, topic: &str, copies: usize) {
+    /// Sets a topic's replication factor. A decrease removes replicas from the most loaded nodes
+    /// but keeps the preferred leader.
+    fn set_replication_factor(&mut self, topic: &str, factor: usize) {
         for index in 0..self.movable.len() {
-            if self.movable[index].topic != topic || self.room == 0 {
+            if self.movable[index].topic != topic || self.budget == 0 {
                 continue;
             }
             let before = self.movable[index].replicas.clone();
             let mut replicas = before.clone();
-            while replicas.len() < copies {
-                let Some(to) = self.emptiest(&replicas, NOBODY) else { break };
-                replicas.push(self.sides[to].id);
+            while replicas.len() < factor {
+                let Some(to) = self.least_loaded(&replicas, NO_NODE) else { break };
+                replicas.push(self.node_loads[to].id);
             }
-            while replicas.len() > copies.max(1) {
+            while replicas.len() > factor.max(1) {
                 let rank = |node: NodeId| {
-                    let at = self.at(node);
-                    let crowd = at.map_or(usize::MAX, |at| self.in_rack(&replicas, node, at));
-                    (crowd, at.map_or(0.0, |at| self.fullness(at)))
+                    let node_index = self.at(node);
+                    let in_same_rack = node_index
+                        .map_or(usize::MAX, |node_index| self.in_rack(&replicas, node, node_index));
+                    (
+                        in_same_rack,
+                        node_index.map_or(0.0, |node_index| self.relative_load(node_index)),
+                    )
                 };
-                let most = (1..replicas.len()).max_by(|&a, &b| {
+                let most_loaded = (1..replicas.len()).max_by(|&a, &b| {
                     let ((a_rack, a), (b_rack, b)) = (rank(replicas[a]), rank(replicas[b]));
                     a_rack.cmp(&b_rack).then(a.total_cmp(&b))
                 });
-                let Some(most) = most else { break };
-                replicas.remove(most);
+                let Some(most_loaded) = most_loaded else { break };
+                replicas.remove(most_loaded);
             }
             if replicas != before {
-                let moved = &self.movable[index];
-                let (key, size) = ((moved.topic, moved.partition), moved.size);
+                let candidate = &self.movable[index];
+                let (key, size) = ((candidate.topic, candidate.partition), candidate.size);
                 let amounts = amounts(size, false);
-                for side in &mut self.sides {
-                    if replicas.contains(&side.id) && !before.contains(&side.id) {
-                        (0..KINDS).for_each(|kind| side.has[kind] += amounts[kind]);
+                for node_load in &mut self.node_loads {
+                    if replicas.contains(&node_load.id) && !before.contains(&node_load.id) {
+                        (0..DIMENSIONS).for_each(|kind| node_load.has[kind] += amounts[kind]);
                     }
                 }
                 self.moves.insert(key, replicas);
-                self.room -= 1;
+                self.budget -= 1;
             }
         }
     }
 
-    /// Replicas of one partition that share a rack part, where another rack has none.
-    fn part_racks(&mut self) {
+    /// Moves a replica that shares its rack to a rack that has no replica of the partition.
+    fn spread_across_racks(&mut self) {
         for movable in 0..self.movable.len() {
-            let moved = &self.movable[movable];
-            if self.room == 0 || moved.by_hand {
+            let candidate = &self.movable[movable];
+            if self.budget == 0 || candidate.by_hand {
                 continue;
             }
-            let crowded = moved.replicas.iter().rev().copied().find(|&node| {
-                self.at(node).is_some_and(|at| self.in_rack(&moved.replicas, node, at) > 0)
+            let crowded = candidate.replicas.iter().rev().copied().find(|&node| {
+                self.at(node).is_some_and(|node_index| {
+                    self.in_rack(&candidate.replicas, node, node_index) > 0
+                })
             });
             let Some(from) = crowded else { continue };
-            let free = |at: &usize| self.in_rack(&moved.replicas, from, *at) == 0;
-            let amounts = amounts(moved.size, false);
-            let least = self.takers(&moved.replicas).filter(free).min_by(|&a, &b| {
+            let free =
+                |node_index: &usize| self.in_rack(&candidate.replicas, from, *node_index) == 0;
+            let amounts = amounts(candidate.size, false);
+            let cheapest = self.destinations(&candidate.replicas).filter(free).min_by(|&a, &b| {
                 self.cost(a, &amounts, 1.0).total_cmp(&self.cost(b, &amounts, 1.0))
             });
-            if let Some(to) = least {
+            if let Some(to) = cheapest {
                 self.take(movable, from, to);
             }
         }
     }
 
-    /// Moves what helps most, again and again.
-    fn even_out(&mut self) {
-        while self.room > 0 {
+    /// Repeatedly applies the move with the highest gain.
+    fn balance_replicas(&mut self) {
+        while self.budget > 0 {
             let Some((movable, from, to)) = self.best_move() else { return };
             self.take(movable, from, to);
         }
     }
 
     fn best_move(&self) -> Option<(usize, NodeId, usize)> {
-        let none = Amounts::default();
-        let cost = |at: &usize| self.cost(*at, &none, 0.0);
-        let worst = (0..self.sides.len()).max_by(|a, b| cost(a).total_cmp(&cost(b)))?;
+        let zero = Amounts::default();
+        let cost = |node_index: &usize| self.cost(*node_index, &zero, 0.0);
+        let worst = (0..self.node_loads.len()).max_by(|a, b| cost(a).total_cmp(&cost(b)))?;
         if cost(&worst) <= 0.0 {
             return None;
         }
         let mut best: Option<(f64, (usize, NodeId, usize))> = None;
-        for (index, moved) in self.movable.iter().enumerate() {
-            if moved.by_hand || self.moves.contains_key(&(moved.topic, moved.partition)) {
+        for (index, candidate) in self.movable.iter().enumerate() {
+            if candidate.by_hand || self.moves.contains_key(&(candidate.topic, candidate.partition))
+            {
                 continue;
             }
-            for (place, &from) in moved.replicas.iter().enumerate() {
-                let Some(giver) = self.at(from) else { continue };
-                let amounts = amounts(moved.size, place == 0);
-                for to in self.takers(&moved.replicas).filter(|&to| giver == worst || to == worst) {
-                    let crowds = self.in_rack(&moved.replicas, from, to)
-                        > self.in_rack(&moved.replicas, from, giver);
-                    let gain = self.gain(giver, to, &amounts);
-                    let is_best = best.is_none_or(|(most, _)| gain > most);
-                    if !crowds && gain > LEAST_GAIN && is_best {
+            for (position, &from) in candidate.replicas.iter().enumerate() {
+                let Some(source) = self.at(from) else { continue };
+                let amounts = amounts(candidate.size, position == 0);
+                for to in self
+                    .destinations(&candidate.replicas)
+                    .filter(|&to| source == worst || to == worst)
+                {
+                    let worsens_racks = self.in_rack(&candidate.replicas, from, to)
+                        > self.in_rack(&candidate.replicas, from, source);
+                    let gain = self.gain(source, to, &amounts);
+                    let is_best = best.is_none_or(|(best_gain, _)| gain > best_gain);
+                    if !worsens_racks && gain > MIN_GAIN && is_best {
                         best = Some((gain, (index, from, to)));
                     }
                 }
@@ -423,40 +444,42 @@ impl<'a> Plan<'a> {
         best.map(|(_, step)| step)
     }
 
-    /// Other preferred leaders among the replicas that there are: nothing is copied for it.
-    fn even_leaders(&mut self) {
+    /// Balances preferred leaders by reordering replica lists, which copies no data.
+    fn balance_leaders(&mut self) {
         let mut leadership = Amounts::default();
         leadership[LEADERS] = 1.0;
         for index in 0..self.movable.len() {
-            let moved = &self.movable[index];
-            let wanted = |at: usize| {
-                let rack = self.sides[at].rack.as_deref();
-                rack.is_some_and(|rack| moved.leader_racks.contains(&rack))
+            let candidate = &self.movable[index];
+            let is_preferred = |node_index: usize| {
+                let rack = self.node_loads[node_index].rack.as_deref();
+                rack.is_some_and(|rack| candidate.leader_racks.contains(&rack))
             };
-            if self.moves.contains_key(&(moved.topic, moved.partition)) {
+            if self.moves.contains_key(&(candidate.topic, candidate.partition)) {
                 continue;
             }
-            let Some(first) = moved.replicas.first().and_then(|&node| self.at(node)) else {
+            let Some(first) = candidate.replicas.first().and_then(|&node| self.at(node)) else {
                 continue;
             };
-            let others = moved.replicas.iter().enumerate().skip(1);
-            let gains = others.filter_map(|(place, &node)| {
-                let at = self.at(node).filter(|&at| self.sides[at].may_take)?;
-                let gain = self.gain(first, at, &leadership);
-                match (wanted(first), wanted(at)) {
-                    // Somebody asked for it: however even the rest becomes.
-                    (false, true) => Some((gain + ASKED_FOR, place, at)),
+            let others = candidate.replicas.iter().enumerate().skip(1);
+            let gains = others.filter_map(|(position, &node)| {
+                let node_index =
+                    self.at(node).filter(|&node_index| self.node_loads[node_index].may_take)?;
+                let gain = self.gain(first, node_index, &leadership);
+                match (is_preferred(first), is_preferred(node_index)) {
+                    // An explicit rack preference takes priority over balance.
+                    (false, true) => Some((gain + PREFERRED_RACK_BONUS, position, node_index)),
                     (true, false) => None,
-                    _ => Some((gain, place, at)).filter(|_| !moved.by_hand),
+                    _ => Some((gain, position, node_index)).filter(|_| !candidate.by_hand),
                 }
             });
-            let best = gains.max_by(|a, b| a.0.total_cmp(&b.0)).filter(|best| best.0 > LEAST_GAIN);
-            if let Some((_, place, at)) = best {
-                self.sides[first].has[LEADERS] -= 1.0;
-                self.sides[at].has[LEADERS] += 1.0;
-                let moved = &mut self.movable[index];
-                moved.replicas.swap(0, place);
-                self.moves.insert((moved.topic, moved.partition), moved.replicas.clone());
+            let best = gains.max_by(|a, b| a.0.total_cmp(&b.0)).filter(|best| best.0 > MIN_GAIN);
+            if let Some((_, position, node_index)) = best {
+                self.node_loads[first].has[LEADERS] -= 1.0;
+                self.node_loads[node_index].has[LEADERS] += 1.0;
+                let candidate = &mut self.movable[index];
+                candidate.replicas.swap(0, position);
+                self.moves
+                    .insert((candidate.topic, candidate.partition), candidate.replicas.clone());
             }
         }
     }

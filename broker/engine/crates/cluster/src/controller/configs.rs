@@ -1,4 +1,4 @@
-//! Changes of topics', nodes' and the cluster's properties.
+//! Applies configuration changes.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,11 +11,10 @@ use super::properties::{survives_replace, ClusterConfig, Overrides, Scope, Topic
 use super::{names, State};
 use crate::image::{NodeId, Topic};
 
-type ByName = Arc<BTreeMap<String, Overrides>>;
+type OverridesByName = Arc<BTreeMap<String, Overrides>>;
 
-/// Groups or client-metrics subscriptions with properties of their own.
+/// Maximum number of groups, or of client metrics subscriptions, with overrides.
 const MAX_NAMED: usize = 10_000;
-/// The longest name of one.
 const MAX_NAME_BYTES: usize = 1_024;
 
 impl State {
@@ -41,16 +40,24 @@ impl State {
                     }
                     ConfigResource::Group(name) => {
                         let cluster = &self.image.cluster.overrides;
-                        let all = &mut self.image.group_configs;
+                        let resources = &mut self.image.group_configs;
                         let scope = (Scope::Group, level);
-                        let next = named(scope, all, name, &change.ops, replace, cluster);
-                        next.map(|next| put_named(all, name, next, validate_only))
+                        let next = changed_overrides(
+                            scope,
+                            resources,
+                            name,
+                            &change.ops,
+                            replace,
+                            cluster,
+                        );
+                        next.map(|next| put_named(resources, name, next, validate_only))
                     }
                     ConfigResource::ClientMetrics(name) => {
-                        let (scope, none) = ((Scope::ClientMetrics, level), Overrides::new());
-                        let all = &mut self.image.client_metrics;
-                        let next = named(scope, all, name, &change.ops, replace, &none);
-                        next.map(|next| put_named(all, name, next, validate_only))
+                        let (scope, empty) = ((Scope::ClientMetrics, level), Overrides::new());
+                        let resources = &mut self.image.client_metrics;
+                        let next =
+                            changed_overrides(scope, resources, name, &change.ops, replace, &empty);
+                        next.map(|next| put_named(resources, name, next, validate_only))
                     }
                 };
                 ConfigResult { resource: change.resource, error: outcome.err() }
@@ -86,12 +93,12 @@ impl State {
         validate_only: bool,
         replace: bool,
     ) -> Result<(), ControllerError> {
-        let present = &self.image.cluster.overrides;
+        let current = &self.image.cluster.overrides;
         let level = self.image.feature_level;
-        let mut base = present.clone();
+        let mut base = current.clone();
         base.retain(|key, _| !replace || survives_replace(level, key));
         let overrides = Scope::Cluster.change(level, &base, ops, &Overrides::new())?;
-        if !validate_only && overrides != *present {
+        if !validate_only && overrides != *current {
             self.image.cluster = Arc::new(ClusterConfig::from(overrides));
             self.refresh_in_force();
         }
@@ -106,9 +113,9 @@ impl State {
         replace: bool,
     ) -> Result<(), ControllerError> {
         self.known_node(id)?;
-        let present = self.image.node_configs.get(&id);
+        let current = self.image.node_configs.get(&id);
         let (level, cluster) = (self.image.feature_level, &self.image.cluster.overrides);
-        let mut base = present.cloned().unwrap_or_default();
+        let mut base = current.cloned().unwrap_or_default();
         base.retain(|key, _| !replace || survives_replace(level, key));
         let overrides = Scope::Node.change(level, &base, ops, cluster)?;
         if !validate_only {
@@ -117,7 +124,7 @@ impl State {
         Ok(())
     }
 
-    /// Gives a node these properties in the place of those that it has.
+    /// Replaces a node's overrides.
     pub(super) fn set_node_config(&mut self, id: NodeId, overrides: Overrides) {
         put(&mut self.image.node_configs, id, overrides);
         if self.here == Some(id) {
@@ -125,22 +132,22 @@ impl State {
         }
     }
 
-    /// This node's properties count before the cluster's, and topics inherit: works out again what
-    /// is in force here.
+    /// Recomputes the effective configuration of this node and of all topics. Node overrides take
+    /// precedence over cluster properties.
     pub(super) fn refresh_in_force(&mut self) {
         let cluster = &self.image.cluster;
-        let own = self.here.and_then(|id| self.image.node_configs.get(&id));
-        let here = own.map_or_else(
+        let node_overrides = self.here.and_then(|id| self.image.node_configs.get(&id));
+        let local_config = node_overrides.map_or_else(
             || cluster.clone(),
-            |own| {
+            |node_overrides| {
                 let mut overrides = cluster.overrides.clone();
-                overrides.extend(own.clone());
+                overrides.extend(node_overrides.clone());
                 Arc::new(ClusterConfig::from(overrides))
             },
         );
-        self.image.here = here.clone();
+        self.image.here = local_config.clone();
         for topic in Arc::make_mut(&mut self.image.topics).values_mut() {
-            let config = TopicConfig::effective(&topic.overrides, &here.overrides);
+            let config = TopicConfig::effective(&topic.overrides, &local_config.overrides);
             if topic.config != config {
                 Arc::make_mut(topic).config = config;
             }
@@ -148,38 +155,38 @@ impl State {
     }
 }
 
-/// What a change makes of one resource of `all`, which needs no other existence than this.
-fn named(
+/// Returns the new overrides of a group or subscription, which need not exist yet.
+fn changed_overrides(
     (scope, level): (Scope, i32),
-    all: &ByName,
+    resources: &OverridesByName,
     name: &str,
     ops: &[ConfigOp],
     replace: bool,
     inherited: &Overrides,
 ) -> Result<Overrides, ControllerError> {
     if name.is_empty() || name.len() > MAX_NAME_BYTES {
-        let why = format!("the name must have 1 to {MAX_NAME_BYTES} bytes");
-        return refuse(ErrorCode::INVALID_REQUEST, why);
+        let reason = format!("the resource name must be 1 to {MAX_NAME_BYTES} bytes long");
+        return refuse(ErrorCode::INVALID_REQUEST, reason);
     }
-    let present = all.get(name);
-    if present.is_none() && all.len() >= MAX_NAMED {
-        let why = format!("{MAX_NAMED} others have properties of their own; delete some first");
-        return refuse(ErrorCode::POLICY_VIOLATION, why);
+    let current = resources.get(name);
+    if current.is_none() && resources.len() >= MAX_NAMED {
+        let reason = format!("at most {MAX_NAMED} resources can have overrides; delete some first");
+        return refuse(ErrorCode::POLICY_VIOLATION, reason);
     }
-    let base = present.filter(|_| !replace).cloned().unwrap_or_default();
+    let base = current.filter(|_| !replace).cloned().unwrap_or_default();
     scope.change(level, &base, ops, inherited)
 }
 
-fn put_named(all: &mut ByName, name: &str, next: Overrides, validate_only: bool) {
+fn put_named(resources: &mut OverridesByName, name: &str, next: Overrides, validate_only: bool) {
     if !validate_only {
-        put(all, name.to_string(), next);
+        put(resources, name.to_string(), next);
     }
 }
 
-/// A resource without properties of its own is none.
-fn put<K: Ord + Clone>(all: &mut Arc<BTreeMap<K, Overrides>>, key: K, next: Overrides) {
+/// Stores the overrides, or removes the resource if there are none.
+fn put<K: Ord + Clone>(resources: &mut Arc<BTreeMap<K, Overrides>>, key: K, next: Overrides) {
     match next.is_empty() {
-        true => Arc::make_mut(all).remove(&key),
-        false => Arc::make_mut(all).insert(key, next),
+        true => Arc::make_mut(resources).remove(&key),
+        false => Arc::make_mut(resources).insert(key, next),
     };
 }

@@ -1,7 +1,7 @@
-//! What the controller answers when it refuses: a Kafka error code and a sentence.
+//! Controller errors: a Kafka error code and a message.
 //!
-//! Answers travel between nodes as JSON, so the code is the bare number of the protocol; the
-//! names are those of Apache Kafka's public protocol guide.
+//! Errors travel between nodes as JSON with the numeric protocol code. Names follow Apache Kafka's
+//! protocol guide.
 
 use serde::{Deserialize, Serialize};
 
@@ -15,10 +15,10 @@ macro_rules! codes {
         impl ErrorCode {
             $(#[allow(missing_docs)] pub const $name: ErrorCode = ErrorCode($code);)*
 
-            /// Every code that the controller gives.
+            /// Every code that the controller returns.
             pub const ALL: &'static [ErrorCode] = &[$(ErrorCode::$name,)*];
 
-            /// The protocol's name of this code, or `None` for one the controller never gives.
+            /// Returns the protocol name, or `None` for a code that the controller never returns.
             pub fn name(self) -> Option<&'static str> {
                 match self.0 {
                     $($code => Some(stringify!($name)),)*
@@ -81,24 +81,21 @@ impl std::fmt::Display for ErrorCode {
     }
 }
 
-/// A refusal: what kind it is for a client, and why in words for a person.
+/// The reason a command was rejected.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[error("{message} ({code})")]
 pub struct ControllerError {
-    /// The Kafka error code that a client gets.
     pub code: ErrorCode,
-    /// One sentence that names what to change.
+    /// A human-readable explanation of what to change.
     pub message: String,
 }
 
 impl ControllerError {
-    /// A refusal with `code`.
     pub fn new(code: ErrorCode, message: impl Into<String>) -> ControllerError {
         ControllerError { code, message: message.into() }
     }
 }
 
-/// Shorthand of the controller's modules.
 pub(crate) fn refuse<T>(code: ErrorCode, message: impl Into<String>) -> Result<T, ControllerError> {
     Err(ControllerError::new(code, message))
 }
@@ -108,7 +105,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn codes_mean_what_the_protocol_says() {
+    fn codes_match_the_protocol() {
         for code in ErrorCode::ALL {
             let wire = headrace_wire::ErrorCode::from(*code);
             assert_eq!(wire.code(), code.0);

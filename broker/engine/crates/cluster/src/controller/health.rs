@@ -1,78 +1,66 @@
-//! Is the cluster whole, and may this node be stopped now? Pure questions over what a node knows.
+//! Cluster health and restart safety, computed from one node's view.
 //!
-//! A partition is written `kafka/<topic>/<index>` and the controller's group
-//! `headrace/controller/0`, as the admin API shows them.
+//! As in the admin API, partitions are named `kafka/<topic>/<index>` and the controller group is
+//! `headrace/controller/0`.
 
 use serde::Serialize;
 
 use super::internal_topics::{self, BelowTarget};
 use crate::image::{Image, NodeId, Partition, RaftGroupId, Topic, CONTROLLER_GROUP};
 
-/// How the controller's group is called in lists.
+/// The display name of the controller group.
 pub const CONTROLLER_NAME: &str = "headrace/controller/0";
 
-/// Who leads a group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Leadership {
-    /// The leader.
     pub leader: NodeId,
-    /// Its epoch (Raft term).
+    /// The leader epoch, which equals the Raft term.
     pub epoch: i32,
-    /// Replicas that are caught up, the leader among them.
+    /// The in-sync replicas, including the leader.
     pub in_sync: Vec<NodeId>,
 }
 
-/// What a node knows of its cluster.
+/// One node's view of the cluster.
 pub trait View {
-    /// The metadata.
     fn image(&self) -> &Image;
-    /// Who leads a group, as far as this node has heard.
+    /// Returns the last known leadership of a group.
     fn leadership(&self, group: RaftGroupId) -> Option<Leadership>;
-    /// Whether a node was heard of lately.
+    /// Returns whether the node has been heard from recently.
     fn is_alive(&self, node: NodeId) -> bool;
-    /// Who votes in the controller's group.
     fn controller_voters(&self) -> Vec<NodeId>;
-    /// Why a node does not do all that it should, as far as this node has heard.
+    /// Returns the last reported reason that a node is degraded.
     fn trouble(&self, node: NodeId) -> Option<String>;
-    /// Living nodes with clocks that most others contradict.
+    /// Returns the live nodes whose clocks disagree with the majority.
     fn wrong_clocks(&self) -> Vec<NodeId>;
 }
 
-/// A node that lives and does not do all that it should.
+/// A node that is running but degraded.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Troubled {
-    /// The node.
     pub node_id: NodeId,
-    /// What is wrong, and what helps.
+    /// The problem and its remedy.
     pub why: String,
 }
 
-/// A partition as it is now.
+/// A partition's current state.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct PartitionState {
-    /// Always `kafka`: all topics are reached through Kafka's API.
+    /// The namespace, always `kafka`.
     pub ns: &'static str,
-    /// The topic's name.
     pub topic: String,
-    /// The partition's index.
     pub partition_id: i32,
-    /// Its Raft group.
     pub group: RaftGroupId,
-    /// Its leader, if it has one that lives.
+    /// `None` if the partition has no live leader.
     pub leader_id: Option<NodeId>,
-    /// The leader's epoch.
     pub leader_epoch: Option<i32>,
-    /// Who holds it, preferred leader first.
+    /// Preferred leader first.
     pub replicas: Vec<NodeId>,
-    /// Those that live and are caught up.
+    /// Replicas that are live and caught up.
     pub in_sync: Vec<NodeId>,
-    /// Fewer in sync than there are replicas.
     pub under_replicated: bool,
-    /// Headrace's own topic.
     pub internal: bool,
 }
 
-/// The state of one partition.
 pub fn partition_state(
     view: &impl View,
     topic: &Topic,
@@ -94,18 +82,18 @@ pub fn partition_state(
     }
 }
 
-/// Its leader, if it has one that lives, and whether that lacks replicas in sync. For sums over
-/// very many partitions: nothing is copied.
+/// Returns the live leader and whether the partition is under-replicated. Cheaper than
+/// [`partition_state`] for aggregating many partitions.
 pub(crate) fn is_led_and_short(view: &impl View, partition: &Partition) -> (Option<NodeId>, bool) {
     let leadership = view.leadership(partition.group).filter(|l| view.is_alive(l.leader));
-    let short = leadership.as_ref().is_some_and(|leadership| {
+    let under_replicated = leadership.as_ref().is_some_and(|leadership| {
         let caught_up = |n: &NodeId| leadership.in_sync.contains(n) && view.is_alive(*n);
         !partition.replicas.iter().all(caught_up)
     });
-    (leadership.map(|leadership| leadership.leader), short)
+    (leadership.map(|leadership| leadership.leader), under_replicated)
 }
 
-/// All partitions, by topic and index; only those of `topic` if it is given.
+/// Returns partition states ordered by topic and index, optionally for one topic only.
 pub fn partition_states<'a, V: View>(
     view: &'a V,
     topic: Option<&'a str>,
@@ -116,8 +104,8 @@ pub fn partition_states<'a, V: View>(
     })
 }
 
-/// A live leader, and those of `replicas` that live and are caught up. Without a live leader
-/// nobody can tell who is.
+/// Returns the live leader and the live in-sync replicas. Without a live leader the ISR is unknown
+/// and reported as empty.
 pub(super) fn in_sync(
     view: &impl View,
     group: RaftGroupId,
@@ -131,19 +119,19 @@ pub(super) fn in_sync(
     (Some(leadership), in_sync)
 }
 
-/// What lists and the log call a partition.
+/// Returns a partition's display name.
 pub(crate) fn name(topic: &Topic, index: i32) -> String {
     format!("kafka/{}/{index}", topic.name)
 }
 
-/// A list that may be cut short, and how many there are in all.
+/// A truncated list with its total count.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
-struct Listed {
+struct TruncatedList {
     count: usize,
     names: Vec<String>,
 }
 
-impl Listed {
+impl TruncatedList {
     fn push(&mut self, limit: usize, name: impl FnOnce() -> String) {
         self.count += 1;
         if self.names.len() < limit {
@@ -155,60 +143,58 @@ impl Listed {
 /// The cluster's health.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Overview {
-    /// Nothing below is amiss.
     pub is_healthy: bool,
-    /// What is amiss: `nodes_down`, `nodes_out_of_service`, `no_elected_controller`,
-    /// `leaderless_partitions`, `under_replicated_partitions`.
+    /// Any of `nodes_down`, `nodes_out_of_service`, `no_elected_controller`,
+    /// `leaderless_partitions` and `under_replicated_partitions`.
     pub unhealthy_reasons: Vec<&'static str>,
     /// Leader of the controller's group.
     pub controller_id: Option<NodeId>,
     /// Registered nodes.
     pub all_nodes: Vec<NodeId>,
-    /// Those not heard of lately.
+    /// Nodes not heard from recently.
     pub nodes_down: Vec<NodeId>,
-    /// Those that live and do not do all that they should: a disk is full, or failed.
+    /// Running nodes with a full or failed disk.
     pub nodes_out_of_service: Vec<Troubled>,
-    /// Those that are in maintenance.
     pub nodes_in_maintenance: Vec<NodeId>,
-    /// Those whose clocks most others contradict. They delete nothing by age, and can be restarted
-    /// like others.
+    /// Nodes with clock skew. They suspend time-based retention but can be restarted normally.
     pub nodes_with_wrong_clock: Vec<NodeId>,
     /// Partitions without a live leader.
     pub leaderless_count: usize,
-    /// The first of them.
+    /// Truncated to the requested limit.
     pub leaderless_partitions: Vec<String>,
-    /// Partitions with a leader that lack replicas in sync.
+    /// Partitions that have a leader and at least one out-of-sync replica.
     pub under_replicated_count: usize,
-    /// The first of them.
+    /// Truncated to the requested limit.
     pub under_replicated_partitions: Vec<String>,
     /// A warning that does not affect `is_healthy`.
     pub internal_topics_below_target: Vec<BelowTarget>,
-    /// Partitions in all.
+    /// Total partition count.
     pub partitions: usize,
 }
 
-/// The cluster's health; lists name at most `limit` partitions.
+/// Returns the cluster's health, with at most `limit` partitions per list.
 pub fn overview(view: &impl View, limit: usize) -> Overview {
     let image = view.image();
     let all_nodes: Vec<NodeId> = image.nodes().map(|n| n.id).collect();
     let nodes_down: Vec<NodeId> =
         all_nodes.iter().copied().filter(|n| !view.is_alive(*n)).collect();
-    let lives = |id: &NodeId| !nodes_down.contains(id);
-    let troubled = |node_id| Some(Troubled { node_id, why: view.trouble(node_id)? });
+    let is_live = |id: &NodeId| !nodes_down.contains(id);
+    let degraded = |node_id| Some(Troubled { node_id, why: view.trouble(node_id)? });
     let nodes_out_of_service: Vec<Troubled> =
-        all_nodes.iter().copied().filter(lives).filter_map(troubled).collect();
+        all_nodes.iter().copied().filter(is_live).filter_map(degraded).collect();
     let voters = view.controller_voters();
     let (controller, controller_in_sync) = in_sync(view, CONTROLLER_GROUP, &voters);
-    let (mut leaderless, mut under) = (Listed::default(), Listed::default());
+    let (mut leaderless, mut under_replicated) =
+        (TruncatedList::default(), TruncatedList::default());
     if controller.is_some() && controller_in_sync.len() < voters.len() {
-        under.push(limit, || CONTROLLER_NAME.to_string());
+        under_replicated.push(limit, || CONTROLLER_NAME.to_string());
     }
     for state in partition_states(view, None) {
         let name = || format!("kafka/{}/{}", state.topic, state.partition_id);
         if state.leader_id.is_none() {
             leaderless.push(limit, name);
         } else if state.under_replicated {
-            under.push(limit, name);
+            under_replicated.push(limit, name);
         }
     }
     let reasons = [
@@ -216,7 +202,7 @@ pub fn overview(view: &impl View, limit: usize) -> Overview {
         (!nodes_out_of_service.is_empty(), "nodes_out_of_service"),
         (controller.is_none(), "no_elected_controller"),
         (leaderless.count > 0, "leaderless_partitions"),
-        (under.count > 0, "under_replicated_partitions"),
+        (under_replicated.count > 0, "under_replicated_partitions"),
     ];
     let unhealthy_reasons: Vec<_> = reasons.iter().filter(|r| r.0).map(|r| r.1).collect();
     Overview {
@@ -230,60 +216,58 @@ pub fn overview(view: &impl View, limit: usize) -> Overview {
         nodes_with_wrong_clock: view.wrong_clocks(),
         leaderless_count: leaderless.count,
         leaderless_partitions: leaderless.names,
-        under_replicated_count: under.count,
-        under_replicated_partitions: under.names,
+        under_replicated_count: under_replicated.count,
+        under_replicated_partitions: under_replicated.names,
         internal_topics_below_target: internal_topics::below_target(image),
         partitions: image.groups().len(),
     }
 }
 
-/// What stopping a node would cost. Lists name the first partitions only.
+/// The impact of stopping a node. The lists are truncated.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Risks {
-    /// Partitions with one replica, which is here: offline while the node is down.
+    /// Partitions whose only replica is on this node.
     pub rf1_offline: Vec<String>,
-    /// Partitions that would have no majority in sync: neither read nor written.
+    /// Partitions that would lose their in-sync majority and stop serving reads and writes.
     pub unavailable: Vec<String>,
-    /// Partitions that would refuse acks=all, as too few replicas would be in sync.
+    /// Partitions that would reject acks=all writes because of `min.insync.replicas`.
     pub full_acks_produce_unavailable: Vec<String>,
 }
 
-/// May this node be stopped now, and is it whole again after a restart?
+/// Whether a node is safe to stop, and whether it has caught up after a restart.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct RestartProbe {
-    /// The node.
     pub node_id: NodeId,
     /// Nothing is at risk.
     pub safe: bool,
-    /// Partitions at risk, in all.
+    /// Total number of partitions at risk.
     pub risk_count: usize,
-    /// Which ones.
     pub risks: Risks,
-    /// The first of those that pass when other replicas have caught up. For the rest nobody need
-    /// wait: all their replicas are in sync, and without this one there are too few.
+    /// Risks that may clear once other replicas catch up (truncated). Waiting does not help the
+    /// remaining risks, because all their replicas are already in sync.
     pub passing_risks: Vec<String>,
-    /// Replicas on the node, the controller's included.
+    /// Replicas on the node, including the controller replica.
     pub replicas: usize,
-    /// Those of them that are in sync: all of them are, before the next node's turn.
+    /// Must equal `replicas` before a rolling restart proceeds to the next node.
     pub replicas_in_sync: usize,
-    /// The first of those that are not.
+    /// The node's out-of-sync replicas (truncated).
     pub not_in_sync: Vec<String>,
-    /// Those whose partition has no leader, so that nobody can tell.
+    /// Replicas whose sync status is unknown because the partition has no leader.
     pub replicas_leaderless: usize,
     /// Partitions that the node leads.
     pub leaders: usize,
-    /// It leads the controller's group.
+    /// Whether the node leads the controller group.
     pub is_controller: bool,
 }
 
 struct Prober {
     node: NodeId,
     limit: usize,
-    rf1: Listed,
-    unavailable: Listed,
-    full_acks: Listed,
-    passing: Listed,
-    lagging: Listed,
+    rf1: TruncatedList,
+    unavailable: TruncatedList,
+    full_acks: TruncatedList,
+    transient: TruncatedList,
+    lagging: TruncatedList,
     replicas: usize,
     leaderless: usize,
     leaders: usize,
@@ -308,34 +292,34 @@ impl Prober {
         if !in_sync.contains(&self.node) {
             self.lagging.push(self.limit, &name);
         }
-        let left = in_sync.iter().filter(|n| **n != self.node).count();
+        let remaining = in_sync.iter().filter(|n| **n != self.node).count();
         let majority = replicas.len() / 2 + 1;
         let risk = if replicas.len() == 1 {
             &mut self.rf1
-        } else if left < majority {
+        } else if remaining < majority {
             &mut self.unavailable
-        } else if left < min_in_sync {
+        } else if remaining < min_in_sync {
             &mut self.full_acks
         } else {
             return;
         };
         risk.push(self.limit, &name);
         if replicas.len() > 1 && in_sync.len() < replicas.len() {
-            self.passing.push(self.limit, name);
+            self.transient.push(self.limit, name);
         }
     }
 }
 
-/// What stopping `node` would do; lists name at most `limit` partitions.
+/// Returns the impact of stopping `node`, with at most `limit` partitions per list.
 pub fn restart_probe(view: &impl View, node: NodeId, limit: usize) -> RestartProbe {
     let mut prober = Prober {
         node,
         limit,
-        rf1: Listed::default(),
-        unavailable: Listed::default(),
-        full_acks: Listed::default(),
-        passing: Listed::default(),
-        lagging: Listed::default(),
+        rf1: TruncatedList::default(),
+        unavailable: TruncatedList::default(),
+        full_acks: TruncatedList::default(),
+        transient: TruncatedList::default(),
+        lagging: TruncatedList::default(),
         replicas: 0,
         leaderless: 0,
         leaders: 0,
@@ -345,10 +329,10 @@ pub fn restart_probe(view: &impl View, node: NodeId, limit: usize) -> RestartPro
     let is_controller = prober.leaders == 1;
     prober.leaders = 0;
     for topic in view.image().topics() {
-        let wanted = usize::try_from(topic.config.min_insync_replicas).unwrap_or(usize::MAX);
+        let configured = usize::try_from(topic.config.min_insync_replicas).unwrap_or(usize::MAX);
         for (index, p) in (0..).zip(&topic.partitions) {
-            // Never more than there are replicas, as the partitions themselves count.
-            let min_in_sync = wanted.min(p.replicas.len());
+            // Capped at the replica count, as on the produce path.
+            let min_in_sync = configured.min(p.replicas.len());
             prober.visit(view, p.group, &p.replicas, min_in_sync, || name(topic, index));
         }
     }
@@ -362,7 +346,7 @@ pub fn restart_probe(view: &impl View, node: NodeId, limit: usize) -> RestartPro
             unavailable: prober.unavailable.names,
             full_acks_produce_unavailable: prober.full_acks.names,
         },
-        passing_risks: prober.passing.names,
+        passing_risks: prober.transient.names,
         replicas: prober.replicas,
         replicas_in_sync: prober.replicas - prober.lagging.count,
         not_in_sync: prober.lagging.names,

@@ -1,12 +1,11 @@
-//! The replication factor of the topics that nodes create follows the size of the cluster, up to
-//! the configured one.
+//! Internal topics' replication factors follow the cluster size, up to the configured value.
 
 use serde::Serialize;
 
 use super::names::{self, CONSUMER_OFFSETS, SHARE_GROUP_STATE, TRANSACTION_STATE};
 use crate::image::{Image, Topic};
 
-/// For internal topics that have no property of their own.
+/// Applies to internal topics that have no replication factor property.
 pub const DEFAULT_REPLICATION_FACTOR: i16 = 3;
 /// The feature level from which internal topics are resized.
 pub(crate) const SINCE_LEVEL: i32 = 3;
@@ -14,20 +13,19 @@ pub(crate) const SINCE_LEVEL: i32 = 3;
 /// An internal topic with fewer replicas than the cluster allows.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct BelowTarget {
-    /// The topic's name.
     pub topic: String,
-    /// The lowest of its partitions, without replicas that are still being added.
+    /// The minimum across partitions, excluding replicas that are still being added.
     pub replication_factor: usize,
-    /// The configured one, or the number of nodes if that is lower.
+    /// The configured factor, capped at the number of nodes.
     pub target_replication_factor: usize,
 }
 
-/// The number of nodes that are not being decommissioned.
+/// Returns the number of nodes that are not being decommissioned.
 pub(super) fn remaining_nodes(image: &Image) -> usize {
     image.nodes().filter(|node| !node.leaving).count()
 }
 
-/// The existing internal topics with their target replication factors.
+/// Returns the existing internal topics with their target replication factors.
 pub(super) fn targets(image: &Image) -> impl Iterator<Item = (&Topic, usize)> {
     names::MADE_BY_NODES.into_iter().filter_map(|name| {
         let configured = match name {
@@ -41,7 +39,7 @@ pub(super) fn targets(image: &Image) -> impl Iterator<Item = (&Topic, usize)> {
     })
 }
 
-/// The internal topics that have not reached their target.
+/// Returns the internal topics that have not reached their target.
 pub fn below_target(image: &Image) -> Vec<BelowTarget> {
     let below = |(topic, target): (&Topic, usize)| {
         let factors = topic.partitions.iter().map(|p| p.replicas.len() - p.adding.len());

@@ -1,4 +1,4 @@
-//! All partitions at a glance: what each node carries of them, in their order.
+//! The partition map: per-node load across consecutive ranges of partitions.
 
 use std::collections::BTreeMap;
 
@@ -8,82 +8,81 @@ use super::health::{in_sync, View};
 use super::lists::Weight;
 use crate::image::{NodeId, RaftGroupId};
 
-/// What is told of each node.
+/// The quantity reported for each node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Measure {
-    /// Partitions that it leads.
+    /// Leader count.
     #[default]
     Leaders,
-    /// Copies that it holds.
+    /// Replica count.
     Replicas,
-    /// Bytes of these copies.
+    /// Bytes on disk.
     Size,
-    /// Bytes that are written to them a second.
+    /// Bytes written per second.
     Written,
 }
 
-/// Partitions that lie beside each other.
+/// A range of consecutive partitions.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
 pub struct Column {
-    /// Where it begins.
+    /// The first partition's topic.
     pub topic: String,
     /// The first partition's index.
     pub partition: i32,
-    /// How many there are.
+    /// The number of partitions in the range.
     pub partitions: usize,
-    /// Those of them that lack a leader or a replica in sync.
+    /// The number that are leaderless or under-replicated.
     pub not_well: usize,
-    /// How much each node has, in their order.
+    /// One value per node, in node ID order.
     pub amounts: Vec<u64>,
 }
 
-/// The map.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
 pub struct Lanes {
-    /// All nodes, by id.
+    /// All nodes, by ID.
     pub nodes: Vec<NodeId>,
-    /// From the first partition to the last.
+    /// Ordered by topic and partition.
     pub columns: Vec<Column>,
 }
 
-/// The partitions that the asker `may_see`, cut into at most `most` columns.
+/// Groups the partitions of visible topics into at most `max_columns` columns.
 pub fn lanes(
     view: &impl View,
     measure: Measure,
-    most: usize,
-    may_see: impl Fn(&str) -> bool,
-    weigh: impl Fn(RaftGroupId) -> Weight,
+    max_columns: usize,
+    is_visible: impl Fn(&str) -> bool,
+    usage_of: impl Fn(RaftGroupId) -> Weight,
 ) -> Lanes {
     let nodes: Vec<NodeId> = view.image().nodes().map(|node| node.id).collect();
-    let places: BTreeMap<NodeId, usize> =
-        nodes.iter().enumerate().map(|(at, id)| (*id, at)).collect();
-    let topics: Vec<_> = view.image().topics().filter(|topic| may_see(&topic.name)).collect();
-    let all: usize = topics.iter().map(|topic| topic.partitions.len()).sum();
-    let each = all.div_ceil(most.max(1)).max(1);
+    let positions: BTreeMap<NodeId, usize> =
+        nodes.iter().enumerate().map(|(position, id)| (*id, position)).collect();
+    let topics: Vec<_> = view.image().topics().filter(|topic| is_visible(&topic.name)).collect();
+    let total: usize = topics.iter().map(|topic| topic.partitions.len()).sum();
+    let per_column = total.div_ceil(max_columns.max(1)).max(1);
     let mut columns: Vec<Column> = Vec::new();
     for topic in topics {
         for (index, partition) in (0..).zip(&topic.partitions) {
-            if columns.last().is_none_or(|column| column.partitions >= each) {
+            if columns.last().is_none_or(|column| column.partitions >= per_column) {
                 let (topic, amounts) = (topic.name.to_string(), vec![0; nodes.len()]);
                 columns.push(Column { topic, partition: index, amounts, ..Column::default() });
             }
             let Some(column) = columns.last_mut() else { continue };
             let (leadership, in_sync) = in_sync(view, partition.group, &partition.replicas);
             let leader = leadership.map(|leadership| leadership.leader);
-            let is_well = leader.is_some() && in_sync.len() >= partition.replicas.len();
+            let is_healthy = leader.is_some() && in_sync.len() >= partition.replicas.len();
             column.partitions += 1;
-            column.not_well += usize::from(!is_well);
-            let weight = weigh(partition.group);
+            column.not_well += usize::from(!is_healthy);
+            let usage = usage_of(partition.group);
             for node in &partition.replicas {
                 let amount = match measure {
                     Measure::Leaders => u64::from(leader == Some(*node)),
                     Measure::Replicas => 1,
-                    Measure::Size => weight.bytes,
-                    Measure::Written => weight.bytes_per_second,
+                    Measure::Size => usage.bytes,
+                    Measure::Written => usage.bytes_per_second,
                 };
-                if let Some(&at) = places.get(node) {
-                    column.amounts[at] += amount;
+                if let Some(&position) = positions.get(node) {
+                    column.amounts[position] += amount;
                 }
             }
         }

@@ -1,5 +1,5 @@
-//! Lists for people: filtered, counted, sorted and cut here, so that a page costs the same in a
-//! cluster of a hundred thousand partitions.
+//! Topic and node listings. Filtering, sorting and pagination happen here, so that responses stay
+//! small in a cluster with 100,000 partitions.
 
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
@@ -10,96 +10,85 @@ use super::health::{in_sync, is_led_and_short, View};
 use super::names;
 use crate::image::{NodeId, RaftGroupId, Topic};
 
-/// What a partition weighs.
+/// A partition's disk usage and write rate.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Weight {
-    /// Bytes of one copy.
+    /// Size of one replica.
     pub bytes: u64,
-    /// Bytes of all copies.
+    /// Combined size of all replicas.
     pub stored_bytes: u64,
-    /// Bytes that are written to each copy a second.
+    /// Write rate per replica.
     pub bytes_per_second: u64,
 }
 
-/// Which topics.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Only {
-    /// Those that people have made.
+    /// Topics created by users.
     #[default]
     Own,
-    /// Those with a partition that lacks a leader or a replica in sync.
+    /// Topics with a leaderless or under-replicated partition.
     NotWell,
-    /// Headrace's own.
     Internal,
 }
 
-/// In which order; names decide among equals.
+/// The sort key. Ties are broken by name.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Sort {
-    /// By name.
     #[default]
     Name,
     /// By the number of partitions.
     Partitions,
-    /// By how much is amiss.
+    /// By the number of unhealthy partitions.
     Trouble,
-    /// By bytes on disks.
+    /// By disk usage.
     Size,
-    /// By bytes written a second.
+    /// By write rate.
     Written,
 }
 
-/// What a page shows.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Wanted {
-    /// Part of the name, in any case of letters.
+    /// A case-insensitive substring of the topic name.
     #[serde(default)]
     pub search: String,
-    /// Which topics.
     #[serde(default)]
     pub only: Only,
-    /// In which order.
     #[serde(default)]
     pub sort: Sort,
-    /// The other way round.
     #[serde(default)]
     pub descending: bool,
-    /// How many to pass over.
+    /// The number of topics to skip.
     #[serde(default)]
     pub from: usize,
-    /// How many to list.
+    /// The page size.
     pub limit: usize,
 }
 
 /// A topic in a list.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct TopicLine {
-    /// Its name.
     pub name: String,
-    /// Headrace's own.
     pub internal: bool,
-    /// How many partitions.
     pub partitions: usize,
-    /// Copies of each.
     pub replication_factor: usize,
     /// Partitions without a leader.
     pub leaderless: usize,
-    /// Partitions that have a leader and lack a replica in sync.
+    /// Partitions that have a leader and at least one out-of-sync replica.
     pub under_replicated: usize,
-    /// Settings of its own.
+    /// The number of configuration overrides.
     pub settings: usize,
-    /// Bytes of all copies.
+    /// Combined size of all replicas.
     pub stored_bytes: u64,
-    /// Bytes that producers write to it a second.
+    /// Produce rate.
     pub bytes_per_second: u64,
 }
 
 impl TopicLine {
-    fn of(view: &impl View, topic: &Topic, weigh: &impl Fn(RaftGroupId) -> Weight) -> TopicLine {
-        let mut line = TopicLine {
+    fn of(view: &impl View, topic: &Topic, usage_of: &impl Fn(RaftGroupId) -> Weight) -> TopicLine {
+        let mut summary = TopicLine {
             name: topic.name.to_string(),
             internal: names::is_made_by_nodes(&topic.name),
             partitions: topic.partitions.len(),
@@ -111,14 +100,14 @@ impl TopicLine {
             bytes_per_second: 0,
         };
         for partition in &topic.partitions {
-            let (leader, is_short) = is_led_and_short(view, partition);
-            line.leaderless += usize::from(leader.is_none());
-            line.under_replicated += usize::from(is_short);
-            let weight = weigh(partition.group);
-            line.stored_bytes += weight.stored_bytes;
-            line.bytes_per_second += weight.bytes_per_second;
+            let (leader, is_under_replicated) = is_led_and_short(view, partition);
+            summary.leaderless += usize::from(leader.is_none());
+            summary.under_replicated += usize::from(is_under_replicated);
+            let usage = usage_of(partition.group);
+            summary.stored_bytes += usage.stored_bytes;
+            summary.bytes_per_second += usage.bytes_per_second;
         }
-        line
+        summary
     }
 
     fn trouble(&self) -> (usize, usize) {
@@ -129,45 +118,44 @@ impl TopicLine {
 /// A page of topics.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct TopicsPage {
-    /// How many people have made.
+    /// The number of user topics.
     pub own: usize,
-    /// How many are not well.
+    /// The number of unhealthy topics.
     pub not_well: usize,
-    /// How many are Headrace's own.
+    /// The number of internal topics.
     pub internal: usize,
-    /// How many fit what was asked for.
+    /// The number of topics that match the query.
     pub found: usize,
-    /// Those of this page.
     pub topics: Vec<TopicLine>,
 }
 
-/// The topics that fit and that the asker `may_see`.
+/// Returns one page of the visible topics that match `query`.
 pub fn topics_page(
     view: &impl View,
-    wanted: &Wanted,
-    may_see: impl Fn(&str) -> bool,
-    weigh: impl Fn(RaftGroupId) -> Weight,
+    query: &Wanted,
+    is_visible: impl Fn(&str) -> bool,
+    usage_of: impl Fn(RaftGroupId) -> Weight,
 ) -> TopicsPage {
-    let search = wanted.search.to_lowercase();
+    let search = query.search.to_lowercase();
     let mut page = TopicsPage::default();
-    let mut found = Vec::new();
-    for topic in view.image().topics().filter(|topic| may_see(&topic.name)) {
-        let line = TopicLine::of(view, topic, &weigh);
-        let is_well = line.trouble() == (0, 0);
-        page.own += usize::from(!line.internal);
-        page.internal += usize::from(line.internal);
-        page.not_well += usize::from(!is_well);
-        let fits = match wanted.only {
-            Only::Own => !line.internal,
-            Only::NotWell => !is_well,
-            Only::Internal => line.internal,
+    let mut matching = Vec::new();
+    for topic in view.image().topics().filter(|topic| is_visible(&topic.name)) {
+        let summary = TopicLine::of(view, topic, &usage_of);
+        let is_healthy = summary.trouble() == (0, 0);
+        page.own += usize::from(!summary.internal);
+        page.internal += usize::from(summary.internal);
+        page.not_well += usize::from(!is_healthy);
+        let passes_filter = match query.only {
+            Only::Own => !summary.internal,
+            Only::NotWell => !is_healthy,
+            Only::Internal => summary.internal,
         };
-        if fits && (search.is_empty() || line.name.to_lowercase().contains(&search)) {
-            found.push(line);
+        if passes_filter && (search.is_empty() || summary.name.to_lowercase().contains(&search)) {
+            matching.push(summary);
         }
     }
-    found.sort_by(|a, b| {
-        let order = match wanted.sort {
+    matching.sort_by(|a, b| {
+        let order = match query.sort {
             Sort::Name => Ordering::Equal,
             Sort::Partitions => a.partitions.cmp(&b.partitions),
             Sort::Trouble => a.trouble().cmp(&b.trouble()),
@@ -175,38 +163,35 @@ pub fn topics_page(
             Sort::Written => a.bytes_per_second.cmp(&b.bytes_per_second),
         };
         let order = order.then_with(|| a.name.cmp(&b.name));
-        if wanted.descending {
+        if query.descending {
             order.reverse()
         } else {
             order
         }
     });
-    page.found = found.len();
-    page.topics = found.into_iter().skip(wanted.from).take(wanted.limit).collect();
+    page.found = matching.len();
+    page.topics = matching.into_iter().skip(query.from).take(query.limit).collect();
     page
 }
 
-/// What a node carries.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct NodeLoad {
-    /// Which.
     pub node_id: NodeId,
-    /// Partitions that it leads now.
+    /// Partitions that the node currently leads.
     pub leaders: usize,
-    /// Partitions that it would lead if all were as placed.
+    /// Partitions for which it is the preferred leader.
     pub preferred: usize,
-    /// Replicas that it holds.
     pub replicas: usize,
-    /// Those of them that are not in sync.
+    /// Out-of-sync replicas.
     pub behind: usize,
-    /// Their bytes.
+    /// Disk usage of its replicas.
     pub bytes: u64,
-    /// Bytes that are written to them a second.
+    /// Combined write rate of its replicas.
     pub bytes_per_second: u64,
 }
 
-/// What each node carries, by id.
-pub fn balance(view: &impl View, weigh: impl Fn(RaftGroupId) -> Weight) -> Vec<NodeLoad> {
+/// Returns each node's load, ordered by node ID.
+pub fn balance(view: &impl View, usage_of: impl Fn(RaftGroupId) -> Weight) -> Vec<NodeLoad> {
     let mut loads: BTreeMap<NodeId, NodeLoad> = view
         .image()
         .nodes()
@@ -216,15 +201,15 @@ pub fn balance(view: &impl View, weigh: impl Fn(RaftGroupId) -> Weight) -> Vec<N
         for partition in &topic.partitions {
             let (leadership, in_sync) = in_sync(view, partition.group, &partition.replicas);
             let leader = leadership.map(|leadership| leadership.leader);
-            let weight = weigh(partition.group);
-            for (place, node) in partition.replicas.iter().enumerate() {
+            let usage = usage_of(partition.group);
+            for (position, node) in partition.replicas.iter().enumerate() {
                 let Some(load) = loads.get_mut(node) else { continue };
                 load.replicas += 1;
-                load.preferred += usize::from(place == 0);
+                load.preferred += usize::from(position == 0);
                 load.leaders += usize::from(leader == Some(*node));
                 load.behind += usize::from(!in_sync.contains(node));
-                load.bytes += weight.bytes;
-                load.bytes_per_second += weight.bytes_per_second;
+                load.bytes += usage.bytes;
+                load.bytes_per_second += usage.bytes_per_second;
             }
         }
     }

@@ -1,8 +1,7 @@
-//! The controller: the cluster's metadata as a pure, replicated state machine.
+//! The controller: cluster metadata as a pure, replicated state machine.
 //!
-//! Entry points: [`State::apply`] for one committed command of group 0, [`State::image`] for what
-//! readers see, [`State::snapshot`] and [`State::restore`]. See README.md in this folder for the
-//! rules that keep all nodes' states the same.
+//! [`State::apply`] applies a committed command and [`State::image`] returns the read-only view.
+//! README.md in this directory lists the invariants that keep all nodes consistent.
 
 pub mod access;
 pub mod balance;
@@ -41,19 +40,19 @@ use error::refuse;
 
 use crate::image::{Image, NodeId, CONTROLLER_GROUP};
 
-/// Where a new cluster starts. Fixed forever: all releases must begin from the same state.
-const FEATURE_LEVEL_AT_BIRTH: i32 = 1;
+/// Must never change: all releases have to replay the log from the same initial state.
+const INITIAL_FEATURE_LEVEL: i32 = 1;
 
 /// The controller's state on one node.
 #[derive(Clone, Debug)]
 pub struct State {
     image: Image,
-    /// The id that the next node without a wish gets; ids are never used again.
+    /// The next automatically assigned node ID. IDs are never reused.
     next_node: NodeId,
-    /// The last id that a schema got, by context.
+    /// The last allocated schema ID, by context.
     schema_ids: BTreeMap<String, i32>,
-    /// Whose properties are in force in the image. Not part of what nodes agree on: no command's
-    /// outcome may depend on it, nor on [`Image::here`] and `Topic::config`, which follow from it.
+    /// The node whose overrides apply to the image. Not replicated, so no command's result may
+    /// depend on it, or on the derived [`Image::local_config`] and `Topic::config`.
     here: Option<NodeId>,
 }
 
@@ -61,7 +60,7 @@ impl Default for State {
     fn default() -> Self {
         let image = Image {
             next_group: CONTROLLER_GROUP + 1,
-            feature_level: FEATURE_LEVEL_AT_BIRTH,
+            feature_level: INITIAL_FEATURE_LEVEL,
             seed_nodes: 1,
             ..Image::default()
         };
@@ -70,29 +69,29 @@ impl Default for State {
 }
 
 impl State {
-    /// The state before the first command.
+    /// Returns the state before the first command.
     pub fn new() -> State {
         State::default()
     }
 
-    /// The same state on node `here`, whose own properties are in force in its image.
-    pub fn on(self, here: NodeId) -> State {
-        let mut state = State { here: Some(here), ..self };
+    /// Returns this state with the overrides of node `local_id` applied to its image.
+    pub fn on(self, local_id: NodeId) -> State {
+        let mut state = State { here: Some(local_id), ..self };
         state.refresh_in_force();
         state
     }
 
-    /// The index of the last applied entry.
+    /// Returns the index of the last applied entry.
     pub fn applied_index(&self) -> u64 {
         self.image.version
     }
 
-    /// What readers see; cheap.
+    /// Returns a cheap copy of the metadata.
     pub fn image(&self) -> Image {
         self.image.clone()
     }
 
-    /// Passes over an entry that holds no command (Raft's own).
+    /// Skips a Raft-internal entry.
     pub fn skip(&mut self, index: u64) {
         self.image.version = self.image.version.max(index);
     }
@@ -100,8 +99,8 @@ impl State {
     /// Applies the command at `index` of group 0's log.
     ///
     /// # Errors
-    /// A refusal changes nothing but the applied index; every node comes to the same one. An
-    /// index that was applied before is refused: the caller has lost count.
+    /// A rejection is deterministic and changes only the applied index. An index that was already
+    /// applied is rejected, because it indicates a bug in the caller.
     pub fn apply(
         &mut self,
         index: u64,
@@ -110,7 +109,10 @@ impl State {
         if index <= self.image.version {
             return refuse(
                 ErrorCode::UNKNOWN_SERVER_ERROR,
-                format!("controller entry {index} was applied before {}", self.image.version),
+                format!(
+                    "controller entry {index} was already applied (at index {})",
+                    self.image.version
+                ),
             );
         }
         self.image.version = index;
@@ -154,11 +156,12 @@ impl State {
         }
     }
 
-    /// Refuses what nodes of older releases could not read: it would change nothing for them.
+    /// Rejects commands that nodes on older releases could not apply.
     fn check_level(&self, needed: i32) -> Result<(), ControllerError> {
         if self.image.feature_level < needed {
-            let why = "this can be done once all nodes run this release or a newer one";
-            return refuse(ErrorCode::UNSUPPORTED_VERSION, why);
+            let reason =
+                "this operation becomes available once all nodes run this release or later";
+            return refuse(ErrorCode::UNSUPPORTED_VERSION, reason);
         }
         Ok(())
     }
@@ -184,10 +187,11 @@ impl State {
             AccessCommand::AlterScram { deletions, upsertions } => {
                 let level = image.feature_level;
                 let scram = Arc::make_mut(&mut image.scram);
-                let deleted: Vec<String> = deletions.iter().map(|one| one.user.clone()).collect();
-                let each = access::alter_scram(level, scram, deletions, upsertions);
-                self.forget_tokens_of(&deleted);
-                AccessReply::Each(each)
+                let deleted: Vec<String> =
+                    deletions.iter().map(|deletion| deletion.user.clone()).collect();
+                let results = access::alter_scram(level, scram, deletions, upsertions);
+                self.revoke_tokens_of(&deleted);
+                AccessReply::Each(results)
             }
             AccessCommand::AlterRoles(changes) => {
                 let (roles, acls) =
@@ -213,23 +217,23 @@ impl State {
         }))
     }
 
-    /// Who has no password any more is locked out, whatever else it was given.
-    fn forget_tokens_of(&mut self, deleted: &[String]) {
+    /// Revokes the delegation tokens of users whose last credential was deleted.
+    fn revoke_tokens_of(&mut self, deleted: &[String]) {
         let image = &mut self.image;
         if deleted.is_empty() || image.tokens.is_empty() {
             return;
         }
         let scram = &image.scram;
-        let is_gone = |user: &&String| !scram.keys().any(|(known, _)| known == *user);
-        let gone: Vec<String> =
-            deleted.iter().filter(is_gone).map(|user| format!("User:{user}")).collect();
-        Arc::make_mut(&mut image.tokens).retain(|_, token| !gone.contains(&token.owner));
+        let has_no_credential = |user: &&String| !scram.keys().any(|(name, _)| name == *user);
+        let revoked_owners: Vec<String> =
+            deleted.iter().filter(has_no_credential).map(|user| format!("User:{user}")).collect();
+        Arc::make_mut(&mut image.tokens).retain(|_, token| !revoked_owners.contains(&token.owner));
     }
 
     fn allocate_producer_ids(&mut self) -> Result<ControllerReply, ControllerError> {
         let first = self.image.next_producer_id;
         let Some(next) = first.checked_add(PRODUCER_ID_BLOCK) else {
-            return refuse(ErrorCode::UNKNOWN_SERVER_ERROR, "all producer ids have been given out");
+            return refuse(ErrorCode::UNKNOWN_SERVER_ERROR, "producer IDs are exhausted");
         };
         self.image.next_producer_id = next;
         Ok(ControllerReply::ProducerIds { first, count: PRODUCER_ID_BLOCK })

@@ -1,24 +1,24 @@
-//! Topic names: Kafka's rules, and which topics are Headrace's own.
+//! Topic name validation and the names of internal topics.
 
 use std::collections::BTreeMap;
 
 use super::error::{refuse, ControllerError, ErrorCode};
 
-/// The longest topic name, as in Kafka: a folder is named after it.
+/// Kafka's limit, which keeps the name usable as a directory name.
 pub const MAX_NAME_BYTES: usize = 249;
 /// Committed offsets and members of consumer groups.
 pub const CONSUMER_OFFSETS: &str = "__consumer_offsets";
 /// Open transactions.
 pub const TRANSACTION_STATE: &str = "__transaction_state";
-/// What share groups know of the records in flight (KIP-932).
+/// Share groups' in-flight record state (KIP-932).
 pub const SHARE_GROUP_STATE: &str = "__share_group_state";
-/// Who did what, where the cluster keeps that. An ordinary topic, but only nodes write to it.
+/// The audit log, if enabled. An ordinary topic, except that only nodes write to it.
 pub const AUDIT_LOG: &str = "__audit_log";
-/// The schema registry's log. An ordinary topic, as clients and other registries copy it.
+/// The schema registry's log. An ordinary topic, so that clients and other registries can copy it.
 pub const SCHEMAS: &str = "_schemas";
 /// Data transforms and their code. An ordinary topic, but only nodes write to it.
 pub const TRANSFORMS: &str = "_headrace_transforms";
-/// What data transforms say, under the name at which Redpanda's tools look for it.
+/// Log output of data transforms, under the name that Redpanda's tools expect.
 pub const TRANSFORM_LOGS: &str = "_redpanda.transform_logs";
 /// Every topic that nodes create for their own use.
 pub const MADE_BY_NODES: [&str; 7] = [
@@ -30,20 +30,20 @@ pub const MADE_BY_NODES: [&str; 7] = [
     TRANSFORMS,
     TRANSFORM_LOGS,
 ];
-/// What Kafka calls the controller's log: nobody may create a topic of that name.
+/// Reserved: Kafka's name for the controller log.
 const CLUSTER_METADATA: &str = "__cluster_metadata";
 
-/// Whether a topic is Headrace's own.
+/// Returns whether a topic is internal in Kafka's sense.
 pub fn is_internal(name: &str) -> bool {
     matches!(name, CONSUMER_OFFSETS | TRANSACTION_STATE | SHARE_GROUP_STATE)
 }
 
-/// Whether nodes have made a topic for themselves, if only as an ordinary one.
+/// Returns whether nodes create the topic for their own use, even if clients see it as ordinary.
 pub fn is_made_by_nodes(name: &str) -> bool {
     MADE_BY_NODES.contains(&name)
 }
 
-/// Checks properties that a topic of this name may not have.
+/// Rejects overrides that are not allowed on this topic.
 ///
 /// # Errors
 /// `INVALID_CONFIG`.
@@ -52,27 +52,27 @@ pub fn check_overrides(
     overrides: &BTreeMap<String, String>,
 ) -> Result<(), ControllerError> {
     if is_internal(name) && overrides.get("write.caching").is_some_and(|value| value == "true") {
-        let why = format!("what is acknowledged in '{name}' is always synced: no write.caching");
-        return refuse(ErrorCode::INVALID_CONFIG, why);
+        let reason = format!("write.caching cannot be enabled on internal topic '{name}'");
+        return refuse(ErrorCode::INVALID_CONFIG, reason);
     }
     Ok(())
 }
 
-/// Checks a new topic's name by itself.
+/// Validates the syntax of a topic name.
 ///
 /// # Errors
-/// `INVALID_TOPIC_EXCEPTION`, with the rule that it breaks.
+/// `INVALID_TOPIC_EXCEPTION`, stating the violated rule.
 pub fn check(name: &str) -> Result<(), ControllerError> {
-    let invalid = |why: String| refuse(ErrorCode::INVALID_TOPIC_EXCEPTION, why);
+    let invalid = |reason: String| refuse(ErrorCode::INVALID_TOPIC_EXCEPTION, reason);
     if name.is_empty() {
         return invalid("a topic name must not be empty".into());
     }
     if name == "." || name == ".." {
-        return invalid("a topic must not be called '.' or '..'".into());
+        return invalid("a topic name must not be '.' or '..'".into());
     }
     if name.len() > MAX_NAME_BYTES {
         return invalid(format!(
-            "the topic name has {} bytes; at most {MAX_NAME_BYTES} are allowed",
+            "the topic name is {} bytes long; the maximum is {MAX_NAME_BYTES}",
             name.len()
         ));
     }
@@ -90,7 +90,7 @@ pub fn check(name: &str) -> Result<(), ControllerError> {
     Ok(())
 }
 
-/// Metrics of '.' and '_' look the same, so Kafka refuses names that differ in nothing else.
+/// Returns whether two names differ only in '.' versus '_', which collide in Kafka's metric names.
 pub fn collides(a: &str, b: &str) -> bool {
     let fold = |c: u8| if c == b'.' { b'_' } else { c };
     a.len() == b.len() && a.bytes().map(fold).eq(b.bytes().map(fold))

@@ -1,4 +1,4 @@
-//! Who belongs to the cluster: its name, nodes, maintenance, feature level.
+//! Cluster identity, membership, maintenance mode and feature level.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use crate::image::{NodeId, NodeInfo, Topic};
 
 type Outcome = Result<ControllerReply, ControllerError>;
 
-/// The highest feature level that this software can serve.
+/// The highest feature level that this release supports.
 pub const FEATURE_LEVEL_MAX: i32 = 3;
 
 impl State {
@@ -23,116 +23,117 @@ impl State {
         replicated_by_default: bool,
     ) -> Outcome {
         match self.image.cluster_uuid {
-            Some(present) if present != uuid => refuse(
+            Some(current) if current != uuid => refuse(
                 ErrorCode::INCONSISTENT_CLUSTER_ID,
-                format!("the cluster is called {present} already"),
+                format!("the cluster UUID is already set to {current}"),
             ),
             Some(_) => Ok(ControllerReply::Done),
             None => {
                 self.image.cluster_uuid = Some(uuid);
                 self.image.seed_nodes = seed_nodes.max(1);
                 self.image.replicated_by_default = replicated_by_default;
-                // Seeds take 0, 1, 2, … by their place in the list, whenever they come.
+                // Reserve IDs 0, 1, 2, … for the seeds, which may register late.
                 self.next_node = self.next_node.max(self.image.seed_nodes);
                 Ok(ControllerReply::Done)
             }
         }
     }
 
-    pub(super) fn register_node(&mut self, r: NodeRegistration) -> Outcome {
-        self.check_registration(&r)?;
-        let known = self.image.node_by_uuid(r.node_uuid).cloned();
-        let id = match (&known, r.wanted_id) {
-            (Some(node), Some(wanted)) if node.id != wanted => {
+    pub(super) fn register_node(&mut self, registration: NodeRegistration) -> Outcome {
+        self.check_registration(&registration)?;
+        let existing = self.image.node_by_uuid(registration.node_uuid).cloned();
+        let id = match (&existing, registration.wanted_id) {
+            (Some(node), Some(requested)) if node.id != requested => {
                 return refuse(
                     ErrorCode::DUPLICATE_BROKER_REGISTRATION,
                     format!(
-                        "this data folder belongs to node {}, but the configuration says {wanted}",
+                        "this data directory belongs to node {}, but node_id is set to {requested}",
                         node.id
                     ),
                 );
             }
             (Some(node), _) => node.id,
-            (None, Some(wanted)) => self.free_id(wanted)?,
+            (None, Some(requested)) => self.check_id_available(requested)?,
             (None, None) => self.next_node,
         };
         self.next_node = self.next_node.max(id.saturating_add(1));
         let info = NodeInfo {
             id,
-            uuid: r.node_uuid,
-            rpc: r.rpc,
-            listeners: r.listeners,
-            admin: r.admin,
-            rack: r.rack,
-            version: r.version,
-            feature_level_max: r.feature_level_max,
-            config_hash: r.config_hash,
-            started_at_ms: r.started_at_ms,
-            maintenance: known.as_ref().is_some_and(|n| n.maintenance),
-            leaving: known.is_some_and(|n| n.leaving),
-            // Releases of level 1 forget it, and all nodes must have the same state.
-            shards: if self.image.feature_level >= 2 { r.shards } else { 0 },
+            uuid: registration.node_uuid,
+            rpc: registration.rpc,
+            listeners: registration.listeners,
+            admin: registration.admin,
+            rack: registration.rack,
+            version: registration.version,
+            feature_level_max: registration.feature_level_max,
+            config_hash: registration.config_hash,
+            started_at_ms: registration.started_at_ms,
+            maintenance: existing.as_ref().is_some_and(|n| n.maintenance),
+            leaving: existing.is_some_and(|n| n.leaving),
+            // Level 1 releases drop this field, and all nodes must have the same state.
+            shards: if self.image.feature_level >= 2 { registration.shards } else { 0 },
         };
         Arc::make_mut(&mut self.image.nodes).insert(id, Arc::new(info));
         let cluster_uuid = self.image.cluster_uuid;
         Ok(ControllerReply::NodeRegistered { node_id: id, cluster_uuid })
     }
 
-    fn check_registration(&self, r: &NodeRegistration) -> Result<(), ControllerError> {
-        if let (Some(ours), Some(theirs)) = (self.image.cluster_uuid, r.cluster_uuid) {
-            if ours != theirs {
+    fn check_registration(&self, registration: &NodeRegistration) -> Result<(), ControllerError> {
+        if let (Some(expected), Some(actual)) = (self.image.cluster_uuid, registration.cluster_uuid)
+        {
+            if expected != actual {
                 return refuse(
                     ErrorCode::INCONSISTENT_CLUSTER_ID,
-                    format!("the node's data belongs to cluster {theirs}, this is {ours}"),
+                    format!("the node's data belongs to cluster {actual}, not {expected}"),
                 );
             }
         }
-        if self.image.has_left(r.node_uuid) {
+        if self.image.has_left(registration.node_uuid) {
             return refuse(
                 ErrorCode::DUPLICATE_BROKER_REGISTRATION,
-                "this data folder belongs to a node that was taken out of the cluster; with an \
-                 empty folder it can join as a new one",
+                "this data directory belongs to a decommissioned node; start with an empty \
+                 directory to join as a new node",
             );
         }
-        if r.feature_level_max < self.image.feature_level {
+        if registration.feature_level_max < self.image.feature_level {
             return refuse(
                 ErrorCode::UNSUPPORTED_VERSION,
                 format!(
-                    "the cluster is at feature level {}, version {} serves up to {}; \
+                    "the cluster is at feature level {}, but version {} supports only up to {}; \
                      install a newer version",
-                    self.image.feature_level, r.version, r.feature_level_max
+                    self.image.feature_level, registration.version, registration.feature_level_max
                 ),
             );
         }
         Ok(())
     }
 
-    fn free_id(&self, wanted: NodeId) -> Result<NodeId, ControllerError> {
-        if wanted < 0 {
+    fn check_id_available(&self, requested: NodeId) -> Result<NodeId, ControllerError> {
+        if requested < 0 {
             return refuse(
                 ErrorCode::INVALID_REQUEST,
-                format!("node id {wanted} must not be negative"),
+                format!("node id {requested} must not be negative"),
             );
         }
-        match self.image.node(wanted) {
-            None => Ok(wanted),
+        match self.image.node(requested) {
+            None => Ok(requested),
             Some(other) => refuse(
                 ErrorCode::DUPLICATE_BROKER_REGISTRATION,
                 format!(
-                    "node id {wanted} belongs to another data folder ({}, last seen at {}); \
-                     give this node another node_id, or none, and it gets a new one",
+                    "node id {requested} belongs to another data directory ({}, last seen at {}); \
+                     set a different node_id, or omit it to have one assigned",
                     other.uuid, other.rpc
                 ),
             ),
         }
     }
 
-    /// A node shall hold nothing and then leave, or stay after all.
+    /// Starts or cancels a node's decommission.
     pub(super) fn decommission(&mut self, id: NodeId, on: bool) -> Outcome {
         self.check_level(2)?;
         let node = self.known_node(id)?;
         if on && !node.leaving {
-            self.check_room_without(id)?;
+            self.check_capacity_without(id)?;
         }
         let changed = NodeInfo { leaving: on, ..(*node).clone() };
         Arc::make_mut(&mut self.image.nodes).insert(id, Arc::new(changed));
@@ -142,34 +143,36 @@ impl State {
         Ok(ControllerReply::Done)
     }
 
-    /// Whether all topics can have as many replicas as they have without this node.
-    fn check_room_without(&self, id: NodeId) -> Result<(), ControllerError> {
-        let staying = self.image.nodes().filter(|n| n.id != id && !n.leaving).count();
+    /// Checks that every topic can keep its replication factor without this node.
+    fn check_capacity_without(&self, id: NodeId) -> Result<(), ControllerError> {
+        let remaining = self.image.nodes().filter(|n| n.id != id && !n.leaving).count();
         let factor = |t: &Arc<Topic>| t.partitions.iter().map(|p| p.target().len()).max();
         let resized = self.image.feature_level >= internal_topics::SINCE_LEVEL;
         let fixed = self.image.topics().filter(|t| !(resized && names::is_made_by_nodes(&t.name)));
         let widest = fixed.max_by_key(|t| factor(t));
         match widest.map(|t| (t, factor(t).unwrap_or(0))) {
-            Some((topic, factor)) if factor > staying => refuse(
+            Some((topic, factor)) if factor > remaining => refuse(
                 ErrorCode::POLICY_VIOLATION,
                 format!(
-                    "topic '{}' has {factor} replicas, and {staying} nodes would stay: add a node \
-                     first",
+                    "topic '{}' has {factor} replicas, but only {remaining} nodes would remain; \
+                     add a node first",
                     topic.name
                 ),
             ),
-            _ if staying == 0 => refuse(ErrorCode::POLICY_VIOLATION, "no node would stay"),
+            _ if remaining == 0 => {
+                refuse(ErrorCode::POLICY_VIOLATION, "cannot decommission the last node")
+            }
             _ => Ok(()),
         }
     }
 
     pub(super) fn unregister_node(&mut self, id: NodeId) -> Outcome {
         let node = self.known_node(id)?;
-        let held = self.image.replicas_of(id);
-        if held > 0 {
+        let count = self.image.replicas_of(id);
+        if count > 0 {
             return refuse(
                 ErrorCode::INVALID_REQUEST,
-                format!("node {id} still holds {held} replicas; move them away first"),
+                format!("node {id} still holds {count} replicas; reassign them first"),
             );
         }
         if node.leaving {
@@ -187,7 +190,7 @@ impl State {
                 return refuse(
                     ErrorCode::POLICY_VIOLATION,
                     format!(
-                        "node {} is in maintenance already; only one node at a time may be",
+                        "node {} is in maintenance mode; only one node is allowed at a time",
                         other.id
                     ),
                 );
@@ -202,7 +205,7 @@ impl State {
         if level < self.image.feature_level {
             return refuse(
                 ErrorCode::INVALID_UPDATE_VERSION,
-                format!("the feature level is {} and never goes down", self.image.feature_level),
+                format!("the feature level is {} and cannot be lowered", self.image.feature_level),
             );
         }
         if level > FEATURE_LEVEL_MAX {
@@ -215,7 +218,8 @@ impl State {
             return refuse(
                 ErrorCode::INVALID_UPDATE_VERSION,
                 format!(
-                    "node {} runs version {}, which serves up to level {}; upgrade it first",
+                    "node {} runs version {}, which supports only up to level {}; upgrade it \
+                     first",
                     old.id, old.version, old.feature_level_max
                 ),
             );
@@ -228,7 +232,7 @@ impl State {
         self.image.node(id).cloned().ok_or_else(|| {
             ControllerError::new(
                 ErrorCode::BROKER_ID_NOT_REGISTERED,
-                format!("there is no node {id}"),
+                format!("node {id} not found"),
             )
         })
     }

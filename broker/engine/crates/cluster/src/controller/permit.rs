@@ -1,6 +1,6 @@
-//! Who may stop nodes: one holder at a time, who is known by name, and one node at a time.
+//! The restart permit, which allows one named holder to stop one node at a time.
 //!
-//! A permission ends by itself, so that a holder or a node that vanishes blocks nobody for long.
+//! The permit expires, so a failed holder or node cannot block restarts indefinitely.
 
 use std::sync::Arc;
 
@@ -9,9 +9,9 @@ use super::error::{refuse, ControllerError, ErrorCode};
 use super::State;
 use crate::image::{NodeId, Permit};
 
-/// A name that people read on one line.
+/// Keeps the name short enough to display on one line.
 const MAX_HOLDER_BYTES: usize = 200;
-/// The longest that one may hold without being asked for again: a day.
+/// Maximum duration without renewal: one day.
 const MAX_HOLD_MS: i64 = 86_400_000;
 
 impl State {
@@ -20,56 +20,60 @@ impl State {
         holder: String,
         node_id: Option<NodeId>,
         now_ms: i64,
-        for_ms: i64,
+        duration_ms: i64,
     ) -> Result<ControllerReply, ControllerError> {
         self.check_level(2)?;
         if holder.trim().is_empty() || holder.len() > MAX_HOLDER_BYTES {
-            let why = format!("a holder has a name of 1 to {MAX_HOLDER_BYTES} bytes");
-            return refuse(ErrorCode::INVALID_REQUEST, why);
+            let reason = format!("the holder name must be 1 to {MAX_HOLDER_BYTES} bytes long");
+            return refuse(ErrorCode::INVALID_REQUEST, reason);
         }
-        if !(0..=MAX_HOLD_MS).contains(&for_ms) {
-            let why = format!("a permission holds for 0 to {MAX_HOLD_MS} ms, not {for_ms}");
-            return refuse(ErrorCode::INVALID_REQUEST, why);
+        if !(0..=MAX_HOLD_MS).contains(&duration_ms) {
+            let reason =
+                format!("the permit duration must be 0 to {MAX_HOLD_MS} ms, got {duration_ms}");
+            return refuse(ErrorCode::INVALID_REQUEST, reason);
         }
         if let Some(other) = self.image.permit().filter(|p| p.holder != holder) {
-            let left_s = (other.until_ms - now_ms + 999) / 1_000;
-            if left_s > 0 {
-                let (who, which) = (&other.holder, other.node_id);
-                let which = which.map_or(String::new(), |id| format!(" (node {id} now)"));
+            let ttl_s = (other.until_ms - now_ms + 999) / 1_000;
+            if ttl_s > 0 {
+                let (owner, node) = (&other.holder, other.node_id);
+                let node = node.map_or(String::new(), |id| format!(" (currently node {id})"));
                 return refuse(
                     ErrorCode::POLICY_VIOLATION,
                     format!(
-                        "{who} is restarting nodes{which}; that ends in {left_s} s at the latest"
+                        "{owner} is restarting nodes{node}; the restart permit expires in \
+                         {ttl_s} s"
                     ),
                 );
             }
         }
-        let before = self.image.permit().and_then(|permit| permit.node_id);
-        let next = node_id.filter(|_| for_ms > 0);
+        let previous = self.image.permit().and_then(|permit| permit.node_id);
+        let next = node_id.filter(|_| duration_ms > 0);
         if let Some(id) = next {
-            // The one that may be down now is up again: its holder says so by asking for the next.
-            let others = self.image.nodes().filter(|n| n.maintenance && Some(n.id) != before);
+            // By requesting the next node, the holder confirms that the previous one is back up.
+            let others = self.image.nodes().filter(|n| n.maintenance && Some(n.id) != previous);
             if let Some(other) = others.map(|n| n.id).find(|&other| other != id) {
                 return refuse(
                     ErrorCode::POLICY_VIOLATION,
-                    format!("node {other} is in maintenance; only one node at a time may be"),
+                    format!(
+                        "node {other} is in maintenance mode; only one node is allowed at a time"
+                    ),
                 );
             }
             self.known_node(id)?;
         }
-        if let Some(id) = before.filter(|_| before != next) {
+        if let Some(id) = previous.filter(|_| previous != next) {
             self.end_maintenance(id);
         }
         if let Some(id) = next {
             self.set_maintenance(id, true)?;
         }
-        let until_ms = now_ms.saturating_add(for_ms);
+        let until_ms = now_ms.saturating_add(duration_ms);
         let permit = Permit { holder, node_id: next, until_ms };
-        self.image.permit = (for_ms > 0).then(|| Arc::new(permit));
+        self.image.permit = (duration_ms > 0).then(|| Arc::new(permit));
         Ok(ControllerReply::Done)
     }
 
-    /// Ends a permission that has run out; the node that was down may lead again.
+    /// Removes an expired permit and takes its node out of maintenance mode.
     pub(super) fn end_permit(&mut self, now_ms: i64) -> ControllerReply {
         if let Some(permit) = self.image.permit.take_if(|permit| permit.until_ms <= now_ms) {
             if let Some(id) = permit.node_id {

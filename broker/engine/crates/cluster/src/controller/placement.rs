@@ -1,15 +1,14 @@
-//! Where new replicas go: over racks first, then over nodes and their shards, then by load.
+//! Rack-aware placement of new replicas.
 //!
-//! A partition takes its replicas one after the other. The first, its preferred leader, goes to
-//! the node that leads the fewest partitions of this topic. Each further one goes to the
-//! node whose rack has the fewest replicas of this partition, then which has the fewest of this
-//! topic, then the fewest of all. So a rack may fail and leave RF - 1 replicas wherever there are
-//! as many racks as replicas, a topic is spread evenly however unevenly the cluster is filled, and
-//! equal choices even out the total. Among equals it is the node whose shard for this partition
-//! has the least: a partition's group gives the shard, and leaders that went round by number alone
-//! would all meet in one shard of a node wherever there are as many nodes as a node has shards.
-//! Ties go round by the partition's index: the result is a function of the state and the request,
-//! as every node must come to the same one.
+//! The first replica, the preferred leader, goes to the node that leads the fewest partitions of
+//! the topic. Each further replica goes to the node with the fewest replicas of the partition in
+//! its rack, then the fewest of the topic, then the fewest overall. Given at least RF racks, a rack
+//! failure leaves RF - 1 replicas, and each topic is spread evenly even in an unbalanced cluster.
+//!
+//! Ties go to the node whose shard for the partition is least loaded. The group ID determines the
+//! shard, so plain round-robin would put all of a node's leaders on one shard whenever the node
+//! count equals the shard count. Remaining ties rotate by partition index, which keeps the result
+//! deterministic.
 
 use std::collections::BTreeMap;
 
@@ -17,7 +16,7 @@ use super::error::{refuse, ControllerError, ErrorCode};
 use crate::image::{Image, NodeId, NodeInfo};
 use crate::RaftGroupId;
 
-/// No node has more (see the setting `shards`).
+/// Upper bound of the `shards` setting.
 const SHARDS_MAX: usize = 256;
 
 #[derive(Clone, Debug, Default)]
@@ -26,7 +25,7 @@ struct Load {
     topic_leaders: usize,
     replicas: usize,
     leaders: usize,
-    /// By shard; empty where the node has not said how many it has.
+    /// Indexed by shard. Empty if the node has not reported its shard count.
     shard_replicas: Vec<usize>,
     shard_leaders: Vec<usize>,
 }
@@ -42,21 +41,21 @@ impl Load {
         usize::try_from(group.checked_rem(self.shard_leaders.len() as u64)?).ok()
     }
 
-    fn add(&mut self, group: RaftGroupId, leads: bool) {
+    fn add(&mut self, group: RaftGroupId, is_leader: bool) {
         self.replicas += 1;
-        self.leaders += usize::from(leads);
+        self.leaders += usize::from(is_leader);
         if let Some(shard) = self.shard(group) {
             self.shard_replicas[shard] += 1;
-            self.shard_leaders[shard] += usize::from(leads);
+            self.shard_leaders[shard] += usize::from(is_leader);
         }
     }
 }
 
 struct Candidate {
     id: NodeId,
-    /// A node without a rack is a rack of its own: nothing says that it shares one's fate.
+    /// A node without a rack is treated as its own failure domain.
     rack: Option<String>,
-    /// Dead or about to be restarted: only if the replication factor cannot be met otherwise.
+    /// Down or in maintenance mode. Used only if the replication factor cannot be met otherwise.
     last_resort: bool,
     load: Load,
 }
@@ -67,13 +66,13 @@ pub struct Placer {
 }
 
 impl Placer {
-    /// A placer over the registered nodes of `image`; nodes in `avoid` only if needed.
+    /// Creates a placer for the registered nodes, using those in `avoid` only as a last resort.
     pub fn new(image: &Image, avoid: &[NodeId]) -> Placer {
         let mut loads: BTreeMap<NodeId, Load> =
             image.nodes().map(|node| (node.id, Load::of(node))).collect();
         for partition in image.partitions() {
-            for (place, node) in partition.replicas.iter().enumerate() {
-                loads.entry(*node).or_default().add(partition.group, place == 0);
+            for (position, node) in partition.replicas.iter().enumerate() {
+                loads.entry(*node).or_default().add(partition.group, position == 0);
             }
         }
         let candidates = image
@@ -89,23 +88,25 @@ impl Placer {
         Placer { candidates }
     }
 
-    /// Starts on a topic that already has `existing` partitions' replicas.
+    /// Resets the per-topic counters from the topic's `existing` assignments.
     pub fn begin_topic<'a>(&mut self, existing: impl Iterator<Item = &'a Vec<NodeId>>) {
         for candidate in &mut self.candidates {
             candidate.load.topic_replicas = 0;
             candidate.load.topic_leaders = 0;
         }
         for replicas in existing {
-            for (place, node) in replicas.iter().enumerate() {
-                if let Some(c) = self.candidates.iter_mut().find(|c| c.id == *node) {
-                    c.load.topic_replicas += 1;
-                    c.load.topic_leaders += usize::from(place == 0);
+            for (position, node) in replicas.iter().enumerate() {
+                if let Some(candidate) =
+                    self.candidates.iter_mut().find(|candidate| candidate.id == *node)
+                {
+                    candidate.load.topic_replicas += 1;
+                    candidate.load.topic_leaders += usize::from(position == 0);
                 }
             }
         }
     }
 
-    /// Refuses a replication factor that this cluster cannot have.
+    /// Rejects a replication factor that the cluster cannot satisfy.
     ///
     /// # Errors
     /// `INVALID_REPLICATION_FACTOR`.
@@ -124,58 +125,67 @@ impl Placer {
         }
     }
 
-    /// Replicas of the partition with this index and group; `factor` was checked. The first one is
-    /// the preferred leader: the node that leads least of this topic.
+    /// Chooses a partition's replicas, preferred leader first. `factor` must already be validated.
     pub fn place(&mut self, partition: usize, group: RaftGroupId, factor: usize) -> Vec<NodeId> {
         let mut chosen: Vec<usize> = Vec::with_capacity(factor);
         while chosen.len() < factor {
-            let free = (0..self.candidates.len()).filter(|at| !chosen.contains(at));
+            let free = (0..self.candidates.len()).filter(|index| !chosen.contains(index));
             let next = if chosen.is_empty() {
-                free.min_by_key(|at| self.leader_rank(*at, partition, group))
+                free.min_by_key(|index| self.leader_rank(*index, partition, group))
             } else {
-                free.min_by_key(|at| self.replica_rank(*at, &chosen, partition, group))
+                free.min_by_key(|index| self.replica_rank(*index, &chosen, partition, group))
             };
             match next {
-                Some(at) => chosen.push(at),
+                Some(index) => chosen.push(index),
                 None => break,
             }
         }
-        for (place, at) in chosen.iter().enumerate() {
-            let load = &mut self.candidates[*at].load;
+        for (position, index) in chosen.iter().enumerate() {
+            let load = &mut self.candidates[*index].load;
             load.topic_replicas += 1;
-            load.topic_leaders += usize::from(place == 0);
-            load.add(group, place == 0);
+            load.topic_leaders += usize::from(position == 0);
+            load.add(group, position == 0);
         }
-        chosen.into_iter().map(|at| self.candidates[at].id).collect()
+        chosen.into_iter().map(|index| self.candidates[index].id).collect()
     }
 
     fn replica_rank(
         &self,
-        at: usize,
+        index: usize,
         chosen: &[usize],
         partition: usize,
         group: RaftGroupId,
     ) -> impl Ord {
-        let c = &self.candidates[at];
-        let in_shard = c.load.shard(group).map(|shard| c.load.shard_replicas[shard]);
-        let same_rack = |other: &usize| c.rack.is_some() && self.candidates[*other].rack == c.rack;
+        let candidate = &self.candidates[index];
+        let in_shard =
+            candidate.load.shard(group).map(|shard| candidate.load.shard_replicas[shard]);
+        let same_rack = |other: &usize| {
+            candidate.rack.is_some() && self.candidates[*other].rack == candidate.rack
+        };
         let in_rack = chosen.iter().filter(|other| same_rack(other)).count();
-        let turn = self.turn(at, partition);
-        (c.last_resort, in_rack, c.load.topic_replicas, in_shard, c.load.replicas, turn)
+        let rotation = self.rotation(index, partition);
+        (
+            candidate.last_resort,
+            in_rack,
+            candidate.load.topic_replicas,
+            in_shard,
+            candidate.load.replicas,
+            rotation,
+        )
     }
 
-    fn leader_rank(&self, at: usize, partition: usize, group: RaftGroupId) -> impl Ord {
-        let c = &self.candidates[at];
-        let (load, turn) = (&c.load, self.turn(at, partition));
+    fn leader_rank(&self, index: usize, partition: usize, group: RaftGroupId) -> impl Ord {
+        let candidate = &self.candidates[index];
+        let (load, rotation) = (&candidate.load, self.rotation(index, partition));
         let in_shard = load.shard(group).map(|shard| load.shard_leaders[shard]);
         let total = (load.leaders, load.replicas);
-        (c.last_resort, load.topic_leaders, in_shard, load.topic_replicas, total, turn)
+        (candidate.last_resort, load.topic_leaders, in_shard, load.topic_replicas, total, rotation)
     }
 
-    /// Goes round, so that ties do not all fall to the first node.
-    fn turn(&self, at: usize, partition: usize) -> usize {
+    /// Returns a round-robin rank, so that ties do not all go to the first node.
+    fn rotation(&self, index: usize, partition: usize) -> usize {
         let n = self.candidates.len().max(1);
-        (at + n - partition % n) % n
+        (index + n - partition % n) % n
     }
 }
 
@@ -184,16 +194,16 @@ impl Placer {
 /// # Errors
 /// `INVALID_REPLICA_ASSIGNMENT`.
 pub fn check_replicas(image: &Image, replicas: &[NodeId]) -> Result<(), ControllerError> {
-    let invalid = |why: String| refuse(ErrorCode::INVALID_REPLICA_ASSIGNMENT, why);
+    let invalid = |reason: String| refuse(ErrorCode::INVALID_REPLICA_ASSIGNMENT, reason);
     if replicas.is_empty() {
         return invalid("a partition needs at least one replica".into());
     }
-    for (at, node) in replicas.iter().enumerate() {
-        if replicas[..at].contains(node) {
-            return invalid(format!("node {node} is named twice for one partition"));
+    for (index, node) in replicas.iter().enumerate() {
+        if replicas[..index].contains(node) {
+            return invalid(format!("node {node} is listed twice for one partition"));
         }
         if image.node(*node).is_none() {
-            return invalid(format!("there is no node {node}"));
+            return invalid(format!("node {node} not found"));
         }
     }
     Ok(())

@@ -1,5 +1,5 @@
-//! Partitions get other replicas. The state only says what is wanted and what was reached; the
-//! partition's leader changes its group's members step by step (`shard/members.rs`).
+//! Partition reassignment. The controller records only the target and its completion. The partition
+//! leader performs the membership changes (`shard/members.rs`).
 
 use std::sync::Arc;
 
@@ -9,8 +9,8 @@ use super::placement::check_replicas;
 use super::State;
 use crate::image::{Goal, NodeId, Partition, RaftGroupId, Topic};
 
-fn without(from: &[NodeId], these: &[NodeId]) -> Vec<NodeId> {
-    from.iter().copied().filter(|node| !these.contains(node)).collect()
+fn without(from: &[NodeId], excluded: &[NodeId]) -> Vec<NodeId> {
+    from.iter().copied().filter(|node| !excluded.contains(node)).collect()
 }
 
 impl State {
@@ -30,55 +30,57 @@ impl State {
     fn reassign(
         &mut self,
         change: Reassignment,
-        any_factor: bool,
+        allow_factor_change: bool,
         automatic: bool,
     ) -> Result<(), ControllerError> {
         let topic = self.known_topic(&TopicRef::Name(change.topic))?;
-        let found = usize::try_from(change.partition).ok().and_then(|at| topic.partitions.get(at));
-        let Some(present) = found else {
+        let existing = usize::try_from(change.partition)
+            .ok()
+            .and_then(|position| topic.partitions.get(position));
+        let Some(current) = existing else {
             let (name, index) = (&topic.name, change.partition);
             return refuse(
                 ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
                 format!("topic '{name}' has no partition {index}"),
             );
         };
-        let original = match present.is_moving() {
-            true => present.before.clone(),
-            false => present.replicas.clone(),
+        let original = match current.is_moving() {
+            true => current.before.clone(),
+            false => current.replicas.clone(),
         };
         let target = match change.replicas {
             Some(target) => {
                 check_replicas(&self.image, &target)?;
                 target
             }
-            None if present.is_moving() => original.clone(),
+            None if current.is_moving() => original.clone(),
             None => {
                 return refuse(
                     ErrorCode::NO_REASSIGNMENT_IN_PROGRESS,
-                    "no reassignment of the partition is in progress",
+                    "no reassignment is in progress for this partition",
                 );
             }
         };
-        let factor = present.target().len();
-        if !any_factor && target.len() != factor {
+        let factor = current.target().len();
+        if !allow_factor_change && target.len() != factor {
             return refuse(
                 ErrorCode::INVALID_REPLICATION_FACTOR,
                 format!("the replication factor is changed from {factor} to {}", target.len()),
             );
         }
-        // a replica that joined for a target given up leaves like any other
-        let removing = without(&present.replicas, &target);
+        // A replica added for an abandoned target is removed like any other.
+        let removing = without(&current.replicas, &target);
         let adding = without(&target, &original);
         let moving = !adding.is_empty() || !removing.is_empty();
         let next = Partition {
-            group: present.group,
-            founders: present.first_members().to_vec(),
+            group: current.group,
+            founders: current.first_members().to_vec(),
             adding,
             replicas: target.iter().chain(&removing).copied().collect(),
             removing,
             before: if moving { original } else { Vec::new() },
             target_version: self.image.version,
-            by_hand: present.by_hand || !automatic,
+            by_hand: current.by_hand || !automatic,
         };
         self.put_partition(&topic, change.partition, next);
         Ok(())
@@ -90,42 +92,43 @@ impl State {
         replicas: &[NodeId],
         version: Option<u64>,
     ) -> Result<ControllerReply, ControllerError> {
-        let found = self.image.group(group).map(|(topic, at, p)| (topic.clone(), at, p.clone()));
-        let wanted = |present: &Partition| {
-            let version = version.unwrap_or(present.target_version);
-            present.is_moving() && present.goal() == Goal { nodes: replicas.to_vec(), version }
+        let existing =
+            self.image.group(group).map(|(topic, index, p)| (topic.clone(), index, p.clone()));
+        let matches_target = |current: &Partition| {
+            let version = version.unwrap_or(current.target_version);
+            current.is_moving() && current.goal() == Goal { nodes: replicas.to_vec(), version }
         };
-        match found {
-            Some((topic, at, present)) if wanted(&present) => {
-                let Partition { founders, target_version, by_hand, .. } = present;
+        match existing {
+            Some((topic, index, current)) if matches_target(&current) => {
+                let Partition { founders, target_version, by_hand, .. } = current;
                 let next = Partition::new(group, replicas.to_vec());
                 let next = Partition { founders, target_version, by_hand, ..next };
-                self.put_partition(&topic, at, next);
+                self.put_partition(&topic, index, next);
                 Ok(ControllerReply::Done)
             }
             _ => refuse(
                 ErrorCode::NO_REASSIGNMENT_IN_PROGRESS,
-                format!("group {group} is not on its way to these replicas"),
+                format!("group {group} is not being reassigned to these replicas"),
             ),
         }
     }
 
-    /// What moves off this node does not: it stays in the cluster.
+    /// Cancels the reassignments that move replicas off this node.
     pub(super) fn keep_replicas_on(&mut self, id: NodeId) {
         let topics: Vec<Arc<Topic>> = self.image.topics().cloned().collect();
         for topic in topics {
             for (partition, p) in (0..).zip(&topic.partitions) {
                 if p.removing.contains(&id) && p.before.contains(&id) {
                     let (name, replicas) = (topic.name.to_string(), None);
-                    let back = Reassignment { topic: name, partition, replicas };
-                    // It is moving, so there is a way back.
-                    let _ = self.reassign(back, true, true);
+                    let cancellation = Reassignment { topic: name, partition, replicas };
+                    // Cannot fail, because a reassignment is in progress.
+                    let _ = self.reassign(cancellation, true, true);
                 }
             }
         }
     }
 
-    /// People's choices no longer keep partitions where they are.
+    /// Clears the manual assignment flag on all partitions.
     pub(super) fn release_partitions(&mut self) -> ControllerReply {
         for topic in Arc::make_mut(&mut self.image.topics).values_mut() {
             if topic.partitions.iter().any(|p| p.by_hand) {
@@ -138,9 +141,9 @@ impl State {
 
     fn put_partition(&mut self, topic: &Arc<Topic>, partition: i32, next: Partition) {
         let mut topic = (**topic).clone();
-        let at = usize::try_from(partition).unwrap_or(usize::MAX);
-        if let Some(place) = topic.partitions.get_mut(at) {
-            *place = next;
+        let index = usize::try_from(partition).unwrap_or(usize::MAX);
+        if let Some(slot) = topic.partitions.get_mut(index) {
+            *slot = next;
         }
         Arc::make_mut(&mut self.image.topics).insert(topic.name.clone(), Arc::new(topic));
     }

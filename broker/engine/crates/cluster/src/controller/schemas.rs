@@ -1,36 +1,37 @@
-//! Ids of schemas. They are counted here and not where schemas are kept, since that forgets what
-//! was deleted: with an id that comes back, old records would be read by a wrong schema.
+//! Schema ID allocation. The counter lives here because the registry forgets deleted schemas, and a
+//! reused ID would decode old records with the wrong schema.
 
 use super::error::{refuse, ControllerError, ErrorCode};
 use super::{ControllerReply, State};
 
-/// The feature level that registries came with.
+/// The feature level that introduced the schema registry.
 const SINCE_LEVEL: i32 = 2;
 const CONTEXTS_MAX: usize = 10_000;
 const CONTEXT_BYTES_MAX: usize = 1_024;
 
 impl State {
-    /// Gives out an id above all that are known, or only takes note of those.
+    /// Raises the counter to `highest_used` and, if `allocate` is set, allocates the next ID.
     pub(super) fn count_schemas(
         &mut self,
         context: String,
-        known: i32,
-        take: bool,
+        highest_used: i32,
+        allocate: bool,
     ) -> Result<ControllerReply, ControllerError> {
         if self.image.feature_level < SINCE_LEVEL {
-            let why = "schemas can be registered once all nodes run this release or a newer one";
-            return refuse(ErrorCode::UNSUPPORTED_VERSION, why);
+            let reason = "schemas can be registered once all nodes run this release or later";
+            return refuse(ErrorCode::UNSUPPORTED_VERSION, reason);
         }
-        let last = self.schema_ids.get(&context).copied().unwrap_or_default().max(known);
+        let last = self.schema_ids.get(&context).copied().unwrap_or_default().max(highest_used);
         let is_new = !self.schema_ids.contains_key(&context);
         if context.len() > CONTEXT_BYTES_MAX || (is_new && self.schema_ids.len() >= CONTEXTS_MAX) {
-            let why = format!(
-                "there are at most {CONTEXTS_MAX} contexts, with names of {CONTEXT_BYTES_MAX} bytes"
+            let reason = format!(
+                "at most {CONTEXTS_MAX} contexts are allowed, with names of up to \
+                 {CONTEXT_BYTES_MAX} bytes"
             );
-            return refuse(ErrorCode::POLICY_VIOLATION, why);
+            return refuse(ErrorCode::POLICY_VIOLATION, reason);
         }
-        let Some(id) = last.checked_add(i32::from(take)) else {
-            return refuse(ErrorCode::POLICY_VIOLATION, "all ids of schemas have been given out");
+        let Some(id) = last.checked_add(i32::from(allocate)) else {
+            return refuse(ErrorCode::POLICY_VIOLATION, "schema IDs are exhausted");
         };
         self.schema_ids.insert(context, id);
         Ok(ControllerReply::SchemaId(id))
@@ -43,22 +44,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn no_id_comes_twice() {
+    fn schema_ids_are_never_reused() {
         let mut state = State::new();
         let mut index = 0;
-        let mut ask = |state: &mut State, command| {
+        let mut apply = |state: &mut State, command| {
             index += 1;
             state.apply(index, command)
         };
-        let count = |context: &str, known, take| ControllerCommand::CountSchemas {
+        let advance = |context: &str, highest_used, allocate| ControllerCommand::CountSchemas {
             context: context.to_owned(),
-            known,
-            take,
+            known: highest_used,
+            take: allocate,
         };
-        ask(&mut state, count(".", 0, true)).expect_err("an older node could not follow");
-        ask(&mut state, ControllerCommand::SetFeatureLevel { level: FEATURE_LEVEL_MAX })
+        apply(&mut state, advance(".", 0, true)).expect_err("the feature level is too low");
+        apply(&mut state, ControllerCommand::SetFeatureLevel { level: FEATURE_LEVEL_MAX })
             .expect("an empty cluster");
-        for (context, known, take, id) in [
+        for (context, highest_used, allocate, id) in [
             (".", 0, true, 1),
             (".", 0, true, 2),
             (".", 7, false, 7),
@@ -68,11 +69,15 @@ mod tests {
             (".", 100, true, 101),
             (".", i32::MAX - 1, true, i32::MAX),
         ] {
-            // what a node that was away gets must count on
-            state = State::restore(&state.snapshot()).expect("sound");
-            let reply = ask(&mut state, count(context, known, take));
-            assert_eq!(reply, Ok(ControllerReply::SchemaId(id)), "{context} {known} {take}");
+            // The counter must survive a snapshot.
+            state = State::restore(&state.snapshot()).expect("valid");
+            let reply = apply(&mut state, advance(context, highest_used, allocate));
+            assert_eq!(
+                reply,
+                Ok(ControllerReply::SchemaId(id)),
+                "{context} {highest_used} {allocate}"
+            );
         }
-        ask(&mut state, count(".", 0, true)).expect_err("there is none left");
+        apply(&mut state, advance(".", 0, true)).expect_err("IDs are exhausted");
     }
 }

@@ -1,32 +1,31 @@
-//! The largest batch, where one setting allows more than another lets through.
+//! Checks the maximum batch size against the request and replication size limits.
 
 use super::command::{ConfigResource, NewTopic};
 use super::properties::ConfigOp;
 use crate::image::Image;
 use crate::rpc::frame::MAX_REPLICATED_BATCH_BYTES;
 
-/// The keys of the largest batch: a topic's, and the cluster's default for it.
+/// The topic and cluster keys for the maximum batch size.
 const KEYS: [&str; 2] = ["max.message.bytes", "message.max.bytes"];
 
-/// What a node knows of sizes.
+/// A node's size limits.
 ///
-/// Whoever brings a command asks here first. The state machine does not: what comes of a command
-/// must not depend on one node's file, nor on its release.
+/// The proposer checks these before it submits a command. The state machine cannot, because its
+/// result must not depend on one node's configuration or release.
 #[derive(Clone, Copy, Debug)]
 pub struct Sizes<'a> {
-    /// The cluster.
     pub image: &'a Image,
     /// The largest request that this node reads from a client.
     pub request_max_bytes: usize,
 }
 
 impl Sizes<'_> {
-    /// Refuses a change after which batches could be sent that no node can take.
+    /// Rejects a change that would allow batches too large to receive or replicate.
     ///
     /// # Errors
-    /// Which two settings do not go together.
-    pub fn check_change(&self, of: &ConfigResource, ops: &[ConfigOp]) -> Result<(), String> {
-        let replicated = match of {
+    /// A message naming the conflicting settings.
+    pub fn check_change(&self, resource: &ConfigResource, ops: &[ConfigOp]) -> Result<(), String> {
+        let replicated = match resource {
             ConfigResource::Topic(name) => self.image.topic(name).is_some_and(|topic| {
                 topic.partitions.iter().any(|partition| partition.replicas.len() > 1)
             }),
@@ -36,18 +35,19 @@ impl Sizes<'_> {
         self.check(values, replicated)
     }
 
-    /// As [`Sizes::check_change`], for a topic that is to be.
+    /// Like [`Self::check_change`], for a new topic.
     ///
     /// # Errors
-    /// As there.
+    /// A message naming the conflicting settings.
     pub fn check_topic(&self, topic: &NewTopic) -> Result<(), String> {
         let replicas = match topic.replication_factor {
             -1 => self.image.cluster().default_replication_factor,
-            given => given,
+            factor => factor,
         };
-        let placed = topic.assignments.iter().any(|one| one.replicas.len() > 1);
+        let assigns_followers =
+            topic.assignments.iter().any(|assignment| assignment.replicas.len() > 1);
         let values = topic.configs.iter().map(|(key, value)| (key.as_str(), value.as_deref()));
-        self.check(values, placed || (topic.assignments.is_empty() && replicas > 1))
+        self.check(values, assigns_followers || (topic.assignments.is_empty() && replicas > 1))
     }
 
     fn check<'v>(
@@ -56,21 +56,21 @@ impl Sizes<'_> {
         replicated: bool,
     ) -> Result<(), String> {
         for (key, value) in values.filter(|(key, _)| KEYS.contains(key)) {
-            // What is no number is the controller's to refuse.
+            // The controller rejects non-numeric values.
             let Some(size) = value.and_then(|value| value.trim().parse::<usize>().ok()) else {
                 continue;
             };
             let (requests, frames) = (self.request_max_bytes, MAX_REPLICATED_BATCH_BYTES);
             if size > requests {
                 return Err(format!(
-                    "{key}={size} is more than headrace.kafka_request_max_bytes ({requests}): such \
-                     a batch could not be received"
+                    "{key}={size} exceeds headrace.kafka_request_max_bytes ({requests}), so a \
+                     batch of this size could not be received"
                 ));
             }
             if replicated && size > frames {
                 return Err(format!(
-                    "{key}={size} is more than the largest batch that nodes send each other \
-                     ({frames}): it could not be replicated"
+                    "{key}={size} exceeds the limit for batches sent between nodes ({frames}), \
+                     so a batch of this size could not be replicated"
                 ));
             }
         }

@@ -1,11 +1,11 @@
-//! The state as bytes: what a node that is far behind gets, and what lets group 0's log be cut.
+//! Controller snapshots, used to catch up lagging nodes and to truncate group 0's log.
 //!
-//! | at | bytes | field |
+//! | offset | bytes | field |
 //! |---|---|---|
 //! | 0 | 8 | magic `HRCTRLST` |
 //! | 8 | 4 | format version, little endian |
 //! | 12 | 4 | CRC-32C of all that follows |
-//! | 16 | – | JSON of [`Saved`] |
+//! | 16 | – | JSON of [`SnapshotBody`] |
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -25,25 +25,24 @@ const MAGIC: &[u8; 8] = b"HRCTRLST";
 const FORMAT: u32 = 1;
 const HEADER_BYTES: usize = 16;
 
-/// Why a snapshot cannot be read. The node must fetch another one; its log is not touched.
+/// An unreadable snapshot. The node must fetch another; its log is left untouched.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SnapshotError {
-    /// Not a snapshot, or cut short.
-    #[error("these bytes are no controller snapshot")]
+    /// The header is invalid or truncated.
+    #[error("not a controller snapshot")]
     NotASnapshot,
     /// Written by a newer release.
     #[error("controller snapshot format {0} is newer than {FORMAT}; upgrade this node")]
     Newer(u32),
-    /// The bytes changed since they were written.
-    #[error("the controller snapshot is damaged (checksum)")]
+    #[error("the controller snapshot is corrupt (checksum mismatch)")]
     Damaged,
-    /// The checksum holds but the content makes no sense.
+    /// The checksum matches, but the body does not parse.
     #[error("the controller snapshot cannot be read: {0}")]
     Malformed(String),
 }
 
 #[derive(Serialize, Deserialize)]
-struct Saved {
+struct SnapshotBody {
     index: u64,
     cluster_uuid: Option<Uuid>,
     feature_level: i32,
@@ -84,15 +83,15 @@ struct Saved {
     decoy_key: Option<Secret>,
 }
 
-/// JSON has no maps by anything but text.
+/// Converts a map to pairs, because JSON objects allow only string keys.
 fn pairs<K: Clone, V: Clone>(map: &BTreeMap<K, V>) -> Vec<(K, V)> {
     map.iter().map(|(key, value)| (key.clone(), value.clone())).collect()
 }
 
 impl State {
-    /// All of the state, checksummed.
+    /// Serializes the state with a checksum.
     pub fn snapshot(&self) -> Bytes {
-        let saved = Saved {
+        let saved = SnapshotBody {
             index: self.image.version,
             cluster_uuid: self.image.cluster_uuid,
             feature_level: self.image.feature_level,
@@ -118,7 +117,7 @@ impl State {
             session_keys: (*self.image.session_keys).clone(),
             decoy_key: self.image.decoy_key.clone(),
         };
-        // Strings, numbers and lists only: nothing that JSON cannot say.
+        // Cannot fail: the state contains only strings, numbers and lists.
         let body = serde_json::to_vec(&saved).unwrap_or_default();
         let mut out = Vec::with_capacity(HEADER_BYTES + body.len());
         out.extend_from_slice(MAGIC);
@@ -128,37 +127,37 @@ impl State {
         Bytes::from(out)
     }
 
-    /// The state that [`State::snapshot`] wrote.
+    /// Deserializes the output of [`State::snapshot`]. Safe for untrusted input.
     ///
     /// # Errors
-    /// See [`SnapshotError`]; bytes from the network are welcome.
+    /// See [`SnapshotError`].
     pub fn restore(bytes: &[u8]) -> Result<State, SnapshotError> {
-        let word = |at: usize| -> Option<u32> {
-            Some(u32::from_le_bytes(bytes.get(at..at + 4)?.try_into().ok()?))
+        let read_u32 = |offset: usize| -> Option<u32> {
+            Some(u32::from_le_bytes(bytes.get(offset..offset + 4)?.try_into().ok()?))
         };
         if bytes.get(..8) != Some(MAGIC.as_slice()) {
             return Err(SnapshotError::NotASnapshot);
         }
-        let format = word(8).ok_or(SnapshotError::NotASnapshot)?;
+        let format = read_u32(8).ok_or(SnapshotError::NotASnapshot)?;
         if format > FORMAT {
             return Err(SnapshotError::Newer(format));
         }
         if format == 0 {
             return Err(SnapshotError::NotASnapshot);
         }
-        let crc = word(12).ok_or(SnapshotError::NotASnapshot)?;
+        let crc = read_u32(12).ok_or(SnapshotError::NotASnapshot)?;
         let body = bytes.get(HEADER_BYTES..).ok_or(SnapshotError::NotASnapshot)?;
         if crc32c::crc32c(body) != crc {
             return Err(SnapshotError::Damaged);
         }
-        let saved: Saved =
+        let saved: SnapshotBody =
             serde_json::from_slice(body).map_err(|e| SnapshotError::Malformed(e.to_string()))?;
         Ok(State::from(saved))
     }
 }
 
-impl From<Saved> for State {
-    fn from(saved: Saved) -> State {
+impl From<SnapshotBody> for State {
+    fn from(saved: SnapshotBody) -> State {
         let mut groups = BTreeMap::new();
         for topic in &saved.topics {
             for (partition, p) in (0..).zip(&topic.partitions) {

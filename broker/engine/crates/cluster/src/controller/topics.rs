@@ -1,4 +1,4 @@
-//! Topics: creating, growing and deleting them.
+//! Topic creation, expansion and deletion.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,10 +17,9 @@ use crate::image::{GroupOwner, NodeId, Partition, Topic};
 
 type Replicas = Vec<Vec<NodeId>>;
 
-/// Where a topic's new partitions go.
+/// The replica assignment of new partitions.
 struct Placed {
     replicas: Replicas,
-    /// Whoever asks for them chose their nodes.
     by_hand: bool,
 }
 
@@ -33,25 +32,25 @@ impl State {
     ) -> ControllerReply {
         let mut placer = Placer::new(&self.image, avoid);
         let mut budget = MAX_PARTITIONS_PER_COMMAND;
-        let twice: Vec<bool> =
+        let duplicate: Vec<bool> =
             topics.iter().map(|t| topics.iter().filter(|o| o.name == t.name).count() > 1).collect();
         let results = topics
             .into_iter()
-            .zip(twice)
-            .map(|(new, twice)| {
+            .zip(duplicate)
+            .map(|(new, duplicate)| {
                 let (name, id) = (new.name.clone(), new.topic_id);
-                let by_hand = !new.assignments.is_empty();
-                if twice {
+                let manually_assigned = !new.assignments.is_empty();
+                if duplicate {
                     let error = ControllerError::new(
                         ErrorCode::INVALID_REQUEST,
-                        format!("topic '{name}' is named twice in one request"),
+                        format!("topic '{name}' appears twice in the request"),
                     );
                     return TopicResult::refused(name, Uuid::nil(), error);
                 }
                 match self.plan_topic(new, &mut placer, &mut budget) {
                     Ok((overrides, replicas)) => {
-                        let placed = Placed { replicas, by_hand };
-                        self.add_topic(name, id, overrides, placed, validate_only)
+                        let placement = Placed { replicas, by_hand: manually_assigned };
+                        self.add_topic(name, id, overrides, placement, validate_only)
                     }
                     Err(error) => TopicResult::refused(name, Uuid::nil(), error),
                 }
@@ -70,8 +69,8 @@ impl State {
         self.check_name_is_free(&new)?;
         let overrides = self.checked_overrides(&new)?;
         let replicas = if new.assignments.is_empty() {
-            let (partitions, factor) = self.shape(&new)?;
-            spend(budget, partitions)?;
+            let (partitions, factor) = self.resolve_counts(&new)?;
+            charge_budget(budget, partitions)?;
             let factor = placer.check_factor(factor)?;
             placer.begin_topic(std::iter::empty());
             let place = |p: usize| placer.place(p, self.image.next_group + p as u64, factor);
@@ -80,12 +79,12 @@ impl State {
             if new.partitions != -1 || new.replication_factor != -1 {
                 return refuse(
                     ErrorCode::INVALID_REQUEST,
-                    "a request gives either the replicas of each partition or their number, \
-                     not both",
+                    "specify either replica assignments or a partition count and replication \
+                     factor, not both",
                 );
             }
-            spend(budget, new.assignments.len())?;
-            self.explicit(&new.assignments)?
+            charge_budget(budget, new.assignments.len())?;
+            self.check_assignments(&new.assignments)?
         };
         Ok((overrides, replicas))
     }
@@ -101,20 +100,20 @@ impl State {
             return refuse(
                 ErrorCode::INVALID_TOPIC_EXCEPTION,
                 format!(
-                    "topic '{}' differs from '{}' in '.' and '_' only, which metrics cannot tell \
-                     apart",
+                    "topic '{}' collides with '{}': '.' and '_' are indistinguishable in metric \
+                     names",
                     new.name, other.name
                 ),
             );
         }
         if new.topic_id.is_nil() || self.image.topic_by_id(new.topic_id).is_some() {
-            return refuse(ErrorCode::INVALID_REQUEST, "the proposed topic id is not fresh");
+            return refuse(ErrorCode::INVALID_REQUEST, "the topic ID is nil or already in use");
         }
         Ok(())
     }
 
-    /// How many partitions and replicas a topic gets that says nothing else.
-    fn shape(&self, new: &NewTopic) -> Result<(usize, i16), ControllerError> {
+    /// Returns the partition count and replication factor, with defaults applied.
+    fn resolve_counts(&self, new: &NewTopic) -> Result<(usize, i16), ControllerError> {
         let cluster = self.image.cluster();
         let (partitions, factor) = match new.name.as_str() {
             names::CONSUMER_OFFSETS => {
@@ -131,7 +130,7 @@ impl State {
         let factor = match new.replication_factor {
             -1 if names::is_internal(&new.name) => self.image.factor_upto(factor),
             -1 => factor,
-            given => given,
+            requested => requested,
         };
         let partitions = if new.partitions == -1 { partitions } else { new.partitions };
         match usize::try_from(partitions) {
@@ -143,14 +142,14 @@ impl State {
         }
     }
 
-    fn explicit(&self, assignments: &[Assignment]) -> Result<Replicas, ControllerError> {
+    fn check_assignments(&self, assignments: &[Assignment]) -> Result<Replicas, ControllerError> {
         let mut sorted: Vec<&Assignment> = assignments.iter().collect();
         sorted.sort_by_key(|a| a.partition);
-        for (at, assignment) in sorted.iter().enumerate() {
-            if usize::try_from(assignment.partition) != Ok(at) {
+        for (index, assignment) in sorted.iter().enumerate() {
+            if usize::try_from(assignment.partition) != Ok(index) {
                 return refuse(
                     ErrorCode::INVALID_REPLICA_ASSIGNMENT,
-                    "the assigned partitions must be 0, 1, 2, … without a gap",
+                    "assigned partitions must be numbered consecutively from 0",
                 );
             }
             check_replicas(&self.image, &assignment.replicas)?;
@@ -169,7 +168,7 @@ impl State {
         name: String,
         id: Uuid,
         overrides: BTreeMap<String, String>,
-        placed: Placed,
+        placement: Placed,
         validate_only: bool,
     ) -> TopicResult {
         let cluster = &self.image.cluster.overrides;
@@ -177,8 +176,8 @@ impl State {
             name: name.clone(),
             topic_id: id,
             error: None,
-            partitions: i32::try_from(placed.replicas.len()).unwrap_or(i32::MAX),
-            replication_factor: factor_of(&placed.replicas),
+            partitions: i32::try_from(placement.replicas.len()).unwrap_or(i32::MAX),
+            replication_factor: factor_of(&placement.replicas),
             groups: Vec::new(),
             configs: describe_topic(&overrides, Layers::cluster(cluster)),
         };
@@ -195,21 +194,23 @@ impl State {
             overrides,
         };
         Arc::make_mut(&mut self.image.ids).insert(id, name);
-        result.groups = self.append_partitions(topic, placed);
+        result.groups = self.append_partitions(topic, placement);
         result
     }
 
-    /// Gives what was placed fresh groups at the end of `topic` and puts it into the maps.
-    fn append_partitions(&mut self, mut topic: Topic, placed: Placed) -> Vec<u64> {
+    /// Appends partitions with new group IDs to `topic` and stores it.
+    fn append_partitions(&mut self, mut topic: Topic, placement: Placed) -> Vec<u64> {
         let owners = Arc::make_mut(&mut self.image.groups);
-        let mut groups = Vec::with_capacity(placed.replicas.len());
-        for replicas in placed.replicas {
+        let mut groups = Vec::with_capacity(placement.replicas.len());
+        for replicas in placement.replicas {
             let group = self.image.next_group;
             self.image.next_group += 1;
             let partition = i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX);
             owners.insert(group, GroupOwner { topic: topic.name.clone(), partition });
-            let by_hand = placed.by_hand;
-            topic.partitions.push(Partition { by_hand, ..Partition::new(group, replicas) });
+            let manually_assigned = placement.by_hand;
+            topic
+                .partitions
+                .push(Partition { by_hand: manually_assigned, ..Partition::new(group, replicas) });
             groups.push(group);
         }
         let topics = Arc::make_mut(&mut self.image.topics);
@@ -227,16 +228,19 @@ impl State {
         let mut budget = MAX_PARTITIONS_PER_COMMAND;
         let results = topics
             .into_iter()
-            .map(|more| match self.plan_growth(&more, &mut placer, &mut budget) {
+            .map(|request| match self.plan_new_partitions(&request, &mut placer, &mut budget) {
                 Ok((topic, replicas)) => {
-                    let partitions = more.total;
+                    let partitions = request.total;
                     let (name, topic_id) = (topic.name.to_string(), topic.id);
                     let replication_factor = factor_of(&replicas);
                     let groups = if validate_only {
                         Vec::new()
                     } else {
-                        let by_hand = !more.assignments.is_empty();
-                        self.append_partitions((*topic).clone(), Placed { replicas, by_hand })
+                        let manually_assigned = !request.assignments.is_empty();
+                        self.append_partitions(
+                            (*topic).clone(),
+                            Placed { replicas, by_hand: manually_assigned },
+                        )
                     };
                     let (error, configs) = (None, Vec::new());
                     TopicResult {
@@ -249,56 +253,59 @@ impl State {
                         configs,
                     }
                 }
-                Err(error) => TopicResult::refused(more.name, Uuid::nil(), error),
+                Err(error) => TopicResult::refused(request.name, Uuid::nil(), error),
             })
             .collect();
         ControllerReply::Topics(results)
     }
 
-    fn plan_growth(
+    fn plan_new_partitions(
         &self,
-        more: &MorePartitions,
+        request: &MorePartitions,
         placer: &mut Placer,
         budget: &mut usize,
     ) -> Result<(Arc<Topic>, Replicas), ControllerError> {
-        let topic = self.known_topic(&TopicRef::Name(more.name.clone()))?;
-        let present = topic.partitions.len();
+        let topic = self.known_topic(&TopicRef::Name(request.name.clone()))?;
+        let current = topic.partitions.len();
         if topic.internal {
             // Keys are hashed to partitions: growing would orphan what is stored.
             return refuse(
                 ErrorCode::INVALID_PARTITIONS,
-                format!("'{}' is internal and keeps its partitions", topic.name),
+                format!("cannot add partitions to internal topic '{}'", topic.name),
             );
         }
-        let added = match usize::try_from(more.total) {
-            Ok(total) if total > present => total - present,
+        let added = match usize::try_from(request.total) {
+            Ok(total) if total > current => total - current,
             _ => {
                 return refuse(
                     ErrorCode::INVALID_PARTITIONS,
                     format!(
-                        "topic '{}' has {present} partitions; the new total must be larger, \
+                        "topic '{}' has {current} partitions; the new total must be larger, \
                          not {}",
-                        topic.name, more.total
+                        topic.name, request.total
                     ),
                 );
             }
         };
-        spend(budget, added)?;
+        charge_budget(budget, added)?;
         let factor = topic.partitions.first().map_or(1, |p| p.replicas.len());
-        if more.assignments.is_empty() {
+        if request.assignments.is_empty() {
             let factor = placer.check_factor(i16::try_from(factor).unwrap_or(i16::MAX))?;
             placer.begin_topic(topic.partitions.iter().map(|p| &p.replicas));
             let first = self.image.next_group;
-            let place = |p: usize| placer.place(present + p, first + p as u64, factor);
+            let place = |p: usize| placer.place(current + p, first + p as u64, factor);
             return Ok((topic, (0..added).map(place).collect()));
         }
-        if more.assignments.len() != added {
+        if request.assignments.len() != added {
             return refuse(
                 ErrorCode::INVALID_REPLICA_ASSIGNMENT,
-                format!("{added} partitions are added, {} are assigned", more.assignments.len()),
+                format!(
+                    "adding {added} partitions, but got {} assignments",
+                    request.assignments.len()
+                ),
             );
         }
-        for replicas in &more.assignments {
+        for replicas in &request.assignments {
             check_replicas(&self.image, replicas)?;
             if replicas.len() != factor {
                 return refuse(
@@ -307,13 +314,13 @@ impl State {
                 );
             }
         }
-        Ok((topic, more.assignments.clone()))
+        Ok((topic, request.assignments.clone()))
     }
 
     pub(super) fn delete_topics(&mut self, topics: &[TopicRef]) -> ControllerReply {
         let results = topics
             .iter()
-            .map(|asked| match self.delete_topic(asked) {
+            .map(|topic_ref| match self.delete_topic(topic_ref) {
                 Ok(topic) => TopicResult {
                     name: topic.name.to_string(),
                     topic_id: topic.id,
@@ -323,7 +330,7 @@ impl State {
                     groups: topic.partitions.iter().map(|p| p.group).collect(),
                     configs: Vec::new(),
                 },
-                Err(error) => match asked {
+                Err(error) => match topic_ref {
                     TopicRef::Name(name) => TopicResult::refused(name, Uuid::nil(), error),
                     TopicRef::Id(id) => TopicResult::refused("", *id, error),
                 },
@@ -332,8 +339,8 @@ impl State {
         ControllerReply::Topics(results)
     }
 
-    fn delete_topic(&mut self, asked: &TopicRef) -> Result<Arc<Topic>, ControllerError> {
-        let topic = self.known_topic(asked)?;
+    fn delete_topic(&mut self, topic_ref: &TopicRef) -> Result<Arc<Topic>, ControllerError> {
+        let topic = self.known_topic(topic_ref)?;
         if !self.image.cluster().delete_topic {
             return refuse(
                 ErrorCode::TOPIC_DELETION_DISABLED,
@@ -355,8 +362,8 @@ impl State {
         Ok(topic)
     }
 
-    pub(super) fn known_topic(&self, asked: &TopicRef) -> Result<Arc<Topic>, ControllerError> {
-        let (found, code, what) = match asked {
+    pub(super) fn known_topic(&self, topic_ref: &TopicRef) -> Result<Arc<Topic>, ControllerError> {
+        let (topic, code, label) = match topic_ref {
             TopicRef::Name(name) => (
                 self.image.topic(name),
                 ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
@@ -368,7 +375,7 @@ impl State {
                 format!("topic with id {id}"),
             ),
         };
-        found.cloned().ok_or_else(|| ControllerError::new(code, format!("there is no {what}")))
+        topic.cloned().ok_or_else(|| ControllerError::new(code, format!("{label} not found")))
     }
 
     fn checked_overrides(&self, new: &NewTopic) -> Result<Overrides, ControllerError> {
@@ -389,17 +396,17 @@ impl State {
     }
 }
 
-fn spend(budget: &mut usize, partitions: usize) -> Result<(), ControllerError> {
+fn charge_budget(budget: &mut usize, partitions: usize) -> Result<(), ControllerError> {
     match budget.checked_sub(partitions) {
-        Some(left) => {
-            *budget = left;
+        Some(remaining) => {
+            *budget = remaining;
             Ok(())
         }
         None => refuse(
             ErrorCode::POLICY_VIOLATION,
             format!(
-                "one request may create {MAX_PARTITIONS_PER_COMMAND} partitions; \
-                 split it into several"
+                "a request can create at most {MAX_PARTITIONS_PER_COMMAND} partitions; split it \
+                 into several requests"
             ),
         ),
     }

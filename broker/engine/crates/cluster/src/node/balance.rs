@@ -1,9 +1,9 @@
-//! The controller's leader keeps the cluster even: it empties nodes that leave, lets them go, and
-//! moves replicas to where there is less (`controller/balance.rs` says which).
+//! Runs the partition balancer on the controller leader and completes decommissions.
+//! `controller/balance.rs` plans the reassignments.
 //!
-//! It begins only after the cluster has been whole for a while, and not while somebody restarts
-//! nodes; a node that leaves is emptied in any case. A few partitions move at a time, at a limited
-//! rate (`partition.move.max.bytes.per.second`).
+//! Rebalancing starts only after the cluster has been healthy for a while, and never during a
+//! rolling restart. Decommissioning nodes are drained regardless. Concurrency and bandwidth
+//! (`partition.move.max.bytes.per.second`) are limited.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -22,85 +22,80 @@ use crate::image::{Image, NodeId, Partition, RaftGroupId, CONTROLLER_GROUP};
 use crate::rpc::hello::Purpose;
 use crate::rpc::messages::{Request, Response};
 
-const LOOK_EVERY: Duration = Duration::from_secs(1);
-/// Partitions that move at a time.
-const MAX_MOVING: usize = 16;
-/// How long all must be well before anything moves for the sake of balance.
-const CALM_FOR: Duration = Duration::from_secs(30);
-/// A shorter trouble than this does not count: a replica that has just moved may lag for a moment.
-const TROUBLE_FOR: Duration = Duration::from_secs(5);
-/// How old the balancer's knowledge of sizes may be.
-const SIZES_EVERY: Duration = Duration::from_secs(30);
-const ASK_TIMEOUT: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// Maximum number of concurrent reassignments.
+const MAX_REASSIGNMENTS: usize = 16;
+/// How long the cluster must be healthy before rebalancing starts.
+const STABLE_PERIOD: Duration = Duration::from_secs(30);
+/// Shorter disruptions are ignored, because a newly reassigned replica may lag briefly.
+const DISRUPTION_GRACE: Duration = Duration::from_secs(5);
+/// Maximum age of the usage data that the balancer uses.
+const USAGE_MAX_AGE: Duration = Duration::from_secs(30);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// What a node holds.
+/// A node's disk and replica usage.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Load {
-    /// The size of its disk.
+    /// Disk capacity.
     pub disk_bytes: u64,
-    /// What is free of it.
     #[serde(default)]
     pub free_bytes: u64,
-    /// Its replicas.
     pub replicas: Vec<Held>,
 }
 
-/// A replica's log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Held {
-    /// Its group.
     #[serde(rename = "g")]
     pub group: RaftGroupId,
-    /// Its size.
     #[serde(rename = "b")]
     pub bytes: u64,
-    /// The offsets from its first record to its last.
+    /// Log end offset minus log start offset.
     #[serde(rename = "r")]
     pub records: i64,
-    /// The offset after its last record.
+    /// Log end offset.
     #[serde(rename = "e")]
     pub end: i64,
 }
 
-/// What this node holds.
 pub(super) async fn own_load(inner: &Arc<Inner>) -> Load {
     let (disk, dir) = (inner.env.disk.clone(), inner.config.data_dir.clone());
     let space = tokio::task::spawn_blocking(move || disk.space_bytes(&dir)).await;
-    let held = |handle: crate::shard::PartitionHandle| {
+    let replica = |handle: crate::shard::PartitionHandle| {
         let offsets = handle.offsets();
         let (group, bytes) = (handle.group(), handle.size_bytes());
         Held { group, bytes, records: offsets.log_end - offsets.log_start, end: offsets.log_end }
     };
     let space = space.ok().and_then(Result::ok);
     let (disk_bytes, free_bytes) = space.map_or((0, 0), |space| (space.total, space.usable));
-    Load { disk_bytes, free_bytes, replicas: inner.handles().into_iter().map(held).collect() }
+    Load { disk_bytes, free_bytes, replicas: inner.handles().into_iter().map(replica).collect() }
 }
 
-/// What each living node holds; one that gives no answer is missing.
+/// Returns the usage of each live node, omitting nodes that do not respond.
 pub(super) async fn loads(inner: &Arc<Inner>, image: &Image) -> BTreeMap<NodeId, Load> {
-    let me = inner.identity().node_id;
-    let mut asked = tokio::task::JoinSet::new();
+    let local_id = inner.identity().node_id;
+    let mut requests = tokio::task::JoinSet::new();
     for id in image.nodes().map(|node| node.id).filter(|&id| inner.is_alive(id)) {
         let inner = inner.clone();
-        asked.spawn(async move {
-            if Some(id) == me {
+        requests.spawn(async move {
+            if Some(id) == local_id {
                 return Some((id, own_load(&inner).await));
             }
             let (address, hello) = (inner.node_address(id)?, inner.hello(Purpose::Requests));
-            let answer = inner.client.request(&address, &hello, &Request::Load, ASK_TIMEOUT).await;
-            match answer {
+            let response =
+                inner.client.request(&address, &hello, &Request::Load, REQUEST_TIMEOUT).await;
+            match response {
                 Ok(Response::Load(load)) => Some((id, *load)),
                 _ => None,
             }
         });
     }
-    asked.join_all().await.into_iter().flatten().collect()
+    requests.join_all().await.into_iter().flatten().collect()
 }
 
-/// What is known of partitions' sizes, and since when.
+/// Cached disk usage and write rates for the whole cluster.
 #[derive(Clone, Debug, Default)]
 pub struct Sizes {
-    looked: Option<Instant>,
+    refreshed_at: Option<Instant>,
     by_group: HashMap<RaftGroupId, Size>,
     stored: HashMap<RaftGroupId, u64>,
     ends: HashMap<RaftGroupId, i64>,
@@ -109,52 +104,53 @@ pub struct Sizes {
 }
 
 impl Sizes {
-    /// What a partition weighs; nothing, where no node has said so.
+    /// Returns a partition's usage, or zeros if no node has reported it.
     pub fn weight(&self, group: RaftGroupId) -> Weight {
         let size = self.by_group.get(&group).copied().unwrap_or_default();
         let stored_bytes = self.stored.get(&group).copied().unwrap_or_default();
         Weight { bytes: size.bytes, stored_bytes, bytes_per_second: size.bytes_per_second }
     }
 
-    /// The size of a node's disk, and what is free of it; none: it did not answer.
+    /// Returns a node's disk capacity and free bytes, or `None` if it did not respond.
     pub fn disk(&self, node: NodeId) -> Option<(u64, u64)> {
         Some((*self.disks.get(&node)?, *self.free.get(&node)?))
     }
 
-    /// Whether they were asked for `within` this time.
-    pub fn is_fresh(&self, within: Duration) -> bool {
-        self.looked.is_some_and(|at| at.elapsed() < within)
+    /// Returns whether the last refresh is more recent than `max_age`.
+    pub fn is_fresh(&self, max_age: Duration) -> bool {
+        self.refreshed_at.is_some_and(|refreshed| refreshed.elapsed() < max_age)
     }
 
-    /// Asks all nodes unless that was done `within` this time.
-    pub(super) async fn refresh(&mut self, inner: &Arc<Inner>, image: &Image, within: Duration) {
-        if self.is_fresh(within) {
+    /// Queries all nodes, unless the last refresh is more recent than `max_age`.
+    pub(super) async fn refresh(&mut self, inner: &Arc<Inner>, image: &Image, max_age: Duration) {
+        if self.is_fresh(max_age) {
             return;
         }
-        let passed = self.looked.map(|at| at.elapsed().as_secs_f64());
-        self.looked = Some(Instant::now());
+        let elapsed_s = self.refreshed_at.map(|refreshed| refreshed.elapsed().as_secs_f64());
+        self.refreshed_at = Some(Instant::now());
         let loads = loads(inner, image).await;
         self.disks = loads.iter().map(|(&id, load)| (id, load.disk_bytes)).collect();
         self.free = loads.iter().map(|(&id, load)| (id, load.free_bytes)).collect();
         let mut largest: HashMap<RaftGroupId, Held> = HashMap::new();
         self.stored.clear();
-        for held in loads.into_values().flat_map(|load| load.replicas) {
-            *self.stored.entry(held.group).or_default() += held.bytes;
-            let known = largest.entry(held.group).or_insert(held);
-            if held.bytes > known.bytes {
-                *known = held;
+        for replica in loads.into_values().flat_map(|load| load.replicas) {
+            *self.stored.entry(replica.group).or_default() += replica.bytes;
+            let biggest = largest.entry(replica.group).or_insert(replica);
+            if replica.bytes > biggest.bytes {
+                *biggest = replica;
             }
         }
-        let before = std::mem::take(&mut self.ends);
-        self.ends = largest.iter().map(|(&group, held)| (group, held.end)).collect();
-        let size = |(group, held): (RaftGroupId, Held)| {
-            // As many bytes as so many records have had so far.
-            let record_bytes = held.bytes as f64 / held.records.max(1) as f64;
-            let written = before.get(&group).map_or(0, |before| (held.end - before).max(0));
-            let rate = passed.map_or(0.0, |s| written as f64 * record_bytes / s.max(1.0));
-            // A busy minute alone moves nothing.
+        let previous = std::mem::take(&mut self.ends);
+        self.ends = largest.iter().map(|(&group, replica)| (group, replica.end)).collect();
+        let size = |(group, replica): (RaftGroupId, Held)| {
+            // Estimate the bytes written from the average record size.
+            let record_bytes = replica.bytes as f64 / replica.records.max(1) as f64;
+            let written =
+                previous.get(&group).map_or(0, |previous| (replica.end - previous).max(0));
+            let rate = elapsed_s.map_or(0.0, |s| written as f64 * record_bytes / s.max(1.0));
+            // Smooth the rate, so that a short burst does not trigger a reassignment.
             let rate = (rate + self.rate(group)) / 2.0;
-            (group, Size { bytes: held.bytes, bytes_per_second: rate as u64 })
+            (group, Size { bytes: replica.bytes, bytes_per_second: rate as u64 })
         };
         self.by_group = largest.into_iter().map(size).collect();
     }
@@ -164,73 +160,80 @@ impl Sizes {
     }
 }
 
-/// For how long all has been well.
+/// Tracks how long the cluster has been healthy.
 #[derive(Default)]
-struct Calm {
+struct Stability {
     since: Option<Instant>,
-    trouble_since: Option<Instant>,
+    disrupted_since: Option<Instant>,
 }
 
-impl Calm {
-    /// Whether it has been so for long enough, and is so now.
-    fn note(&mut self, is_calm: bool) -> bool {
+impl Stability {
+    /// Records a sample and returns whether the cluster has been stable for long enough.
+    fn observe(&mut self, is_stable: bool) -> bool {
         let now = Instant::now();
-        if is_calm {
-            self.trouble_since = None;
-            return *self.since.get_or_insert(now) + CALM_FOR <= now;
+        if is_stable {
+            self.disrupted_since = None;
+            return *self.since.get_or_insert(now) + STABLE_PERIOD <= now;
         }
-        if *self.trouble_since.get_or_insert(now) + TROUBLE_FOR <= now {
+        if *self.disrupted_since.get_or_insert(now) + DISRUPTION_GRACE <= now {
             self.since = None;
         }
         false
     }
 }
 
-/// Looks until the node stops; what there is to do, the controller's leader does.
+/// Runs until the node stops. Acts only on the controller leader.
 pub(crate) async fn run(inner: Arc<Inner>) {
-    let (mut sizes, mut calm) = (Sizes::default(), Calm::default());
+    let (mut usage, mut stability) = (Sizes::default(), Stability::default());
     loop {
-        tokio::time::sleep(LOOK_EVERY).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
         let leader = inner.leaders.get(CONTROLLER_GROUP).map(|info| info.leader);
         let image = inner.view.image();
         if leader.is_none() || leader != inner.identity().node_id || image.feature_level() < 2 {
-            (sizes, calm) = (Sizes::default(), Calm::default());
+            (usage, stability) = (Sizes::default(), Stability::default());
             continue;
         }
-        end_permit(&inner, &image).await;
-        let gone = image.nodes().filter(|n| n.leaving && image.replicas_of(n.id) == 0);
-        // This node hands the controller over first.
-        if let Some(gone) = gone.map(|n| n.id).find(|&id| Some(id) != leader) {
-            match controller::request(&inner, ControllerCommand::UnregisterNode { node_id: gone })
-                .await
+        expire_permit(&inner, &image).await;
+        let drained = image.nodes().filter(|n| n.leaving && image.replicas_of(n.id) == 0);
+        // The controller leader must transfer leadership before it can be removed.
+        if let Some(drained) = drained.map(|n| n.id).find(|&id| Some(id) != leader) {
+            match controller::request(
+                &inner,
+                ControllerCommand::UnregisterNode { node_id: drained },
+            )
+            .await
             {
-                Ok(_) => tracing::info!(node = gone, "the node has left the cluster"),
-                Err(error) => tracing::debug!(%error, node = gone, "the node has not left yet"),
+                Ok(_) => tracing::info!(node = drained, "node decommissioned"),
+                Err(error) => {
+                    tracing::debug!(%error, node = drained, "cannot unregister node; retrying")
+                }
             }
             continue;
         }
-        if resize_internal_topics(&inner, &image, &sizes).await {
+        if resize_internal_topics(&inner, &image, &usage).await {
             continue;
         }
-        let even = calm.note(is_calm(&inner, &image)) && image.cluster().partition_balancer;
-        if even || image.nodes().any(|node| node.leaving) {
-            sizes.refresh(&inner, &image, SIZES_EVERY).await;
-            move_some(&inner, &image, &sizes, even).await;
+        let rebalance =
+            stability.observe(is_stable(&inner, &image)) && image.cluster().partition_balancer;
+        if rebalance || image.nodes().any(|node| node.leaving) {
+            usage.refresh(&inner, &image, USAGE_MAX_AGE).await;
+            start_reassignments(&inner, &image, &usage, rebalance).await;
         }
     }
 }
 
-async fn end_permit(inner: &Arc<Inner>, image: &Image) {
+async fn expire_permit(inner: &Arc<Inner>, image: &Image) {
     let now_ms = inner.env.clock.now_ms();
     let Some(permit) = image.permit().filter(|permit| permit.until_ms <= now_ms) else { return };
     tracing::warn!(holder = permit.holder, node = ?permit.node_id,
-        "the permission to restart nodes was not ended by its holder");
-    // What fails is tried again at the next look.
+        "restart permit expired without being released");
+    // A failure is retried on the next poll.
     let _ = controller::request(inner, ControllerCommand::EndPermit { now_ms }).await;
 }
 
-/// All nodes are there to stay, and every replica that does not move is in sync.
-fn is_calm(inner: &Inner, image: &Image) -> bool {
+/// Returns whether all nodes are healthy, no restart is in progress, and all partitions that are
+/// not being reassigned are fully in sync.
+fn is_stable(inner: &Inner, image: &Image) -> bool {
     let in_sync = |p: &Partition| {
         let info = inner.leaders.get(p.group);
         p.is_moving() || info.is_some_and(|info| info.in_sync.len() >= p.replicas.len())
@@ -244,14 +247,15 @@ fn is_calm(inner: &Inner, image: &Image) -> bool {
 
 /// Returns whether reassignments were started. Durability depends on this, so it runs even if the
 /// balancer is disabled.
-async fn resize_internal_topics(inner: &Arc<Inner>, image: &Image, sizes: &Sizes) -> bool {
+async fn resize_internal_topics(inner: &Arc<Inner>, image: &Image, usage: &Sizes) -> bool {
     let shrinks = image.nodes().any(|node| node.leaving);
     let grows = image.permit().is_none() && !internal_topics::below_target(image).is_empty();
     if image.feature_level() < internal_topics::SINCE_LEVEL || !(shrinks || grows) {
         return false;
     }
-    let changes =
-        with_facts(inner, image, sizes, true, |facts| plan_internal_topics(facts, room(image)));
+    let changes = with_inputs(inner, image, usage, true, |inputs| {
+        plan_internal_topics(inputs, remaining_budget(image))
+    });
     if changes.is_empty() {
         return false;
     }
@@ -264,53 +268,60 @@ async fn resize_internal_topics(inner: &Arc<Inner>, image: &Image, sizes: &Sizes
     true
 }
 
-async fn move_some(inner: &Arc<Inner>, image: &Image, sizes: &Sizes, even: bool) {
-    let changes = next_changes(inner, image, sizes, even);
+async fn start_reassignments(inner: &Arc<Inner>, image: &Image, usage: &Sizes, rebalance: bool) {
+    let changes = next_changes(inner, image, usage, rebalance);
     if changes.is_empty() {
         return;
     }
     let (partitions, allow_factor_change, automatic) = (changes.len(), false, true);
     let command = ControllerCommand::AlterReassignments { changes, allow_factor_change, automatic };
     match controller::request(inner, command).await {
-        Ok(_) => tracing::info!(partitions, "partitions move, off nodes that leave or have more"),
-        Err(error) => tracing::debug!(%error, "no partition moves yet"),
+        Ok(_) => tracing::info!(partitions, "balancer started reassignments"),
+        Err(error) => tracing::debug!(%error, "cannot start reassignments; retrying"),
     }
 }
 
 fn may_take(inner: &Inner, image: &Image, id: NodeId) -> bool {
-    let is_there = image.node(id).is_some_and(|node| !node.maintenance);
-    is_there && inner.is_alive(id) && inner.trouble_of(id).is_none()
+    let in_service = image.node(id).is_some_and(|node| !node.maintenance);
+    in_service && inner.is_alive(id) && inner.trouble_of(id).is_none()
 }
 
 fn is_led(inner: &Inner, group: RaftGroupId) -> bool {
     inner.leaders.get(group).is_some_and(|info| inner.is_alive(info.leader))
 }
 
-/// Asks for a plan by what this node knows.
-fn with_facts<T>(
+/// Calls `planner` with this node's view of the cluster.
+fn with_inputs<T>(
     inner: &Inner,
     image: &Image,
-    sizes: &Sizes,
-    heeds_hands: bool,
-    ask: impl FnOnce(&Facts<'_>) -> T,
+    usage: &Sizes,
+    preserve_manual: bool,
+    planner: impl FnOnce(&Facts<'_>) -> T,
 ) -> T {
     let (may_take, is_led) = (|id| may_take(inner, image, id), |group| is_led(inner, group));
     let (may_take, is_led) = (&may_take, &is_led);
-    let (sizes, disks) = (&sizes.by_group, &sizes.disks);
-    ask(&Facts { image, sizes, disks, may_take, is_led, heeds_hands })
+    let (usage, disks) = (&usage.by_group, &usage.disks);
+    planner(&Facts { image, sizes: usage, disks, may_take, is_led, heeds_hands: preserve_manual })
 }
 
-/// As [`plan_for`], by what this node knows.
-pub(super) fn propose(inner: &Inner, sizes: &Sizes, aim: &Aim, room: usize) -> Vec<Reassignment> {
+/// Runs [`plan_for`] on this node's view of the cluster.
+pub(super) fn propose(
+    inner: &Inner,
+    usage: &Sizes,
+    goal: &Aim,
+    budget: usize,
+) -> Vec<Reassignment> {
     let image = &inner.view.image();
-    with_facts(inner, image, sizes, false, |facts| plan_for(facts, aim, room))
+    with_inputs(inner, image, usage, false, |inputs| plan_for(inputs, goal, budget))
 }
 
-fn next_changes(inner: &Inner, image: &Image, sizes: &Sizes, even: bool) -> Vec<Reassignment> {
-    with_facts(inner, image, sizes, true, |facts| plan(facts, room(image), even))
+fn next_changes(inner: &Inner, image: &Image, usage: &Sizes, rebalance: bool) -> Vec<Reassignment> {
+    with_inputs(inner, image, usage, true, |inputs| {
+        plan(inputs, remaining_budget(image), rebalance)
+    })
 }
 
-/// How many more reassignments may start.
-fn room(image: &Image) -> usize {
-    MAX_MOVING.saturating_sub(image.partitions().filter(|p| p.is_moving()).count())
+/// Returns how many more reassignments may start.
+fn remaining_budget(image: &Image) -> usize {
+    MAX_REASSIGNMENTS.saturating_sub(image.partitions().filter(|p| p.is_moving()).count())
 }

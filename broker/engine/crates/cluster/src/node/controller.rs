@@ -1,4 +1,4 @@
-//! Requests to the controller and to groups' leaders, wherever they are.
+//! Routes requests to the controller and to partition leaders, local or remote.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,24 +20,23 @@ use crate::rpc::hello::Purpose;
 use crate::rpc::messages::{Request, Response};
 use crate::shard::Input;
 
-/// How long a request may take in all.
+/// The overall request timeout, including retries.
 const TIMEOUT: Duration = Duration::from_secs(15);
 /// How long the leader may take to apply a command.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(10);
-/// Between two attempts while there is no leader.
-const RETRY_EVERY: Duration = Duration::from_millis(50);
+/// Backoff while there is no leader.
+const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
-/// How long an answer may still be on its way after another node has become the controller.
-const LATE_ANSWER: Duration = Duration::from_millis(500);
+/// How long to wait for an in-flight response after the controller has changed.
+const LATE_RESPONSE_GRACE: Duration = Duration::from_millis(500);
 
-/// Why one attempt came to nothing.
 enum Failed {
-    /// Nothing has happened: try again.
+    /// The command was not executed, so it is safe to retry.
     Retry,
     Final(ControllerError),
 }
 
-/// Has the controller carry out a command; applied on this node too when it returns.
+/// Submits a command to the controller and waits until it is also applied on this node.
 pub(crate) async fn request(
     inner: &Arc<Inner>,
     command: ControllerCommand,
@@ -56,44 +55,43 @@ pub(crate) async fn request(
             Err(Failed::Retry) if Instant::now() >= deadline => {
                 return Err(ControllerError::NoLeader)
             }
-            Err(Failed::Retry) => tokio::time::sleep(RETRY_EVERY).await,
+            Err(Failed::Retry) => tokio::time::sleep(RETRY_INTERVAL).await,
         }
     }
 }
 
 async fn attempt(inner: &Arc<Inner>, command: &ControllerCommand) -> Result<Outcome, Failed> {
-    let me = inner.identity().node_id.ok_or(Failed::Retry)?;
+    let local_id = inner.identity().node_id.ok_or(Failed::Retry)?;
     let leader = inner.leaders.get(CONTROLLER_GROUP).ok_or(Failed::Retry)?.leader;
-    if leader == me {
-        return lead(inner, command.clone()).await;
+    if leader == local_id {
+        return propose(inner, command.clone()).await;
     }
     let address = inner.node_address(leader).ok_or(Failed::Retry)?;
     let hello = inner.hello(Purpose::Requests);
     let request = Request::Controller(Box::new(command.clone()));
-    let answer = tokio::select! {
-        answer = inner.client.request(&address, &hello, &request, TIMEOUT) => answer,
-        () = replaced(inner, leader) => return Err(Failed::Final(ControllerError::TimedOut)),
+    let response = tokio::select! {
+        response = inner.client.request(&address, &hello, &request, TIMEOUT) => response,
+        () = superseded(inner, leader) => return Err(Failed::Final(ControllerError::TimedOut)),
     };
-    match answer {
+    match response {
         Ok(Response::Applied { index, reply }) => Ok((index, reply)),
         Ok(Response::NotLeader { .. }) | Err(RequestError::NotSent(_)) => Err(Failed::Retry),
         Ok(Response::Failed { .. }) | Err(RequestError::Unknown(_)) => {
             Err(Failed::Final(ControllerError::TimedOut))
         }
         Ok(other) => {
-            tracing::warn!(?other, "a node answered a controller request with something else");
+            tracing::warn!(?other, "unexpected response to a controller request");
             Err(Failed::Final(ControllerError::TimedOut))
         }
     }
 }
 
-/// Returns when another node than `leader` is the controller, and has been for a moment: one that
-/// is cut off answers nothing.
-async fn replaced(inner: &Arc<Inner>, leader: NodeId) {
+/// Returns shortly after `leader` is replaced. A partitioned controller would never respond.
+async fn superseded(inner: &Arc<Inner>, leader: NodeId) {
     while inner.leaders.get(CONTROLLER_GROUP).is_none_or(|info| info.leader == leader) {
-        tokio::time::sleep(RETRY_EVERY).await;
+        tokio::time::sleep(RETRY_INTERVAL).await;
     }
-    tokio::time::sleep(LATE_ANSWER).await;
+    tokio::time::sleep(LATE_RESPONSE_GRACE).await;
 }
 
 async fn wait_applied(
@@ -111,13 +109,13 @@ async fn wait_applied(
 }
 
 /// Proposes a command as the controller's leader.
-async fn lead(inner: &Arc<Inner>, command: ControllerCommand) -> Result<Outcome, Failed> {
+async fn propose(inner: &Arc<Inner>, command: ControllerCommand) -> Result<Outcome, Failed> {
     let handle = inner.partition(CONTROLLER_GROUP).ok_or(Failed::Retry)?;
-    let command = complete(inner, command);
+    let command = fill_in_inputs(inner, command);
     if let ControllerCommand::UnregisterNode { node_id } = command {
         let image = inner.view.image();
-        let may_go = image.node(node_id).is_some() && image.replicas_of(node_id) == 0;
-        if may_go && !voters::leave(inner, node_id).await {
+        let removable = image.node(node_id).is_some() && image.replicas_of(node_id) == 0;
+        if removable && !voters::leave(inner, node_id).await {
             return Err(Failed::Retry);
         }
     }
@@ -126,10 +124,10 @@ async fn lead(inner: &Arc<Inner>, command: ControllerCommand) -> Result<Outcome,
     let now_ms = inner.env.clock.now_ms();
     builder.push(now_ms, Some(&id.to_be_bytes()), Some(&command.encode()), &[]);
     let batch = builder.build().map_err(|error| {
-        tracing::error!(%error, "a controller command cannot be written");
+        tracing::error!(%error, "cannot encode a controller command");
         Failed::Final(ControllerError::TimedOut)
     })?;
-    let answer = inner.view.wait_for(id).ok_or(Failed::Retry)?;
+    let response = inner.view.wait_for(id).ok_or(Failed::Retry)?;
     let options = AppendOptions::new(Acks::None);
     if let Err(error) = handle.append(batch, options).await {
         inner.view.forget(id);
@@ -137,12 +135,12 @@ async fn lead(inner: &Arc<Inner>, command: ControllerCommand) -> Result<Outcome,
             PartitionError::NotLeader { .. } | PartitionError::Overloaded => Failed::Retry,
             PartitionError::ShuttingDown => Failed::Final(ControllerError::ShuttingDown),
             other => {
-                tracing::error!(error = %other, "the controller's log takes no command");
+                tracing::error!(error = %other, "cannot append to the controller log");
                 Failed::Final(ControllerError::TimedOut)
             }
         });
     }
-    match tokio::time::timeout(APPLY_TIMEOUT, answer).await {
+    match tokio::time::timeout(APPLY_TIMEOUT, response).await {
         Ok(Ok(outcome)) => Ok(outcome),
         Ok(Err(_)) | Err(_) => {
             inner.view.forget(id);
@@ -151,15 +149,17 @@ async fn lead(inner: &Arc<Inner>, command: ControllerCommand) -> Result<Outcome,
     }
 }
 
-/// Puts in what the state machine must not decide: the time, which nodes look dead, and how many
-/// replicas a topic gets by default, which older releases answer otherwise.
-fn complete(inner: &Arc<Inner>, mut command: ControllerCommand) -> ControllerCommand {
+/// Fills in the inputs that the state machine cannot compute deterministically: the time, node
+/// liveness and the default replication factor, which differs between releases.
+fn fill_in_inputs(inner: &Arc<Inner>, mut command: ControllerCommand) -> ControllerCommand {
     let image = inner.view.image();
     if let (ControllerCommand::CreateTopics { topics, .. }, Some(replicas)) =
         (&mut command, image.replicas_by_nodes())
     {
-        let open = |t: &&mut NewTopic| t.replication_factor == -1 && t.assignments.is_empty();
-        for topic in topics.iter_mut().filter(open).filter(|t| !names::is_internal(&t.name)) {
+        let uses_default =
+            |t: &&mut NewTopic| t.replication_factor == -1 && t.assignments.is_empty();
+        for topic in topics.iter_mut().filter(uses_default).filter(|t| !names::is_internal(&t.name))
+        {
             topic.replication_factor = replicas;
         }
     }
@@ -179,9 +179,9 @@ fn complete(inner: &Arc<Inner>, mut command: ControllerCommand) -> ControllerCom
     command
 }
 
-/// Another node's command, for this node as the leader.
+/// Handles a command forwarded by a peer.
 pub(crate) async fn serve(inner: &Arc<Inner>, command: ControllerCommand) -> Response {
-    match lead(inner, command).await {
+    match propose(inner, command).await {
         Ok((index, reply)) => Response::Applied { index, reply },
         Err(Failed::Retry) => {
             let leader = inner.leaders.get(CONTROLLER_GROUP).map(|info| info.leader);
@@ -191,18 +191,18 @@ pub(crate) async fn serve(inner: &Arc<Inner>, command: ControllerCommand) -> Res
     }
 }
 
-/// Asks a group's leader to hand over.
+/// Requests a leadership transfer from the group's leader.
 pub(crate) async fn transfer(
     inner: &Arc<Inner>,
     group: RaftGroupId,
     to: Option<NodeId>,
 ) -> Result<NodeId, PartitionError> {
-    let nobody = PartitionError::NotLeader { leader: None };
-    let leader = inner.leaders.get(group).ok_or(nobody.clone())?.leader;
+    let no_leader = PartitionError::NotLeader { leader: None };
+    let leader = inner.leaders.get(group).ok_or(no_leader.clone())?.leader;
     if inner.identity().node_id == Some(leader) {
         return transfer_here(inner, group, to).await;
     }
-    let address = inner.node_address(leader).ok_or(nobody)?;
+    let address = inner.node_address(leader).ok_or(no_leader)?;
     let hello = inner.hello(Purpose::Requests);
     let request = Request::Transfer { group, to };
     match inner.client.request(&address, &hello, &request, TIMEOUT).await {
@@ -213,29 +213,29 @@ pub(crate) async fn transfer(
     }
 }
 
-/// Hands over a group that this node leads.
+/// Transfers leadership of a group that this node leads.
 pub(crate) async fn transfer_here(
     inner: &Arc<Inner>,
     group: RaftGroupId,
     to: Option<NodeId>,
 ) -> Result<NodeId, PartitionError> {
     let shard = inner.shard(group).ok_or(PartitionError::ShuttingDown)?;
-    let (reply, answer) = oneshot::channel();
+    let (reply, response) = oneshot::channel();
     shard.try_send(Input::Transfer { group, to, reply })?;
-    answer.await.unwrap_or(Err(PartitionError::ShuttingDown))
+    response.await.unwrap_or(Err(PartitionError::ShuttingDown))
 }
 
-/// Asks a group's leader how far its members are.
+/// Queries a group's leader for replication progress.
 pub(crate) async fn progress(
     inner: &Arc<Inner>,
     group: RaftGroupId,
 ) -> Result<Progress, PartitionError> {
-    let nobody = PartitionError::NotLeader { leader: None };
-    let leader = inner.leaders.get(group).ok_or(nobody.clone())?.leader;
+    let no_leader = PartitionError::NotLeader { leader: None };
+    let leader = inner.leaders.get(group).ok_or(no_leader.clone())?.leader;
     if inner.identity().node_id == Some(leader) {
         return progress_here(inner, group).await;
     }
-    let address = inner.node_address(leader).ok_or(nobody)?;
+    let address = inner.node_address(leader).ok_or(no_leader)?;
     let hello = inner.hello(Purpose::Requests);
     match inner.client.request(&address, &hello, &Request::Progress { group }, TIMEOUT).await {
         Ok(Response::Progress(progress)) => Ok(progress),
@@ -244,13 +244,13 @@ pub(crate) async fn progress(
     }
 }
 
-/// As [`progress`], of a group that this node leads.
+/// Returns the replication progress of a group that this node leads.
 pub(crate) async fn progress_here(
     inner: &Arc<Inner>,
     group: RaftGroupId,
 ) -> Result<Progress, PartitionError> {
     let shard = inner.shard(group).ok_or(PartitionError::ShuttingDown)?;
-    let (reply, answer) = oneshot::channel();
+    let (reply, response) = oneshot::channel();
     shard.try_send(Input::Progress { group, reply })?;
-    answer.await.unwrap_or(Err(PartitionError::ShuttingDown))
+    response.await.unwrap_or(Err(PartitionError::ShuttingDown))
 }

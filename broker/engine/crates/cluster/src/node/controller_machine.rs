@@ -1,4 +1,4 @@
-//! The controller's state machine on this node, and who waits for its answers.
+//! Hosts the controller state machine and delivers its replies to waiting requests.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
@@ -12,13 +12,13 @@ use crate::controller::{ControllerCommand, ControllerError, ControllerReply, Sta
 use crate::image::{Image, NodeId};
 use crate::shard::StateMachine;
 
-/// Commands of this node that may wait to be applied.
+/// Maximum number of local commands waiting to be applied.
 const MAX_WAITING: usize = 4096;
 
-/// The answer to a command, and the index at which it was applied.
+/// The index at which a command was applied, and its result.
 pub(crate) type Outcome = (u64, Result<ControllerReply, ControllerError>);
 
-/// What the rest of the node sees of the controller's state.
+/// The controller state as published to the rest of the node.
 pub(crate) struct ControllerView {
     image: ArcSwap<Image>,
     version: watch::Sender<u64>,
@@ -48,16 +48,15 @@ impl ControllerView {
         self.version.subscribe()
     }
 
-    /// The answer to the command that carries `id`, once it is applied here; `None` when too many
-    /// wait already.
+    /// Registers a waiter for the command with this `id`. Returns `None` if there are too many.
     pub fn wait_for(&self, id: u64) -> Option<oneshot::Receiver<Outcome>> {
         let mut waiting = self.waiting.lock().unwrap_or_else(|e| e.into_inner());
         if waiting.len() >= MAX_WAITING {
             return None;
         }
-        let (reply, answer) = oneshot::channel();
+        let (reply, receiver) = oneshot::channel();
         waiting.insert(id, reply);
-        Some(answer)
+        Some(receiver)
     }
 
     pub fn forget(&self, id: u64) {
@@ -72,23 +71,23 @@ impl ControllerView {
     }
 }
 
-/// Applies group 0's entries. A record's key is the id of the request, its value the command.
+/// Applies group 0's entries. A record's key is the ID of the request, its value the command.
 pub(crate) struct ControllerMachine {
-    me: NodeId,
+    local_id: NodeId,
     state: State,
     view: Arc<ControllerView>,
 }
 
 impl ControllerMachine {
-    pub fn new(me: NodeId, view: Arc<ControllerView>) -> Self {
-        ControllerMachine { me, state: State::new().on(me), view }
+    pub fn new(local_id: NodeId, view: Arc<ControllerView>) -> Self {
+        ControllerMachine { local_id, state: State::new().on(local_id), view }
     }
 
     fn apply_batch(&mut self, index: u64, batch: &Bytes) {
         let record = match records::read_all(batch.clone()) {
             Ok(records) => records.into_iter().next(),
             Err(error) => {
-                tracing::error!(index, %error, "a controller entry cannot be read");
+                tracing::error!(index, %error, "cannot read a controller log entry");
                 None
             }
         };
@@ -100,7 +99,7 @@ impl ControllerMachine {
         let reply = match command {
             Ok(command) => self.state.apply(index, command),
             Err(error) => {
-                tracing::error!(index, %error, "a controller entry is not understood");
+                tracing::error!(index, %error, "cannot decode a controller command");
                 self.state.skip(index);
                 Err(error)
             }
@@ -111,7 +110,7 @@ impl ControllerMachine {
             id.and_then(|id| waiting.lock().unwrap_or_else(|e| e.into_inner()).remove(&id));
         self.view.publish(&self.state);
         if let Some(waiter) = waiter {
-            // Who asked may have given up.
+            // The requester may have timed out.
             let _ = waiter.send((index, reply));
         }
     }
@@ -132,13 +131,13 @@ impl StateMachine for ControllerMachine {
     }
 
     fn restore(&mut self, data: &Bytes) -> Result<(), String> {
-        self.state = State::restore(data).map_err(|e| e.to_string())?.on(self.me);
+        self.state = State::restore(data).map_err(|e| e.to_string())?.on(self.local_id);
         self.view.publish(&self.state);
         Ok(())
     }
 
     fn lost_leadership(&mut self) {
-        // Dropping a sender tells its receiver; the command may still be applied later.
+        // Dropping the senders wakes the waiters. Their commands may still be applied later.
         self.view.waiting.lock().unwrap_or_else(|e| e.into_inner()).clear();
     }
 }

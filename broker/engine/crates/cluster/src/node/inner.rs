@@ -1,4 +1,4 @@
-//! What a node's tasks and threads share.
+//! State shared by a node's tasks and threads.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::io;
@@ -35,25 +35,24 @@ use crate::runtime::{start_shard, ShardOutput, ShardThread};
 use crate::shard::{Input, PartitionHandle, Room, ShardConfig, ShardEvent, ShardSender, Throttle};
 
 const LOCK_FILE: &str = "lock";
-/// Ticks in a heartbeat: the finer, the closer timeouts are kept.
+/// More ticks per heartbeat make timeouts more precise.
 const TICKS_PER_HEARTBEAT: u64 = 3;
-/// Entries after which the controller's snapshot replaces the start of its log.
+/// The number of entries after which the controller log is snapshotted and truncated.
 const MACHINE_LOG_ENTRIES: u64 = 1_000;
-/// How often replicas' states are saved: as much must be read again after a crash.
+/// Interval between replica state checkpoints, which bounds log replay after a crash.
 const STATES_INTERVAL_MS: i64 = 10_000;
-/// How long nothing must happen to a partition before its group sleeps.
+/// Idle time after which a replica group quiesces.
 const IDLE_MS: i64 = 2_000;
-/// After which it wakes by itself. Only a second line, and with thousands of partitions the most of
-/// what a node at rest works.
-const LONGEST_SLEEP_MS: i64 = 300_000;
+/// A quiescent group wakes after this long as a safety net. With thousands of partitions, these
+/// wakeups are most of an idle node's work.
+const MAX_QUIESCENCE_MS: i64 = 300_000;
 
-/// Answers what the layer above on another node asks.
+/// Handles requests forwarded by the server layer of a peer.
 pub type ForwardHandler =
     Box<dyn Fn(Bytes) -> BoxFuture<Result<Bytes, String>> + Send + Sync + 'static>;
-/// A future that a handler makes.
 pub type BoxFuture<T> = std::pin::Pin<Box<dyn std::future::Future<Output = T> + Send>>;
 
-/// A replica that is open here.
+/// A replica that is open on this node.
 #[derive(Clone, Debug)]
 pub(crate) struct Hosted {
     pub handle: PartitionHandle,
@@ -73,7 +72,6 @@ pub(crate) struct Inner {
     pub client: Client,
     pub door: Arc<Door>,
     pub started_at_ms: i64,
-    /// Who answers what the layer above on other nodes asks.
     pub forwarded: OnceLock<ForwardHandler>,
     /// Wakes the gossip task.
     pub news: Notify,
@@ -82,26 +80,26 @@ pub(crate) struct Inner {
     identity: ArcSwap<Identity>,
     senders: ArcSwap<Vec<ShardSender>>,
     threads: Mutex<Vec<ShardThread>>,
-    /// Groups that were found on disk, for which the metadata is not known yet.
+    /// Groups found on disk whose metadata is not known yet.
     pub stored: Mutex<BTreeSet<RaftGroupId>>,
     listener: Mutex<Option<std::net::TcpListener>>,
     lock: Mutex<Option<Arc<dyn DiskFile>>>,
     tasks: Mutex<Vec<tokio::task::AbortHandle>>,
     failure: ArcSwapOption<StartError>,
-    /// Why a shard's store refuses everything, if one does.
+    /// The error that stopped a shard's store, if any.
     store_failure: ArcSwapOption<String>,
-    /// Why clients' records are refused, if the disk is nearly full.
+    /// The health message while the disk is nearly full.
     disk_full: ArcSwapOption<String>,
     stopping: AtomicBool,
     draining: AtomicBool,
-    /// Nodes that told us that they are leaving.
-    others_draining: Mutex<BTreeSet<NodeId>>,
-    /// Nodes that told us that they do not do all that they should, and why.
-    others_troubled: Mutex<BTreeMap<NodeId, String>>,
+    /// Peers that report that they are draining leadership.
+    draining_peers: Mutex<BTreeSet<NodeId>>,
+    /// Peers that report being degraded, with the reason.
+    degraded_peers: Mutex<BTreeMap<NodeId, String>>,
     clocks: Mutex<Clocks>,
     pub throttle: Arc<Throttle>,
     heard: Heard,
-    /// Addresses that nodes told when they called.
+    /// Addresses that peers announced when they connected.
     addresses: RwLock<BTreeMap<NodeId, HostPort>>,
 }
 
@@ -112,31 +110,31 @@ impl std::fmt::Debug for Inner {
 }
 
 impl Inner {
-    /// Takes the data folder and the port.
+    /// Locks the data directory and binds the RPC port.
     pub fn open(config: NodeConfig, env: Env, rt: Handle) -> Result<Arc<Inner>, StartError> {
-        let lock = lock_folder(&config, &env)?;
+        let lock = lock_data_dir(&config, &env)?;
         let identity = identity::load_or_create(&env, &config.data_dir)?;
-        if let Some(wanted) = config.node_id {
-            identity.check_node(wanted)?;
+        if let Some(configured) = config.node_id {
+            identity.check_node(configured)?;
         }
         let member = identity.node_id.is_some();
         if member && identity.founders.is_empty() {
             let path = config.data_dir.join(identity::FILE_NAME);
-            let why = "it names no founders, but the node has an id".to_string();
-            return Err(IdentityError::Damaged { path, why }.into());
+            let reason = "it has a node ID but no initial members".to_string();
+            return Err(IdentityError::Damaged { path, reason }.into());
         }
-        let door = Door::new(config.rpc_tls, config.tls.as_ref())
-            .map_err(|error| StartError::Config { setting: "tls", why: error.to_string() })?;
-        let door = Arc::new(door);
+        let transport = Door::new(config.rpc_tls, config.tls.as_ref())
+            .map_err(|error| StartError::Config { setting: "tls", reason: error.to_string() })?;
+        let transport = Arc::new(transport);
         let (listener, rpc_address) = bind(&config.rpc_listen)?;
         let metrics = Arc::new(Metrics::default());
-        let limit_ms = 2 * i64::try_from(config.election_timeout_ms).unwrap_or(i64::MAX / 2);
+        let timeout_ms = 2 * i64::try_from(config.election_timeout_ms).unwrap_or(i64::MAX / 2);
         let inner = Arc::new(Inner {
             view: Arc::new(ControllerView::new()),
             leaders: Leaders::new(),
-            links: Links::new(door.clone(), metrics.clone()),
-            client: Client::new(door.clone()),
-            door,
+            links: Links::new(transport.clone(), metrics.clone()),
+            client: Client::new(transport.clone()),
+            door: transport,
             started_at_ms: env.clock.now_ms(),
             forwarded: OnceLock::new(),
             news: Notify::new(),
@@ -154,11 +152,11 @@ impl Inner {
             disk_full: ArcSwapOption::empty(),
             stopping: AtomicBool::new(false),
             draining: AtomicBool::new(false),
-            others_draining: Mutex::default(),
-            others_troubled: Mutex::default(),
+            draining_peers: Mutex::default(),
+            degraded_peers: Mutex::default(),
             clocks: Mutex::default(),
             throttle: Arc::default(),
-            heard: Heard::new(monotonic_ms(&env), limit_ms),
+            heard: Heard::new(monotonic_ms(&env), timeout_ms),
             addresses: RwLock::default(),
             config,
             env,
@@ -176,19 +174,18 @@ impl Inner {
         Identity::clone(&self.identity.load())
     }
 
-    /// Remembers who this node is; durable when it returns.
+    /// Durably stores the node's identity.
     pub fn set_identity(&self, identity: Identity) -> Result<(), IdentityError> {
         identity::write(self.env.disk.as_ref(), &self.config.data_dir, &identity)?;
         self.identity.store(Arc::new(identity));
         Ok(())
     }
 
-    /// Who this node's cluster was born with.
     pub fn founders(&self) -> Vec<Founder> {
         self.identity.load().founders.clone()
     }
 
-    /// Starts the shards' threads. The node must have its id.
+    /// Starts the shards' threads. The node must have its ID.
     pub fn start_shards(self: &Arc<Self>) -> Result<(), StartError> {
         let Some(node) = self.identity().node_id else { return Ok(()) };
         let count = self.shard_count()?;
@@ -197,7 +194,10 @@ impl Inner {
             let dir = self.shard_dir(index);
             let disk = &self.env.disk;
             disk.create_dir_all(&dir).and_then(|()| disk.sync_dir(&self.config.data_dir)).map_err(
-                |source| StartError::Io { what: format!("cannot make {}", dir.display()), source },
+                |source| StartError::Io {
+                    operation: format!("cannot create {}", dir.display()),
+                    source,
+                },
             )?;
             let output: Arc<dyn ShardOutput> = Arc::new(Output(Arc::downgrade(self)));
             let (thread, report, groups) = start_shard(
@@ -208,7 +208,7 @@ impl Inner {
                 self.metrics.clone(),
                 output,
             )?;
-            tracing::info!(shard = index, groups = groups.len(), ?report, "shard is open");
+            tracing::info!(shard = index, groups = groups.len(), ?report, "shard opened");
             self.stored.lock().unwrap_or_else(|e| e.into_inner()).extend(groups);
             senders.push(thread.sender.clone());
             self.threads.lock().unwrap_or_else(|e| e.into_inner()).push(thread);
@@ -217,19 +217,19 @@ impl Inner {
         Ok(())
     }
 
-    /// A data folder keeps the number of shards that it began with, as groups live in one of them.
+    /// Returns the shard count, which is fixed at first use because each group lives in one shard.
     fn shard_count(&self) -> Result<usize, StartError> {
         let disk = &self.env.disk;
         let names = disk.list(&self.config.data_dir).map_err(|source| StartError::Io {
-            what: format!("cannot list {}", self.config.data_dir.display()),
+            operation: format!("cannot list {}", self.config.data_dir.display()),
             source,
         })?;
-        let found = names.iter().filter(|name| name.starts_with("shard-")).count();
-        let wanted = self.config.shards;
-        if found > 0 && found != wanted {
-            tracing::info!(found, wanted, "the data folder keeps its number of shards");
+        let existing = names.iter().filter(|name| name.starts_with("shard-")).count();
+        let configured = self.config.shards;
+        if existing > 0 && existing != configured {
+            tracing::info!(existing, configured, "keeping the existing shard count");
         }
-        Ok(if found > 0 { found } else { wanted })
+        Ok(if existing > 0 { existing } else { configured })
     }
 
     fn shard_dir(&self, index: usize) -> PathBuf {
@@ -252,7 +252,7 @@ impl Inner {
             max_inflight_bytes: self.config.max_inflight_bytes,
             machine_log_entries: MACHINE_LOG_ENTRIES,
             idle_ms: IDLE_MS,
-            longest_sleep_ms: LONGEST_SLEEP_MS,
+            longest_sleep_ms: MAX_QUIESCENCE_MS,
             states_interval_ms: STATES_INTERVAL_MS,
             throttle: self.throttle.clone(),
         }
@@ -265,7 +265,7 @@ impl Inner {
         }
     }
 
-    /// The shard that owns `group`; `None` while there are none.
+    /// Returns the shard that owns `group`; `None` while there are none.
     pub fn shard(&self, group: RaftGroupId) -> Option<ShardSender> {
         let senders = self.senders.load();
         let count = senders.len() as u64;
@@ -281,15 +281,15 @@ impl Inner {
         hosted.get(&group).map(|h| h.handle.clone())
     }
 
-    /// What the log calls a group that was, or shall be, here.
+    /// Returns a group's name for log messages.
     pub fn name_of(&self, group: RaftGroupId) -> Arc<str> {
         let hosted = self.partition(group).map(|handle| handle.name().clone());
-        let known = || {
+        let from_metadata = || {
             let image = self.view.image();
             let (topic, index, _) = image.group(group)?;
             Some(health::name(topic, index).into())
         };
-        hosted.or_else(known).unwrap_or_else(|| "a deleted partition".into())
+        hosted.or_else(from_metadata).unwrap_or_else(|| "a deleted partition".into())
     }
 
     pub fn handles(&self) -> Vec<PartitionHandle> {
@@ -315,13 +315,13 @@ impl Inner {
         self.heard.note(node, monotonic_ms(&self.env));
     }
 
-    /// The node is registered: from now on it serves clients.
+    /// Marks the node as registered and ready to serve clients.
     pub fn enter_service(&self) {
         self.heard.begin(monotonic_ms(&self.env));
         self.registered.store(true, Ordering::Release);
     }
 
-    /// A node says what time it is, or that it does not tell.
+    /// Records a peer's wall-clock time, or `None` if its release does not report one.
     pub fn heard_time(&self, node: NodeId, wall_ms: Option<i64>) {
         let monotonic_ms = monotonic_ms(&self.env);
         self.clocks().hear(node, wall_ms, monotonic_ms);
@@ -331,56 +331,57 @@ impl Inner {
         self.clocks.lock().unwrap_or_else(|e| e.into_inner())
     }
 
-    /// Whether most nodes have the time that this one's clock shows, which is `wall_ms`.
+    /// Returns whether a majority of nodes agree with the local time `wall_ms`.
     pub fn clock_is_sure(&self, wall_ms: i64) -> bool {
-        let Some(me) = self.identity.load().node_id else { return false };
+        let Some(local_id) = self.identity.load().node_id else { return false };
         let nodes: Vec<NodeId> = self.view.image().nodes().map(|node| node.id).collect();
         let now = Moment { wall_ms, monotonic_ms: monotonic_ms(&self.env) };
-        self.clocks().confirm(me, &nodes, now)
+        self.clocks().confirm(local_id, &nodes, now)
     }
 
-    /// Living nodes with clocks that most others contradict.
+    /// Returns the live nodes whose clocks disagree with the majority.
     pub fn wrong_clocks(&self) -> Vec<NodeId> {
-        let Some(me) = self.identity.load().node_id else { return Vec::new() };
+        let Some(local_id) = self.identity.load().node_id else { return Vec::new() };
         let image = self.view.image();
         let nodes = image.nodes().map(|node| node.id).filter(|&node| self.is_alive(node));
         let nodes: Vec<NodeId> = nodes.collect();
-        self.clocks().wrong(me, &nodes, self.env.clock.moment())
+        self.clocks().wrong(local_id, &nodes, self.env.clock.moment())
     }
 
     pub fn is_alive(&self, node: NodeId) -> bool {
-        let me = self.identity().node_id == Some(node);
-        me || self.heard.is_alive(node, monotonic_ms(&self.env))
+        let is_local = self.identity().node_id == Some(node);
+        is_local || self.heard.is_alive(node, monotonic_ms(&self.env))
     }
 
-    /// Who votes in the controller's group, as far as this node knows.
+    /// Returns the controller voters known to this node.
     pub fn controller_voters(&self) -> Vec<NodeId> {
         let Some(handle) = self.partition(CONTROLLER_GROUP) else { return Vec::new() };
         handle.members().voters.iter().map(|&peer| node_of(peer)).collect()
     }
 
     pub fn is_in_touch(&self) -> bool {
-        let Some(me) = self.identity().node_id else { return false };
-        self.heard.in_touch(me, &self.controller_voters(), monotonic_ms(&self.env))
+        let Some(local_id) = self.identity().node_id else { return false };
+        self.heard.in_touch(local_id, &self.controller_voters(), monotonic_ms(&self.env))
     }
 
     pub fn is_known(&self, node: NodeId) -> bool {
-        let Some(me) = self.identity().node_id else { return false };
+        let Some(local_id) = self.identity().node_id else { return false };
         let now_ms = monotonic_ms(&self.env);
-        node == me || self.heard.is_known(node, me, &self.controller_voters(), now_ms)
+        node == local_id || self.heard.is_known(node, local_id, &self.controller_voters(), now_ms)
     }
 
-    /// Where a node is reached: as it said itself, as registered, or as at the cluster's birth.
+    /// Returns a peer's announced address, falling back to its registered or bootstrap address.
     pub fn node_address(&self, node: NodeId) -> Option<HostPort> {
-        let said = self.addresses.read().unwrap_or_else(|e| e.into_inner()).get(&node).cloned();
+        let announced =
+            self.addresses.read().unwrap_or_else(|e| e.into_inner()).get(&node).cloned();
         let registered = || self.view.image().node(node).map(|info| info.rpc.clone());
-        said.or_else(registered).or_else(|| {
-            let founders = self.founders();
-            founders.iter().find(|f| f.node_id == node).map(|f| f.rpc.clone())
+        announced.or_else(registered).or_else(|| {
+            let members = self.founders();
+            members.iter().find(|f| f.node_id == node).map(|f| f.rpc.clone())
         })
     }
 
-    /// The nodes that have opened a link to this one.
+    /// Returns the nodes that have opened a link to this one.
     pub fn callers(&self) -> Vec<NodeId> {
         self.addresses.read().unwrap_or_else(|e| e.into_inner()).keys().copied().collect()
     }
@@ -389,11 +390,11 @@ impl Inner {
         self.addresses.write().unwrap_or_else(|e| e.into_inner()).insert(node, address);
     }
 
-    /// Something that will not get better by waiting; said once.
+    /// Records a permanent failure. Repeats are not logged.
     pub fn fail(&self, error: StartError) {
         let text = error.to_string();
-        let before = self.failure.swap(Some(Arc::new(error)));
-        if before.is_none_or(|before| before.to_string() != text) {
+        let previous = self.failure.swap(Some(Arc::new(error)));
+        if previous.is_none_or(|previous| previous.to_string() != text) {
             tracing::error!("{text}");
         }
     }
@@ -402,7 +403,7 @@ impl Inner {
         self.failure.load_full()
     }
 
-    /// How long the shard that is busiest with one thing has been so.
+    /// Returns the longest time that any shard has spent in its current iteration.
     pub fn stalled_ms(&self) -> i64 {
         let now_ms = monotonic_ms(&self.env);
         let threads = self.threads.lock().unwrap_or_else(|e| e.into_inner());
@@ -410,79 +411,80 @@ impl Inner {
         threads.iter().map(since).max().unwrap_or(0).max(0)
     }
 
-    /// What does not get better without a restart.
+    /// Returns the failure that requires a restart, if any.
     pub fn broken(&self) -> Option<String> {
         if let Some(failure) = self.failure() {
             return Some(failure.to_string());
         }
-        let why = self.store_failure.load_full()?;
-        Some(format!("a journal failed ({why}); check the disk, then restart the node"))
+        let reason = self.store_failure.load_full()?;
+        Some(format!("a journal failed ({reason}); check the disk, then restart the node"))
     }
 
-    /// Why this node does not do all that it should.
+    /// Returns the reason this node is degraded, if it is.
     pub fn trouble(&self) -> Option<String> {
         self.broken().or_else(|| self.disk_full.load().as_deref().cloned())
     }
 
-    /// The same of any node, as far as it was heard.
+    /// Returns the last reported reason that `node` is degraded.
     pub fn trouble_of(&self, node: NodeId) -> Option<String> {
         if self.identity().node_id == Some(node) {
             return self.trouble();
         }
-        self.others_troubled.lock().unwrap_or_else(|e| e.into_inner()).get(&node).cloned()
+        self.degraded_peers.lock().unwrap_or_else(|e| e.into_inner()).get(&node).cloned()
     }
 
-    /// A node says how it is.
-    pub fn node_troubled(&self, node: NodeId, trouble: Option<String>) {
-        let mut others = self.others_troubled.lock().unwrap_or_else(|e| e.into_inner());
-        match trouble {
-            Some(why) => others.insert(node, why),
+    pub fn node_troubled(&self, node: NodeId, status: Option<String>) {
+        let mut others = self.degraded_peers.lock().unwrap_or_else(|e| e.into_inner());
+        match status {
+            Some(reason) => others.insert(node, reason),
             None => others.remove(&node),
         };
     }
 
-    /// Takes note of how much room is left. A node without it leads only what nobody else can.
-    pub fn set_room(&self, room: Room, usable: u64, reserve: u64) {
+    /// Records a change in free space. A node that is low on space gives up leadership if it can.
+    pub fn set_room(&self, space: Room, usable: u64, reserve: u64) {
         let dir = self.config.data_dir.display();
-        let why = match room {
+        let impact = match space {
             Room::Plenty => None,
-            Room::Scarce => Some("clients' records are refused"),
-            Room::None => Some("clients' records are refused, and replicas here fall behind"),
+            Room::Scarce => Some("produce requests are rejected"),
+            Room::None => {
+                Some("produce requests are rejected and replication to this node is paused")
+            }
         };
-        let text = why.map(|why| {
+        let text = impact.map(|impact| {
             format!(
-                "the disk of {dir} is nearly full: {usable} bytes are left, {reserve} are kept \
-                 free; {why} until there is room"
+                "the disk of {dir} is nearly full ({usable} bytes free, {reserve} reserved); \
+                 {impact} until space is freed"
             )
         });
         match &text {
             Some(text) => tracing::error!("{text}"),
-            None => tracing::info!(usable, reserve, "there is room on the disk again"),
+            None => tracing::info!(usable, reserve, "disk space recovered"),
         }
         self.disk_full.store(text.map(Arc::new));
         self.tell_draining();
         self.news.notify_one();
     }
 
-    /// Whether others shall lead in this node's place.
+    /// Returns whether this node should transfer its leaderships away.
     pub fn shall_not_lead(&self) -> bool {
         self.is_draining() || self.disk_full.load().is_some()
     }
 
-    /// What keeps the node from being ready.
+    /// Returns the reason the node is not ready, if any.
     pub fn missing(&self) -> Option<String> {
-        if let Some(broken) = self.broken() {
-            return Some(broken);
+        if let Some(error) = self.broken() {
+            return Some(error);
         }
         let identity = self.identity();
         let text = if self.stopping.load(Ordering::Acquire) {
             "it is shutting down"
         } else if identity.node_id.is_none() {
-            let text = "no cluster was found yet; are the seeds up, and do they name each other?";
-            let refusal = self.door.refusal().map(|why| format!(" ({why})"));
-            return Some(format!("{text}{}", refusal.unwrap_or_default()));
+            let text = "no cluster found yet; check that the seeds are up and list each other";
+            let rejection = self.door.refusal().map(|reason| format!(" ({reason})"));
+            return Some(format!("{text}{}", rejection.unwrap_or_default()));
         } else if identity.cluster_uuid.is_none() {
-            "the new cluster has no name yet; a majority of the seeds must be up"
+            "cluster bootstrap has not finished; a majority of the seeds must be up"
         } else if self.leaders.get(CONTROLLER_GROUP).is_none() {
             "the cluster has no controller; a majority of its voters must be up"
         } else if !self.registered.load(Ordering::Acquire) {
@@ -507,9 +509,9 @@ impl Inner {
         self.draining.load(Ordering::Acquire)
     }
 
-    /// A node says whether it is leaving.
+    /// Records whether a peer is draining leadership.
     pub fn node_draining(&self, node: NodeId, draining: bool) {
-        let mut others = self.others_draining.lock().unwrap_or_else(|e| e.into_inner());
+        let mut others = self.draining_peers.lock().unwrap_or_else(|e| e.into_inner());
         let changed = if draining { others.insert(node) } else { others.remove(&node) };
         drop(others);
         if changed {
@@ -517,42 +519,44 @@ impl Inner {
         }
     }
 
-    /// Tells the shards which nodes shall lead nothing: those that are leaving or in maintenance.
+    /// Sends the shards the set of nodes that are draining or in maintenance mode.
     pub fn tell_draining(&self) {
-        let mut nodes = self.others_draining.lock().unwrap_or_else(|e| e.into_inner()).clone();
+        let mut nodes = self.draining_peers.lock().unwrap_or_else(|e| e.into_inner()).clone();
         nodes.extend(self.view.image().nodes().filter(|n| n.maintenance).map(|n| n.id));
-        if let Some(me) = self.identity().node_id.filter(|_| self.shall_not_lead()) {
-            nodes.insert(me);
+        if let Some(local_id) = self.identity().node_id.filter(|_| self.shall_not_lead()) {
+            nodes.insert(local_id);
         }
-        self.tell_shards(|| Input::Draining(nodes.clone()));
+        self.broadcast(|| Input::Draining(nodes.clone()));
     }
 
-    /// Tells the shards how often they look at their logs.
-    pub fn tell_housekeeping(&self, here: &ClusterConfig) {
-        self.tell_shards(|| Input::Housekeeping {
-            cleaner_backoff_ms: here.log_cleaner_backoff_ms,
-            retention_check_ms: here.log_retention_check_interval_ms,
-            leader_balancing: self.config.leader_balancing && here.auto_leader_rebalance,
+    /// Sends the shards the housekeeping settings.
+    pub fn tell_housekeeping(&self, config: &ClusterConfig) {
+        self.broadcast(|| Input::Housekeeping {
+            cleaner_backoff_ms: config.log_cleaner_backoff_ms,
+            retention_check_ms: config.log_retention_check_interval_ms,
+            leader_balancing: self.config.leader_balancing && config.auto_leader_rebalance,
         });
     }
 
-    fn tell_shards(&self, input: impl Fn() -> Input) {
+    fn broadcast(&self, input: impl Fn() -> Input) {
         for shard in self.shards().iter() {
-            // A full queue is looked at again with the next change or image.
+            // If the queue is full, the next reconciliation sends it again.
             let _ = shard.try_send(input());
         }
     }
 
-    /// Whether this node leads a group that a living, willing replica could lead instead.
+    /// Returns whether this node leads a group that has an eligible successor.
     pub fn leads_what_others_could(&self) -> bool {
-        let Some(me) = self.identity().node_id else { return false };
-        let leaving = self.others_draining.lock().unwrap_or_else(|e| e.into_inner()).clone();
+        let Some(local_id) = self.identity().node_id else { return false };
+        let draining = self.draining_peers.lock().unwrap_or_else(|e| e.into_inner()).clone();
         self.leaders.served().iter().any(|(_, info)| {
-            info.in_sync.iter().any(|&n| n != me && !leaving.contains(&n) && self.is_alive(n))
+            info.in_sync
+                .iter()
+                .any(|&n| n != local_id && !draining.contains(&n) && self.is_alive(n))
         })
     }
 
-    /// Remembers a task, to be ended with the node.
+    /// Registers a task to abort at shutdown.
     pub fn keep(&self, task: tokio::task::AbortHandle) {
         self.tasks.lock().unwrap_or_else(|e| e.into_inner()).push(task);
     }
@@ -574,7 +578,7 @@ impl Inner {
         std::mem::take(&mut *self.threads.lock().unwrap_or_else(|e| e.into_inner()))
     }
 
-    /// Lets another process use the data folder.
+    /// Releases the data directory lock.
     pub fn unlock(&self) {
         self.lock.lock().unwrap_or_else(|e| e.into_inner()).take();
     }
@@ -584,10 +588,10 @@ fn monotonic_ms(env: &Env) -> i64 {
     env.clock.moment().monotonic_ms
 }
 
-fn lock_folder(config: &NodeConfig, env: &Env) -> Result<Arc<dyn DiskFile>, StartError> {
+fn lock_data_dir(config: &NodeConfig, env: &Env) -> Result<Arc<dyn DiskFile>, StartError> {
     let path = config.data_dir.join(LOCK_FILE);
     let io = |source: io::Error| StartError::Io {
-        what: format!("cannot use the data folder {}", config.data_dir.display()),
+        operation: format!("cannot use the data directory {}", config.data_dir.display()),
         source,
     };
     env.disk.create_dir_all(&config.data_dir).map_err(io)?;
@@ -606,7 +610,7 @@ fn bind(address: &HostPort) -> Result<(std::net::TcpListener, SocketAddr), Start
     Ok((listener, local))
 }
 
-/// Where shards' output goes. Weak, since the shards' threads must not keep the node alive.
+/// Routes shard output to the node. Weak, so that shard threads do not keep the node alive.
 struct Output(std::sync::Weak<Inner>);
 
 impl ShardOutput for Output {
@@ -631,8 +635,8 @@ impl ShardOutput for Output {
         let Some(inner) = self.0.upgrade() else { return };
         match event {
             ShardEvent::Leadership { group, info, serving, epoch } => {
-                let Some(me) = inner.identity().node_id else { return };
-                if inner.leaders.own(me, group, info, serving, epoch) {
+                let Some(local_id) = inner.identity().node_id else { return };
+                if inner.leaders.own(local_id, group, info, serving, epoch) {
                     inner.news.notify_one();
                 }
             }
@@ -641,7 +645,9 @@ impl ShardOutput for Output {
             ShardEvent::Incomplete { group, gaps } => {
                 inner.rt.spawn(super::mending::fetch(inner.clone(), group, gaps));
             }
-            ShardEvent::StoreFailed { why } => inner.store_failure.store(Some(Arc::new(why))),
+            ShardEvent::StoreFailed { why: reason } => {
+                inner.store_failure.store(Some(Arc::new(reason)))
+            }
         }
     }
 }
@@ -655,14 +661,14 @@ impl LinkHost for Inner {
         self.node_address(node)
     }
 
-    fn unreachable(&self, node: NodeId, why: io::ErrorKind) {
-        // It may have moved, and the controller may know where to.
+    fn unreachable(&self, node: NodeId, reason: io::ErrorKind) {
+        // The peer may have moved, so fall back to its registered address.
         self.addresses.write().unwrap_or_else(|e| e.into_inner()).remove(&node);
-        if why == io::ErrorKind::ConnectionRefused {
+        if reason == io::ErrorKind::ConnectionRefused {
             self.heard.refused(node);
         }
         for shard in self.shards().iter() {
-            // Raft finds out by itself, only later.
+            // Best effort: Raft eventually detects this on its own.
             let _ = shard.try_send(Input::Unreachable { node });
         }
     }

@@ -1,4 +1,4 @@
-//! Who leads what, from this node's own replicas and from what other nodes tell.
+//! The leader table, fed by local replicas and by gossip.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::{Mutex, RwLock};
@@ -8,20 +8,19 @@ use tokio::sync::broadcast;
 use crate::image::{NodeId, RaftGroupId};
 use crate::partition::{LeaderInfo, LeadershipEvent};
 
-/// Events that a slow listener may miss before it is told to look for itself.
-const EVENTS: usize = 4096;
+/// Events buffered per subscriber before it receives `Lagged`.
+const EVENT_CAPACITY: usize = 4096;
 /// How long an entry outlives its leader's claim, so that a transfer shows no leaderless moment.
 const UNCLAIMED_GRACE_MS: i64 = 500;
 
-/// The table of leaders.
 #[derive(Debug)]
 pub(crate) struct Leaders {
     by_group: RwLock<HashMap<RaftGroupId, LeaderInfo>>,
-    /// Groups that replicas of this node lead and serve, with their epochs.
+    /// Groups that this node serves as leader, with their epochs.
     serving: Mutex<BTreeMap<RaftGroupId, i32>>,
     /// Groups of this node whose leadership changed since the last gossip.
-    news: Mutex<BTreeSet<RaftGroupId>>,
-    /// Groups that this node has led and that nobody leads since, as far as it knows.
+    changed: Mutex<BTreeSet<RaftGroupId>>,
+    /// Groups that this node stopped leading and that have no known successor.
     orphans: Mutex<BTreeMap<RaftGroupId, Orphan>>,
     unclaimed: Mutex<BTreeMap<NodeId, Unclaimed>>,
     events: broadcast::Sender<LeadershipEvent>,
@@ -36,10 +35,10 @@ struct Unclaimed {
 
 #[derive(Clone, Copy, Debug)]
 struct Orphan {
-    /// The epoch in which this node has led it.
+    /// The epoch in which this node was leader.
     epoch: i32,
-    /// Looks at it so far. A successor mostly is there at once: only the second look tells others.
-    looks: u32,
+    /// A successor usually appears immediately, so an orphan is announced only on the second poll.
+    polls: u32,
 }
 
 impl Leaders {
@@ -47,10 +46,10 @@ impl Leaders {
         Leaders {
             by_group: RwLock::default(),
             serving: Mutex::default(),
-            news: Mutex::default(),
+            changed: Mutex::default(),
             orphans: Mutex::default(),
             unclaimed: Mutex::default(),
-            events: broadcast::channel(EVENTS).0,
+            events: broadcast::channel(EVENT_CAPACITY).0,
         }
     }
 
@@ -62,10 +61,10 @@ impl Leaders {
         self.events.subscribe()
     }
 
-    /// News of one of this node's replicas. Returns whether other nodes should hear it.
+    /// Records a local replica's leadership state. Returns whether to gossip it.
     pub fn own(
         &self,
-        me: NodeId,
+        local_id: NodeId,
         group: RaftGroupId,
         info: Option<LeaderInfo>,
         serving: bool,
@@ -73,7 +72,7 @@ impl Leaders {
     ) -> bool {
         match info {
             Some(info) => self.learn(group, info),
-            None => self.forget_own(me, group),
+            None => self.clear_local(local_id, group),
         }
         let mut table = self.serving.lock().unwrap_or_else(|e| e.into_inner());
         let before = table.get(&group).copied();
@@ -96,43 +95,46 @@ impl Leaders {
                 orphans.remove(&group);
             }
             (Some(epoch), None) => {
-                orphans.insert(group, Orphan { epoch, looks: 0 });
+                orphans.insert(group, Orphan { epoch, polls: 0 });
             }
             (None, None) => {}
         }
         drop(orphans);
         if serving {
-            self.news.lock().unwrap_or_else(|e| e.into_inner()).insert(group);
+            self.changed.lock().unwrap_or_else(|e| e.into_inner()).insert(group);
         }
         serving
     }
 
-    /// A replica of this node ceased to lead and knows of no other leader yet.
-    fn forget_own(&self, me: NodeId, group: RaftGroupId) {
+    /// Removes the entry if it names this node as leader.
+    fn clear_local(&self, local_id: NodeId, group: RaftGroupId) {
         let mut table = self.by_group.write().unwrap_or_else(|e| e.into_inner());
-        if table.get(&group).is_some_and(|info| info.leader == me) {
+        if table.get(&group).is_some_and(|info| info.leader == local_id) {
             table.remove(&group);
         }
     }
 
-    /// Takes in who leads a group, unless something newer is known.
+    /// Records a group's leader, unless a newer epoch is known.
     pub fn learn(&self, group: RaftGroupId, info: LeaderInfo) {
         let mut table = self.by_group.write().unwrap_or_else(|e| e.into_inner());
         match table.get_mut(&group) {
-            Some(known) if info.epoch < known.epoch => {}
-            // A follower knows the leader but not who is in sync.
-            Some(known) if info.epoch == known.epoch && info.in_sync.is_empty() => {}
-            Some(known) => *known = info,
+            Some(current) if info.epoch < current.epoch => {}
+            // A follower's report has no ISR and must not overwrite the leader's.
+            Some(current) if info.epoch == current.epoch && info.in_sync.is_empty() => {}
+            Some(current) => *current = info,
             None => {
                 table.insert(group, info);
             }
         }
     }
 
-    /// `leader` has ceased to lead a group by `epoch`, and knows of no successor.
+    /// Records that `leader` stepped down in `epoch` without a known successor.
     pub fn withdraw(&self, group: RaftGroupId, leader: NodeId, epoch: i32) {
         let mut table = self.by_group.write().unwrap_or_else(|e| e.into_inner());
-        if table.get(&group).is_some_and(|known| known.leader == leader && known.epoch <= epoch) {
+        if table
+            .get(&group)
+            .is_some_and(|current| current.leader == leader && current.epoch <= epoch)
+        {
             table.remove(&group);
         }
     }
@@ -172,7 +174,7 @@ impl Leaders {
         }
     }
 
-    /// Groups that this node has led and that have no leader now: since the last look, or all.
+    /// Returns the newly orphaned groups, plus those already announced if `all` is set.
     pub fn take_orphans(&self, all: bool) -> Vec<(RaftGroupId, i32)> {
         let mut orphans = self.orphans.lock().unwrap_or_else(|e| e.into_inner());
         if orphans.is_empty() {
@@ -180,19 +182,18 @@ impl Leaders {
         }
         let table = self.by_group.read().unwrap_or_else(|e| e.into_inner());
         orphans.retain(|group, _| !table.contains_key(group));
-        orphans.values_mut().for_each(|orphan| orphan.looks = orphan.looks.saturating_add(1));
-        let told = orphans.iter().filter(|(_, o)| o.looks == 2 || (all && o.looks > 2));
-        told.map(|(&group, orphan)| (group, orphan.epoch)).collect()
+        orphans.values_mut().for_each(|orphan| orphan.polls = orphan.polls.saturating_add(1));
+        let due = orphans.iter().filter(|(_, o)| o.polls == 2 || (all && o.polls > 2));
+        due.map(|(&group, orphan)| (group, orphan.epoch)).collect()
     }
 
-    /// How many of `groups` have a leader among `nodes`.
+    /// Counts the `groups` whose leader is in `nodes`.
     pub fn count_led(&self, groups: impl Iterator<Item = RaftGroupId>, nodes: &[NodeId]) -> usize {
         let table = self.by_group.read().unwrap_or_else(|e| e.into_inner());
         let led = |group: &RaftGroupId| table.get(group).is_some_and(|i| nodes.contains(&i.leader));
         groups.filter(led).count()
     }
 
-    /// The group is gone.
     pub fn remove(&self, group: RaftGroupId) {
         self.orphans.lock().unwrap_or_else(|e| e.into_inner()).remove(&group);
         self.by_group.write().unwrap_or_else(|e| e.into_inner()).remove(&group);
@@ -202,24 +203,24 @@ impl Leaders {
         }
     }
 
-    /// How many groups this node leads.
+    /// Returns how many groups this node leads.
     pub fn serving_count(&self) -> usize {
         self.serving.lock().unwrap_or_else(|e| e.into_inner()).len()
     }
 
-    /// All groups that this node leads.
+    /// Returns all groups that this node leads.
     pub fn served(&self) -> Vec<(RaftGroupId, LeaderInfo)> {
         let serving =
             self.serving.lock().unwrap_or_else(|e| e.into_inner()).keys().copied().collect();
         self.with_infos(serving)
     }
 
-    /// The groups that this node leads and that have news since the last call.
+    /// Returns the locally led groups that changed since the last call.
     pub fn take_news(&self) -> Vec<(RaftGroupId, LeaderInfo)> {
-        let news = std::mem::take(&mut *self.news.lock().unwrap_or_else(|e| e.into_inner()));
+        let changed = std::mem::take(&mut *self.changed.lock().unwrap_or_else(|e| e.into_inner()));
         let serving = {
             let serving = self.serving.lock().unwrap_or_else(|e| e.into_inner());
-            news.into_iter().filter(|group| serving.contains_key(group)).collect()
+            changed.into_iter().filter(|group| serving.contains_key(group)).collect()
         };
         self.with_infos(serving)
     }
@@ -239,11 +240,11 @@ mod tests {
     }
 
     #[test]
-    fn newer_epochs_win_and_a_leaders_own_word_is_kept() {
+    fn newer_epoch_wins_and_follower_reports_keep_the_isr() {
         let leaders = Leaders::new();
         leaders.learn(5, info(1, 3, &[1, 2]));
         leaders.learn(5, info(1, 3, &[]));
-        assert_eq!(leaders.get(5), Some(info(1, 3, &[1, 2])), "a follower knows less");
+        assert_eq!(leaders.get(5), Some(info(1, 3, &[1, 2])), "the ISR is retained");
         leaders.learn(5, info(0, 2, &[0]));
         assert_eq!(leaders.get(5), Some(info(1, 3, &[1, 2])), "old");
         leaders.learn(5, info(2, 4, &[]));
@@ -251,17 +252,17 @@ mod tests {
     }
 
     #[test]
-    fn others_hear_of_a_leader_that_ceased_to_lead_and_has_no_successor() {
+    fn step_down_without_successor_is_announced() {
         let leaders = Leaders::new();
         for group in [7, 8] {
             leaders.own(0, group, Some(info(0, 3, &[0, 1])), true, 3);
             leaders.own(0, group, None, false, 4);
         }
-        assert!(leaders.take_orphans(true).is_empty(), "a successor may be there in a moment");
+        assert!(leaders.take_orphans(true).is_empty(), "a successor may still appear");
         leaders.learn(8, info(1, 5, &[1]));
         assert_eq!(leaders.take_orphans(false), [(7, 3)]);
-        assert!(leaders.take_orphans(false).is_empty(), "told once");
-        assert_eq!(leaders.take_orphans(true), [(7, 3)], "and with everything again");
+        assert!(leaders.take_orphans(false).is_empty(), "announced once");
+        assert_eq!(leaders.take_orphans(true), [(7, 3)], "repeated in full gossip");
         let other = Leaders::new();
         other.learn(7, info(0, 3, &[0, 1]));
         other.learn(8, info(1, 5, &[1]));
@@ -271,7 +272,7 @@ mod tests {
         assert_eq!((other.get(7), other.get(8)), (None, Some(info(1, 5, &[1]))));
         other.learn(7, info(0, 6, &[0]));
         other.withdraw(7, 0, 3);
-        assert_eq!(other.get(7), Some(info(0, 6, &[0])), "late news");
+        assert_eq!(other.get(7), Some(info(0, 6, &[0])), "a stale withdrawal is ignored");
     }
 
     #[test]
@@ -289,7 +290,7 @@ mod tests {
     }
 
     #[test]
-    fn leadership_is_told_once_and_withdrawn() {
+    fn leadership_events_fire_once_per_change() {
         let leaders = Leaders::new();
         let mut events = leaders.events();
         let event = |epoch, is_leader| LeadershipEvent { group: 9, epoch, is_leader };

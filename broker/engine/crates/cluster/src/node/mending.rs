@@ -1,4 +1,4 @@
-//! Entries that this node cannot read any more, fetched from the other replicas of their partition.
+//! Repairs unreadable log entries by fetching them from other replicas.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -13,45 +13,45 @@ use crate::rpc::hello::Purpose;
 use crate::rpc::messages::Request;
 use crate::shard::{Input, PartitionHandle};
 
-/// Entries of one answer.
+/// Maximum size of the entries in one response.
 const MAX_BYTES: u64 = 32 << 20;
 const TIMEOUT: Duration = Duration::from_secs(4);
-/// Before a batch: index, term and length.
-const HEAD_BYTES: usize = 20;
+/// Per-entry header: index, term and length.
+const HEADER_BYTES: usize = 20;
 
-/// Asks one replica after another for all of `gaps`, and hands them to the shard.
+/// Tries each replica in turn for all of `gaps` and passes the entries to the shard.
 pub(super) async fn fetch(inner: Arc<Inner>, group: RaftGroupId, gaps: Vec<Range<u64>>) {
-    let Some(me) = inner.identity().node_id else { return };
+    let Some(local_id) = inner.identity().node_id else { return };
     let partition = inner.name_of(group);
     let mut removed_everywhere = true;
-    for node in holders(&inner, group).into_iter().filter(|&node| node != me) {
-        match all_of(&inner, node, group, &gaps).await {
+    for node in replica_nodes(&inner, group).into_iter().filter(|&node| node != local_id) {
+        match fetch_from(&inner, node, group, &gaps).await {
             Ok(entries) if entries.is_empty() => {}
-            Ok(entries) => return hand_over(&inner, group, entries),
-            Err(why) => {
+            Ok(entries) => return deliver(&inner, group, entries),
+            Err(reason) => {
                 removed_everywhere = false;
-                tracing::debug!(%partition, node, why, "a replica does not have them");
+                tracing::debug!(%partition, node, reason, "replica cannot supply the entries");
             }
         }
     }
     match removed_everywhere {
-        true => hand_over(&inner, group, Vec::new()),
+        true => deliver(&inner, group, Vec::new()),
         false => {
-            tracing::warn!(%partition, ?gaps, "no replica has entries that cannot be read here")
+            tracing::warn!(%partition, ?gaps, "cannot repair log: no replica has the entries")
         }
     }
 }
 
-fn hand_over(inner: &Inner, group: RaftGroupId, entries: Vec<LogEntry>) {
+fn deliver(inner: &Inner, group: RaftGroupId, entries: Vec<LogEntry>) {
     let partition = inner.name_of(group);
-    tracing::info!(%partition, count = entries.len(), "the other replicas have answered");
+    tracing::info!(%partition, count = entries.len(), "fetched entries for log repair");
     if let Some(shard) = inner.shard(group) {
-        // Asked again when there is no room for them.
+        // If the queue is full, the shard requests the entries again later.
         let _ = shard.try_send(Input::Entries { group, entries });
     }
 }
 
-fn holders(inner: &Inner, group: RaftGroupId) -> Vec<NodeId> {
+fn replica_nodes(inner: &Inner, group: RaftGroupId) -> Vec<NodeId> {
     let image = inner.view.image();
     match image.group(group) {
         Some((_, _, partition)) => partition.replicas.clone(),
@@ -60,38 +60,39 @@ fn holders(inner: &Inner, group: RaftGroupId) -> Vec<NodeId> {
     }
 }
 
-/// All entries of `gaps`; none at all when they were removed there.
-async fn all_of(
+/// Fetches all entries in `gaps`. Returns none if the peer has already deleted them.
+async fn fetch_from(
     inner: &Inner,
     node: NodeId,
     group: RaftGroupId,
     gaps: &[Range<u64>],
 ) -> Result<Vec<LogEntry>, String> {
-    let address = inner.node_address(node).ok_or("its address is not known")?;
+    let address = inner.node_address(node).ok_or("unknown node address")?;
     let mut entries: Vec<LogEntry> = Vec::new();
     for gap in gaps {
         let mut from = gap.start;
         while from < gap.end {
             let request = Request::Entries { group, from, upto: gap.end };
             let hello = inner.hello(Purpose::Requests);
-            let answer = inner.client.entries(&address, &hello, &request, TIMEOUT).await;
-            let some = decode(answer.map_err(|e| e.to_string())?).ok_or("a malformed answer")?;
-            match some.first() {
+            let response = inner.client.entries(&address, &hello, &request, TIMEOUT).await;
+            let fetched =
+                decode(response.map_err(|e| e.to_string())?).ok_or("malformed response")?;
+            match fetched.first() {
                 Some(first) if first.index == from => {}
-                // Its log begins later.
+                // The peer's log starts after the gap.
                 Some(first) if first.index >= gap.end && entries.is_empty() => {
                     return Ok(Vec::new())
                 }
-                _ => return Err(format!("it lacks entry {from}")),
+                _ => return Err(format!("entry {from} is missing")),
             }
-            from += some.len() as u64;
-            entries.extend(some);
+            from += fetched.len() as u64;
+            entries.extend(fetched);
         }
     }
     Ok(entries)
 }
 
-/// What this node's replica has of `range`, as far as it is committed and fits into one answer.
+/// Returns the committed entries in `range` that fit in one response.
 pub(super) async fn serve(handle: Option<PartitionHandle>, range: Range<u64>) -> Bytes {
     let Some(handle) = handle else { return Bytes::new() };
     let read = tokio::task::spawn_blocking(move || handle.committed_entries(range, MAX_BYTES));
@@ -109,17 +110,17 @@ fn encode(entries: &[LogEntry]) -> Bytes {
     out.freeze()
 }
 
-fn decode(mut from: Bytes) -> Option<Vec<LogEntry>> {
+fn decode(mut input: Bytes) -> Option<Vec<LogEntry>> {
     let mut entries = Vec::new();
-    while !from.is_empty() {
-        if from.len() < HEAD_BYTES {
+    while !input.is_empty() {
+        if input.len() < HEADER_BYTES {
             return None;
         }
-        let (index, term, len) = (from.get_u64(), from.get_u64(), from.get_u32() as usize);
-        if from.len() < len {
+        let (index, term, len) = (input.get_u64(), input.get_u64(), input.get_u32() as usize);
+        if input.len() < len {
             return None;
         }
-        entries.push(LogEntry { index, term, batch: from.split_to(len) });
+        entries.push(LogEntry { index, term, batch: input.split_to(len) });
     }
     Some(entries)
 }
@@ -129,13 +130,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn entries_survive_the_network_and_lies_are_noticed() {
+    fn entries_round_trip_and_truncation_is_detected() {
         let entry = |index, text: &'static str| LogEntry { index, term: 3, batch: text.into() };
         let entries = vec![entry(7, "one"), entry(8, ""), entry(9, "three")];
         let bytes = encode(&entries);
         assert_eq!(decode(bytes.clone()), Some(entries));
         assert_eq!(decode(Bytes::new()), Some(Vec::new()));
-        for len in [1, HEAD_BYTES, HEAD_BYTES + 2, bytes.len() - 1] {
+        for len in [1, HEADER_BYTES, HEADER_BYTES + 2, bytes.len() - 1] {
             assert_eq!(decode(bytes.slice(..len)), None, "{len} bytes");
         }
     }

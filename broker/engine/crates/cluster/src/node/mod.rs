@@ -1,4 +1,4 @@
-//! [`Node`]: one process's part in the cluster, as the rest of the program uses it.
+//! [`Node`], the crate's public interface to the local cluster member.
 
 mod balance;
 mod birth;
@@ -42,34 +42,28 @@ pub use balance::{Held, Load, Sizes};
 use inner::Inner;
 pub use inner::{BoxFuture, ForwardHandler};
 
-/// How long [`Node::leave`] tries to hand over.
-const LEAVE_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long [`Node::drain_leadership`] waits for transfers.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a shard may take to close its store.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(30);
-/// How often something that is waited for is looked at.
-const LOOK_EVERY: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Who this node is, once it belongs to a cluster.
+/// The identity of a node that has joined a cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Identity {
-    /// The cluster.
     pub cluster_uuid: Uuid,
-    /// The node's id in it.
     pub node_id: NodeId,
-    /// The data folder's own name.
+    /// The UUID of the data directory.
     pub node_uuid: Uuid,
 }
 
 /// A replica on this node, for display.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReplicaStatus {
-    /// Its group.
     pub group: RaftGroupId,
-    /// Where its log stands.
     pub offsets: Offsets,
-    /// Its log's size.
     pub size_bytes: u64,
-    /// Who leads it, as it knows.
+    /// The leader known to this replica.
     pub leader: Option<NodeId>,
     /// Why it is out of service, if it is.
     pub fenced: Option<String>,
@@ -79,28 +73,27 @@ pub struct ReplicaStatus {
 #[derive(Clone, Debug)]
 pub struct Node {
     inner: Arc<Inner>,
-    /// Not in `inner`, which the tasks on these threads share.
-    _talk: Arc<Talk>,
+    /// Kept outside `inner`, because tasks on this runtime hold `inner`.
+    _rpc_runtime: Arc<Talk>,
 }
 
 impl Node {
-    /// Opens the data folder and the RPC port and starts to look for the cluster. Returns before
-    /// there is a leader: see [`Node::wait_ready`].
+    /// Opens the data directory, binds the RPC port and starts cluster discovery. Returns before
+    /// there is a leader; see [`Node::wait_ready`].
     ///
-    /// What nodes say to each other runs on threads of the node's own, which end with the last
-    /// clone of it.
+    /// Internal RPC runs on dedicated threads, which stop when the last clone is dropped.
     ///
     /// # Errors
-    /// [`StartError`], with a text for the person who started it.
+    /// [`StartError`].
     pub fn start(config: NodeConfig, env: Env) -> Result<Node, StartError> {
         config.check()?;
-        let talk = Talk::start()?;
-        let inner = Inner::open(config, env, talk.handle())?;
+        let runtime = Talk::start()?;
+        let inner = Inner::open(config, env, runtime.handle())?;
         tasks::start(&inner);
-        Ok(Node { inner, _talk: Arc::new(talk) })
+        Ok(Node { inner, _rpc_runtime: Arc::new(runtime) })
     }
 
-    /// Who this node is; `None` until a cluster was found or born.
+    /// Returns `None` until the node has joined or bootstrapped a cluster.
     pub fn identity(&self) -> Option<Identity> {
         let identity = self.inner.identity();
         Some(Identity {
@@ -110,143 +103,141 @@ impl Node {
         })
     }
 
-    /// This node's id, once it has one.
+    /// This node's ID, once it has one.
     pub fn node_id(&self) -> Option<NodeId> {
         self.inner.identity().node_id
     }
 
-    /// The folder that holds all of the node's data.
     pub fn data_dir(&self) -> &std::path::Path {
         &self.inner.config.data_dir
     }
 
-    /// The members of a group and how far each has the log, as its leader sees them.
+    /// Returns the replication progress of a group's members, as seen by its leader.
     ///
     /// # Errors
-    /// `NotLeader` when no leader is known, `TimedOut` when it does not answer.
+    /// `NotLeader` if no leader is known, `TimedOut` if it does not respond.
     pub async fn progress(&self, group: RaftGroupId) -> Result<Progress, PartitionError> {
         controller::progress(&self.inner, group).await
     }
 
-    /// Where other nodes reach this one (with the port that was chosen, if it was 0).
+    /// Returns the bound RPC address, with the actual port if port 0 was configured.
     pub fn rpc_address(&self) -> std::net::SocketAddr {
         self.inner.rpc_address
     }
 
-    /// Waits until the node is a working part of a cluster.
+    /// Waits until the node is ready to serve.
     ///
     /// # Errors
-    /// [`NotReady`] with what it still waits for; at once when there is a [`Node::failure`].
+    /// [`NotReady`] on timeout, or immediately if there is a [`Node::failure`].
     pub async fn wait_ready(&self, timeout: Duration) -> Result<(), NotReady> {
         let deadline = Instant::now() + timeout;
         loop {
-            let Some(missing) = self.inner.missing() else { return Ok(()) };
+            let Some(reason) = self.inner.missing() else { return Ok(()) };
             if Instant::now() >= deadline || self.inner.failure().is_some() {
-                return Err(NotReady(missing));
+                return Err(NotReady(reason));
             }
-            tokio::time::sleep(LOOK_EVERY).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 
-    /// What was found after the start and will not get better by waiting: the seeds belong to
-    /// another cluster, or the id to another data folder. The node should be stopped then.
+    /// Returns a permanent failure detected after startup, such as a cluster or node ID mismatch.
+    /// The caller should stop the node.
     pub fn failure(&self) -> Option<Arc<StartError>> {
         self.inner.failure()
     }
 
-    /// Whether the node is a working part of a cluster: the cluster is known, the node is
-    /// registered in it, there is a controller, and no journal has failed.
+    /// Returns whether the node is registered, a controller is known and no journal has failed.
     pub fn is_ready(&self) -> bool {
         self.inner.missing().is_none()
     }
 
-    /// Why `node` does not do all that it should, if this node has heard of that: its disk or its
-    /// journal failed, or there is no room. It may serve some partitions all the same.
+    /// Returns the last reported reason that `node` is degraded, such as a failed or full disk. A
+    /// degraded node may still serve some partitions.
     pub fn trouble(&self, node: NodeId) -> Option<String> {
         self.inner.trouble_of(node)
     }
 
-    /// How long a shard of this node has not come to its next turn, which its clock alone brings
-    /// within a moment: it hangs.
+    /// Returns the longest time since any shard finished an iteration. Shards iterate on every
+    /// tick, so a large value means that one is stuck.
     pub fn stalled_ms(&self) -> i64 {
         self.inner.stalled_ms()
     }
 
-    /// As [`Node::trouble`], of this node.
+    /// Returns the reason this node is degraded, if it is.
     pub fn own_trouble(&self) -> Option<String> {
         self.inner.trouble()
     }
 
-    /// What of this node's trouble only a restart ends.
+    /// Returns the failure that requires a restart, if any.
     pub fn broken(&self) -> Option<String> {
         self.inner.broken()
     }
 
-    /// The cluster's metadata as this node knows it. Cheap.
+    /// Returns the current metadata snapshot. Cheap.
     pub fn image(&self) -> Arc<Image> {
         self.inner.view.image()
     }
 
-    /// Wakes after every applied change of the metadata, with its version.
+    /// Subscribes to the metadata version.
     pub fn image_changes(&self) -> watch::Receiver<u64> {
         self.inner.view.changes()
     }
 
-    /// Who leads a group, as far as this node knows.
+    /// Returns the last known leader of a group.
     pub fn leader(&self, group: RaftGroupId) -> Option<LeaderInfo> {
         self.inner.leaders.get(group)
     }
 
-    /// The controller: who leads group 0.
+    /// Returns the leader of the controller group.
     pub fn controller(&self) -> Option<NodeId> {
         Some(self.leader(CONTROLLER_GROUP)?.leader)
     }
 
-    /// Who votes in the controller's group, by id; empty until a cluster was found or born.
+    /// Returns the sorted controller voters. Empty until the node has joined a cluster.
     pub fn controller_voters(&self) -> Vec<NodeId> {
         let mut voters = self.inner.controller_voters();
         voters.sort_unstable();
         voters
     }
 
-    /// Whether `node` was heard of lately. This node always is.
+    /// Returns whether `node` was heard from recently. Always true for this node.
     pub fn is_alive(&self, node: NodeId) -> bool {
         self.inner.is_alive(node)
     }
 
-    /// Whether most nodes have this time, which is Unix ms by a clock of this one. What gets old
-    /// waits while they do not.
+    /// Returns whether a majority of nodes agree with the local time `now_ms` (Unix ms). Time-based
+    /// expiry must pause while they do not.
     pub fn clock_is_sure(&self, now_ms: i64) -> bool {
         self.inner.clock_is_sure(now_ms)
     }
 
-    /// Living nodes whose clocks most others contradict, this one perhaps among them.
+    /// Returns the live nodes, possibly including this one, whose clocks disagree with the
+    /// majority.
     pub fn wrong_clocks(&self) -> Vec<NodeId> {
         self.inner.wrong_clocks()
     }
 
-    /// Whether clients shall be told of `node`: it was heard of lately or, while this node itself
-    /// seems to be cut off, when that began.
+    /// Returns whether to advertise `node` to clients: it is alive, or was alive when this node
+    /// lost contact with the quorum.
     pub fn is_known(&self, node: NodeId) -> bool {
         self.inner.is_known(node)
     }
 
-    /// Whether this node hears of a majority of the controller's voters. Without, others may know
-    /// better who leads what.
+    /// Returns whether this node can reach a majority of the controller voters. If not, its leader
+    /// table may be stale.
     pub fn is_in_touch(&self) -> bool {
         self.inner.is_in_touch()
     }
 
-    /// The replica of `group` on this node.
+    /// Returns the replica of `group` on this node.
     pub fn partition(&self, group: RaftGroupId) -> Option<PartitionHandle> {
         self.inner.partition(group)
     }
 
-    /// Has the controller carry out a command. When this returns, it is applied on this node too.
+    /// Submits a command to the controller and waits until it is also applied on this node.
     ///
     /// # Errors
-    /// `Refused` is the controller's own answer; with the others it may not have been asked, or
-    /// (`TimedOut`) it may carry the command out yet.
+    /// `Rejected` if the controller rejected it. After `TimedOut`, it may still be applied.
     pub async fn controller_request(
         &self,
         command: ControllerCommand,
@@ -254,16 +245,15 @@ impl Node {
         controller::request(&self.inner, command).await
     }
 
-    /// Wakes when a replica of this node begins or ceases to lead and serve. After `Lagged`, look
-    /// at the partitions themselves.
+    /// Subscribes to local leadership changes. After `Lagged`, check the partitions directly.
     pub fn leadership_events(&self) -> broadcast::Receiver<LeadershipEvent> {
         self.inner.leaders.events()
     }
 
-    /// Asks the layer above on `node` (another node than this one) for an answer to `body`.
+    /// Sends `body` to a peer's forward handler and returns the response.
     ///
     /// # Errors
-    /// `NotSent` when it was surely not carried out, `Unknown` when it may have been.
+    /// `NotSent` if the request was definitely not executed, `Unknown` if it may have been.
     pub async fn forward(
         &self,
         node: NodeId,
@@ -271,28 +261,28 @@ impl Node {
         timeout: Duration,
     ) -> Result<bytes::Bytes, ForwardError> {
         let address = self.inner.node_address(node);
-        let address = address.ok_or(ForwardError::NotSent("its address is not known".into()))?;
+        let address = address.ok_or(ForwardError::NotSent("unknown node address".into()))?;
         let hello = self.inner.hello(crate::rpc::hello::Purpose::Requests);
-        let answer = self.inner.client.forward(&address, &hello, body, timeout).await;
-        answer.map_err(|error| match error {
+        let response = self.inner.client.forward(&address, &hello, body, timeout).await;
+        response.map_err(|error| match error {
             RequestError::NotSent(error) => ForwardError::NotSent(error.to_string()),
             RequestError::Unknown(error) => ForwardError::Unknown(error.to_string()),
         })
     }
 
-    /// Sets who answers what [`Node::forward`] of other nodes asks; once. It is called on the
-    /// threads on which nodes talk: the answer is to be made elsewhere.
+    /// Sets the handler for [`Node::forward`] requests from peers. Call it once. The handler runs
+    /// on the RPC threads, so it must offload its work.
     pub fn on_forward(&self, handler: ForwardHandler) {
         if self.inner.forwarded.set(handler).is_err() {
-            tracing::error!("requests of other nodes have a handler already");
+            tracing::error!("a forward handler is already registered");
         }
     }
 
-    /// Hands leadership of a group to `to`, or to the best of its replicas; from any node. Returns
-    /// to whom it goes; it is there a moment later.
+    /// Starts a leadership transfer to `to` or to the best replica, and returns the target. Can be
+    /// called on any node.
     ///
     /// # Errors
-    /// `NotEnoughReplicas` when the target is not in sync, `NotLeader` when no leader is known.
+    /// `NotEnoughReplicas` if the target is not in sync, `NotLeader` if no leader is known.
     pub async fn transfer_leadership(
         &self,
         group: RaftGroupId,
@@ -301,19 +291,19 @@ impl Node {
         controller::transfer(&self.inner, group, to).await
     }
 
-    /// What `node` has left of a group's log; none if that is nothing.
+    /// Returns the recoverable part of a group's log on `node`, or `None` if there is none.
     ///
     /// # Errors
-    /// Why that cannot be said, for people.
+    /// A message for the operator.
     pub async fn copy(&self, group: RaftGroupId, node: NodeId) -> Result<Option<LogCopy>, String> {
         recovery::copy(&self.inner, group, node).await
     }
 
-    /// Makes the replica on `node` its group's only member, with all that can be read of its log.
-    /// For a group that cannot elect a leader any more: what only others have is given up.
+    /// Forces the replica on `node` to become the only member of a group that cannot elect a
+    /// leader. It keeps all readable entries; records held only by other replicas are lost.
     ///
     /// # Errors
-    /// Why not, for people.
+    /// A message for the operator.
     pub async fn go_alone(
         &self,
         group: RaftGroupId,
@@ -323,7 +313,7 @@ impl Node {
         recovery::go_alone(&self.inner, group, node, above_term).await
     }
 
-    /// The replicas on this node, the controller's included.
+    /// Returns the local replicas, including the controller's.
     pub fn hosted(&self) -> Vec<ReplicaStatus> {
         let status = |handle: PartitionHandle| ReplicaStatus {
             group: handle.group(),
@@ -335,51 +325,49 @@ impl Node {
         self.inner.handles().into_iter().map(status).collect()
     }
 
-    /// What each living node holds; one that gives no answer is missing.
+    /// Returns the usage of each live node, omitting nodes that do not respond.
     pub async fn loads(&self) -> std::collections::BTreeMap<NodeId, Load> {
         balance::loads(&self.inner, &self.inner.view.image()).await
     }
 
-    /// Asks all nodes for sizes again, unless that was done within this time.
-    pub async fn refresh(&self, sizes: &mut Sizes, within: Duration) {
-        sizes.refresh(&self.inner, &self.inner.view.image(), within).await;
+    /// Refreshes `usage` from all nodes, unless it is more recent than `max_age`.
+    pub async fn refresh(&self, usage: &mut Sizes, max_age: Duration) {
+        usage.refresh(&self.inner, &self.inner.view.image(), max_age).await;
     }
 
-    /// The moves that bring about what somebody wants, at most `room` of them. Takes a while where
-    /// there are many partitions.
-    pub fn propose(&self, sizes: &Sizes, aim: &Aim, room: usize) -> Vec<Reassignment> {
-        balance::propose(&self.inner, sizes, aim, room)
+    /// Plans up to `budget` reassignments toward `goal`. Slow with many partitions.
+    pub fn propose(&self, usage: &Sizes, goal: &Aim, budget: usize) -> Vec<Reassignment> {
+        balance::propose(&self.inner, usage, goal, budget)
     }
 
-    /// What the node counts, in the Prometheus text format, without the closing `# EOF`.
+    /// Returns all metrics in the Prometheus text format, without the closing `# EOF`.
     pub fn metrics_text(&self) -> String {
         self.inner.metrics.text() + &topic_metrics::text(&self.inner)
     }
 
-    /// The same without what it counts by topic: short, however many there are.
+    /// Like [`Node::metrics_text`], but without the per-topic series.
     pub fn counters(&self) -> String {
         self.inner.metrics.text()
     }
 
-    /// Offsets given out in partitions that this node leads, by topic.
+    /// Returns the sum of the log end offsets of locally led partitions, by topic.
     pub fn topic_ends(&self) -> std::collections::BTreeMap<String, i64> {
         topic_metrics::ends(&self.inner)
     }
 
-    /// Hands over all leaderships, as far as others can take them within ten seconds, and takes
-    /// none from then on.
+    /// Stops accepting leadership and transfers existing leaderships, waiting up to ten seconds.
     pub async fn leave(&self) {
         self.inner.start_draining();
-        let deadline = Instant::now() + LEAVE_TIMEOUT;
+        let deadline = Instant::now() + DRAIN_TIMEOUT;
         while Instant::now() < deadline && self.inner.leads_what_others_could() {
-            tokio::time::sleep(LOOK_EVERY).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
-        let left = self.inner.leaders.serving_count();
-        tracing::info!(still_led = left, "leadership handed over");
+        let remaining = self.inner.leaders.serving_count();
+        tracing::info!(still_led = remaining, "leadership drain finished");
     }
 
-    /// Stops everything and closes the logs. Call [`Node::leave`] before, if others shall notice
-    /// nothing. Calling it again does nothing.
+    /// Stops all tasks and closes the logs. Idempotent. For a graceful shutdown, call
+    /// [`Node::drain_leadership`] first.
     pub async fn shutdown(&self) {
         self.inner.stop_tasks();
         for thread in self.inner.take_shards() {
@@ -388,19 +376,19 @@ impl Node {
             let mut stop = Some(stop);
             while let Some(input) = stop.take() {
                 if let Err((PartitionError::Overloaded, input)) = thread.sender.offer(input) {
-                    tokio::time::sleep(LOOK_EVERY).await;
+                    tokio::time::sleep(POLL_INTERVAL).await;
                     stop = Some(*input);
                 }
             }
             if tokio::time::timeout(CLOSE_TIMEOUT, done).await.is_err() {
                 tracing::error!(
-                    "a shard did not close in time; the next start replays its journal"
+                    "timed out closing a shard; its journal will be replayed at startup"
                 );
                 continue;
             }
             let joined = tokio::task::spawn_blocking(move || thread.thread.join()).await;
             if !matches!(joined, Ok(Ok(()))) {
-                tracing::error!("a shard's thread ended with a panic");
+                tracing::error!("a shard thread panicked");
             }
         }
         self.inner.unlock();

@@ -1,9 +1,8 @@
-//! Cluster properties in a node's configuration file.
+//! Applies the cluster properties from a node's configuration file.
 //!
-//! The cluster keeps its own values in the controller; a file's value counts where the cluster has
-//! none, as a broker's file stands below dynamic configuration in Apache Kafka. Nobody is served
-//! before: a new cluster gets them before its name, and a node that starts before it counts as
-//! registered.
+//! A value from the file applies only if the cluster has none, just as dynamic configuration
+//! overrides server.properties in Apache Kafka. The values are applied before clients are served:
+//! before a new cluster gets its UUID, and before a starting node enters service.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,9 +15,9 @@ use crate::controller::{ControllerCommand, ControllerReply};
 use crate::error::ControllerError;
 use crate::image::Image;
 
-const RETRY_EVERY: Duration = Duration::from_millis(500);
+const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Returns when the cluster has its name and all that this node's file says and nobody has set.
+/// Waits for bootstrap to finish, then applies the file's properties, retrying on failure.
 pub(crate) async fn settle(inner: &Arc<Inner>) {
     let mut changes = inner.view.changes();
     while inner.view.image().cluster_uuid().is_none() {
@@ -26,22 +25,21 @@ pub(crate) async fn settle(inner: &Arc<Inner>) {
         let _ = changes.changed().await;
     }
     while let Err(error) = set_missing(inner).await {
-        tracing::warn!(%error, "cluster properties of the configuration file are not set yet");
-        tokio::time::sleep(RETRY_EVERY).await;
+        tracing::warn!(%error, "cannot apply cluster properties from the file; retrying");
+        tokio::time::sleep(RETRY_INTERVAL).await;
     }
 }
 
-/// Gives the cluster what this node's file says and nobody has set. What the controller refuses is
-/// logged, and the cluster goes on without it.
+/// Sets the file's properties that the cluster lacks. Rejected values are logged and skipped.
 ///
 /// # Errors
-/// When the controller did not answer.
+/// If the controller request fails.
 pub(crate) async fn set_missing(inner: &Arc<Inner>) -> Result<(), ControllerError> {
     let missing = missing(&inner.view.image(), inner.config.cluster_properties.iter());
     if missing.is_empty() {
         return Ok(());
     }
-    // Each by itself: one that is refused holds up no other.
+    // One change per property, so that a rejected value does not block the others.
     let change = |(key, value): &(&String, &String)| ConfigChange {
         resource: ConfigResource::Cluster,
         ops: vec![ConfigOp {
@@ -54,7 +52,7 @@ pub(crate) async fn set_missing(inner: &Arc<Inner>) -> Result<(), ControllerErro
     let command = ControllerCommand::AlterConfigs { changes, validate_only: false, replace: false };
     let reply = controller::request(inner, command).await?;
     let ControllerReply::Configs(results) = reply else {
-        tracing::error!(?reply, "the controller answered AlterConfigs with something else");
+        tracing::error!(?reply, "unexpected controller reply to AlterConfigs");
         return Ok(());
     };
     let mut set = Vec::new();
@@ -62,7 +60,7 @@ pub(crate) async fn set_missing(inner: &Arc<Inner>) -> Result<(), ControllerErro
         match result.error {
             None => set.push(format!("{key}={value}")),
             Some(error) => {
-                tracing::warn!(key, value, %error, "not set from the configuration file");
+                tracing::warn!(key, value, %error, "cluster property from the file was rejected");
             }
         }
     }
@@ -70,25 +68,25 @@ pub(crate) async fn set_missing(inner: &Arc<Inner>) -> Result<(), ControllerErro
     Ok(())
 }
 
-/// What `wanted` says, nobody has set, and is not the default anyway.
+/// Returns the `configured` properties that are unset in the cluster and differ from the default.
 fn missing<'a>(
     image: &Image,
-    wanted: impl Iterator<Item = (&'a String, &'a String)>,
+    configured: impl Iterator<Item = (&'a String, &'a String)>,
 ) -> Vec<(&'a String, &'a String)> {
-    let in_force = describe_cluster(image.layers(None));
+    let effective = describe_cluster(image.layers(None));
     let is_missing = |(key, value): &(&String, &String)| {
         // Enabling it on an existing cluster would lock out clients that have no ACLs.
         if *key == "authorization" && image.cluster_uuid().is_some() {
             return false;
         }
-        let known = in_force.iter().find(|entry| entry.name == **key);
-        // The controller's refusal of an unknown key names it.
-        known.is_none_or(|entry| {
+        let current = effective.iter().find(|entry| entry.name == **key);
+        // Keep unknown keys, so that the controller's rejection reports them.
+        current.is_none_or(|entry| {
             let same = entry.value == **value && !image.follows_nodes(key);
             entry.source == ConfigSource::Default && !same
         })
     };
-    wanted.filter(is_missing).collect()
+    configured.filter(is_missing).collect()
 }
 
 #[cfg(test)]
@@ -100,26 +98,26 @@ mod tests {
     use super::*;
     use crate::controller::State;
 
-    fn named(replicated_by_default: bool) -> State {
+    fn bootstrapped(replicated_by_default: bool) -> State {
         let mut state = State::new();
         let (cluster_uuid, seed_nodes) = (Uuid::from_u128(1), 1);
-        let name =
+        let command =
             ControllerCommand::SetClusterUuid { cluster_uuid, seed_nodes, replicated_by_default };
-        state.apply(1, name).expect("is named");
+        state.apply(1, command).expect("sets the UUID");
         state
     }
 
-    fn missing_of(state: &State, file: &[(&str, &str)]) -> Vec<String> {
+    fn missing_keys(state: &State, file: &[(&str, &str)]) -> Vec<String> {
         let file: BTreeMap<String, String> =
             file.iter().map(|(k, v)| (k.to_string(), v.to_string())).collect();
         missing(&state.image(), file.iter()).into_iter().map(|(key, _)| key.clone()).collect()
     }
 
     #[test]
-    fn a_file_counts_where_nobody_has_set_anything() {
-        let mut state = named(true);
+    fn file_applies_only_to_unset_properties() {
+        let mut state = bootstrapped(true);
         let file = [("num.partitions", "6"), ("auto.create.topics.enable", "true")];
-        assert_eq!(missing_of(&state, &file), ["num.partitions"], "the other is the default");
+        assert_eq!(missing_keys(&state, &file), ["num.partitions"], "the other is the default");
         let op = ConfigOp {
             key: "num.partitions".into(),
             op: ConfigOpKind::Set,
@@ -128,20 +126,23 @@ mod tests {
         let changes = vec![ConfigChange { resource: ConfigResource::Cluster, ops: vec![op] }];
         let set = ControllerCommand::AlterConfigs { changes, validate_only: false, replace: false };
         state.apply(2, set).expect("is set");
-        assert!(missing_of(&state, &file).is_empty());
+        assert!(missing_keys(&state, &file).is_empty());
     }
 
     #[test]
     fn authorization_is_only_set_for_a_new_cluster() {
         let file = [("authorization", "on")];
-        assert_eq!(missing_of(&State::new(), &file), ["authorization"]);
-        assert!(missing_of(&named(true), &file).is_empty());
+        assert_eq!(missing_keys(&State::new(), &file), ["authorization"]);
+        assert!(missing_keys(&bootstrapped(true), &file).is_empty());
     }
 
     #[test]
-    fn a_factor_in_the_file_does_not_follow_the_nodes() {
+    fn factor_in_the_file_overrides_the_automatic_default() {
         let file = [("default.replication.factor", "1")];
-        assert_eq!(missing_of(&named(true), &file), ["default.replication.factor"]);
-        assert!(missing_of(&named(false), &file).is_empty(), "older clusters have 1 anyway");
+        assert_eq!(missing_keys(&bootstrapped(true), &file), ["default.replication.factor"]);
+        assert!(
+            missing_keys(&bootstrapped(false), &file).is_empty(),
+            "older clusters have 1 anyway"
+        );
     }
 }

@@ -1,7 +1,7 @@
-//! Replicas follow the metadata: what this node shall hold is opened, what was deleted is removed.
+//! Opens, configures and removes local replicas to match the metadata.
 //!
-//! It works by levels, not by events: each look compares what should be with what is, so a missed
-//! or failed step is made up for by the next look.
+//! Reconciliation is level-triggered. Each pass compares the desired and actual state, so the next
+//! pass retries any missed or failed step.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
@@ -26,16 +26,16 @@ use crate::partition::in_sync::peer_of;
 use crate::partition::PartitionConfig;
 use crate::shard::{Input, NewReplica, PartitionHandle};
 
-/// Between two looks when nothing has changed.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
-/// A look that found everything in order is not repeated on the same metadata before this time.
-const LOOK_AGAIN_EVERY: Duration = Duration::from_secs(10);
-/// Replicas that are opened or removed at once.
-const MAX_AT_ONCE: usize = 256;
-/// Segments of the controller's log are small: its state is, too.
+/// Interval between passes when the metadata has not changed.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// Once converged, unchanged metadata is rechecked only at this interval.
+const RESYNC_INTERVAL: Duration = Duration::from_secs(10);
+/// Maximum number of replicas opened concurrently.
+const MAX_CONCURRENT_OPENS: usize = 256;
+/// Small, because the controller state is small.
 const CONTROLLER_SEGMENT_BYTES: u64 = 16 << 20;
 
-/// What of the metadata a replica works by.
+/// The part of the metadata that configures a replica.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Settings {
     pub preferred: Option<NodeId>,
@@ -54,7 +54,7 @@ struct Wanted {
     settings: Settings,
 }
 
-fn settings(topic: &Topic, here: &ClusterConfig, partition: &Partition) -> Settings {
+fn settings(topic: &Topic, node_config: &ClusterConfig, partition: &Partition) -> Settings {
     let replicas = &partition.target();
     let config = &topic.config;
     let (retention_ms, retention_bytes) = match config.cleanup_policy.delete {
@@ -78,11 +78,11 @@ fn settings(topic: &Topic, here: &ClusterConfig, partition: &Partition) -> Setti
         },
         config: PartitionConfig {
             log_append_time: config.timestamp_type == TimestampType::LogAppendTime,
-            // As Apache Kafka counts: never more than there are replicas.
+            // Capped at the replica count, as in Apache Kafka.
             min_insync_replicas: usize::try_from(config.min_insync_replicas)
                 .unwrap_or(1)
                 .min(replicas.len()),
-            producer_expiration_ms: here.producer_id_expiration_ms,
+            producer_expiration_ms: node_config.producer_id_expiration_ms,
             write_caching: config.write_caching && !topic.internal,
             internal: topic.internal,
         },
@@ -90,57 +90,51 @@ fn settings(topic: &Topic, here: &ClusterConfig, partition: &Partition) -> Setti
     }
 }
 
-/// What this node shall hold.
-fn wanted(image: &Image, me: NodeId) -> BTreeMap<RaftGroupId, Wanted> {
-    let mut all = BTreeMap::new();
+/// Returns the replicas assigned to this node.
+fn desired_replicas(image: &Image, local_id: NodeId) -> BTreeMap<RaftGroupId, Wanted> {
+    let mut replicas = BTreeMap::new();
     for topic in image.topics() {
         for (partition, p) in topic.partitions.iter().enumerate() {
-            if p.replicas.contains(&me) {
+            if p.replicas.contains(&local_id) {
                 let partition = i32::try_from(partition).unwrap_or(i32::MAX);
-                let wanted = Wanted {
+                let desired = Wanted {
                     name: health::name(topic, partition).into(),
                     topic_id: topic.id,
                     partition,
                     first_members: p.first_members().to_vec(),
-                    joins: p.adding.contains(&me),
-                    alone: p.replicas == [me],
+                    joins: p.adding.contains(&local_id),
+                    alone: p.replicas == [local_id],
                     settings: settings(topic, image.here(), p),
                 };
-                all.insert(p.group, wanted);
+                replicas.insert(p.group, desired);
             }
         }
     }
-    all
+    replicas
 }
 
-/// The controller group's first members.
-pub(super) fn first_members(founders: &[Founder]) -> ConfState {
-    let mut voters: Vec<u64> = founders.iter().map(|f| peer_of(f.node_id)).collect();
+/// Returns the controller group's initial Raft configuration.
+pub(super) fn first_members(members: &[Founder]) -> ConfState {
+    let mut voters: Vec<u64> = members.iter().map(|f| peer_of(f.node_id)).collect();
     voters.sort_unstable();
     ConfState { voters, learners: Vec::new() }
 }
 
-/// Opens a replica that this node holds and that was closed.
-///
-/// # Errors
-/// Why it cannot be opened.
+/// Reopens a closed local replica.
 pub(super) async fn reopen(inner: &Arc<Inner>, group: RaftGroupId) -> Result<(), String> {
     if group == CONTROLLER_GROUP {
         return open_controller(inner).await;
     }
-    let me = inner.identity().node_id.ok_or("the node has no id")?;
-    let wanted = wanted(&inner.view.image(), me).remove(&group);
-    let wanted = wanted.ok_or("this node holds no replica of it")?;
-    let (inner, replica, settings) = prepare(inner, me, group, &wanted);
+    let local_id = inner.identity().node_id.ok_or("the node has no id")?;
+    let desired = desired_replicas(&inner.view.image(), local_id).remove(&group);
+    let desired = desired.ok_or("this node has no replica of the partition")?;
+    let (inner, replica, settings) = prepare(inner, local_id, group, &desired);
     open(&inner, replica, settings).await
 }
 
-/// Opens the controller's own replica.
-///
-/// # Errors
-/// Why it cannot be opened.
+/// Opens the local controller replica.
 pub(crate) async fn open_controller(inner: &Arc<Inner>) -> Result<(), String> {
-    let first = inner.founders();
+    let members = inner.founders();
     let settings = Settings {
         preferred: None,
         log: LogConfig {
@@ -158,158 +152,159 @@ pub(crate) async fn open_controller(inner: &Arc<Inner>) -> Result<(), String> {
         },
         goal: None,
     };
-    let me = inner.identity().node_id.ok_or("the node has no id")?;
+    let local_id = inner.identity().node_id.ok_or("the node has no id")?;
     let replica = NewReplica {
         group: CONTROLLER_GROUP,
         name: health::CONTROLLER_NAME.into(),
         topic_id: Uuid::nil(),
         partition: 0,
-        members: first_members(&first),
+        members: first_members(&members),
         preferred: None,
         log: settings.log.clone(),
         config: settings.config,
-        machine: Some(Box::new(ControllerMachine::new(me, inner.view.clone()))),
+        machine: Some(Box::new(ControllerMachine::new(local_id, inner.view.clone()))),
         broadcast_commit: true,
-        campaign: first.first().is_some_and(|f| f.node_id == me),
+        campaign: members.first().is_some_and(|f| f.node_id == local_id),
         goal: None,
         joins: false,
-        // A node that joined later may be a voter by an entry that was lost.
-        alone: first.len() == 1 && inner.config.seeds.len() == 1,
+        // With more seeds, a lost log entry may have made another node a voter.
+        alone: members.len() == 1 && inner.config.seeds.len() == 1,
         provisional: false,
     };
     open(inner, replica, settings).await
 }
 
-/// What a look that found everything in order went by.
-struct InOrder {
+/// The inputs of the last pass that found nothing to do.
+struct Converged {
     image: Arc<Image>,
     registered: bool,
-    at: Instant,
+    checked_at: Instant,
 }
 
-impl InOrder {
-    /// Whether another look by this metadata would find the same.
-    fn holds(&self, image: &Arc<Image>, registered: bool) -> bool {
+impl Converged {
+    /// Returns whether another pass can be skipped.
+    fn is_current(&self, image: &Arc<Image>, registered: bool) -> bool {
         let same = Arc::ptr_eq(&self.image, image) && self.registered == registered;
-        same && self.at.elapsed() < LOOK_AGAIN_EVERY
+        same && self.checked_at.elapsed() < RESYNC_INTERVAL
     }
 }
 
-/// Follows the metadata until the node stops.
+/// Reconciles until the node stops.
 pub(crate) async fn run(inner: Arc<Inner>) {
     let mut changes = inner.view.changes();
-    let mut in_order: Option<InOrder> = None;
+    let mut converged: Option<Converged> = None;
     loop {
-        // In this order: an image that is read after the registration is current.
+        // Order matters: an image read after registration is up to date.
         let (registered, image) = (inner.registered.load(Ordering::Acquire), inner.view.image());
-        if !in_order.as_ref().is_some_and(|known| known.holds(&image, registered)) {
-            let found = look(&inner, &image, registered).await;
-            let at = Instant::now();
-            in_order = found.then(|| InOrder { image: image.clone(), registered, at });
+        if !converged.as_ref().is_some_and(|last| last.is_current(&image, registered)) {
+            let unchanged = reconcile(&inner, &image, registered).await;
+            let checked_at = Instant::now();
+            converged =
+                unchanged.then(|| Converged { image: image.clone(), registered, checked_at });
         }
         inner.tell_draining();
         inner.tell_housekeeping(image.here());
-        if let Some(me) = inner.identity().node_id {
-            inner.throttle.set(throttle::rates(&image, me, &inner.leaders));
+        if let Some(local_id) = inner.identity().node_id {
+            inner.throttle.set(throttle::rates(&image, local_id, &inner.leaders));
         }
-        // Nobody else ends the view; an error cannot happen while `inner` lives.
-        let _ = tokio::time::timeout(LOOK_EVERY, changes.changed()).await;
+        // The channel cannot close while `inner` is alive.
+        let _ = tokio::time::timeout(POLL_INTERVAL, changes.changed()).await;
         changes.mark_unchanged();
     }
 }
 
-/// Makes this node hold what it shall. Returns whether there was nothing to do.
-async fn look(inner: &Arc<Inner>, image: &Image, registered: bool) -> bool {
-    let Some(me) = inner.identity().node_id else { return false };
-    let wanted = wanted(image, me);
-    let (missing, changed, gone) = compare(inner, image, me, &wanted, registered);
-    let in_order = missing.is_empty() && changed.is_empty() && gone.is_empty();
+/// Runs one pass. Returns whether there was nothing to do.
+async fn reconcile(inner: &Arc<Inner>, image: &Image, registered: bool) -> bool {
+    let Some(local_id) = inner.identity().node_id else { return false };
+    let desired = desired_replicas(image, local_id);
+    let (missing, changed, obsolete) = compare(inner, image, local_id, &desired, registered);
+    let converged = missing.is_empty() && changed.is_empty() && obsolete.is_empty();
     for group in changed {
-        configure(inner, group, &wanted[&group]);
+        configure(inner, group, &desired[&group]);
     }
-    for part in missing.chunks(MAX_AT_ONCE) {
+    for chunk in missing.chunks(MAX_CONCURRENT_OPENS) {
         let mut opening = tokio::task::JoinSet::new();
-        for &group in part {
-            let (inner, replica, settings) = prepare(inner, me, group, &wanted[&group]);
+        for &group in chunk {
+            let (inner, replica, settings) = prepare(inner, local_id, group, &desired[&group]);
             let replica = NewReplica { provisional: !registered, ..replica };
             opening.spawn(async move { open(&inner, replica, settings).await });
         }
         for outcome in opening.join_all().await {
-            if let Err(why) = outcome {
-                tracing::debug!(why, "a replica is not open");
+            if let Err(reason) = outcome {
+                tracing::debug!(reason, "cannot open a replica");
             }
         }
     }
-    for (group, moved) in gone {
+    for (group, moved) in obsolete {
         remove(inner, group, moved).await;
     }
-    in_order
+    converged
 }
 
-/// Groups to open, to configure, and to remove; those with whether they live on elsewhere.
+/// Groups to open, to configure and to remove. The flag means reassigned rather than deleted.
 type Differences = (Vec<RaftGroupId>, Vec<RaftGroupId>, Vec<(RaftGroupId, bool)>);
 
 fn compare(
     inner: &Inner,
     image: &Image,
-    me: NodeId,
-    wanted: &BTreeMap<RaftGroupId, Wanted>,
+    local_id: NodeId,
+    desired: &BTreeMap<RaftGroupId, Wanted>,
     registered: bool,
 ) -> Differences {
     let hosted = inner.hosted.read().unwrap_or_else(|e| e.into_inner());
-    let missing = wanted.keys().copied().filter(|group| !hosted.contains_key(group)).collect();
+    let missing = desired.keys().copied().filter(|group| !hosted.contains_key(group)).collect();
     let changed = |(group, hosted): (&RaftGroupId, &Hosted)| {
-        wanted.get(group).filter(|w| w.settings != hosted.settings).map(|_| *group)
+        desired.get(group).filter(|w| w.settings != hosted.settings).map(|_| *group)
     };
     let changed = hosted.iter().filter_map(changed).collect();
-    // Group ids rise and are never used again: one below the next that is not in the metadata was
-    // deleted; one above is only not known here yet.
+    // Group IDs increase and are never reused. An unknown ID below `next_group` was deleted; a
+    // higher one has not reached this node's metadata yet.
     let deleted = |group: RaftGroupId| {
         group != CONTROLLER_GROUP && group < image.next_group() && image.group(group).is_none()
     };
-    // What was moved away may have come back in what this node has not heard of yet, unless its
-    // metadata is newer than its start.
+    // Before registration the metadata may be stale, and the replica may have been reassigned back
+    // to this node.
     let moved = |group: RaftGroupId| {
-        let elsewhere = |p: &Partition| !p.replicas.contains(&me);
+        let elsewhere = |p: &Partition| !p.replicas.contains(&local_id);
         registered && image.group(group).is_some_and(|(_, _, p)| elsewhere(p))
     };
     let stored = inner.stored.lock().unwrap_or_else(|e| e.into_inner());
-    let held = hosted.keys().chain(stored.iter()).copied();
-    let mut gone: Vec<(RaftGroupId, bool)> = held
+    let local = hosted.keys().chain(stored.iter()).copied();
+    let mut obsolete: Vec<(RaftGroupId, bool)> = local
         .map(|group| (group, moved(group)))
         .filter(|&(group, moved)| moved || deleted(group))
         .collect();
-    gone.sort_unstable();
-    gone.dedup();
-    (missing, changed, gone)
+    obsolete.sort_unstable();
+    obsolete.dedup();
+    (missing, changed, obsolete)
 }
 
 fn prepare(
     inner: &Arc<Inner>,
-    me: NodeId,
+    local_id: NodeId,
     group: RaftGroupId,
-    wanted: &Wanted,
+    desired: &Wanted,
 ) -> (Arc<Inner>, NewReplica, Settings) {
-    let mut voters: Vec<u64> = wanted.first_members.iter().map(|&node| peer_of(node)).collect();
+    let mut voters: Vec<u64> = desired.first_members.iter().map(|&node| peer_of(node)).collect();
     voters.sort_unstable();
     let replica = NewReplica {
         group,
-        name: wanted.name.clone(),
-        topic_id: wanted.topic_id,
-        partition: wanted.partition,
+        name: desired.name.clone(),
+        topic_id: desired.topic_id,
+        partition: desired.partition,
         members: ConfState { voters, learners: Vec::new() },
-        preferred: wanted.settings.preferred,
-        log: wanted.settings.log.clone(),
-        config: wanted.settings.config,
+        preferred: desired.settings.preferred,
+        log: desired.settings.log.clone(),
+        config: desired.settings.config,
         machine: None,
         broadcast_commit: false,
-        campaign: wanted.settings.preferred == Some(me),
-        goal: wanted.settings.goal.clone(),
-        joins: wanted.joins,
-        alone: wanted.alone,
+        campaign: desired.settings.preferred == Some(local_id),
+        goal: desired.settings.goal.clone(),
+        joins: desired.joins,
+        alone: desired.alone,
         provisional: false,
     };
-    (inner.clone(), replica, wanted.settings.clone())
+    (inner.clone(), replica, desired.settings.clone())
 }
 
 async fn open(inner: &Inner, replica: NewReplica, settings: Settings) -> Result<(), String> {
@@ -330,13 +325,13 @@ async fn open(inner: &Inner, replica: NewReplica, settings: Settings) -> Result<
     Ok(())
 }
 
-fn configure(inner: &Inner, group: RaftGroupId, wanted: &Wanted) {
+fn configure(inner: &Inner, group: RaftGroupId, desired: &Wanted) {
     let Some(shard) = inner.shard(group) else { return };
-    let Settings { preferred, log, config, goal } = wanted.settings.clone();
+    let Settings { preferred, log, config, goal } = desired.settings.clone();
     if shard.try_send(Input::Configure { group, preferred, log, config, goal }).is_ok() {
         let mut hosted = inner.hosted.write().unwrap_or_else(|e| e.into_inner());
         if let Some(hosted) = hosted.get_mut(&group) {
-            hosted.settings = wanted.settings.clone();
+            hosted.settings = desired.settings.clone();
         }
     }
 }

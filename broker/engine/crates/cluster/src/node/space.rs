@@ -1,4 +1,4 @@
-//! Room on the disk: producers are told to come back later before there is none.
+//! Monitors free disk space, so that producers get a retriable error before the disk fills up.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,54 +9,55 @@ use super::inner::Inner;
 use crate::config::NodeConfig;
 use crate::shard::{Input, Room};
 
-/// How often the volume is looked at: what is written in between fits into the reserve.
-const LOOK_EVERY: Duration = Duration::from_millis(200);
-/// By default this part of the volume is kept free, and at most so much.
-const RESERVE_PART: u64 = 20;
+/// Short enough that the writes between two polls fit in the reserve.
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// The default reserve is the volume size divided by this, up to `MAX_RESERVE_BYTES`.
+const RESERVE_DIVISOR: u64 = 20;
 const MAX_RESERVE_BYTES: u64 = 1 << 30;
-/// There is room again when so much more than the limit is free: else it would come and go.
-const MARGIN_PART: u64 = 8;
+/// Hysteresis: free space must exceed a threshold by 1/8 to recover, which prevents flapping.
+const MARGIN_DIVISOR: u64 = 8;
 
-/// Looks at the volume for as long as the node runs.
+/// Polls the data volume until the node stops.
 pub(super) async fn watch(inner: Arc<Inner>) {
-    let mut room = Room::Plenty;
-    let mut told = true;
+    let mut level = Room::Plenty;
+    let mut delivered = true;
     loop {
         let (disk, dir) = (inner.env.disk.clone(), inner.config.data_dir.clone());
-        let looked = tokio::task::spawn_blocking(move || disk.space_bytes(&dir)).await;
-        if let Ok(Ok(space)) = looked {
+        let measured = tokio::task::spawn_blocking(move || disk.space_bytes(&dir)).await;
+        if let Ok(Ok(space)) = measured {
             let reserve = reserve_bytes(&inner.config, space);
-            let now = next(room, space.usable, reserve);
+            let new_level = next_level(level, space.usable, reserve);
             inner.metrics.disk(space, reserve);
-            if now != room {
-                (room, told) = (now, false);
-                inner.set_room(now, space.usable, reserve);
+            if new_level != level {
+                (level, delivered) = (new_level, false);
+                inner.set_room(new_level, space.usable, reserve);
             }
         }
-        // A full queue is tried again. A shard that starts later must hear it, too.
-        if !told || room != Room::Plenty {
-            told = inner.shards().iter().all(|shard| shard.try_send(Input::Room(room)).is_ok());
+        // Resend if a queue was full, and while space is low so that newly started shards get it.
+        if !delivered || level != Room::Plenty {
+            delivered =
+                inner.shards().iter().all(|shard| shard.try_send(Input::Room(level)).is_ok());
         }
-        tokio::time::sleep(LOOK_EVERY).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
-/// What is kept free: as configured, or a part of the volume and a journal file for each shard.
+/// Returns the configured reserve, or a fraction of the volume plus one journal file per shard.
 fn reserve_bytes(config: &NodeConfig, space: Space) -> u64 {
     config.disk_reserve_bytes.unwrap_or_else(|| {
         let journals = config.journal_bytes.saturating_mul(config.shards as u64);
-        (space.total / RESERVE_PART).min(MAX_RESERVE_BYTES).saturating_add(journals)
+        (space.total / RESERVE_DIVISOR).min(MAX_RESERVE_BYTES).saturating_add(journals)
     })
 }
 
-fn next(before: Room, usable: u64, reserve: u64) -> Room {
-    let below = |limit: u64, already: bool| {
-        let margin = if already { limit / MARGIN_PART } else { 0 };
+fn next_level(previous: Room, usable: u64, reserve: u64) -> Room {
+    let below = |limit: u64, was_below: bool| {
+        let margin = if was_below { limit / MARGIN_DIVISOR } else { 0 };
         usable < limit.saturating_add(margin)
     };
-    if below(reserve / 2, before == Room::None) {
+    if below(reserve / 2, previous == Room::None) {
         Room::None
-    } else if below(reserve, before != Room::Plenty) {
+    } else if below(reserve, previous != Room::Plenty) {
         Room::Scarce
     } else {
         Room::Plenty
@@ -68,8 +69,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn room_comes_back_when_there_is_clearly_more_than_the_reserve() {
-        let mut room = Room::Plenty;
+    fn free_space_level_recovers_with_hysteresis() {
+        let mut level = Room::Plenty;
         for (usable, expected) in [
             (800, Room::Plenty),
             (799, Room::Scarce),
@@ -81,20 +82,24 @@ mod tests {
             (0, Room::None),
             (1_000, Room::Plenty),
         ] {
-            room = next(room, usable, 800);
-            assert_eq!(room, expected, "{usable} left");
+            level = next_level(level, usable, 800);
+            assert_eq!(level, expected, "{usable} left");
         }
-        assert_eq!(next(Room::Plenty, 0, 0), Room::Plenty, "nothing is to be kept free");
+        assert_eq!(
+            next_level(Room::Plenty, 0, 0),
+            Room::Plenty,
+            "a reserve of 0 disables the check"
+        );
     }
 
     #[test]
-    fn the_reserve_holds_the_journals_that_are_yet_to_be_made() {
+    fn default_reserve_includes_one_journal_per_shard() {
         let config = NodeConfig { shards: 4, journal_bytes: 100, ..NodeConfig::default() };
         let small = Space { total: 2_000, usable: 0 };
         assert_eq!(reserve_bytes(&config, small), 500);
         let large = Space { total: u64::MAX, usable: 0 };
         assert_eq!(reserve_bytes(&config, large), MAX_RESERVE_BYTES + 400);
-        let given = NodeConfig { disk_reserve_bytes: Some(7), ..config };
-        assert_eq!(reserve_bytes(&given, large), 7);
+        let configured = NodeConfig { disk_reserve_bytes: Some(7), ..config };
+        assert_eq!(reserve_bytes(&configured, large), 7);
     }
 }

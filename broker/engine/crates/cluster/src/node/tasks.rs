@@ -1,4 +1,4 @@
-//! What a node does all the time: listen, gossip, look after the controller's group.
+//! A node's background tasks: the RPC listener, gossip and controller maintenance.
 
 use bytes::Bytes;
 use std::collections::BTreeSet;
@@ -31,28 +31,26 @@ use crate::rpc::messages::{About, Request, Response};
 use crate::rpc::server::{serve, ServerHost};
 use crate::shard::Input;
 
-/// A sign of life to every node at least this often.
-const GOSSIP_EVERY: Duration = Duration::from_millis(300);
-/// All that this node leads is told again this often, should a message have been lost.
-const GOSSIP_ALL_EVERY: Duration = Duration::from_secs(5);
-/// How often what this node has and leads is counted, for its metrics.
-const COUNT_EVERY: Duration = Duration::from_secs(1);
-/// News within this time share a message.
-const GOSSIP_GATHER: Duration = Duration::from_millis(2);
-const DUTIES_EVERY: Duration = Duration::from_millis(200);
-/// The same until the cluster has its name: nobody is served before.
-const BIRTH_DUTIES_EVERY: Duration = Duration::from_millis(10);
-/// How long a new cluster waits for a founder before it serves without it.
-const FOUNDERS_WAIT: Duration = Duration::from_secs(10);
+/// Maximum time between gossip messages, which also serve as heartbeats.
+const GOSSIP_INTERVAL: Duration = Duration::from_millis(300);
+/// Interval for resending all leaderships, in case a message was lost.
+const FULL_GOSSIP_INTERVAL: Duration = Duration::from_secs(5);
+const METRICS_INTERVAL: Duration = Duration::from_secs(1);
+/// Changes within this window are batched into one message.
+const GOSSIP_LINGER: Duration = Duration::from_millis(2);
+const MAINTENANCE_INTERVAL: Duration = Duration::from_millis(200);
+/// Shorter during bootstrap, because no client is served until it finishes.
+const BOOTSTRAP_POLL_INTERVAL: Duration = Duration::from_millis(10);
+/// How long bootstrap waits for all initial members to register.
+const INITIAL_MEMBERS_TIMEOUT: Duration = Duration::from_secs(10);
 const REGISTER_RETRY: Duration = Duration::from_millis(500);
-/// How often a full shard queue is tried again, and for how long.
-const SHARD_RETRY_EVERY: Duration = Duration::from_millis(1);
+/// Backoff when a shard's queue is full.
+const SHARD_RETRY_INTERVAL: Duration = Duration::from_millis(1);
 const SHARD_RETRIES: usize = 5_000;
 
-/// Starts all of it.
 pub(crate) fn start(inner: &Arc<Inner>) {
     let spawn = |name: &'static str, task: futures::Task| {
-        tracing::debug!(name, "task starts");
+        tracing::debug!(name, "starting task");
         inner.keep(inner.rt.spawn(task).abort_handle());
     };
     spawn("listen", Box::pin(listen(inner.clone())));
@@ -69,10 +67,10 @@ async fn listen(inner: Arc<Inner>) {
     let Some(listener) = inner.take_listener() else { return };
     match TcpListener::from_std(listener) {
         Ok(listener) => {
-            let door = inner.door.clone();
+            let transport = inner.door.clone();
             tokio::select! {
-                () = serve(listener, door.clone(), inner) => {}
-                () = door.follow_files() => {}
+                () = serve(listener, transport.clone(), inner) => {}
+                () = transport.follow_files() => {}
             }
         }
         Err(error) => tracing::error!(%error, "cannot listen for other nodes"),
@@ -82,8 +80,8 @@ async fn listen(inner: Arc<Inner>) {
 async fn main(inner: Arc<Inner>) {
     birth::enter_cluster(&inner).await;
     inner.keep(inner.rt.spawn(birth::watch_the_seeds(inner.clone())).abort_handle());
-    if let Err(why) = reconcile::open_controller(&inner).await {
-        tracing::error!(why, "cannot open the controller's replica; this node serves nothing");
+    if let Err(reason) = reconcile::open_controller(&inner).await {
+        tracing::error!(reason, "cannot open the controller replica; this node cannot serve");
         return;
     }
     inner.keep(inner.rt.spawn(reconcile::run(inner.clone())).abort_handle());
@@ -92,11 +90,11 @@ async fn main(inner: Arc<Inner>) {
     inner.keep(inner.rt.spawn(balance::run(inner.clone())).abort_handle());
     inner.keep(inner.rt.spawn(tombstones::run(inner.clone())).abort_handle());
     inner.keep(inner.rt.spawn(gossip(inner.clone())).abort_handle());
-    inner.keep(inner.rt.spawn(duties(inner.clone())).abort_handle());
+    inner.keep(inner.rt.spawn(run_maintenance(inner.clone())).abort_handle());
     register(&inner).await;
 }
 
-/// Tells the controller about this node, once per start.
+/// Registers this node with the controller, once per startup.
 async fn register(inner: &Arc<Inner>) {
     loop {
         let command = ControllerCommand::RegisterNode(birth::registration(inner));
@@ -109,7 +107,7 @@ async fn register(inner: &Arc<Inner>) {
             }
             Ok(other) => tracing::error!(?other, "unexpected reply to a registration"),
             Err(ControllerError::Refused(error)) => {
-                inner.fail(StartError::Config { setting: "node_id", why: error.to_string() });
+                inner.fail(StartError::Config { setting: "node_id", reason: error.to_string() });
             }
             Err(error) => tracing::warn!(%error, "not registered with the controller yet"),
         }
@@ -117,60 +115,61 @@ async fn register(inner: &Arc<Inner>) {
     }
 }
 
-/// Tells other nodes what this one leads.
+/// Gossips this node's leaderships and status to its peers.
 async fn gossip(inner: Arc<Inner>) {
-    let (mut all_at, mut count_at) = (Instant::now(), Instant::now());
-    let mut orphans_at = Instant::now();
+    let (mut next_full, mut next_metrics) = (Instant::now(), Instant::now());
+    let mut next_orphans = Instant::now();
     let host: Arc<dyn LinkHost> = inner.clone();
     loop {
-        let wait = tokio::time::timeout(GOSSIP_EVERY, inner.news.notified());
+        let wait = tokio::time::timeout(GOSSIP_INTERVAL, inner.news.notified());
         if wait.await.is_ok() {
-            tokio::time::sleep(GOSSIP_GATHER).await;
+            tokio::time::sleep(GOSSIP_LINGER).await;
         }
         open_links(&inner, &host);
-        let all = Instant::now() >= all_at;
-        let news = inner.leaders.take_news();
-        let mut leaders = if all { inner.leaders.served() } else { news };
-        if Instant::now() >= orphans_at {
-            orphans_at = Instant::now() + GOSSIP_EVERY;
+        let full = Instant::now() >= next_full;
+        let changed = inner.leaders.take_news();
+        let mut leaders = if full { inner.leaders.served() } else { changed };
+        if Instant::now() >= next_orphans {
+            next_orphans = Instant::now() + GOSSIP_INTERVAL;
             let Some(leader) = inner.identity().node_id else { continue };
             let info = |epoch| LeaderInfo { leader, epoch, in_sync: Vec::new() };
-            let orphans = inner.leaders.take_orphans(all);
+            let orphans = inner.leaders.take_orphans(full);
             leaders.extend(orphans.into_iter().map(|(group, epoch)| (group, info(epoch))));
         }
-        // After a restart, peers must learn soon what this node no longer leads.
-        if all && inner.registered.load(Ordering::Acquire) {
-            all_at = Instant::now() + GOSSIP_ALL_EVERY;
+        // After a restart, peers must quickly learn which groups this node no longer leads.
+        if full && inner.registered.load(Ordering::Acquire) {
+            next_full = Instant::now() + FULL_GOSSIP_INTERVAL;
         }
-        let (draining, trouble) = (inner.shall_not_lead(), inner.trouble());
+        let (draining, degraded_reason) = (inner.shall_not_lead(), inner.trouble());
         let now_ms = Some(inner.env.clock.now_ms());
-        let message = Gossip { draining, complete: all, leaders, now_ms, trouble }.encode();
+        let message =
+            Gossip { draining, complete: full, leaders, now_ms, trouble: degraded_reason }.encode();
         for node in inner.links.nodes() {
             inner.links.send(node, kind::GOSSIP, message.clone());
         }
-        if Instant::now() >= count_at {
-            count_at = Instant::now() + COUNT_EVERY;
+        if Instant::now() >= next_metrics {
+            next_metrics = Instant::now() + METRICS_INTERVAL;
             count(&inner);
         }
     }
 }
 
-/// Links to all nodes that are known, and to no others.
+/// Opens links to all known peers and closes the rest.
 fn open_links(inner: &Arc<Inner>, host: &Arc<dyn LinkHost>) {
-    let Some(me) = inner.identity().node_id else { return };
+    let Some(local_id) = inner.identity().node_id else { return };
     let image = inner.view.image();
-    let founders = inner.founders();
-    let founders = founders.iter().filter(|founder| !image.has_left(founder.node_uuid));
-    let known = image.nodes().map(|n| n.id).chain(founders.map(|f| f.node_id));
-    // Until this node has caught up, its metadata may lack the controller that it has to answer.
+    let initial = inner.founders();
+    let initial = initial.iter().filter(|member| !image.has_left(member.node_uuid));
+    let peers = image.nodes().map(|n| n.id).chain(initial.map(|f| f.node_id));
+    // Until this node catches up, its metadata may lack the controller that it must respond to.
     let callers = (!inner.registered.load(Ordering::Acquire)).then(|| inner.callers());
-    let known = known.chain(callers.unwrap_or_default());
-    let known: BTreeSet<NodeId> = known.filter(|&node| node != me).collect();
-    for &node in &known {
+    let peers = peers.chain(callers.unwrap_or_default());
+    let peers: BTreeSet<NodeId> = peers.filter(|&node| node != local_id).collect();
+    for &node in &peers {
         inner.links.open(node, host, &inner.rt);
     }
-    if inner.links.count() > known.len() {
-        inner.links.keep(&known);
+    if inner.links.count() > peers.len() {
+        inner.links.keep(&peers);
     }
 }
 
@@ -179,101 +178,108 @@ fn count(inner: &Inner) {
     inner.metrics.replicas.set(i64::try_from(hosted).unwrap_or(i64::MAX));
     let served = inner.leaders.served();
     inner.metrics.leaders.set(i64::try_from(served.len()).unwrap_or(i64::MAX));
-    let wrong = inner.wrong_clocks();
-    let before = inner.metrics.wrong_clocks.set(i64::try_from(wrong.len()).unwrap_or(i64::MAX));
-    if !wrong.is_empty() && before == 0 {
-        tracing::warn!(nodes = ?wrong, "clocks differ; \
-            a node whose clock is wrong deletes nothing by age");
+    let skewed = inner.wrong_clocks();
+    let before = inner.metrics.wrong_clocks.set(i64::try_from(skewed.len()).unwrap_or(i64::MAX));
+    if !skewed.is_empty() && before == 0 {
+        tracing::warn!(nodes = ?skewed, "clock skew detected; time-based retention is paused");
     }
     let image = inner.view.image();
-    let under = served.iter().filter(|(group, info)| {
+    let under_replicated = served.iter().filter(|(group, info)| {
         image.group(*group).is_some_and(|(_, _, p)| info.in_sync.len() < p.replicas.len())
     });
-    inner.metrics.under_replicated.set(i64::try_from(under.count()).unwrap_or(i64::MAX));
+    inner.metrics.under_replicated.set(i64::try_from(under_replicated.count()).unwrap_or(i64::MAX));
     let alive: Vec<NodeId> = image.nodes().map(|n| n.id).filter(|&n| inner.is_alive(n)).collect();
     let groups = image.groups();
     let led = (groups.len(), inner.leaders.count_led(groups.map(|(&group, _)| group), &alive));
     inner.metrics.leaderless.set(i64::try_from(led.0 - led.1).unwrap_or(i64::MAX));
 }
 
-/// What the controller's leader sees to, and what each node sees to for itself.
-async fn duties(inner: Arc<Inner>) {
-    let (mut unnamed_since, mut leads_since) = (None, None);
+/// Runs periodic maintenance, including the controller leader's.
+async fn run_maintenance(inner: Arc<Inner>) {
+    let (mut bootstrap_since, mut leader_since) = (None, None);
     loop {
-        let named = inner.identity().cluster_uuid.is_some();
-        tokio::time::sleep(if named { DUTIES_EVERY } else { BIRTH_DUTIES_EVERY }).await;
+        let bootstrapped = inner.identity().cluster_uuid.is_some();
+        tokio::time::sleep(if bootstrapped {
+            MAINTENANCE_INTERVAL
+        } else {
+            BOOTSTRAP_POLL_INTERVAL
+        })
+        .await;
         let image = inner.view.image();
-        note_cluster(&inner, &image);
-        let Some(me) = inner.identity().node_id else { continue };
-        tell_shards(&inner, &image, me).await;
-        let leads = inner.leaders.get(CONTROLLER_GROUP).is_some_and(|info| info.leader == me);
-        if !leads {
-            leads_since = None;
+        persist_cluster_uuid(&inner, &image);
+        let Some(local_id) = inner.identity().node_id else { continue };
+        report_shard_count(&inner, &image, local_id).await;
+        let is_leader =
+            inner.leaders.get(CONTROLLER_GROUP).is_some_and(|info| info.leader == local_id);
+        if !is_leader {
+            leader_since = None;
             continue;
         }
         if image.cluster_uuid().is_none() {
-            let since: Instant = *unnamed_since.get_or_insert_with(Instant::now);
-            if founders_are_in(&inner, &image) || since.elapsed() >= FOUNDERS_WAIT {
-                name_cluster(&inner).await;
+            let since: Instant = *bootstrap_since.get_or_insert_with(Instant::now);
+            if initial_members_registered(&inner, &image)
+                || since.elapsed() >= INITIAL_MEMBERS_TIMEOUT
+            {
+                finish_bootstrap(&inner).await;
             }
         } else {
-            voters::follow_nodes(&inner, &image, *leads_since.get_or_insert_with(Instant::now));
+            voters::follow_nodes(&inner, &image, *leader_since.get_or_insert_with(Instant::now));
             raise_feature_level(&inner, &image).await;
         }
     }
 }
 
-/// Writes the cluster's name into the data folder when it is known.
-fn note_cluster(inner: &Inner, image: &Image) {
+/// Persists the cluster UUID in the data directory once it is known.
+fn persist_cluster_uuid(inner: &Inner, image: &Image) {
     let identity = inner.identity();
     let (Some(cluster), Some(id)) = (image.cluster_uuid(), identity.node_id) else { return };
     if identity.cluster_uuid == Some(cluster) {
         return;
     }
-    let noted = identity.joined(cluster, id).and_then(|identity| inner.set_identity(identity));
-    if let Err(error) = noted {
-        tracing::error!(%error, "cannot save the cluster's name");
+    let saved = identity.joined(cluster, id).and_then(|identity| inner.set_identity(identity));
+    if let Err(error) = saved {
+        tracing::error!(%error, "cannot save the cluster UUID");
     }
 }
 
-/// Has the controller know how many shards this node has, once the cluster can: nodes register
-/// before the feature level rises.
-async fn tell_shards(inner: &Arc<Inner>, image: &Image, me: NodeId) {
+/// Registers again to report the shard count, which the controller ignores below feature level 2.
+async fn report_shard_count(inner: &Arc<Inner>, image: &Image, local_id: NodeId) {
     let registration = birth::registration(inner);
-    let known = image.node(me).is_none_or(|node| node.shards == registration.shards);
-    if known || image.feature_level() < 2 {
+    let up_to_date = image.node(local_id).is_none_or(|node| node.shards == registration.shards);
+    if up_to_date || image.feature_level() < 2 {
         return;
     }
     if let Err(error) =
         controller::request(inner, ControllerCommand::RegisterNode(registration)).await
     {
-        tracing::debug!(%error, "the number of shards was not told");
+        tracing::debug!(%error, "cannot report the shard count");
     }
 }
 
-/// Whether topics can have replicas on all that the cluster is born with.
-fn founders_are_in(inner: &Inner, image: &Image) -> bool {
-    inner.founders().iter().all(|founder| image.node(founder.node_id).is_some())
+/// Returns whether all initial members are registered and can receive replicas.
+fn initial_members_registered(inner: &Inner, image: &Image) -> bool {
+    inner.founders().iter().all(|member| image.node(member.node_id).is_some())
 }
 
-/// What all nodes know, the cluster may use.
+/// Raises the feature level to the highest that all nodes support.
 async fn raise_feature_level(inner: &Arc<Inner>, image: &Image) {
-    let known = image.nodes().map(|node| node.feature_level_max).min();
-    let Some(level) = known.map(|known| known.min(FEATURE_LEVEL_MAX)) else { return };
-    // Whoever restarts nodes may yet go back to the release before.
-    let waits = !image.cluster().raises_feature_level || image.permit().is_some();
-    if level <= image.feature_level() || waits {
+    let supported = image.nodes().map(|node| node.feature_level_max).min();
+    let Some(level) = supported.map(|supported| supported.min(FEATURE_LEVEL_MAX)) else { return };
+    // A rolling upgrade in progress may still be rolled back.
+    let deferred = !image.cluster().raises_feature_level || image.permit().is_some();
+    if level <= image.feature_level() || deferred {
         return;
     }
     match controller::request(inner, ControllerCommand::SetFeatureLevel { level }).await {
-        Ok(_) => tracing::info!(level, "all nodes know this feature level: it is in force"),
-        // A node of an older release has come, or there is no quorum; the next look shows it.
+        Ok(_) => tracing::info!(level, "feature level raised"),
+        // An older node joined or there is no quorum. The next poll checks again.
         Err(error) => tracing::debug!(%error, level, "the feature level was not raised"),
     }
 }
 
-/// Nobody is served before the cluster has its name: what comes before it in the log is in force.
-async fn name_cluster(inner: &Arc<Inner>) {
+/// Finishes bootstrap by setting the cluster UUID. Clients are served only afterward, so they see
+/// everything applied before it.
+async fn finish_bootstrap(inner: &Arc<Inner>) {
     raise_feature_level(inner, &inner.view.image()).await;
     // `authorization` needs level 2, and is applied only before the cluster has its UUID.
     let authorizes = inner.config.cluster_properties.contains_key("authorization");
@@ -289,21 +295,21 @@ async fn name_cluster(inner: &Arc<Inner>) {
     let command =
         ControllerCommand::SetClusterUuid { cluster_uuid, seed_nodes, replicated_by_default: true };
     match controller::request(inner, command).await {
-        Ok(_) => tracing::info!(cluster = %cluster_uuid, "the cluster has its name"),
-        // Another one was first, or there is no quorum; the next look shows it.
-        Err(error) => tracing::debug!(%error, "the cluster was not named"),
+        Ok(_) => tracing::info!(cluster = %cluster_uuid, "cluster bootstrap finished"),
+        // Another leader set it first or there is no quorum. The next poll checks again.
+        Err(error) => tracing::debug!(%error, "cannot set the cluster UUID"),
     }
 }
 
 impl ServerHost for Inner {
     fn admit(&self, caller: &Hello) -> io::Result<Hello> {
         let identity = self.identity();
-        if let (Some(ours), Some(theirs)) = (identity.cluster_uuid, caller.cluster_uuid) {
-            if ours != theirs {
+        if let (Some(local), Some(remote)) = (identity.cluster_uuid, caller.cluster_uuid) {
+            if local != remote {
                 let node = &caller.rpc;
-                tracing::warn!(%node, cluster = %theirs, "refused a node of another cluster");
-                return Err(refusal(format!(
-                    "this node ({}) belongs to cluster {ours}, the caller to {theirs}",
+                tracing::warn!(%node, cluster = %remote, "rejected a node of another cluster");
+                return Err(permission_denied(format!(
+                    "this node ({}) belongs to cluster {local}, but the caller belongs to {remote}",
                     self.config.rpc_advertised
                 )));
             }
@@ -318,8 +324,8 @@ impl ServerHost for Inner {
 
     fn peer_addresses(&self) -> Vec<HostPort> {
         let image = self.view.image();
-        let founders = self.founders().into_iter().filter(|f| !image.has_left(f.node_uuid));
-        let members = image.nodes().map(|node| node.rpc.clone()).chain(founders.map(|f| f.rpc));
+        let initial = self.founders().into_iter().filter(|f| !image.has_left(f.node_uuid));
+        let members = image.nodes().map(|node| node.rpc.clone()).chain(initial.map(|f| f.rpc));
         let mut addresses: BTreeSet<_> = members.chain(self.config.seeds.clone()).collect();
         addresses.remove(&self.config.rpc_advertised);
         addresses.into_iter().collect()
@@ -355,20 +361,20 @@ impl ServerHost for Inner {
             let mut input = Box::new(Input::Peer { from, messages, bytes });
             for _ in 0..SHARD_RETRIES {
                 match shard.offer(*input) {
-                    // While it is full, this link is not read: the sender feels it.
-                    Err((PartitionError::Overloaded, back)) => input = back,
+                    // Backpressure: the link is not read while the queue is full.
+                    Err((PartitionError::Overloaded, returned)) => input = returned,
                     Ok(()) | Err(_) => break,
                 }
-                tokio::time::sleep(SHARD_RETRY_EVERY).await;
+                tokio::time::sleep(SHARD_RETRY_INTERVAL).await;
             }
         }
     }
 
     fn beat(&self, from: NodeId, shard: u64, shards: u64) {
         self.heard_of(from);
-        for own in self.shards().iter() {
-            // One that has no room for it hears the next.
-            let _ = own.try_send(Input::Beat { from, shard, shards });
+        for sender in self.shards().iter() {
+            // A shard whose queue is full gets the next heartbeat instead.
+            let _ = sender.try_send(Input::Beat { from, shard, shards });
         }
     }
 
@@ -393,11 +399,14 @@ impl ServerHost for Inner {
 
     async fn request(self: Arc<Self>, caller: Hello, request: Request) -> Response {
         match request {
-            // Answered with another kind of frame.
-            Request::Entries { .. } => Response::Failed { why: "not asked here".to_string() },
+            // Handled separately, because the response has its own frame kind.
+            Request::Entries { .. } => Response::Failed { why: "unexpected request".to_string() },
             Request::Discover => {
-                let you_left = self.view.image().has_left(caller.node_uuid);
-                Response::About(Box::new(About { you_left, ..birth::about(&self) }))
+                let caller_decommissioned = self.view.image().has_left(caller.node_uuid);
+                Response::About(Box::new(About {
+                    you_left: caller_decommissioned,
+                    ..birth::about(&self)
+                }))
             }
             Request::Load => Response::Load(Box::new(balance::own_load(&self).await)),
             Request::Join(registration) => birth::admit(&self, *registration).await,
@@ -408,13 +417,13 @@ impl ServerHost for Inner {
                 Err(error) => Response::Failed { why: error.to_string() },
             },
             Request::Copy { group } => match recovery::copy_here(&self, group).await {
-                Ok(copy) => Response::Copy(copy),
-                Err(why) => Response::Failed { why },
+                Ok(log) => Response::Copy(log),
+                Err(reason) => Response::Failed { why: reason },
             },
             Request::GoAlone { group, above_term } => {
                 match recovery::go_alone_here(&self, group, above_term).await {
                     Ok(()) => Response::Alone,
-                    Err(why) => Response::Failed { why },
+                    Err(reason) => Response::Failed { why: reason },
                 }
             }
             Request::Transfer { group, to } => {
@@ -428,13 +437,13 @@ impl ServerHost for Inner {
     }
 
     async fn forwarded(self: Arc<Self>, caller: &Hello, body: Bytes) -> Result<Bytes, String> {
-        let ours = self.identity().cluster_uuid;
-        if ours.is_none() || caller.cluster_uuid != ours || !self.is_member(caller) {
-            return Err("a stranger asks what only nodes of the cluster may ask".to_string());
+        let local = self.identity().cluster_uuid;
+        if local.is_none() || caller.cluster_uuid != local || !self.is_member(caller) {
+            return Err("only cluster members can forward requests".to_string());
         }
         match self.forwarded.get() {
             Some(handler) => handler(body).await,
-            None => Err("this node is not ready to be asked".to_string()),
+            None => Err("this node is not ready for forwarded requests".to_string()),
         }
     }
 
@@ -443,13 +452,13 @@ impl ServerHost for Inner {
     }
 }
 
-/// A no that asking again does not change.
-fn refusal(why: String) -> io::Error {
-    io::Error::new(io::ErrorKind::PermissionDenied, why)
+/// Creates a non-retriable error.
+fn permission_denied(reason: String) -> io::Error {
+    io::Error::new(io::ErrorKind::PermissionDenied, reason)
 }
 
 impl Inner {
-    /// Returns the UUID of the data directory that a node id is bound to.
+    /// Returns the UUID of the data directory that a node ID is bound to.
     fn uuid_of(&self, id: NodeId) -> Option<Uuid> {
         let registered = self.view.image().node(id).map(|node| node.uuid);
         registered.or_else(|| self.founders().iter().find(|f| f.node_id == id).map(|f| f.node_uuid))
@@ -460,33 +469,34 @@ impl Inner {
         bound == Some(caller.node_uuid) && !self.is_removed(caller)
     }
 
-    /// A link speaks for a node: its id must be bound to the caller's data folder.
+    /// Checks that the claimed node ID is bound to the caller's data directory.
     fn admit_link(&self, caller: &Hello, id: NodeId) -> io::Result<()> {
         if self.is_removed(caller) {
-            return Err(refusal(format!("node {id} was taken out of the cluster")));
+            return Err(permission_denied(format!("node {id} was decommissioned")));
         }
         match self.uuid_of(id) {
             Some(uuid) if uuid == caller.node_uuid => Ok(()),
             Some(uuid) => {
-                let folder = caller.node_uuid;
-                tracing::warn!(node = id, %folder, known = %uuid, "refused a node's connection");
-                Err(refusal(format!(
-                    "node id {id} belongs to data folder {uuid}, the caller's is {folder}: its \
-                     data is a copy or was replaced; empty the folder and start the node again"
+                let directory = caller.node_uuid;
+                tracing::warn!(node = id, %directory, expected = %uuid, "rejected a peer link");
+                Err(permission_denied(format!(
+                    "node id {id} belongs to data directory {uuid}, not {directory}; \
+                     its data was copied or replaced, so empty the directory and restart that \
+                     node"
                 )))
             }
-            // Registered a moment ago: the news has not come here yet.
+            // The peer has just registered and the local metadata is behind.
             None if caller.cluster_uuid.is_some()
                 && caller.cluster_uuid == self.identity().cluster_uuid =>
             {
                 Ok(())
             }
-            // Who belongs to a cluster shows only once it is born, here too.
+            // Membership cannot be checked until this node has finished bootstrapping.
             None if self.identity().cluster_uuid.is_none() => {
-                let why = format!("this node has no cluster yet and cannot know node {id}");
-                Err(io::Error::new(io::ErrorKind::NotConnected, why))
+                let reason = format!("cannot verify node {id} before joining a cluster");
+                Err(io::Error::new(io::ErrorKind::NotConnected, reason))
             }
-            None => Err(refusal(format!("node {id} is not known here"))),
+            None => Err(permission_denied(format!("unknown node {id}"))),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Which replicas are throttled, and to what rate, by the properties of topics and nodes.
+//! Derives replication throttles from topic and node properties.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -12,58 +12,60 @@ const FOLLOWER_RATE: &str = "follower.replication.throttled.rate";
 const LEADERS: &str = "leader.replication.throttled.replicas";
 const FOLLOWERS: &str = "follower.replication.throttled.replicas";
 
-/// Replicas by their partition and node.
-enum Listed {
+/// A set of throttled replicas, as (partition, node) pairs.
+enum ThrottledReplicas {
     All,
-    These(BTreeSet<(usize, NodeId)>),
+    Only(BTreeSet<(usize, NodeId)>),
 }
 
-impl Listed {
-    fn of(topic: &Topic, image: &Image, key: &str) -> Listed {
+impl ThrottledReplicas {
+    fn of(topic: &Topic, image: &Image, key: &str) -> ThrottledReplicas {
         let set = topic.overrides.get(key).or_else(|| image.here().overrides.get(key));
         let pair = |item: &str| {
             let (partition, node) = item.split_once(':')?;
             Some((partition.trim().parse().ok()?, node.trim().parse().ok()?))
         };
         match set.map(String::as_str) {
-            Some("*") => Listed::All,
-            Some(value) => Listed::These(value.split(',').filter_map(pair).collect()),
-            None => Listed::These(BTreeSet::new()),
+            Some("*") => ThrottledReplicas::All,
+            Some(value) => ThrottledReplicas::Only(value.split(',').filter_map(pair).collect()),
+            None => ThrottledReplicas::Only(BTreeSet::new()),
         }
     }
 
-    fn has(&self, partition: usize, node: NodeId) -> bool {
+    fn contains(&self, partition: usize, node: NodeId) -> bool {
         match self {
-            Listed::All => true,
-            Listed::These(replicas) => replicas.contains(&(partition, node)),
+            ThrottledReplicas::All => true,
+            ThrottledReplicas::Only(replicas) => replicas.contains(&(partition, node)),
         }
     }
 
     fn is_empty(&self) -> bool {
-        matches!(self, Listed::These(replicas) if replicas.is_empty())
+        matches!(self, ThrottledReplicas::Only(replicas) if replicas.is_empty())
     }
 }
 
-/// A node's rate; `None`: no limit.
+/// Returns a node's rate limit, or `None` if unlimited.
 fn rate(image: &Image, node: NodeId, key: &str) -> Option<u64> {
     let layers = image.layers(Some(node));
     let rate = layers.node.get(key).or_else(|| layers.cluster.get(key))?.parse().ok()?;
     (rate < i64::MAX.unsigned_abs()).then_some(rate)
 }
 
-/// What this node has to keep to. Leaders that send to the same follower share its rate.
-pub(super) fn rates(image: &Image, me: NodeId, leaders: &Leaders) -> Rates {
-    let (sent, moved) = (rate(image, me, LEADER_RATE), image.here().partition_move_rate);
+/// Returns this node's limits. Leaders that send to the same follower share its rate.
+pub(super) fn rates(image: &Image, local_id: NodeId, leaders: &Leaders) -> Rates {
+    let (sent, moved) = (rate(image, local_id, LEADER_RATE), image.here().partition_move_rate);
     let mut rates = Rates { sent, moved: Some(moved), ..Rates::default() };
     let is_limited = |node: &Arc<NodeInfo>| rate(image, node.id, FOLLOWER_RATE).is_some();
     if rates.sent.is_none() && !image.nodes().any(is_limited) {
-        // As a rule: the partitions need no look then.
+        // Common case: no throttle is set, so skip the partition scan.
         return rates;
     }
     let mut senders: BTreeMap<NodeId, BTreeSet<NodeId>> = BTreeMap::new();
     for topic in image.topics() {
-        let (sending, receiving) =
-            (Listed::of(topic, image, LEADERS), Listed::of(topic, image, FOLLOWERS));
+        let (sending, receiving) = (
+            ThrottledReplicas::of(topic, image, LEADERS),
+            ThrottledReplicas::of(topic, image, FOLLOWERS),
+        );
         if sending.is_empty() && receiving.is_empty() {
             continue;
         }
@@ -71,12 +73,12 @@ pub(super) fn rates(image: &Image, me: NodeId, leaders: &Leaders) -> Rates {
             let Some(info) = leaders.get(partition.group) else { continue };
             let others = partition.replicas.iter().copied().filter(|&node| node != info.leader);
             let followers: BTreeSet<NodeId> =
-                others.filter(|&node| receiving.has(index, node)).collect();
+                others.filter(|&node| receiving.contains(index, node)).collect();
             for &lagging in followers.iter().filter(|node| !info.in_sync.contains(node)) {
                 senders.entry(lagging).or_default().insert(info.leader);
             }
-            if info.leader == me {
-                let throttled = Throttled { leader: sending.has(index, me), followers };
+            if info.leader == local_id {
+                let throttled = Throttled { leader: sending.contains(index, local_id), followers };
                 rates.partitions.insert(partition.group, throttled);
             }
         }

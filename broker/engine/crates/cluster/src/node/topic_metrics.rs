@@ -1,4 +1,4 @@
-//! Metrics by topic, written when somebody asks: counters of their own would cost every append.
+//! Per-topic metrics, computed at scrape time to keep counters off the append path.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -6,15 +6,15 @@ use std::fmt::Write;
 use super::inner::Inner;
 use crate::image::{Image, Partition};
 
-/// Of one topic's partitions that this node leads.
+/// Totals over a topic's locally led partitions.
 #[derive(Default)]
-struct Sum {
+struct TopicTotals {
     records: i64,
     bytes: u64,
 }
 
-fn sums<'i>(inner: &Inner, image: &'i Image) -> BTreeMap<&'i str, Sum> {
-    let mut topics: BTreeMap<&str, Sum> = BTreeMap::new();
+fn sums<'i>(inner: &Inner, image: &'i Image) -> BTreeMap<&'i str, TopicTotals> {
+    let mut topics: BTreeMap<&str, TopicTotals> = BTreeMap::new();
     let handles = inner.handles();
     for handle in handles.iter().filter(|handle| handle.offsets().is_leader) {
         let Some((topic, _, _)) = image.group(handle.group()) else { continue };
@@ -25,27 +25,27 @@ fn sums<'i>(inner: &Inner, image: &'i Image) -> BTreeMap<&'i str, Sum> {
     topics
 }
 
-/// Offsets given out in partitions that this node leads, by topic.
+/// Returns the sum of the log end offsets of locally led partitions, by topic.
 pub(super) fn ends(inner: &Inner) -> BTreeMap<String, i64> {
     let image = inner.view.image();
     let sums = sums(inner, &image).into_iter();
     sums.map(|(topic, sum)| (topic.to_owned(), sum.records)).collect()
 }
 
-/// OpenMetrics text, without its end mark.
+/// Returns OpenMetrics text without the closing `# EOF`.
 pub(super) fn text(inner: &Inner) -> String {
     let image = inner.view.image();
     let topics = sums(inner, &image);
     let mut text = String::new();
     let _ = text.write_str(
-        "# HELP headrace_topic_records Offsets given out in partitions that this node leads\n\
+        "# HELP headrace_topic_records Records appended to partitions led by this node\n\
          # TYPE headrace_topic_records counter\n",
     );
     for (topic, sum) in &topics {
         let _ = writeln!(text, "headrace_topic_records_total{{topic=\"{topic}\"}} {}", sum.records);
     }
     let _ = text.write_str(
-        "# HELP headrace_topic_size_bytes Size of the logs of these partitions\n\
+        "# HELP headrace_topic_size_bytes Log size of partitions led by this node\n\
          # TYPE headrace_topic_size_bytes gauge\n\
          # UNIT headrace_topic_size_bytes bytes\n",
     );
@@ -55,7 +55,7 @@ pub(super) fn text(inner: &Inner) -> String {
     let moving = image.partitions().filter(|p| Partition::is_moving(p));
     let _ = writeln!(
         text,
-        "# HELP headrace_moving_partitions Partitions of the cluster on their way to other nodes\n\
+        "# HELP headrace_moving_partitions Partitions being reassigned in the cluster\n\
          # TYPE headrace_moving_partitions gauge\nheadrace_moving_partitions {}",
         moving.count()
     );

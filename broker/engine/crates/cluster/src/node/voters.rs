@@ -1,9 +1,9 @@
-//! Who votes in the controller's group: it follows the nodes that the cluster has.
+//! Keeps the controller group's membership in line with the registered nodes.
 //!
-//! Every node is a member, at least as a learner. As many vote as there are seeds, but three at
-//! least and five at most, and an odd number where there are nodes enough, since an even one stands
-//! no more failures; seeds come first. An operator's word for a node (`controller.voter`) comes
-//! before all that. One step at a time: who joins votes before somebody leaves.
+//! Every node is at least a learner. The voter count is the seed count clamped to 3 to 5, and odd
+//! if there are enough nodes, because an even count tolerates no additional failure. Seeds are
+//! preferred, and `controller.voter` overrides the selection. Membership changes one step at a
+//! time, adding voters before removing any.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,72 +19,76 @@ use crate::image::{HostPort, Image, NodeId, NodeInfo, CONTROLLER_GROUP};
 use crate::partition::in_sync::{node_of, peer_of};
 use crate::shard::Input;
 
-const FEWEST: usize = 3;
-/// More would only make it slower.
-const MOST: usize = 5;
-/// A new controller has heard of all nodes that live by then.
-const SETTLED: Duration = Duration::from_secs(5);
-/// How long a node that is unregistered may take to leave the group.
-const LEAVE_WITHIN: Duration = Duration::from_secs(10);
-const LOOK_EVERY: Duration = Duration::from_millis(20);
+const MIN_VOTERS: usize = 3;
+/// More voters would only slow down commits.
+const MAX_VOTERS: usize = 5;
+/// The time a new controller needs to hear from all live nodes.
+const SETTLE_TIME: Duration = Duration::from_secs(5);
+/// How long to wait for a node's removal from the group when unregistering it.
+const REMOVAL_TIMEOUT: Duration = Duration::from_secs(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// What the group's leader goes by.
+/// The controller leader's inputs for choosing the next membership change.
 struct Look<'a> {
     image: &'a Image,
     founders: &'a [Founder],
     seeds: &'a [HostPort],
     members: &'a ConfState,
-    me: NodeId,
+    local_id: NodeId,
     alive: &'a dyn Fn(NodeId) -> bool,
-    /// It has led for long enough to know who lives.
+    /// Whether this node has been leader long enough to trust its liveness data.
     settled: bool,
 }
 
 #[derive(Debug, PartialEq, Eq)]
 enum Step {
     Change(Membership),
-    /// This node is to stop voting: another one must lead before.
-    HandOver(NodeId),
+    /// This node must transfer leadership before it can be demoted.
+    TransferLeadership(NodeId),
 }
 
 impl Look<'_> {
-    /// Its data is lost: it came back under another id. A node that lives has only moved, and
-    /// another one has its address now: as a member it hears who leads, and says where it is.
-    fn outlived(&self, node: &NodeInfo) -> bool {
+    /// Returns whether the node lost its data and rejoined under a new ID. A live node whose
+    /// address was taken has merely moved, and must stay a member to register its new address.
+    fn is_replaced(&self, node: &NodeInfo) -> bool {
         successor(self.image, node).is_some() && !(self.alive)(node.id)
     }
 
-    /// A member that will not come back: it was unregistered, or wiped and came back under a new
-    /// id. It only makes majorities harder to get.
-    fn is_gone(&self, peer: PeerId) -> bool {
+    /// Returns whether a member was unregistered or replaced. Keeping it would only make a quorum
+    /// harder to reach.
+    fn is_permanently_gone(&self, peer: PeerId) -> bool {
         let id = node_of(peer);
-        let founder = || self.founders.iter().find(|f| f.node_id == id);
+        let initial_member = || self.founders.iter().find(|f| f.node_id == id);
         match self.image.node(id) {
-            Some(node) => self.settled && self.outlived(node),
-            // A founder may not have got so far as to be registered.
+            Some(node) => self.settled && self.is_replaced(node),
+            // An initial member may not have registered yet.
             None => {
                 let replaced =
-                    founder().is_some_and(|f| self.image.nodes().any(|n| n.rpc == f.rpc));
+                    initial_member().is_some_and(|f| self.image.nodes().any(|n| n.rpc == f.rpc));
                 replaced || (self.settled && !(self.alive)(id))
             }
         }
     }
 
     fn wish(&self, id: NodeId) -> Option<bool> {
-        let leaves = self.image.node(id).is_some_and(|node| node.leaving);
-        if leaves {
+        let decommissioning = self.image.node(id).is_some_and(|node| node.leaving);
+        if decommissioning {
             Some(false)
         } else {
             self.image.votes(id)
         }
     }
 
-    /// How many shall vote.
-    fn wanted(&self) -> usize {
-        let may = |n: &&Arc<NodeInfo>| self.wish(n.id) != Some(false) && !self.outlived(n);
-        let nodes =
-            self.image.nodes().filter(may).count().min(self.seeds.len().clamp(FEWEST, MOST));
-        // Of two nodes both vote: the metadata shall outlive a disk.
+    /// Returns the target number of voters.
+    fn target_voter_count(&self) -> usize {
+        let eligible = |n: &&Arc<NodeInfo>| self.wish(n.id) != Some(false) && !self.is_replaced(n);
+        let nodes = self
+            .image
+            .nodes()
+            .filter(eligible)
+            .count()
+            .min(self.seeds.len().clamp(MIN_VOTERS, MAX_VOTERS));
+        // With two nodes both vote, so that the metadata survives the loss of a disk.
         if nodes > 2 && nodes % 2 == 0 {
             nodes - 1
         } else {
@@ -92,7 +96,7 @@ impl Look<'_> {
         }
     }
 
-    /// The order in which nodes vote: seeds first, then by age.
+    /// Returns the voter priority: seeds first, then lower IDs.
     fn rank(&self, id: NodeId) -> (bool, NodeId) {
         let seed = self.image.node(id).is_some_and(|node| self.seeds.contains(&node.rpc));
         (!seed, id)
@@ -101,11 +105,13 @@ impl Look<'_> {
     fn next(&self) -> Option<Step> {
         let change = |change| Some(Step::Change(change));
         let (voters, learners) = (&self.members.voters, &self.members.learners);
-        if let Some(&gone) = voters.iter().chain(learners).find(|&&peer| self.is_gone(peer)) {
-            return change(Membership::Remove(gone));
+        if let Some(&removed) =
+            voters.iter().chain(learners).find(|&&peer| self.is_permanently_gone(peer))
+        {
+            return change(Membership::Remove(removed));
         }
         let missing =
-            |n: &&Arc<NodeInfo>| !self.members.contains(peer_of(n.id)) && !self.outlived(n);
+            |n: &&Arc<NodeInfo>| !self.members.contains(peer_of(n.id)) && !self.is_replaced(n);
         if let Some(node) = self.image.nodes().find(missing) {
             return change(Membership::AddLearner(peer_of(node.id)));
         }
@@ -113,57 +119,59 @@ impl Look<'_> {
         let (voters, learners) = (ids(voters), ids(learners));
         let ready = || learners.iter().copied().filter(|&id| (self.alive)(id));
         let staying = voters.iter().filter(|&&id| self.wish(id) != Some(false)).count();
-        let asked = ready().find(|&id| self.wish(id) == Some(true));
+        let forced = ready().find(|&id| self.wish(id) == Some(true));
         let next = ready().filter(|&id| self.wish(id).is_none()).min_by_key(|&id| self.rank(id));
-        if let Some(id) = asked.or(next.filter(|_| staying < self.wanted())) {
+        if let Some(id) = forced.or(next.filter(|_| staying < self.target_voter_count())) {
             return change(Membership::AddVoter(peer_of(id)));
         }
-        let unwanted = voters.iter().copied().find(|&id| self.wish(id) == Some(false));
-        let unasked = || voters.iter().copied().filter(|&id| self.wish(id).is_none());
-        let spare = unasked().max_by_key(|&id| (!(self.alive)(id), self.rank(id)));
-        let leaving = unwanted.or(spare.filter(|_| unasked().count() > self.wanted()))?;
-        let others = || voters.iter().copied().filter(|&id| id != leaving);
-        if leaving == self.me {
-            let heir = others().find(|&id| (self.alive)(id) && self.wish(id) != Some(false));
-            return heir.map(Step::HandOver);
+        let excluded = voters.iter().copied().find(|&id| self.wish(id) == Some(false));
+        let automatic = || voters.iter().copied().filter(|&id| self.wish(id).is_none());
+        let spare = automatic().max_by_key(|&id| (!(self.alive)(id), self.rank(id)));
+        let demoted =
+            excluded.or(spare.filter(|_| automatic().count() > self.target_voter_count()))?;
+        let others = || voters.iter().copied().filter(|&id| id != demoted);
+        if demoted == self.local_id {
+            let next_leader = others().find(|&id| (self.alive)(id) && self.wish(id) != Some(false));
+            return next_leader.map(Step::TransferLeadership);
         }
-        // The last one stays, whatever was said of it.
-        others().next().and(change(Membership::AddLearner(peer_of(leaving))))
+        // Never demote the last voter, regardless of overrides.
+        others().next().and(change(Membership::AddLearner(peer_of(demoted))))
     }
 }
 
-/// The next step, taken by the group's leader, which it has been since `since`.
+/// Takes the next membership step. This node has been controller leader since `since`.
 pub(crate) fn follow_nodes(inner: &Inner, image: &Image, since: Instant) {
     let Some(handle) = inner.partition(CONTROLLER_GROUP) else { return };
-    let (Some(me), Some(shard)) = (inner.identity().node_id, inner.shard(CONTROLLER_GROUP)) else {
+    let (Some(local_id), Some(shard)) = (inner.identity().node_id, inner.shard(CONTROLLER_GROUP))
+    else {
         return;
     };
-    let look = Look {
+    let planner = Look {
         image,
         founders: &inner.founders(),
         seeds: &inner.config.seeds,
         members: &handle.members(),
-        me,
+        local_id,
         alive: &|id| inner.is_alive(id),
-        settled: since.elapsed() >= SETTLED,
+        settled: since.elapsed() >= SETTLE_TIME,
     };
-    // One at a time; what is refused now is asked for again at the next look.
-    let _ = match look.next() {
+    // A rejected step is retried on the next poll.
+    let _ = match planner.next() {
         None => return,
         Some(Step::Change(change)) => {
             shard.try_send(Input::Membership { group: CONTROLLER_GROUP, change })
         }
-        Some(Step::HandOver(to)) => {
+        Some(Step::TransferLeadership(to)) => {
             let reply = oneshot::channel().0;
             shard.try_send(Input::Transfer { group: CONTROLLER_GROUP, to: Some(to), reply })
         }
     };
 }
 
-/// Takes a node that is about to be unregistered out of the group, as its leader: afterwards nobody
-/// would know that it is gone for good. Returns whether it is out.
+/// Removes a node from the controller group, and returns whether it succeeded. Runs on the leader
+/// before unregistration, after which the removal could not be known to be permanent.
 pub(crate) async fn leave(inner: &Inner, node: NodeId) -> bool {
-    let deadline = Instant::now() + LEAVE_WITHIN;
+    let deadline = Instant::now() + REMOVAL_TIMEOUT;
     while Instant::now() < deadline {
         let Some(handle) = inner.partition(CONTROLLER_GROUP) else { return false };
         if !handle.offsets().is_leader {
@@ -176,7 +184,7 @@ pub(crate) async fn leave(inner: &Inner, node: NodeId) -> bool {
             let change = Membership::Remove(peer_of(node));
             let _ = shard.try_send(Input::Membership { group: CONTROLLER_GROUP, change });
         }
-        tokio::time::sleep(LOOK_EVERY).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
     false
 }
@@ -196,7 +204,7 @@ mod tests {
         members: ConfState,
         seeds: Vec<HostPort>,
         dead: Vec<NodeId>,
-        me: NodeId,
+        local_id: NodeId,
     }
 
     fn address(id: NodeId) -> HostPort {
@@ -204,24 +212,24 @@ mod tests {
     }
 
     impl World {
-        /// `nodes` nodes, the first `seeds` of which have founded the cluster.
+        /// Creates `nodes` nodes, of which the first `seeds` are initial members.
         fn new(nodes: NodeId, seeds: NodeId) -> World {
             let voters = (0..seeds).map(peer_of).collect();
-            let mut world = World {
+            let mut fixture = World {
                 state: State::new(),
                 members: ConfState { voters, learners: Vec::new() },
                 seeds: (0..seeds).map(address).collect(),
                 dead: Vec::new(),
-                me: 0,
+                local_id: 0,
             };
-            (0..nodes).for_each(|id| world.register(id, &address(id), 1));
-            world.apply(ControllerCommand::SetFeatureLevel { level: FEATURE_LEVEL_MAX });
-            world
+            (0..nodes).for_each(|id| fixture.register(id, &address(id), 1));
+            fixture.apply(ControllerCommand::SetFeatureLevel { level: FEATURE_LEVEL_MAX });
+            fixture
         }
 
         fn apply(&mut self, command: ControllerCommand) {
             let index = self.state.applied_index() + 1;
-            self.state.apply(index, command).expect("is taken");
+            self.state.apply(index, command).expect("the command is accepted");
         }
 
         fn register(&mut self, id: NodeId, rpc: &HostPort, started_at_ms: i64) {
@@ -249,7 +257,7 @@ mod tests {
             self.apply(ControllerCommand::AlterConfigs { changes, validate_only, replace });
         }
 
-        /// Takes steps until there is none left; returns who votes.
+        /// Applies steps until membership converges, then returns the voters.
         fn settle(&mut self) -> Vec<NodeId> {
             for _ in 0..50 {
                 let founders: Vec<Founder> = (0..)
@@ -259,16 +267,16 @@ mod tests {
                         Founder { node_id: id, node_uuid, rpc: rpc.clone() }
                     })
                     .collect();
-                let look = Look {
+                let planner = Look {
                     image: &self.state.image(),
                     founders: &founders,
                     seeds: &self.seeds,
                     members: &self.members,
-                    me: self.me,
+                    local_id: self.local_id,
                     alive: &|id| !self.dead.contains(&id),
                     settled: true,
                 };
-                let Some(step) = look.next() else {
+                let Some(step) = planner.next() else {
                     let mut voters: Vec<_> =
                         self.members.voters.iter().map(|&peer| node_of(peer)).collect();
                     voters.sort_unstable();
@@ -276,7 +284,7 @@ mod tests {
                 };
                 let peers = &mut self.members;
                 match step {
-                    Step::HandOver(to) => self.me = to,
+                    Step::TransferLeadership(to) => self.local_id = to,
                     Step::Change(change) => {
                         let (Membership::AddVoter(peer)
                         | Membership::AddLearner(peer)
@@ -292,12 +300,12 @@ mod tests {
                     }
                 }
             }
-            panic!("no end: {:?}", self.members);
+            panic!("did not converge: {:?}", self.members);
         }
     }
 
     #[test]
-    fn an_odd_number_votes_and_seeds_come_first() {
+    fn voter_count_is_odd_and_seeds_are_preferred() {
         for (nodes, seeds, voters) in
             [(1, 1, 1), (2, 1, 2), (3, 1, 3), (4, 3, 3), (4, 4, 3), (9, 3, 3), (9, 5, 5), (9, 7, 5)]
         {
@@ -307,49 +315,49 @@ mod tests {
     }
 
     #[test]
-    fn another_node_votes_in_the_place_of_one_that_left() {
-        let mut world = World::new(5, 3);
-        assert_eq!(world.settle(), [0, 1, 2]);
-        world.dead = vec![1];
-        assert_eq!(world.settle(), [0, 1, 2], "it may come back");
-        world.apply(ControllerCommand::UnregisterNode { node_id: 1 });
-        assert_eq!(world.settle(), [0, 2, 3]);
-        world.dead.push(4);
-        world.apply(ControllerCommand::UnregisterNode { node_id: 4 });
-        world.dead.push(2);
-        world.apply(ControllerCommand::UnregisterNode { node_id: 2 });
-        assert_eq!(world.settle(), [0, 3]);
+    fn unregistered_voter_is_replaced() {
+        let mut fixture = World::new(5, 3);
+        assert_eq!(fixture.settle(), [0, 1, 2]);
+        fixture.dead = vec![1];
+        assert_eq!(fixture.settle(), [0, 1, 2], "it may come back");
+        fixture.apply(ControllerCommand::UnregisterNode { node_id: 1 });
+        assert_eq!(fixture.settle(), [0, 2, 3]);
+        fixture.dead.push(4);
+        fixture.apply(ControllerCommand::UnregisterNode { node_id: 4 });
+        fixture.dead.push(2);
+        fixture.apply(ControllerCommand::UnregisterNode { node_id: 2 });
+        assert_eq!(fixture.settle(), [0, 3]);
     }
 
     #[test]
-    fn a_wiped_seed_gives_its_place_to_the_node_that_came_back() {
-        let mut world = World::new(3, 3);
-        world.dead = vec![2];
-        world.register(7, &address(2), 2);
-        assert_eq!(world.settle(), [0, 1, 7]);
+    fn wiped_seed_is_replaced_by_its_successor() {
+        let mut fixture = World::new(3, 3);
+        fixture.dead = vec![2];
+        fixture.register(7, &address(2), 2);
+        assert_eq!(fixture.settle(), [0, 1, 7]);
     }
 
     #[test]
     fn nodes_that_swap_their_addresses_stay_members() {
-        let mut world = World::new(3, 3);
-        // Node 2 lives, and has yet to say that it is at node 1's former place.
-        world.register(1, &address(2), 2);
-        assert_eq!(world.settle(), [0, 1, 2]);
-        // One that was taken out meanwhile comes back.
-        world.members.voters.retain(|&peer| peer != peer_of(2));
-        assert_eq!(world.settle(), [0, 1, 2]);
+        let mut fixture = World::new(3, 3);
+        // Node 2 is alive but has not yet registered at node 1's former address.
+        fixture.register(1, &address(2), 2);
+        assert_eq!(fixture.settle(), [0, 1, 2]);
+        // A live node that was removed during the swap is added back.
+        fixture.members.voters.retain(|&peer| peer != peer_of(2));
+        assert_eq!(fixture.settle(), [0, 1, 2]);
     }
 
     #[test]
-    fn an_operator_s_word_counts_before_the_number() {
-        let mut world = World::new(5, 3);
-        world.wish(4, "true");
-        assert_eq!(world.settle(), [0, 1, 2, 4]);
-        world.wish(4, "false");
-        assert_eq!(world.settle(), [0, 1, 2]);
-        world.wish(0, "false");
-        assert_eq!(world.settle(), [1, 2, 3], "the leader handed over before");
-        assert_ne!(world.me, 0);
+    fn voter_override_takes_precedence_over_the_target_count() {
+        let mut fixture = World::new(5, 3);
+        fixture.wish(4, "true");
+        assert_eq!(fixture.settle(), [0, 1, 2, 4]);
+        fixture.wish(4, "false");
+        assert_eq!(fixture.settle(), [0, 1, 2]);
+        fixture.wish(0, "false");
+        assert_eq!(fixture.settle(), [1, 2, 3], "the leader transferred leadership first");
+        assert_ne!(fixture.local_id, 0);
         let mut alone = World::new(1, 1);
         alone.wish(0, "false");
         assert_eq!(alone.settle(), [0]);

@@ -1,13 +1,11 @@
-//! Which replicas are in sync with a leader.
+//! Tracks a leader's in-sync replicas (ISR).
 //!
-//! As in Apache Kafka, a follower is in sync while it has caught up, within the lag time, to where
-//! the log ended when it was last looked at. Unlike there, membership of this set decides nothing
-//! about safety (Raft's majority does): it is what min.insync.replicas counts, what tools show and
-//! who may take over leadership.
+//! As in Apache Kafka, a follower is in sync if, within the lag time, it reached the log end
+//! recorded at its previous check. Unlike in Kafka, safety rests on the Raft majority. The ISR is
+//! used only for `min.insync.replicas`, for reporting and for choosing transfer targets.
 //!
-//! A leader that was just elected has heard of nobody. Until its followers had the time to answer
-//! it holds all of them for possible members: what needs them waits for a moment instead of being
-//! refused. Nothing is acknowledged on a possibility.
+//! During a grace period after an election, all voters are potentially in sync, so writes wait
+//! instead of being rejected. Acknowledgments still require actual replication.
 
 use std::collections::BTreeMap;
 
@@ -15,71 +13,77 @@ use headrace_raft::{PeerId, PeerStatus};
 
 use crate::image::NodeId;
 
-/// A Raft peer's node.
+/// Returns a Raft peer's node.
 pub(crate) fn node_of(peer: PeerId) -> NodeId {
     NodeId::try_from(peer.saturating_sub(1)).unwrap_or(-1)
 }
 
-/// A node's Raft peer id.
+/// Returns a node's Raft peer ID.
 pub(crate) fn peer_of(node: NodeId) -> PeerId {
     u64::try_from(node).expect("node ids are not negative") + 1
 }
 
 #[derive(Clone, Copy, Debug, Default)]
 struct Follower {
-    heard_ms: Option<i64>,
-    /// Where the log ended at `mark_ms`.
+    last_contact_ms: Option<i64>,
+    /// The leader's last index at `mark_ms`.
     mark_index: u64,
     mark_ms: i64,
     caught_up_ms: Option<i64>,
-    /// Since when it is in sync without a break.
+    /// Start of the current uninterrupted in-sync period.
     in_sync_since_ms: Option<i64>,
 }
 
 /// A leader's view of its followers over time.
 #[derive(Debug)]
 pub(crate) struct InSync {
-    me: PeerId,
+    local_id: PeerId,
     lag_ms: i64,
     silence_ms: i64,
     followers: BTreeMap<PeerId, Follower>,
     current: Vec<NodeId>,
-    /// Until when a follower that has not answered yet may still turn out to be in sync.
-    hope_until_ms: i64,
-    /// In sync or possibly so.
+    /// End of the grace period after the election.
+    grace_until_ms: i64,
+    /// The ISR size, including potential members during the grace period.
     possible: usize,
 }
 
 impl InSync {
-    /// A leader, elected now by `voters`, trusts nobody but itself yet.
-    pub fn new(me: PeerId, voters: usize, lag_ms: i64, silence_ms: i64, now_ms: i64) -> InSync {
+    /// Creates the tracker for a newly elected leader, which is initially the only ISR member.
+    pub fn new(
+        local_id: PeerId,
+        voters: usize,
+        lag_ms: i64,
+        silence_ms: i64,
+        now_ms: i64,
+    ) -> InSync {
         InSync {
-            me,
+            local_id,
             lag_ms,
             silence_ms,
             followers: BTreeMap::new(),
-            current: vec![node_of(me)],
-            hope_until_ms: now_ms + silence_ms,
+            current: vec![node_of(local_id)],
+            grace_until_ms: now_ms + silence_ms,
             possible: voters.max(1),
         }
     }
 
-    /// A message came from `peer`.
+    /// Records a message from `peer`.
     pub fn heard(&mut self, peer: PeerId, now_ms: i64) {
-        self.followers.entry(peer).or_default().heard_ms = Some(now_ms);
+        self.followers.entry(peer).or_default().last_contact_ms = Some(now_ms);
     }
 
-    /// Looks at all members; true when the set, or how many it may come to hold, has changed.
+    /// Recomputes the ISR. Returns whether its members or its potential size changed.
     pub fn update(
         &mut self,
         peers: impl Iterator<Item = PeerStatus>,
         last_index: u64,
         now_ms: i64,
     ) -> bool {
-        let peers: Vec<PeerStatus> = peers.filter(|p| p.peer != self.me).collect();
-        // Who left and comes back has nothing of what it had.
+        let peers: Vec<PeerStatus> = peers.filter(|p| p.peer != self.local_id).collect();
+        // Drop removed members, because they rejoin with an empty log.
         self.followers.retain(|&peer, _| peers.iter().any(|status| status.peer == peer));
-        let mut current = vec![node_of(self.me)];
+        let mut current = vec![node_of(self.local_id)];
         let mut possible = 1;
         for status in peers {
             let follower = self.followers.entry(status.peer).or_insert(Follower {
@@ -94,15 +98,17 @@ impl InSync {
                     follower.caught_up_ms = Some(now_ms);
                 }
             }
-            let within = |at: Option<i64>, limit| at.is_some_and(|at| now_ms - at <= limit);
-            let fit = within(follower.heard_ms, self.silence_ms)
+            let within = |time_ms: Option<i64>, limit| {
+                time_ms.is_some_and(|time_ms| now_ms - time_ms <= limit)
+            };
+            let caught_up = within(follower.last_contact_ms, self.silence_ms)
                 && within(follower.caught_up_ms, self.lag_ms);
-            if fit && status.voter {
+            if caught_up && status.voter {
                 follower.in_sync_since_ms.get_or_insert(now_ms);
                 current.push(node_of(status.peer));
                 possible += 1;
             } else {
-                possible += usize::from(status.voter && now_ms < self.hope_until_ms);
+                possible += usize::from(status.voter && now_ms < self.grace_until_ms);
                 follower.in_sync_since_ms = None;
             }
         }
@@ -112,43 +118,42 @@ impl InSync {
         changed
     }
 
-    /// The nodes in sync, this one included, sorted.
+    /// Returns the sorted ISR, including the leader.
     pub fn nodes(&self) -> &[NodeId] {
         &self.current
     }
 
-    /// How many replicas are in sync or, just after the election, may turn out to be.
+    /// Returns the ISR size, including potential members during the grace period.
     pub fn possible(&self) -> usize {
         self.possible
     }
 
-    /// Whether enough of the `voters` to make a majority with this one were heard of within
-    /// `limit_ms`.
+    /// Returns whether a majority of `voters`, including the leader, responded within `limit_ms`.
     pub fn majority_heard(&self, voters: &[PeerId], limit_ms: i64, now_ms: i64) -> bool {
-        self.heard_of(voters, limit_ms, now_ms) > voters.len() / 2
+        self.count_responded(voters, limit_ms, now_ms) > voters.len() / 2
     }
 
-    /// Whether all `voters` were heard of within `limit_ms`.
+    /// Returns whether all `voters` responded within `limit_ms`.
     pub fn all_heard(&self, voters: &[PeerId], limit_ms: i64, now_ms: i64) -> bool {
-        self.heard_of(voters, limit_ms, now_ms) == voters.len()
+        self.count_responded(voters, limit_ms, now_ms) == voters.len()
     }
 
-    /// How many of the `voters` were heard of within `limit_ms`, this one included.
-    fn heard_of(&self, voters: &[PeerId], limit_ms: i64, now_ms: i64) -> usize {
-        let heard = |peer: &&PeerId| {
-            let at = self.followers.get(peer).and_then(|f| f.heard_ms);
-            **peer == self.me || at.is_some_and(|at| now_ms - at <= limit_ms)
+    /// Counts the `voters` that responded within `limit_ms`, including the leader.
+    fn count_responded(&self, voters: &[PeerId], limit_ms: i64, now_ms: i64) -> usize {
+        let responded = |peer: &&PeerId| {
+            let time_ms = self.followers.get(peer).and_then(|f| f.last_contact_ms);
+            **peer == self.local_id || time_ms.is_some_and(|time_ms| now_ms - time_ms <= limit_ms)
         };
-        voters.iter().filter(heard).count()
+        voters.iter().filter(responded).count()
     }
 
-    /// When `peer` was last heard of, and when it last had all that there was.
+    /// Returns when `peer` last responded and when it was last caught up.
     pub fn times_ms(&self, peer: PeerId) -> (Option<i64>, Option<i64>) {
         let follower = self.followers.get(&peer).copied().unwrap_or_default();
-        (follower.heard_ms, follower.caught_up_ms)
+        (follower.last_contact_ms, follower.caught_up_ms)
     }
 
-    /// How long `node` has been in sync without a break, ms.
+    /// Returns how long `node` has been continuously in sync.
     pub fn in_sync_for_ms(&self, node: NodeId, now_ms: i64) -> Option<i64> {
         let follower = self.followers.get(&peer_of(node))?;
         Some(now_ms - follower.in_sync_since_ms?)
@@ -164,41 +169,41 @@ mod tests {
     }
 
     #[test]
-    fn a_follower_is_in_sync_once_it_caught_up_and_until_it_is_silent_or_lags() {
+    fn follower_joins_isr_when_caught_up_and_leaves_when_silent_or_lagging() {
         let mut in_sync = InSync::new(1, 2, 1000, 300, 0);
-        let look = |s: &mut InSync, matched, last, now| {
+        let update = |s: &mut InSync, matched, last, now| {
             s.update([peer(1, last), peer(2, matched)].into_iter(), last, now);
             s.nodes().to_vec()
         };
-        assert_eq!(look(&mut in_sync, 0, 5, 0), [0], "nothing known of it");
+        assert_eq!(update(&mut in_sync, 0, 5, 0), [0], "no response yet");
         in_sync.heard(2, 10);
-        assert_eq!(look(&mut in_sync, 5, 5, 10), [0, 1]);
-        assert_eq!(look(&mut in_sync, 5, 9, 300), [0, 1], "behind for a moment only");
-        assert_eq!(look(&mut in_sync, 5, 9, 400), [0], "silent");
+        assert_eq!(update(&mut in_sync, 5, 5, 10), [0, 1]);
+        assert_eq!(update(&mut in_sync, 5, 9, 300), [0, 1], "lagging only briefly");
+        assert_eq!(update(&mut in_sync, 5, 9, 400), [0], "silent");
         in_sync.heard(2, 1100);
-        assert_eq!(look(&mut in_sync, 6, 90, 1100), [0], "heard of, but lagging for too long");
-        assert_eq!(look(&mut in_sync, 89, 90, 1150), [0, 1], "reached the mark");
+        assert_eq!(update(&mut in_sync, 6, 90, 1100), [0], "responding, but lagging for too long");
+        assert_eq!(update(&mut in_sync, 89, 90, 1150), [0, 1], "reached the mark");
         assert_eq!(in_sync.in_sync_for_ms(1, 1250), Some(100));
     }
 
     #[test]
-    fn a_new_leader_hopes_for_its_followers_until_they_had_time_to_answer() {
+    fn followers_are_potentially_in_sync_during_the_grace_period() {
         let mut in_sync = InSync::new(1, 3, 1000, 300, 0);
         assert_eq!(in_sync.possible(), 3);
-        let mut look = |heard: Option<PeerId>, now| {
-            heard.iter().for_each(|&peer| in_sync.heard(peer, now));
+        let mut update = |responded: Option<PeerId>, now| {
+            responded.iter().for_each(|&peer| in_sync.heard(peer, now));
             let changed = in_sync.update([peer(1, 5), peer(2, 5), peer(3, 0)].into_iter(), 5, now);
             (in_sync.nodes().len(), in_sync.possible(), changed)
         };
-        assert_eq!(look(None, 10), (1, 3, false));
-        assert_eq!(look(Some(2), 20), (2, 3, true));
-        assert_eq!(look(Some(2), 299), (2, 3, false));
-        assert_eq!(look(Some(2), 300), (2, 2, true), "the third did not answer");
-        assert_eq!(look(None, 700), (1, 1, true), "no new hope for one that was lost");
+        assert_eq!(update(None, 10), (1, 3, false));
+        assert_eq!(update(Some(2), 20), (2, 3, true));
+        assert_eq!(update(Some(2), 299), (2, 3, false));
+        assert_eq!(update(Some(2), 300), (2, 2, true), "the third replica did not respond");
+        assert_eq!(update(None, 700), (1, 1, true), "the grace period does not restart");
     }
 
     #[test]
-    fn who_left_starts_over_when_it_comes_back() {
+    fn readded_follower_starts_with_no_progress() {
         let mut in_sync = InSync::new(1, 3, 1000, 300, 0);
         in_sync.heard(3, 10);
         in_sync.update([peer(2, 5), peer(3, 5)].into_iter(), 5, 10);
@@ -210,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn a_majority_must_have_been_heard_of_lately() {
+    fn majority_requires_recent_responses() {
         let mut in_sync = InSync::new(1, 2, 1000, 300, 0);
         assert!(in_sync.majority_heard(&[1], 50, 0), "alone");
         assert!(!in_sync.majority_heard(&[1, 2, 3], 50, 0));
@@ -220,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn learners_do_not_count() {
+    fn learners_are_not_in_the_isr() {
         let mut in_sync = InSync::new(1, 2, 1000, 300, 0);
         in_sync.heard(2, 0);
         let learner = PeerStatus { voter: false, ..peer(2, 9) };

@@ -1,9 +1,8 @@
-//! A partition's leader: gives batches their offsets, keeps idempotent producers apart from
-//! duplicates and gaps, and answers when a batch is as safe as its producer asked.
+//! Partition leader state: assigns offsets, enforces producer idempotence, and acknowledges each
+//! batch once it meets the requested `acks`.
 //!
-//! The leader knows its log's end (staged or not), the producers as of that end, and who waits for
-//! which offset. It is made when this replica is elected and dropped when it no longer leads; all
-//! who still wait then learn that they have to ask the next leader.
+//! The state covers the whole log, including uncommitted batches. It is created on election and
+//! dropped on step-down, which fails all pending requests with `NotLeader`.
 
 use std::collections::VecDeque;
 
@@ -20,17 +19,16 @@ use super::verification::{Admission, Verifications, VALID_MS};
 use crate::error::PartitionError;
 use crate::image::NodeId;
 
-/// Where an append's answer goes.
 pub(crate) type AppendReply = oneshot::Sender<Result<Appended, PartitionError>>;
 
-/// Where the answer to a deletion goes: the log's first offset after it.
+/// Receives the log start offset after a DeleteRecords request.
 pub(crate) type DeleteReply = oneshot::Sender<Result<i64, PartitionError>>;
 
-/// Deletions under way in one partition.
+/// Maximum in-flight deletions per partition.
 const MAX_DELETIONS: usize = 64;
 
 struct Waiter {
-    /// Answer when the log is safe up to this offset.
+    /// The offset up to which the log must satisfy `acks`.
     end_offset: i64,
     bytes: usize,
     acks: Acks,
@@ -38,32 +36,33 @@ struct Waiter {
     reply: AppendReply,
 }
 
-/// What the leader must know of its replica at the moment.
+/// The replica's status at the time of an append.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Standing {
     pub established: bool,
-    /// A majority answered so lately that there can be no newer leader.
+    /// A majority's responses were processed recently, so a newer leader is unlikely. This is not a
+    /// lease: responses queued during a process pause also set it.
     pub confirmed: bool,
     pub transferring: bool,
-    /// Replicas that are in sync or, just after the election, may turn out to be.
+    /// The ISR size, including potential members just after an election.
     pub in_sync: usize,
     pub log_start: i64,
-    /// The largest batch that all members can be sent.
+    /// The largest batch that can be replicated.
     pub max_batch_bytes: usize,
     pub now: Moment,
 }
 
-/// What a batch is, once its producer was looked at.
-enum Checked {
+/// The result of the producer checks.
+enum ProducerCheck {
     New,
-    /// It is in the log already; answer when that is safe up to `end_offset`.
-    Known {
+    /// Already in the log. Acknowledged once `end_offset` satisfies `acks`.
+    Duplicate {
         base_offset: i64,
         end_offset: i64,
     },
 }
 
-/// Bounds on what is under way in one partition.
+/// Per-partition limits on in-flight appends.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Limits {
     pub appends: usize,
@@ -80,30 +79,30 @@ pub(crate) struct Leader {
     queued_waiters: Vec<Waiter>,
     waiters: VecDeque<Waiter>,
     bytes: usize,
-    /// Deletions by the index of their entries.
+    /// Pending deletions with their log indexes.
     deletions: VecDeque<(u64, DeleteReply)>,
-    /// Where retention has proposed that the log starts.
+    /// The last log start offset proposed by retention.
     retained_from: i64,
-    /// No batch of a transaction, and no marker, lies behind this offset.
+    /// There is no transactional batch or marker at or after this offset.
     transactional_end: i64,
 }
 
-/// How safe the log is, for [`Leader::answer`].
+/// Replication progress, as input to [`Leader::acknowledge`].
 pub(crate) struct Safe<'a> {
-    /// The offset after what is committed; with write caching, after what a majority has written.
+    /// The end of the committed records or, with write caching, of those written by a majority.
     pub committed: i64,
-    /// The offset after what is on this node's disk; with write caching, after what is written.
+    /// The end of the locally fsynced records or, with write caching, of those written locally.
     pub written: i64,
-    /// Replicas in sync or possibly so, as in [`Standing`].
+    /// The ISR size, including potential members just after an election.
     pub in_sync: usize,
-    /// Voters' majority.
+    /// The quorum size.
     pub majority: usize,
-    /// How many replicas have everything before an offset: durably, unless with write caching.
+    /// Counts the replicas that have fsynced (with write caching: written) up to an offset.
     pub holders: &'a dyn Fn(i64) -> usize,
 }
 
 impl Leader {
-    /// A leader whose log ends before `next_offset`, with the producers as of there.
+    /// `producers` must reflect the log up to `next_offset`.
     pub fn new(epoch: i32, next_offset: i64, producers: Producers, limits: Limits) -> Leader {
         Leader {
             epoch,
@@ -121,7 +120,7 @@ impl Leader {
         }
     }
 
-    /// No batch of a transaction, and no marker, lies behind this offset.
+    /// Returns an offset past every transactional batch and marker.
     pub fn transactional_end(&self) -> i64 {
         self.transactional_end
     }
@@ -130,17 +129,17 @@ impl Leader {
         self.epoch
     }
 
-    /// Takes a batch in, or says why not.
+    /// Queues a batch for proposal, or replies with an error.
     pub fn append(
         &mut self,
         batch: Bytes,
         options: AppendOptions,
         config: &PartitionConfig,
-        standing: &Standing,
+        status: &Standing,
         reply: AppendReply,
     ) {
-        if let Err((error, reply)) = self.try_append(batch, options, config, standing, reply) {
-            // The caller may have gone away; then nobody wants to know.
+        if let Err((error, reply)) = self.try_append(batch, options, config, status, reply) {
+            // The caller may have stopped waiting.
             let _ = reply.send(Err(error));
         }
     }
@@ -150,32 +149,32 @@ impl Leader {
         batch: Bytes,
         options: AppendOptions,
         config: &PartitionConfig,
-        standing: &Standing,
+        status: &Standing,
         reply: AppendReply,
     ) -> Result<(), (PartitionError, AppendReply)> {
-        let header = match self.admit(&batch, options, config, standing) {
+        let header = match self.admit(&batch, options, config, status) {
             Ok(header) => header,
             Err(error) => return Err((error, reply)),
         };
         let appended = Appended {
             base_offset: self.next_offset,
-            log_append_time_ms: if config.log_append_time { standing.now.wall_ms } else { -1 },
-            log_start_offset: standing.log_start,
+            log_append_time_ms: if config.log_append_time { status.now.wall_ms } else { -1 },
+            log_start_offset: status.log_start,
             epoch: self.epoch,
         };
-        match self.check_producer(&header, &batch, options.producer, standing) {
-            Ok(Checked::New) => {}
-            Ok(Checked::Known { base_offset, end_offset }) => {
+        match self.check_producer(&header, &batch, options.producer, status) {
+            Ok(ProducerCheck::New) => {}
+            Ok(ProducerCheck::Duplicate { base_offset, end_offset }) => {
                 let appended = Appended { base_offset, ..appended };
                 self.wait(Waiter { end_offset, bytes: 0, acks: options.acks, appended, reply });
                 return Ok(());
             }
             Err(error) => return Err((error, reply)),
         }
-        let stamped = self.stamp(batch, config, standing.now.wall_ms);
+        let stamped = self.stamp(batch, config, status.now.wall_ms);
         let header = BatchHeader { base_offset: self.next_offset, ..header };
-        // It was read when it was checked, so there is nothing to fail.
-        let _ = self.producers.take(&header, &stamped, standing.now.wall_ms);
+        // Cannot fail, because `check_producer` already parsed the batch.
+        let _ = self.producers.take(&header, &stamped, status.now.wall_ms);
         self.next_offset = header.next_offset();
         if header.is_transactional() || header.is_control() {
             self.transactional_end = self.next_offset;
@@ -187,40 +186,40 @@ impl Leader {
         Ok(())
     }
 
-    /// What a batch's producer makes of it: duplicates, gaps, epochs, transactions.
+    /// Checks the batch's sequence number, producer epoch and transaction state.
     fn check_producer(
         &mut self,
         header: &BatchHeader,
         batch: &Bytes,
-        rules: ProducerRules,
-        standing: &Standing,
-    ) -> Result<Checked, PartitionError> {
+        checks: ProducerRules,
+        status: &Standing,
+    ) -> Result<ProducerCheck, PartitionError> {
         let (id, epoch) = (header.producer_id, header.producer_epoch);
         if id < 0 {
-            return Ok(Checked::New);
+            return Ok(ProducerCheck::New);
         }
         let verdict = match header.is_control() {
             true => {
                 let marker = Marker::parse(header, batch);
                 let marker = marker.map_err(|e| PartitionError::InvalidBatch(e.to_string()))?;
-                self.producers.check_marker(&marker, rules)
+                self.producers.check_marker(&marker, checks)
             }
-            false => self.producers.check(header, rules.second_protocol),
+            false => self.producers.check(header, checks.second_protocol),
         };
         match verdict {
             Verdict::New => {}
             Verdict::Duplicate(first) => {
                 let (base_offset, end_offset) = (first.base_offset, first.last_offset + 1);
-                return Ok(Checked::Known { base_offset, end_offset });
+                return Ok(ProducerCheck::Duplicate { base_offset, end_offset });
             }
             Verdict::Done => {
-                // The marker that ended it may still be on its way to the others.
+                // The earlier marker may not be replicated yet.
                 let end_offset = self.next_offset;
-                return Ok(Checked::Known { base_offset: end_offset, end_offset });
+                return Ok(ProducerCheck::Duplicate { base_offset: end_offset, end_offset });
             }
-            // To a leader that was replaced without knowing it yet, a good batch may look wrong;
-            // producers take these errors as final, so be sure.
-            _ if !standing.confirmed => return Err(PartitionError::NotLeader { leader: None }),
+            // A deposed leader may misjudge a valid batch. Producers treat the errors below as
+            // fatal, so only a confirmed leader returns them.
+            _ if !status.confirmed => return Err(PartitionError::NotLeader { leader: None }),
             Verdict::OutOfOrder => return Err(PartitionError::OutOfOrderSequence),
             Verdict::StaleEpoch => return Err(PartitionError::InvalidProducerEpoch),
             Verdict::NotInTransaction => return Err(PartitionError::InvalidTransaction),
@@ -228,12 +227,12 @@ impl Leader {
         }
         let begins = header.is_transactional() && !self.producers.in_transaction(id, epoch);
         if begins && !header.is_control() {
-            self.check_verified(header, rules.verified, standing.now.monotonic_ms)?;
+            self.check_verified(header, checks.verified, status.now.monotonic_ms)?;
         }
         if begins || header.is_control() {
             self.verifications.end(id);
         }
-        Ok(Checked::New)
+        Ok(ProducerCheck::New)
     }
 
     fn check_verified(
@@ -262,8 +261,8 @@ impl Leader {
         }
     }
 
-    /// Asks on behalf of a coordinator that will append records without sequence numbers: the
-    /// guard under which to ask for its transaction, or none if that has begun here.
+    /// Starts verification for a coordinator that appends without sequence numbers. Returns the
+    /// guard, or `None` if the transaction is already open.
     ///
     /// # Errors
     /// `Overloaded`.
@@ -282,7 +281,7 @@ impl Leader {
         }
     }
 
-    /// Forgets producers that were silent since before `before_ms`.
+    /// Expires producers inactive since before `before_ms`, and stale verifications.
     pub fn expire(&mut self, before_ms: i64, now_ms: i64) {
         self.producers.expire(before_ms);
         self.verifications.expire(now_ms - VALID_MS);
@@ -293,9 +292,9 @@ impl Leader {
         batch: &Bytes,
         options: AppendOptions,
         config: &PartitionConfig,
-        standing: &Standing,
+        status: &Standing,
     ) -> Result<BatchHeader, PartitionError> {
-        if !standing.established || standing.transferring {
+        if !status.established || status.transferring {
             return Err(PartitionError::NotLeader { leader: None });
         }
         match options.expected_epoch {
@@ -311,26 +310,26 @@ impl Leader {
         {
             return Err(PartitionError::Overloaded);
         }
-        if options.acks == Acks::All && standing.in_sync < config.min_insync_replicas {
+        if options.acks == Acks::All && status.in_sync < config.min_insync_replicas {
             return Err(PartitionError::NotEnoughReplicas);
         }
-        if batch.len() > standing.max_batch_bytes {
-            let (size, limit) = (batch.len(), standing.max_batch_bytes);
+        if batch.len() > status.max_batch_bytes {
+            let (size, limit) = (batch.len(), status.max_batch_bytes);
             return Err(PartitionError::BatchTooLarge { size, limit });
         }
-        let invalid = |why: String| PartitionError::InvalidBatch(why);
+        let invalid = |reason: String| PartitionError::InvalidBatch(reason);
         let header = BatchHeader::parse(batch).map_err(|e| invalid(e.to_string()))?;
         if header.size_bytes != batch.len() {
             return Err(invalid("more than one batch, or trailing bytes".into()));
         }
         if header.takes_no_offset() {
-            return Err(invalid("the batch takes no offset".into()));
+            return Err(invalid("the batch has no offsets".into()));
         }
         Ok(header)
     }
 
     fn stamp(&self, batch: Bytes, config: &PartitionConfig, now_ms: i64) -> Bytes {
-        // Nobody else may hold the request's bytes when we write into them; else they are copied.
+        // Usually copies, because the batch shares its buffer with the rest of the request.
         let mut batch = batch.try_into_mut().unwrap_or_else(|b| BytesMut::from(&b[..]));
         batch::stamp(&mut batch, self.next_offset, self.epoch);
         if config.log_append_time {
@@ -343,10 +342,10 @@ impl Leader {
         self.queued_waiters.push(waiter);
     }
 
-    /// Hands what was taken in to Raft, all at once.
+    /// Proposes all queued batches to Raft.
     ///
     /// # Errors
-    /// When Raft does not take it: this leader is of no use any more.
+    /// If Raft rejects the proposal. The leader state must then be discarded.
     pub fn propose(&mut self, raft: &mut RaftGroup) -> Result<(), headrace_raft::ProposeError> {
         if !self.queued.is_empty() {
             raft.propose(std::mem::take(&mut self.queued))?;
@@ -362,14 +361,14 @@ impl Leader {
         Ok(())
     }
 
-    /// Answers those who have waited long enough.
-    pub fn answer(&mut self, config: &PartitionConfig, safe: &Safe<'_>) {
+    /// Completes, in order, the appends that have satisfied their `acks`.
+    pub fn answer(&mut self, config: &PartitionConfig, progress: &Safe<'_>) {
         while let Some(front) = self.waiters.front() {
-            let answer = match front.acks {
+            let response = match front.acks {
                 Acks::None => Ok(front.appended),
-                Acks::Leader if safe.written >= front.end_offset => Ok(front.appended),
-                Acks::All if safe.committed >= front.end_offset => {
-                    match enough(config, safe, front.end_offset) {
+                Acks::Leader if progress.written >= front.end_offset => Ok(front.appended),
+                Acks::All if progress.committed >= front.end_offset => {
+                    match meets_min_isr(config, progress, front.end_offset) {
                         Some(true) => Ok(front.appended),
                         Some(false) => Err(PartitionError::NotEnoughReplicasAfterAppend),
                         None => return,
@@ -379,11 +378,11 @@ impl Leader {
             };
             let Some(waiter) = self.waiters.pop_front() else { return };
             self.bytes -= waiter.bytes;
-            let _ = waiter.reply.send(answer);
+            let _ = waiter.reply.send(response);
         }
     }
 
-    /// Whether nobody waits for anything.
+    /// Returns whether no request is pending.
     pub fn is_idle(&self) -> bool {
         self.queued.is_empty()
             && self.queued_waiters.is_empty()
@@ -391,9 +390,9 @@ impl Leader {
             && self.deletions.is_empty()
     }
 
-    /// Proposes that the log starts at `offset`, behind what was taken in.
+    /// Proposes `offset` as the log start offset, after any queued batches.
     pub fn delete_before(&mut self, raft: &mut RaftGroup, offset: i64, reply: DeleteReply) {
-        let refused = match self.propose(raft).and_then(|()| raft.propose_start(offset)) {
+        let rejected = match self.propose(raft).and_then(|()| raft.propose_start(offset)) {
             Ok(index) if self.deletions.len() < MAX_DELETIONS => {
                 self.deletions.push_back((index, reply));
                 return;
@@ -401,24 +400,22 @@ impl Leader {
             Ok(_) => PartitionError::Overloaded,
             Err(_) => PartitionError::NotLeader { leader: None },
         };
-        let _ = reply.send(Err(refused));
+        let _ = reply.send(Err(rejected));
     }
 
-    /// Where retention has proposed that the log starts; 0: nowhere yet.
+    /// Returns the last log start offset proposed by retention, or 0.
     pub fn retained_from(&self) -> i64 {
         self.retained_from
     }
 
-    /// Proposes that the log starts at `offset`, as retention has it. When Raft does not take it,
-    /// the next look comes to the same.
+    /// Proposes a log start offset for retention. On failure, the next retention check retries.
     pub fn retain_from(&mut self, raft: &mut RaftGroup, offset: i64) {
         if self.propose(raft).and_then(|()| raft.propose_start(offset)).is_ok() {
             self.retained_from = offset;
         }
     }
 
-    /// Answers deletions whose entries are applied here and held by all replicas in sync, both up
-    /// to `index`.
+    /// Completes deletions up to `index`, which is applied locally and replicated to the whole ISR.
     pub fn answer_deletions(&mut self, index: u64, log_start: i64) {
         while self.deletions.front().is_some_and(|(entry, _)| *entry <= index) {
             let Some((_, reply)) = self.deletions.pop_front() else { return };
@@ -426,7 +423,7 @@ impl Leader {
         }
     }
 
-    /// Tells all who wait that this replica leads no more.
+    /// Fails all pending requests with `NotLeader`.
     pub fn resign(self, leader: Option<NodeId>) {
         for (_, reply) in self.deletions {
             let _ = reply.send(Err(PartitionError::NotLeader { leader }));
@@ -436,7 +433,7 @@ impl Leader {
         }
     }
 
-    /// Tells all who wait that this replica is broken.
+    /// Fails all pending requests with `error`.
     pub fn fail(self, error: &PartitionError) {
         for (_, reply) in self.deletions {
             let _ = reply.send(Err(error.clone()));
@@ -452,14 +449,14 @@ impl Leader {
     }
 }
 
-/// Whether enough replicas have everything before `end_offset`, which is committed: a majority
-/// does. `None`: not yet, but those in sync may come to it.
-fn enough(config: &PartitionConfig, safe: &Safe<'_>, end_offset: i64) -> Option<bool> {
-    let wanted = config.min_insync_replicas;
-    if wanted <= safe.majority || (safe.holders)(end_offset) >= wanted {
+/// Returns whether the committed `end_offset` satisfies `min.insync.replicas`, or `None` if the ISR
+/// may still get there.
+fn meets_min_isr(config: &PartitionConfig, progress: &Safe<'_>, end_offset: i64) -> Option<bool> {
+    let required = config.min_insync_replicas;
+    if required <= progress.majority || (progress.holders)(end_offset) >= required {
         return Some(true);
     }
-    if safe.in_sync < wanted {
+    if progress.in_sync < required {
         return Some(false);
     }
     None
@@ -479,7 +476,7 @@ mod tests {
         internal: false,
     };
 
-    fn standing() -> Standing {
+    fn status() -> Standing {
         Standing {
             established: true,
             confirmed: true,
@@ -501,94 +498,97 @@ mod tests {
         Leader::new(4, 100, Producers::default(), Limits { appends: 3, bytes: 10_000 })
     }
 
-    type Answer = oneshot::Receiver<Result<Appended, PartitionError>>;
+    type Response = oneshot::Receiver<Result<Appended, PartitionError>>;
 
-    fn append(leader: &mut Leader, batch: Bytes, acks: Acks, config: &PartitionConfig) -> Answer {
-        let (reply, answer) = oneshot::channel();
+    fn append(leader: &mut Leader, batch: Bytes, acks: Acks, config: &PartitionConfig) -> Response {
+        let (reply, response) = oneshot::channel();
         let options = AppendOptions::new(acks).in_epoch(4);
-        leader.append(batch, options, config, &standing(), reply);
-        // Without a Raft group, what was taken in waits as if proposed.
+        leader.append(batch, options, config, &status(), reply);
+        // There is no Raft group, so treat the queued appends as proposed.
         let waiting = std::mem::take(&mut leader.queued_waiters);
         leader.waiters.extend(waiting);
-        answer
+        response
     }
 
-    fn safe(committed: i64, written: i64, in_sync: usize) -> Safe<'static> {
+    fn progress(committed: i64, written: i64, in_sync: usize) -> Safe<'static> {
         Safe { committed, written, in_sync, majority: 2, holders: &|_| 2 }
     }
 
     #[test]
-    fn a_duplicate_is_answered_with_the_first_offset_once_that_is_committed() {
+    fn duplicate_gets_the_original_offset_once_committed() {
         let mut leader = leader();
         let mut first = append(&mut leader, batch(7, 0), Acks::All, &CONFIG);
-        let mut again = append(&mut leader, batch(7, 0), Acks::All, &CONFIG);
-        leader.answer(&CONFIG, &safe(100, 101, 3));
+        let mut retry = append(&mut leader, batch(7, 0), Acks::All, &CONFIG);
+        leader.answer(&CONFIG, &progress(100, 101, 3));
         assert_eq!(first.try_recv(), Err(TryRecvError::Empty));
-        assert_eq!(again.try_recv(), Err(TryRecvError::Empty));
-        leader.answer(&CONFIG, &safe(101, 101, 3));
-        for answer in [&mut first, &mut again] {
-            assert_eq!(answer.try_recv().expect("answered").expect("appended").base_offset, 100);
+        assert_eq!(retry.try_recv(), Err(TryRecvError::Empty));
+        leader.answer(&CONFIG, &progress(101, 101, 3));
+        for response in [&mut first, &mut retry] {
+            assert_eq!(response.try_recv().expect("completed").expect("appended").base_offset, 100);
         }
         assert_eq!(leader.queued.len(), 1, "appended once");
     }
 
     #[test]
-    fn acks_decide_when_to_answer() {
+    fn acks_determine_when_an_append_completes() {
         let mut leader = leader();
         let mut disk = append(&mut leader, batch(-1, -1), Acks::Leader, &CONFIG);
         let mut majority = append(&mut leader, batch(-1, -1), Acks::All, &CONFIG);
-        leader.answer(&CONFIG, &safe(100, 102, 3));
+        leader.answer(&CONFIG, &progress(100, 102, 3));
         assert!(disk.try_recv().is_ok());
         assert_eq!(majority.try_recv(), Err(TryRecvError::Empty));
-        leader.answer(&CONFIG, &safe(102, 102, 3));
-        assert_eq!(majority.try_recv().expect("answered").expect("appended").base_offset, 101);
+        leader.answer(&CONFIG, &progress(102, 102, 3));
+        assert_eq!(majority.try_recv().expect("completed").expect("appended").base_offset, 101);
         assert_eq!(leader.waiting(), 0);
     }
 
     #[test]
-    fn min_insync_replicas_counts_before_and_after() {
+    fn min_insync_replicas_is_checked_before_and_after_append() {
         let strict = PartitionConfig { min_insync_replicas: 3, ..CONFIG };
         let mut leader = leader();
         let mut waiting = append(&mut leader, batch(-1, -1), Acks::All, &strict);
-        leader.answer(&strict, &safe(101, 101, 3));
-        assert_eq!(waiting.try_recv(), Err(TryRecvError::Empty), "the third may still come");
-        leader.answer(&strict, &safe(101, 101, 2));
+        leader.answer(&strict, &progress(101, 101, 3));
+        assert_eq!(waiting.try_recv(), Err(TryRecvError::Empty), "the third replica may catch up");
+        leader.answer(&strict, &progress(101, 101, 2));
         assert_eq!(
             waiting.try_recv(),
             Ok(Err(PartitionError::NotEnoughReplicasAfterAppend)),
-            "it left"
+            "the third replica left the ISR"
         );
         let four = PartitionConfig { min_insync_replicas: 4, ..CONFIG };
-        let mut refused = append(&mut leader, batch(-1, -1), Acks::All, &four);
-        assert_eq!(refused.try_recv(), Ok(Err(PartitionError::NotEnoughReplicas)));
+        let mut rejected = append(&mut leader, batch(-1, -1), Acks::All, &four);
+        assert_eq!(rejected.try_recv(), Ok(Err(PartitionError::NotEnoughReplicas)));
         let mut leader_only = append(&mut leader, batch(-1, -1), Acks::Leader, &four);
-        assert_eq!(leader_only.try_recv(), Err(TryRecvError::Empty), "acks=1 does not care");
+        assert_eq!(leader_only.try_recv(), Err(TryRecvError::Empty), "acks=1 ignores the ISR");
     }
 
     #[test]
-    fn what_cannot_be_taken_is_refused_at_once() {
+    fn invalid_appends_are_rejected_immediately() {
         let mut leader = leader();
-        let refusal = |leader: &mut Leader, batch| {
-            append(leader, batch, Acks::All, &CONFIG).try_recv().expect("at once").expect_err("no")
+        let rejection = |leader: &mut Leader, batch| {
+            append(leader, batch, Acks::All, &CONFIG)
+                .try_recv()
+                .expect("completed")
+                .expect_err("rejected")
         };
         let two = Bytes::from([batch(-1, -1), batch(-1, -1)].concat());
-        assert!(matches!(refusal(&mut leader, two), PartitionError::InvalidBatch(_)));
+        assert!(matches!(rejection(&mut leader, two), PartitionError::InvalidBatch(_)));
         let raft_only = Bytes::from(batch::raft_only(0, 0, 0, b""));
-        assert!(matches!(refusal(&mut leader, raft_only), PartitionError::InvalidBatch(_)));
+        assert!(matches!(rejection(&mut leader, raft_only), PartitionError::InvalidBatch(_)));
         let junk = Bytes::from_static(b"junk");
-        assert!(matches!(refusal(&mut leader, junk), PartitionError::InvalidBatch(_)));
+        assert!(matches!(rejection(&mut leader, junk), PartitionError::InvalidBatch(_)));
         let _first = append(&mut leader, batch(1, 0), Acks::All, &CONFIG);
-        assert_eq!(refusal(&mut leader, batch(1, 5)), PartitionError::OutOfOrderSequence);
+        assert_eq!(rejection(&mut leader, batch(1, 5)), PartitionError::OutOfOrderSequence);
         let _more = [1, 2].map(|n| append(&mut leader, batch(1, n), Acks::All, &CONFIG));
-        assert_eq!(refusal(&mut leader, batch(1, 3)), PartitionError::Overloaded);
+        assert_eq!(rejection(&mut leader, batch(1, 3)), PartitionError::Overloaded);
     }
 
     #[test]
-    fn append_time_is_stamped_when_asked_for() {
+    fn log_append_time_is_stamped_if_configured() {
         let config = PartitionConfig { log_append_time: true, ..CONFIG };
         let mut leader = leader();
-        let _answer = append(&mut leader, batch(-1, -1), Acks::All, &config);
-        let header = BatchHeader::parse(&leader.queued[0]).expect("sound");
+        let _response = append(&mut leader, batch(-1, -1), Acks::All, &config);
+        let header = BatchHeader::parse(&leader.queued[0]).expect("valid");
         header.verify_crc(&leader.queued[0]).expect("sealed");
         assert_eq!((header.base_offset, header.leader_epoch), (100, 4));
         assert!(header.is_log_append_time());
@@ -596,11 +596,11 @@ mod tests {
     }
 
     #[test]
-    fn those_who_wait_learn_of_the_next_leader() {
+    fn pending_appends_are_redirected_to_the_next_leader() {
         let mut leader = leader();
-        let mut answer = append(&mut leader, batch(-1, -1), Acks::All, &CONFIG);
+        let mut response = append(&mut leader, batch(-1, -1), Acks::All, &CONFIG);
         leader.resign(Some(2));
-        assert_eq!(answer.try_recv(), Ok(Err(PartitionError::NotLeader { leader: Some(2) })));
+        assert_eq!(response.try_recv(), Ok(Err(PartitionError::NotLeader { leader: Some(2) })));
     }
 
     fn marker(epoch: i16, commit: bool) -> Bytes {
@@ -614,28 +614,34 @@ mod tests {
     }
 
     #[test]
-    fn a_transaction_begins_with_the_coordinator_s_word_only() {
+    fn starting_a_transaction_requires_verification() {
         let mut leader = leader();
-        let mut put = |batch: Bytes, verified| {
-            let (reply, mut answer) = oneshot::channel();
+        let mut try_append = |batch: Bytes, verified| {
+            let (reply, mut response) = oneshot::channel();
             let producer = ProducerRules { second_protocol: true, verified, began_before: None };
             let options = AppendOptions::new(Acks::All).with_rules(producer);
-            leader.append(batch, options, &CONFIG, &standing(), reply);
+            leader.append(batch, options, &CONFIG, &status(), reply);
             leader.queued_waiters.clear();
-            answer.try_recv().ok().map(|answer| answer.expect_err("only refusals come at once"))
+            response
+                .try_recv()
+                .ok()
+                .map(|response| response.expect_err("only errors are immediate"))
         };
-        let guard = match put(transactional(0), None) {
+        let guard = match try_append(transactional(0), None) {
             Some(PartitionError::Unverified { guard }) => guard,
             other => panic!("{other:?}"),
         };
-        let again = Some(PartitionError::Unverified { guard });
-        assert_eq!(put(transactional(0), Some(guard + 1)), again, "another guard");
-        assert_eq!(put(transactional(0), Some(guard)), None, "taken in");
-        assert_eq!(put(transactional(1), None), None, "it is open");
-        assert_eq!(put(batch(7, 2), None), Some(PartitionError::InvalidTransaction));
-        assert_eq!(put(marker(0, true), None), Some(PartitionError::InvalidProducerEpoch));
-        assert_eq!(put(marker(1, true), None), None);
-        assert_eq!(put(transactional(2), Some(guard)), Some(PartitionError::InvalidProducerEpoch));
+        let retry = Some(PartitionError::Unverified { guard });
+        assert_eq!(try_append(transactional(0), Some(guard + 1)), retry, "wrong guard");
+        assert_eq!(try_append(transactional(0), Some(guard)), None, "accepted");
+        assert_eq!(try_append(transactional(1), None), None, "already open");
+        assert_eq!(try_append(batch(7, 2), None), Some(PartitionError::InvalidTransaction));
+        assert_eq!(try_append(marker(0, true), None), Some(PartitionError::InvalidProducerEpoch));
+        assert_eq!(try_append(marker(1, true), None), None);
+        assert_eq!(
+            try_append(transactional(2), Some(guard)),
+            Some(PartitionError::InvalidProducerEpoch)
+        );
         assert_eq!(leader.queued.len(), 3);
     }
 }

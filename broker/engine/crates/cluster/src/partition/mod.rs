@@ -1,4 +1,4 @@
-//! A partition's replica as clients see it: appends, reads, offsets, producers.
+//! Kafka partition semantics: appends, offsets, producer state and the ISR.
 
 pub(crate) mod aborted;
 pub(crate) mod in_sync;

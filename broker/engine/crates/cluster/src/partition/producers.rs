@@ -1,10 +1,9 @@
-//! What a partition remembers of idempotent and transactional producers (KIP-98).
+//! Per-partition state of idempotent and transactional producers (KIP-98).
 //!
-//! For each producer id: its epoch, its last five batches, and where its open transaction began.
-//! A batch that matches one of the five is a duplicate and is answered as the first time; the next
-//! batch must continue the sequence. Sequence numbers wrap from `i32::MAX` to 0. A producer that
-//! the partition does not know (its records are gone, or it is idle for longer than it is
-//! remembered) may start anywhere, as in Apache Kafka.
+//! Each producer has an epoch, its last five batches and the start of its open transaction. A batch
+//! that matches one of the five is a duplicate and gets the original response. Any other batch must
+//! continue the sequence, which wraps from `i32::MAX` to 0. As in Apache Kafka, an unknown or
+//! expired producer may start at any sequence.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -16,12 +15,11 @@ use headrace_wire::DecodeError;
 use super::aborted::AbortedTxn;
 use super::types::ProducerRules;
 
-/// Batches that are remembered of a producer: as many as it may have under way.
+/// Batches retained per producer, matching the client's in-flight limit.
 pub(super) const REMEMBERED: usize = 5;
 /// No coordinator has ended a transaction here yet.
 const NO_COORDINATOR: i32 = -1;
 
-/// A remembered batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Remembered {
     pub first_sequence: i32,
@@ -35,7 +33,7 @@ pub(super) struct Producer {
     pub epoch: i16,
     pub last_ms: i64,
     pub batches: VecDeque<Remembered>,
-    /// Of the last marker.
+    /// The coordinator epoch of the last marker.
     pub coordinator_epoch: i32,
     /// The first offset of the open transaction.
     pub txn_start: Option<i64>,
@@ -44,13 +42,11 @@ pub(super) struct Producer {
 /// A producer, for display.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ProducerInfo {
-    /// Its id.
     pub producer_id: i64,
-    /// Its epoch.
     pub epoch: i16,
     /// The last sequence number, -1 if none is known.
     pub last_sequence: i32,
-    /// When this replica took in its last batch, Unix ms.
+    /// When this replica processed the producer's last batch, Unix ms.
     pub last_timestamp_ms: i64,
     /// The epoch of the coordinator that ended its last transaction here, -1 if none did.
     pub coordinator_epoch: i32,
@@ -58,7 +54,7 @@ pub struct ProducerInfo {
     pub txn_start_offset: Option<i64>,
 }
 
-/// What a batch is to the partition.
+/// The result of checking a batch against the producer state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
     New,
@@ -67,13 +63,13 @@ pub(crate) enum Verdict {
     StaleEpoch,
     /// A record or marker outside of the producer's open transaction.
     NotInTransaction,
-    /// The transaction that the marker ends is over already.
+    /// The marker's transaction has already ended.
     Done,
-    /// The marker is of a coordinator that was replaced.
+    /// The marker has a stale coordinator epoch.
     CoordinatorFenced,
 }
 
-/// A transaction that a marker has ended; `transaction` counts as aborted unless `commit`.
+/// A transaction ended by a marker. It was aborted unless `commit` is set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Ended {
     pub commit: bool,
@@ -84,7 +80,7 @@ pub(crate) struct Ended {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Producers {
     by_id: BTreeMap<i64, Producer>,
-    /// First offset to producer of every open transaction.
+    /// Producer IDs of open transactions, by first offset.
     open: BTreeMap<i64, i64>,
 }
 
@@ -102,18 +98,18 @@ impl Producers {
         &self.by_id
     }
 
-    /// What to do with a batch of an idempotent producer. `second_protocol`: its transactions all
-    /// begin with sequence 0 (KIP-890).
-    pub fn check(&self, header: &BatchHeader, second_protocol: bool) -> Verdict {
+    /// Classifies a batch. With `transactions_v2`, every transaction starts at sequence 0
+    /// (KIP-890).
+    pub fn check(&self, header: &BatchHeader, transactions_v2: bool) -> Verdict {
         let (first, last) = (header.base_sequence, header.last_sequence());
         let Some(producer) = self.by_id.get(&header.producer_id) else {
-            return if second_protocol && first > 0 { Verdict::OutOfOrder } else { Verdict::New };
+            return if transactions_v2 && first > 0 { Verdict::OutOfOrder } else { Verdict::New };
         };
         if header.producer_epoch < producer.epoch {
             return Verdict::StaleEpoch;
         }
         if first < 0 {
-            // A coordinator's batch: its order is the coordinator's to keep.
+            // Coordinators write without sequence numbers and keep their own order.
             return Verdict::New;
         }
         if header.producer_epoch > producer.epoch {
@@ -128,7 +124,7 @@ impl Producers {
         }
         let expected = match producer.batches.back() {
             Some(batch) => follows(batch.last_sequence, first),
-            // A marker brought the epoch: nothing of it was written yet.
+            // A marker bumped the epoch, and no batch has been written in it yet.
             None => first == 0,
         };
         if expected {
@@ -138,9 +134,10 @@ impl Producers {
         }
     }
 
-    /// Classifies a marker. A delayed one must never end the producer's next transaction: in the
-    /// second protocol (KIP-890) its epoch identifies its transaction, in the first an offset does.
-    pub fn check_marker(&self, marker: &Marker, rules: ProducerRules) -> Verdict {
+    /// Classifies a marker. A delayed marker must never end the producer's next transaction. Its
+    /// transaction is identified by epoch in protocol version 2 (KIP-890) and by offset in version
+    /// 1.
+    pub fn check_marker(&self, marker: &Marker, checks: ProducerRules) -> Verdict {
         let Some(producer) = self.by_id.get(&marker.producer_id) else { return Verdict::New };
         if marker.producer_epoch < producer.epoch {
             return Verdict::StaleEpoch;
@@ -149,9 +146,9 @@ impl Producers {
             return Verdict::CoordinatorFenced;
         }
         match (marker.producer_epoch == producer.epoch, producer.txn_start) {
-            (true, None) if rules.second_protocol => Verdict::Done,
-            (true, Some(_)) if rules.second_protocol => Verdict::StaleEpoch,
-            (true, Some(first)) if rules.began_before.is_some_and(|bound| first >= bound) => {
+            (true, None) if checks.second_protocol => Verdict::Done,
+            (true, Some(_)) if checks.second_protocol => Verdict::StaleEpoch,
+            (true, Some(first)) if checks.began_before.is_some_and(|bound| first >= bound) => {
                 Verdict::NotInTransaction
             }
             // Written even if no transaction is open: that fences earlier coordinators and pending
@@ -160,11 +157,11 @@ impl Producers {
         }
     }
 
-    /// Takes in an appended batch of any kind, whose base offset is in its header. `now_ms` counts
-    /// for how long its producer is remembered: the batch's own time may be anything.
+    /// Applies an appended batch whose header has its final base offset. Producer expiry uses
+    /// `now_ms`, because clients control the batch's timestamps.
     ///
     /// # Errors
-    /// When a control batch is no marker.
+    /// If a control batch is not a valid marker.
     pub fn take(
         &mut self,
         header: &BatchHeader,
@@ -203,7 +200,7 @@ impl Producers {
         });
     }
 
-    /// The producer in this epoch, made or moved on if need be.
+    /// Returns the producer's entry, creating it or updating its epoch as needed.
     fn producer(&mut self, id: i64, epoch: i16, now_ms: i64) -> &mut Producer {
         let producer = self.by_id.entry(id).or_insert_with(|| Producer {
             epoch,
@@ -220,7 +217,7 @@ impl Producers {
         producer
     }
 
-    /// A marker lies at `offset`; returns the transaction that it ends.
+    /// Applies the marker at `offset` and returns the transaction that it ends.
     fn end(&mut self, marker: &Marker, offset: i64, now_ms: i64) -> Option<Ended> {
         let producer = self.producer(marker.producer_id, marker.producer_epoch, now_ms);
         producer.coordinator_epoch = marker.coordinator_epoch;
@@ -235,22 +232,21 @@ impl Producers {
         Some(Ended { commit: marker.commit, transaction })
     }
 
-    /// The first offset of the oldest open transaction.
+    /// Returns the first offset of the oldest open transaction.
     pub fn first_unstable(&self) -> Option<i64> {
         self.open.first_key_value().map(|(&offset, _)| offset)
     }
 
-    /// Whether the producer has a transaction open here, in this epoch.
+    /// Returns whether the producer has a transaction open here, in this epoch.
     pub fn in_transaction(&self, id: i64, epoch: i16) -> bool {
         self.by_id.get(&id).is_some_and(|p| p.txn_start.is_some() && p.epoch == epoch)
     }
 
-    /// Forgets producers that were silent since before `before_ms` and have no open transaction.
+    /// Removes producers inactive since before `before_ms` that have no open transaction.
     pub fn expire(&mut self, before_ms: i64) {
         self.by_id.retain(|_, p| p.last_ms >= before_ms || p.txn_start.is_some());
     }
 
-    /// All of them.
     pub fn list(&self) -> Vec<ProducerInfo> {
         let info = |(&producer_id, producer): (&i64, &Producer)| ProducerInfo {
             producer_id,
@@ -286,7 +282,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_five_batches_are_known_again() {
+    fn last_five_batches_are_detected_as_duplicates() {
         let mut producers = Producers::default();
         for n in 0..7 {
             let header = batch(1, 0, n * 10, 10, i64::from(n) * 10);
@@ -296,14 +292,14 @@ mod tests {
         for n in 0..7 {
             let verdict = producers.check(&batch(1, 0, n * 10, 10, 0), false);
             match verdict {
-                Verdict::Duplicate(found) => assert_eq!(found.base_offset, i64::from(n) * 10),
+                Verdict::Duplicate(original) => assert_eq!(original.base_offset, i64::from(n) * 10),
                 other => assert!(n < 2 && other == Verdict::OutOfOrder, "batch {n}: {other:?}"),
             }
         }
     }
 
     #[test]
-    fn gaps_and_old_epochs_are_refused_and_a_new_epoch_starts_at_zero() {
+    fn gaps_and_old_epochs_are_rejected_and_a_new_epoch_starts_at_zero() {
         let mut producers = Producers::default();
         producers.record(&batch(1, 3, 0, 5, 0), 0);
         assert_eq!(producers.check(&batch(1, 3, 6, 1, 0), false), Verdict::OutOfOrder);
@@ -322,14 +318,14 @@ mod tests {
         assert_eq!(producers.check(&batch(1, 0, 0, 3, 2), false), Verdict::New);
         producers.record(&batch(1, 0, 0, 3, 2), 0);
         assert_eq!(producers.check(&batch(1, 0, 3, 1, 5), false), Verdict::New);
-        let across = batch(2, 0, i32::MAX, 2, 9);
-        producers.record(&across, 0);
+        let wrapping = batch(2, 0, i32::MAX, 2, 9);
+        producers.record(&wrapping, 0);
         assert_eq!(producers.check(&batch(2, 0, 1, 1, 0), false), Verdict::New);
-        assert!(matches!(producers.check(&across, false), Verdict::Duplicate(_)));
+        assert!(matches!(producers.check(&wrapping, false), Verdict::Duplicate(_)));
     }
 
     #[test]
-    fn unknown_producers_may_start_anywhere_and_idle_ones_are_forgotten() {
+    fn unknown_and_expired_producers_may_start_at_any_sequence() {
         let mut producers = Producers::default();
         assert_eq!(producers.check(&batch(9, 4, 77, 1, 0), false), Verdict::New);
         producers.record(&batch(9, 4, 77, 1, 0), 1000);
@@ -359,7 +355,7 @@ mod tests {
         let plain = batch(1, 0, 3, 1, 14);
         assert_eq!(producers.check(&plain, false), Verdict::NotInTransaction);
         producers.expire(i64::MAX);
-        assert_eq!(producers.list().len(), 2, "an open transaction is not forgotten");
+        assert_eq!(producers.list().len(), 2, "open transactions do not expire");
         let ended = producers.end(&marker(0, false, 5), 14, 0).expect("was open");
         let expected =
             AbortedTxn { producer_id: 1, first_offset: 10, last_offset: 14, last_stable: 12 };
@@ -369,14 +365,14 @@ mod tests {
         assert_eq!(producers.check(&plain, false), Verdict::New);
     }
 
-    const FIRST: ProducerRules =
+    const V1: ProducerRules =
         ProducerRules { second_protocol: false, verified: None, began_before: None };
-    const SECOND: ProducerRules = ProducerRules { second_protocol: true, ..FIRST };
+    const V2: ProducerRules = ProducerRules { second_protocol: true, ..V1 };
 
     #[test]
-    fn a_first_protocol_marker_ends_only_its_own_transaction() {
+    fn v1_marker_ends_only_its_own_transaction() {
         let mut producers = Producers::default();
-        let before = |offset| ProducerRules { began_before: Some(offset), ..FIRST };
+        let before = |offset| ProducerRules { began_before: Some(offset), ..V1 };
         let abort = marker(0, false, 1);
         producers.record(&transactional(batch(1, 0, 0, 1, 10)), 0);
         assert_eq!(producers.check_marker(&abort, before(11)), Verdict::New);
@@ -392,21 +388,21 @@ mod tests {
     #[test]
     fn markers_are_checked_by_epoch_and_coordinator() {
         let mut producers = Producers::default();
-        assert_eq!(producers.check_marker(&marker(0, true, 1), FIRST), Verdict::New, "unknown");
+        assert_eq!(producers.check_marker(&marker(0, true, 1), V1), Verdict::New, "unknown");
         producers.record(&transactional(batch(1, 3, 0, 1, 0)), 0);
-        assert_eq!(producers.check_marker(&marker(2, true, 1), FIRST), Verdict::StaleEpoch);
-        assert_eq!(producers.check_marker(&marker(3, true, 1), FIRST), Verdict::New);
-        // an old marker that comes late must not end the next transaction
-        assert_eq!(producers.check_marker(&marker(3, true, 1), SECOND), Verdict::StaleEpoch);
-        assert_eq!(producers.check_marker(&marker(4, true, 1), SECOND), Verdict::New);
+        assert_eq!(producers.check_marker(&marker(2, true, 1), V1), Verdict::StaleEpoch);
+        assert_eq!(producers.check_marker(&marker(3, true, 1), V1), Verdict::New);
+        // A delayed marker must not end the next transaction.
+        assert_eq!(producers.check_marker(&marker(3, true, 1), V2), Verdict::StaleEpoch);
+        assert_eq!(producers.check_marker(&marker(4, true, 1), V2), Verdict::New);
         producers.end(&marker(4, true, 7), 1, 0);
-        assert_eq!(producers.check_marker(&marker(4, true, 7), SECOND), Verdict::Done);
-        assert_eq!(producers.check_marker(&marker(4, true, 6), SECOND), Verdict::CoordinatorFenced);
-        assert_eq!(producers.check_marker(&marker(5, false, 7), SECOND), Verdict::New, "it fences");
+        assert_eq!(producers.check_marker(&marker(4, true, 7), V2), Verdict::Done);
+        assert_eq!(producers.check_marker(&marker(4, true, 6), V2), Verdict::CoordinatorFenced);
+        assert_eq!(producers.check_marker(&marker(5, false, 7), V2), Verdict::New, "it fences");
     }
 
     #[test]
-    fn a_bumped_epoch_starts_over() {
+    fn epoch_bump_resets_the_sequence() {
         let mut producers = Producers::default();
         producers.record(&transactional(batch(1, 0, 0, 5, 0)), 0);
         producers.end(&marker(1, true, 0), 5, 0);
@@ -417,7 +413,7 @@ mod tests {
     }
 
     #[test]
-    fn a_coordinator_s_batches_have_no_sequence() {
+    fn coordinator_batches_need_no_sequence() {
         let mut producers = Producers::default();
         for offset in 0..3 {
             let header = transactional(batch(1, 0, -1, 1, offset));

@@ -1,4 +1,4 @@
-//! A partition's producers and aborted transactions as bytes, for snapshots and the states file.
+//! Serializes producer state and aborted transactions for snapshots and the states file.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -7,7 +7,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use super::aborted::AbortedTxn;
 use super::producers::{Producer, Producers, Remembered, REMEMBERED};
 
-/// The present format; 1 knew no transactions, 2 no deleted records.
+/// The current format. Version 2 added transactions and version 3 added `deleted_before`.
 const FORMAT: u8 = 3;
 const WITHOUT_TRANSACTIONS: u8 = 1;
 const WITH_DELETIONS: u8 = 3;
@@ -16,16 +16,14 @@ const BATCH_BYTES: usize = 4 + 4 + 8 + 8;
 const ABORTED_BYTES: usize = 4 * 8;
 const NO_TRANSACTION: i64 = -1;
 
-/// What is saved.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Saved {
     pub producers: Producers,
     pub aborted: Vec<AbortedTxn>,
-    /// Records below are deleted.
+    /// Records below this offset are deleted.
     pub deleted_before: i64,
 }
 
-/// What [`decode`] reads.
 pub(crate) fn encode(producers: &Producers, aborted: &[AbortedTxn], deleted_before: i64) -> Bytes {
     let by_id = producers.as_map();
     let capacity = 17 + by_id.len() * (ENTRY_BYTES + BATCH_BYTES) + aborted.len() * ABORTED_BYTES;
@@ -57,7 +55,7 @@ pub(crate) fn encode(producers: &Producers, aborted: &[AbortedTxn], deleted_befo
     out.freeze()
 }
 
-/// Reads what [`encode`] wrote, now or in an earlier version; `None` when it is not that.
+/// Decodes the current or an earlier format. Returns `None` for invalid data.
 pub(crate) fn decode(data: &[u8]) -> Option<Saved> {
     if data.is_empty() {
         return Some(Saved::default());
@@ -138,7 +136,7 @@ mod tests {
 
     use super::*;
 
-    fn some() -> (Producers, Vec<AbortedTxn>) {
+    fn sample() -> (Producers, Vec<AbortedTxn>) {
         let mut producers = Producers::default();
         for n in 0..9 {
             let mut builder = BatchBuilder::new().producer(i64::from(n % 4), 1, n);
@@ -147,7 +145,7 @@ mod tests {
             }
             builder.push(0, None, Some(b"v"), &[]);
             let batch = builder.build().expect("a record");
-            let header = BatchHeader::parse(&batch).expect("sound");
+            let header = BatchHeader::parse(&batch).expect("valid");
             let header = BatchHeader { base_offset: i64::from(n), ..header };
             producers.take(&header, &batch, 5).expect("no control batch");
         }
@@ -157,8 +155,8 @@ mod tests {
     }
 
     #[test]
-    fn they_survive_a_snapshot_and_damage_is_noticed() {
-        let (producers, aborted) = some();
+    fn snapshot_round_trips_and_truncation_is_detected() {
+        let (producers, aborted) = sample();
         assert_eq!(producers.first_unstable(), Some(0));
         let bytes = encode(&producers, &aborted, 3);
         assert_eq!(decode(&bytes), Some(Saved { producers, aborted, deleted_before: 3 }));

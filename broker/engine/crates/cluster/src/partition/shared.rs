@@ -1,4 +1,4 @@
-//! What a replica shows to other threads.
+//! Replica state published to other threads.
 
 use std::sync::atomic::{AtomicI32, AtomicI64, AtomicU64, Ordering};
 use std::sync::Arc;
@@ -12,11 +12,10 @@ use super::aborted::AbortedTxns;
 use super::types::Offsets;
 use crate::image::{NodeId, RaftGroupId};
 
-const NOBODY: i32 = -1;
-/// No version of a goal.
-const NOTHING: u64 = u64::MAX;
+const NO_LEADER: i32 = -1;
+const NO_VERSION: u64 = u64::MAX;
 
-/// Written by the shard that owns the replica, read by everyone.
+/// Written by the owning shard and readable from any thread.
 pub struct PartitionShared {
     pub group: RaftGroupId,
     pub name: Arc<str>,
@@ -50,10 +49,10 @@ impl PartitionShared {
             offsets: watch::Sender::new(Offsets::default()),
             reader,
             aborted,
-            leader: AtomicI32::new(NOBODY),
+            leader: AtomicI32::new(NO_LEADER),
             fenced: ArcSwapOption::empty(),
             members: ArcSwap::default(),
-            reached: AtomicU64::new(NOTHING),
+            reached: AtomicU64::new(NO_VERSION),
             replicated_offset: AtomicI64::new(0),
         }
     }
@@ -62,7 +61,7 @@ impl PartitionShared {
         *self.offsets.borrow()
     }
 
-    /// Shows new offsets and wakes those who wait for them.
+    /// Publishes new offsets and wakes subscribers if they changed.
     pub fn publish(&self, offsets: Offsets) {
         self.offsets.send_if_modified(|old| {
             let changed = *old != offsets;
@@ -71,7 +70,7 @@ impl PartitionShared {
         });
     }
 
-    /// Wakes whenever the offsets change.
+    /// Subscribes to offset changes.
     pub fn offsets_changed(&self) -> watch::Receiver<Offsets> {
         self.offsets.subscribe()
     }
@@ -89,24 +88,24 @@ impl PartitionShared {
     }
 
     pub fn set_reached(&self, goal_version: Option<u64>) {
-        self.reached.store(goal_version.unwrap_or(NOTHING), Ordering::Release);
+        self.reached.store(goal_version.unwrap_or(NO_VERSION), Ordering::Release);
     }
 
-    /// The version of the goal that the group has reached, on its leader.
+    /// Returns the membership goal version that the group has reached. Set only on the leader.
     pub fn reached(&self) -> Option<u64> {
-        Some(self.reached.load(Ordering::Acquire)).filter(|&version| version != NOTHING)
+        Some(self.reached.load(Ordering::Acquire)).filter(|&version| version != NO_VERSION)
     }
 
     pub fn set_leader(&self, leader: Option<NodeId>) {
-        self.leader.store(leader.unwrap_or(NOBODY), Ordering::Release);
+        self.leader.store(leader.unwrap_or(NO_LEADER), Ordering::Release);
     }
 
     pub fn leader(&self) -> Option<NodeId> {
-        Some(self.leader.load(Ordering::Acquire)).filter(|&id| id != NOBODY)
+        Some(self.leader.load(Ordering::Acquire)).filter(|&id| id != NO_LEADER)
     }
 
-    pub fn fence(&self, why: &str) {
-        self.fenced.store(Some(Arc::new(why.to_string())));
+    pub fn fence(&self, reason: &str) {
+        self.fenced.store(Some(Arc::new(reason.to_string())));
         self.offsets.send_modify(|o| o.is_leader = false);
     }
 

@@ -1,67 +1,62 @@
-//! What is asked of a partition, and its answers.
+//! Request and response types of partition operations.
 
 use headrace_log::Remaining;
 use serde::{Deserialize, Serialize};
 
 use crate::image::NodeId;
 
-/// When an append is answered.
+/// When an append is acknowledged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Acks {
-    /// As soon as the leader has given it its offset.
+    /// As soon as the leader assigns its offset.
     None,
-    /// When the leader has it on its disk.
+    /// Once it is durable on the leader.
     Leader,
     /// When it is committed (on the disks of a majority) and enough replicas are in sync.
     All,
 }
 
-/// How to append.
 #[derive(Clone, Copy, Debug)]
 pub struct AppendOptions {
-    /// When to answer.
     pub acks: Acks,
-    /// Refuse if the leader's epoch is another one.
+    /// Rejects the append if the leader epoch differs.
     pub expected_epoch: Option<i32>,
-    /// Refuse if the log ends elsewhere: the writer has not read what came since.
+    /// Rejects the append if the log end offset differs, which allows compare-and-append.
     pub expected_end: Option<i64>,
-    /// What holds for a batch with a producer id.
     pub producer: ProducerRules,
 }
 
-/// What holds for a batch with a producer id, beside its header.
+/// Additional inputs for validating a batch that has a producer ID.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct ProducerRules {
-    /// The second protocol of KIP-890: every transaction has an epoch of its own, so it begins
-    /// with sequence 0, and a marker's epoch lies above that of the records it ends.
+    /// Transaction protocol version 2 (KIP-890). Each transaction has its own epoch and starts at
+    /// sequence 0, and its marker has a higher epoch than its records.
     pub second_protocol: bool,
-    /// What [`crate::PartitionError::Unverified`] brought: the transaction's coordinator was asked
-    /// since.
+    /// The guard from [`crate::PartitionError::Unverified`], once the coordinator has confirmed.
     pub verified: Option<u64>,
     /// Identifies the transaction of a marker: its first offset is below this one.
     pub began_before: Option<i64>,
 }
 
 impl AppendOptions {
-    /// Under any epoch of the leader, by the plain rules.
+    /// Creates options for an unconditional append.
     pub const fn new(acks: Acks) -> Self {
         let producer = ProducerRules { second_protocol: false, verified: None, began_before: None };
         AppendOptions { acks, expected_epoch: None, expected_end: None, producer }
     }
 
-    /// Only under this epoch of the leader.
+    /// Requires this leader epoch.
     #[must_use]
     pub const fn in_epoch(self, epoch: i32) -> Self {
         AppendOptions { expected_epoch: Some(epoch), ..self }
     }
 
-    /// Only as the log's next batch.
+    /// Requires this log end offset.
     #[must_use]
     pub const fn at_end(self, end: Option<i64>) -> Self {
         AppendOptions { expected_end: end, ..self }
     }
 
-    /// By these rules for batches with a producer id.
     #[must_use]
     pub const fn with_rules(self, producer: ProducerRules) -> Self {
         AppendOptions { producer, ..self }
@@ -73,15 +68,14 @@ impl AppendOptions {
 pub struct Appended {
     /// The first record's offset.
     pub base_offset: i64,
-    /// The time that the leader stamped, Unix ms; -1: the producer's times stand.
+    /// The log append time in Unix ms, or -1 if the topic uses CreateTime.
     pub log_append_time_ms: i64,
-    /// The log's first offset.
     pub log_start_offset: i64,
     /// The leader's epoch.
     pub epoch: i32,
 }
 
-/// What a reader may see.
+/// A fetch's isolation level.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Isolation {
     /// Up to the high watermark.
@@ -90,24 +84,22 @@ pub enum Isolation {
     ReadCommitted,
 }
 
-/// Where a replica's log stands.
+/// A replica's log offsets and leadership.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Offsets {
-    /// The first offset that is still there.
     pub log_start: i64,
     /// The offset after the last committed record.
     pub high_watermark: i64,
     /// The first offset of the oldest open transaction, or the high watermark.
     pub last_stable: i64,
-    /// The offset that the next record gets.
     pub log_end: i64,
-    /// The leader's epoch (Raft's term).
+    /// The leader epoch, which equals the Raft term.
     pub epoch: i32,
-    /// This replica leads and may serve: an entry of its own term is committed.
+    /// Whether this replica is leader and has committed an entry in its own term.
     pub is_leader: bool,
 }
 
-/// What a partition's topic asks of its leader.
+/// The topic settings that apply to appends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PartitionConfig {
     /// The leader stamps the time of the append (`message.timestamp.type=LogAppendTime`).
@@ -116,45 +108,39 @@ pub struct PartitionConfig {
     pub min_insync_replicas: usize,
     /// `producer.id.expiration.ms`.
     pub producer_expiration_ms: i64,
-    /// `write.caching`: records count as safe when a majority has them in its operating system's
-    /// cache.
+    /// `write.caching`: records are acknowledged once they are in a majority's page cache.
     pub write_caching: bool,
-    /// One of the cluster's own topics: written as long as there is any room.
+    /// Internal topics may use the disk reserve.
     pub internal: bool,
 }
 
-/// Who leads a group, as far as this node knows.
+/// The last known leadership of a group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LeaderInfo {
-    /// The leader.
     pub leader: NodeId,
-    /// Its epoch.
     pub epoch: i32,
-    /// The replicas in sync with it, sorted.
+    /// The sorted ISR.
     pub in_sync: Vec<NodeId>,
 }
 
-/// Leadership of a group came to this node or left it.
+/// This node gained or lost leadership of a group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LeadershipEvent {
-    /// The group.
     pub group: u64,
-    /// The epoch in which it came or left.
     pub epoch: i32,
-    /// It came: the replica may serve now.
+    /// True if leadership was gained and the replica can serve.
     pub is_leader: bool,
 }
 
-/// What one node has left of a group's log, and would go on with if nobody else had any of it.
+/// The part of a log that a node would retain in a forced recovery.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogCopy {
-    /// Where it begins.
     pub log_start: i64,
-    /// Where it would go on.
+    /// The offset at which appends would resume.
     pub log_end: i64,
-    /// Ranges of offsets between the two whose records are gone.
+    /// Offset ranges whose records are lost.
     pub missing: Vec<(i64, i64)>,
-    /// The largest timestamp of its records, Unix ms; -1: none.
+    /// The largest record timestamp in Unix ms, or -1.
     pub newest_ms: i64,
     /// The highest term that the replica has seen.
     pub term: u64,
@@ -167,30 +153,27 @@ impl From<Remaining> for LogCopy {
     }
 }
 
-/// A group as its leader sees it.
+/// A group's replication progress, as seen by its leader.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Progress {
-    /// The leader.
     pub leader: NodeId,
-    /// Its epoch.
     pub epoch: i32,
     /// The offset after the last committed record.
     pub high_watermark: i64,
-    /// All members, the leader included, by node.
+    /// All members including the leader, ordered by node ID.
     pub members: Vec<PeerProgress>,
 }
 
-/// How far one member has its group's log.
+/// One member's replication progress.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PeerProgress {
-    /// The member.
     pub node: NodeId,
-    /// It votes.
+    /// False for a learner.
     pub voter: bool,
-    /// The offset after the last record that it is known to have.
+    /// The log end offset that the member has acknowledged.
     pub log_end: i64,
-    /// When the leader last heard of it, Unix ms.
+    /// When the leader last heard from the member, Unix ms.
     pub heard_ms: Option<i64>,
-    /// When it last had all that there was, Unix ms.
+    /// When the member was last caught up, Unix ms.
     pub caught_up_ms: Option<i64>,
 }

@@ -1,9 +1,9 @@
-//! Beats: a shard tells the shards that share sleeping groups with it that it is well.
+//! Shard heartbeats, which replace the per-group heartbeats of quiescent groups.
 
 use bytes::Bytes;
 use headrace_raft::{DecodeError, FrameReader, FrameWriter};
 
-/// Which shard, of how many.
+/// Encodes the sender's shard index and shard count.
 pub(crate) fn encode(shard: u64, shards: u64) -> Vec<Bytes> {
     let mut out = FrameWriter::new();
     out.put_varint(shard);
@@ -11,10 +11,10 @@ pub(crate) fn encode(shard: u64, shards: u64) -> Vec<Bytes> {
     out.into_chunks()
 }
 
-/// Reads what [`encode`] wrote.
+/// Decodes the output of [`encode`].
 ///
 /// # Errors
-/// [`DecodeError`] when it is cut short.
+/// [`DecodeError`] if it is truncated.
 pub(crate) fn decode(body: Bytes) -> Result<(u64, u64), DecodeError> {
     let mut input = FrameReader::new(body);
     Ok((input.varint()?, input.varint()?))

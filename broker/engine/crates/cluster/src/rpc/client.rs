@@ -1,4 +1,4 @@
-//! Requests to other nodes, over connections that are kept for the next one.
+//! The RPC client, with a connection pool per peer.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -16,7 +16,7 @@ use super::hello::Hello;
 use super::messages::{Request, Response};
 use crate::image::HostPort;
 
-/// Idle connections that are kept to one address.
+/// Maximum idle connections per address.
 const MAX_IDLE: usize = 4;
 /// A connection is not reused after this idle time, which bounds the clock drift in deadlines.
 const MAX_IDLE_TIME: Duration = Duration::from_secs(60);
@@ -26,7 +26,7 @@ const MAX_IDLE_TIME: Duration = Duration::from_secs(60);
 pub(crate) enum RequestError {
     /// It was not executed.
     NotSent(io::Error),
-    /// It may have been carried out.
+    /// It may have been executed.
     Unknown(io::Error),
 }
 
@@ -38,7 +38,7 @@ impl std::fmt::Display for RequestError {
     }
 }
 
-/// A frame to send, and how long to wait for the one that answers it.
+/// A request frame and its response timeout.
 struct Call {
     kind: u8,
     body: Bytes,
@@ -75,7 +75,6 @@ impl Connection {
     }
 }
 
-/// Connections for requests.
 #[derive(Debug, Default)]
 pub(crate) struct Client {
     door: Arc<Door>,
@@ -83,14 +82,11 @@ pub(crate) struct Client {
 }
 
 impl Client {
-    pub fn new(door: Arc<Door>) -> Client {
-        Client { door, idle: Mutex::default() }
+    pub fn new(transport: Arc<Door>) -> Client {
+        Client { door: transport, idle: Mutex::default() }
     }
 
-    /// Asks the node at `address`.
-    ///
-    /// # Errors
-    /// [`RequestError`].
+    /// Sends a request to the node at `address`.
     pub async fn request(
         &self,
         address: &HostPort,
@@ -100,19 +96,16 @@ impl Client {
     ) -> Result<Response, RequestError> {
         let body = serde_json::to_vec(request).map_err(|e| RequestError::NotSent(e.into()))?;
         let call = Call { kind: kind::REQUEST, body: body.into(), timeout };
-        let again = matches!(request, Request::Discover);
-        let (kind, body) = self.exchange(address, hello, call, again).await?;
+        let idempotent = matches!(request, Request::Discover);
+        let (kind, body) = self.exchange(address, hello, call, idempotent).await?;
         let read = || match kind {
             kind::RESPONSE => serde_json::from_slice(&body).map_err(io::Error::from),
-            other => Err(unfitting(other)),
+            other => Err(unexpected_frame(other)),
         };
         read().map_err(RequestError::Unknown)
     }
 
-    /// Asks the node at `address` for entries of a log.
-    ///
-    /// # Errors
-    /// [`RequestError`]; `Unknown` also from a node that does not know this request.
+    /// Fetches log entries from a peer. Fails with `Unknown` if the peer does not support this.
     pub async fn entries(
         &self,
         address: &HostPort,
@@ -124,14 +117,11 @@ impl Client {
         let call = Call { kind: kind::REQUEST, body: body.into(), timeout };
         match self.exchange(address, hello, call, true).await? {
             (kind::ENTRIES, body) => Ok(body),
-            (other, _) => Err(RequestError::Unknown(unfitting(other))),
+            (other, _) => Err(RequestError::Unknown(unexpected_frame(other))),
         }
     }
 
-    /// Hands `body` to the layer above on the node at `address`; returns its answer.
-    ///
-    /// # Errors
-    /// [`RequestError`].
+    /// Sends `body` to a peer's forward handler and returns the response.
     pub async fn forward(
         &self,
         address: &HostPort,
@@ -142,29 +132,28 @@ impl Client {
         let call = Call { kind: kind::FORWARD, body, timeout };
         match self.exchange(address, hello, call, false).await? {
             (kind::FORWARDED, body) => Ok(body),
-            (other, _) => Err(RequestError::Unknown(unfitting(other))),
+            (other, _) => Err(RequestError::Unknown(unexpected_frame(other))),
         }
     }
 
-    /// One frame there, one back. `again`: it may be sent twice.
+    /// Sends one frame and reads the response. An `idempotent` request may be sent twice.
     async fn exchange(
         &self,
         address: &HostPort,
         hello: &Hello,
         call: Call,
-        again: bool,
+        idempotent: bool,
     ) -> Result<(u8, Bytes), RequestError> {
-        // A kept connection may have been closed by the other side meanwhile; then a fresh one is
-        // tried, as long as nothing can have been carried out.
-        if let Some(mut connection) = self.take(address) {
+        // The peer may have closed a pooled connection. Retry on a new one if that is safe.
+        if let Some(mut connection) = self.take_pooled(address) {
             match connection.exchange(&call).await {
                 Ok(response) => {
-                    self.keep(address, hello, connection);
+                    self.return_to_pool(address, hello, connection);
                     return Ok(response);
                 }
                 Err(RequestError::NotSent(_)) => {}
                 Err(RequestError::Unknown(e))
-                    if again && e.kind() == io::ErrorKind::UnexpectedEof => {}
+                    if idempotent && e.kind() == io::ErrorKind::UnexpectedEof => {}
                 Err(error) => return Err(error),
             }
         }
@@ -172,35 +161,35 @@ impl Client {
         let mut connection =
             Connection { stream, deadlines: peer.deadlines, last_received: Instant::now() };
         let response = connection.exchange(&call).await?;
-        self.keep(address, hello, connection);
+        self.return_to_pool(address, hello, connection);
         Ok(response)
     }
 
-    fn take(&self, address: &HostPort) -> Option<Connection> {
+    fn take_pooled(&self, address: &HostPort) -> Option<Connection> {
         let mut idle = self.idle.lock().unwrap_or_else(|e| e.into_inner());
         // Whatever is readable between requests is the end of the stream or a protocol error.
-        let usable = |kept: &Connection| {
-            kept.stream.is_quiet() && kept.last_received.elapsed() < MAX_IDLE_TIME
+        let usable = |pooled: &Connection| {
+            pooled.stream.is_quiet() && pooled.last_received.elapsed() < MAX_IDLE_TIME
         };
         idle.get_mut(address)?.pop().filter(usable)
     }
 
-    fn keep(&self, address: &HostPort, hello: &Hello, connection: Connection) {
-        // as a stranger's, it would stay one's when this node is known
+    fn return_to_pool(&self, address: &HostPort, hello: &Hello, connection: Connection) {
+        // The peer would keep treating this connection as anonymous after this node joins.
         if hello.node_id.is_none() || hello.cluster_uuid.is_none() {
             return;
         }
         let mut idle = self.idle.lock().unwrap_or_else(|e| e.into_inner());
-        let kept = idle.entry(address.clone()).or_default();
-        if kept.len() < MAX_IDLE {
-            kept.push(connection);
+        let pooled = idle.entry(address.clone()).or_default();
+        if pooled.len() < MAX_IDLE {
+            pooled.push(connection);
         }
     }
 }
 
-fn unfitting(kind: u8) -> io::Error {
-    let why = format!("frame kind {kind} instead of a response");
-    io::Error::new(io::ErrorKind::InvalidData, why)
+fn unexpected_frame(kind: u8) -> io::Error {
+    let reason = format!("expected a response, got frame kind {kind}");
+    io::Error::new(io::ErrorKind::InvalidData, reason)
 }
 
 #[cfg(test)]
@@ -213,21 +202,21 @@ mod tests {
     use crate::rpc::hello::{self, Purpose};
 
     #[tokio::test]
-    async fn a_node_that_has_got_its_id_is_no_stranger_any_more() {
+    async fn anonymous_connections_are_not_reused_after_joining() {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let port = listener.local_addr().expect("bound").port();
         let rpc = HostPort { host: "127.0.0.1".into(), port };
         let node_uuid = Uuid::from_u128(1);
         let purpose = Purpose::Requests;
-        let young =
+        let anonymous =
             Hello { purpose, node_uuid, node_id: None, cluster_uuid: None, rpc, deadlines: false };
-        let known = Hello { node_id: Some(1), cluster_uuid: Some(node_uuid), ..young.clone() };
-        let answering = young.clone();
-        // tells each caller as whom it has introduced itself
+        let member = Hello { node_id: Some(1), cluster_uuid: Some(node_uuid), ..anonymous.clone() };
+        let server = anonymous.clone();
+        // Echo the node ID from each connection's handshake.
         tokio::spawn(async move {
             while let Ok((mut stream, _)) = listener.accept().await {
                 let caller = hello::listen(&mut stream).await.expect("a hello");
-                hello::answer(&mut stream, Ok(&answering)).await.expect("open");
+                hello::answer(&mut stream, Ok(&server)).await.expect("open");
                 tokio::spawn(async move {
                     while read_frame(&mut stream, MAX_FRAME_BYTES).await.is_ok() {
                         let id = Bytes::from(format!("{:?}", caller.node_id));
@@ -238,9 +227,11 @@ mod tests {
         });
         let client = Client::new(Arc::default());
         let timeout = Duration::from_secs(10);
-        for (hello, as_whom) in [(&young, "None"), (&known, "Some(1)"), (&known, "Some(1)")] {
-            let told = client.forward(&hello.rpc, hello, Bytes::new(), timeout).await;
-            assert_eq!(told.expect("an answer"), as_whom);
+        for (hello, expected_id) in
+            [(&anonymous, "None"), (&member, "Some(1)"), (&member, "Some(1)")]
+        {
+            let response = client.forward(&hello.rpc, hello, Bytes::new(), timeout).await;
+            assert_eq!(response.expect("a response"), expected_id);
         }
     }
 }

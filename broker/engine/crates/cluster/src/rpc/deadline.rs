@@ -13,7 +13,7 @@ use tokio::time::Instant;
 
 use super::frame::{kind, read_frame, write_frame, MAX_FRAME_BYTES};
 
-/// The payload of a deadline frame: milliseconds, 4 bytes, little endian.
+/// Returns the payload of a deadline frame: milliseconds, 4 bytes, little endian.
 pub(super) fn encode(since_last_frame: Duration) -> Bytes {
     let ms = u32::try_from(since_last_frame.as_millis()).unwrap_or(u32::MAX);
     Bytes::copy_from_slice(&ms.to_le_bytes())
@@ -23,14 +23,14 @@ pub(super) fn encode(since_last_frame: Duration) -> Bytes {
 pub(super) struct Requests<S> {
     stream: S,
     last_sent: Instant,
-    /// Of the current request. Nodes before 0.3.0 send none.
+    /// The current request's deadline. Releases before 0.3.0 send none.
     deadline: Option<Instant>,
 }
 
 impl<S: AsyncRead + AsyncWrite + Unpin> Requests<S> {
-    /// `welcomed` is the time just before the hello was answered.
-    pub fn new(stream: S, welcomed: Instant) -> Self {
-        Requests { stream, last_sent: welcomed, deadline: None }
+    /// `handshake_at` is the time just before the handshake response was sent.
+    pub fn new(stream: S, handshake_at: Instant) -> Self {
+        Requests { stream, last_sent: handshake_at, deadline: None }
     }
 
     /// Returns kind and payload of the next request that arrives before its deadline.
@@ -50,9 +50,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Requests<S> {
         }
     }
 
-    /// The time until the current request's deadline.
+    /// Returns the time until the current request's deadline.
     pub fn remaining(&self) -> Duration {
-        self.deadline.map_or(Duration::MAX, |at| at.saturating_duration_since(Instant::now()))
+        self.deadline
+            .map_or(Duration::MAX, |deadline| deadline.saturating_duration_since(Instant::now()))
     }
 
     /// Sends the response to the current request.

@@ -1,4 +1,4 @@
-//! How nodes reach each other: in plain text, or by TLS with certificates on both sides.
+//! The transport between nodes: plaintext or mutual TLS.
 
 use std::io;
 use std::sync::{Mutex, PoisonError};
@@ -15,43 +15,43 @@ use crate::image::HostPort;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
-/// The first byte of TLS.
+/// The first byte of a TLS handshake.
 const HANDSHAKE: u8 = 0x16;
 
-/// The way from plain text to TLS. A cluster takes one step after the other, each by a roll, so
-/// that nodes before and after it understand each other.
+/// The stages of migrating to TLS. Adjacent stages interoperate, so a cluster advances by one stage
+/// per rolling restart.
 #[derive(Clone, Copy, Debug, Default, Deserialize, Serialize, PartialEq, Eq, PartialOrd, Ord)]
 #[serde(rename_all = "lowercase")]
 pub enum RpcTls {
-    /// Plain text only.
+    /// Plaintext only.
     #[default]
     Off,
-    /// This node calls in plain text and understands both.
+    /// Connects in plaintext and accepts both.
     Accepted,
-    /// This node calls by TLS and understands both.
+    /// Connects with TLS and accepts both.
     Preferred,
     /// TLS only.
     Required,
 }
 
-/// This node's way in and out.
+/// Opens and accepts peer connections.
 #[derive(Debug, Default)]
 pub(crate) struct Door {
-    step: RpcTls,
+    mode: RpcTls,
     trust: Option<NodeTrust>,
     /// Member addresses as the seeds report them, while this node's own metadata is behind.
     reported_members: Mutex<Vec<HostPort>>,
-    /// Why the last node that was called did not let this one in.
+    /// The error of the last outgoing handshake, if it failed.
     refusal: Mutex<Option<String>>,
 }
 
 impl Door {
     /// Reads the certificate, if one is needed.
-    pub fn new(step: RpcTls, files: Option<&Files>) -> Result<Door, LoadError> {
-        let Some(files) = files.filter(|_| step > RpcTls::Off) else { return Ok(Door::default()) };
+    pub fn new(mode: RpcTls, files: Option<&Files>) -> Result<Door, LoadError> {
+        let Some(files) = files.filter(|_| mode > RpcTls::Off) else { return Ok(Door::default()) };
         let client_certificates = ClientCertificates::Required;
         let tls = Tls::open(Files { client_certificates, ..files.clone() })?;
-        Ok(Door { step, trust: Some(NodeTrust::new(tls)), ..Door::default() })
+        Ok(Door { mode, trust: Some(NodeTrust::new(tls)), ..Door::default() })
     }
 
     /// Replaces the member addresses that the seeds have reported.
@@ -59,12 +59,12 @@ impl Door {
         *self.reported_members.lock().unwrap_or_else(PoisonError::into_inner) = members;
     }
 
-    /// Why the last node that was called did not let this one in; `None` if it did.
+    /// Returns the error of the last outgoing handshake, if it failed.
     pub fn refusal(&self) -> Option<String> {
         self.refusal.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Takes up renewed certificates, for as long as it is polled.
+    /// Reloads renewed certificates for as long as it is polled.
     pub async fn follow_files(&self) {
         match &self.trust {
             Some(trust) => trust.tls.follow_files().await,
@@ -80,20 +80,20 @@ impl Door {
         );
         within(HANDSHAKE_TIMEOUT, async {
             let mut first = [0];
-            let seen = stream.peek(&mut first).await?;
-            if seen == 1 && first[0] == HANDSHAKE {
+            let peeked = stream.peek(&mut first).await?;
+            if peeked == 1 && first[0] == HANDSHAKE {
                 return trust.accept(stream, &peers).await;
             }
-            if self.step == RpcTls::Required {
-                let why = "a node called in plain text, and rpc_tls is required here";
-                return Err(io::Error::new(io::ErrorKind::PermissionDenied, why));
+            if self.mode == RpcTls::Required {
+                let reason = "rejected a plaintext connection because rpc_tls is required";
+                return Err(io::Error::new(io::ErrorKind::PermissionDenied, reason));
             }
             Ok(stream.into())
         })
         .await
     }
 
-    /// Opens a connection and introduces this node.
+    /// Connects to a peer and performs the handshake.
     pub async fn call(&self, address: &HostPort, hello: &Hello) -> io::Result<(Stream, Hello)> {
         within(CONNECT_TIMEOUT, async {
             let stream = TcpStream::connect((address.host.as_str(), address.port)).await?;
@@ -102,43 +102,44 @@ impl Door {
                 // The kernel must not keep retransmitting a request that its caller has abandoned.
                 stream.set_zero_linger()?;
             }
-            let met = self.greet(address, hello, stream).await;
-            let refusal = met.as_ref().err().map(|error| format!("{address}: {error}"));
-            *self.refusal.lock().unwrap_or_else(PoisonError::into_inner) = refusal;
-            met
+            let outcome = self.handshake(address, hello, stream).await;
+            let rejection = outcome.as_ref().err().map(|error| format!("{address}: {error}"));
+            *self.refusal.lock().unwrap_or_else(PoisonError::into_inner) = rejection;
+            outcome
         })
         .await
     }
 
-    async fn greet(
+    async fn handshake(
         &self,
         address: &HostPort,
         hello: &Hello,
         stream: TcpStream,
     ) -> io::Result<(Stream, Hello)> {
         let mut stream = match &self.trust {
-            Some(trust) if self.step >= RpcTls::Preferred => trust.connect(address, stream).await?,
+            Some(trust) if self.mode >= RpcTls::Preferred => trust.connect(address, stream).await?,
             _ => stream.into(),
         };
         let is_encrypted = stream.peer_certificate().is_some();
-        let other = hello::call(&mut stream, hello).await.map_err(|error| match error.kind() {
+        let peer = hello::call(&mut stream, hello).await.map_err(|error| match error.kind() {
             io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset if is_encrypted => {
-                let why = "it closed the connection; check that the certificates of all nodes \
-                           have the same URI urn:headrace:cluster:NAME";
-                io::Error::new(error.kind(), why)
+                let reason =
+                    "the peer closed the connection; check that the certificates of all nodes \
+                     have the same URI urn:headrace:cluster:NAME";
+                io::Error::new(error.kind(), reason)
             }
             io::ErrorKind::UnexpectedEof => {
-                let why = "it closed the connection; do both nodes have the same rpc_tls?";
-                io::Error::new(io::ErrorKind::UnexpectedEof, why)
+                let reason = "the peer closed the connection; check rpc_tls on both nodes";
+                io::Error::new(io::ErrorKind::UnexpectedEof, reason)
             }
             _ => error,
         })?;
-        if let (Some(ours), Some(theirs)) = (hello.cluster_uuid, other.cluster_uuid) {
-            if ours != theirs {
-                let why = format!("{address} belongs to cluster {theirs}, this node to {ours}");
-                return Err(io::Error::new(io::ErrorKind::PermissionDenied, why));
+        if let (Some(local), Some(remote)) = (hello.cluster_uuid, peer.cluster_uuid) {
+            if local != remote {
+                let reason = format!("{address} belongs to cluster {remote}, not {local}");
+                return Err(io::Error::new(io::ErrorKind::PermissionDenied, reason));
             }
         }
-        Ok((stream, other))
+        Ok((stream, peer))
     }
 }

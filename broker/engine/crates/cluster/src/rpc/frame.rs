@@ -1,6 +1,6 @@
 //! Frames: length, checksum, kind, payload.
 //!
-//! | at | bytes | field |
+//! | offset | bytes | field |
 //! |---|---|---|
 //! | 0 | 4 | length of kind and payload, little endian |
 //! | 4 | 4 | CRC-32C of kind and payload |
@@ -14,23 +14,22 @@ use std::time::Duration;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
-/// What a connection starts with: `HRR` and the version of what follows.
+/// The connection preface: `HRR` and the protocol version.
 pub(crate) const PREFACE: &[u8; 4] = b"HRR\x01";
-/// The largest frame. Nodes of every release must take it, so it stays.
+/// Must not change, because all releases have to agree on it.
 pub(crate) const MAX_FRAME_BYTES: usize = 136 << 20;
-/// The largest batch that is replicated, with room for what else is in its frame.
+/// The largest replicated batch. Leaves space for the rest of its frame.
 pub const MAX_REPLICATED_BATCH_BYTES: usize = 120 << 20;
-/// A peer that takes no byte for so long is given up.
-const WRITE_STALL: Duration = Duration::from_secs(10);
-/// The largest frame before both sides know each other.
+/// A write fails if it makes no progress for this long.
+const WRITE_STALL_TIMEOUT: Duration = Duration::from_secs(10);
+/// The frame size limit during the handshake.
 pub(crate) const MAX_HELLO_BYTES: usize = 64 << 10;
-/// What is read ahead of the bytes that are there: a claimed length alone reserves no more.
+/// Buffers grow in steps of this size, so that a claimed length cannot force a large allocation.
 const READ_STEP_BYTES: usize = 1 << 20;
 const HEADER_BYTES: usize = 8;
-/// Parts of this size or less are copied together before they are written.
+/// Parts up to this size are coalesced before they are written.
 const GATHER_BYTES: usize = 4 << 10;
 
-/// Kinds of frames.
 pub(crate) mod kind {
     pub const HELLO: u8 = 1;
     pub const WELCOME: u8 = 2;
@@ -40,12 +39,11 @@ pub(crate) mod kind {
     pub const REQUEST: u8 = 6;
     pub const RESPONSE: u8 = 7;
     pub const BEAT: u8 = 8;
-    /// What the layer above asks its like on another node, and the answer.
+    /// An opaque request from a peer's server layer, and its response.
     pub const FORWARD: u8 = 9;
     pub const FORWARDED: u8 = 10;
-    /// In answer to a hello: the caller may be right, but this node cannot tell yet.
+    /// Handshake response: this node cannot verify the caller yet.
     pub const NOT_YET: u8 = 11;
-    /// Entries of a log.
     pub const ENTRIES: u8 = 12;
     /// The deadline of the request that follows (`deadline.rs`).
     pub const DEADLINE: u8 = 13;
@@ -53,14 +51,14 @@ pub(crate) mod kind {
     pub const EXPIRED: u8 = 14;
 }
 
-fn invalid(why: String) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, why)
+fn invalid(reason: String) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, reason)
 }
 
 /// Reads a frame of at most `max_bytes`.
 ///
 /// # Errors
-/// `InvalidData` for a frame that is too long or damaged, and what the socket says.
+/// `InvalidData` for an oversized or corrupt frame, or a socket error.
 pub(crate) async fn read_frame(
     stream: &mut (impl AsyncRead + Unpin),
     max_bytes: usize,
@@ -71,7 +69,7 @@ pub(crate) async fn read_frame(
     let len = u32::from_le_bytes([l0, l1, l2, l3]) as usize;
     let crc = u32::from_le_bytes([c0, c1, c2, c3]);
     if len == 0 || len > max_bytes {
-        return Err(invalid(format!("a frame of {len} bytes; at most {max_bytes} are allowed")));
+        return Err(invalid(format!("invalid frame size {len}; the limit is {max_bytes} bytes")));
     }
     let mut body = BytesMut::with_capacity(len.min(READ_STEP_BYTES));
     while body.len() < len {
@@ -82,7 +80,7 @@ pub(crate) async fn read_frame(
         }
     }
     if crc32c::crc32c(&body) != crc {
-        return Err(invalid("a frame's checksum does not match".into()));
+        return Err(invalid("frame checksum mismatch".into()));
     }
     let mut body = body.freeze();
     let kind = body.split_to(1)[0];
@@ -93,64 +91,57 @@ pub(crate) async fn read_frame(
 #[derive(Default)]
 pub(crate) struct Outgoing {
     chunks: VecDeque<Bytes>,
-    small: BytesMut,
+    coalesced: BytesMut,
     bytes: usize,
 }
 
 impl Outgoing {
-    /// Adds a frame made of `parts`.
-    ///
-    /// # Errors
-    /// `InvalidData` for a frame that nobody would take; nothing is added then.
+    /// Adds a frame made of `parts`. An oversized frame fails with `InvalidData` and is not added.
     pub fn push(&mut self, kind: u8, parts: &[Bytes]) -> io::Result<()> {
         let len = 1 + parts.iter().map(Bytes::len).sum::<usize>();
         if len > MAX_FRAME_BYTES {
-            return Err(invalid(format!("a frame of {len} bytes cannot be sent")));
+            return Err(invalid(format!("frame too large to send: {len} bytes")));
         }
         let mut crc = crc32c::crc32c(&[kind]);
         for part in parts {
             crc = crc32c::crc32c_append(crc, part);
         }
-        self.small.put_u32_le(len as u32);
-        self.small.put_u32_le(crc);
-        self.small.put_u8(kind);
+        self.coalesced.put_u32_le(len as u32);
+        self.coalesced.put_u32_le(crc);
+        self.coalesced.put_u8(kind);
         for part in parts {
             if part.len() <= GATHER_BYTES {
-                self.small.extend_from_slice(part);
+                self.coalesced.extend_from_slice(part);
                 continue;
             }
-            self.chunks.push_back(self.small.split().freeze());
+            self.chunks.push_back(self.coalesced.split().freeze());
             self.chunks.push_back(part.clone());
         }
         self.bytes += HEADER_BYTES + len;
         Ok(())
     }
 
-    /// Bytes of all frames.
     pub fn len(&self) -> usize {
         self.bytes
     }
 
-    /// Writes all, however long that takes a slow network; returns their size.
-    ///
-    /// # Errors
-    /// What the socket says; `TimedOut` when it takes nothing any more.
+    /// Writes all frames and returns their size. Times out only if the socket stalls.
     pub async fn write_to(mut self, stream: &mut (impl AsyncWrite + Unpin)) -> io::Result<usize> {
-        self.chunks.push_back(self.small.split().freeze());
+        self.chunks.push_back(self.coalesced.split().freeze());
         self.chunks.retain(|chunk| !chunk.is_empty());
         let mut chunks = Chunks(self.chunks);
         while chunks.has_remaining() {
-            if within(WRITE_STALL, stream.write_buf(&mut chunks)).await? == 0 {
+            if within(WRITE_STALL_TIMEOUT, stream.write_buf(&mut chunks)).await? == 0 {
                 return Err(io::ErrorKind::WriteZero.into());
             }
         }
-        // TLS keeps what a full socket did not take
-        within(WRITE_STALL, stream.flush()).await?;
+        // TLS buffers data while the socket is full.
+        within(WRITE_STALL_TIMEOUT, stream.flush()).await?;
         Ok(self.bytes)
     }
 }
 
-/// Chunks, none of them empty, that one call writes together.
+/// Non-empty chunks for a vectored write.
 struct Chunks(VecDeque<Bytes>);
 
 impl Buf for Chunks {
@@ -169,7 +160,7 @@ impl Buf for Chunks {
 
     fn advance(&mut self, mut count: usize) {
         while count > 0 {
-            let front = self.0.front_mut().expect("no more than remains");
+            let front = self.0.front_mut().expect("count is within the remaining bytes");
             if count < front.len() {
                 front.advance(count);
                 return;
@@ -180,10 +171,7 @@ impl Buf for Chunks {
     }
 }
 
-/// Writes a frame made of `parts`; returns its size.
-///
-/// # Errors
-/// As [`Outgoing`].
+/// Writes one frame and returns its size.
 pub(crate) async fn write_frame(
     stream: &mut (impl AsyncWrite + Unpin),
     kind: u8,
@@ -194,7 +182,7 @@ pub(crate) async fn write_frame(
     frame.write_to(stream).await
 }
 
-/// `future`, or `TimedOut` after `timeout`.
+/// Awaits `future`, failing with `TimedOut` after `timeout`.
 pub(crate) async fn within<T>(
     timeout: Duration,
     future: impl std::future::Future<Output = io::Result<T>>,
@@ -222,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn frames_survive_in_parts_of_any_size() {
+    fn frames_round_trip_with_any_part_size() {
         let sizes = [0, 1, 100, GATHER_BYTES, GATHER_BYTES + 1, 3 << 20, 5];
         let parts: Vec<Bytes> =
             sizes.iter().map(|&n| Bytes::from(vec![n as u8 ^ 0x55; n])).collect();
@@ -233,41 +221,42 @@ mod tests {
     }
 
     #[test]
-    fn frames_that_are_written_together_arrive_one_by_one_through_a_narrow_pipe() {
+    fn batched_frames_survive_partial_writes() {
         let sizes = [1, GATHER_BYTES, 3 * GATHER_BYTES, 0, 100_000];
         let mut outgoing = Outgoing::default();
         for (kind, &size) in (4..).zip(&sizes) {
             let parts = [Bytes::from(vec![kind; size]), Bytes::from_static(b"end")];
-            outgoing.push(kind, &parts).expect("it is small");
+            outgoing.push(kind, &parts).expect("within the size limit");
         }
-        let (near, mut far) = tokio::io::duplex(97);
-        // as TLS does, it keeps something back until it is flushed
-        let mut near = tokio::io::BufWriter::new(near);
+        let (writer, mut reader) = tokio::io::duplex(97);
+        // Buffer until flushed, as TLS does.
+        let mut writer = tokio::io::BufWriter::new(writer);
         run(async {
             let len = outgoing.len();
-            let write = outgoing.write_to(&mut near);
+            let write = outgoing.write_to(&mut writer);
             let read = async {
                 for (kind, &size) in (4..).zip(&sizes) {
-                    let (found, body) = read_frame(&mut far, MAX_FRAME_BYTES).await.expect("reads");
-                    assert_eq!((found, &body[size..]), (kind, &b"end"[..]));
+                    let (actual, body) =
+                        read_frame(&mut reader, MAX_FRAME_BYTES).await.expect("reads");
+                    assert_eq!((actual, &body[size..]), (kind, &b"end"[..]));
                     assert!(body[..size].iter().all(|&byte| byte == kind));
                 }
             };
             let both = async { tokio::join!(write, read) };
             let both = tokio::time::timeout(Duration::from_secs(20), both).await;
-            assert_eq!(both.expect("nothing stays behind").0.expect("written"), len);
+            assert_eq!(both.expect("all data is flushed").0.expect("written"), len);
         });
     }
 
     #[test]
-    fn damage_and_false_lengths_are_noticed() {
+    fn corruption_and_invalid_lengths_are_detected() {
         let mut bytes = written(&[Bytes::from_static(b"payload")]);
-        assert!(run(read_frame(&mut &bytes[..bytes.len() - 1], 100)).is_err(), "cut");
+        assert!(run(read_frame(&mut &bytes[..bytes.len() - 1], 100)).is_err(), "truncated");
         assert!(run(read_frame(&mut &bytes[..], 5)).is_err(), "too long");
         let last = bytes.len() - 1;
         bytes[last] ^= 1;
         assert!(run(read_frame(&mut &bytes[..], 100)).is_err(), "damaged");
-        let claims = [0xff, 0xff, 0xff, 0x07, 0, 0, 0, 0, 4];
-        assert!(run(read_frame(&mut &claims[..], MAX_FRAME_BYTES)).is_err(), "claims 128 MiB");
+        let oversized = [0xff, 0xff, 0xff, 0x07, 0, 0, 0, 0, 4];
+        assert!(run(read_frame(&mut &oversized[..], MAX_FRAME_BYTES)).is_err(), "claims 128 MiB");
     }
 }

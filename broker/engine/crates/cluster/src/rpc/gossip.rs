@@ -1,6 +1,7 @@
-//! What nodes tell each other unasked: who leads which group, who is in sync, who is leaving.
+//! Gossip messages, which carry a node's leaderships, ISRs and status.
 //!
-//! Changes go out at once, everything now and then; a message without leaders is a sign of life.
+//! Changes are sent immediately and the full state periodically. A message without leaders is a
+//! heartbeat.
 
 use bytes::Bytes;
 use headrace_raft::{DecodeError, FrameReader, FrameWriter};
@@ -11,26 +12,23 @@ use crate::partition::LeaderInfo;
 const FORMAT: u8 = 1;
 const FLAG_DRAINING: u8 = 1;
 const FLAG_COMPLETE: u8 = 2;
-/// The shortest leader: group, epoch, number of replicas in sync.
+/// The minimum encoded size of a leader entry: group, epoch and ISR length.
 const MIN_LEADER_BYTES: usize = 3;
-/// Replicas that one group may list.
 const MAX_IN_SYNC: u64 = 1024;
-/// Of what a node says is wrong with it.
-const MAX_TROUBLE_BYTES: usize = 1024;
+const MAX_REASON_BYTES: usize = 1024;
 
-/// One node's news. All groups in it are led by the sender.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Gossip {
-    /// The sender shall lead nothing.
+    /// The sender must not be given leadership.
     pub draining: bool,
     /// `leaders` lists every group that the sender leads. Nodes before 0.3.0 never set it.
     pub complete: bool,
-    /// Groups that the sender leads. Without a replica in sync: that it has led in this epoch and
-    /// that have no leader now (a node that does not know of this takes no note of it).
+    /// Groups that the sender leads. An empty ISR means that it stepped down in that epoch without
+    /// a successor; older releases ignore such entries.
     pub leaders: Vec<(RaftGroupId, LeaderInfo)>,
-    /// Unix ms by the sender's clock. Older versions neither write nor read it, nor what follows.
+    /// The sender's wall clock, Unix ms. Older releases omit and ignore this and later fields.
     pub now_ms: Option<i64>,
-    /// Why the sender does not do all that it should.
+    /// The reason the sender is degraded, if it is.
     pub trouble: Option<String>,
 }
 
@@ -51,9 +49,10 @@ impl Gossip {
         }
         let Some(now_ms) = self.now_ms else { return out.into_chunks() };
         out.put_varint(u64::try_from(now_ms).unwrap_or(0));
-        if let Some(trouble) = &self.trouble {
-            let shown = &trouble.as_bytes()[..trouble.len().min(MAX_TROUBLE_BYTES)];
-            out.put_bytes(&Bytes::copy_from_slice(shown));
+        if let Some(degraded_reason) = &self.trouble {
+            let truncated =
+                &degraded_reason.as_bytes()[..degraded_reason.len().min(MAX_REASON_BYTES)];
+            out.put_bytes(&Bytes::copy_from_slice(truncated));
         }
         out.into_chunks()
     }
@@ -73,12 +72,12 @@ impl Gossip {
         let mut leaders = Vec::with_capacity(count as usize);
         for _ in 0..count {
             let group = input.varint()?;
-            let epoch = small(input.varint()?)?;
+            let epoch = to_i32(input.varint()?)?;
             let replicas = input.varint()?;
             if replicas > MAX_IN_SYNC {
                 return Err(DecodeError::Number);
             }
-            let in_sync = (0..replicas).map(|_| small(input.varint()?));
+            let in_sync = (0..replicas).map(|_| to_i32(input.varint()?));
             let in_sync = in_sync.collect::<Result<Vec<NodeId>, _>>()?;
             leaders.push((group, LeaderInfo { leader: sender, epoch, in_sync }));
         }
@@ -86,15 +85,15 @@ impl Gossip {
             0 => None,
             _ => Some(i64::try_from(input.varint()?).map_err(|_| DecodeError::Number)?),
         };
-        let trouble = match input.remaining() {
+        let degraded_reason = match input.remaining() {
             0 => None,
             _ => Some(String::from_utf8_lossy(&input.bytes()?).into_owned()),
         };
-        Ok(Gossip { draining, complete, leaders, now_ms, trouble })
+        Ok(Gossip { draining, complete, leaders, now_ms, trouble: degraded_reason })
     }
 }
 
-fn small(number: u64) -> Result<i32, DecodeError> {
+fn to_i32(number: u64) -> Result<i32, DecodeError> {
     i32::try_from(number).map_err(|_| DecodeError::Number)
 }
 
@@ -103,21 +102,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn gossip_survives_and_cuts_are_noticed() {
+    fn gossip_round_trips_and_truncation_is_detected() {
         let info = |epoch| LeaderInfo { leader: 3, epoch, in_sync: vec![0, 3, 900] };
         let leaders = vec![(0, info(1)), (9_999, info(70_000))];
         let old = Gossip { draining: true, complete: true, leaders, now_ms: None, trouble: None };
         let old_len = old.encode().concat().len();
         let gossip = Gossip { now_ms: Some(1_800_000_000_000), ..old.clone() };
-        let troubled = Gossip { trouble: Some("full".into()), ..gossip.clone() };
-        assert_eq!(Gossip::decode(troubled.encode().concat().into(), 3), Ok(troubled));
+        let degraded = Gossip { trouble: Some("full".into()), ..gossip.clone() };
+        assert_eq!(Gossip::decode(degraded.encode().concat().into(), 3), Ok(degraded));
         let bytes = Bytes::from(gossip.encode().concat());
         assert_eq!(Gossip::decode(bytes.clone(), 3), Ok(gossip));
-        assert_eq!(Gossip::decode(bytes.slice(..old_len), 3), Ok(old), "of an older version");
+        assert_eq!(Gossip::decode(bytes.slice(..old_len), 3), Ok(old), "the older format");
         for len in (0..bytes.len()).filter(|&len| len != old_len) {
             assert!(Gossip::decode(bytes.slice(..len), 3).is_err());
         }
-        let claims = Bytes::from_static(&[1, 0, 0xff, 0xff, 0xff, 0xff, 0x0f]);
-        assert_eq!(Gossip::decode(claims, 3), Err(DecodeError::Truncated));
+        let oversized = Bytes::from_static(&[1, 0, 0xff, 0xff, 0xff, 0xff, 0x0f]);
+        assert_eq!(Gossip::decode(oversized, 3), Err(DecodeError::Truncated));
     }
 }

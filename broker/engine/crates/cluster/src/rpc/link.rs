@@ -1,7 +1,7 @@
-//! Links: this node's one-way connections to the others, each with a bounded queue.
+//! Links: one-way connections to peers, each with a bounded send queue.
 //!
-//! What does not fit is dropped: Raft repeats what matters. A broken link is opened again after a
-//! pause that doubles up to a limit, and what waited meanwhile is dropped, as it is old by then.
+//! Frames that do not fit are dropped, because Raft retransmits. A broken link drops its stale
+//! frames and reconnects with exponential backoff.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -21,27 +21,25 @@ use super::hello::Hello;
 use crate::image::{HostPort, NodeId};
 use crate::metrics::Metrics;
 
-/// Frames that may wait for one node.
+/// Maximum queued frames per peer.
 const MAX_FRAMES: usize = 4096;
-/// Their bytes.
+/// Maximum queued bytes per peer.
 const MAX_BYTES: usize = 64 << 20;
-/// What waits is written together up to about this many bytes.
-const TOGETHER_BYTES: usize = 256 << 10;
-/// A node that refuses for so long will not change its mind.
-const REFUSED_FOR: Duration = Duration::from_secs(10);
-const FIRST_PAUSE: Duration = Duration::from_millis(50);
-const LONGEST_PAUSE: Duration = Duration::from_secs(1);
-/// How often a frame that nobody would take is spoken of.
-const TOO_LARGE_EVERY: Duration = Duration::from_secs(60);
+/// Queued frames are batched into writes of about this size.
+const WRITE_BATCH_BYTES: usize = 256 << 10;
+/// Rejections that persist this long are logged as an error.
+const REJECTION_GRACE: Duration = Duration::from_secs(10);
+const INITIAL_BACKOFF: Duration = Duration::from_millis(50);
+const MAX_BACKOFF: Duration = Duration::from_secs(1);
+/// Rate limit for logging oversized frames.
+const OVERSIZE_LOG_INTERVAL: Duration = Duration::from_secs(60);
 
-/// What links need from their node.
+/// The node's interface to its links.
 pub(crate) trait LinkHost: Send + Sync + 'static {
-    /// Who this node is, for a link.
     fn hello(&self) -> Hello;
-    /// Where `node` is reached.
     fn address(&self, node: NodeId) -> Option<HostPort>;
-    /// The link to `node` broke, or cannot be opened.
-    fn unreachable(&self, node: NodeId, why: io::ErrorKind);
+    /// Called when the link to `node` breaks or cannot be opened.
+    fn unreachable(&self, node: NodeId, reason: io::ErrorKind);
 }
 
 #[derive(Debug)]
@@ -66,18 +64,18 @@ impl Drop for Links {
 }
 
 impl Links {
-    pub fn new(door: Arc<Door>, metrics: Arc<Metrics>) -> Links {
-        Links { queues: RwLock::default(), door, metrics }
+    pub fn new(transport: Arc<Door>, metrics: Arc<Metrics>) -> Links {
+        Links { queues: RwLock::default(), door: transport, metrics }
     }
 
     /// Opens a link to `node` unless there is one.
     pub fn open(&self, node: NodeId, host: &Arc<dyn LinkHost>, rt: &tokio::runtime::Handle) {
-        let known = |queues: &BTreeMap<NodeId, Queue>| queues.contains_key(&node);
-        if known(&self.queues.read().unwrap_or_else(|e| e.into_inner())) {
+        let is_open = |queues: &BTreeMap<NodeId, Queue>| queues.contains_key(&node);
+        if is_open(&self.queues.read().unwrap_or_else(|e| e.into_inner())) {
             return;
         }
         let mut queues = self.queues.write().unwrap_or_else(|e| e.into_inner());
-        if known(&queues) {
+        if is_open(&queues) {
             return;
         }
         let (frames, receiver) = mpsc::channel(MAX_FRAMES);
@@ -89,14 +87,14 @@ impl Links {
             bytes: bytes.clone(),
             door: self.door.clone(),
             metrics: self.metrics.clone(),
-            too_large_told: None,
+            oversize_logged_at: None,
         };
         let task = rt.spawn(link.run()).abort_handle();
         queues.insert(node, Queue { frames, bytes, task });
     }
 
-    /// Queues a frame; drops it when there is no room. The last one may be larger than what is left
-    /// of the room: a large one would else wait for a moment without any other.
+    /// Queues a frame, or drops it if the queue is full. The last frame may exceed the byte limit;
+    /// otherwise large frames could starve.
     pub fn send(&self, node: NodeId, kind: u8, parts: Vec<Bytes>) {
         let queues = self.queues.read().unwrap_or_else(|e| e.into_inner());
         let Some(queue) = queues.get(&node) else { return };
@@ -108,29 +106,28 @@ impl Links {
         }
     }
 
-    /// The nodes to which there are links.
+    /// Returns the linked peers.
     pub fn nodes(&self) -> Vec<NodeId> {
         self.queues.read().unwrap_or_else(|e| e.into_inner()).keys().copied().collect()
     }
 
-    /// How many links there are.
     pub fn count(&self) -> usize {
         self.queues.read().unwrap_or_else(|e| e.into_inner()).len()
     }
 
-    /// Ends the links to all other nodes.
+    /// Closes the links to all peers that are not in `nodes`.
     pub fn keep(&self, nodes: &BTreeSet<NodeId>) {
         let mut queues = self.queues.write().unwrap_or_else(|e| e.into_inner());
         queues.retain(|node, queue| {
-            let stays = nodes.contains(node);
-            if !stays {
+            let keep = nodes.contains(node);
+            if !keep {
                 queue.task.abort();
             }
-            stays
+            keep
         });
     }
 
-    /// Ends all links.
+    /// Closes all links.
     pub fn close(&self) {
         let queues = std::mem::take(&mut *self.queues.write().unwrap_or_else(|e| e.into_inner()));
         for queue in queues.values() {
@@ -139,30 +136,30 @@ impl Links {
     }
 }
 
-/// What keeps a link from working; told once per cause, not once per attempt.
+/// Logs connection failures once per cause instead of once per attempt.
 #[derive(Default)]
-struct Trouble {
+struct FailureLog {
     text: String,
-    refused_since: Option<Instant>,
-    told: bool,
+    rejected_since: Option<Instant>,
+    escalated: bool,
 }
 
-impl Trouble {
-    fn note(&mut self, node: NodeId, error: &io::Error) {
+impl FailureLog {
+    fn record(&mut self, node: NodeId, error: &io::Error) {
         let text = error.to_string();
         if text != self.text {
-            tracing::info!(node, "no connection to node: {text}");
+            tracing::info!(node, "cannot connect to node: {text}");
             self.text = text;
         }
         if error.kind() != io::ErrorKind::PermissionDenied {
-            self.refused_since = None;
+            self.rejected_since = None;
             return;
         }
-        // A node that has just joined is not known everywhere at once.
-        let since = *self.refused_since.get_or_insert_with(Instant::now);
-        if !self.told && since.elapsed() > REFUSED_FOR {
-            self.told = true;
-            tracing::error!(node, "node keeps refusing the connection: {}", self.text);
+        // Rejections are normal until all peers have learned of a newly joined node.
+        let since = *self.rejected_since.get_or_insert_with(Instant::now);
+        if !self.escalated && since.elapsed() > REJECTION_GRACE {
+            self.escalated = true;
+            tracing::error!(node, "node keeps rejecting the connection: {}", self.text);
         }
     }
 }
@@ -174,34 +171,34 @@ struct Link {
     bytes: Arc<AtomicUsize>,
     door: Arc<Door>,
     metrics: Arc<Metrics>,
-    /// When a frame was last dropped for its size.
-    too_large_told: Option<Instant>,
+    /// When an oversized frame was last logged.
+    oversize_logged_at: Option<Instant>,
 }
 
 impl Link {
     async fn run(mut self) {
-        let mut pause = FIRST_PAUSE;
-        let mut trouble = Trouble::default();
+        let mut backoff = INITIAL_BACKOFF;
+        let mut failures = FailureLog::default();
         loop {
             let Some(host) = self.host.upgrade() else { return };
             let (address, hello) = (host.address(self.node), host.hello());
             drop(host);
             let outcome = match address {
-                Some(address) => self.serve(&address, &hello, &mut pause, &mut trouble).await,
-                None => Err(io::Error::new(io::ErrorKind::NotFound, "its address is not known")),
+                Some(address) => self.serve(&address, &hello, &mut backoff, &mut failures).await,
+                None => Err(io::Error::new(io::ErrorKind::NotFound, "unknown node address")),
             };
             let Err(error) = outcome else { return };
-            trouble.note(self.node, &error);
-            self.drop_waiting();
+            failures.record(self.node, &error);
+            self.drop_queued();
             if let Some(host) = self.host.upgrade() {
                 host.unreachable(self.node, error.kind());
             }
-            tokio::time::sleep(pause).await;
-            pause = (pause * 2).min(LONGEST_PAUSE);
+            tokio::time::sleep(backoff).await;
+            backoff = (backoff * 2).min(MAX_BACKOFF);
         }
     }
 
-    fn drop_waiting(&mut self) {
+    fn drop_queued(&mut self) {
         while let Ok((_, parts)) = self.frames.try_recv() {
             let size: usize = parts.iter().map(Bytes::len).sum();
             self.bytes.fetch_sub(size, Ordering::Relaxed);
@@ -209,27 +206,27 @@ impl Link {
         }
     }
 
-    /// Ends with an error when the connection does, with `Ok` when the node stops.
+    /// Sends frames until the connection fails (`Err`) or the node stops (`Ok`).
     async fn serve(
         &mut self,
         address: &HostPort,
         hello: &Hello,
-        pause: &mut Duration,
-        trouble: &mut Trouble,
+        backoff: &mut Duration,
+        failures: &mut FailureLog,
     ) -> io::Result<()> {
-        let (mut stream, other) = self.door.call(address, hello).await?;
-        if other.node_id != Some(self.node) {
-            let why = format!("{address} is node {:?}, not {}", other.node_id, self.node);
-            return Err(io::Error::new(io::ErrorKind::NotFound, why));
+        let (mut stream, peer) = self.door.call(address, hello).await?;
+        if peer.node_id != Some(self.node) {
+            let reason = format!("{address} is node {:?}, not {}", peer.node_id, self.node);
+            return Err(io::Error::new(io::ErrorKind::NotFound, reason));
         }
-        *pause = FIRST_PAUSE;
-        *trouble = Trouble::default();
+        *backoff = INITIAL_BACKOFF;
+        *failures = FailureLog::default();
         tracing::info!(node = self.node, %address, "connected to node");
         let mut end = [0u8; 1];
         loop {
             let next = tokio::select! {
                 next = self.frames.recv() => next,
-                // The other side never sends: this is its end.
+                // The peer never writes to a link, so a completed read means that it disconnected.
                 _ = stream.read(&mut end) => {
                     return Err(io::ErrorKind::ConnectionReset.into());
                 }
@@ -239,7 +236,7 @@ impl Link {
         }
     }
 
-    /// Writes a frame, and with it those that wait behind it.
+    /// Writes a frame together with those queued behind it.
     async fn write(&mut self, stream: &mut Stream, next: (u8, Vec<Bytes>)) -> io::Result<()> {
         let mut outgoing = Outgoing::default();
         let mut size = 0;
@@ -247,12 +244,13 @@ impl Link {
         while let Some((kind, parts)) = next {
             let len = parts.iter().map(Bytes::len).sum::<usize>();
             size += len;
-            // The other frames are other topics': they go on.
+            // Keep the link up for other partitions' frames.
             if let Err(error) = outgoing.push(kind, &parts) {
                 self.metrics.dropped(len);
-                self.tell_too_large(&error);
+                self.log_oversized(&error);
             }
-            next = if outgoing.len() < TOGETHER_BYTES { self.frames.try_recv().ok() } else { None };
+            next =
+                if outgoing.len() < WRITE_BATCH_BYTES { self.frames.try_recv().ok() } else { None };
         }
         let written = outgoing.write_to(stream).await;
         self.bytes.fetch_sub(size, Ordering::Relaxed);
@@ -260,9 +258,9 @@ impl Link {
         Ok(())
     }
 
-    fn tell_too_large(&mut self, error: &io::Error) {
-        if self.too_large_told.is_none_or(|at| at.elapsed() > TOO_LARGE_EVERY) {
-            self.too_large_told = Some(Instant::now());
+    fn log_oversized(&mut self, error: &io::Error) {
+        if self.oversize_logged_at.is_none_or(|logged| logged.elapsed() > OVERSIZE_LOG_INTERVAL) {
+            self.oversize_logged_at = Some(Instant::now());
             tracing::error!(
                 node = self.node,
                 %error,
@@ -280,7 +278,7 @@ mod tests {
     use crate::rpc::frame::{kind, read_frame, MAX_FRAME_BYTES};
     use crate::rpc::hello::{self, Purpose};
 
-    struct Other(HostPort);
+    struct FakeHost(HostPort);
 
     fn greeting(node_id: NodeId, rpc: HostPort) -> Hello {
         let node_uuid = uuid::Uuid::from_u128(1 + node_id as u128);
@@ -294,7 +292,7 @@ mod tests {
         }
     }
 
-    impl LinkHost for Other {
+    impl LinkHost for FakeHost {
         fn hello(&self) -> Hello {
             greeting(0, self.0.clone())
         }
@@ -303,30 +301,30 @@ mod tests {
             Some(self.0.clone())
         }
 
-        fn unreachable(&self, node: NodeId, _why: io::ErrorKind) {
+        fn unreachable(&self, node: NodeId, _reason: io::ErrorKind) {
             panic!("the link to {node} ended");
         }
     }
 
     #[tokio::test]
-    async fn a_frame_that_is_too_large_is_dropped_and_the_link_goes_on() {
+    async fn oversized_frame_is_dropped_without_closing_the_link() {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let port = listener.local_addr().expect("bound").port();
-        let at = HostPort { host: "127.0.0.1".into(), port };
+        let address = HostPort { host: "127.0.0.1".into(), port };
         let metrics = Arc::new(Metrics::default());
         let links = Links::new(Arc::default(), metrics.clone());
-        let host: Arc<dyn LinkHost> = Arc::new(Other(at.clone()));
+        let host: Arc<dyn LinkHost> = Arc::new(FakeHost(address.clone()));
         links.open(1, &host, &tokio::runtime::Handle::current());
-        // Nothing of it is touched, so that it takes no memory.
+        // The zeroed pages are never touched, so they use no memory.
         let part = Bytes::from(vec![0; MAX_FRAME_BYTES / 2]);
         let small = |byte| vec![Bytes::from(vec![byte])];
         links.send(1, kind::RAFT, small(1));
         links.send(1, kind::RAFT, vec![part.clone(), part]);
         let (mut stream, _) = listener.accept().await.expect("a link");
         hello::listen(&mut stream).await.expect("a hello");
-        hello::answer(&mut stream, Ok(&greeting(1, at))).await.expect("open");
+        hello::answer(&mut stream, Ok(&greeting(1, address))).await.expect("open");
         for byte in [1, 2] {
-            let (kind, body) = read_frame(&mut stream, MAX_FRAME_BYTES).await.expect("it lives");
+            let (kind, body) = read_frame(&mut stream, MAX_FRAME_BYTES).await.expect("link is up");
             assert_eq!((kind, &body[..]), (kind::RAFT, &[byte][..]));
             links.send(1, kind::RAFT, small(byte + 1));
         }

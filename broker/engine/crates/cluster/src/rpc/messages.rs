@@ -10,21 +10,20 @@ use crate::image::{HostPort, NodeId, RaftGroupId};
 use crate::node::Load;
 use crate::partition::{LogCopy, Progress};
 
-/// What a node says when it is asked who it is.
+/// The response to a discovery request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct About {
     pub node_uuid: Uuid,
-    /// The id that it has.
+    /// The assigned node ID.
     pub node_id: Option<NodeId>,
-    /// The id that its configuration gives it.
+    /// The configured node ID.
     pub wanted_id: Option<NodeId>,
     pub cluster_uuid: Option<Uuid>,
-    /// The cluster's first voters, once it knows them.
+    /// Empty until known.
     pub founders: Vec<Founder>,
-    /// Its seed list.
     pub seeds: Vec<HostPort>,
     pub empty_seed_starts_cluster: bool,
-    /// Whoever asks was taken out of the cluster.
+    /// The caller has been decommissioned.
     #[serde(default)]
     pub you_left: bool,
     /// The RPC addresses of the registered nodes.
@@ -32,7 +31,7 @@ pub(crate) struct About {
     pub members: Vec<HostPort>,
 }
 
-/// What a new node gets.
+/// The response to a successful join.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Joined {
     pub node_id: NodeId,
@@ -40,32 +39,29 @@ pub(crate) struct Joined {
     pub founders: Vec<Founder>,
 }
 
-/// A request.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Request {
-    /// Who are you?
+    /// Requests the peer's identity and cluster.
     Discover,
-    /// Let me be a node of your cluster.
+    /// Joins the peer's cluster.
     Join(Box<NodeRegistration>),
-    /// For the controller's leader.
+    /// Submits a command to the controller leader.
     Controller(Box<ControllerCommand>),
-    /// For a group's leader: hand over.
+    /// Requests a leadership transfer from a group's leader.
     Transfer { group: RaftGroupId, to: Option<NodeId> },
-    /// For a group's leader: how far are the members?
+    /// Requests replication progress from a group's leader.
     Progress { group: RaftGroupId },
-    /// For another replica: entries that cannot be read here. The answer is a frame of its own
-    /// kind.
+    /// Fetches entries for log repair. The response is an `ENTRIES` frame.
     Entries { group: RaftGroupId, from: u64, upto: u64 },
-    /// What have you left of this group's log?
+    /// Requests the recoverable part of a group's log.
     Copy { group: RaftGroupId },
-    /// Your replica shall be its group's only member.
+    /// Forces the peer's replica to become its group's only member.
     GoAlone { group: RaftGroupId, above_term: u64 },
-    /// What do you hold?
+    /// Requests the peer's disk and replica usage.
     Load,
 }
 
-/// A response.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Response {
@@ -76,21 +72,21 @@ pub(crate) enum Response {
         index: u64,
         reply: Result<ControllerReply, ControllerError>,
     },
-    /// Leadership goes to this node.
+    /// A leadership transfer has started.
     Transferring {
         to: NodeId,
     },
     Progress(Progress),
-    /// None: nothing is left.
+    /// `None` if nothing is recoverable.
     Copy(Option<LogCopy>),
     /// The replica is its group's only member.
     Alone,
     Load(Box<Load>),
-    /// Not done, and nothing has happened: ask `leader`, or again after a moment.
+    /// The request was not executed. Retry at `leader` or after a delay.
     NotLeader {
         leader: Option<NodeId>,
     },
-    /// Not done, or not known to be.
+    /// The request failed, or its outcome is unknown.
     Failed {
         why: String,
     },

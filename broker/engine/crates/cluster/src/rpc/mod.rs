@@ -1,8 +1,8 @@
-//! Nodes talk over TCP: one-way links that carry Raft's frames and gossip, and requests.
+//! Internal RPC over TCP.
 //!
-//! A connection starts with a preface (magic and version), then a [`hello::Hello`] that says who
-//! calls and for what, and the answer. After that, frames (`frame`): a link's go one way only, as
-//! each node has its own link to every other; requests and responses alternate.
+//! A connection starts with a preface (magic and version) and a [`hello::Hello`] handshake. It then
+//! serves either as a link, which carries Raft messages and gossip in one direction, or for
+//! alternating requests and responses. Every node has its own link to each peer.
 
 pub(crate) mod beat;
 pub(crate) mod client;

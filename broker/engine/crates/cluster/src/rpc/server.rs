@@ -1,4 +1,4 @@
-//! The listening side: checks who calls, takes links' frames in, answers requests.
+//! The RPC server: authenticates peers, reads their links and handles their requests.
 
 use std::io;
 use std::net::SocketAddr;
@@ -23,64 +23,66 @@ use super::hello::{self, Hello, Purpose};
 use super::messages::{Request, Response};
 use crate::image::{HostPort, NodeId, RaftGroupId};
 
-/// Connections from other nodes at a time.
+/// Maximum concurrent inbound connections.
 const MAX_CONNECTIONS: usize = 1024;
-/// What is read from a link at once.
+/// Read buffer size per link.
 const LINK_READ_BYTES: usize = 64 << 10;
 const HELLO_TIMEOUT: Duration = Duration::from_secs(5);
 const WARNING_INTERVAL: Duration = Duration::from_secs(10);
-/// A pause after the operating system refuses a connection (out of descriptors).
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+/// Backoff after a failed accept, typically from running out of file descriptors.
+const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 
-/// What the listening side needs from its node.
+/// The node's interface to the RPC server.
 pub(crate) trait ServerHost: Send + Sync + 'static {
-    /// Whether the caller may connect; who this node is, or why not.
+    /// Checks a caller and returns this node's hello.
     ///
     /// # Errors
-    /// `PermissionDenied` for good, `NotConnected` while this node cannot tell yet.
+    /// `PermissionDenied` for a permanent rejection, `NotConnected` if it cannot be verified yet.
     fn admit(&self, caller: &Hello) -> io::Result<Hello>;
-    /// The RPC addresses of the other seeds and members.
+    /// Returns the RPC addresses of the other seeds and members.
     fn peer_addresses(&self) -> Vec<HostPort>;
-    /// Whether the caller has been removed from the cluster.
+    /// Returns whether the caller has been removed from the cluster.
     fn is_removed(&self, caller: &Hello) -> bool;
-    /// Whether the caller may send this request. Checked for each one, since connections outlive
-    /// membership.
+    /// Returns whether the caller may send this request. Checked for each one, since connections
+    /// outlive membership.
     fn authorize(&self, caller: &Hello, request: &Request) -> bool;
-    /// Raft's messages from a node, in order. Waits while the shards are busy.
+    /// Delivers a peer's Raft messages in order. Waits while the shard queues are full.
     fn raft(
         &self,
         from: NodeId,
         messages: Vec<(RaftGroupId, RaftMessage)>,
         bytes: usize,
     ) -> impl std::future::Future<Output = ()> + Send;
-    /// A node's shard is well.
+    /// Handles a heartbeat from a peer's shard.
     fn beat(&self, from: NodeId, shard: u64, shards: u64);
-    /// News from a node.
     fn gossip(&self, from: NodeId, gossip: Gossip);
-    /// A node's request.
     fn request(
         self: Arc<Self>,
         caller: Hello,
         request: Request,
     ) -> impl std::future::Future<Output = Response> + Send;
-    /// Committed entries of a replica, for another one that cannot read its own.
+    /// Returns committed entries for a peer's log repair.
     fn entries(
         self: Arc<Self>,
         group: RaftGroupId,
         range: Range<u64>,
     ) -> impl std::future::Future<Output = Bytes> + Send;
-    /// What the layer above on another node asks of ours; an error ends the connection.
+    /// Handles a request from a peer's server layer. An error closes the connection.
     fn forwarded(
         self: Arc<Self>,
         caller: &Hello,
         body: Bytes,
     ) -> impl std::future::Future<Output = Result<Bytes, String>> + Send;
-    /// Bytes came in.
+    /// Counts received bytes.
     fn received(&self, bytes: usize);
 }
 
 /// Serves until it is aborted.
-pub(crate) async fn serve<H: ServerHost>(listener: TcpListener, door: Arc<Door>, host: Arc<H>) {
+pub(crate) async fn serve<H: ServerHost>(
+    listener: TcpListener,
+    transport: Arc<Door>,
+    host: Arc<H>,
+) {
     let slots = Arc::new(Semaphore::new(MAX_CONNECTIONS));
     let mut connections = tokio::task::JoinSet::new();
     let warned_at = Arc::new(Mutex::new(None));
@@ -89,46 +91,51 @@ pub(crate) async fn serve<H: ServerHost>(listener: TcpListener, door: Arc<Door>,
         let Ok(slot) = slots.clone().acquire_owned().await else { return };
         match listener.accept().await {
             Ok((stream, address)) => {
-                let (door, host, warned_at) = (door.clone(), host.clone(), warned_at.clone());
+                let (transport, host, warned_at) =
+                    (transport.clone(), host.clone(), warned_at.clone());
                 connections.spawn(async move {
                     let _slot = slot;
-                    if let Err(error) = connection(stream, &door, host).await {
-                        log_end(address, &error, &warned_at);
+                    if let Err(error) = connection(stream, &transport, host).await {
+                        log_disconnect(address, &error, &warned_at);
                     }
                 });
             }
             Err(error) => {
                 tracing::warn!(%error, "cannot accept a node's connection");
-                tokio::time::sleep(ACCEPT_PAUSE).await;
+                tokio::time::sleep(ACCEPT_BACKOFF).await;
             }
         }
     }
 }
 
-/// Logs why a connection ended; refusals are rate-limited warnings.
-fn log_end(address: SocketAddr, error: &io::Error, warned_at: &Mutex<Option<Instant>>) {
+/// Logs a closed connection. Rejections are rate-limited warnings.
+fn log_disconnect(address: SocketAddr, error: &io::Error, warned_at: &Mutex<Option<Instant>>) {
     let mut warned_at = warned_at.lock().unwrap_or_else(PoisonError::into_inner);
-    let is_due = warned_at.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL);
+    let is_due = warned_at.is_none_or(|last| last.elapsed() >= WARNING_INTERVAL);
     if is_due && error.kind() == io::ErrorKind::PermissionDenied {
         *warned_at = Some(Instant::now());
-        tracing::warn!(%address, %error, "refused an RPC connection");
+        tracing::warn!(%address, %error, "rejected an RPC connection");
     } else {
         tracing::debug!(%address, %error, "connection ended");
     }
 }
 
-async fn connection<H: ServerHost>(stream: TcpStream, door: &Door, host: Arc<H>) -> io::Result<()> {
+async fn connection<H: ServerHost>(
+    stream: TcpStream,
+    transport: &Door,
+    host: Arc<H>,
+) -> io::Result<()> {
     stream.set_nodelay(true)?;
-    let mut stream = door.accept(stream, host.peer_addresses()).await?;
+    let mut stream = transport.accept(stream, host.peer_addresses()).await?;
     let caller = within(HELLO_TIMEOUT, hello::listen(&mut stream)).await?;
     let admitted = host.admit(&caller);
-    let welcomed = Instant::now();
+    let handshake_at = Instant::now();
     within(HELLO_TIMEOUT, hello::answer(&mut stream, admitted.as_ref())).await?;
     admitted?;
     match (caller.purpose, caller.node_id) {
         (Purpose::Link, Some(from)) => link(stream, &caller, from, host).await,
         (Purpose::Link, None) => Err(io::ErrorKind::PermissionDenied.into()),
-        (Purpose::Requests, _) => requests(Requests::new(stream, welcomed), caller, host).await,
+        (Purpose::Requests, _) => requests(Requests::new(stream, handshake_at), caller, host).await,
     }
 }
 
@@ -149,24 +156,29 @@ async fn link<H: ServerHost>(
         host.received(bytes);
         match kind {
             kind::RAFT => {
-                let messages = decode_all(body).map_err(|e| bad(from, &e))?;
+                let messages = decode_all(body).map_err(|e| invalid_frame(from, &e))?;
                 host.raft(from, messages, bytes).await;
             }
             kind::BEAT => {
-                let (shard, shards) = beat::decode(body).map_err(|e| bad(from, &e))?;
+                let (shard, shards) = beat::decode(body).map_err(|e| invalid_frame(from, &e))?;
                 host.beat(from, shard, shards);
             }
             kind::GOSSIP => {
-                host.gossip(from, Gossip::decode(body, from).map_err(|e| bad(from, &e))?);
+                host.gossip(from, Gossip::decode(body, from).map_err(|e| invalid_frame(from, &e))?);
             }
-            other => return Err(bad(from, &format!("frame kind {other} on a link"))),
+            other => {
+                return Err(invalid_frame(
+                    from,
+                    &format!("unexpected frame kind {other} on a link"),
+                ))
+            }
         }
     }
 }
 
-fn bad(from: NodeId, why: &dyn std::fmt::Display) -> io::Error {
-    tracing::warn!(node = from, "node sent a frame that makes no sense: {why}");
-    io::Error::new(io::ErrorKind::InvalidData, why.to_string())
+fn invalid_frame(from: NodeId, reason: &dyn std::fmt::Display) -> io::Error {
+    tracing::warn!(node = from, "received an invalid frame: {reason}");
+    io::Error::new(io::ErrorKind::InvalidData, reason.to_string())
 }
 
 fn decode_all(body: Bytes) -> Result<Vec<(RaftGroupId, RaftMessage)>, headrace_raft::DecodeError> {
@@ -187,14 +199,14 @@ async fn requests<H: ServerHost>(
         let (kind, body) = requests.next().await?;
         host.received(body.len());
         if kind == kind::FORWARD {
-            let answer = host.clone().forwarded(&caller, body);
-            let answer = tokio::time::timeout(requests.remaining(), answer).await?;
-            requests.respond(kind::FORWARDED, answer.map_err(io::Error::other)?).await?;
+            let forwarded = host.clone().forwarded(&caller, body);
+            let forwarded = tokio::time::timeout(requests.remaining(), forwarded).await?;
+            requests.respond(kind::FORWARDED, forwarded.map_err(io::Error::other)?).await?;
             continue;
         }
         if kind != kind::REQUEST {
-            let why = format!("frame kind {kind} instead of a request");
-            return Err(io::Error::new(io::ErrorKind::InvalidData, why));
+            let reason = format!("expected a request, got frame kind {kind}");
+            return Err(io::Error::new(io::ErrorKind::InvalidData, reason));
         }
         let response = match serde_json::from_slice(&body) {
             // Retriable: a node that has just joined is not known everywhere yet.
@@ -207,7 +219,7 @@ async fn requests<H: ServerHost>(
                 continue;
             }
             Ok(request) => host.clone().request(caller.clone(), request).await,
-            Err(error) => Response::Failed { why: format!("not a request: {error}") },
+            Err(error) => Response::Failed { why: format!("invalid request: {error}") },
         };
         let body = Bytes::from(serde_json::to_vec(&response)?);
         requests.respond(kind::RESPONSE, body).await?;

@@ -76,8 +76,8 @@ impl NodeTrust {
     fn peer_certificate<'a>(&self, stream: &'a Stream) -> io::Result<&'a CertificateDer<'static>> {
         let certificate = stream.peer_certificate().ok_or_else(|| denied("no certificate"))?;
         match (cluster_of(&self.tls.own_certificate()), cluster_of(certificate)) {
-            (Some(ours), Some(theirs)) if ours != theirs => Err(denied(&format!(
-                "the other node's certificate is for {theirs}, this one's for {ours}"
+            (Some(local), Some(remote)) if local != remote => Err(denied(&format!(
+                "the peer's certificate is for cluster {remote}, but this node's is for {local}"
             ))),
             _ => Ok(certificate),
         }
@@ -115,7 +115,7 @@ impl NodeTrust {
     fn probe(&self, address: &HostPort) {
         let is_due = self.pins.send_if_modified(|pins| {
             let pin = pins.entry(address.clone()).or_default();
-            let is_due = pin.probed_at.is_none_or(|at| at.elapsed() >= PROBE_INTERVAL);
+            let is_due = pin.probed_at.is_none_or(|last| last.elapsed() >= PROBE_INTERVAL);
             if is_due {
                 pin.probed_at = Some(Instant::now());
             }

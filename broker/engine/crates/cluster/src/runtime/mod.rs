@@ -1,5 +1,4 @@
-//! The threads: one that owns a shard, one that writes and syncs its journal; and those on which
-//! nodes talk.
+//! The threads that drive each shard, its journal and its background jobs.
 
 mod talk;
 
@@ -24,21 +23,20 @@ use crate::shard::{
 
 pub(crate) use talk::Talk;
 
-/// Inputs of one turn: enough to share a round among many, few enough to stay responsive.
+/// Inputs per iteration: enough to amortize a journal round, few enough to stay responsive.
 const MAX_INPUTS: usize = 1024;
-/// Jobs that may wait for a helper thread: at most one round, one checkpoint, one states file are
-/// under way.
+/// Helper queue capacity. At most one round, one checkpoint and one states file are in flight.
 const MAX_JOBS: usize = 4;
-const MAINTAIN_EVERY: Duration = Duration::from_secs(1);
-/// Turns that a stopping shard takes to get its last round done.
+const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(1);
+/// How long a stopping shard waits for its last journal round.
 const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Where a shard's output goes.
+/// Receives a shard's output.
 pub(crate) trait ShardOutput: Send + Sync + 'static {
     fn frame(&self, to: NodeId, parts: Vec<Bytes>);
     fn beat(&self, to: NodeId, shard: usize);
     fn event(&self, event: ShardEvent);
-    /// Whether other nodes have this time, too.
+    /// Returns whether a majority of nodes agree with this time.
     fn clock_is_sure(&self, now_ms: i64) -> bool;
 }
 
@@ -46,34 +44,31 @@ pub(crate) trait ShardOutput: Send + Sync + 'static {
 #[derive(Debug)]
 pub(crate) struct ShardThread {
     pub sender: ShardSender,
-    /// When it began its last turn, by the monotonic clock in ms.
+    /// Start of the latest iteration, in monotonic ms.
     pub last_turn_ms: Arc<AtomicI64>,
     pub thread: JoinHandle<()>,
 }
 
-/// Slow work beside the journal.
-enum Chore {
+/// Slow persistence work that must not block the journal.
+enum PersistJob {
     Checkpoint(Box<CheckpointJob>),
     States(StatesFile),
 }
 
-/// Work on closed segments, of which there is one piece at a time.
-enum Care {
+/// Work on closed segments, run one job at a time.
+enum SegmentJob {
     Clean(Box<CleanJob>),
-    Mend(Box<MendJob>),
+    Repair(Box<MendJob>),
 }
 
 /// The queues of a shard's helpers.
 struct Helpers {
     rounds: Sender<Round>,
-    chores: Sender<Chore>,
-    cares: Sender<Care>,
+    persist_jobs: Sender<PersistJob>,
+    segment_jobs: Sender<SegmentJob>,
 }
 
-/// Starts a shard's threads; returns when its store is open.
-///
-/// # Errors
-/// When the store cannot be opened or threads cannot be had.
+/// Starts a shard's threads and waits until its store is open.
 pub(crate) fn start_shard(
     env: &Env,
     index: usize,
@@ -85,8 +80,8 @@ pub(crate) fn start_shard(
     let (sender, receiver) = shard_queue();
     let (opened_tx, opened_rx) = std::sync::mpsc::sync_channel(1);
     let (env, inputs, dir) = (env.clone(), sender.clone(), config.dir.clone());
-    let last_turn_ms = Arc::new(AtomicI64::new(i64::MAX));
-    let turns = last_turn_ms.clone();
+    let last_iteration_ms = Arc::new(AtomicI64::new(i64::MAX));
+    let iteration_started_ms = last_iteration_ms.clone();
     let body = move || {
         let tick = Duration::from_millis(config.tick_ms);
         let helpers = match start_helpers(&env, index, &config, inputs, metrics.clone()) {
@@ -100,44 +95,55 @@ pub(crate) fn start_shard(
             Ok((shard, report)) => {
                 let groups = shard.stored_groups();
                 if opened_tx.send(Ok((report, groups))).is_ok() {
-                    let told = output.clone();
-                    let driver =
-                        Driver { shard, index, env, receiver, helpers, output, tick, turns };
+                    let events = output.clone();
+                    let driver = Driver {
+                        shard,
+                        index,
+                        env,
+                        receiver,
+                        helpers,
+                        output,
+                        tick,
+                        iteration_started_ms,
+                    };
                     if catch_unwind(AssertUnwindSafe(|| driver.run())).is_err() {
-                        let why = format!("internal error: the thread of shard {index} ended");
-                        tracing::error!(why, "all its replicas are out of service until a restart");
-                        told.event(ShardEvent::StoreFailed { why });
+                        let reason = format!("internal error: shard {index} panicked");
+                        tracing::error!(
+                            reason,
+                            "shard replicas are offline until the node restarts"
+                        );
+                        events.event(ShardEvent::StoreFailed { why: reason });
                     }
                 }
             }
             Err(error) => {
-                let why = error.to_string();
-                let _ = opened_tx.send(Err(StartError::Storage { path: dir, why }));
+                let reason = error.to_string();
+                let _ = opened_tx.send(Err(StartError::Storage { path: dir, reason }));
             }
         }
     };
     let thread = spawn(format!("shard-{index}"), body)?;
     match opened_rx.recv() {
         Ok(Ok((report, groups))) => {
-            Ok((ShardThread { sender, last_turn_ms, thread }, report, groups))
+            Ok((ShardThread { sender, last_turn_ms: last_iteration_ms, thread }, report, groups))
         }
         Ok(Err(error)) => Err(error),
         Err(_) => Err(StartError::Io {
-            what: format!("the thread of shard {index} ended"),
+            operation: format!("the thread of shard {index} exited"),
             source: std::io::ErrorKind::Other.into(),
         }),
     }
 }
 
 fn spawn(name: String, body: impl FnOnce() + Send + 'static) -> Result<JoinHandle<()>, StartError> {
-    let what = format!("cannot start the thread {name}");
+    let operation = format!("cannot start the thread {name}");
     std::thread::Builder::new()
         .name(name)
         .spawn(body)
-        .map_err(|source| StartError::Io { what, source })
+        .map_err(|source| StartError::Io { operation, source })
 }
 
-/// The threads end when the shard's thread drops their queues.
+/// Starts the helper threads, which exit when the shard thread drops their queues.
 fn start_helpers(
     env: &Env,
     index: usize,
@@ -145,10 +151,10 @@ fn start_helpers(
     shard: ShardSender,
     metrics: Arc<Metrics>,
 ) -> Result<Helpers, StartError> {
-    let (rounds, mut todo): (Sender<Round>, Receiver<Round>) = queue(MAX_JOBS);
+    let (rounds, mut jobs): (Sender<Round>, Receiver<Round>) = queue(MAX_JOBS);
     let (clock, inputs) = (env.clock.clone(), shard.clone());
     let journal = move || {
-        while let Some(round) = todo.recv() {
+        while let Some(round) = jobs.recv() {
             let started = clock.monotonic_ns();
             let result = round.write_and_sync().map_err(|e| e.to_string());
             let nanos = clock.monotonic_ns().saturating_sub(started);
@@ -160,19 +166,19 @@ fn start_helpers(
         }
     };
     spawn(format!("journal-{index}"), journal)?;
-    let (chores, mut todo): (Sender<Chore>, Receiver<Chore>) = queue(MAX_JOBS);
-    let (disk, dir, cleaned) = (env.disk.clone(), config.dir.clone(), shard.clone());
+    let (persist_jobs, mut jobs): (Sender<PersistJob>, Receiver<PersistJob>) = queue(MAX_JOBS);
+    let (disk, dir, cleaner_inputs) = (env.disk.clone(), config.dir.clone(), shard.clone());
     let keeper = move || {
-        while let Some(chore) = todo.recv() {
-            let done = match chore {
-                Chore::Checkpoint(mut job) => {
+        while let Some(persist_job) = jobs.recv() {
+            let done = match persist_job {
+                PersistJob::Checkpoint(mut job) => {
                     job.run();
                     Input::CheckpointDone(*job)
                 }
-                Chore::States(states) => match states.write(disk.as_ref(), &dir) {
+                PersistJob::States(states) => match states.write(disk.as_ref(), &dir) {
                     Ok(()) => Input::StatesSaved(states.indices),
                     Err(error) => {
-                        tracing::warn!(%error, "cannot save the replicas' states");
+                        tracing::warn!(%error, "cannot save replica states");
                         Input::StatesSaved(Vec::new())
                     }
                 },
@@ -183,30 +189,30 @@ fn start_helpers(
         }
     };
     spawn(format!("keeper-{index}"), keeper)?;
-    let (cares, mut todo): (Sender<Care>, Receiver<Care>) = queue(2);
-    // Nothing waits for it, so it must hold nothing up: a thread of its own.
+    let (segment_jobs, mut jobs): (Sender<SegmentJob>, Receiver<SegmentJob>) = queue(2);
+    // Long-running segment jobs get their own thread, so that they delay nothing else.
     let cleaner = move || {
-        while let Some(care) = todo.recv() {
-            let done = match care {
-                Care::Clean(mut job) => {
+        while let Some(segment_job) = jobs.recv() {
+            let done = match segment_job {
+                SegmentJob::Clean(mut job) => {
                     job.run();
                     Input::CleanDone(job)
                 }
-                Care::Mend(mut job) => {
+                SegmentJob::Repair(mut job) => {
                     job.run();
                     Input::MendDone(job)
                 }
             };
-            if cleaned.send_blocking(done).is_err() {
+            if cleaner_inputs.send_blocking(done).is_err() {
                 return;
             }
         }
     };
     spawn(format!("cleaner-{index}"), cleaner)?;
-    Ok(Helpers { rounds, chores, cares })
+    Ok(Helpers { rounds, persist_jobs, segment_jobs })
 }
 
-/// A shard's thread.
+/// A shard's event loop.
 struct Driver {
     shard: Shard,
     index: usize,
@@ -215,38 +221,38 @@ struct Driver {
     helpers: Helpers,
     output: Arc<dyn ShardOutput>,
     tick: Duration,
-    /// See [`ShardThread::last_turn_ms`].
-    turns: Arc<AtomicI64>,
+    /// See [`ShardThread::last_iteration_ms`].
+    iteration_started_ms: Arc<AtomicI64>,
 }
 
 impl Driver {
     fn run(mut self) {
         let mut next_tick = Instant::now() + self.tick;
-        let mut next_maintain = Instant::now() + MAINTAIN_EVERY;
-        let mut again = false;
+        let mut next_maintain = Instant::now() + MAINTENANCE_INTERVAL;
+        let mut has_more_work = false;
         let mut stop = None;
         loop {
-            let first = match again {
+            let first = match has_more_work {
                 true => self.receiver.try_recv(),
                 false => self.receiver.recv_deadline(next_tick),
             };
             let moment = self.env.clock.moment();
-            self.turns.store(moment.monotonic_ms, Ordering::Relaxed);
-            self.take_in(first, moment, &mut stop);
+            self.iteration_started_ms.store(moment.monotonic_ms, Ordering::Relaxed);
+            self.handle_inputs(first, moment, &mut stop);
             let now = Instant::now();
             if now >= next_tick {
                 self.shard.tick(moment);
-                // Late ticks are not made up for: a busy machine must not look like a dead leader.
+                // Skip missed ticks, so that a local stall is not mistaken for a dead leader.
                 next_tick = now + self.tick;
             }
             if now >= next_maintain {
-                next_maintain = now + MAINTAIN_EVERY;
-                let clock_is_sure = self.output.clock_is_sure(moment.wall_ms);
-                if let Some(states) = self.shard.maintain(moment, clock_is_sure) {
-                    let _ = self.helpers.chores.send(Chore::States(states));
+                next_maintain = now + MAINTENANCE_INTERVAL;
+                let clock_is_confirmed = self.output.clock_is_sure(moment.wall_ms);
+                if let Some(states) = self.shard.maintain(moment, clock_is_confirmed) {
+                    let _ = self.helpers.persist_jobs.send(PersistJob::States(states));
                 }
             }
-            again = self.turn();
+            has_more_work = self.turn();
             if let Some(reply) = stop.take() {
                 self.stop(reply);
                 return;
@@ -254,7 +260,7 @@ impl Driver {
         }
     }
 
-    fn take_in(
+    fn handle_inputs(
         &mut self,
         first: Option<Input>,
         now: Moment,
@@ -281,30 +287,31 @@ impl Driver {
     }
 
     fn turn(&mut self) -> bool {
-        let turn = self.shard.turn();
-        if let Some(round) = turn.round {
-            // The helpers outlive this thread, and there is room for what can be under way.
+        let output = self.shard.turn();
+        if let Some(round) = output.round {
+            // Cannot block: the helpers outlive this thread and their queues fit all in-flight
+            // jobs.
             let _ = self.helpers.rounds.send(round);
         }
-        if let Some(job) = turn.checkpoint {
-            let _ = self.helpers.chores.send(Chore::Checkpoint(Box::new(job)));
+        if let Some(job) = output.checkpoint {
+            let _ = self.helpers.persist_jobs.send(PersistJob::Checkpoint(Box::new(job)));
         }
-        if let Some(job) = turn.clean {
-            let _ = self.helpers.cares.send(Care::Clean(Box::new(job)));
+        if let Some(job) = output.clean {
+            let _ = self.helpers.segment_jobs.send(SegmentJob::Clean(Box::new(job)));
         }
-        if let Some(job) = turn.mend {
-            let _ = self.helpers.cares.send(Care::Mend(Box::new(job)));
+        if let Some(job) = output.mend {
+            let _ = self.helpers.segment_jobs.send(SegmentJob::Repair(Box::new(job)));
         }
-        for (to, parts) in turn.frames {
+        for (to, parts) in output.frames {
             self.output.frame(to, parts);
         }
-        for to in turn.beats {
+        for to in output.beats {
             self.output.beat(to, self.index);
         }
-        for event in turn.events {
+        for event in output.events {
             self.output.event(event);
         }
-        turn.again
+        output.again
     }
 
     /// Waits for the last round and checkpoint, then closes the store.
@@ -317,9 +324,9 @@ impl Driver {
             }
         }
         if self.shard.has_work_out() {
-            tracing::error!("the journal did not finish in time; the next start replays it");
+            tracing::error!("timed out flushing the journal; it will be replayed at startup");
         } else if let Err(error) = self.shard.close() {
-            tracing::error!(%error, "cannot close the store; the next start replays the journal");
+            tracing::error!(%error, "cannot close the store; the journal will be replayed");
         }
         let _ = reply.send(());
     }

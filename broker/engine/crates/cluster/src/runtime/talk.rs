@@ -1,26 +1,22 @@
-//! The threads on which nodes talk: links, gossip, requests, the controller's tasks.
+//! The Tokio runtime for internal RPC, gossip and controller tasks.
 //!
-//! They are the node's own. On the threads that serve clients, a long answer or a slow disk would
-//! hold up heartbeats and appends, and a leader that is well would look dead.
+//! It is separate from the client runtime, where a large response or a slow disk could delay
+//! heartbeats and make a healthy leader look dead.
 
 use tokio::runtime::{Builder, Handle, Runtime};
 
 use crate::error::StartError;
 
-/// More bring nothing: what arrives is handed on to the shards.
+/// More threads would not help, because the shards do the actual work.
 const MAX_THREADS: usize = 4;
-/// Files are opened at a node's birth only.
+/// Blocking work is rare: bootstrap, disk space checks and log repair.
 const MAX_BLOCKING_THREADS: usize = 4;
 
-/// Ends its threads, and with them all that runs there, when it is dropped.
+/// Shuts down its threads and tasks when dropped.
 #[derive(Debug)]
 pub(crate) struct Talk(Option<Runtime>);
 
 impl Talk {
-    /// Starts the threads.
-    ///
-    /// # Errors
-    /// `Io` when there are none to be had.
     pub fn start() -> Result<Talk, StartError> {
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         let runtime = Builder::new_multi_thread()
@@ -29,11 +25,10 @@ impl Talk {
             .thread_name("headrace-node")
             .enable_all()
             .build();
-        let what = "cannot start threads".to_string();
-        runtime.map(|rt| Talk(Some(rt))).map_err(|source| StartError::Io { what, source })
+        let operation = "cannot start the RPC threads".to_string();
+        runtime.map(|rt| Talk(Some(rt))).map_err(|source| StartError::Io { operation, source })
     }
 
-    /// Where to spawn.
     pub fn handle(&self) -> Handle {
         self.0.as_ref().expect("taken by drop only").handle().clone()
     }
@@ -42,7 +37,7 @@ impl Talk {
 impl Drop for Talk {
     fn drop(&mut self) {
         if let Some(runtime) = self.0.take() {
-            // The last owner may be a task of another runtime, which must not wait.
+            // The last owner may be a task on another runtime, which must not block.
             runtime.shutdown_background();
         }
     }

@@ -1,7 +1,8 @@
-//! Whether the host has lost its power since entries were last acknowledged from its cache
-//! (write caching): the file `boot` names the boot as of which nothing is in doubt. It is there
-//! while the shard is open, and gone after an orderly end, which syncs everything. A disk that
-//! failed may have lost what was cached, too.
+//! Detects the possible loss of writes that were acknowledged from the page cache (write caching).
+//!
+//! The `boot` file holds the host's boot ID while the shard is open and is removed by a clean
+//! shutdown. A different ID at startup means that the host went down with unsynced data. A disk
+//! failure is treated the same way.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -12,24 +13,20 @@ use headrace_log::StoreError;
 use super::Shard;
 
 const BOOT_FILE: &str = "boot";
-/// In place of a boot's name: the disk failed.
+/// Written instead of a boot ID after a disk failure.
 const FAILED: &str = "failed";
-/// A boot's name is shorter.
-const MAX_NAME_BYTES: u64 = 256;
+/// Longer than any boot ID.
+const MAX_BOOT_ID_BYTES: u64 = 256;
 
-/// What is known of the host's boots.
 #[derive(Debug)]
 pub(super) struct Boot {
     path: PathBuf,
-    /// What was written and not synced may be lost: the file still names an earlier boot.
+    /// Unsynced writes may have been lost: the file does not hold the current boot ID.
     pub lost: bool,
 }
 
 impl Boot {
-    /// Looks at what the run before has left.
-    ///
-    /// # Errors
-    /// When the file cannot be read or written.
+    /// Reads the previous run's marker, or creates one.
     pub fn open(disk: &dyn Disk, dir: &Path) -> Result<Boot, StoreError> {
         let path = dir.join(BOOT_FILE);
         if !disk.exists(&path) {
@@ -38,61 +35,59 @@ impl Boot {
         }
         let read = || {
             let file = disk.open(&path, OpenMode::Read)?;
-            let mut name = vec![0; file.len()?.min(MAX_NAME_BYTES) as usize];
-            file.read_exact_at(&mut name, 0).map(|()| name)
+            let mut boot_id = vec![0; file.len()?.min(MAX_BOOT_ID_BYTES) as usize];
+            file.read_exact_at(&mut boot_id, 0).map(|()| boot_id)
         };
-        let name = read().map_err(failed("read", &path))?;
-        Ok(Boot { path, lost: name != disk.boot_id().as_bytes() })
+        let boot_id = read().map_err(io_error("read", &path))?;
+        Ok(Boot { path, lost: boot_id != disk.boot_id().as_bytes() })
     }
 
-    /// The disk failed: as far as it still can, it is told so for the next start.
+    /// Records a disk failure for the next startup, if the disk is still writable.
     pub fn distrust(&mut self, disk: &dyn Disk) {
         if !std::mem::replace(&mut self.lost, true) {
             if let Err(error) = write(disk, &self.path, FAILED) {
-                tracing::warn!(%error, "the failed disk cannot be marked");
+                tracing::warn!(%error, "cannot record the disk failure");
             }
         }
     }
 
-    /// After an orderly end nothing is in doubt, whatever happens to the host.
-    ///
-    /// # Errors
-    /// When the file cannot be removed.
+    /// Removes the marker after a clean shutdown, unless replicas are still in doubt.
     pub fn close(&self, disk: &dyn Disk) -> Result<(), StoreError> {
         if self.lost {
             return Ok(());
         }
-        let removed = disk.remove_file(&self.path).and_then(|()| disk.sync_dir(folder(&self.path)));
-        removed.map_err(failed("remove", &self.path))
+        let removed =
+            disk.remove_file(&self.path).and_then(|()| disk.sync_dir(parent_dir(&self.path)));
+        removed.map_err(io_error("remove", &self.path))
     }
 }
 
-fn folder(path: &Path) -> &Path {
+fn parent_dir(path: &Path) -> &Path {
     path.parent().unwrap_or(Path::new(""))
 }
 
-fn failed(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> StoreError {
+fn io_error(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> StoreError {
     let path = path.to_path_buf();
     move |source| StoreError::Io { action, path, source }
 }
 
-/// Whole or not at all: another name than this boot's would be taken for a loss of power.
-fn write(disk: &dyn Disk, path: &Path, name: &str) -> Result<(), StoreError> {
+/// Writes atomically, because a partial boot ID would be mistaken for a power loss.
+fn write(disk: &dyn Disk, path: &Path, boot_id: &str) -> Result<(), StoreError> {
     let temporary = path.with_extension("tmp");
     let write = || {
         let file = disk.open(&temporary, OpenMode::Create)?;
         file.set_len(0)?;
-        file.write_all_at(name.as_bytes(), 0)?;
+        file.write_all_at(boot_id.as_bytes(), 0)?;
         file.sync_data()?;
         disk.rename(&temporary, path)?;
-        disk.sync_dir(folder(path))
+        disk.sync_dir(parent_dir(path))
     };
-    write().map_err(failed("write", path))
+    write().map_err(io_error("write", path))
 }
 
 impl Shard {
-    /// When no replica lacks any more what it may have lost, the present boot gets its name. Until
-    /// then a restart begins with the same doubts, which costs a question to the leader.
+    /// Records the current boot ID once no replica is in doubt. Until then, each restart checks
+    /// with the leaders again.
     pub(super) fn settle_boot(&mut self) -> Result<(), String> {
         if !self.boot.lost || self.replicas.values().any(|replica| replica.raft.in_doubt()) {
             return Ok(());
@@ -103,8 +98,8 @@ impl Shard {
         if !store.log_ids().iter().all(|group| is_open(group) || is_empty(*group)) {
             return Ok(());
         }
-        let name = self.disk.boot_id();
-        write(self.disk.as_ref(), &self.boot.path, &name).map_err(|error| error.to_string())?;
+        let boot_id = self.disk.boot_id();
+        write(self.disk.as_ref(), &self.boot.path, &boot_id).map_err(|error| error.to_string())?;
         self.boot.lost = false;
         Ok(())
     }

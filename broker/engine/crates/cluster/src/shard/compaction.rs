@@ -1,4 +1,4 @@
-//! Compaction: how far a shard's logs may be cleaned, and the steps of it.
+//! Schedules log compaction and determines how far each log may be compacted.
 
 use std::sync::atomic::Ordering;
 use std::sync::Arc;
@@ -11,33 +11,34 @@ use super::replica::Replica;
 use super::{Room, Shard};
 use crate::image::RaftGroupId;
 
-/// Housekeeping that comes so much too early for a look is not worth waiting for the next.
-const EARLY_MS: i64 = 500;
+/// The backoff may end this much early, instead of waiting for the next housekeeping pass.
+const BACKOFF_SLACK_MS: i64 = 500;
 
-/// When the shard looks for a log to compact. Until it is told a back-off it looks whenever it
-/// keeps house.
+/// The compaction backoff. It is zero until configured.
 #[derive(Debug, Default)]
 pub(super) struct Cleaner {
-    /// From a look that found nothing to the next one.
+    /// Delay after a check that found nothing to compact.
     pub backoff_ms: i64,
-    /// The last look, if it found nothing.
+    /// The time of the last check, if it found nothing.
     idle_since_ms: Option<i64>,
 }
 
 impl Cleaner {
-    fn rests(&self, now_ms: i64) -> bool {
+    fn is_backing_off(&self, now_ms: i64) -> bool {
         self.idle_since_ms.is_some_and(|since_ms| {
-            let wait_ms = self.backoff_ms.saturating_sub(EARLY_MS);
+            let wait_ms = self.backoff_ms.saturating_sub(BACKOFF_SLACK_MS);
             now_ms.saturating_sub(since_ms) < wait_ms
         })
     }
 }
 
 impl Shard {
-    /// Begins a pass over the log that needs it most, if none is under way and it is time to look.
+    /// Starts compacting the dirtiest log, unless a pass is running or the cleaner is backing off.
     pub(super) fn begin_clean(&mut self, now: Moment) {
-        // A pass first writes what is to take the old segments' place.
-        if self.clean.is_some() || self.room != Room::Plenty || self.cleaner.rests(now.monotonic_ms)
+        // Compaction needs free space for the replacement segments.
+        if self.clean.is_some()
+            || self.room != Room::Plenty
+            || self.cleaner.is_backing_off(now.monotonic_ms)
         {
             return;
         }
@@ -55,7 +56,8 @@ impl Shard {
         match done {
             Ok(next) => {
                 self.clean = next;
-                // Looks while the pass ran say nothing about the logs.
+                // Checks made during the pass could not find work, so they must not start a
+                // backoff.
                 self.cleaner.idle_since_ms = None;
             }
             Err(error) => self.poison(error.to_string()),
@@ -63,8 +65,7 @@ impl Shard {
     }
 }
 
-/// What is committed, part of no open transaction, and in the state from which this replica would
-/// apply the rest of its log.
+/// Limits compaction to records that are committed, stable and covered by the saved replica state.
 fn cleanable(replica: &Replica) -> Cleanable {
     let aborted = replica.shared.aborted().clone();
     let is_aborted =
@@ -86,15 +87,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_cleaner_rests_after_a_look_that_found_nothing() {
-        let rests =
-            |backoff_ms, idle_since_ms, now_ms| Cleaner { backoff_ms, idle_since_ms }.rests(now_ms);
-        assert!(!rests(15_000, None, 7), "there is work, or nobody has looked yet");
-        assert!(rests(15_000, Some(100_000), 101_000));
-        assert!(rests(15_000, Some(100_000), 114_000));
-        assert!(!rests(15_000, Some(100_000), 114_990), "the next round would be late");
-        assert!(!rests(0, Some(100_000), 100_000));
-        assert!(!rests(1_000, Some(100_000), 100_999), "every round, as each is a second later");
-        assert!(rests(i64::MAX, Some(0), i64::MAX - 1_000));
+    fn cleaner_backs_off_when_idle() {
+        let is_backing_off = |backoff_ms, idle_since_ms, now_ms| {
+            Cleaner { backoff_ms, idle_since_ms }.is_backing_off(now_ms)
+        };
+        assert!(!is_backing_off(15_000, None, 7), "not idle");
+        assert!(is_backing_off(15_000, Some(100_000), 101_000));
+        assert!(is_backing_off(15_000, Some(100_000), 114_000));
+        assert!(!is_backing_off(15_000, Some(100_000), 114_990), "within the slack");
+        assert!(!is_backing_off(0, Some(100_000), 100_000));
+        assert!(!is_backing_off(1_000, Some(100_000), 100_999), "a 1 s backoff skips no pass");
+        assert!(is_backing_off(i64::MAX, Some(0), i64::MAX - 1_000));
     }
 }

@@ -1,19 +1,18 @@
-//! Deletion of records from a log's start, as an entry of the log: every replica starts where it
-//! says, and so does whoever leads next. Whole segments below go with the next housekeeping.
+//! DeleteRecords. The new log start offset is replicated as a log entry, so all replicas and future
+//! leaders agree on it. The next housekeeping pass removes the segments below it.
 
 use super::Shard;
 use crate::error::PartitionError;
 use crate::image::RaftGroupId;
 use crate::partition::leader::DeleteReply;
 
-/// Asks for all records that are committed.
+/// Deletes all committed records.
 const TO_HIGH_WATERMARK: i64 = -1;
 
-/// What a request comes to.
-enum Deletable {
-    /// All was deleted before; the log starts here.
+enum DeletePlan {
+    /// The records were already deleted.
     Done { start: i64 },
-    /// All before is to be deleted.
+    /// Records below this offset must be deleted.
     Before(i64),
 }
 
@@ -24,12 +23,12 @@ impl Shard {
         before_offset: i64,
         reply: DeleteReply,
     ) {
-        let offset = match self.deletable(group, before_offset) {
-            Ok(Deletable::Done { start }) => {
+        let offset = match self.plan_deletion(group, before_offset) {
+            Ok(DeletePlan::Done { start }) => {
                 let _ = reply.send(Ok(start));
                 return;
             }
-            Ok(Deletable::Before(offset)) => offset,
+            Ok(DeletePlan::Before(offset)) => offset,
             Err(error) => {
                 let _ = reply.send(Err(error));
                 return;
@@ -44,13 +43,13 @@ impl Shard {
         self.touch(group);
     }
 
-    /// Only what the log says counts as done: an older version has perhaps removed here by itself
-    /// what a later leader still holds.
-    fn deletable(
+    /// Compares with the replicated start offset, because a future leader may still hold records
+    /// that are missing locally.
+    fn plan_deletion(
         &self,
         group: RaftGroupId,
         before_offset: i64,
-    ) -> Result<Deletable, PartitionError> {
+    ) -> Result<DeletePlan, PartitionError> {
         let replica = self.replicas.get(&group).ok_or_else(|| self.absent(group))?;
         let offsets = replica.shared.offsets();
         if !offsets.is_leader || replica.leader.is_none() || replica.raft.transferring() {
@@ -62,8 +61,8 @@ impl Shard {
             return Err(PartitionError::OutOfRange { start, end });
         }
         Ok(match offset <= replica.app.borrow().deleted_before() {
-            true => Deletable::Done { start },
-            false => Deletable::Before(offset),
+            true => DeletePlan::Done { start },
+            false => DeletePlan::Before(offset),
         })
     }
 }

@@ -1,4 +1,4 @@
-//! A replica as the rest of the node uses it: appends go to its shard, reads to its log.
+//! The handle to a local replica. Appends go through its shard; reads go directly to its log.
 
 use std::future::Future;
 use std::ops::Range;
@@ -20,7 +20,7 @@ use crate::partition::{AbortedTxn, AppendOptions, Appended, Isolation, Offsets, 
 /// Batches read from a partition.
 #[derive(Clone, Debug, Default)]
 pub struct ReadResult {
-    /// Runs of whole batches; the first may start before the offset that was asked for.
+    /// Buffers of complete batches. The first batch may start before the requested offset.
     pub batches: Vec<Bytes>,
     /// The offset after the last batch.
     pub next_offset: i64,
@@ -28,9 +28,8 @@ pub struct ReadResult {
     pub high_watermark: i64,
     /// The last stable offset at the time of the read.
     pub last_stable_offset: i64,
-    /// The log's first offset.
     pub log_start_offset: i64,
-    /// What the reader of committed records must leave out, by ascending first offset.
+    /// Aborted transactions that a read_committed consumer must skip, sorted by first offset.
     pub aborted: Vec<AbortedTxn>,
 }
 
@@ -46,37 +45,36 @@ impl PartitionHandle {
         PartitionHandle { shared, shard }
     }
 
-    /// The replica's group.
     pub fn group(&self) -> RaftGroupId {
         self.shared.group
     }
 
-    /// What the log calls it: `kafka/flights/0`, as in the admin API.
+    /// Returns the display name, such as `kafka/flights/0`.
     pub fn name(&self) -> &Arc<str> {
         &self.shared.name
     }
 
-    /// Why the replica is out of service on this node, if it is.
+    /// Returns why the replica is out of service on this node, if it is.
     pub fn fenced(&self) -> Option<String> {
         self.shared.fenced()
     }
 
-    /// The leader that this replica follows, or is.
+    /// Returns the leader known to this replica.
     pub fn leader(&self) -> Option<NodeId> {
         self.shared.leader()
     }
 
-    /// The group's members as of the last applied entry.
+    /// Returns the group's members as of the last applied entry.
     pub(crate) fn members(&self) -> Arc<ConfState> {
         self.shared.members()
     }
 
-    /// The version of the goal that the group has reached, on its leader.
+    /// Returns the membership goal version that the group has reached. Set only on the leader.
     pub(crate) fn reached(&self) -> Option<u64> {
         self.shared.reached()
     }
 
-    /// Whether all members are known to have the records of this replica's closed segments.
+    /// Returns whether all members are known to have the records of this replica's closed segments.
     pub(crate) fn closed_segments_are_replicated(&self) -> bool {
         self.shared.reader.closed_end_offset()
             <= self.shared.replicated_offset.load(Ordering::Acquire)
@@ -89,25 +87,24 @@ impl PartitionHandle {
 
     /// Appends one v2 batch whose CRC the caller has verified.
     ///
-    /// The append is queued before this returns, so calls from one place keep their order; the
-    /// future is the answer. Dropping it does not take the append back. There is no timeout.
+    /// The append is queued before this returns, so sequential calls keep their order. The future
+    /// resolves to the result and has no timeout. Dropping it does not cancel the append.
     pub fn append(
         &self,
         batch: Bytes,
         options: AppendOptions,
     ) -> impl Future<Output = Result<Appended, PartitionError>> + Send + 'static {
-        let (reply, answer) = oneshot::channel();
+        let (reply, response) = oneshot::channel();
         let group = self.shared.group;
         let queued = self.shard.try_send(Input::Append { group, batch, options, reply });
         async move {
             queued?;
-            answer.await.unwrap_or(Err(PartitionError::ShuttingDown))
+            response.await.unwrap_or(Err(PartitionError::ShuttingDown))
         }
     }
 
-    /// Reads committed batches on the leader: at least one if there is one at `offset`, then as
-    /// many as fit into `max_bytes`. Raft-only batches among them are the caller's to leave out
-    /// (they take no offset). May read from the disk.
+    /// Reads up to `max_bytes` of committed batches on the leader, and always at least one if
+    /// available. The caller must filter out Raft-only batches. May block on disk I/O.
     ///
     /// # Errors
     /// `NotLeader`, `OutOfRange`, `Fenced` or `Storage`.
@@ -121,10 +118,10 @@ impl PartitionHandle {
         self.read_replica(offset, max_bytes, isolation)
     }
 
-    /// As [`PartitionHandle::read`], also on a follower, up to its own high watermark.
+    /// Like [`Self::read`], but also works on a follower, up to its own high watermark.
     ///
     /// # Errors
-    /// As there, but `NotLeader`.
+    /// `OutOfRange`, `Fenced` or `Storage`.
     pub fn read_replica(
         &self,
         offset: i64,
@@ -136,11 +133,10 @@ impl PartitionHandle {
         self.read_with(offset, isolation, read).map(Option::unwrap_or_default)
     }
 
-    /// As [`PartitionHandle::read_replica`], as far as memory alone can answer: `None` when the
-    /// disk has to. For threads that must not wait.
+    /// Like [`Self::read_replica`], but returns `None` instead of blocking on disk I/O.
     ///
     /// # Errors
-    /// As there.
+    /// `OutOfRange`, `Fenced` or `Storage`.
     pub fn read_cached(
         &self,
         offset: i64,
@@ -152,15 +148,15 @@ impl PartitionHandle {
         self.read_with(offset, isolation, read)
     }
 
-    /// `read` gets the offset up to which there is something to read.
+    /// Calls `read` with the end of the readable range.
     fn read_with(
         &self,
         offset: i64,
         isolation: Isolation,
         read: impl FnOnce(i64) -> Result<Option<LogSlice>, ReadError>,
     ) -> Result<Option<ReadResult>, PartitionError> {
-        if let Some(why) = self.shared.fenced() {
-            return Err(PartitionError::Fenced(why));
+        if let Some(reason) = self.shared.fenced() {
+            return Err(PartitionError::Fenced(reason));
         }
         let offsets = self.offsets();
         let upto = readable_end(&offsets, isolation);
@@ -188,9 +184,8 @@ impl PartitionHandle {
         Ok(Some(result))
     }
 
-    /// Committed entries of a range of indices, from its beginning, as far as they can be read and
-    /// fit into `max_bytes`; when the log begins behind it, its first entry. May read from the
-    /// disk.
+    /// Returns the readable, committed prefix of `range`, up to `max_bytes`. If the log starts
+    /// after the range, returns its first entry. May block on disk I/O.
     pub(crate) fn committed_entries(&self, range: Range<u64>, max_bytes: u64) -> Vec<LogEntry> {
         let upto = self.offsets().high_watermark;
         let first = self.shared.reader.first_index().max(range.start);
@@ -201,7 +196,7 @@ impl PartitionHandle {
         read.unwrap_or_default().into_iter().take_while(committed).collect()
     }
 
-    /// Whether this replica leads and may serve.
+    /// Checks that this replica is serving as leader.
     ///
     /// # Errors
     /// `NotLeader` or `Fenced`.
@@ -210,26 +205,24 @@ impl PartitionHandle {
             return Ok(());
         }
         match self.shared.fenced() {
-            Some(why) => Err(PartitionError::Fenced(why)),
+            Some(reason) => Err(PartitionError::Fenced(reason)),
             None => Err(PartitionError::NotLeader { leader: self.shared.leader() }),
         }
     }
 
-    /// Where the log stands.
     pub fn offsets(&self) -> Offsets {
         self.shared.offsets()
     }
 
-    /// Wakes whenever [`PartitionHandle::offsets`] changes.
+    /// Subscribes to changes of [`Self::offsets`].
     pub fn offsets_changed(&self) -> watch::Receiver<Offsets> {
         self.shared.offsets_changed()
     }
 
-    /// The first record that the reader may see whose time is `timestamp_ms` or later, as far as
-    /// this replica knows. Reads from the disk.
+    /// Finds the first visible record with a timestamp of at least `timestamp_ms`. Reads from disk.
     ///
     /// # Errors
-    /// The disk's.
+    /// `Storage`.
     pub fn list_offset(
         &self,
         timestamp_ms: i64,
@@ -237,48 +230,46 @@ impl PartitionHandle {
     ) -> Result<Option<TimestampedOffset>, PartitionError> {
         let offsets = self.offsets();
         let (from, upto) = (offsets.log_start, readable_end(&offsets, isolation));
-        let found = self.shared.reader.offset_for_timestamp(timestamp_ms, from, upto);
-        found.map_err(|e| PartitionError::Storage(e.to_string()))
+        let lookup = self.shared.reader.offset_for_timestamp(timestamp_ms, from, upto);
+        lookup.map_err(|e| PartitionError::Storage(e.to_string()))
     }
 
-    /// The committed record with the largest time, the first of those, as far as this replica
-    /// knows. Reads from the disk.
+    /// Finds the first committed record with the largest timestamp. Reads from disk.
     ///
     /// # Errors
-    /// The disk's.
+    /// `Storage`.
     pub fn max_timestamp(&self) -> Result<Option<TimestampedOffset>, PartitionError> {
         let Offsets { log_start, high_watermark, .. } = self.offsets();
-        let found = self.shared.reader.max_timestamp(log_start, high_watermark);
-        found.map_err(|e| PartitionError::Storage(e.to_string()))
+        let lookup = self.shared.reader.max_timestamp(log_start, high_watermark);
+        lookup.map_err(|e| PartitionError::Storage(e.to_string()))
     }
 
-    /// The epoch of the log's first record, or of what was deleted last; -1 when nothing was ever
-    /// written.
+    /// Returns the leader epoch of the first record, or of the last deleted record if the log is
+    /// empty. Returns -1 if nothing was ever written.
     pub fn log_start_epoch(&self) -> i32 {
         self.shared.reader.epoch_at(self.offsets().log_start)
     }
 
-    /// The largest epoch up to `epoch` that has records, and where the next one begins; see
-    /// [`headrace_log::LogReader::epoch_end_offset`] for an epoch that has none any more or never
-    /// had (KIP-101).
+    /// Returns the largest leader epoch up to `epoch` that has records, and its end offset
+    /// (KIP-101). See [`headrace_log::LogReader::epoch_end_offset`] for epochs without records.
     pub fn epoch_end_offset(&self, epoch: i32) -> (i32, i64) {
         self.shared.reader.epoch_end_offset(epoch, self.offsets().log_start)
     }
 
-    /// The idempotent producers that the replica remembers.
+    /// Returns the partition's active idempotent producers.
     pub fn producers(
         &self,
     ) -> impl Future<Output = Result<Vec<ProducerInfo>, PartitionError>> + Send + 'static {
-        let (reply, answer) = oneshot::channel();
+        let (reply, response) = oneshot::channel();
         let queued = self.shard.try_send(Input::Producers { group: self.shared.group, reply });
         async move {
             queued?;
-            answer.await.unwrap_or(Err(PartitionError::ShuttingDown))
+            response.await.unwrap_or(Err(PartitionError::ShuttingDown))
         }
     }
 
-    /// For a coordinator that is about to append records of a transaction: the guard under which
-    /// to have the transaction verified, or none if it has begun here. Leader only.
+    /// Starts verification for a coordinator's transactional append. Returns the guard, or `None`
+    /// if the transaction is already open. Leader only.
     ///
     /// # Errors
     /// `NotLeader`, `Overloaded` or `ShuttingDown`.
@@ -287,37 +278,35 @@ impl PartitionHandle {
         producer_id: i64,
         producer_epoch: i16,
     ) -> impl Future<Output = Result<Option<u64>, PartitionError>> + Send + 'static {
-        let (reply, answer) = oneshot::channel();
+        let (reply, response) = oneshot::channel();
         let group = self.shared.group;
         let input = Input::Verify { group, producer_id, producer_epoch, reply };
         let queued = self.shard.try_send(input);
         async move {
             queued?;
-            answer.await.unwrap_or(Err(PartitionError::ShuttingDown))
+            response.await.unwrap_or(Err(PartitionError::ShuttingDown))
         }
     }
 
-    /// Deletes the records below `before_offset` (-1: all committed ones). Answers with the log's
-    /// first offset once a majority has it on disk, all replicas in sync have it, and whoever leads
-    /// next will start there too; that offset is larger if the log starts later already. There is
-    /// no timeout. Leader only.
+    /// Deletes the records below `before_offset`, or all committed records for -1. Leader only.
     ///
-    /// The answer is `OutOfRange` for an offset above the high watermark, else as
-    /// [`PartitionHandle::append`].
+    /// Resolves to the log start offset, which may be higher than requested, once the change is
+    /// committed and replicated to the whole ISR. There is no timeout. Fails with `OutOfRange`
+    /// above the high watermark, and otherwise like [`Self::append`].
     pub fn delete_records(
         &self,
         before_offset: i64,
     ) -> impl Future<Output = Result<i64, PartitionError>> + Send + 'static {
-        let (reply, answer) = oneshot::channel();
+        let (reply, response) = oneshot::channel();
         let group = self.shared.group;
         let queued = self.shard.try_send(Input::DeleteRecords { group, before_offset, reply });
         async move {
             queued?;
-            answer.await.unwrap_or(Err(PartitionError::ShuttingDown))
+            response.await.unwrap_or(Err(PartitionError::ShuttingDown))
         }
     }
 
-    /// The log's size in bytes.
+    /// Returns the log's size in bytes.
     pub fn size_bytes(&self) -> u64 {
         self.shared.reader.size_bytes()
     }

@@ -1,4 +1,4 @@
-//! What a shard is told: the one queue that leads to its thread.
+//! A shard's input queue and its messages.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -19,222 +19,160 @@ use crate::partition::shared::PartitionShared;
 use crate::partition::{AppendOptions, PartitionConfig, ProducerInfo, Progress};
 use crate::queue::{queue, Receiver, Refused, Sender};
 
-/// Inputs that may wait for a shard, beside as many that it has taken.
+/// Queue capacity. The shard can buffer the same number of inputs again.
 const MAX_QUEUED: usize = 8 * 1024;
-/// Their bytes (batches and frames).
+/// Maximum queued bytes of batches and frames.
 const MAX_QUEUED_BYTES: usize = 256 << 20;
 
 /// A replica to be opened.
 pub struct NewReplica {
-    /// Its group.
     pub group: RaftGroupId,
-    /// What the log calls it: `kafka/flights/0`, as in the admin API.
+    /// The display name, such as `kafka/flights/0`.
     pub name: Arc<str>,
-    /// Its topic.
     pub topic_id: Uuid,
-    /// Its partition's index.
     pub partition: i32,
-    /// The group's first members (used only when the replica holds no newer state).
+    /// The initial members. Used only if the replica has no newer state.
     pub members: ConfState,
-    /// The node that shall lead it when it can.
+    /// The preferred leader.
     pub preferred: Option<NodeId>,
-    /// How its log is kept.
     pub log: headrace_log::LogConfig,
-    /// What its topic asks of its leader.
     pub config: PartitionConfig,
-    /// What applies its entries, if it is not a plain partition.
+    /// `None` for an ordinary partition.
     pub machine: Option<Box<dyn StateMachine>>,
-    /// Tell followers of commits at once (the controller's group).
+    /// Notifies followers of commits immediately. Used by the controller group.
     pub broadcast_commit: bool,
-    /// If the group is new: stand for election at once, without waiting for a timeout.
+    /// Starts an election immediately if the group is new.
     pub campaign: bool,
-    /// Who shall be the group's members.
+    /// The target membership.
     pub goal: Option<Goal>,
-    /// The group is older than this replica. Until it has all, it neither votes nor stands for
-    /// election: what it may have held before, and lost, it might have acknowledged.
+    /// The replica is joining an existing group. It neither votes nor campaigns until it has caught
+    /// up, because an earlier replica on this node may have acknowledged entries.
     pub joins: bool,
-    /// There is no other replica: nobody has what this one's log may have lost.
+    /// There is no other replica from which to recover lost entries.
     pub alone: bool,
-    /// The metadata behind `alone` may be outdated: the node has not registered since its start.
+    /// The node has not registered since startup, so `sole_member` may be based on stale metadata.
     pub provisional: bool,
 }
 
-/// The answer to [`Input::Open`]: what other threads see of the replica.
+/// The reply to [`Input::Open`].
 pub type Opened = Result<Arc<PartitionShared>, PartitionError>;
 
-/// Something for a shard to do.
+/// A message to a shard.
 pub enum Input {
-    /// A client's batch.
-    Append {
-        /// Where to.
-        group: RaftGroupId,
-        /// The batch.
-        batch: Bytes,
-        /// When to answer.
-        options: AppendOptions,
-        /// The answer.
-        reply: AppendReply,
-    },
-    /// Messages from another node.
+    /// Appends a batch.
+    Append { group: RaftGroupId, batch: Bytes, options: AppendOptions, reply: AppendReply },
+    /// Raft messages from a peer, in order.
     Peer {
-        /// The node.
         from: NodeId,
-        /// Its messages, in order.
         messages: Vec<(RaftGroupId, RaftMessage)>,
         /// The size of the frame that they came in.
         bytes: usize,
     },
-    /// A shard of another node, in which groups of this one sleep, is well.
+    /// A heartbeat from a peer's shard, on behalf of its quiescent groups.
     Beat {
-        /// The node.
         from: NodeId,
-        /// Which of its shards.
+        /// The sender's shard index.
         shard: u64,
-        /// How many it has.
+        /// The sender's shard count.
         shards: u64,
     },
     /// The connection to a node broke.
-    Unreachable {
-        /// The node.
-        node: NodeId,
-    },
-    /// Open a replica; nothing happens if it is open.
-    Open {
-        /// Which.
-        replica: Box<NewReplica>,
-        /// The answer.
-        reply: oneshot::Sender<Opened>,
-    },
-    /// Close a replica and delete its files.
+    Unreachable { node: NodeId },
+    /// Opens a replica. Idempotent.
+    Open { replica: Box<NewReplica>, reply: oneshot::Sender<Opened> },
+    /// Closes a replica and deletes its files.
     Remove {
-        /// Which.
         group: RaftGroupId,
-        /// The group lives on elsewhere: its log is emptied, its term and vote are kept.
+        /// The replica was reassigned, so its log is emptied but its term and vote are kept.
         moved: bool,
-        /// The answer.
         reply: oneshot::Sender<Result<(), PartitionError>>,
     },
     /// A topic's configuration or placement changed.
     Configure {
-        /// Which.
         group: RaftGroupId,
-        /// As in [`NewReplica`].
         preferred: Option<NodeId>,
-        /// As in [`NewReplica`].
         log: headrace_log::LogConfig,
-        /// As in [`NewReplica`].
         config: PartitionConfig,
-        /// As in [`NewReplica`].
         goal: Option<Goal>,
     },
-    /// Hand leadership to a node, or to the best one.
+    /// Transfers leadership to `to`, or to the best candidate.
     Transfer {
-        /// Which.
         group: RaftGroupId,
-        /// To whom.
         to: Option<NodeId>,
-        /// Who will get it.
+        /// Receives the chosen target.
         reply: oneshot::Sender<Result<NodeId, PartitionError>>,
     },
-    /// How far a group's members are, if this replica leads.
-    Progress {
-        /// Which.
-        group: RaftGroupId,
-        /// The answer.
-        reply: oneshot::Sender<Result<Progress, PartitionError>>,
-    },
-    /// Change a group's members, if this replica leads and no change is under way.
-    Membership {
-        /// Which.
-        group: RaftGroupId,
-        /// The change.
-        change: Membership,
-    },
-    /// The nodes that shall lead nothing.
+    /// Returns replication progress. Leader only.
+    Progress { group: RaftGroupId, reply: oneshot::Sender<Result<Progress, PartitionError>> },
+    /// Changes membership, if this replica is leader and no other change is in progress.
+    Membership { group: RaftGroupId, change: Membership },
+    /// The nodes that must not hold leadership.
     Draining(BTreeSet<NodeId>),
-    /// What is left of the disk.
+    /// The current free space level.
     Room(Room),
-    /// How often the shard looks at its logs.
+    /// Updates the housekeeping settings.
     Housekeeping {
-        /// From a look that found no log to compact to the next one (`log.cleaner.backoff.ms`).
+        /// `log.cleaner.backoff.ms`.
         cleaner_backoff_ms: i64,
-        /// Between two looks for records that are too old (`log.retention.check.interval.ms`).
+        /// `log.retention.check.interval.ms`.
         retention_check_ms: i64,
-        /// Whether leaders hand over to the preferred replica (`auto.leader.rebalance.enable`).
+        /// `auto.leader.rebalance.enable`.
         leader_balancing: bool,
     },
-    /// List a partition's producers.
+    /// Lists a partition's producers.
     Producers {
-        /// Which.
         group: RaftGroupId,
-        /// The answer.
         reply: oneshot::Sender<Result<Vec<ProducerInfo>, PartitionError>>,
     },
-    /// Whether a producer's transaction has begun in a partition that this replica leads.
+    /// Starts a transaction verification. Leader only.
     Verify {
-        /// Which.
         group: RaftGroupId,
-        /// Whose.
         producer_id: i64,
-        /// In which epoch.
         producer_epoch: i16,
-        /// None: it has; else the guard for its verification.
+        /// Receives the guard, or `None` if the transaction is already open.
         reply: oneshot::Sender<Result<Option<u64>, PartitionError>>,
     },
-    /// Delete records, if this replica leads.
+    /// Deletes records. Leader only.
     DeleteRecords {
-        /// Which.
         group: RaftGroupId,
-        /// All below; -1: all that are committed.
+        /// Exclusive. -1 deletes all committed records.
         before_offset: i64,
-        /// The log's first offset afterwards.
+        /// Receives the new log start offset.
         reply: oneshot::Sender<Result<i64, PartitionError>>,
     },
-    /// A round's write and sync returned.
-    RoundDone {
-        /// Which round.
-        seq: u64,
-        /// What came of it.
-        result: Result<(), String>,
-    },
-    /// A checkpoint ran.
+    /// A journal round's write and fsync finished.
+    RoundDone { seq: u64, result: Result<(), String> },
+    /// A checkpoint finished.
     CheckpointDone(CheckpointJob),
-    /// A step of compaction ran.
+    /// A compaction step finished.
     CleanDone(Box<CleanJob>),
-    /// A segment was looked at.
+    /// A segment scrub or repair finished.
     MendDone(Box<MendJob>),
-    /// Another replica's entries, for a log in which they cannot be read.
+    /// Entries fetched from another replica for log repair.
     Entries {
-        /// Whose log.
         group: RaftGroupId,
-        /// In order; none when other replicas' logs begin behind them.
+        /// In index order. Empty if all other replicas have already deleted them.
         entries: Vec<LogEntry>,
     },
-    /// What a log would keep if its replica had to go on by itself.
+    /// Prepares a scan for the recoverable part of a log.
     Survey {
-        /// Whose log.
         group: RaftGroupId,
-        /// The look; none where there is no such log.
+        /// Receives `None` if the log does not exist.
         reply: oneshot::Sender<Option<Survey>>,
     },
-    /// A replica shall be its group's only member; see [`super::recovery`].
+    /// Forces a replica to become its group's only member; see [`super::recovery`].
     GoAlone {
-        /// Which.
         group: RaftGroupId,
-        /// The group's first members.
         first_members: ConfState,
-        /// The highest term that is known elsewhere.
+        /// The highest term seen by any other replica.
         above_term: u64,
-        /// When it is done and the replica can be opened again.
+        /// Completes once the replica can be reopened.
         reply: oneshot::Sender<Result<(), PartitionError>>,
     },
     /// The states file was written for these groups and indices.
     StatesSaved(Vec<(RaftGroupId, u64)>),
-    /// Close the store and end.
-    Stop {
-        /// When done.
-        reply: oneshot::Sender<()>,
-    },
+    /// Closes the store and stops the shard.
+    Stop { reply: oneshot::Sender<()> },
 }
 
 impl Input {
@@ -261,7 +199,7 @@ pub struct ShardReceiver {
     bytes: Arc<AtomicUsize>,
 }
 
-/// A shard's queue.
+/// Creates a shard's input queue.
 pub fn shard_queue() -> (ShardSender, ShardReceiver) {
     let (sender, receiver) = queue(MAX_QUEUED);
     let bytes = Arc::new(AtomicUsize::new(0));
@@ -270,18 +208,18 @@ pub fn shard_queue() -> (ShardSender, ShardReceiver) {
 }
 
 impl ShardSender {
-    /// Queues an input if there is room.
+    /// Queues an input without blocking.
     ///
     /// # Errors
-    /// `Overloaded` when the queue is full, `ShuttingDown` when the shard is gone.
+    /// `Overloaded` if the queue is full, `ShuttingDown` if the shard has stopped.
     pub fn try_send(&self, input: Input) -> Result<(), PartitionError> {
         self.offer(input).map_err(|(error, _)| error)
     }
 
-    /// As [`ShardSender::try_send`], and gives the input back.
+    /// Like [`Self::try_send`], but returns the input on failure.
     ///
     /// # Errors
-    /// As there.
+    /// `Overloaded` or `ShuttingDown`.
     pub fn offer(&self, input: Input) -> Result<(), (PartitionError, Box<Input>)> {
         let bytes = input.bytes();
         if bytes > 0 && self.bytes.fetch_add(bytes, Ordering::Relaxed) > MAX_QUEUED_BYTES {
@@ -297,10 +235,10 @@ impl ShardSender {
         })
     }
 
-    /// Queues an input, waiting for room. For threads that may block.
+    /// Queues an input, blocking while the queue is full.
     ///
     /// # Errors
-    /// `ShuttingDown` when the shard is gone.
+    /// `ShuttingDown` if the shard has stopped.
     pub fn send_blocking(&self, input: Input) -> Result<(), PartitionError> {
         self.bytes.fetch_add(input.bytes(), Ordering::Relaxed);
         self.queue.send(input).map_err(|_| PartitionError::ShuttingDown)
@@ -308,13 +246,13 @@ impl ShardSender {
 }
 
 impl ShardReceiver {
-    /// The next input, or `None` at `deadline`.
+    /// Returns the next input, or `None` at `deadline`.
     pub fn recv_deadline(&mut self, deadline: std::time::Instant) -> Option<Input> {
         let input = self.queue.recv_deadline(deadline)?;
         Some(self.account(input))
     }
 
-    /// The next input, if there is one now.
+    /// Returns the next input without blocking.
     pub fn try_recv(&mut self) -> Option<Input> {
         let input = self.queue.try_recv()?;
         Some(self.account(input))

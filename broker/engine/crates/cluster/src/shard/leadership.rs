@@ -1,4 +1,4 @@
-//! Who began or ceased to lead, and why: for the log.
+//! Logs leadership changes with their reasons.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -6,62 +6,63 @@ use std::sync::Arc;
 use crate::image::NodeId;
 use crate::metrics::Metrics;
 
-/// Partitions that one line names: after a failure there may be thousands.
+/// Maximum partitions per log line. A node failure can affect thousands.
 const NAMES_MAX: usize = 50;
 
-/// What a replica remembers of its group's leaders.
+/// The recent leadership history from which a change's reason is derived.
 #[derive(Debug, Default)]
 pub(crate) struct Trail {
-    before: Option<NodeId>,
+    previous_leader: Option<NodeId>,
     given_by: Option<NodeId>,
-    given_to: Option<(NodeId, &'static str)>,
+    transfer_to: Option<(NodeId, &'static str)>,
 }
 
 impl Trail {
-    /// `node` asks this replica to lead in its place.
+    /// Records that `node` is transferring leadership to this replica.
     pub fn given_by(&mut self, node: NodeId) {
         self.given_by = Some(node);
     }
 
-    /// Leadership is being handed to `node`.
-    pub fn give_to(&mut self, node: NodeId, why: &'static str) {
-        self.given_to = Some((node, why));
+    /// Records that this replica is transferring leadership to `node`.
+    pub fn give_to(&mut self, node: NodeId, reason: &'static str) {
+        self.transfer_to = Some((node, reason));
     }
 
-    /// Takes note of who leads, if anybody is known to.
+    /// Records the current leader, if known.
     pub fn saw(&mut self, leader: Option<NodeId>) {
-        self.before = leader.or(self.before);
+        self.previous_leader = leader.or(self.previous_leader);
     }
 
-    /// This replica leads: why?
-    pub fn gained(&mut self, me: NodeId) -> String {
-        match (self.given_by.take(), self.before) {
-            (Some(node), _) => format!("node {node} handed over"),
-            (None, Some(node)) if node != me => format!("node {node} led before and fell silent"),
-            (None, Some(_)) => "this node led before, and nobody else was elected".into(),
-            (None, None) => "nobody led before".into(),
+    /// Returns the reason this replica became leader.
+    pub fn gained(&mut self, local_id: NodeId) -> String {
+        match (self.given_by.take(), self.previous_leader) {
+            (Some(node), _) => format!("transferred from node {node}"),
+            (None, Some(node)) if node != local_id => format!("previous leader {node} timed out"),
+            (None, Some(_)) => "this node was reelected".into(),
+            (None, None) => "no previous leader".into(),
         }
     }
 
-    /// It leads no more: why?
+    /// Returns the reason this replica stepped down.
     pub fn lost(&mut self, next: Option<NodeId>) -> String {
-        let given = self.given_to.take().filter(|(to, _)| next.is_none_or(|next| next == *to));
-        match (given, next) {
-            (Some((to, why)), _) => format!("handed over to node {to}: {why}"),
+        let transfer =
+            self.transfer_to.take().filter(|(to, _)| next.is_none_or(|next| next == *to));
+        match (transfer, next) {
+            (Some((to, reason)), _) => format!("transferred to node {to}: {reason}"),
             (None, Some(next)) => format!("node {next} was elected"),
-            (None, None) => "too few replicas answered, or another one stood for election".into(),
+            (None, None) => "quorum lost, or another replica started an election".into(),
         }
     }
 }
 
-/// A replica's leadership came or went, and why.
+/// A leadership change and its reason.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Change {
     Gained(String),
     Lost(String),
 }
 
-/// The changes of one turn.
+/// The changes in one iteration, grouped by reason.
 #[derive(Debug, Default)]
 pub(crate) struct Changes(BTreeMap<Change, Vec<Arc<str>>>);
 
@@ -70,17 +71,17 @@ impl Changes {
         self.0.entry(change).or_default().push(partition);
     }
 
-    /// Counts them, and logs them with one line for all that have one reason.
+    /// Updates the metrics and logs one line per reason.
     pub fn tell(&mut self, metrics: &Metrics) {
         for (change, partitions) in std::mem::take(&mut self.0) {
-            let (what, why, counter) = match &change {
-                Change::Gained(why) => ("leadership gained", why, &metrics.elections_won),
-                Change::Lost(why) => ("leadership lost", why, &metrics.leaderships_lost),
+            let (event, reason, counter) = match &change {
+                Change::Gained(reason) => ("leadership gained", reason, &metrics.elections_won),
+                Change::Lost(reason) => ("leadership lost", reason, &metrics.leaderships_lost),
             };
             counter.inc_by(partitions.len() as u64);
-            for named in partitions.chunks(NAMES_MAX) {
-                let partitions = named.join(" ");
-                tracing::info!(partitions, why, "{what}");
+            for chunk in partitions.chunks(NAMES_MAX) {
+                let partitions = chunk.join(" ");
+                tracing::info!(partitions, reason, "{event}");
             }
         }
     }
@@ -91,19 +92,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_reason_is_what_was_seen_last() {
-        let mut trail = Trail::default();
-        assert_eq!(trail.gained(0), "nobody led before");
-        trail.saw(Some(0));
-        trail.give_to(2, "it is to lead");
-        assert_eq!(trail.lost(Some(2)), "handed over to node 2: it is to lead");
-        trail.saw(Some(2));
-        trail.saw(None);
-        assert_eq!(trail.gained(0), "node 2 led before and fell silent");
-        trail.give_to(2, "it is to lead");
-        assert_eq!(trail.lost(Some(1)), "node 1 was elected");
-        trail.given_by(1);
-        assert_eq!(trail.gained(0), "node 1 handed over");
-        assert!(trail.lost(None).starts_with("too few replicas"));
+    fn reason_reflects_the_latest_event() {
+        let mut history = Trail::default();
+        assert_eq!(history.gained(0), "no previous leader");
+        history.saw(Some(0));
+        history.give_to(2, "preferred leader");
+        assert_eq!(history.lost(Some(2)), "transferred to node 2: preferred leader");
+        history.saw(Some(2));
+        history.saw(None);
+        assert_eq!(history.gained(0), "previous leader 2 timed out");
+        history.give_to(2, "preferred leader");
+        assert_eq!(history.lost(Some(1)), "node 1 was elected");
+        history.given_by(1);
+        assert_eq!(history.gained(0), "transferred from node 1");
+        assert!(history.lost(None).starts_with("quorum lost"));
     }
 }

@@ -1,4 +1,4 @@
-//! What applies a group's entries beyond storing them: the controller is one.
+//! The interface of replicated state machines, such as the controller.
 
 use bytes::Bytes;
 
@@ -6,15 +6,15 @@ use bytes::Bytes;
 pub trait StateMachine: Send {
     /// Applies the batch of a committed entry.
     fn apply(&mut self, index: u64, batch: &Bytes);
-    /// Passes over one of Raft's own entries.
+    /// Skips a Raft-internal entry.
     fn skip(&mut self, index: u64);
-    /// The state as of the last applied entry.
+    /// Returns the state as of the last applied entry.
     fn snapshot(&self) -> Bytes;
     /// Replaces the state.
     ///
     /// # Errors
-    /// When the bytes are not a state; the replica is fenced then.
+    /// If the snapshot is invalid, which fences the replica.
     fn restore(&mut self, data: &Bytes) -> Result<(), String>;
-    /// This replica leads no more: who waits for an entry to be applied must be told.
+    /// Called on step-down. Must notify requests that are waiting for an entry to be applied.
     fn lost_leadership(&mut self);
 }

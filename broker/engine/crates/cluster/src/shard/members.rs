@@ -1,8 +1,8 @@
-//! A group's members: who they are, how far they have the log, and how they change.
+//! Replica group membership changes and replication progress.
 //!
-//! When the members are what a version of the goal wants, an entry in the log says so, and a leader
-//! takes no step for an older version than the log knows. So once a version is reached, no later
-//! leader leads the group away from it before it hears of a newer one.
+//! When the members match the goal, the leader records the goal's version in the log. Leaders
+//! ignore goals older than the recorded version, so a leader with stale metadata cannot undo a
+//! completed reassignment.
 
 use std::collections::BTreeSet;
 
@@ -15,76 +15,76 @@ use crate::image::{NodeId, RaftGroupId};
 use crate::partition::in_sync::{node_of, peer_of};
 use crate::partition::{PeerProgress, Progress};
 
-/// The version that an entry of the log names which settles nothing.
+/// The goal version recorded by intermediate membership changes.
 const NO_GOAL: u64 = 0;
 
-/// What brings a group nearer to the members that it shall have.
+/// One step toward the target membership.
 #[derive(Debug, PartialEq, Eq)]
 enum Step {
     Change(Membership),
-    /// They are what is wanted. The entry changes nothing; who holds it holds, durably, that all
-    /// changes before it are committed. So whoever may be elected from now on needs no vote of a
-    /// member that left.
-    Settle,
-    /// This replica is to leave: another one must lead before.
-    HandOver(NodeId),
+    /// The members match the goal. This no-op entry durably records that all earlier changes are
+    /// committed, so no future leader needs a removed member's vote.
+    Finalize,
+    /// This replica must transfer leadership before it can be removed.
+    TransferLeadership(NodeId),
 }
 
-/// One step at a time: who joins is a learner until it has the log, nobody leaves before all that
-/// join vote, and those that lag leave first.
+/// Returns the next step. New replicas are learners until they catch up. Voters are removed only
+/// after all new replicas vote, starting with those that lag.
 fn next_step(
     members: &ConfState,
     goal: &[NodeId],
-    me: NodeId,
+    local_id: NodeId,
     in_sync: &[NodeId],
-    has_log: impl Fn(PeerId) -> bool,
+    is_caught_up: impl Fn(PeerId) -> bool,
 ) -> Option<Step> {
     let change = |change: Membership| Some(Step::Change(change));
-    let wanted: BTreeSet<PeerId> = goal.iter().map(|&node| peer_of(node)).collect();
-    if let Some(&peer) = members.learners.iter().find(|peer| !wanted.contains(peer)) {
+    let target: BTreeSet<PeerId> = goal.iter().map(|&node| peer_of(node)).collect();
+    if let Some(&peer) = members.learners.iter().find(|peer| !target.contains(peer)) {
         return change(Membership::Remove(peer));
     }
-    if let Some(&peer) = wanted.iter().find(|&&peer| !members.contains(peer)) {
+    if let Some(&peer) = target.iter().find(|&&peer| !members.contains(peer)) {
         return change(Membership::AddLearner(peer));
     }
-    if let Some(&peer) = members.learners.iter().find(|&&peer| has_log(peer)) {
+    if let Some(&peer) = members.learners.iter().find(|&&peer| is_caught_up(peer)) {
         return change(Membership::AddVoter(peer));
     }
     if !members.learners.is_empty() {
         return None;
     }
-    let leaving = members.voters.iter().filter(|peer| !wanted.contains(peer));
-    let others = leaving.clone().filter(|&&peer| peer != peer_of(me));
+    let leaving = members.voters.iter().filter(|peer| !target.contains(peer));
+    let others = leaving.clone().filter(|&&peer| peer != peer_of(local_id));
     if let Some(&peer) = others.min_by_key(|&&peer| (in_sync.contains(&node_of(peer)), peer)) {
         return change(Membership::Remove(peer));
     }
-    let heir = goal.iter().find(|node| in_sync.contains(node));
-    leaving.count().checked_sub(1).and(heir).map(|&node| Step::HandOver(node))
+    let successor = goal.iter().find(|node| in_sync.contains(node));
+    leaving.count().checked_sub(1).and(successor).map(|&node| Step::TransferLeadership(node))
 }
 
-fn step_of(replica: &Replica, me: NodeId, now_ms: i64, lag_ms: i64) -> Option<Step> {
+fn step_of(replica: &Replica, local_id: NodeId, now_ms: i64, lag_ms: i64) -> Option<Step> {
     let goal = replica.goal.as_ref()?;
     let in_sync = replica.in_sync.as_ref()?;
-    let known = replica.app.borrow().goal_version;
-    if goal.version < known || replica.has_its_members() {
+    let logged_version = replica.app.borrow().goal_version;
+    if goal.version < logged_version || replica.has_its_members() {
         return None;
     }
     if !replica.raft.status().established || replica.raft.transferring() {
         return None;
     }
     if replica.has_members(&goal.nodes) {
-        return Some(Step::Settle);
+        return Some(Step::Finalize);
     }
-    let within = |at: Option<i64>| at.is_some_and(|at| now_ms - at <= lag_ms);
-    let has_log = |peer| {
-        let (heard_ms, caught_up_ms) = in_sync.times_ms(peer);
-        within(heard_ms) && within(caught_up_ms)
+    let is_recent =
+        |time_ms: Option<i64>| time_ms.is_some_and(|time_ms| now_ms - time_ms <= lag_ms);
+    let is_caught_up = |peer| {
+        let (last_contact_ms, caught_up_ms) = in_sync.times_ms(peer);
+        is_recent(last_contact_ms) && is_recent(caught_up_ms)
     };
-    next_step(&replica.raft.members(), &goal.nodes, me, in_sync.nodes(), has_log)
+    next_step(&replica.raft.members(), &goal.nodes, local_id, in_sync.nodes(), is_caught_up)
 }
 
 impl Replica {
-    /// Whether the group's members are those that it shall have, and its log says so.
+    /// Returns whether the members match the goal and the log records its version.
     pub(super) fn has_its_members(&self) -> bool {
         self.goal.as_ref().is_none_or(|goal| {
             self.app.borrow().goal_version == goal.version && self.has_members(&goal.nodes)
@@ -98,7 +98,7 @@ impl Replica {
             && nodes.iter().all(|&node| members.voters.contains(&peer_of(node)))
     }
 
-    /// The version of the goal that the group has reached, if this replica leads.
+    /// Returns the goal version that the group has reached, if this replica is leader.
     pub(super) fn reached(&self) -> Option<u64> {
         let done = self.raft.status().established && self.has_its_members();
         self.goal.as_ref().filter(|_| done).map(|goal| goal.version)
@@ -108,9 +108,9 @@ impl Replica {
 impl Shard {
     /// Takes the next step of every reassignment whose group this node leads.
     pub(super) fn change_members(&mut self, now_ms: i64) {
-        let (me, lag_ms) = (self.config.node, self.config.replica_lag_ms);
+        let (local_id, lag_ms) = (self.config.node, self.config.replica_lag_ms);
         let step = |(&group, replica): (&RaftGroupId, &Replica)| {
-            Some((group, step_of(replica, me, now_ms, lag_ms)?))
+            Some((group, step_of(replica, local_id, now_ms, lag_ms)?))
         };
         let steps: Vec<(RaftGroupId, Step)> = self.replicas.iter().filter_map(step).collect();
         for (group, step) in steps {
@@ -118,8 +118,10 @@ impl Shard {
             let goal = replica.goal.as_ref().map_or(0, |goal| goal.version);
             match step {
                 Step::Change(change) => self.membership(group, change, NO_GOAL),
-                Step::Settle => self.membership(group, Membership::AddVoter(peer_of(me)), goal),
-                Step::HandOver(to) => {
+                Step::Finalize => {
+                    self.membership(group, Membership::AddVoter(peer_of(local_id)), goal)
+                }
+                Step::TransferLeadership(to) => {
                     replica.raft.transfer_leader(peer_of(to));
                     self.touch(group);
                 }
@@ -129,10 +131,10 @@ impl Shard {
 
     pub(super) fn membership(&mut self, group: RaftGroupId, change: Membership, goal: u64) {
         self.guarded(group, |replica, _| {
-            // What was taken in must keep its place before this entry.
+            // Queued appends must precede this entry.
             if let Some(leader) = &mut replica.leader {
                 if leader.propose(&mut replica.raft).is_ok() {
-                    // Refused while one is under way or leadership moved: it is asked for again.
+                    // Fails during another change or after a step-down. The caller retries.
                     let _ = replica.raft.propose_membership(change, goal);
                 }
             }
@@ -141,16 +143,15 @@ impl Shard {
         self.touch(group);
     }
 
-    /// A group's members as of the last applied entry; for checks.
+    /// Returns a group's members as of the last applied entry. For tests.
     pub fn members(&self, group: RaftGroupId) -> Option<ConfState> {
         Some(self.replicas.get(&group)?.raft.members())
     }
 
-    /// The epoch that this replica leads in, and how many replicas it has said to be in sync; for
-    /// checks.
+    /// Returns the leader epoch and ISR size that this leader last published. For tests.
     pub fn told_in_sync(&self, group: RaftGroupId) -> Option<(i32, usize)> {
-        let told = &self.replicas.get(&group)?.told;
-        told.serving.then_some((told.epoch, told.in_sync.len()))
+        let published = &self.replicas.get(&group)?.told;
+        published.serving.then_some((published.epoch, published.in_sync.len()))
     }
 
     pub(super) fn progress(&self, group: RaftGroupId) -> Result<Progress, PartitionError> {
@@ -166,14 +167,22 @@ impl Shard {
             .peers()
             .map(|peer| {
                 let node = node_of(peer.peer);
-                let (heard_ms, caught_up_ms) = match node == self.config.node {
+                let (last_contact_ms, caught_up_ms) = match node == self.config.node {
                     true => (Some(self.now.monotonic_ms), Some(self.now.monotonic_ms)),
                     false => in_sync.times_ms(peer.peer),
                 };
-                let shown = |at: Option<i64>| at.map(|at| self.now.wall_at(at));
-                let (heard_ms, caught_up_ms) = (shown(heard_ms), shown(caught_up_ms));
+                let to_wall =
+                    |time_ms: Option<i64>| time_ms.map(|time_ms| self.now.wall_at(time_ms));
+                let (last_contact_ms, caught_up_ms) =
+                    (to_wall(last_contact_ms), to_wall(caught_up_ms));
                 let log_end = log.end_offset_at(peer.matched.min(status.last_index));
-                PeerProgress { node, voter: peer.voter, log_end, heard_ms, caught_up_ms }
+                PeerProgress {
+                    node,
+                    voter: peer.voter,
+                    log_end,
+                    heard_ms: last_contact_ms,
+                    caught_up_ms,
+                }
             })
             .collect();
         members.sort_unstable_by_key(|member| member.node);
@@ -195,19 +204,19 @@ mod tests {
         ConfState { voters: peers(voters), learners: peers(learners) }
     }
 
-    /// The step of node 0, with these nodes in sync and these learners caught up.
+    /// Returns node 0's next step, given the ISR and the learners that have caught up.
     fn step(
         (voters, learners): (&[NodeId], &[NodeId]),
         goal: &[NodeId],
         in_sync: &[NodeId],
         caught_up: &[NodeId],
     ) -> Option<Step> {
-        let has_log = |peer| caught_up.contains(&node_of(peer));
-        next_step(&members(voters, learners), goal, 0, in_sync, has_log)
+        let is_caught_up = |peer| caught_up.contains(&node_of(peer));
+        next_step(&members(voters, learners), goal, 0, in_sync, is_caught_up)
     }
 
     #[test]
-    fn learners_become_voters_before_anyone_leaves() {
+    fn learners_are_promoted_before_voters_are_removed() {
         use Membership::*;
         let change = |change| Some(Step::Change(change));
         let all = &[0, 1, 2, 3, 4][..];
@@ -227,11 +236,11 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_that_leaves_hands_over_and_a_cancelled_learner_goes() {
-        let own: (&[NodeId], &[NodeId]) = (&[0, 1], &[]);
-        assert_eq!(step(own, &[1], &[0, 1], &[]), Some(Step::HandOver(1)));
-        assert_eq!(step(own, &[1], &[0], &[]), None, "nobody could take over");
-        let gone = Membership::Remove(peer_of(5));
-        assert_eq!(step((&[0, 1], &[5]), &[0, 1], &[0, 1], &[]), Some(Step::Change(gone)));
+    fn removed_leader_transfers_first_and_canceled_learner_is_removed() {
+        let current: (&[NodeId], &[NodeId]) = (&[0, 1], &[]);
+        assert_eq!(step(current, &[1], &[0, 1], &[]), Some(Step::TransferLeadership(1)));
+        assert_eq!(step(current, &[1], &[0], &[]), None, "no successor is in sync");
+        let removal = Membership::Remove(peer_of(5));
+        assert_eq!(step((&[0, 1], &[5]), &[0, 1], &[0, 1], &[]), Some(Step::Change(removal)));
     }
 }

@@ -1,5 +1,4 @@
-//! Damage in the middle of a replica's log: found by a reader or the scrub, mended from another
-//! replica.
+//! Repairs mid-log corruption, detected by a read or a scrub, with entries from another replica.
 
 use std::ops::Range;
 
@@ -9,8 +8,8 @@ use super::{Shard, ShardEvent};
 use crate::image::RaftGroupId;
 use crate::partition::in_sync::peer_of;
 
-/// How long another replica has to send what is missing, before it is asked for again.
-const ANSWER_MS: i64 = 5_000;
+/// How long to wait for the missing entries before retrying.
+const FETCH_TIMEOUT_MS: i64 = 5_000;
 
 /// A segment that waits for entries.
 #[derive(Debug)]
@@ -21,11 +20,11 @@ pub(super) struct Waiting {
 }
 
 impl Shard {
-    /// Begins to look at a segment, if one needs it and none is looked at.
+    /// Starts checking a segment, if one is due and no check is running.
     pub(super) fn begin_mend(&mut self, now_ms: i64) {
-        let late = |waiting: &Waiting| now_ms - waiting.since_ms >= ANSWER_MS;
-        if let Some(waiting) = self.incomplete.take_if(|waiting| late(waiting)) {
-            self.store.borrow_mut().mend_failed(&waiting.job);
+        let timed_out = |pending: &Waiting| now_ms - pending.since_ms >= FETCH_TIMEOUT_MS;
+        if let Some(pending) = self.incomplete.take_if(|pending| timed_out(pending)) {
+            self.store.borrow_mut().mend_failed(&pending.job);
         }
         if self.mend.is_none() {
             self.mend = self.store.borrow_mut().take_mend(now_ms);
@@ -40,39 +39,39 @@ impl Shard {
             Err(error) => return self.poison(error.to_string()),
         };
         let group = job.log_id();
-        if let Err(why) = self.replace_by_snapshot(group, &gaps) {
-            return self.poison(why);
+        if let Err(reason) = self.replace_by_snapshot(group, &gaps) {
+            return self.poison(reason);
         }
-        if self.is_superfluous(group, &gaps) {
+        if self.should_skip_fetch(group, &gaps) {
             job.give_up();
             self.mend = Some(*job);
             return;
         }
-        // Nobody may have what lies before the log's start any more.
+        // Other replicas may no longer have entries before the log start.
         let first = self.first_index(group);
         let gaps: Vec<Range<u64>> = gaps
             .into_iter()
             .map(|gap| gap.start.max(first)..gap.end)
             .filter(|gap| !gap.is_empty())
             .collect();
-        self.resign_without_tail(group, &gaps);
+        self.step_down_if_tail_unreadable(group, &gaps);
         self.events.push(ShardEvent::Incomplete { group, gaps: gaps.clone() });
         self.incomplete = Some(Waiting { job, gaps, since_ms: self.now.monotonic_ms });
     }
 
-    /// Whether nobody needs the entries, or nobody has them.
-    fn is_superfluous(&self, group: RaftGroupId, gaps: &[Range<u64>]) -> bool {
+    /// Returns whether the entries are no longer needed, or no other replica can supply them.
+    fn should_skip_fetch(&self, group: RaftGroupId, gaps: &[Range<u64>]) -> bool {
         let Some(replica) = self.replicas.get(&group) else { return true };
         let first = replica.log.first_index();
-        let me = peer_of(self.config.node);
+        let local_id = peer_of(self.config.node);
         let members = replica.raft.members();
-        let alone = members.voters == [me] && members.learners.is_empty();
-        gaps.iter().all(|gap| gap.end <= first) || (alone && replica.machine.is_none())
+        let sole_member = members.voters == [local_id] && members.learners.is_empty();
+        gaps.iter().all(|gap| gap.end <= first) || (sole_member && replica.machine.is_none())
     }
 
-    /// What is not committed yet may be nowhere else. A leader that cannot read it cannot send it
-    /// either, and would hold everybody up for good: somebody leads who lacks it.
-    fn resign_without_tail(&mut self, group: RaftGroupId, gaps: &[Range<u64>]) {
+    /// Steps down if uncommitted entries are unreadable. They may exist nowhere else, and a leader
+    /// that cannot replicate them would block the group forever.
+    fn step_down_if_tail_unreadable(&mut self, group: RaftGroupId, gaps: &[Range<u64>]) {
         let Some(replica) = self.replicas.get_mut(&group) else { return };
         let commit = replica.raft.status().commit;
         if gaps.iter().any(|gap| gap.end > commit + 1) {
@@ -89,8 +88,8 @@ impl Shard {
         self.replicas.get(&group).is_some_and(|replica| replica.machine.is_some())
     }
 
-    /// A state machine needs no entry that it has applied: its snapshot takes their place. Nothing
-    /// else may, or it would come to another state when it applies them once more.
+    /// Replaces unreadable entries that a state machine has already applied with its snapshot.
+    /// Merely skipping them would produce a different state on replay.
     fn replace_by_snapshot(
         &mut self,
         group: RaftGroupId,
@@ -103,24 +102,24 @@ impl Shard {
         }
     }
 
-    /// Another replica's entries have come.
+    /// Handles entries fetched from another replica.
     pub(super) fn entries_came(&mut self, group: RaftGroupId, entries: Vec<LogEntry>) {
-        let Some(mut waiting) = self.incomplete.take_if(|waiting| waiting.job.log_id() == group)
+        let Some(mut pending) = self.incomplete.take_if(|pending| pending.job.log_id() == group)
         else {
             return;
         };
         if entries.is_empty() && !self.has_machine(group) {
-            // Retention has removed them elsewhere already.
-            waiting.job.give_up();
-            self.mend = Some(*waiting.job);
+            // Retention has already deleted them on the other replicas.
+            pending.job.give_up();
+            self.mend = Some(*pending.job);
             return;
         }
-        let has = |index| entries.binary_search_by_key(&index, |entry| entry.index).is_ok();
-        if waiting.gaps.iter().cloned().flatten().all(has) {
-            waiting.job.fill(entries, self.first_index(group));
-            self.mend = Some(*waiting.job);
+        let contains = |index| entries.binary_search_by_key(&index, |entry| entry.index).is_ok();
+        if pending.gaps.iter().cloned().flatten().all(contains) {
+            pending.job.fill(entries, self.first_index(group));
+            self.mend = Some(*pending.job);
         } else {
-            self.incomplete = Some(waiting);
+            self.incomplete = Some(pending);
         }
     }
 }

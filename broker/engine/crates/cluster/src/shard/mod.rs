@@ -1,8 +1,8 @@
-//! A shard: the one owner of many replicas and of the store that holds their logs.
+//! A shard: the exclusive owner of a set of replicas and the store that holds their logs.
 //!
-//! [`Shard`] is synchronous and does no waiting: inputs go in ([`Shard::handle`], [`Shard::tick`]),
-//! [`Shard::turn`] brings out frames for other nodes, a round for the journal and news of who
-//! leads. `runtime` drives it with a thread, the simulator with a loop. See the README.
+//! [`Shard`] is synchronous and never waits. [`Shard::handle`] and [`Shard::tick`] feed it input,
+//! and [`Shard::run_iteration`] returns outgoing frames, journal rounds and events. It is driven by
+//! a thread in `runtime`, or by the simulator.
 
 mod boot;
 mod compaction;
@@ -56,19 +56,17 @@ use replica::Replica;
 use sleep::Sleepers;
 use state::{read_states, GroupState};
 
-/// A frame to one node is closed from this size on.
+/// An outgoing frame is closed once it reaches this size.
 const FRAME_BYTES: usize = 8 << 20;
-// The largest batch fits behind what a frame may hold already.
+// The largest batch must fit in a frame that is already nearly full.
 const _: () = assert!(MAX_REPLICATED_BATCH_BYTES + 2 * FRAME_BYTES <= MAX_FRAME_BYTES);
 
-/// How a shard behaves.
 #[derive(Clone, Debug)]
 pub struct ShardConfig {
-    /// This node.
     pub node: NodeId,
-    /// The shard's folder: `shard-<n>` in the data folder.
+    /// `shard-<n>` in the data directory.
     pub dir: PathBuf,
-    /// Spreads election timeouts.
+    /// Seeds the randomized election timeouts.
     pub seed: u64,
     /// Milliseconds between ticks.
     pub tick_ms: u64,
@@ -76,24 +74,23 @@ pub struct ShardConfig {
     pub election_ticks: usize,
     /// Ticks between heartbeats.
     pub heartbeat_ticks: usize,
-    /// How long a follower may lag and still count as in sync.
+    /// How long a follower may lag and remain in the ISR.
     pub replica_lag_ms: i64,
-    /// Whether leaders hand over to the preferred replica.
+    /// Whether leadership is transferred back to the preferred replica.
     pub leader_balancing: bool,
-    /// Appends under way, per partition.
+    /// Maximum in-flight appends per partition.
     pub max_inflight_appends: usize,
-    /// Their bytes.
+    /// Maximum in-flight bytes per partition.
     pub max_inflight_bytes: usize,
-    /// Entries after which a state machine's snapshot replaces the start of its log.
+    /// The number of entries after which a state machine's log is snapshotted and truncated.
     pub machine_log_entries: u64,
-    /// How long nothing must happen to a group before it sleeps.
+    /// Idle time after which a group quiesces.
     pub idle_ms: i64,
-    /// A sleeping leader wakes after this time (and up to half as long again), whatever happens:
-    /// its heartbeats wake the followers.
+    /// A quiescent leader wakes after 1 to 1.5 times this long. Its heartbeats wake the followers.
     pub longest_sleep_ms: i64,
-    /// Between two files that save the replicas' states, ms.
+    /// Interval between writes of the states file.
     pub states_interval_ms: i64,
-    /// What lagging replicas are sent; the same for all shards of a node.
+    /// The replication throttle, shared by all shards of a node.
     pub throttle: Arc<Throttle>,
 }
 
@@ -102,77 +99,65 @@ impl ShardConfig {
         Limits { appends: self.max_inflight_appends, bytes: self.max_inflight_bytes }
     }
 
-    /// Half of the time for which followers that heard of a leader elect no other: the rest is for
-    /// messages under way.
+    /// Half the election timeout, during which followers reject other candidates. The other half
+    /// allows for message delays.
     fn lease_ms(&self) -> i64 {
         i64::try_from(self.tick_ms * self.election_ticks as u64 / 2).unwrap_or(i64::MAX)
     }
 
-    /// Silence after which a follower counts as gone.
+    /// Returns the silence after which a follower is considered down.
     fn silence_ms(&self) -> i64 {
         2 * self.election_ms()
     }
 
-    /// The shortest time without a leader before an election.
+    /// Returns the shortest time without a leader before an election.
     fn election_ms(&self) -> i64 {
         i64::try_from(self.tick_ms * self.election_ticks as u64).unwrap_or(i64::MAX / 2)
     }
 }
 
-/// News for the node.
+/// An event that a shard reports to its node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ShardEvent {
-    /// What this replica knows of its group's leader has changed.
+    /// A replica's view of its group's leadership changed.
     Leadership {
-        /// The group.
         group: RaftGroupId,
-        /// The leader, its epoch, and on the leader itself who is in sync.
+        /// The ISR is filled in only on the leader.
         info: Option<LeaderInfo>,
-        /// This replica leads and may serve.
+        /// Whether this replica is serving as leader.
         serving: bool,
         /// This replica's epoch.
         epoch: i32,
     },
     /// A replica is out of service.
-    Fenced {
-        /// The group.
-        group: RaftGroupId,
-        /// What happened.
-        why: String,
-    },
-    /// Entries in the middle of a replica's log cannot be read: [`Input::Entries`] brings them
-    /// back.
+    Fenced { group: RaftGroupId, why: String },
+    /// A replica has unreadable entries. [`Input::Entries`] supplies replacements.
     Incomplete {
-        /// The group.
         group: RaftGroupId,
-        /// Their indices.
+        /// The index ranges of the unreadable entries.
         gaps: Vec<std::ops::Range<u64>>,
     },
     /// The disk failed: all replicas of the shard are out of service until a restart.
-    StoreFailed {
-        /// What happened.
-        why: String,
-    },
+    StoreFailed { why: String },
 }
 
-/// What a turn brings out.
+/// The output of one iteration.
 #[derive(Debug, Default)]
 pub struct Turn {
     /// Frames for other nodes, in order.
     pub frames: Vec<(NodeId, Vec<Bytes>)>,
-    /// Nodes whose shards shall hear a beat of this one ([`Input::Beat`]).
+    /// Peers that are due a shard heartbeat ([`Input::ShardHeartbeat`]).
     pub beats: BTreeSet<NodeId>,
     /// To be written and synced; [`Input::RoundDone`] must follow.
     pub round: Option<Round>,
     /// To be run on a thread that may block; [`Input::CheckpointDone`] must follow.
     pub checkpoint: Option<CheckpointJob>,
-    /// The same, for hours if need be; [`Input::CleanDone`] must follow.
+    /// A blocking job that can take hours; [`Input::CleanDone`] must follow.
     pub clean: Option<CleanJob>,
-    /// The same for a segment that is looked at; [`Input::MendDone`] must follow.
+    /// A blocking segment scrub or repair; [`Input::RepairDone`] must follow.
     pub mend: Option<MendJob>,
-    /// News.
     pub events: Vec<ShardEvent>,
-    /// Some work is left: take another turn soon.
+    /// Whether to run another iteration without waiting for input.
     pub again: bool,
 }
 
@@ -206,7 +191,7 @@ impl Outbox {
     }
 }
 
-/// The owner of many replicas. See the module's text.
+/// The exclusive owner of a set of replicas and their store.
 pub struct Shard {
     config: ShardConfig,
     disk: Arc<dyn Disk>,
@@ -221,11 +206,11 @@ pub struct Shard {
     sleepers: Sleepers,
     beats: BTreeSet<NodeId>,
     events: Vec<ShardEvent>,
-    /// Groups with messages that wait for a round that is not taken yet.
+    /// Groups with messages waiting for the next journal round.
     staged: BTreeSet<RaftGroupId>,
-    /// Who began or ceased to lead in this turn.
+    /// Leadership changes in this iteration.
     changes: leadership::Changes,
-    /// What was last told of the bytes that wait for the journal.
+    /// This shard's current contribution to the journal backlog gauge.
     backlog_bytes: i64,
     /// The round that is being synced, and the groups that wait for it.
     in_flight: Option<(u64, Vec<RaftGroupId>)>,
@@ -233,16 +218,16 @@ pub struct Shard {
     room: Room,
     poisoned: Option<String>,
     metrics: Arc<Metrics>,
-    /// When the last input came.
+    /// The time of the latest input.
     now: Moment,
     next_balance_ms: i64,
     next_members_ms: i64,
     next_states_ms: i64,
     saving_states: bool,
-    /// A step of compaction that waits to be taken.
+    /// A compaction job waiting to be dispatched.
     clean: Option<CleanJob>,
     cleaner: compaction::Cleaner,
-    /// A look at a segment that waits to be taken.
+    /// A repair job waiting to be dispatched.
     mend: Option<MendJob>,
     /// A segment that waits for another replica's entries.
     incomplete: Option<mending::Waiting>,
@@ -256,7 +241,7 @@ impl std::fmt::Debug for Shard {
 }
 
 impl Shard {
-    /// Takes an input in.
+    /// Processes one input.
     pub fn handle(&mut self, input: Input, now: Moment) {
         self.now = now;
         match input {
@@ -287,7 +272,7 @@ impl Shard {
             }
             Input::Membership { group, change } => self.membership(group, change, 0),
             Input::Draining(nodes) => self.draining = nodes,
-            Input::Room(room) => self.room = room,
+            Input::Room(level) => self.room = level,
             Input::Housekeeping { cleaner_backoff_ms, retention_check_ms, leader_balancing } => {
                 self.config.leader_balancing = leader_balancing;
                 self.cleaner.backoff_ms = cleaner_backoff_ms;
@@ -297,11 +282,11 @@ impl Shard {
                 let _ = reply.send(self.producers(group));
             }
             Input::Verify { group, producer_id, producer_epoch, reply } => {
-                let answer = match self.replicas.get_mut(&group).and_then(|r| r.leader.as_mut()) {
+                let guard = match self.replicas.get_mut(&group).and_then(|r| r.leader.as_mut()) {
                     Some(leader) => leader.verify(producer_id, producer_epoch, now.monotonic_ms),
                     None => Err(self.absent(group)),
                 };
-                let _ = reply.send(answer);
+                let _ = reply.send(guard);
             }
             Input::DeleteRecords { group, before_offset, reply } => {
                 self.delete_records(group, before_offset, reply);
@@ -314,11 +299,11 @@ impl Shard {
             Input::Survey { group, reply } => {
                 let _ = reply.send(self.store.borrow().survey(group));
             }
-            Input::GoAlone { group, first_members, above_term, reply } => {
-                let _ = reply.send(self.go_alone(group, first_members, above_term));
+            Input::GoAlone { group, first_members: initial_members, above_term, reply } => {
+                let _ = reply.send(self.go_alone(group, initial_members, above_term));
             }
             Input::StatesSaved(indices) => self.states_saved(indices),
-            // The thread that drives the shard ends it; here there is nothing to do.
+            // The driver performs the shutdown.
             Input::Stop { reply } => {
                 let _ = reply.send(());
             }
@@ -342,28 +327,28 @@ impl Shard {
             let _ = reply.send(Err(self.absent(group)));
             return;
         };
-        let standing = replica.standing(lease_ms, self.now);
+        let leader_status = replica.standing(lease_ms, self.now);
         if replica.leader.is_none() {
             let status = replica.raft.status();
-            let me = peer_of(self.config.node);
-            let leader = status.leader.filter(|&peer| peer != me).map(node_of);
+            let local_id = peer_of(self.config.node);
+            let leader = status.leader.filter(|&peer| peer != local_id).map(node_of);
             let _ = reply.send(Err(PartitionError::NotLeader { leader }));
             return;
         }
         self.guarded(group, |replica, _| {
-            let leader = replica.leader.as_mut().ok_or("it leads no more")?;
-            leader.append(batch, options, &replica.config, &standing, reply);
+            let leader = replica.leader.as_mut().ok_or("no longer the leader")?;
+            leader.append(batch, options, &replica.config, &leader_status, reply);
             Ok(())
         });
         self.metrics.appended_batches.inc();
         self.metrics.appended_bytes.inc_by(bytes);
     }
 
-    /// Why there is no replica of `group` at work.
+    /// Returns the error for a request to a group that has no active replica.
     fn absent(&self, group: RaftGroupId) -> PartitionError {
         match (&self.poisoned, self.fenced.get(&group)) {
-            (Some(why), _) => PartitionError::Storage(why.clone()),
-            (None, Some((_, why))) => PartitionError::Fenced(why.clone()),
+            (Some(reason), _) => PartitionError::Storage(reason.clone()),
+            (None, Some((_, reason))) => PartitionError::Fenced(reason.clone()),
             (None, None) => PartitionError::NotLeader { leader: None },
         }
     }
@@ -377,7 +362,7 @@ impl Shard {
             if !self.has_room_for(group, &message.body) {
                 continue;
             }
-            // The answer to a leader's last heartbeat and that heartbeat itself wake nobody.
+            // The quiesce message and heartbeat responses must not wake the group.
             if !matches!(message.body, Body::Sleep { .. } | Body::HeartbeatResponse { .. }) {
                 self.touch(group);
             }
@@ -407,7 +392,7 @@ impl Shard {
         }
     }
 
-    /// Works on a replica; when that panics or fails, this replica alone is taken out of service.
+    /// Runs `work` on a replica. An error or panic fences only that replica.
     fn guarded<T>(
         &mut self,
         group: RaftGroupId,
@@ -416,25 +401,25 @@ impl Shard {
         let replica = self.replicas.get_mut(&group)?;
         let outbox = &mut self.outbox;
         let outcome = catch_unwind(AssertUnwindSafe(|| work(replica, outbox)));
-        let why = match outcome {
+        let reason = match outcome {
             Ok(Ok(value)) => return Some(value),
-            Ok(Err(why)) => why,
+            Ok(Err(reason)) => reason,
             Err(panic) => panic_text(panic.as_ref()),
         };
-        self.fence(group, why);
+        self.fence(group, reason);
         None
     }
 
     /// Takes a replica out of service until the node is restarted.
-    fn fence(&mut self, group: RaftGroupId, why: String) {
+    fn fence(&mut self, group: RaftGroupId, reason: String) {
         let Some(mut replica) = self.replicas.remove(&group) else { return };
-        tracing::error!(partition = %replica.name, why, "replica taken out of service");
+        tracing::error!(partition = %replica.name, reason, "replica taken out of service");
         self.metrics.fenced_replicas.inc();
-        replica.shared.fence(&why);
+        replica.shared.fence(&reason);
         replica.shared.set_leader(None);
         if let Some(leader) = replica.leader.take() {
             self.metrics.leaderships_lost.inc();
-            leader.fail(&PartitionError::Fenced(why.clone()));
+            leader.fail(&PartitionError::Fenced(reason.clone()));
         }
         if let Some(machine) = &mut replica.machine {
             machine.lost_leadership();
@@ -446,25 +431,25 @@ impl Shard {
             let mut states = read_states(self.disk.as_ref(), &self.config.dir);
             self.saved.extend(states.remove(&group).map(|state| (group, state)));
         }
-        self.fenced.insert(group, (replica.shared.clone(), why.clone()));
-        self.events.push(ShardEvent::Fenced { group, why });
+        self.fenced.insert(group, (replica.shared.clone(), reason.clone()));
+        self.events.push(ShardEvent::Fenced { group, why: reason });
     }
 
-    /// The disk failed: nothing that was written since the last good sync can be relied on, so
-    /// every replica here stops (a failed fsync is never tried again).
-    fn poison(&mut self, why: String) {
+    /// Fences all replicas after a disk failure. A failed fsync is never retried, because writes
+    /// since the last successful one may be lost.
+    fn poison(&mut self, reason: String) {
         if self.poisoned.is_some() {
             return;
         }
-        tracing::error!(why, "the journal failed; all replicas of this shard stop");
+        tracing::error!(reason, "the journal failed; stopping all replicas of this shard");
         self.outbox = Outbox::default();
         self.boot.distrust(self.disk.as_ref());
-        self.poisoned = Some(why.clone());
+        self.poisoned = Some(reason.clone());
         self.metrics.failed_journals.inc();
-        self.events.push(ShardEvent::StoreFailed { why: why.clone() });
+        self.events.push(ShardEvent::StoreFailed { why: reason.clone() });
         let groups: Vec<RaftGroupId> = self.replicas.keys().copied().collect();
         for group in groups {
-            self.fence(group, format!("the journal failed: {why}"));
+            self.fence(group, format!("the journal failed: {reason}"));
         }
     }
 
@@ -473,8 +458,8 @@ impl Shard {
         group: RaftGroupId,
         to: Option<NodeId>,
     ) -> Result<NodeId, PartitionError> {
-        let absent = self.absent(group);
-        let replica = self.replicas.get_mut(&group).ok_or(absent)?;
+        let error = self.absent(group);
+        let replica = self.replicas.get_mut(&group).ok_or(error)?;
         let status = replica.raft.status();
         if status.role != Role::Leader {
             return Err(PartitionError::NotLeader { leader: status.leader.map(node_of) });
@@ -492,7 +477,7 @@ impl Shard {
             return Err(PartitionError::NotEnoughReplicas);
         }
         replica.raft.transfer_leader(peer_of(target));
-        replica.trail.give_to(target, "somebody asked for it");
+        replica.trail.give_to(target, "transfer requested");
         self.touch(group);
         Ok(target)
     }
@@ -506,46 +491,46 @@ impl Shard {
         Ok(app.producers().map(|p| p.list()).unwrap_or_default())
     }
 
-    /// Whether a round or a checkpoint was taken and is not done yet.
+    /// Returns whether a journal round or checkpoint is in flight.
     pub fn has_work_out(&self) -> bool {
         self.in_flight.is_some() || self.store.borrow().checkpoint_is_out()
     }
 
-    /// The groups that are at work here.
+    /// Returns the active groups.
     pub fn groups(&self) -> impl Iterator<Item = RaftGroupId> + '_ {
         self.replicas.keys().copied()
     }
 
-    /// What is known of a replica; for tests and tools.
+    /// Returns a replica's Raft status. For tests and tools.
     pub fn status(&self, group: RaftGroupId) -> Option<headrace_raft::Status> {
         Some(self.replicas.get(&group)?.raft.status())
     }
 
-    /// Whether replicas here may still lack what was acknowledged from a cache that was lost.
+    /// Returns whether replicas may still lack acknowledged writes from a lost page cache.
     pub fn in_doubt(&self) -> bool {
         self.boot.lost
     }
 
-    /// Why a replica is out of service, if it is.
+    /// Returns why a replica is out of service, if it is.
     pub fn fenced(&self, group: RaftGroupId) -> Option<&str> {
         Some(self.fenced.get(&group)?.1.as_str())
     }
 
-    /// Opens a replica at once, as [`Input::Open`] does.
+    /// Opens a replica synchronously, like [`Input::Open`].
     ///
     /// # Errors
-    /// When its log cannot be used.
+    /// If its log is unusable.
     pub fn open_now(&mut self, replica: NewReplica, now: Moment) -> Result<(), PartitionError> {
         self.now = now;
         self.open_replica(replica).map(|_| ())
     }
 
-    /// What other threads see of a replica, for checks.
+    /// Returns a replica's published state. For tests.
     pub fn shared(&self, group: RaftGroupId) -> Option<&PartitionShared> {
         Some(&self.replicas.get(&group)?.shared)
     }
 
-    /// Reads from a replica's log, for checks.
+    /// Reads from a replica's log. For tests.
     pub fn with_log<T>(
         &self,
         group: RaftGroupId,
@@ -560,5 +545,5 @@ fn panic_text(panic: &(dyn std::any::Any + Send)) -> String {
         .downcast_ref::<String>()
         .map(String::as_str)
         .or_else(|| panic.downcast_ref::<&str>().copied());
-    format!("internal error: {}", text.unwrap_or("a panic without a text"))
+    format!("internal error: {}", text.unwrap_or("panic without a message"))
 }

@@ -1,4 +1,4 @@
-//! Opening and closing: the shard's store, and replicas in it.
+//! Opens and closes a shard's store and replicas.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -28,21 +28,20 @@ use crate::partition::aborted::AbortedTxns;
 use crate::partition::in_sync::peer_of;
 use crate::partition::shared::PartitionShared;
 
-/// Entries of one append message.
+/// Maximum size of the entries in one append message.
 const MAX_MESSAGE_BYTES: u64 = 1 << 20;
-/// Append messages under way to one follower of one group.
+/// Maximum in-flight append messages per follower and group.
 const MAX_INFLIGHT_MESSAGES: usize = 32;
-/// Committed entries that are applied at once.
+/// Maximum size of the committed entries applied in one step.
 const MAX_COMMITTED_BYTES: u64 = 4 << 20;
-/// How long the first replica of a new group asks for votes without waiting for a timeout.
-const EAGER_MS: i64 = 3_000;
+/// How long a new group's preferred leader campaigns without waiting for an election timeout.
+const EAGER_CAMPAIGN_MS: i64 = 3_000;
 
 impl Shard {
-    /// Opens the store in `config.dir`, the data folder's `shard-<n>`. Replicas are opened one by
-    /// one afterwards.
+    /// Opens the store in `config.dir`. Replicas are opened separately.
     ///
     /// # Errors
-    /// When the store cannot be used at all; one damaged log is no such reason.
+    /// If the whole store is unusable. A single damaged log is not an error.
     pub fn open(
         env: &Env,
         config: ShardConfig,
@@ -51,12 +50,12 @@ impl Shard {
         metrics: Arc<Metrics>,
     ) -> Result<(Shard, RecoveryReport), StoreError> {
         let saved = read_states(env.disk.as_ref(), &config.dir);
-        // The store makes its own folder in the data folder; it is this shard's.
+        // The store derives the shard directory from the data directory.
         let data_dir = config.dir.parent().unwrap_or(Path::new(""));
         let (store, report) = Store::open(env, data_dir, shard, store)?;
         let boot = Boot::open(env.disk.as_ref(), &config.dir)?;
         if boot.lost {
-            tracing::info!(dir = %config.dir.display(), "the host went down without a clean stop");
+            tracing::info!(dir = %config.dir.display(), "detected an unclean host shutdown");
         }
         let shard = Shard {
             disk: env.disk.clone(),
@@ -93,7 +92,7 @@ impl Shard {
         Ok((shard, report))
     }
 
-    /// The groups that the store holds.
+    /// Returns the groups that the store holds.
     pub fn stored_groups(&self) -> Vec<RaftGroupId> {
         self.store.borrow().log_ids()
     }
@@ -103,19 +102,19 @@ impl Shard {
         if let Some(replica) = self.replicas.get(&group) {
             return Ok(replica.shared.clone());
         }
-        if let Some((_, why)) = self.fenced.get(&group) {
-            return Err(PartitionError::Fenced(why.clone()));
+        if let Some((_, reason)) = self.fenced.get(&group) {
+            return Err(PartitionError::Fenced(reason.clone()));
         }
-        if let Some(why) = &self.poisoned {
-            return Err(PartitionError::Storage(why.clone()));
+        if let Some(reason) = &self.poisoned {
+            return Err(PartitionError::Storage(reason.clone()));
         }
         let (partition, provisional) = (new.name.clone(), new.provisional);
-        let replica = self.make_replica(new).map_err(|why| {
+        let replica = self.build_replica(new).map_err(|reason| {
             // A provisional attempt is repeated once the node has registered.
             if !provisional {
-                tracing::error!(%partition, why, "cannot open a replica");
+                tracing::error!(%partition, reason, "cannot open a replica");
             }
-            PartitionError::Fenced(why)
+            PartitionError::Fenced(reason)
         })?;
         let shared = replica.shared.clone();
         self.replicas.insert(group, replica);
@@ -124,7 +123,7 @@ impl Shard {
         Ok(shared)
     }
 
-    fn make_replica(&mut self, new: NewReplica) -> Result<Replica, String> {
+    fn build_replica(&mut self, new: NewReplica) -> Result<Replica, String> {
         let meta = LogMeta { topic_id: new.topic_id, partition: new.partition };
         let group = new.group;
         self.store
@@ -139,18 +138,12 @@ impl Shard {
         let app = AppState::open(&state, machine.is_some(), aborted.clone())?;
         let app = Rc::new(RefCell::new(app));
         let hard = self.store.borrow().hard_state(group);
-        let log = self.store.borrow().log(group).ok_or("the log is gone")?.reader();
+        let log = self.store.borrow().log(group).ok_or("log not found")?.reader();
         let source = LogSource { log: log.clone(), app: app.clone() };
-        let durable = Durable {
-            hard_state: headrace_raft::HardState {
-                term: hard.term,
-                vote: hard.vote,
-                commit: hard.commit,
-            },
-            members: state.members.clone(),
-            applied,
-        };
-        // What it had acknowledged from the cache may be gone, with the power or with the log.
+        let HardState { term, vote, commit } = hard;
+        let hard_state = headrace_raft::HardState { term, vote, commit };
+        let durable = Durable { hard_state, members: state.members.clone(), applied };
+        // Writes acknowledged from the page cache may have been lost to a power cut or log damage.
         let in_doubt = new.config.write_caching && (self.boot.lost || lost_log.is_some());
         let config = GroupConfig {
             broadcast_commit: new.broadcast_commit,
@@ -161,7 +154,7 @@ impl Shard {
         let mut raft =
             RaftGroup::new(config, durable, Box::new(source)).map_err(|e| e.to_string())?;
         if state.members.voters == [peer_of(self.config.node)] {
-            // Nobody else could lead: there is no timeout to wait for.
+            // The only voter need not wait for an election timeout.
             raft.campaign();
         }
         let shared = Arc::new(PartitionShared::new(group, new.name.clone(), log.clone(), aborted));
@@ -185,7 +178,7 @@ impl Shard {
             sleep_offer: None,
             saved_commit: hard.commit,
             saved: Saved::found(self.saved.remove(&group).map_or(0, |s| s.index)),
-            eager_until_ms: if eager { self.now.monotonic_ms + EAGER_MS } else { 0 },
+            eager_until_ms: if eager { self.now.monotonic_ms + EAGER_CAMPAIGN_MS } else { 0 },
             promised: (0, 0),
             told: Told::default(),
             limits: self.config.limits(),
@@ -214,15 +207,14 @@ impl Shard {
         }
     }
 
-    /// The newest state that the log agrees with, and the index up to which Raft counts entries
-    /// as applied.
+    /// Returns the newest state that is consistent with the log, and Raft's applied index.
     pub(super) fn newest_state(
         &self,
         group: RaftGroupId,
         members: headrace_raft::ConfState,
     ) -> Result<(GroupState, u64), String> {
         let store = self.store.borrow();
-        let log = store.log(group).ok_or("the log is gone")?;
+        let log = store.log(group).ok_or("log not found")?;
         let start = store.start(group);
         let at_start = match start.app.is_empty() {
             true => {
@@ -230,14 +222,14 @@ impl Shard {
                 GroupState { index, term, members, goal_version: 0, payload }
             }
             false => GroupState::decode(start.app.clone())
-                .map_err(|e| format!("the state at the log's start is damaged: {e}"))?,
+                .map_err(|e| format!("the snapshot at the log start is corrupt: {e}"))?,
         };
-        // A state may be newer than the log that came with it in a snapshot; it is good all the
-        // same, but Raft can count as applied only what the log has.
+        // A snapshot's state can be ahead of the log. It is still valid, but Raft's applied index
+        // must stay within the log.
         let in_log = |state: &GroupState| log.term_at(state.index) == Some(state.term);
         let newest = match self.saved.get(&group) {
-            // Retention may have removed all that the saved state covers: the start then has its
-            // index, and no state of its own.
+            // Prefer the saved state on a tie: after retention, the log start can have the same
+            // index but no state of its own.
             Some(saved) if saved.index >= at_start.index && in_log(saved) => saved.clone(),
             _ => at_start,
         };
@@ -245,8 +237,8 @@ impl Shard {
         Ok((newest, applied))
     }
 
-    /// Entries that are to be applied must be there: other replicas may have a snapshot in their
-    /// place, so that they cannot be mended one by one.
+    /// Marks the log as damaged from the first unreadable, unapplied entry. Such entries cannot be
+    /// repaired individually, because other replicas may have replaced them with a snapshot.
     pub(super) fn check_unapplied(
         &self,
         group: RaftGroupId,
@@ -255,13 +247,13 @@ impl Shard {
     ) -> Result<(), String> {
         let (_, applied) = self.newest_state(group, members.clone())?;
         let mut store = self.store.borrow_mut();
-        let log = store.log(group).ok_or("the log is gone")?.reader();
+        let log = store.log(group).ok_or("log not found")?.reader();
         let (mut index, end) = (applied + 1, log.last_index() + 1);
         while index < end {
             match log.entries(index, end, MAX_COMMITTED_BYTES) {
                 Ok(entries) if !entries.is_empty() => index += entries.len() as u64,
-                // One by one, up to the first that cannot be read.
-                _ if log.entries(index, index + 1, 1).is_ok_and(|one| !one.is_empty()) => {
+                // Fall back to single entries to find the first unreadable one.
+                _ if log.entries(index, index + 1, 1).is_ok_and(|entry| !entry.is_empty()) => {
                     index += 1
                 }
                 _ => {
@@ -273,8 +265,8 @@ impl Shard {
         Ok(())
     }
 
-    /// What is known of a log that is not whole: one that was damaged, or a replica that joins an
-    /// older group. That outlives restarts, until the replica has caught up.
+    /// Determines whether the log is incomplete, because it is damaged or the replica is joining an
+    /// existing group. The condition persists across restarts until the replica catches up.
     fn lost_log(&mut self, new: &NewReplica) -> Result<Option<LostLog>, String> {
         let (group, partition) = (new.group, &*new.name);
         let marked = self.disk.exists(&lost_log_marker(&self.config.dir, group));
@@ -296,10 +288,10 @@ impl Shard {
                 self.bridge_alone(group, new.members.clone(), 0)?;
             }
             let offsets = self.store.borrow().missing(group);
-            tracing::error!(partition, ?offsets, "the only replica goes on without these offsets");
+            tracing::error!(partition, ?offsets, "salvaged the only replica; offsets were lost");
             return Ok(None);
         }
-        tracing::warn!(partition, ?end, "the log is damaged; what it lacks is fetched again");
+        tracing::warn!(partition, ?end, "the log is damaged; refetching from the leader");
         Ok(Some(LostLog { end: Some((end.term, end.index)) }))
     }
 
@@ -310,17 +302,17 @@ impl Shard {
         self.disk.sync_dir(&self.config.dir).map_err(io)
     }
 
-    /// A replica that joins an older group begins like one that lost its log.
-    fn mark_if_joining(&self, group: RaftGroupId, joins: bool) -> Result<bool, String> {
+    /// Treats a replica that joins an existing group like one that lost its log.
+    fn mark_if_joining(&self, group: RaftGroupId, joining: bool) -> Result<bool, String> {
         let store = self.store.borrow();
         let empty = store.log(group).is_some_and(|log| log.last_index() == 0);
-        if !joins || !empty || store.hard_state(group) != HardState::default() {
+        if !joining || !empty || store.hard_state(group) != HardState::default() {
             return Ok(false);
         }
         self.mark_lost_log(group).map(|()| true)
     }
 
-    /// The replica's log counts as whole.
+    /// Removes the marker of an incomplete log.
     pub(super) fn unmark_lost_log(&self, group: RaftGroupId) -> Result<(), String> {
         let marker = lost_log_marker(&self.config.dir, group);
         if self.disk.exists(&marker) {
@@ -331,18 +323,19 @@ impl Shard {
         Ok(())
     }
 
-    /// The replica has all again that it had lost.
+    /// Clears the damage records once the replica has caught up.
     pub(super) fn forget_lost_log(&self, group: RaftGroupId) {
-        let forgotten = self.store.borrow_mut().forget_damage(group).map_err(|e| e.to_string());
+        let cleared = self.store.borrow_mut().forget_damage(group).map_err(|e| e.to_string());
         let partition = self.replicas.get(&group).map(|replica| &*replica.name);
-        match forgotten.and_then(|()| self.unmark_lost_log(group)) {
-            Ok(()) => tracing::info!(partition, "the log is whole again"),
-            Err(error) => tracing::warn!(partition, %error, "cannot forget that a log was damaged"),
+        match cleared.and_then(|()| self.unmark_lost_log(group)) {
+            Ok(()) => tracing::info!(partition, "log fully recovered"),
+            Err(error) => tracing::warn!(partition, %error, "cannot clear the log damage marker"),
         }
     }
 
-    /// `moved`: the group lives on elsewhere. What this replica has acknowledged counted there, so
-    /// a later one in its place must not take its vote as its own; its term and vote stay.
+    /// Removes a replica. If it `moved`, its term and vote are kept and its log is marked as lost,
+    /// so that a future replica on this node cannot vote against entries that this one
+    /// acknowledged.
     pub(super) fn remove(&mut self, group: RaftGroupId, moved: bool) -> Result<(), PartitionError> {
         if moved {
             self.mark_lost_log(group).map_err(PartitionError::Storage)?;
@@ -351,7 +344,7 @@ impl Shard {
             if let Some(leader) = replica.leader.take() {
                 leader.resign(None);
             }
-            replica.shared.fence("the partition has left this node");
+            replica.shared.fence("the partition was removed from this node");
         }
         self.fenced.remove(&group);
         self.dirty.remove(&group);
@@ -362,25 +355,25 @@ impl Shard {
         let removed = match moved {
             true => {
                 let hard = HardState { commit: 0, ..store.hard_state(group) };
-                let forgotten = store.forget_damage(group);
-                forgotten.and_then(|()| store.reset_log(group, LogStart::default(), hard))
+                let cleared = store.forget_damage(group);
+                cleared.and_then(|()| store.reset_log(group, LogStart::default(), hard))
             }
             false => store.remove_log(group),
         };
         removed.map_err(|e| PartitionError::Storage(e.to_string()))
     }
 
-    /// Stops all replicas and closes the store, so that the next start replays nothing.
-    /// No round may be in flight.
+    /// Stops all replicas and closes the store, so that the next startup needs no replay. No
+    /// journal round may be in flight.
     ///
     /// # Errors
-    /// As the store says; what was acknowledged is safe in any case.
+    /// Any store error. Acknowledged writes are unaffected.
     pub fn close(mut self) -> Result<(), StoreError> {
-        assert!(self.in_flight.is_none(), "close() waits for the round in flight");
+        assert!(self.in_flight.is_none(), "close() called with a round in flight");
         if self.poisoned.is_none() {
             if let Some(states) = self.states() {
                 if let Err(error) = states.write(self.disk.as_ref(), &self.config.dir) {
-                    tracing::warn!(%error, "cannot save the replicas' states");
+                    tracing::warn!(%error, "cannot save replica states");
                 }
             }
         }
@@ -405,7 +398,7 @@ fn lost_log_marker(dir: &Path, group: RaftGroupId) -> PathBuf {
     dir.join(format!("lost-log-{group}"))
 }
 
-/// The machine as the newest state left it.
+/// Restores a state machine from `state`.
 fn restored(
     mut machine: Box<dyn StateMachine>,
     state: &GroupState,
@@ -413,7 +406,7 @@ fn restored(
     if !state.payload.is_empty() {
         machine.restore(&state.payload)?;
     } else if state.index > 0 {
-        return Err("the snapshot at the log's start is lost, and so is its copy".into());
+        return Err("the snapshot at the log start and its backup are both lost".into());
     }
     Ok(machine)
 }

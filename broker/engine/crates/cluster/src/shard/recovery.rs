@@ -1,5 +1,5 @@
-//! A replica goes on by itself because somebody decided so: its group has lost a majority for good,
-//! and no rule can tell which of the copies that are left counts.
+//! Forced recovery of a group that has permanently lost its majority. An operator chooses the
+//! surviving replica, because Raft cannot determine which log is authoritative.
 
 use std::collections::BTreeMap;
 
@@ -11,38 +11,37 @@ use crate::error::PartitionError;
 use crate::image::RaftGroupId;
 use crate::partition::in_sync::peer_of;
 
-/// Members that cannot be asked may have elected leaders that nobody here has heard of; not as many
-/// as this, though. Whoever comes back with an old log loses every election.
+/// Exceeds any term that unreachable members could plausibly have reached, so that a returning
+/// replica with an old log loses every election.
 const TERMS_AHEAD: u64 = 1_000;
-/// Entries that are read at once.
+/// Read size when scanning the log.
 const CHUNK_BYTES: u64 = 4 << 20;
 
 impl Shard {
-    /// Makes this replica the only member of its group. All that it has counts as committed from
-    /// then on; what was damaged and cannot be read leaves its offsets empty. The replica is
-    /// closed: [`super::Input::Open`] must follow.
+    /// Makes this replica the only member of its group and commits its whole log. Unreadable
+    /// entries become offset gaps. Closes the replica, so [`super::Input::Open`] must follow.
     pub(super) fn go_alone(
         &mut self,
         group: RaftGroupId,
-        first_members: ConfState,
+        initial_members: ConfState,
         above_term: u64,
     ) -> Result<(), PartitionError> {
-        if let Some(why) = &self.poisoned {
-            return Err(PartitionError::Storage(why.clone()));
+        if let Some(reason) = &self.poisoned {
+            return Err(PartitionError::Storage(reason.clone()));
         }
         let name = match self.replicas.get(&group) {
             Some(replica) => replica.name.to_string(),
             None => format!("group {group}"),
         };
         self.close_replica(group);
-        self.check_unapplied(group, &name, &first_members).map_err(PartitionError::Storage)?;
-        let done = self.bridge_alone(group, first_members, above_term);
+        self.check_unapplied(group, &name, &initial_members).map_err(PartitionError::Storage)?;
+        let done = self.bridge_alone(group, initial_members, above_term);
         done.and_then(|()| self.unmark_lost_log(group)).map_err(PartitionError::Storage)?;
-        tracing::warn!(partition = name, "the replica goes on by itself, as it was told to");
+        tracing::warn!(partition = name, "forced the replica to become the only member");
         Ok(())
     }
 
-    /// Takes a replica out of work and keeps what it knows beside its log.
+    /// Closes a replica and retains its state for reopening.
     fn close_replica(&mut self, group: RaftGroupId) {
         self.fenced.remove(&group);
         let Some(mut replica) = self.replicas.remove(&group) else { return };
@@ -61,17 +60,17 @@ impl Shard {
     pub(super) fn bridge_alone(
         &mut self,
         group: RaftGroupId,
-        first_members: ConfState,
+        initial_members: ConfState,
         above_term: u64,
     ) -> Result<(), String> {
         self.store.borrow_mut().bridge(group).map_err(|e| e.to_string())?;
-        let others = self.others(group, first_members)?;
+        let others = self.others(group, initial_members)?;
         let mut store = self.store.borrow_mut();
         let hard = store.hard_state(group);
-        let end = store.log(group).ok_or("there is no such log")?.end();
+        let end = store.log(group).ok_or("log not found")?.end();
         let term = hard.term.max(end.term).max(above_term) + TERMS_AHEAD;
-        let me = Membership::AddVoter(peer_of(self.config.node));
-        let changes = [me].into_iter().chain(others.into_keys().map(Membership::Remove));
+        let add_self = Membership::AddVoter(peer_of(self.config.node));
+        let changes = [add_self].into_iter().chain(others.into_keys().map(Membership::Remove));
         let entry = |(index, change): (u64, Membership)| {
             let batch = change.into_batch(end.offset, term).map_err(|e| e.to_string())?;
             Ok::<_, String>(LogEntry { index, term, batch })
@@ -82,17 +81,17 @@ impl Shard {
         store.stage(group, entries, Some(hard)).map_err(|e| e.to_string())
     }
 
-    /// The other peers that the saved state or the log after it names, each with whether it is a
-    /// member as of the log's end.
+    /// Returns the other peers in the saved state and the subsequent log, each with whether it is
+    /// still a member at the log end.
     pub(super) fn others(
         &self,
         group: RaftGroupId,
-        first_members: ConfState,
+        initial_members: ConfState,
     ) -> Result<BTreeMap<PeerId, bool>, String> {
-        let (state, _) = self.newest_state(group, first_members)?;
+        let (state, _) = self.newest_state(group, initial_members)?;
         let members = [state.members.voters, state.members.learners].concat();
         let mut peers: BTreeMap<_, _> = members.into_iter().map(|peer| (peer, true)).collect();
-        let log = self.store.borrow().log(group).ok_or("there is no such log")?.reader();
+        let log = self.store.borrow().log(group).ok_or("log not found")?.reader();
         let (mut index, end) = (state.index.max(log.start().index) + 1, log.last_index() + 1);
         while index < end {
             let entries = log.entries(index, end, CHUNK_BYTES).map_err(|e| e.to_string())?;

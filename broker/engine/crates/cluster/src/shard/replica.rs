@@ -1,4 +1,4 @@
-//! One replica: a Raft peer, its application's state and, on the leader, who waits for what.
+//! A replica: its Raft peer, applied state and, on the leader, pending requests.
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
@@ -28,30 +28,30 @@ use crate::partition::shared::PartitionShared;
 use crate::partition::{Offsets, PartitionConfig};
 use crate::rpc::frame::MAX_REPLICATED_BATCH_BYTES;
 
-/// Entries that are read at once when a leader looks through its uncommitted tail.
+/// Read size when a new leader scans its uncommitted tail.
 const TAIL_CHUNK_BYTES: u64 = 4 << 20;
 
-/// What lies beside the log: the members and the application's state as of `index`.
+/// The membership and application state as of `index`.
 pub(crate) struct AppState {
     pub index: u64,
     pub term: u64,
     pub members: ConfState,
-    /// The newest version of the goal that a change of the members was taken for.
+    /// The highest goal version recorded in the log.
     pub goal_version: u64,
     producers: Option<Producers>,
-    /// Records below are deleted.
+    /// Records below this offset are deleted.
     deleted_before: i64,
-    /// The same that readers see.
+    /// Shared with readers.
     aborted: Arc<AbortedTxns>,
 }
 
 impl AppState {
-    /// A partition's producers; `None` for a group with a state machine.
+    /// Returns a partition's producers; `None` for a group with a state machine.
     pub fn producers(&self) -> Option<&Producers> {
         self.producers.as_ref()
     }
 
-    /// Reads a saved state; `aborted` takes the transactions in it.
+    /// Restores a saved state and loads its aborted transactions into `aborted`.
     pub fn open(
         state: &GroupState,
         has_machine: bool,
@@ -61,7 +61,7 @@ impl AppState {
             true => (None, 0),
             false => {
                 let saved = saved::decode(&state.payload);
-                let saved = saved.ok_or("the saved producers are damaged")?;
+                let saved = saved.ok_or("the saved producer state is corrupt")?;
                 aborted.replace(saved.aborted);
                 (Some(saved.producers), saved.deleted_before)
             }
@@ -77,20 +77,18 @@ impl AppState {
         })
     }
 
-    /// A partition's producers and aborted transactions, to be saved; `None` for a group with a
-    /// state machine.
+    /// Serializes the partition state. Returns `None` for a group with a state machine.
     pub fn payload(&self) -> Option<Bytes> {
         let producers = self.producers.as_ref()?;
         Some(saved::encode(producers, &self.aborted.all(), self.deleted_before))
     }
 
-    /// All of it as of its index.
     pub fn state(&self, payload: Bytes) -> GroupState {
         let AppState { index, term, goal_version, .. } = *self;
         GroupState { index, term, members: self.members.clone(), goal_version, payload }
     }
 
-    /// Takes in a committed batch of a partition.
+    /// Applies a committed batch to the producer state.
     fn take(&mut self, partition: &str, batch: &Bytes, wall_ms: i64) {
         let (Some(producers), Ok(header)) = (&mut self.producers, BatchHeader::parse(batch)) else {
             return;
@@ -100,28 +98,28 @@ impl AppState {
             Ok(_) => {}
             Err(error) => {
                 let offset = header.base_offset;
-                tracing::error!(partition, offset, %error, "a control batch ends no transaction");
+                tracing::error!(partition, offset, %error, "invalid transaction marker");
             }
         }
     }
 
-    /// Where the log starts for its readers: records below are deleted by request, or gone.
+    /// Returns the log start offset visible to clients.
     pub fn log_start(&self, log: &LogReader) -> i64 {
         self.deleted_before.max(log.start_offset())
     }
 
-    /// Records below are deleted by request.
+    /// Returns the replicated log start offset.
     pub fn deleted_before(&self) -> i64 {
         self.deleted_before
     }
 
-    /// Where committed and yet undecided records begin, if there are any.
+    /// Returns the first offset of the oldest open transaction.
     fn first_unstable(&self) -> Option<i64> {
         self.producers.as_ref()?.first_unstable()
     }
 
-    /// Forgets producers that were silent since before `before_ms`, and aborted transactions below
-    /// the log's start.
+    /// Removes producers inactive since before `before_ms` and aborted transactions below
+    /// `log_start`.
     pub fn expire(&mut self, before_ms: i64, log_start: i64) {
         if let Some(producers) = &mut self.producers {
             producers.expire(before_ms);
@@ -130,15 +128,15 @@ impl AppState {
     }
 }
 
-/// Messages that wait for a sync.
+/// Messages held back until an fsync completes.
 pub(crate) struct Unsynced {
     pub token: Token,
     pub messages: Vec<(PeerId, RaftMessage)>,
-    /// The shard's round that covers it; 0 while it is not taken yet.
+    /// The journal round that covers them, or 0 if not yet assigned.
     pub round: u64,
 }
 
-/// What was last told about who leads.
+/// The last published leadership state.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Told {
     pub leader: Option<NodeId>,
@@ -147,39 +145,39 @@ pub(crate) struct Told {
     pub in_sync: Vec<NodeId>,
 }
 
-/// Which of a replica's states the two states files have, by their indices.
+/// The indexes at which a replica's state is saved in the two states files.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Saved {
     pub newest: u64,
-    /// Neither has an older one.
+    /// Both files cover at least this index.
     pub in_both: u64,
 }
 
 impl Saved {
-    /// After a start: the other file may be gone.
+    /// Creates the startup value, which assumes that the older file may be missing.
     pub fn found(newest: u64) -> Saved {
         Saved { newest, in_both: 0 }
     }
 
-    /// A new file takes the place of the older one.
+    /// Records that a new file has replaced the older one.
     pub fn note(&mut self, index: u64) {
         *self = Saved { newest: self.newest.max(index), in_both: self.newest };
     }
 }
 
-/// What a replica must know of time in a turn.
+/// The time and timeouts for one iteration.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Time {
     pub now: Moment,
-    /// How long a follower may lag and still count as in sync.
+    /// How long a follower may lag and remain in the ISR.
     pub lag_ms: i64,
-    /// Silence after which a follower counts as gone.
+    /// The silence after which a follower is considered down.
     pub silence_ms: i64,
 }
 
 pub(crate) struct Replica {
     pub group: RaftGroupId,
-    /// What the log calls it.
+    /// The display name.
     pub name: Arc<str>,
     pub trail: Trail,
     pub raft: RaftGroup,
@@ -187,7 +185,7 @@ pub(crate) struct Replica {
     pub shared: Arc<PartitionShared>,
     pub config: PartitionConfig,
     pub preferred: Option<NodeId>,
-    /// Who shall be the members.
+    /// The target membership.
     pub goal: Option<Goal>,
     pub app: Rc<RefCell<AppState>>,
     pub machine: Option<Box<dyn StateMachine>>,
@@ -196,52 +194,52 @@ pub(crate) struct Replica {
     pub unsynced: VecDeque<Unsynced>,
     /// When an entry was last written or applied.
     pub active_ms: i64,
-    /// The leader fell asleep in this term, at this commit index.
+    /// The term and commit index at which the leader quiesced.
     pub sleep_offer: Option<(u64, u64)>,
-    /// The commit index that the journal knows.
+    /// The last commit index written to the journal.
     pub saved_commit: u64,
     pub saved: Saved,
-    /// Until when a new group's first replica asks for votes without waiting for a timeout.
+    /// The deadline for campaigning without waiting for an election timeout.
     pub eager_until_ms: i64,
-    /// Up to where records were acknowledged in a term, ahead of Raft's commit (write caching).
+    /// The acknowledged (term, index). With write caching, it can be ahead of the commit index.
     pub promised: (u64, u64),
     pub told: Told,
     pub limits: Limits,
-    /// It waits for what its damaged log lost.
+    /// The log is incomplete and still catching up.
     pub lost_log: bool,
     pub pace: Pace,
 }
 
 impl Replica {
-    /// `lease_ms`: how long no other leader can be elected after a majority was heard of.
+    /// Leadership is treated as confirmed for `lease_ms` after a majority responds.
     pub fn standing(&self, lease_ms: i64, now: Moment) -> Standing {
         let status = self.raft.status();
         let members = &self.app.borrow().members;
-        let heard = |s: &InSync| s.majority_heard(&members.voters, lease_ms, now.monotonic_ms);
-        let confirmed = self.in_sync.as_ref().is_some_and(heard);
-        let alone = members.voters.len() + members.learners.len() <= 1;
+        let responded = |s: &InSync| s.majority_heard(&members.voters, lease_ms, now.monotonic_ms);
+        let confirmed = self.in_sync.as_ref().is_some_and(responded);
+        let sole_member = members.voters.len() + members.learners.len() <= 1;
         Standing {
             established: status.established,
             confirmed,
             transferring: self.raft.transferring(),
             in_sync: self.in_sync.as_ref().map_or(1, InSync::possible),
             log_start: self.app.borrow().log_start(&self.log),
-            max_batch_bytes: if alone { usize::MAX } else { MAX_REPLICATED_BATCH_BYTES },
+            max_batch_bytes: if sole_member { usize::MAX } else { MAX_REPLICATED_BATCH_BYTES },
             now,
         }
     }
 
-    /// Whether there is nothing left to do: all is written, committed and applied.
+    /// Returns whether all entries are written, committed and applied.
     pub fn may_sleep(&self) -> bool {
         let all_applied = self.app.borrow().index >= self.raft.status().last_index;
         let settled = self.has_its_members() && self.unsynced.is_empty();
         all_applied && settled && self.raft.is_at_rest()
     }
 
-    /// Takes a snapshot in place of the log and the state.
+    /// Replaces the log and state with a snapshot.
     ///
     /// # Errors
-    /// When its bytes make no sense, or the store fails: the replica must be fenced.
+    /// If the snapshot is invalid or the store fails. The replica must then be fenced.
     pub fn install(
         &mut self,
         store: &mut Store,
@@ -290,7 +288,7 @@ impl Replica {
         }
     }
 
-    /// The state as of the last applied entry, to be saved.
+    /// Returns the state as of the last applied entry, to be saved.
     pub fn state(&self) -> GroupState {
         let app = self.app.borrow();
         let payload = match &self.machine {
@@ -300,15 +298,20 @@ impl Replica {
         app.state(payload)
     }
 
-    /// Becomes or ceases to be a leader, as Raft says.
+    /// Creates or drops the leader state to match the Raft role.
     ///
     /// # Errors
-    /// When the log's tail cannot be read.
-    pub fn follow_role(&mut self, status: &Status, me: PeerId, time: &Time) -> Result<(), String> {
+    /// If the term does not fit in a leader epoch.
+    pub fn follow_role(
+        &mut self,
+        status: &Status,
+        local_id: PeerId,
+        time: &Time,
+    ) -> Result<(), String> {
         let epoch = i32::try_from(status.term).map_err(|_| "term beyond 2^31")?;
-        let leads = status.role == Role::Leader;
-        if self.leader.as_ref().is_some_and(|l| !leads || l.epoch() != epoch) {
-            let next = status.leader.map(node_of).filter(|&node| node != node_of(me));
+        let is_leader = status.role == Role::Leader;
+        if self.leader.as_ref().is_some_and(|l| !is_leader || l.epoch() != epoch) {
+            let next = status.leader.map(node_of).filter(|&node| node != node_of(local_id));
             if let Some(old) = self.leader.take() {
                 old.resign(next);
             }
@@ -317,25 +320,30 @@ impl Replica {
                 machine.lost_leadership();
             }
         }
-        if leads && self.leader.is_none() {
+        if is_leader && self.leader.is_none() {
             let producers = match self.producers_at_end(time.now.wall_ms) {
                 Ok(producers) => producers,
-                Err(why) => {
-                    // It will be mended; meanwhile somebody else leads.
-                    tracing::error!(group = self.group, why, "a leader cannot read its log");
+                Err(reason) => {
+                    // Let another replica lead while the log is repaired.
+                    tracing::error!(group = self.group, reason, "a leader cannot read its log");
                     self.raft.resign();
                     return Ok(());
                 }
             };
             self.leader = Some(Leader::new(epoch, self.log.end_offset(), producers, self.limits));
             let voters = self.app.borrow().members.voters.len();
-            self.in_sync =
-                Some(InSync::new(me, voters, time.lag_ms, time.silence_ms, time.now.monotonic_ms));
+            self.in_sync = Some(InSync::new(
+                local_id,
+                voters,
+                time.lag_ms,
+                time.silence_ms,
+                time.now.monotonic_ms,
+            ));
         }
         Ok(())
     }
 
-    /// The committed producers and those of the uncommitted tail.
+    /// Returns the producer state at the log end, including uncommitted entries.
     fn producers_at_end(&self, wall_ms: i64) -> Result<Producers, String> {
         let (log, app) = (&self.log, self.app.borrow());
         let mut producers = app.producers.clone().unwrap_or_default();
@@ -348,33 +356,33 @@ impl Replica {
             index += entries.len() as u64;
             for entry in entries {
                 let header = BatchHeader::parse(&entry.batch).map_err(|e| e.to_string())?;
-                let taken = producers.take(&header, &entry.batch, wall_ms);
-                taken.map_err(|e| e.to_string())?;
+                let applied = producers.take(&header, &entry.batch, wall_ms);
+                applied.map_err(|e| e.to_string())?;
             }
         }
         Ok(producers)
     }
 
-    /// Takes note of how far the log is as safe as its topic asks for by now.
+    /// Advances the index up to which the log meets the topic's durability setting.
     pub fn promise(&mut self, status: &Status) {
         let index = match self.config.write_caching && status.established {
             true => self.raft.cached_commit(),
             false => status.commit,
         };
-        // What was acknowledged in a term stays so, also when the topic asks for more now.
-        self.promised = (status.term, index.max(self.safe_index(status)));
+        // Never move backward within a term, even if write caching has just been disabled.
+        self.promised = (status.term, index.max(self.acknowledged_index(status)));
     }
 
-    /// Up to where the log is as safe as its topic asks for; not less than the commit index.
-    fn safe_index(&self, status: &Status) -> u64 {
+    /// Returns the index up to which records may be acknowledged. At least the commit index.
+    fn acknowledged_index(&self, status: &Status) -> u64 {
         let (term, index) = self.promised;
-        let promised = if term == status.term { index.min(status.last_index) } else { 0 };
-        promised.max(status.commit)
+        let acknowledged = if term == status.term { index.min(status.last_index) } else { 0 };
+        acknowledged.max(status.commit)
     }
 
-    /// Answers appends that are safe by now.
+    /// Completes the appends and deletions that are sufficiently replicated.
     pub fn answer(&mut self, status: &Status) {
-        let safe_index = self.safe_index(status);
+        let acknowledged_index = self.acknowledged_index(status);
         let caching = self.config.write_caching;
         let written = if caching { self.raft.cached_index() } else { status.persisted };
         let Some(leader) = &mut self.leader else { return };
@@ -382,42 +390,42 @@ impl Replica {
             return;
         }
         let (raft, log) = (&self.raft, &self.log);
-        let holders = |end_offset: i64| {
+        let replicas_at = |end_offset: i64| {
             raft.peers()
                 .filter(|p| {
-                    let held = if caching { p.cached } else { p.matched };
-                    p.voter && log.end_offset_at(held.min(status.last_index)) >= end_offset
+                    let matched = if caching { p.cached } else { p.matched };
+                    p.voter && log.end_offset_at(matched.min(status.last_index)) >= end_offset
                 })
                 .count()
         };
         let voters = self.app.borrow().members.voters.len();
-        let safe = Safe {
-            committed: log.end_offset_at(safe_index),
+        let progress = Safe {
+            committed: log.end_offset_at(acknowledged_index),
             written: log.end_offset_at(written.min(status.last_index)),
             in_sync: self.in_sync.as_ref().map_or(1, InSync::possible),
             majority: voters / 2 + 1,
-            holders: &holders,
+            holders: &replicas_at,
         };
-        leader.answer(&self.config, &safe);
+        leader.answer(&self.config, &progress);
         let app = self.app.borrow();
         let in_sync = self.in_sync.as_ref().map_or(&[][..], |in_sync| in_sync.nodes());
-        let held = raft.peers().filter(|p| in_sync.contains(&node_of(p.peer))).map(|p| p.matched);
-        leader.answer_deletions(held.min().unwrap_or(0).min(app.index), app.log_start(log));
+        let matched =
+            raft.peers().filter(|p| in_sync.contains(&node_of(p.peer))).map(|p| p.matched);
+        leader.answer_deletions(matched.min().unwrap_or(0).min(app.index), app.log_start(log));
     }
 
-    /// Where the log stands, for other threads. The high watermark never goes back within an
-    /// epoch: Raft's commit index does not.
+    /// Returns the offsets to publish to other threads.
     pub fn offsets(&self, status: &Status) -> Offsets {
         let (log, app) = (&self.log, self.app.borrow());
         let log_start = app.log_start(log);
-        let high_watermark = log.end_offset_at(self.safe_index(status)).max(log_start);
-        // What is safe but not applied yet may hold the beginning of a transaction.
+        let high_watermark = log.end_offset_at(self.acknowledged_index(status)).max(log_start);
+        // Entries that are acknowledged but not yet applied may start a transaction.
         let decided = match &self.machine {
             Some(_) => high_watermark,
             None => {
                 let applied = log.end_offset_at(app.index.min(status.commit));
-                let plain = |leader: &Leader| leader.transactional_end() <= applied;
-                if self.leader.as_ref().is_some_and(plain) {
+                let no_pending_txn = |leader: &Leader| leader.transactional_end() <= applied;
+                if self.leader.as_ref().is_some_and(no_pending_txn) {
                     high_watermark
                 } else {
                     applied
@@ -436,7 +444,7 @@ impl Replica {
     }
 }
 
-/// The hard state of a ready, as the log keeps it.
+/// Converts a ready's hard state to the log's type.
 pub(crate) fn hard_state(ready: &GroupReady) -> headrace_log::HardState {
     let hard = ready.hard_state;
     headrace_log::HardState { term: hard.term, vote: hard.vote, commit: hard.commit }

@@ -1,6 +1,5 @@
-//! Retention: a partition's leader decides what is too old or too much, and says so in the log, as
-//! it does for records that are deleted by request. Every replica then starts where the leader
-//! said, whatever its own clock shows and wherever its own segments end.
+//! Retention. The leader replicates the new log start offset, as it does for DeleteRecords, so all
+//! replicas agree on it regardless of their clocks and segment boundaries.
 
 use headrace_log::RetentionLook;
 
@@ -8,7 +7,7 @@ use super::Shard;
 use crate::image::RaftGroupId;
 
 impl Shard {
-    /// `now_ms`: none while this node's clock is in doubt; then nothing goes for its age.
+    /// `now_ms` is `None` while the local clock is unconfirmed, which pauses time-based retention.
     pub(super) fn apply_retention(&mut self, now_ms: Option<i64>, by_age: bool) {
         let groups: Vec<RaftGroupId> = self.replicas.keys().copied().collect();
         for group in groups {
@@ -23,18 +22,17 @@ impl Shard {
         }
     }
 
-    /// Where the log is to start by its retention, if this node leads it and it does not yet. A
-    /// start that only this replica has, from a version that decided for itself, becomes
-    /// everybody's.
+    /// Returns the log start offset that this leader should propose, if any. A local start that is
+    /// ahead of the replicated one is also proposed.
     fn retained_from(&self, group: RaftGroupId, now_ms: Option<i64>, by_age: bool) -> Option<i64> {
         let replica = self.replicas.get(&group).filter(|replica| replica.machine.is_none())?;
         let leader = replica.leader.as_ref()?;
         let (offsets, deleted_before) =
             (replica.shared.offsets(), replica.app.borrow().deleted_before());
         let upto_offset = offsets.high_watermark;
-        let look = RetentionLook { now_ms, by_age, deleted_before, upto_offset };
-        let start = self.with_log(group, |log| log.retained_from(&look))?;
-        let decided = deleted_before.max(leader.retained_from());
-        (offsets.is_leader && start > decided).then_some(start)
+        let check = RetentionLook { now_ms, by_age, deleted_before, upto_offset };
+        let start = self.with_log(group, |log| log.retained_from(&check))?;
+        let proposed = deleted_before.max(leader.retained_from());
+        (offsets.is_leader && start > proposed).then_some(start)
     }
 }

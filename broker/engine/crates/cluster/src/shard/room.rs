@@ -1,7 +1,7 @@
-//! A disk that fills up: what is still written, and what no more.
+//! Restricts writes as the disk fills up.
 //!
-//! The node looks how much is left and tells its shards. Nothing here is about safety: entries that
-//! a follower does not take are like messages that got lost, and their leader sends them again.
+//! This does not affect safety. Entries that a follower drops are equivalent to lost messages, and
+//! the leader resends them.
 
 use headrace_raft::{Body, Payload};
 use headrace_wire::batch::BatchHeader;
@@ -10,21 +10,21 @@ use super::Shard;
 use crate::error::PartitionError;
 use crate::image::RaftGroupId;
 
-/// What is left of the disk.
+/// The free space level of the data volume.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Room {
-    /// Enough for everything.
+    /// All writes are accepted.
     #[default]
     Plenty,
-    /// Clients' records are refused; transactions end, and internal topics are written.
+    /// Client records are rejected. Transaction markers and internal topics are still written.
     Scarce,
-    /// Replicas take no batch any more. What Raft itself needs is written, and what the controller
-    /// decides: topics can be deleted and settings be changed.
+    /// All batches are rejected. Raft metadata and controller commands are still written, so topics
+    /// can be deleted or reconfigured.
     None,
 }
 
 impl Shard {
-    /// Refuses a batch for which there is no room.
+    /// Rejects a batch if free space is too low.
     pub(super) fn check_room(
         &self,
         group: RaftGroupId,
@@ -33,20 +33,20 @@ impl Shard {
         if self.room == Room::Plenty {
             return Ok(());
         }
-        let spared = |replica: &super::Replica| {
-            let ends = BatchHeader::parse(batch).is_ok_and(|header| header.is_control());
-            let small = replica.config.internal || ends;
-            replica.machine.is_some() || (self.room == Room::Scarce && small)
+        let is_exempt = |replica: &super::Replica| {
+            let is_marker = BatchHeader::parse(batch).is_ok_and(|header| header.is_control());
+            let essential = replica.config.internal || is_marker;
+            replica.machine.is_some() || (self.room == Room::Scarce && essential)
         };
         match self.replicas.get(&group) {
-            Some(replica) if replica.leader.is_some() && !spared(replica) => {
+            Some(replica) if replica.leader.is_some() && !is_exempt(replica) => {
                 Err(PartitionError::DiskFull)
             }
             _ => Ok(()),
         }
     }
 
-    /// Whether there is room for what a leader sends to a replica here.
+    /// Returns whether there is space for a leader's message.
     pub(super) fn has_room_for(&self, group: RaftGroupId, body: &Body) -> bool {
         let grows = || match body {
             Body::Append { entries, .. } => {
@@ -55,7 +55,7 @@ impl Shard {
             Body::Snapshot { .. } => true,
             _ => false,
         };
-        let decides = || self.replicas.get(&group).is_some_and(|r| r.machine.is_some());
-        self.room < Room::None || !grows() || decides()
+        let is_controller = || self.replicas.get(&group).is_some_and(|r| r.machine.is_some());
+        self.room < Room::None || !grows() || is_controller()
     }
 }

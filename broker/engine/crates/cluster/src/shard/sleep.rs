@@ -1,15 +1,12 @@
-//! Sleep: a group at rest costs nothing.
+//! Quiescence: idle replica groups stop ticking and sending heartbeats.
 //!
-//! A leader whose group has been idle, and whose followers have everything and know it, tells them
-//! so and stops its heartbeats; a follower that agrees stops its election clock. What the
-//! heartbeats proved for each group is proved for all sleepers of a pair of shards at once: shards
-//! that share sleeping groups send each other a beat at every heartbeat interval.
+//! Once a group is idle and fully replicated, the leader notifies its followers, which stop their
+//! election timers. Shards that share quiescent groups instead exchange a single shard heartbeat
+//! per interval.
 //!
-//! A sleeper wakes when anything happens to its group, when the beats of a shard that matters to it
-//! stay away (its leader's; to a leader, any member's), and now and then by itself. A follower that
-//! wakes lets the time since its leader's last beat pass on its election clock, so a dead leader is
-//! found out as fast as by missing heartbeats. Nothing about safety rests on any of this: elections
-//! and commits are Raft's alone.
+//! A group wakes on any activity, periodically, and when shard heartbeats stop: the leader's for a
+//! follower, or any member's for the leader. A waking follower advances its election timer by the
+//! time since the last heartbeat, so failover is no slower. Safety depends only on Raft.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,31 +17,29 @@ use super::Shard;
 use crate::image::{NodeId, RaftGroupId};
 use crate::partition::in_sync::{node_of, peer_of};
 
-/// A sleeping follower gives its leader longer before it wakes by itself: this part of the longest
-/// sleep.
-const FOLLOWER_GRACE: i64 = 5;
-/// A node with more shards does not exist: its beat is not taken.
+/// Followers stay quiescent longer than their leader, by the maximum duration divided by this.
+const FOLLOWER_GRACE_DIVISOR: i64 = 5;
+/// Heartbeats that claim more shards are ignored.
 const MAX_SHARDS: u64 = 4096;
 
-/// A sleeping group.
 #[derive(Debug)]
-struct Nap {
-    /// All members' nodes but this one.
-    others: Vec<NodeId>,
+struct QuiescentGroup {
+    /// The nodes of the other members.
+    peers: Vec<NodeId>,
     since_ms: i64,
     until_ms: i64,
 }
 
-/// Who sleeps, and what is heard of the shards that they sleep with.
+/// Tracks quiescent groups and peers' shard heartbeats.
 #[derive(Debug, Default)]
 pub(super) struct Sleepers {
     awake: BTreeSet<RaftGroupId>,
-    naps: BTreeMap<RaftGroupId, Nap>,
-    /// By node, in how many of this shard's sleeping groups it is.
+    quiescent: BTreeMap<RaftGroupId, QuiescentGroup>,
+    /// The number of quiescent groups shared with each peer.
     shared: BTreeMap<NodeId, usize>,
-    /// By node, when each of its shards was last heard.
+    /// The last heartbeat time of each peer's shards.
     beats: BTreeMap<NodeId, Vec<i64>>,
-    next_look_tick: usize,
+    ticks_since_heartbeat: usize,
 }
 
 impl Sleepers {
@@ -62,20 +57,20 @@ impl Sleepers {
     }
 
     pub fn is_asleep(&self, group: RaftGroupId) -> bool {
-        self.naps.contains_key(&group)
+        self.quiescent.contains_key(&group)
     }
 
-    fn begin(&mut self, group: RaftGroupId, nap: Nap) {
+    fn begin(&mut self, group: RaftGroupId, state: QuiescentGroup) {
         self.awake.remove(&group);
-        for &node in &nap.others {
+        for &node in &state.peers {
             *self.shared.entry(node).or_insert(0) += 1;
         }
-        self.naps.insert(group, nap);
+        self.quiescent.insert(group, state);
     }
 
-    fn end(&mut self, group: RaftGroupId) -> Option<Nap> {
-        let nap = self.naps.remove(&group)?;
-        for node in &nap.others {
+    fn end(&mut self, group: RaftGroupId) -> Option<QuiescentGroup> {
+        let state = self.quiescent.remove(&group)?;
+        for node in &state.peers {
             if let Some(count) = self.shared.get_mut(node) {
                 *count -= 1;
                 if *count == 0 {
@@ -84,53 +79,53 @@ impl Sleepers {
             }
         }
         self.awake.insert(group);
-        Some(nap)
+        Some(state)
     }
 
     fn heard(&mut self, from: NodeId, shard: u64, shards: u64, now_ms: i64) {
         if shard >= shards || shards > MAX_SHARDS {
             return;
         }
-        let beats = self.beats.entry(from).or_default();
-        beats.resize(shards as usize, 0);
-        beats[shard as usize] = now_ms;
+        let heartbeats = self.beats.entry(from).or_default();
+        heartbeats.resize(shards as usize, 0);
+        heartbeats[shard as usize] = now_ms;
     }
 
-    /// When the shard of `node` that has `group` was last known to be well.
-    fn last_heard_ms(&self, node: NodeId, group: RaftGroupId, nap: &Nap) -> i64 {
-        let beats = self.beats.get(&node);
-        let beat = beats.and_then(|b| b.get((group % b.len().max(1) as u64) as usize));
-        beat.map_or(nap.since_ms, |&at| at.max(nap.since_ms))
+    /// Returns when the shard that owns `group` on `node` was last known to be alive.
+    fn last_heard_ms(&self, node: NodeId, group: RaftGroupId, state: &QuiescentGroup) -> i64 {
+        let heartbeats = self.beats.get(&node);
+        let heartbeat = heartbeats.and_then(|b| b.get((group % b.len().max(1) as u64) as usize));
+        heartbeat.map_or(state.since_ms, |&time_ms| time_ms.max(state.since_ms))
     }
 }
 
 impl Shard {
-    /// A beat of another node's shard.
+    /// Records a heartbeat from a peer's shard.
     pub(super) fn beat(&mut self, from: NodeId, shard: u64, shards: u64) {
         if from != self.config.node {
             self.sleepers.heard(from, shard, shards, self.now.monotonic_ms);
         }
     }
 
-    /// Something happens to a group: it is looked at in the next turn, awake.
+    /// Wakes a group and schedules it for the next iteration.
     pub(super) fn touch(&mut self, group: RaftGroupId) {
         self.dirty.insert(group);
         self.wake(group);
     }
 
     fn wake(&mut self, group: RaftGroupId) {
-        let Some(nap) = self.sleepers.end(group) else { return };
+        let Some(state) = self.sleepers.end(group) else { return };
         let Some(replica) = self.replicas.get_mut(&group) else { return };
-        let heard = |node| self.sleepers.last_heard_ms(node, group, &nap);
+        let last_contact = |node| self.sleepers.last_heard_ms(node, group, &state);
         let tick_ms = self.config.tick_ms.max(1) as usize;
         let now_ms = self.now.monotonic_ms;
         let ticks_since = |at_ms| usize::try_from(now_ms - at_ms).unwrap_or(0) / tick_ms;
         if let Some(in_sync) = &mut replica.in_sync {
-            let mut times: Vec<i64> = nap.others.iter().map(|&node| heard(node)).collect();
-            for (&node, &at_ms) in nap.others.iter().zip(&times) {
+            let mut times: Vec<i64> = state.peers.iter().map(|&node| last_contact(node)).collect();
+            for (&node, &at_ms) in state.peers.iter().zip(&times) {
                 in_sync.heard(peer_of(node), at_ms);
             }
-            // With this one, those heard of last up to here are a majority.
+            // Find the last time at which a majority, including this node, was in contact.
             times.sort_unstable_by(|a, b| b.cmp(a));
             let majority = times.len().div_ceil(2);
             if let Some(&at_ms) = majority.checked_sub(1).and_then(|last| times.get(last)) {
@@ -139,89 +134,94 @@ impl Shard {
             return;
         }
         let leader = replica.raft.status().leader.map(node_of);
-        let ticks = leader.map_or(0, |node| ticks_since(heard(node)));
+        let ticks = leader.map_or(0, |node| ticks_since(last_contact(node)));
         for _ in 0..ticks.min(self.config.election_ticks) {
             replica.raft.tick();
         }
         self.dirty.insert(group);
     }
 
-    /// At each tick: beats to those with whom groups sleep, and a look at theirs.
+    /// Sends shard heartbeats when due and wakes groups whose peers have timed out. Runs every
+    /// tick.
     pub(super) fn keep_watch(&mut self, now_ms: i64) {
-        self.sleepers.next_look_tick += 1;
-        if self.sleepers.next_look_tick < self.config.heartbeat_ticks {
+        self.sleepers.ticks_since_heartbeat += 1;
+        if self.sleepers.ticks_since_heartbeat < self.config.heartbeat_ticks {
             return;
         }
-        self.sleepers.next_look_tick = 0;
+        self.sleepers.ticks_since_heartbeat = 0;
         self.beats.extend(self.sleepers.shared.keys());
         let silence_ms = self.config.election_ms();
         let silent = |node: &NodeId| {
-            let beats = self.sleepers.beats.get(node);
-            beats.is_none_or(|b| b.iter().any(|at| now_ms - at > silence_ms))
+            let heartbeats = self.sleepers.beats.get(node);
+            heartbeats.is_none_or(|b| b.iter().any(|time_ms| now_ms - time_ms > silence_ms))
         };
         if !self.sleepers.shared.keys().any(silent) {
             return;
         }
-        for group in self.lonely(now_ms, silence_ms) {
+        for group in self.timed_out_groups(now_ms, silence_ms) {
             self.touch(group);
         }
     }
 
-    /// Sleepers that have not heard for too long of somebody who matters to them.
-    fn lonely(&self, now_ms: i64, silence_ms: i64) -> Vec<RaftGroupId> {
-        let me = self.config.node;
-        let is_lonely = |group: RaftGroupId, nap: &Nap| {
+    /// Returns the quiescent groups whose leader or, on the leader, any follower has timed out.
+    fn timed_out_groups(&self, now_ms: i64, silence_ms: i64) -> Vec<RaftGroupId> {
+        let local_id = self.config.node;
+        let has_timed_out = |group: RaftGroupId, state: &QuiescentGroup| {
             let leader = self.replicas.get(&group).and_then(|r| r.raft.status().leader);
             let leader = leader.map(node_of);
-            nap.others
+            state
+                .peers
                 .iter()
-                .filter(|&&node| leader == Some(me) || leader == Some(node))
-                .any(|&node| now_ms - self.sleepers.last_heard_ms(node, group, nap) > silence_ms)
+                .filter(|&&node| leader == Some(local_id) || leader == Some(node))
+                .any(|&node| now_ms - self.sleepers.last_heard_ms(node, group, state) > silence_ms)
         };
-        let naps = self.sleepers.naps.iter();
-        naps.filter(|(&group, nap)| is_lonely(group, nap)).map(|(&group, _)| group).collect()
+        let quiescent = self.sleepers.quiescent.iter();
+        quiescent
+            .filter(|(&group, state)| has_timed_out(group, state))
+            .map(|(&group, _)| group)
+            .collect()
     }
 
-    /// Leaders of idle groups fall asleep, and those who slept long enough wake.
+    /// Quiesces idle leaders and wakes groups that have reached the maximum duration.
     pub(super) fn rest(&mut self, now_ms: i64) {
-        let over: Vec<RaftGroupId> = self
+        let expired: Vec<RaftGroupId> = self
             .sleepers
-            .naps
+            .quiescent
             .iter()
-            .filter(|(_, nap)| now_ms >= nap.until_ms)
+            .filter(|(_, state)| now_ms >= state.until_ms)
             .map(|(&group, _)| group)
             .collect();
-        for group in over {
-            // Awake for as long as anybody idle, or its followers would hear no heartbeat of it.
+        for group in expired {
+            // Stay active for a full idle period, so that followers receive a heartbeat.
             if let Some(replica) = self.replicas.get_mut(&group) {
                 replica.active_ms = now_ms;
             }
             self.touch(group);
         }
         let (idle_ms, lease_ms) = (self.config.idle_ms, self.config.lease_ms());
-        let me = peer_of(self.config.node);
+        let local_id = peer_of(self.config.node);
         for group in self.sleepers.awake() {
-            let idle = |r: &Replica| leader_may_sleep(r, idle_ms, lease_ms, now_ms);
+            let idle = |r: &Replica| leader_can_quiesce(r, idle_ms, lease_ms, now_ms);
             if !self.replicas.get(&group).is_some_and(idle) {
                 continue;
             }
-            let told = self.guarded(group, |replica, outbox| {
+            let notified = self.guarded(group, |replica, outbox| {
                 let status = replica.raft.status();
                 let body = Body::Sleep { commit: status.commit };
                 let members = replica.app.borrow().members.voters.clone();
-                let others = members.into_iter().filter(|&peer| peer != me);
-                let all = others
-                    .map(|peer| (peer, RaftMessage { term: status.term, body: body.clone() }));
-                outbox.send(group, all.collect());
+                let peers = members.into_iter().filter(|&peer| peer != local_id);
+                let messages =
+                    peers.map(|peer| (peer, RaftMessage { term: status.term, body: body.clone() }));
+                outbox.send(group, messages.collect());
                 Ok(())
             });
-            if told.is_some() {
-                self.fall_asleep(group, now_ms, 0);
+            if notified.is_some() {
+                self.quiesce(group, now_ms, 0);
             }
         }
     }
 
-    /// A leader said that its group may sleep: so it does here, if there is nothing left to do.
+    /// Quiesces a follower at its leader's request, if it has no pending work.
     pub(super) fn follow_to_sleep(&mut self, group: RaftGroupId) {
         let Some(replica) = self.replicas.get_mut(&group) else { return };
         let Some((term, commit)) = replica.sleep_offer.take() else { return };
@@ -230,39 +230,39 @@ impl Shard {
             && (status.term, status.last_index) == (term, commit)
             && replica.may_sleep()
         {
-            let grace_ms = self.config.longest_sleep_ms / FOLLOWER_GRACE;
-            self.fall_asleep(group, self.now.monotonic_ms, grace_ms);
+            let grace_ms = self.config.longest_sleep_ms / FOLLOWER_GRACE_DIVISOR;
+            self.quiesce(group, self.now.monotonic_ms, grace_ms);
         }
     }
 
-    fn fall_asleep(&mut self, group: RaftGroupId, now_ms: i64, grace_ms: i64) {
+    fn quiesce(&mut self, group: RaftGroupId, now_ms: i64, grace_ms: i64) {
         let Some(replica) = self.replicas.get(&group) else { return };
         if self.sleepers.is_asleep(group) {
             return;
         }
-        let me = self.config.node;
+        let local_id = self.config.node;
         let voters = replica.app.borrow().members.voters.clone();
-        let others = voters.into_iter().map(node_of).filter(|&node| node != me).collect();
-        // Not all wake at once.
+        let peers = voters.into_iter().map(node_of).filter(|&node| node != local_id).collect();
+        // Stagger the wakeups.
         let spread_ms = (group % 64) as i64 * self.config.longest_sleep_ms / 128;
         let until_ms = now_ms + self.config.longest_sleep_ms + spread_ms + grace_ms;
-        self.sleepers.begin(group, Nap { others, since_ms: now_ms, until_ms });
+        self.sleepers.begin(group, QuiescentGroup { peers, since_ms: now_ms, until_ms });
         self.metrics.group_sleeps.inc();
     }
 
-    /// Whether a group sleeps here.
     pub fn is_asleep(&self, group: RaftGroupId) -> bool {
         self.sleepers.is_asleep(group)
     }
 }
 
-fn leader_may_sleep(replica: &Replica, idle_ms: i64, lease_ms: i64, now_ms: i64) -> bool {
+fn leader_can_quiesce(replica: &Replica, idle_ms: i64, lease_ms: i64, now_ms: i64) -> bool {
     let app = replica.app.borrow();
     let voters = &app.members.voters;
-    // Nobody would be told of a follower that came back until the group wakes.
-    let all_told = replica.told.in_sync.len() == voters.len();
+    // Publish the full ISR first, or a returning follower would go unreported until the next
+    // wakeup.
+    let isr_published = replica.told.in_sync.len() == voters.len();
     replica.machine.is_none()
-        && all_told
+        && isr_published
         && now_ms - replica.active_ms >= idle_ms
         && app.members.learners.is_empty()
         && replica.raft.status().established

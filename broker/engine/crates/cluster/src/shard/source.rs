@@ -1,4 +1,4 @@
-//! A group's log, as Raft reads it.
+//! Adapts a replica's log to Raft's storage interface.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -9,7 +9,7 @@ use headrace_raft::{EntrySource, Snapshot, SourceError, StoredEntry};
 use super::replica::AppState;
 use super::state::{encode_snapshot, GroupState};
 
-/// Reads one group's log and, for a snapshot, what lies beside it.
+/// Supplies Raft with log entries and snapshots.
 pub(crate) struct LogSource {
     pub log: LogReader,
     pub app: Rc<RefCell<AppState>>,
@@ -55,11 +55,10 @@ impl EntrySource for LogSource {
         let start = self.log.start();
         let app = self.app.borrow();
         let state = match app.payload() {
-            // Newer than the log's start, which does no harm: entries up to its index are passed
-            // over by the receiver.
+            // The state may be ahead of the log start. The receiver skips entries up to its index.
             Some(payload) => app.state(payload),
             None => GroupState::decode(start.app.clone())
-                .map_err(|_| SourceError::corrupt("the state at the log's start is damaged"))?,
+                .map_err(|_| SourceError::corrupt("the snapshot at the log start is corrupt"))?,
         };
         let data = encode_snapshot(start.offset, &state);
         Ok(Snapshot { index: start.index, term: start.term, data })

@@ -1,12 +1,12 @@
-//! What a replica keeps beside its log, and the file that lets a restart skip old entries.
+//! Replica state checkpoints, which let a restart skip old entries.
 //!
-//! A [`GroupState`] is the group's members and its application's state (a partition's producers,
-//! the controller's snapshot) as of one index. It travels in a Raft snapshot, lies at the start of
-//! a log that was cut (`LogStart::app`), and all partitions' states of a shard are saved in one
-//! file (`states`) now and then. The file only saves work: entries after a state's index are
-//! applied again, and a state is taken only when the log has that index in that term, so a
-//! missing or damaged file costs time, never data. Of what retention has removed nothing can be
-//! applied again, though, so the file before it stays: no log is cut beyond what both stand for.
+//! A [`GroupState`] holds a group's members and application state (producers, or the controller
+//! snapshot) at one index. It is sent in Raft snapshots, stored at the start of a truncated log
+//! (`LogStart::app`), and periodically saved for all of a shard's partitions in the `states` file.
+//!
+//! A saved state is used only if its index and term match the log, and later entries are replayed,
+//! so a lost file costs only time. Entries removed by retention cannot be replayed, however. The
+//! previous file is therefore kept, and logs are truncated only as far as both files cover.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -19,17 +19,16 @@ use headrace_raft::{ConfState, DecodeError, FrameReader, FrameWriter};
 use crate::image::RaftGroupId;
 
 const STATE_FORMAT: u8 = 2;
-/// Without a goal's version.
+/// The format without `goal_version`.
 const FIRST_STATE_FORMAT: u8 = 1;
 const FILE_MAGIC: &[u8; 8] = b"HRSTATES";
 const FILE_FORMAT: u32 = 1;
 const FILE_HEADER_BYTES: usize = 16;
 const FILE_NAME: &str = "states";
-const EARLIER_NAME: &str = "states.before";
+const BACKUP_NAME: &str = "states.before";
 const TEMPORARY_NAME: &str = "states.new";
-/// Members that a state may list.
 const MAX_MEMBERS: u64 = 1024;
-/// A file beyond this is not ours.
+/// Larger files are treated as corrupt.
 const MAX_FILE_BYTES: u64 = 1 << 30;
 
 /// A group's members and application state as of an index.
@@ -94,7 +93,7 @@ fn peers(input: &mut FrameReader) -> Result<Vec<u64>, DecodeError> {
     (0..count).map(|_| input.number()).collect()
 }
 
-/// A snapshot under way: the offset at which the receiver's log starts, and the state.
+/// Encodes a Raft snapshot: the receiver's log start offset, then the state.
 pub(crate) fn encode_snapshot(offset: i64, state: &GroupState) -> Bytes {
     let mut out = FrameWriter::new();
     out.put_varint(u64::try_from(offset).unwrap_or(0));
@@ -102,18 +101,18 @@ pub(crate) fn encode_snapshot(offset: i64, state: &GroupState) -> Bytes {
     Bytes::from(out.into_chunks().concat())
 }
 
-/// Reads what [`encode_snapshot`] wrote.
+/// Decodes the output of [`encode_snapshot`].
 pub(crate) fn decode_snapshot(data: Bytes) -> Result<(i64, GroupState), DecodeError> {
     let mut input = FrameReader::new(data);
     let offset = i64::try_from(input.number()?).map_err(|_| DecodeError::Number)?;
     Ok((offset, GroupState::read(&mut input)?))
 }
 
-/// The states of a shard's groups, ready to be written by whoever may block.
+/// A shard's serialized replica states, to be written on a thread that may block.
 #[derive(Debug)]
 pub struct StatesFile {
     bytes: Vec<u8>,
-    /// The index that each group's state stands for.
+    /// The applied index of each group's state.
     pub indices: Vec<(RaftGroupId, u64)>,
 }
 
@@ -135,11 +134,10 @@ impl StatesFile {
         StatesFile { bytes, indices }
     }
 
-    /// Writes the file in `dir`, which takes the place of the one before the last; durable when
-    /// this returns.
+    /// Durably writes the file in `dir`, keeping the current one as the backup.
     ///
     /// # Errors
-    /// As the operating system says; what the last one said is still there then.
+    /// Any I/O error. The previously saved states remain readable.
     pub fn write(&self, disk: &dyn Disk, dir: &Path) -> io::Result<()> {
         let temporary = dir.join(TEMPORARY_NAME);
         let file = disk.open(&temporary, OpenMode::Create)?;
@@ -148,7 +146,7 @@ impl StatesFile {
         file.sync_data()?;
         let path = dir.join(FILE_NAME);
         if disk.exists(&path) {
-            disk.rename(&path, &dir.join(EARLIER_NAME))?;
+            disk.rename(&path, &dir.join(BACKUP_NAME))?;
             disk.sync_dir(dir)?;
         }
         disk.rename(&temporary, &path)?;
@@ -156,15 +154,15 @@ impl StatesFile {
     }
 }
 
-/// Reads the files in `dir`: of each group its newest state in them.
+/// Returns each group's newest state from the two files in `dir`.
 pub(crate) fn read_states(disk: &dyn Disk, dir: &Path) -> BTreeMap<RaftGroupId, GroupState> {
-    let mut states = read_one(disk, &dir.join(EARLIER_NAME));
-    states.append(&mut read_one(disk, &dir.join(FILE_NAME)));
+    let mut states = read_or_empty(disk, &dir.join(BACKUP_NAME));
+    states.append(&mut read_or_empty(disk, &dir.join(FILE_NAME)));
     states
 }
 
-/// Empty when there is no such file or it cannot be used.
-fn read_one(disk: &dyn Disk, path: &Path) -> BTreeMap<RaftGroupId, GroupState> {
+/// Returns an empty map if the file is missing or corrupt.
+fn read_or_empty(disk: &dyn Disk, path: &Path) -> BTreeMap<RaftGroupId, GroupState> {
     if !disk.exists(path) {
         return BTreeMap::new();
     }
@@ -173,7 +171,7 @@ fn read_one(disk: &dyn Disk, path: &Path) -> BTreeMap<RaftGroupId, GroupState> {
     {
         Ok(states) => states,
         Err(error) => {
-            tracing::warn!(path = %path.display(), %error, "saved states are not used");
+            tracing::warn!(path = %path.display(), %error, "ignoring an unreadable states file");
             BTreeMap::new()
         }
     }
@@ -220,24 +218,24 @@ mod tests {
     }
 
     #[test]
-    fn states_and_snapshots_survive() {
+    fn states_and_snapshots_round_trip() {
         assert_eq!(GroupState::decode(state(9).encode()), Ok(state(9)));
         assert_eq!(decode_snapshot(encode_snapshot(77, &state(9))), Ok((77, state(9))));
-        let whole = state(9).encode();
-        for len in 0..whole.len() {
-            assert!(GroupState::decode(whole.slice(..len)).is_err());
+        let encoded = state(9).encode();
+        for len in 0..encoded.len() {
+            assert!(GroupState::decode(encoded.slice(..len)).is_err());
         }
     }
 
     #[test]
-    fn the_first_format_knows_no_goal() {
+    fn format_1_decodes_without_a_goal_version() {
         let first = b"\x01\x07\x03\x01\x02\x00\x01p";
         let state = GroupState::decode(Bytes::from_static(first)).expect("can be read");
         assert_eq!((state.index, state.goal_version, &state.payload[..]), (7, 0, &b"p"[..]));
     }
 
     #[test]
-    fn a_damaged_file_counts_as_none() {
+    fn corrupt_file_is_ignored() {
         let sim = SimEnv::new(1);
         let disk = sim.env.disk.as_ref();
         let dir = Path::new("/shard-0");

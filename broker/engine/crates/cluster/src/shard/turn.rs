@@ -1,4 +1,4 @@
-//! One turn of a shard: Raft's writes are staged, its messages sent, its commits applied.
+//! One shard iteration: stages Raft's writes, sends its messages and applies its commits.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -15,28 +15,28 @@ use crate::image::{NodeId, RaftGroupId};
 use crate::partition::in_sync::{node_of, peer_of};
 use crate::partition::LeaderInfo;
 
-/// Readies of one group in one turn; the rest waits for the next.
+/// Maximum Raft readies per group and iteration.
 const MAX_READIES: usize = 16;
-/// With more than this on its way to a shard's journal, write caching waits for the disk: a loss of
-/// power takes no more, and neither does memory.
+/// Above this journal backlog, write caching waits for fsync. This bounds both memory use and the
+/// data lost in a power failure.
 const MAX_CACHED_BYTES: u64 = 32 << 20;
 
-/// What became of one group in a turn.
+/// The result of processing one group.
 struct Processed {
-    /// Something was staged that its messages wait for.
+    /// Messages are waiting for a staged write.
     staged: bool,
-    /// Raft has more to say.
+    /// Raft has another ready.
     again: bool,
     event: Option<ShardEvent>,
     change: Option<(Change, Arc<str>)>,
-    /// It has all again that its log had lost.
-    whole: bool,
+    /// An incomplete log has caught up.
+    recovered: bool,
 }
 
 impl Shard {
-    /// Works on all that was taken in since the last turn.
+    /// Processes all input received since the last iteration.
     pub fn turn(&mut self) -> Turn {
-        let mut again = std::collections::BTreeSet::new();
+        let mut unfinished = std::collections::BTreeSet::new();
         for group in std::mem::take(&mut self.dirty) {
             if self.poisoned.is_some() {
                 break;
@@ -55,10 +55,10 @@ impl Shard {
                 self.staged.insert(group);
             }
             if done.again {
-                again.insert(group);
+                unfinished.insert(group);
             }
             self.follow_to_sleep(group);
-            if done.whole {
+            if done.recovered {
                 self.forget_lost_log(group);
             }
             if let Some((change, partition)) = done.change {
@@ -66,7 +66,7 @@ impl Shard {
             }
             self.events.extend(done.event);
         }
-        self.dirty.append(&mut again);
+        self.dirty.append(&mut unfinished);
         self.changes.tell(&self.metrics);
         let round = self.take_round();
         if self.poisoned.is_some() {
@@ -106,31 +106,31 @@ impl Shard {
             }
         }
         self.in_flight = Some((seq, groups));
-        self.note_backlog();
+        self.update_backlog_gauge();
         Some(round)
     }
 
-    /// All shards count in one gauge, so each tells what has changed.
-    fn note_backlog(&mut self) {
-        let now = i64::try_from(self.store.borrow().unsynced_bytes()).unwrap_or(i64::MAX);
-        self.metrics.journal_backlog_bytes.inc_by(now - self.backlog_bytes);
-        self.backlog_bytes = now;
+    /// All shards share one gauge, so each adds its own delta.
+    fn update_backlog_gauge(&mut self) {
+        let backlog = i64::try_from(self.store.borrow().unsynced_bytes()).unwrap_or(i64::MAX);
+        self.metrics.journal_backlog_bytes.inc_by(backlog - self.backlog_bytes);
+        self.backlog_bytes = backlog;
     }
 
     pub(super) fn round_done(&mut self, seq: u64, result: Result<(), String>) {
-        if let Err(why) = result {
-            self.poison(why);
+        if let Err(reason) = result {
+            self.poison(reason);
             return;
         }
         let Some((expected, groups)) = self.in_flight.take() else { return };
-        assert_eq!(expected, seq, "rounds end in the order in which they were taken");
+        assert_eq!(expected, seq, "journal rounds complete in order");
         let done = self.store.borrow_mut().round_done(seq);
         if let Err(error) = done {
             self.poison(error.to_string());
             return;
         }
         self.metrics.rounds.inc();
-        self.note_backlog();
+        self.update_backlog_gauge();
         for group in groups {
             self.guarded(group, |replica, outbox| {
                 while replica.unsynced.front().is_some_and(|u| u.round != 0 && u.round <= seq) {
@@ -152,43 +152,43 @@ fn process(
     node: NodeId,
     time: &Time,
 ) -> Result<Processed, String> {
-    let led = replica.leader.is_some();
+    let was_leader = replica.leader.is_some();
     propose(replica);
     let mut staged = false;
     let mut readies = 0;
     while readies < MAX_READIES {
         let Some(ready) = replica.raft.ready().map_err(|e| e.to_string())? else { break };
-        staged |= take_ready(replica, store, outbox, ready, time.now)?;
+        staged |= handle_ready(replica, store, outbox, ready, time.now)?;
         readies += 1;
     }
     let status = replica.raft.status();
     replica.follow_role(&status, peer_of(node), time)?;
     replica.promise(&status);
-    // Whoever is told that its record is committed can read it at once.
+    // Publish before acknowledging, so that a producer can immediately read its own record.
     replica.shared.publish(replica.offsets(&status));
     replica.shared.set_reached(replica.reached());
     replica.answer(&status);
     replica.keep_pace(time.now.monotonic_ms);
-    let whole = replica.lost_log && !replica.raft.lost_log() && !replica.raft.in_doubt();
-    replica.lost_log &= !whole;
+    let recovered = replica.lost_log && !replica.raft.lost_log() && !replica.raft.in_doubt();
+    replica.lost_log &= !recovered;
     Ok(Processed {
-        whole,
+        recovered,
         staged,
         again: replica.raft.has_ready(),
-        event: tell(replica, node),
-        change: leadership(replica, led, &status, node),
+        event: publish_leadership(replica, node),
+        change: leadership(replica, was_leader, &status, node),
     })
 }
 
-/// Whether this replica began or ceased to lead, and why.
+/// Returns the leadership change in this iteration, if any.
 fn leadership(
     replica: &mut Replica,
-    led: bool,
+    was_leader: bool,
     status: &Status,
     node: NodeId,
 ) -> Option<(Change, Arc<str>)> {
     let leader = status.leader.map(node_of);
-    let change = match (led, replica.leader.is_some()) {
+    let change = match (was_leader, replica.leader.is_some()) {
         (false, true) => Some(Change::Gained(replica.trail.gained(node))),
         (true, false) => Some(Change::Lost(replica.trail.lost(leader))),
         _ => None,
@@ -197,13 +197,13 @@ fn leadership(
     Some((change?, replica.name.clone()))
 }
 
-/// Hands the appends of this turn to Raft.
+/// Proposes this iteration's appends to Raft.
 fn propose(replica: &mut Replica) {
     let Some(leader) = &mut replica.leader else { return };
     let status = replica.raft.status();
-    let same = u64::try_from(leader.epoch()) == Ok(status.term);
-    // When Raft has moved on, follow_role() tells those who wait.
-    if !same || leader.propose(&mut replica.raft).is_err() {
+    let same_term = u64::try_from(leader.epoch()) == Ok(status.term);
+    // The term changed or Raft rejected the proposal, so fail the pending appends.
+    if !same_term || leader.propose(&mut replica.raft).is_err() {
         if let Some(leader) = replica.leader.take() {
             leader.resign(None);
         }
@@ -211,8 +211,8 @@ fn propose(replica: &mut Replica) {
     }
 }
 
-/// Returns whether messages of this ready wait for a round that is not taken yet.
-fn take_ready(
+/// Returns whether this ready's messages must wait for the next journal round.
+fn handle_ready(
     replica: &mut Replica,
     store: &Rc<RefCell<Store>>,
     outbox: &mut Outbox,
@@ -246,13 +246,13 @@ fn take_ready(
         replica.app.borrow_mut().members = members;
     }
     if replica.config.write_caching && may_cache(&store.borrow(), group) {
-        let said = replica.raft.cached(&ready.messages_after_persist);
-        outbox.send(group, said);
+        let cache_acks = replica.raft.cached(&ready.messages_after_persist);
+        outbox.send(group, cache_acks);
     }
     Ok(await_sync(replica, outbox, ready))
 }
 
-/// Whether what is staged of a group outlives this process, and is within bounds.
+/// Returns whether the group's staged writes survive a process crash and the backlog is in bounds.
 fn may_cache(store: &Store, group: RaftGroupId) -> bool {
     store.outlives_process(group) && store.unsynced_bytes() <= MAX_CACHED_BYTES
 }
@@ -263,7 +263,7 @@ fn await_sync(replica: &mut Replica, outbox: &mut Outbox, ready: GroupReady) -> 
         replica.unsynced.push_back(Unsynced { token: ready.token, messages, round: 0 });
         return true;
     }
-    // It needs no sync itself, but may acknowledge what an earlier one still waits for.
+    // This ready needs no fsync, but its messages may acknowledge an earlier one that is pending.
     if let Some(last) = replica.unsynced.back_mut() {
         last.token = ready.token;
         last.messages.extend(messages);
@@ -274,8 +274,8 @@ fn await_sync(replica: &mut Replica, outbox: &mut Outbox, ready: GroupReady) -> 
     false
 }
 
-/// The news, if what is known of the leader has changed.
-fn tell(replica: &mut Replica, node: NodeId) -> Option<ShardEvent> {
+/// Publishes the leadership state and returns an event if it changed.
+fn publish_leadership(replica: &mut Replica, node: NodeId) -> Option<ShardEvent> {
     let status = replica.raft.status();
     let leader = status.leader.map(node_of);
     let in_sync = match &replica.in_sync {
@@ -284,14 +284,15 @@ fn tell(replica: &mut Replica, node: NodeId) -> Option<ShardEvent> {
     };
     let epoch = i32::try_from(status.term).unwrap_or(i32::MAX);
     let serving = status.established && replica.leader.is_some();
-    let told = Told { leader, epoch, serving, in_sync };
-    if told == replica.told {
+    let current = Told { leader, epoch, serving, in_sync };
+    if current == replica.told {
         return None;
     }
-    // A leader that may not serve yet is not shown as one to clients of this node.
-    let shown = told.leader.filter(|&leader| leader != node || serving);
-    replica.shared.set_leader(shown);
-    let info = shown.map(|leader| LeaderInfo { leader, epoch, in_sync: told.in_sync.clone() });
-    replica.told = told;
+    // Do not advertise this node as leader until it can serve.
+    let advertised = current.leader.filter(|&leader| leader != node || serving);
+    replica.shared.set_leader(advertised);
+    let info =
+        advertised.map(|leader| LeaderInfo { leader, epoch, in_sync: current.in_sync.clone() });
+    replica.told = current;
     Some(ShardEvent::Leadership { group: replica.group, info, serving, epoch })
 }

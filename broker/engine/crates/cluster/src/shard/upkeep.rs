@@ -1,4 +1,4 @@
-//! What a shard does as time passes: ticks, hand-overs, saved states, the store's housekeeping.
+//! A shard's periodic work: ticks, leader balancing, state checkpoints and store maintenance.
 
 use std::collections::BTreeSet;
 
@@ -12,55 +12,54 @@ use super::Shard;
 use crate::image::{ClusterConfig, NodeId, RaftGroupId};
 use crate::partition::in_sync::{node_of, peer_of};
 
-/// Between two looks at who should lead.
+/// Interval between leader balancing checks.
 const BALANCE_INTERVAL_MS: i64 = 500;
-/// Between two looks at who should be a member.
+/// Interval between membership checks.
 const MEMBERS_INTERVAL_MS: i64 = 200;
-/// Hand-overs of one shard in one look: leadership moves gently.
-const MAX_HANDOVERS: usize = 8;
-/// Hand-overs of one shard in one tick while the node leaves.
-const MAX_HANDOVERS_LEAVING: usize = 256;
+/// Maximum leadership transfers per shard and check, so that balancing is gradual.
+const MAX_TRANSFERS: usize = 8;
+/// Maximum leadership transfers per shard and tick while draining.
+const MAX_TRANSFERS_DRAINING: usize = 256;
 /// How long a preferred leader must have been in sync before it gets leadership back.
-const SETTLED_MS: i64 = 3_000;
+const MIN_IN_SYNC_MS: i64 = 3_000;
 
-/// The first look for records that are too old comes so long after the start, as in Apache Kafka.
+/// Delay before the first time-based retention check, as in Apache Kafka.
 const FIRST_AGE_CHECK_MS: i64 = 30_000;
 
-/// When the shard looks for records that are too old.
+/// The schedule of time-based retention checks.
 #[derive(Debug)]
 pub(super) struct AgeChecks {
-    /// From one look to the next.
     pub every_ms: i64,
-    /// The start, then the last look.
+    /// The time of the last check, or of startup.
     since_ms: Option<i64>,
-    looked: bool,
+    has_run: bool,
 }
 
 impl Default for AgeChecks {
-    /// Until the shard is told otherwise it takes the property's default.
+    /// Uses the property's default until the shard is configured.
     fn default() -> Self {
-        let every_ms = ClusterConfig::default().log_retention_check_interval_ms;
-        AgeChecks { every_ms, since_ms: None, looked: false }
+        let interval_ms = ClusterConfig::default().log_retention_check_interval_ms;
+        AgeChecks { every_ms: interval_ms, since_ms: None, has_run: false }
     }
 }
 
 impl AgeChecks {
-    /// Whether it is time; then it counts as done.
+    /// Returns whether a check is due, and restarts the interval if so.
     fn due(&mut self, now_ms: i64) -> bool {
         let wait_ms =
-            if self.looked { self.every_ms } else { self.every_ms.min(FIRST_AGE_CHECK_MS) };
+            if self.has_run { self.every_ms } else { self.every_ms.min(FIRST_AGE_CHECK_MS) };
         let since_ms = *self.since_ms.get_or_insert(now_ms);
         let due = now_ms.saturating_sub(since_ms) >= wait_ms;
         if due {
             self.since_ms = Some(now_ms);
         }
-        self.looked |= due;
+        self.has_run |= due;
         due
     }
 }
 
 impl Shard {
-    /// Time passes by one tick.
+    /// Advances time by one tick.
     pub fn tick(&mut self, now: Moment) {
         self.now = now;
         let now_ms = now.monotonic_ms;
@@ -79,61 +78,61 @@ impl Shard {
             self.change_members(now_ms);
         }
         if self.draining.contains(&self.config.node) {
-            self.hand_over(now_ms, MAX_HANDOVERS_LEAVING);
+            self.transfer_leaderships(now_ms, MAX_TRANSFERS_DRAINING);
         } else if now_ms >= self.next_balance_ms {
             self.next_balance_ms = now_ms + BALANCE_INTERVAL_MS;
             if self.config.leader_balancing {
-                self.hand_over(now_ms, MAX_HANDOVERS);
+                self.transfer_leaderships(now_ms, MAX_TRANSFERS);
             }
         }
     }
 
-    /// Hands leadership to whoever should have it.
-    fn hand_over(&mut self, now_ms: i64, max: usize) {
-        let me = self.config.node;
-        let why = match self.draining.contains(&me) {
-            true => "this node leaves, is in maintenance, or has no room",
-            false => "it is the partition's first replica",
+    /// Starts up to `max` leadership transfers for draining or balancing.
+    fn transfer_leaderships(&mut self, now_ms: i64, max: usize) {
+        let local_id = self.config.node;
+        let reason = match self.draining.contains(&local_id) {
+            true => "this node is stopping, in maintenance mode or low on disk space",
+            false => "preferred leader",
         };
-        let mut moved = Vec::new();
+        let mut transferred = Vec::new();
         for (&group, replica) in &mut self.replicas {
-            if moved.len() == max {
+            if transferred.len() == max {
                 break;
             }
-            // Asked first since it costs least: of thousands of groups none may have to move.
-            let Some(to) = successor(replica, me, &self.draining, now_ms) else { continue };
+            // The cheapest check comes first, because usually no group needs a transfer.
+            let Some(to) = successor(replica, local_id, &self.draining, now_ms) else { continue };
             if replica.raft.status().established && !replica.raft.transferring() {
                 replica.raft.transfer_leader(peer_of(to));
-                replica.trail.give_to(to, why);
-                moved.push(group);
+                replica.trail.give_to(to, reason);
+                transferred.push(group);
             }
         }
-        moved.into_iter().for_each(|group| self.touch(group));
+        transferred.into_iter().for_each(|group| self.touch(group));
     }
 
-    /// Housekeeping, about once a second. Returns the states file when it is time to write it;
-    /// [`super::Input::StatesSaved`] must follow. Nothing gets too old unless `clock_is_sure`.
-    pub fn maintain(&mut self, now: Moment, clock_is_sure: bool) -> Option<StatesFile> {
+    /// Runs housekeeping, about once per second. Returns the states file when it is due;
+    /// [`super::Input::StatesSaved`] must follow. Time-based expiry requires `clock_is_confirmed`.
+    pub fn maintain(&mut self, now: Moment, clock_is_confirmed: bool) -> Option<StatesFile> {
         self.now = now;
         let Moment { wall_ms, monotonic_ms: now_ms } = now;
         if self.poisoned.is_some() {
             return None;
         }
-        if let Err(why) = self.save_commits() {
-            self.poison(why);
+        if let Err(reason) = self.save_commits() {
+            self.poison(reason);
             return None;
         }
-        if let Err(why) = self.settle_boot() {
-            self.poison(why);
+        if let Err(reason) = self.settle_boot() {
+            self.poison(reason);
             return None;
         }
-        if let Err(why) = self.cut_machine_logs() {
-            self.poison(why);
+        if let Err(reason) = self.truncate_machine_logs() {
+            self.poison(reason);
             return None;
         }
         self.rest(now_ms);
         for replica in self.replicas.values_mut() {
-            let before_ms = match clock_is_sure {
+            let before_ms = match clock_is_confirmed {
                 true => wall_ms.saturating_sub(replica.config.producer_expiration_ms),
                 false => i64::MIN,
             };
@@ -143,9 +142,9 @@ impl Shard {
                 leader.expire(before_ms, now_ms);
             }
         }
-        let by_age = clock_is_sure && self.age_checks.due(now_ms);
-        self.apply_retention(clock_is_sure.then_some(wall_ms), by_age);
-        // What is removed must not pass a state from which the rest of the log can be applied.
+        let by_age = clock_is_confirmed && self.age_checks.due(now_ms);
+        self.apply_retention(clock_is_confirmed.then_some(wall_ms), by_age);
+        // Never truncate past the saved state from which the log would be replayed.
         let removable = |replica: &Replica| Removable {
             upto_index: replica.saved.in_both.min(replica.raft.hard_state().commit),
             deleted_before: replica.app.borrow().deleted_before(),
@@ -160,18 +159,18 @@ impl Shard {
         }
         self.publish_offsets();
         self.begin_mend(now_ms);
-        if clock_is_sure {
+        if clock_is_confirmed {
             self.begin_clean(now);
         }
         self.states_due(now_ms)
     }
 
-    /// Commit indices that no write has carried to the journal yet.
+    /// Journals commit indexes that no other write has persisted.
     fn save_commits(&mut self) -> Result<(), String> {
         let mut store = self.store.borrow_mut();
         for (&group, replica) in &mut self.replicas {
             let hard = replica.raft.hard_state();
-            // Only what is durable may be named here: term and vote are, when nothing is pending.
+            // With no write pending, the term and vote are already durable.
             if hard.commit > replica.saved_commit && replica.unsynced.is_empty() {
                 let hard = headrace_log::HardState {
                     term: hard.term,
@@ -185,17 +184,17 @@ impl Shard {
         Ok(())
     }
 
-    /// A state machine's snapshot replaces the start of its log now and then.
-    fn cut_machine_logs(&mut self) -> Result<(), String> {
-        let least = self.config.machine_log_entries;
+    /// Snapshots and truncates state machine logs that have grown too long.
+    fn truncate_machine_logs(&mut self) -> Result<(), String> {
+        let threshold = self.config.machine_log_entries;
         let is_long =
-            |replica: &Replica| replica.app.borrow().index >= replica.log.start().index + least;
+            |replica: &Replica| replica.app.borrow().index >= replica.log.start().index + threshold;
         let machines = self.replicas.iter().filter(|(_, replica)| replica.machine.is_some());
         let long = machines.filter(|(_, replica)| is_long(replica)).map(|(&group, _)| group);
         long.collect::<Vec<_>>().into_iter().try_for_each(|group| self.cut_machine_log(group))
     }
 
-    /// Nothing happens to a plain partition's log.
+    /// Truncates a state machine's log at its applied index. Ignores ordinary partitions.
     pub(super) fn cut_machine_log(&mut self, group: RaftGroupId) -> Result<(), String> {
         let machine = self.replicas.get(&group).filter(|replica| replica.machine.is_some());
         let Some(replica) = machine else { return Ok(()) };
@@ -205,14 +204,15 @@ impl Shard {
         self.store.borrow_mut().truncate_prefix(group, start).map_err(|e| e.to_string())
     }
 
-    /// Of a group that sleeps nothing but its log's start can have moved.
+    /// Publishes offsets. For a quiescent group, only the log start offset can have changed.
     fn publish_offsets(&self) {
-        let awake = self.sleepers.awake().into_iter().filter_map(|group| self.replicas.get(&group));
+        let active =
+            self.sleepers.awake().into_iter().filter_map(|group| self.replicas.get(&group));
         let start_moved = |replica: &&Replica| {
             let log_start = replica.app.borrow().log_start(&replica.log);
             log_start != replica.shared.offsets().log_start
         };
-        for replica in awake.chain(self.replicas.values().filter(start_moved)) {
+        for replica in active.chain(self.replicas.values().filter(start_moved)) {
             replica.shared.publish(replica.offsets(&replica.raft.status()));
         }
     }
@@ -227,8 +227,8 @@ impl Shard {
         Some(states)
     }
 
-    /// All partitions' states, or `None` if both files have them already. Those of replicas that
-    /// are not open stay as they are: a log whose beginning was removed cannot make up for them.
+    /// Returns all partition states, or `None` if both files are current. States of closed replicas
+    /// are carried over, because a truncated log cannot rebuild them.
     pub(super) fn states(&self) -> Option<StatesFile> {
         let plain = || self.replicas.iter().filter(|(_, r)| r.machine.is_none());
         if !plain().any(|(_, r)| r.app.borrow().index > r.saved.in_both) {
@@ -261,7 +261,7 @@ fn tick(replica: &mut Replica, now_ms: i64) -> bool {
     replica.raft.tick();
     let status = replica.raft.status();
     if now_ms < replica.eager_until_ms && status.leader.is_none() && status.term == 0 {
-        // The others may not have created their replicas yet, so ask again at every tick.
+        // Peers may not have created their replicas yet, so campaign on every tick.
         replica.raft.campaign();
     }
     let mut changed = false;
@@ -274,40 +274,41 @@ fn tick(replica: &mut Replica, now_ms: i64) -> bool {
     changed || replica.raft.has_ready()
 }
 
-/// Who should lead instead of this node, if anyone.
+/// Returns the node that should take over leadership, if any.
 fn successor(
     replica: &Replica,
-    me: NodeId,
+    local_id: NodeId,
     draining: &BTreeSet<NodeId>,
     now_ms: i64,
 ) -> Option<NodeId> {
-    if draining.contains(&me) {
-        return best_successor(replica, me, draining);
+    if draining.contains(&local_id) {
+        return best_successor(replica, local_id, draining);
     }
     let preferred = replica.preferred?;
-    if preferred == me || draining.contains(&preferred) {
+    if preferred == local_id || draining.contains(&preferred) {
         return None;
     }
     let in_sync_for_ms = replica.in_sync.as_ref()?.in_sync_for_ms(preferred, now_ms)?;
-    (in_sync_for_ms >= SETTLED_MS).then_some(preferred)
+    (in_sync_for_ms >= MIN_IN_SYNC_MS).then_some(preferred)
 }
 
-/// The best replica to take over: the preferred one, else the one that has most of the log.
+/// Returns the preferred replica if eligible, otherwise the most up-to-date in-sync replica.
 pub(super) fn best_successor(
     replica: &Replica,
-    me: NodeId,
+    local_id: NodeId,
     draining: &BTreeSet<NodeId>,
 ) -> Option<NodeId> {
     let in_sync = replica.in_sync.as_ref()?;
-    let fit =
-        |node: NodeId| node != me && !draining.contains(&node) && in_sync.nodes().contains(&node);
-    if let Some(preferred) = replica.preferred.filter(|&node| fit(node)) {
+    let is_eligible = |node: NodeId| {
+        node != local_id && !draining.contains(&node) && in_sync.nodes().contains(&node)
+    };
+    if let Some(preferred) = replica.preferred.filter(|&node| is_eligible(node)) {
         return Some(preferred);
     }
     replica
         .raft
         .peers()
-        .filter(|p| fit(node_of(p.peer)))
+        .filter(|p| is_eligible(node_of(p.peer)))
         .max_by_key(|p| (p.matched, std::cmp::Reverse(p.peer)))
         .map(|p| node_of(p.peer))
 }
@@ -317,7 +318,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_first_look_for_old_records_comes_soon_and_others_at_the_interval() {
+    fn first_retention_check_is_early_and_later_ones_follow_the_interval() {
         let mut checks = AgeChecks::default();
         let due = |checks: &mut AgeChecks, at_s: i64| checks.due(1_000_000_000 + at_s * 1_000);
         assert!(!due(&mut checks, 0) && !due(&mut checks, 29));

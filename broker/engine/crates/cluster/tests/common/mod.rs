@@ -20,12 +20,12 @@ pub use ports::free_port;
 
 pub const WAIT: Duration = Duration::from_secs(30);
 
-/// A cluster on loopback; its folders go with it.
+/// A cluster on loopback. Its directories are deleted on drop.
 pub struct Cluster {
     pub dir: tempfile::TempDir,
     pub seeds: Vec<HostPort>,
     pub nodes: Vec<Option<Node>>,
-    pub alone: bool,
+    pub first_seed_bootstraps: bool,
 }
 
 pub fn local(port: u16) -> HostPort {
@@ -34,13 +34,13 @@ pub fn local(port: u16) -> HostPort {
 
 impl Cluster {
     /// `count` nodes that are all seeds; none is started.
-    pub fn new(count: usize, alone: bool) -> Cluster {
+    pub fn new(count: usize, first_seed_bootstraps: bool) -> Cluster {
         if std::env::var_os("HEADRACE_TEST_LOG").is_some() {
             let _ = tracing_subscriber::fmt().with_max_level(tracing::Level::INFO).try_init();
         }
-        let dir = tempfile::tempdir().expect("a folder");
+        let dir = tempfile::tempdir().expect("a temporary directory");
         let seeds = (0..count).map(|_| local(free_port())).collect();
-        Cluster { dir, seeds, nodes: vec![None; count], alone }
+        Cluster { dir, seeds, nodes: vec![None; count], first_seed_bootstraps }
     }
 
     pub async fn started(count: usize) -> Cluster {
@@ -50,17 +50,17 @@ impl Cluster {
         cluster
     }
 
-    pub fn data_dir(&self, at: usize) -> PathBuf {
-        self.dir.path().join(format!("node-{at}"))
+    pub fn data_dir(&self, index: usize) -> PathBuf {
+        self.dir.path().join(format!("node-{index}"))
     }
 
-    pub fn config(&self, at: usize) -> NodeConfig {
+    pub fn config(&self, index: usize) -> NodeConfig {
         NodeConfig {
-            data_dir: self.data_dir(at),
-            rpc_listen: self.seeds[at].clone(),
-            rpc_advertised: self.seeds[at].clone(),
+            data_dir: self.data_dir(index),
+            rpc_listen: self.seeds[index].clone(),
+            rpc_advertised: self.seeds[index].clone(),
             seeds: self.seeds.clone(),
-            empty_seed_starts_cluster: self.alone,
+            empty_seed_starts_cluster: self.first_seed_bootstraps,
             shards: 2,
             election_timeout_ms: 900,
             heartbeat_ms: 90,
@@ -70,25 +70,25 @@ impl Cluster {
         }
     }
 
-    pub fn start(&mut self, at: usize) {
-        self.start_in(at, headrace_env::real());
+    pub fn start(&mut self, index: usize) {
+        self.start_in(index, headrace_env::real());
     }
 
-    pub fn start_in(&mut self, at: usize, env: headrace_env::Env) {
-        let node = Node::start(self.config(at), env).expect("starts");
-        self.nodes[at] = Some(node);
+    pub fn start_in(&mut self, index: usize, env: headrace_env::Env) {
+        let node = Node::start(self.config(index), env).expect("starts");
+        self.nodes[index] = Some(node);
     }
 
     pub fn start_all(&mut self) {
-        for at in 0..self.nodes.len() {
-            if self.nodes[at].is_none() {
-                self.start(at);
+        for index in 0..self.nodes.len() {
+            if self.nodes[index].is_none() {
+                self.start(index);
             }
         }
     }
 
-    pub fn node(&self, at: usize) -> &Node {
-        self.nodes[at].as_ref().expect("is up")
+    pub fn node(&self, index: usize) -> &Node {
+        self.nodes[index].as_ref().expect("is up")
     }
 
     pub fn up(&self) -> impl Iterator<Item = &Node> {
@@ -101,22 +101,22 @@ impl Cluster {
         }
     }
 
-    pub async fn stop(&mut self, at: usize) {
-        if let Some(node) = self.nodes[at].take() {
+    pub async fn stop(&mut self, index: usize) {
+        if let Some(node) = self.nodes[index].take() {
             node.shutdown().await;
         }
     }
 
     pub async fn stop_all(&mut self) {
-        for at in 0..self.nodes.len() {
-            self.stop(at).await;
+        for index in 0..self.nodes.len() {
+            self.stop(index).await;
         }
     }
 
-    /// Creates a topic through node `at` and returns its groups.
+    /// Creates a topic through node `index` and returns its groups.
     pub async fn create_topic(
         &self,
-        at: usize,
+        index: usize,
         name: &str,
         partitions: i32,
         replicas: i16,
@@ -134,29 +134,33 @@ impl Cluster {
             validate_only: false,
             avoid: Vec::new(),
         };
-        let reply = self.node(at).controller_request(command).await.expect("is created");
+        let reply = self.node(index).controller_request(command).await.expect("is created");
         let ControllerReply::Topics(results) = reply else { panic!("{reply:?}") };
         assert_eq!(results[0].error, None);
         results[0].groups.clone()
     }
 
-    /// Waits until `look` gives something.
-    pub async fn until<T>(&self, what: &str, mut look: impl FnMut(&Cluster) -> Option<T>) -> T {
+    /// Polls until `poll` returns a value.
+    pub async fn until<T>(
+        &self,
+        description: &str,
+        mut poll: impl FnMut(&Cluster) -> Option<T>,
+    ) -> T {
         let deadline = Instant::now() + WAIT;
         loop {
-            if let Some(found) = look(self) {
-                return found;
+            if let Some(output) = poll(self) {
+                return output;
             }
-            assert!(Instant::now() < deadline, "waited too long for {what}");
+            assert!(Instant::now() < deadline, "timed out waiting for {description}");
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     }
 
-    /// The node (by place) that leads `group` and may serve.
+    /// Waits for a serving leader of `group` and returns its node index.
     pub async fn leader(&self, group: RaftGroupId) -> usize {
         self.until(&format!("a leader of group {group}"), |cluster| {
-            (0..cluster.nodes.len()).find(|&at| {
-                let node = cluster.nodes[at].as_ref();
+            (0..cluster.nodes.len()).find(|&index| {
+                let node = cluster.nodes[index].as_ref();
                 let handle = node.and_then(|node| node.partition(group));
                 handle.is_some_and(|handle| handle.offsets().is_leader)
             })
@@ -164,28 +168,28 @@ impl Cluster {
         .await
     }
 
-    /// Appends on whoever leads, again and again as a client would.
+    /// Appends to the current leader, retrying as a client would.
     pub async fn append(&self, group: RaftGroupId, batch: Bytes) -> Appended {
         let deadline = Instant::now() + WAIT;
         loop {
             let leader = self.leader(group).await;
             let handle = self.node(leader).partition(group).expect("is hosted");
             let options = AppendOptions::new(Acks::All);
-            let answer = tokio::time::timeout(WAIT, handle.append(batch.clone(), options)).await;
-            match answer.expect("an answer") {
+            let response = tokio::time::timeout(WAIT, handle.append(batch.clone(), options)).await;
+            match response.expect("a response") {
                 Ok(appended) => return appended,
                 Err(
                     PartitionError::NotLeader { .. }
                     | PartitionError::Overloaded
                     | PartitionError::NotEnoughReplicas,
-                ) => assert!(Instant::now() < deadline, "waited too long to append"),
+                ) => assert!(Instant::now() < deadline, "timed out appending"),
                 Err(other) => panic!("{other:?}"),
             }
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     }
 
-    /// All committed values of a group, from its leader.
+    /// Returns all committed values of a group, from its leader.
     pub async fn read_all(&self, group: RaftGroupId) -> Vec<Bytes> {
         let leader = self.leader(group).await;
         read_values(self.node(leader), group)
@@ -194,17 +198,17 @@ impl Cluster {
     /// Waits until every replica has the same high watermark as the leader.
     pub async fn caught_up(&self, group: RaftGroupId) {
         self.until("all replicas to catch up", |cluster| {
-            let marks: Vec<i64> = cluster
+            let watermarks: Vec<i64> = cluster
                 .up()
                 .filter_map(|node| Some(node.partition(group)?.offsets().high_watermark))
                 .collect();
-            marks.windows(2).all(|pair| pair[0] == pair[1]).then_some(())
+            watermarks.windows(2).all(|pair| pair[0] == pair[1]).then_some(())
         })
         .await;
     }
 }
 
-/// All committed values, from this node's replica.
+/// Returns all committed values, from this node's replica.
 pub fn read_values(node: &Node, group: RaftGroupId) -> Vec<Bytes> {
     let handle = node.partition(group).expect("is hosted");
     let mut offset = handle.offsets().log_start;
@@ -216,7 +220,7 @@ pub fn read_values(node: &Node, group: RaftGroupId) -> Vec<Bytes> {
             return values;
         }
         for batches in read.batches {
-            for record in read_all(batches).expect("sound") {
+            for record in read_all(batches).expect("valid") {
                 assert_eq!(record.offset, offset, "offsets have no gaps");
                 offset += 1;
                 values.push(record.value.unwrap_or_default());
@@ -225,22 +229,22 @@ pub fn read_values(node: &Node, group: RaftGroupId) -> Vec<Bytes> {
     }
 }
 
-/// A batch of one record.
+/// Returns a batch of one record.
 pub fn batch(value: &str) -> Bytes {
     let mut builder = BatchBuilder::new();
     builder.push(now_ms(), None, Some(value.as_bytes()), &[]);
     builder.build().expect("builds")
 }
 
-/// A batch of one record of an idempotent producer.
-pub fn numbered(producer: i64, epoch: i16, sequence: i32) -> Bytes {
+/// Builds a single-record batch from an idempotent producer.
+pub fn idempotent_batch(producer: i64, epoch: i16, sequence: i32) -> Bytes {
     let mut builder = BatchBuilder::new().producer(producer, epoch, sequence);
     let value = format!("{producer}/{epoch}/{sequence}");
     builder.push(now_ms(), None, Some(value.as_bytes()), &[]);
     builder.build().expect("builds")
 }
 
-/// Records of long ago would be removed by retention.
+/// Records need a current timestamp, or retention would delete them.
 pub fn now_ms() -> i64 {
     headrace_env::real().clock.now_ms()
 }

@@ -1,4 +1,4 @@
-//! A network of its own for the nodes of a test: what one says to another can be held back.
+//! TCP proxies between test nodes, for simulating network partitions.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
@@ -12,10 +12,10 @@ use headrace_cluster::{HostPort, NodeId};
 
 use super::ports::free_port;
 
-/// From whom nothing reaches whom.
+/// The blocked (sender, receiver) pairs.
 type Cuts = Arc<Mutex<BTreeSet<(NodeId, NodeId)>>>;
 
-/// Ways to nodes, each by an address of its own. Everybody starts connected.
+/// One proxy per node. All nodes start out connected.
 #[derive(Clone, Debug, Default)]
 pub struct Network {
     cuts: Cuts,
@@ -23,25 +23,25 @@ pub struct Network {
 }
 
 impl Network {
-    /// Opens the way to node `to`, which listens at `address`. Returns where others find it.
+    /// Starts a proxy for node `to`, which listens at `address`, and returns the proxy's address.
     pub async fn way_to(&self, to: NodeId, address: &HostPort) -> HostPort {
         let public = HostPort { host: "127.0.0.1".into(), port: free_port() };
         let listener = TcpListener::bind((&*public.host, public.port)).await.expect("a free port");
         let (network, port) = (self.clone(), address.port);
         tokio::spawn(async move {
             while let Ok((caller, _)) = listener.accept().await {
-                tokio::spawn(carry(caller, port, to, network.clone()));
+                tokio::spawn(proxy_connection(caller, port, to, network.clone()));
             }
         });
         public
     }
 
-    /// Nothing that `from` says reaches `to`; what it answers to calls of `to` does not either.
+    /// Stalls all traffic from `from` to `to`, including responses.
     pub fn cut(&self, from: NodeId, to: NodeId) {
         self.cuts.lock().expect("no panic").insert((from, to));
     }
 
-    /// The Kafka requests that nodes have sent since the last call, with their receivers.
+    /// Returns the Kafka requests that nodes have sent since the last call, with their receivers.
     pub fn take_forwarded(&self) -> Vec<(NodeId, Bytes)> {
         std::mem::take(&mut self.forwarded.lock().expect("no panic"))
     }
@@ -64,38 +64,38 @@ impl Network {
     }
 }
 
-fn tells_who_calls(hello: &[u8]) -> bool {
+fn has_node_id(hello: &[u8]) -> bool {
     let text = String::from_utf8_lossy(hello);
     text.split_once("\"node_id\":").is_some_and(|(_, rest)| rest.contains([',', '}']))
 }
 
-/// Who calls: its hello says so. A node that has no id yet is nobody in particular.
+/// Extracts the node ID from a hello, if the caller has one.
 fn caller_id(hello: &[u8]) -> Option<NodeId> {
     let text = String::from_utf8_lossy(hello);
     let (_, rest) = text.split_once("\"node_id\":")?;
     rest.split(|c: char| !c.is_ascii_digit()).next()?.parse().ok()
 }
 
-async fn carry(caller: TcpStream, port: u16, to: NodeId, network: Network) {
-    let Ok(called) = TcpStream::connect(("127.0.0.1", port)).await else { return };
+async fn proxy_connection(caller: TcpStream, port: u16, to: NodeId, network: Network) {
+    let Ok(server) = TcpStream::connect(("127.0.0.1", port)).await else { return };
     let (mut from_caller, to_caller) = caller.into_split();
-    let (from_called, mut to_called) = called.into_split();
+    let (from_server, mut to_server) = server.into_split();
     let mut hello = Vec::new();
-    // It may come in parts.
-    while !tells_who_calls(&hello) {
+    // The hello may span several reads.
+    while !has_node_id(&hello) {
         match from_caller.read_buf(&mut hello).await {
             Ok(1..) => {}
             _ => return,
         }
     }
     let from = caller_id(&hello).unwrap_or(-1);
-    held_back(&network.cuts, from, to).await;
-    if to_called.write_all(&hello).await.is_err() {
+    wait_until_connected(&network.cuts, from, to).await;
+    if to_server.write_all(&hello).await.is_err() {
         return;
     }
     tokio::select! {
-        () = pump(from_caller, to_called, &network, from, to) => {}
-        () = pump(from_called, to_caller, &network, to, from) => {}
+        () = pump(from_caller, to_server, &network, from, to) => {}
+        () = pump(from_server, to_caller, &network, to, from) => {}
     }
 }
 
@@ -103,21 +103,21 @@ async fn pump(
     mut from: impl AsyncReadExt + Unpin,
     mut to: impl AsyncWriteExt + Unpin,
     network: &Network,
-    speaker: NodeId,
-    listener: NodeId,
+    sender: NodeId,
+    receiver: NodeId,
 ) {
     let mut bytes = vec![0; 64 << 10];
     while let Ok(len @ 1..) = from.read(&mut bytes).await {
-        network.record(listener, &bytes[..len]);
-        held_back(&network.cuts, speaker, listener).await;
+        network.record(receiver, &bytes[..len]);
+        wait_until_connected(&network.cuts, sender, receiver).await;
         if to.write_all(&bytes[..len]).await.is_err() {
             return;
         }
     }
 }
 
-/// Returns when there is no cut between them.
-async fn held_back(cuts: &Cuts, from: NodeId, to: NodeId) {
+/// Waits until traffic from `from` to `to` is allowed.
+async fn wait_until_connected(cuts: &Cuts, from: NodeId, to: NodeId) {
     while cuts.lock().expect("no panic").contains(&(from, to)) {
         tokio::time::sleep(Duration::from_millis(5)).await;
     }

@@ -1,4 +1,4 @@
-//! Access rules (KIP-11, KIP-290). The numbers are Apache Kafka's.
+//! ACLs (KIP-11, KIP-290). Numeric codes match Apache Kafka's.
 
 use std::collections::BTreeSet;
 
@@ -8,36 +8,35 @@ use super::{invalid, too_many, MAX_NAME_BYTES, MAX_STORED};
 use crate::controller::error::ControllerError;
 
 const ANY: i8 = 1;
-/// A filter's pattern: every rule that has an effect on the named resource.
+/// Filter pattern type that selects every ACL affecting the named resource.
 const MATCH: i8 = 2;
 const LITERAL: i8 = 3;
 const PREFIXED: i8 = 4;
 const CLUSTER: i8 = 4;
-/// The types of Apache Kafka, which all releases know.
+/// Apache Kafka's resource types, supported at every feature level.
 const RESOURCES: std::ops::RangeInclusive<i8> = 2..=7;
-/// A subject of the schema registry; Apache Kafka has no number for it.
+/// Resource type of a schema registry subject. Apache Kafka has no equivalent.
 pub const SUBJECT: i8 = 100;
 /// The schema registry as a whole.
 pub const REGISTRY: i8 = 101;
-/// The feature level that both came with.
-const REGISTRY_SINCE: i32 = 2;
+/// The feature level that introduced [`SUBJECT`] and [`REGISTRY`].
+const REGISTRY_ACL_LEVEL: i32 = 2;
 const OPERATIONS: std::ops::RangeInclusive<i8> = 2..=15;
 const PERMISSIONS: std::ops::RangeInclusive<i8> = 2..=3;
-const EVERY_NAME: &str = "*";
+const WILDCARD: &str = "*";
 
-/// One rule.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Acl {
-    /// Topic 2, group 3, cluster 4, transactional id 5, delegation token 6, user 7; [`SUBJECT`] and
+    /// Topic 2, group 3, cluster 4, transactional ID 5, delegation token 6, user 7; [`SUBJECT`] and
     /// [`REGISTRY`].
     pub resource_type: i8,
-    /// The resource's name, or the first part of it.
+    /// The resource name or prefix.
     pub resource_name: String,
-    /// The name is whole (3) or a first part (4).
+    /// Literal 3, prefixed 4.
     pub pattern_type: i8,
     /// `User:name`.
     pub principal: String,
-    /// Where from; `*`: anywhere.
+    /// Client address, or `*` for any.
     pub host: String,
     /// All 2, read 3, write 4, …
     pub operation: i8,
@@ -45,34 +44,28 @@ pub struct Acl {
     pub permission: i8,
 }
 
-/// Which rules; 1 or `None` matches everything.
+/// Selects ACLs by the fields of [`Acl`]. A value of 1 or `None` matches everything.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AclFilter {
-    /// As in [`Acl`].
     pub resource_type: i8,
-    /// As in [`Acl`].
     pub resource_name: Option<String>,
-    /// As in [`Acl`]; 2: whatever pattern applies to the name.
+    /// Also accepts 2, which matches every pattern that applies to the name.
     pub pattern_type: i8,
-    /// As in [`Acl`].
     pub principal: Option<String>,
-    /// As in [`Acl`].
     pub host: Option<String>,
-    /// As in [`Acl`].
     pub operation: i8,
-    /// As in [`Acl`].
     pub permission: i8,
 }
 
 impl Acl {
-    /// Whether Apache Kafka's clients know what the rule is about.
+    /// Returns whether Kafka clients know this ACL's resource type.
     pub fn is_for_kafka(&self) -> bool {
         RESOURCES.contains(&self.resource_type)
     }
 }
 
 impl AclFilter {
-    /// The same filter, or one for each type of resource that Apache Kafka's clients know.
+    /// Expands an "any resource" filter into one filter per resource type that Kafka clients know.
     pub fn for_kafka(self) -> Vec<AclFilter> {
         match self.resource_type {
             ANY => {
@@ -83,31 +76,32 @@ impl AclFilter {
     }
 
     /// # Errors
-    /// `INVALID_REQUEST` for numbers that mean nothing.
+    /// `INVALID_REQUEST` for an unknown code.
     pub fn check(&self) -> Result<(), ControllerError> {
-        let known =
+        let is_valid =
             |value: i8, range: std::ops::RangeInclusive<i8>| value == ANY || range.contains(&value);
-        if !known(self.resource_type, RESOURCES) || !known(self.pattern_type, MATCH..=PREFIXED) {
-            return Err(invalid("the filter names an unknown resource type or pattern type"));
+        if !is_valid(self.resource_type, RESOURCES)
+            || !is_valid(self.pattern_type, MATCH..=PREFIXED)
+        {
+            return Err(invalid("the filter has an unknown resource type or pattern type"));
         }
-        if !known(self.operation, OPERATIONS) || !known(self.permission, PERMISSIONS) {
-            return Err(invalid("the filter names an unknown operation or permission"));
+        if !is_valid(self.operation, OPERATIONS) || !is_valid(self.permission, PERMISSIONS) {
+            return Err(invalid("the filter has an unknown operation or permission"));
         }
         Ok(())
     }
 
-    /// Whether the filter takes `acl`.
     pub fn matches(&self, acl: &Acl) -> bool {
-        let fits = |filter: i8, value: i8| filter == ANY || filter == value;
-        let same = |filter: &Option<String>, value: &str| {
+        let code_matches = |filter: i8, value: i8| filter == ANY || filter == value;
+        let text_matches = |filter: &Option<String>, value: &str| {
             filter.as_deref().is_none_or(|filter| filter == value)
         };
-        fits(self.resource_type, acl.resource_type)
+        code_matches(self.resource_type, acl.resource_type)
             && self.names(acl)
-            && same(&self.principal, &acl.principal)
-            && same(&self.host, &acl.host)
-            && fits(self.operation, acl.operation)
-            && fits(self.permission, acl.permission)
+            && text_matches(&self.principal, &acl.principal)
+            && text_matches(&self.host, &acl.host)
+            && code_matches(self.operation, acl.operation)
+            && code_matches(self.permission, acl.permission)
     }
 
     fn names(&self, acl: &Acl) -> bool {
@@ -118,15 +112,16 @@ impl AclFilter {
         let Some(name) = &self.resource_name else { return true };
         match (self.pattern_type, acl.pattern_type) {
             (MATCH, PREFIXED) => name.starts_with(&acl.resource_name),
-            (MATCH, _) => *name == acl.resource_name || acl.resource_name == EVERY_NAME,
+            (MATCH, _) => *name == acl.resource_name || acl.resource_name == WILDCARD,
             _ => *name == acl.resource_name,
         }
     }
 }
 
 fn check(level: i32, acl: &Acl) -> Result<(), ControllerError> {
-    let is_new = level >= REGISTRY_SINCE && matches!(acl.resource_type, SUBJECT | REGISTRY);
-    if !RESOURCES.contains(&acl.resource_type) && !is_new {
+    let is_registry_type =
+        level >= REGISTRY_ACL_LEVEL && matches!(acl.resource_type, SUBJECT | REGISTRY);
+    if !RESOURCES.contains(&acl.resource_type) && !is_registry_type {
         return Err(invalid(format!("invalid resource type {}", acl.resource_type)));
     }
     if !(LITERAL..=PREFIXED).contains(&acl.pattern_type) {
@@ -139,25 +134,25 @@ fn check(level: i32, acl: &Acl) -> Result<(), ControllerError> {
         return Err(invalid(format!("invalid permission {}", acl.permission)));
     }
     if acl.resource_name.is_empty() {
-        return Err(invalid("the resource's name is empty"));
+        return Err(invalid("the resource name must not be empty"));
     }
     if acl.resource_type == CLUSTER && acl.resource_name != "kafka-cluster" {
-        return Err(invalid("the cluster's only name is kafka-cluster"));
+        return Err(invalid("the cluster resource must be named kafka-cluster"));
     }
     if acl.resource_type == REGISTRY && acl.resource_name != "registry" {
-        return Err(invalid("the registry's only name is registry"));
+        return Err(invalid("the registry resource must be named registry"));
     }
     if acl.principal.split_once(':').is_none_or(|(kind, name)| kind.is_empty() || name.is_empty()) {
-        return Err(invalid("a principal is written <type>:<name>, as in User:alice"));
+        return Err(invalid("a principal must have the form <type>:<name>, such as User:alice"));
     }
     let names = [&acl.resource_name, &acl.principal, &acl.host];
     if names.iter().any(|name| name.len() > MAX_NAME_BYTES) {
-        return Err(invalid(format!("a name is longer than {MAX_NAME_BYTES} bytes")));
+        return Err(invalid(format!("names must not exceed {MAX_NAME_BYTES} bytes")));
     }
     Ok(())
 }
 
-/// Stores rules; one that is there already is no error.
+/// Stores ACLs. Duplicates are not an error.
 pub(in crate::controller) fn create_acls(
     level: i32,
     stored: &mut BTreeSet<Acl>,
@@ -174,12 +169,12 @@ pub(in crate::controller) fn create_acls(
     acls.into_iter().map(|acl| store(acl).err()).collect()
 }
 
-/// Deletes what the filters match, and names it for each.
+/// Deletes the matching ACLs and returns them per filter.
 pub(in crate::controller) fn delete_acls(
     stored: &mut BTreeSet<Acl>,
     filters: &[AclFilter],
 ) -> Vec<Vec<Acl>> {
-    // each filter answers for all that it matches, as if it were alone
+    // Match before deleting, so that overlapping filters each report all of their matches.
     let matching = |filter: &AclFilter| -> Vec<Acl> {
         stored.iter().filter(|acl| filter.matches(acl)).cloned().collect()
     };

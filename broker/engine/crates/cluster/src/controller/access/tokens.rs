@@ -1,4 +1,4 @@
-//! Delegation tokens (KIP-48): for a time, whoever has one logs in as its owner.
+//! Delegation tokens (KIP-48), which authenticate their bearer as the owner until they expire.
 
 use std::collections::BTreeMap;
 
@@ -7,48 +7,43 @@ use serde::{Deserialize, Serialize};
 use super::{too_many, Secret, MAX_STORED};
 use crate::controller::error::{ControllerError, ErrorCode};
 
-/// All delegation tokens, by id.
+/// All delegation tokens, by ID.
 pub type DelegationTokens = BTreeMap<String, DelegationToken>;
 
-/// What is known of a token. Times are Unix ms.
+/// A delegation token. Times are Unix ms.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DelegationToken {
-    /// Whom it logs in (`User:ann`).
+    /// The principal that the token authenticates, such as `User:ann`.
     pub owner: String,
-    /// Who asked for it.
     pub requester: String,
-    /// Who may renew it, beside these two.
+    /// Principals that may renew the token, in addition to the owner and the requester.
     pub renewers: Vec<String>,
-    /// When it was made.
     pub issued_ms: i64,
-    /// Up to when it can be renewed.
     pub renewable_until_ms: i64,
-    /// When it ends, unless it is renewed before.
     pub expires_ms: i64,
-    /// What a client proves to have.
+    /// The secret that the client authenticates with.
     pub secret: Secret,
 }
 
 impl DelegationToken {
-    /// Whether it may renew the token, or end it.
+    /// Returns whether `principal` may renew or expire the token.
     pub fn is_in_the_hands_of(&self, principal: &str) -> bool {
-        let known = [&self.owner, &self.requester].into_iter().chain(&self.renewers);
-        known.into_iter().any(|one| one == principal)
+        let managers = [&self.owner, &self.requester].into_iter().chain(&self.renewers);
+        managers.into_iter().any(|manager| manager == principal)
     }
 
-    /// Whether nobody can log in with it any more.
     pub fn has_expired(&self, now_ms: i64) -> bool {
         self.expires_ms <= now_ms
     }
 }
 
-/// Stores a new token, and forgets those that have expired.
+/// Stores a token and removes expired ones.
 pub(in crate::controller) fn create_token(
     stored: &mut DelegationTokens,
     id: String,
     token: DelegationToken,
 ) -> Result<(), ControllerError> {
-    stored.retain(|_, known| !known.has_expired(token.issued_ms));
+    stored.retain(|_, existing| !existing.has_expired(token.issued_ms));
     if stored.len() >= MAX_STORED {
         return Err(too_many());
     }
@@ -56,7 +51,7 @@ pub(in crate::controller) fn create_token(
     Ok(())
 }
 
-/// Gives a token another end. One that has come already takes the token away.
+/// Sets a token's expiry time, deleting the token if that time has passed.
 pub(in crate::controller) fn expire_token(
     stored: &mut DelegationTokens,
     id: &str,
@@ -65,7 +60,7 @@ pub(in crate::controller) fn expire_token(
 ) -> Result<(), ControllerError> {
     let Some(token) = stored.get_mut(id) else {
         let code = ErrorCode::DELEGATION_TOKEN_NOT_FOUND;
-        return Err(ControllerError::new(code, "there is no such token"));
+        return Err(ControllerError::new(code, "delegation token not found"));
     };
     token.expires_ms = expires_ms;
     if token.has_expired(now_ms) {

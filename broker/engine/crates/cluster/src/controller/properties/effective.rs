@@ -1,4 +1,4 @@
-//! Overrides turned into typed values: what the data path reads.
+//! Resolves overrides into the typed values that the data path reads.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,21 +8,20 @@ use serde::{Deserialize, Serialize};
 
 use super::{topic_property, value, TOPIC};
 
-/// Whose time a record carries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum TimestampType {
-    /// Its producer's.
+    /// Set by the producer.
     CreateTime,
-    /// That of its append.
+    /// Set by the leader on append.
     LogAppendTime,
 }
 
-/// How old data leaves a topic.
+/// The parsed `cleanup.policy`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CleanupPolicy {
-    /// By age and size.
+    /// Deletes records by age and size.
     pub delete: bool,
-    /// All but the newest record of each key.
+    /// Keeps only the latest record per key.
     pub compact: bool,
 }
 
@@ -38,12 +37,12 @@ pub enum SubjectNames {
     TopicRecord,
 }
 
-/// What a topic asks of its records' schemas.
+/// A topic's schema validation settings.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct SchemaRules {
-    /// Keys are written by registered schemas.
+    /// The subject name strategy for keys, or `None` if they are not validated.
     pub key: Option<SubjectNames>,
-    /// Values are.
+    /// The subject name strategy for values, or `None` if they are not validated.
     pub value: Option<SubjectNames>,
 }
 
@@ -62,38 +61,35 @@ impl SchemaRules {
     }
 }
 
-/// A topic's configuration in force.
+/// A topic's effective configuration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TopicConfig {
-    /// How long a record is kept; -1: forever.
+    /// Retention time, or -1 for no limit.
     pub retention_ms: i64,
-    /// Bytes that a partition keeps; -1: no limit.
+    /// Retention size per partition, or -1 for no limit.
     pub retention_bytes: i64,
-    /// Size at which a new segment is begun.
+    /// Size at which a segment is rolled.
     pub segment_bytes: u64,
-    /// Age at which a new segment is begun.
+    /// Age at which a segment is rolled.
     pub segment_ms: i64,
-    /// Bytes of log between two entries of its index.
+    /// Log bytes between index entries.
     pub index_interval_bytes: u32,
     /// The largest batch that may be produced.
     pub max_message_bytes: u32,
-    /// Whose time records carry.
     pub timestamp_type: TimestampType,
-    /// How far a timestamp may lie behind the clock.
+    /// How far a timestamp may be behind the broker's clock.
     pub timestamp_before_max_ms: i64,
-    /// How far a timestamp may lie ahead of the clock.
+    /// How far a timestamp may be ahead of the broker's clock.
     pub timestamp_after_max_ms: i64,
     /// Replicas that must be in sync for acks=all.
     pub min_insync_replicas: i32,
     /// Records are acknowledged before they are synced.
     pub write_caching: bool,
-    /// How old data leaves.
     pub cleanup_policy: CleanupPolicy,
-    /// When and how the topic is compacted, if its policy says so.
+    /// Applies only if the cleanup policy includes compaction.
     pub compaction: Compaction,
-    /// How batches are stored; `None`: as their producers compressed them.
+    /// `None` retains the producer's compression.
     pub compression: Option<Compression>,
-    /// What its records' schemas must be.
     pub schemas: SchemaRules,
 }
 
@@ -103,7 +99,7 @@ impl Default for TopicConfig {
     }
 }
 
-/// The value in force of a topic key and where it comes from.
+/// Returns the effective value of a topic property.
 pub(super) fn topic_value<'a>(
     key: &str,
     overrides: &'a BTreeMap<String, String>,
@@ -115,8 +111,8 @@ pub(super) fn topic_value<'a>(
 }
 
 impl TopicConfig {
-    /// What `overrides` of a topic over `cluster` properties over the defaults come to.
-    /// Stored values were validated; one that no longer parses counts as the default.
+    /// Resolves topic `overrides`, then `cluster` properties, then defaults. A stored value that no
+    /// longer parses falls back to the default.
     pub fn effective(
         overrides: &BTreeMap<String, String>,
         cluster: &BTreeMap<String, String>,
@@ -145,7 +141,7 @@ impl TopicConfig {
                 compact: policy.contains(&"compact"),
             },
             compaction: Compaction {
-                min_dirty_ppm: millionths(text("min.cleanable.dirty.ratio")),
+                min_dirty_ppm: parts_per_million(text("min.cleanable.dirty.ratio")),
                 min_lag_ms: long("min.compaction.lag.ms"),
                 max_lag_ms: long("max.compaction.lag.ms"),
                 delete_retention_ms: long("delete.retention.ms"),
@@ -167,103 +163,68 @@ impl TopicConfig {
     }
 }
 
-/// What access rules are good for.
+/// The ACL enforcement mode.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Authorization {
-    /// Nobody asks them.
+    /// ACLs are ignored.
     #[default]
     Off,
-    /// What they refuse is said in the log, and done all the same.
+    /// Denials are logged but not enforced.
     Report,
-    /// They decide.
+    /// ACLs are enforced.
     On,
 }
 
-/// The cluster's properties: what was set, and what is in force.
+/// The cluster's overrides and effective values. `table.rs` describes each property.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(from = "BTreeMap<String, String>", into = "BTreeMap<String, String>")]
 pub struct ClusterConfig {
-    /// What was set, by Kafka's broker keys.
+    /// Explicitly set properties, by Kafka broker key.
     pub overrides: BTreeMap<String, String>,
-    /// Whether access rules decide.
     pub authorization: Authorization,
-    /// Logins, changes and refusals are written to a topic.
     pub audit_log: bool,
-    /// Who may do everything, as `User:ann`.
+    /// Principals such as `User:ann`.
     pub super_users: BTreeSet<String>,
-    /// Everybody may do everything with what no rule covers.
     pub allow_everyone_if_no_acl_found: bool,
-    /// Unknown topics are created when clients ask for them.
     pub auto_create_topics: bool,
     /// Consumers are sent to followers in their rack.
     pub rack_aware_reads: bool,
-    /// Leadership returns to preferred replicas.
     pub auto_leader_rebalance: bool,
-    /// What all nodes know is taken up by itself.
+    /// Whether the feature level is raised automatically once all nodes support it.
     pub raises_feature_level: bool,
-    /// Replicas move to where there is less.
     pub partition_balancer: bool,
-    /// Bytes a second that a node sends to replicas that are new to their partitions.
+    /// Bytes per second that a node may send to replicas being added.
     pub partition_move_rate: u64,
-    /// Topics may be deleted.
     pub delete_topic: bool,
-    /// Partitions of a topic whose creator does not say.
     pub num_partitions: i32,
-    /// Replicas of a topic whose creator does not say.
     pub default_replication_factor: i16,
-    /// Partitions of `__consumer_offsets`.
     pub offsets_topic_partitions: i32,
-    /// Replicas of `__consumer_offsets`.
     pub offsets_topic_replication_factor: i16,
-    /// Segment size of `__consumer_offsets`.
     pub offsets_topic_segment_bytes: i32,
-    /// How long offsets of an empty group are kept.
     pub offsets_retention_minutes: i32,
-    /// Longest text with a committed offset.
     pub offset_metadata_max_bytes: i32,
-    /// Partitions of `__transaction_state`.
     pub transaction_topic_partitions: i32,
-    /// Replicas of `__transaction_state`.
     pub transaction_topic_replication_factor: i16,
-    /// `min.insync.replicas` of `__transaction_state`.
     pub transaction_topic_min_in_sync: i32,
-    /// `min.insync.replicas` of `__share_group_state`.
     pub share_topic_min_in_sync: i32,
-    /// The longest timeout of a transaction.
     pub transaction_max_timeout_ms: i32,
-    /// How long a transactional id without a transaction is remembered.
     pub transactional_id_expiration_ms: i32,
-    /// Whether partitions ask the coordinator before a transaction begins in them.
     pub transaction_partition_verification: bool,
-    /// How long a partition remembers a silent producer.
     pub producer_id_expiration_ms: i64,
-    /// Segment size of `__transaction_state`.
     pub transaction_topic_segment_bytes: i32,
-    /// Partitions of `__share_group_state`.
     pub share_topic_partitions: i32,
-    /// Replicas of `__share_group_state`.
     pub share_topic_replication_factor: i16,
-    /// Members of a share group.
     pub share_group_max_size: i32,
-    /// Shortest session timeout.
     pub group_min_session_timeout_ms: i32,
-    /// Longest session timeout.
     pub group_max_session_timeout_ms: i32,
-    /// How long a new group waits for more members.
     pub group_initial_rebalance_delay_ms: i32,
-    /// Members of a group.
     pub group_max_size: i32,
-    /// Members of a streams group.
     pub group_streams_max_size: i32,
-    /// Assignors of consumer groups of the newer protocol, the default first.
+    /// Assignors for the KIP-848 protocol. The first is the default.
     pub group_consumer_assignors: Vec<String>,
-    /// Members of a consumer group of the newer protocol.
     pub group_consumer_max_size: i32,
-    /// Which groups may change between the protocols.
     pub group_consumer_migration_policy: String,
-    /// Between two looks for logs to compact.
     pub log_cleaner_backoff_ms: i64,
-    /// Between two looks for records that are too old.
     pub log_retention_check_interval_ms: i64,
 }
 
@@ -351,8 +312,8 @@ fn default_number(key: &str) -> i64 {
     TOPIC.iter().find(|p| p.name == key).and_then(|p| p.default.parse().ok()).unwrap_or(-1)
 }
 
-/// A ratio between 0 and 1.
-fn millionths(ratio: &str) -> u32 {
+/// Converts a ratio between 0 and 1 to parts per million.
+fn parts_per_million(ratio: &str) -> u32 {
     ratio.parse().map_or(500_000, |ratio: f64| (ratio.clamp(0.0, 1.0) * 1e6) as u32)
 }
 

@@ -1,20 +1,19 @@
-//! What a cluster takes while nodes of an older release may be in it.
+//! Feature-level gates for property validation.
 //!
-//! Every node applies a command for itself and must come to the same outcome. So what a release
-//! takes and the one before refuses, or the other way round, holds from a feature level on, which
-//! the cluster reaches when all its nodes know it (docs/operate/rolling.md). A test holds level 1
-//! to what release 0.1.0 decides.
+//! Every node applies each command independently and must reach the same result. A change in
+//! validation therefore takes effect only at a feature level that all nodes support
+//! (docs/operate/rolling.md). A test pins level 1 to the behavior of release 0.1.0.
 
 use super::{Honour, Kind, Property};
 
-/// From here on a key that is not known can be deleted, too.
+/// The level from which deleting an unknown key succeeds.
 pub(super) const ANY_KEY_CAN_BE_DELETED: i32 = 2;
-/// From here on the shortest compaction lag must not be longer than the longest.
+/// The level from which the minimum compaction lag must not exceed the maximum.
 pub(super) const LAGS_ARE_COMPARED: i32 = 2;
-/// From here on a non-incremental AlterConfigs keeps the protected properties that it omits.
+/// The level from which a non-incremental AlterConfigs keeps omitted protected properties.
 pub(super) const PROTECTED_KEYS_SURVIVE_REPLACE: i32 = 3;
 
-/// The keys that came with level 2.
+/// Keys introduced at level 2.
 const NEW_IN_2: &[&str] = &[
     "allow.everyone.if.no.acl.found",
     "audit.log.enable",
@@ -59,32 +58,32 @@ const NEW_IN_2: &[&str] = &[
     "super.users",
 ];
 
-/// Keys of which level 1 takes the default only, beside all that have no effect.
+/// Keys restricted to their default at level 1, in addition to all keys that have no effect.
 const SETTABLE_SINCE_2: &[&str] = &[
     "auto.leader.rebalance.enable",
     "follower.replication.throttled.replicas",
     "leader.replication.throttled.replicas",
 ];
 
-/// Whether a cluster at this level knows the key.
+/// Checks that the key exists at this level.
 pub(super) fn check_key(level: i32, key: &str) -> Result<(), String> {
     match level < 2 && NEW_IN_2.contains(&key) {
-        true => Err(wait(key)),
+        true => Err(upgrade_required(key)),
         false => Ok(()),
     }
 }
 
-/// Whether a cluster at this level takes a value that is otherwise good; gives it back.
+/// Returns an otherwise valid value if this level allows it.
 pub(super) fn check(level: i32, property: &Property, value: String) -> Result<String, String> {
     let only_default =
         matches!(property.honour, Honour::NoEffect(_)) || SETTABLE_SINCE_2.contains(&property.name);
-    let needs_one = matches!(property.kind, Kind::AnyOf(_)) && value.is_empty();
-    match level < 2 && ((only_default && value != property.default) || needs_one) {
-        true => Err(wait(property.name)),
+    let is_empty_list = matches!(property.kind, Kind::AnyOf(_)) && value.is_empty();
+    match level < 2 && ((only_default && value != property.default) || is_empty_list) {
+        true => Err(upgrade_required(property.name)),
         false => Ok(value),
     }
 }
 
-fn wait(key: &str) -> String {
-    format!("{key} can be set so once all nodes run this release or a newer one")
+fn upgrade_required(key: &str) -> String {
+    format!("this change to {key} becomes available once all nodes run this release or later")
 }

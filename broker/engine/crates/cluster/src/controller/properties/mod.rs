@@ -1,11 +1,10 @@
-//! Topic and cluster properties: one table of keys, checked on the way in, typed on the way out.
+//! Table-driven validation and resolution of topic and cluster properties.
 //!
-//! Entry points: [`Scope::check`] for one value, [`Scope::change`] for a set of changes,
-//! [`describe_topic`] and [`describe_cluster`] for DescribeConfigs, [`TopicConfig`] and
-//! [`ClusterConfig`] for what is in force. To add a key, add a row to the table.
+//! [`Scope::check`] validates one value and [`Scope::change`] applies a set of changes.
+//! [`describe_topic`] and [`describe_cluster`] serve DescribeConfigs. [`TopicConfig`] and
+//! [`ClusterConfig`] hold the effective values. To add a key, add a row to the table.
 //!
-//! What nobody has set on a topic or group comes from the node's own properties, else from the
-//! cluster's, else from the table: the order of KIP-226.
+//! Precedence follows KIP-226: topic or group override, node override, cluster property, default.
 
 mod effective;
 mod levels;
@@ -29,7 +28,6 @@ use super::error::{ControllerError, ErrorCode};
 
 /// Whether a node votes in the controller's group.
 pub const CONTROLLER_VOTER: &str = "controller.voter";
-/// Replicas of a topic whose creator does not say.
 pub const DEFAULT_REPLICATION_FACTOR: &str = "default.replication.factor";
 
 /// Whether the audit log is written.
@@ -44,87 +42,62 @@ pub const PROTECTED: &[&str] = &[
     "super.users",
 ];
 
-/// Whether a property keeps its value when a non-incremental AlterConfigs request omits it.
+/// Returns whether a property keeps its value when a non-incremental AlterConfigs request omits it.
 pub fn survives_replace(level: i32, key: &str) -> bool {
     level >= levels::PROTECTED_KEYS_SURVIVE_REPLACE && PROTECTED.contains(&key)
 }
 
-/// What was set on something, by key.
+/// Explicitly set values, by key.
 pub type Overrides = BTreeMap<String, String>;
 
-/// Nothing was set.
 static NONE: Overrides = Overrides::new();
 
-/// What was set below topics and groups.
+/// The overrides that topics and groups inherit.
 #[derive(Clone, Copy, Debug)]
 pub struct Layers<'a> {
-    /// For one node.
     pub node: &'a Overrides,
-    /// For the cluster.
     pub cluster: &'a Overrides,
-    /// What `default.replication.factor` is where nobody set it: it may follow the number of nodes.
+    /// The default of `default.replication.factor`, which can depend on the node count.
     pub replicas: i16,
 }
 
 impl<'a> Layers<'a> {
-    /// No node's in particular.
+    /// Returns layers without node overrides.
     pub fn cluster(cluster: &'a Overrides) -> Layers<'a> {
         Layers { node: &NONE, cluster, replicas: 1 }
     }
 
-    /// What was set for `key`, the value in force first.
+    /// Returns the overrides of `key`, highest precedence first.
     fn values(self, key: &str) -> impl Iterator<Item = (&'a str, ConfigSource)> {
-        let all = [(self.node, ConfigSource::Node), (self.cluster, ConfigSource::Cluster)];
+        let layers = [(self.node, ConfigSource::Node), (self.cluster, ConfigSource::Cluster)];
         let set =
             move |(layer, source): (&'a Overrides, _)| Some((layer.get(key)?.as_str(), source));
-        all.map(set).into_iter().flatten()
+        layers.map(set).into_iter().flatten()
     }
 }
 
-/// What a value may look like.
+/// The type and range of a value. Bounds are inclusive.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Kind {
     /// `true` or `false`.
     Bool,
-    /// 32 bits.
-    Int {
-        /// Smallest.
-        min: i64,
-        /// Largest.
-        max: i64,
-    },
-    /// 64 bits.
-    Long {
-        /// Smallest.
-        min: i64,
-        /// Largest.
-        max: i64,
-    },
-    /// 32 bits, or one value outside of the range that stands for the default.
-    Level {
-        /// Smallest.
-        min: i64,
-        /// Largest.
-        max: i64,
-        /// The value outside.
-        default: i64,
-    },
-    /// A fraction.
-    Double {
-        /// Smallest.
-        min: f64,
-        /// Largest.
-        max: f64,
-    },
-    /// One of these words.
+    /// A 32-bit integer.
+    Int { min: i64, max: i64 },
+    /// A 64-bit integer.
+    Long { min: i64, max: i64 },
+    /// A 32-bit integer in the range, or an out-of-range sentinel that selects the default.
+    Level { min: i64, max: i64, default: i64 },
+    /// A floating-point number.
+    Double { min: f64, max: f64 },
+    /// One of the listed values.
     Choice(&'static [&'static str]),
-    /// Words, separated by commas.
+    /// A comma-separated list.
     List,
-    /// Some of these words, separated by commas; at least one.
+    /// A non-empty, comma-separated subset of the listed values.
     ListOf(&'static [&'static str]),
-    /// The same, or none.
+    /// Like `ListOf`, but may be empty.
     AnyOf(&'static [&'static str]),
-    /// `type:name` items, separated by semicolons: names out of certificates hold commas.
+    /// `type:name` items, separated by semicolons because certificate names contain commas.
     Principals,
     /// `partition:node` items, separated by commas, or `*` for all.
     Replicas,
@@ -132,11 +105,11 @@ pub enum Kind {
     Racks,
     /// `latest`, `earliest` or `by_duration:` and an ISO 8601 duration.
     Reset,
-    /// `name=pattern` items, separated by commas, of these names: [`MATCHES`].
+    /// Comma-separated `name=pattern` items, with names from [`MATCHES`].
     Matches,
 }
 
-/// What a client-metrics subscription can choose clients by (KIP-714).
+/// Client attributes that a client metrics subscription can match (KIP-714).
 pub const MATCHES: &[&str] = &[
     "client_instance_id",
     "client_id",
@@ -146,14 +119,14 @@ pub const MATCHES: &[&str] = &[
     "client_source_port",
 ];
 
-/// Whether Headrace acts on a key.
+/// The extent to which Headrace implements a property.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Honour {
-    /// On any valid value.
+    /// Every valid value takes effect.
     Yes,
-    /// Not at all, and why that does no harm: any valid value is kept and described.
+    /// Valid values are stored and described but have no effect. Holds the reason.
     NoEffect(&'static str),
-    /// Not at all, and why: only the default is accepted.
+    /// Only the default is accepted. Holds the reason.
     OnlyDefault(&'static str),
 }
 
@@ -162,19 +135,17 @@ pub enum Honour {
 pub struct Property {
     /// Kafka's key.
     pub name: &'static str,
-    /// For a topic's key: the cluster's key that gives its default.
+    /// The cluster property that supplies the default for a topic or group property.
     pub broker_key: Option<&'static str>,
-    /// What values look like.
     pub kind: Kind,
     /// Kafka's default.
     pub default: &'static str,
-    /// Whether we act on it.
     pub honour: Honour,
-    /// What it does, for DescribeConfigs and the reference pages.
+    /// The description shown by DescribeConfigs and the reference pages.
     pub doc: &'static str,
 }
 
-/// Where a value in force comes from, by Kafka's numbers.
+/// The source of an effective value, with Kafka's numeric codes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[repr(i8)]
 pub enum ConfigSource {
@@ -186,7 +157,6 @@ pub enum ConfigSource {
     Cluster = 3,
     /// The node's configuration file.
     NodeFile = 4,
-    /// Nobody set it.
     Default = 5,
     /// Set on the client-metrics subscription.
     ClientMetrics = 7,
@@ -194,7 +164,7 @@ pub enum ConfigSource {
     Group = 8,
 }
 
-/// The type of a value, by Kafka's numbers (KIP-569).
+/// The type of a value, with Kafka's numeric codes (KIP-569).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[repr(i8)]
 #[allow(missing_docs)]
@@ -207,45 +177,38 @@ pub enum ConfigType {
     List = 7,
 }
 
-/// One line of DescribeConfigs.
+/// One entry of a DescribeConfigs response.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ConfigEntry {
-    /// The key.
     pub name: String,
-    /// The value in force.
+    /// The effective value.
     pub value: String,
-    /// Where it comes from.
     pub source: ConfigSource,
-    /// It cannot be changed through the API.
+    /// Whether the API rejects changes.
     pub read_only: bool,
-    /// Its type.
     pub kind: ConfigType,
-    /// What it does.
     pub doc: String,
-    /// Every place that gives it a value, the one in force first: (key there, value, place).
+    /// Every (key, value, source) that supplies a value, highest precedence first.
     pub synonyms: Vec<(String, String, ConfigSource)>,
 }
 
-/// What is done to one key (KIP-339).
+/// An incremental configuration operation (KIP-339).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ConfigOpKind {
-    /// Give the key this value.
     Set,
-    /// Go back to the default.
+    /// Reverts to the default.
     Delete,
-    /// Add these items to a list.
+    /// Adds items to a list.
     Append,
-    /// Take these items out of a list.
+    /// Removes items from a list.
     Subtract,
 }
 
-/// One change of one key.
+/// A change to one key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ConfigOp {
-    /// The key.
     pub key: String,
-    /// What to do.
     pub op: ConfigOpKind,
     /// The value; unused by `Delete`.
     pub value: Option<String>,
@@ -265,12 +228,16 @@ impl Property {
         }
     }
 
-    /// What it does, and whether that is nothing.
+    /// Returns the description, starting with a notice if the property is not implemented.
     pub fn text(&self) -> String {
         match self.honour {
             Honour::Yes => self.doc.to_string(),
-            Honour::NoEffect(why) => format!("{} Has no effect here: {why}.", self.doc),
-            Honour::OnlyDefault(why) => format!("{} Not here: {why}.", self.doc),
+            Honour::NoEffect(reason) => {
+                format!("Has no effect: {reason}. In Apache Kafka: {}", self.doc)
+            }
+            Honour::OnlyDefault(reason) => {
+                format!("Not supported: {reason}. In Apache Kafka: {}", self.doc)
+            }
         }
     }
 
@@ -279,87 +246,84 @@ impl Property {
     }
 }
 
-/// A topic's property by its key.
+/// Looks up a topic property.
 pub fn topic_property(key: &str) -> Option<&'static Property> {
     TOPIC.iter().chain(INTERNAL).find(|p| p.name == key)
 }
 
-/// A cluster's property by its key: an own row, or the default of a topic's property.
+/// Looks up a cluster property, including those that supply topic defaults.
 pub fn cluster_property(key: &str) -> Option<&'static Property> {
-    let own = CLUSTER.iter().find(|p| p.name == key);
-    own.or_else(|| TOPIC.iter().find(|p| p.broker_key == Some(key)))
+    let explicit = CLUSTER.iter().find(|p| p.name == key);
+    explicit.or_else(|| TOPIC.iter().find(|p| p.broker_key == Some(key)))
 }
 
 fn cluster_keys() -> impl Iterator<Item = &'static str> {
     CLUSTER.iter().map(|p| p.name).chain(TOPIC.iter().filter_map(|p| p.broker_key))
 }
 
-/// Whose keys a change is about.
+/// The type of resource being configured.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Scope {
-    /// A topic's.
     Topic,
-    /// The cluster's.
     Cluster,
-    /// One node's: the cluster's keys, but for those that make sense for all nodes only.
+    /// Accepts cluster keys, except those that must be the same on all nodes.
     Node,
-    /// A group's.
     Group,
-    /// A client-metrics subscription's.
     ClientMetrics,
 }
 
 impl Scope {
     fn property(self, level: i32, key: &str) -> Result<&'static Property, String> {
-        let found = match self {
+        let property = match self {
             Scope::Topic => topic_property(key),
             Scope::Node if table::WHOLE_CLUSTER.contains(&key) => {
                 return Err(format!(
-                    "{key} holds for the whole cluster and cannot be set for one node: set it on \
-                     the broker resource with an empty name"
+                    "{key} is cluster-wide and cannot be set for one node; set it on the broker \
+                     resource with an empty name"
                 ));
             }
             Scope::Cluster if key == CONTROLLER_VOTER => {
-                return Err(format!("{key} is each node's own: set it on a broker's id"));
+                return Err(format!("{key} is a per-node property; set it on a specific broker"));
             }
             Scope::Cluster | Scope::Node => cluster_property(key),
             Scope::Group => GROUP.iter().find(|p| p.name == key),
             Scope::ClientMetrics => CLIENT_METRICS.iter().find(|p| p.name == key),
         };
-        let found = found.ok_or_else(|| self.unknown(key))?;
+        let property = property.ok_or_else(|| self.unknown(key))?;
         levels::check_key(level, key)?;
-        Ok(found)
+        Ok(property)
     }
 
     fn unknown(self, key: &str) -> String {
-        let shown = value::shorten(key);
+        let shortened = value::shorten(key);
         if matches!(self, Scope::Cluster | Scope::Node) {
-            if let Some((_, ours)) = table::OTHER_SPELLINGS.iter().find(|(k, _)| *k == key) {
-                return format!("{key} is not supported; set {ours}");
+            if let Some((_, canonical)) = table::OTHER_SPELLINGS.iter().find(|(k, _)| *k == key) {
+                return format!("{key} is not supported; set {canonical}");
             }
             if table::NODE_FILE_KEYS.contains(&key) {
-                return format!("{key} belongs to a node's configuration file (headrace.yaml)");
+                return format!("{key} must be set in the node configuration file (headrace.yaml)");
             }
         }
-        let near = |table: &'static [Property]| value::nearest(key, table.iter().map(|p| p.name));
-        let (what, near) = match self {
-            Scope::Topic => ("topic", near(TOPIC)),
+        let closest =
+            |table: &'static [Property]| value::nearest(key, table.iter().map(|p| p.name));
+        let (scope, closest) = match self {
+            Scope::Topic => ("topic", closest(TOPIC)),
             Scope::Cluster | Scope::Node => ("cluster", value::nearest(key, cluster_keys())),
-            Scope::Group => ("group", near(GROUP)),
-            Scope::ClientMetrics => ("client metrics", near(CLIENT_METRICS)),
+            Scope::Group => ("group", closest(GROUP)),
+            Scope::ClientMetrics => ("client metrics", closest(CLIENT_METRICS)),
         };
-        let hint = near.map(|n| format!("; did you mean {n}?")).unwrap_or_default();
-        format!("unknown {what} property '{shown}'{hint}")
+        let hint = closest.map(|n| format!("; did you mean {n}?")).unwrap_or_default();
+        format!("unknown {scope} property '{shortened}'{hint}")
     }
 
-    /// As in Apache Kafka, where a subscription's values are checked with the request, but for
-    /// whether a number is one.
+    /// Returns the error code that Apache Kafka uses. For client metrics that is `INVALID_REQUEST`,
+    /// except for a number that does not parse.
     fn refusal(self, key: &str, value: &str) -> ErrorCode {
         let is_number = |p: &Property| matches!(p.kind, Kind::Int { .. });
-        let no_number = value.trim().parse::<i64>().is_err();
+        let is_malformed = value.trim().parse::<i64>().is_err();
         match self {
             Scope::ClientMetrics
-                if no_number && CLIENT_METRICS.iter().any(|p| p.name == key && is_number(p)) =>
+                if is_malformed && CLIENT_METRICS.iter().any(|p| p.name == key && is_number(p)) =>
             {
                 ErrorCode::INVALID_CONFIG
             }
@@ -368,40 +332,40 @@ impl Scope {
         }
     }
 
-    /// One value in its normal form, for a cluster at this feature level.
+    /// Validates and normalizes a value at the given feature level.
     ///
     /// # Errors
-    /// `INVALID_CONFIG` for an unknown key, a bad value, or one that would not be honoured.
+    /// `INVALID_CONFIG` for an unknown key or an invalid or unsupported value.
     pub fn check(self, level: i32, key: &str, value: &str) -> Result<String, ControllerError> {
         self.property(level, key)
             .and_then(|p| levels::check(level, p, value::check(p, value)?))
-            .map_err(|why| ControllerError::new(self.refusal(key, value), why))
+            .map_err(|reason| ControllerError::new(self.refusal(key, value), reason))
     }
 
-    /// `present` overrides after `ops`; all of them or none. `inherited` is what a list is added
-    /// to or taken from that `present` does not have: the cluster's.
+    /// Returns `current` with `ops` applied atomically. A list operation on a key that has no
+    /// override starts from the `inherited` value.
     ///
     /// # Errors
-    /// `INVALID_CONFIG` as [`Scope::check`]; `INVALID_REQUEST` for a key that is changed twice.
+    /// `INVALID_CONFIG` as for [`Scope::check`]; `INVALID_REQUEST` for a duplicate key.
     pub fn change(
         self,
         level: i32,
-        present: &Overrides,
+        current: &Overrides,
         ops: &[ConfigOp],
         inherited: &Overrides,
     ) -> Result<Overrides, ControllerError> {
-        let mut next = present.clone();
-        for (at, op) in ops.iter().enumerate() {
-            if ops[..at].iter().any(|earlier| earlier.key == op.key) {
+        let mut next = current.clone();
+        for (index, op) in ops.iter().enumerate() {
+            if ops[..index].iter().any(|earlier| earlier.key == op.key) {
                 return Err(ControllerError::new(
                     ErrorCode::INVALID_REQUEST,
                     format!("'{}' is changed twice in one request", value::shorten(&op.key)),
                 ));
             }
             let value = op.value.as_deref().unwrap_or_default();
-            let invalid = |why| ControllerError::new(self.refusal(&op.key, value), why);
+            let invalid = |reason| ControllerError::new(self.refusal(&op.key, value), reason);
             if op.op == ConfigOpKind::Delete {
-                // Also what was never there: tools clean up after themselves.
+                // Deleting an unknown key succeeds, because tools clean up unconditionally.
                 if level < levels::ANY_KEY_CAN_BE_DELETED {
                     self.property(level, &op.key).map_err(invalid)?;
                 }
@@ -417,7 +381,7 @@ impl Scope {
         Ok(next)
     }
 
-    /// What makes no sense beside each other.
+    /// Checks constraints that span several properties.
     ///
     /// # Errors
     /// `INVALID_CONFIG`.
@@ -433,65 +397,69 @@ impl Scope {
         if !checked || min_lag_ms <= max_lag_ms {
             return Ok(());
         }
-        let why = format!(
+        let reason = format!(
             "min.compaction.lag.ms ({min_lag_ms}) is larger than max.compaction.lag.ms \
              ({max_lag_ms})"
         );
-        Err(ControllerError::new(ErrorCode::INVALID_CONFIG, why))
+        Err(ControllerError::new(ErrorCode::INVALID_CONFIG, reason))
     }
 
     fn new_value(
         self,
         property: &Property,
         op: &ConfigOp,
-        present: &Overrides,
+        current: &Overrides,
         inherited: &Overrides,
     ) -> Result<String, String> {
-        let given = || op.value.as_deref().ok_or_else(|| format!("{} has no value", property.name));
-        let whole = match op.op {
-            ConfigOpKind::Set => given()?.to_string(),
+        let operand =
+            || op.value.as_deref().ok_or_else(|| format!("{} requires a value", property.name));
+        let combined = match op.op {
+            ConfigOpKind::Set => operand()?.to_string(),
             _ if !property.is_list() => {
-                return Err(format!("{} is not a list: it can only be set", property.name));
+                return Err(format!(
+                    "cannot append to or subtract from {}: not a list",
+                    property.name
+                ));
             }
             kind => {
                 let from_cluster = || inherited.get(property.broker_key.unwrap_or(&op.key));
-                let now = present.get(&op.key).or_else(from_cluster);
-                let now = value::items(now.map_or(property.default, String::as_str));
-                let delta = value::items(given()?);
+                let existing = current.get(&op.key).or_else(from_cluster);
+                let existing = value::items(existing.map_or(property.default, String::as_str));
+                let delta = value::items(operand()?);
                 if kind == ConfigOpKind::Append {
-                    value::join(now.into_iter().chain(delta).collect())
+                    value::join(existing.into_iter().chain(delta).collect())
                 } else {
-                    value::join(now.into_iter().filter(|i| !delta.contains(i)).collect())
+                    value::join(existing.into_iter().filter(|i| !delta.contains(i)).collect())
                 }
             }
         };
-        let value = value::check(property, &whole)?;
+        let value = value::check(property, &combined)?;
         value::within_limits(property, &value, inherited)?;
         Ok(value)
     }
 }
 
-/// Every topic property with its value in force; an internal one only where it is set.
-pub fn describe_topic(overrides: &Overrides, below: Layers<'_>) -> Vec<ConfigEntry> {
+/// Describes all topic properties. Internal properties are included only if set.
+pub fn describe_topic(overrides: &Overrides, layers: Layers<'_>) -> Vec<ConfigEntry> {
     let described = |p: &'static Property| {
         let set = overrides.get(p.name).map(|v| (p.name, v.as_str(), ConfigSource::Topic));
-        entry(p, p.name, set, p.broker_key, below)
+        entry(p, p.name, set, p.broker_key, layers)
     };
     let internal = INTERNAL.iter().filter(|p| overrides.contains_key(p.name)).map(|p| {
         let mut set = described(p);
-        // Nowhere else is there a value for it.
+        // Internal properties have no inherited value or default.
         set.synonyms.truncate(1);
         set
     });
     TOPIC.iter().map(described).chain(internal).collect()
 }
 
-/// Every property of a group with its value in force.
-pub fn describe_group(overrides: &Overrides, below: Layers<'_>) -> Vec<ConfigEntry> {
-    describe_named(GROUP, ConfigSource::Group, overrides, below)
+/// Describes all group properties.
+pub fn describe_group(overrides: &Overrides, layers: Layers<'_>) -> Vec<ConfigEntry> {
+    describe_named(GROUP, ConfigSource::Group, overrides, layers)
 }
 
-/// Every property of a client-metrics subscription with its value in force.
+/// Describes all properties of a client metrics subscription.
 pub fn describe_client_metrics(overrides: &Overrides) -> Vec<ConfigEntry> {
     describe_named(CLIENT_METRICS, ConfigSource::ClientMetrics, overrides, Layers::cluster(&NONE))
 }
@@ -500,16 +468,16 @@ fn describe_named(
     table: &'static [Property],
     source: ConfigSource,
     overrides: &Overrides,
-    below: Layers<'_>,
+    layers: Layers<'_>,
 ) -> Vec<ConfigEntry> {
-    let one = |p: &'static Property| {
+    let describe = |p: &'static Property| {
         let set = overrides.get(p.name).map(|v| (p.name, v.as_str(), source));
-        entry(p, p.name, set, p.broker_key, below)
+        entry(p, p.name, set, p.broker_key, layers)
     };
-    table.iter().map(one).collect()
+    table.iter().map(describe).collect()
 }
 
-/// Every cluster property with its value in force, by key: on one node if its layer is given.
+/// Describes all cluster properties, sorted by key, including any node overrides in `layers`.
 pub fn describe_cluster(layers: Layers<'_>) -> Vec<ConfigEntry> {
     let mut keys: Vec<&'static str> = cluster_keys().collect();
     keys.sort_unstable();
@@ -522,19 +490,19 @@ pub fn describe_cluster(layers: Layers<'_>) -> Vec<ConfigEntry> {
 fn entry(
     property: &Property,
     name: &str,
-    own: Option<(&str, &str, ConfigSource)>,
+    explicit: Option<(&str, &str, ConfigSource)>,
     broker_key: Option<&'static str>,
-    below: Layers<'_>,
+    layers: Layers<'_>,
 ) -> ConfigEntry {
     let broker_key = broker_key.unwrap_or(property.name);
-    let inherited = below.values(broker_key).map(|(value, source)| (broker_key, value, source));
-    let replicas = below.replicas.to_string();
+    let inherited = layers.values(broker_key).map(|(value, source)| (broker_key, value, source));
+    let replicas = layers.replicas.to_string();
     let default = match broker_key {
         DEFAULT_REPLICATION_FACTOR => replicas.as_str(),
         _ => property.default,
     };
     let default = (broker_key, default, ConfigSource::Default);
-    let synonyms: Vec<(String, String, ConfigSource)> = own
+    let synonyms: Vec<(String, String, ConfigSource)> = explicit
         .into_iter()
         .chain(inherited)
         .chain([default])

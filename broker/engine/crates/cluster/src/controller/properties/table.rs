@@ -1,22 +1,23 @@
-//! The tables of topic and cluster properties: Kafka's names, defaults and limits.
+//! Topic and cluster properties with their defaults and limits.
 //!
-//! Names and defaults are those of Apache Kafka 4.3 (its public configuration reference; KIP-1030
-//! for the newer defaults), but for `log.cleaner.backoff.ms`, whose text says so. A key that
-//! Headrace does not act on says so in `honour`: what can be done without is taken and described as
-//! without effect, so that a migration goes on; what somebody would rely on is refused.
+//! Names and defaults follow Apache Kafka 4.3 (its configuration reference and KIP-1030), unless
+//! the description says otherwise. Unimplemented properties that are harmless to ignore are
+//! accepted and described as having no effect, so that migrations work. Those that users would rely
+//! on accept only their default.
 
 use super::{Honour, Kind, Property};
 
 const MAX_I32: i64 = i32::MAX as i64;
-const WHOLE: Kind = Kind::Long { min: 0, max: i64::MAX };
+const UNSIGNED: Kind = Kind::Long { min: 0, max: i64::MAX };
 const OR_UNLIMITED: Kind = Kind::Long { min: -1, max: i64::MAX };
 const POSITIVE: Kind = Kind::Long { min: 1, max: i64::MAX };
 const COUNT: Kind = Kind::Int { min: 1, max: MAX_I32 };
-const FROM_0: Kind = Kind::Int { min: 0, max: MAX_I32 };
+const INT_FROM_0: Kind = Kind::Int { min: 0, max: MAX_I32 };
 const NO_FLUSH: Honour = Honour::NoEffect(
-    "a record is synced before it is acknowledged, or right after (write.caching)",
+    "records are fsynced before they are acknowledged, or immediately afterward with \
+     write.caching",
 );
-const AT_ONCE: Honour = Honour::NoEffect("an assignment is made when there is a reason");
+const ON_DEMAND: Honour = Honour::NoEffect("assignments are computed on demand");
 const TOPIC_NAME_STRATEGY: &str = "io.confluent.kafka.serializers.subject.TopicNameStrategy";
 const STRATEGIES: Kind = Kind::Choice(&[
     TOPIC_NAME_STRATEGY,
@@ -26,7 +27,7 @@ const STRATEGIES: Kind = Kind::Choice(&[
     "RecordNameStrategy",
     "TopicRecordNameStrategy",
 ]);
-const NO_TIERS: Honour = Honour::OnlyDefault("there is no remote storage yet");
+const NO_TIERS: Honour = Honour::OnlyDefault("remote storage is not implemented");
 const ALL_LOCAL: Honour = Honour::NoEffect("all data is on local disks");
 
 const fn topic(
@@ -50,8 +51,13 @@ const fn cluster(
     Property { name, broker_key: None, kind, default, honour, doc }
 }
 
-/// Each topic has its own.
-const fn own(name: &'static str, kind: Kind, default: &'static str, doc: &'static str) -> Property {
+/// Defines a topic property that has no cluster-level default.
+const fn topic_only(
+    name: &'static str,
+    kind: Kind,
+    default: &'static str,
+    doc: &'static str,
+) -> Property {
     Property { name, broker_key: None, kind, default, honour: Honour::Yes, doc }
 }
 
@@ -61,52 +67,52 @@ pub const TOPIC: &[Property] = &[
     topic("cleanup.policy", "log.cleanup.policy",
         Kind::AnyOf(&["delete", "compact"]), "delete",
         Honour::Yes,
-        "How old data leaves the topic. 'delete': by retention.ms and retention.bytes; 'compact': \
-         all but the newest record of each key; empty: not at all."),
+        "How old data is removed. 'delete' applies retention.ms and retention.bytes, 'compact' \
+         keeps the latest record per key, and an empty value keeps everything."),
     topic("compression.gzip.level", "compression.gzip.level",
         Kind::Level { min: 1, max: 9, default: -1 }, "-1", Honour::Yes,
-        "Level for recompression with gzip; -1: the codec's own default."),
+        "Compression level for gzip, or -1 for the codec's default."),
     topic("compression.lz4.level", "compression.lz4.level",
         Kind::Int { min: 1, max: 17 }, "9", Honour::Yes,
-        "Level for recompression with lz4."),
+        "Compression level for lz4."),
     topic("compression.type", "compression.type",
         Kind::Choice(&["uncompressed", "zstd", "lz4", "snappy", "gzip", "producer"]), "producer",
         Honour::Yes,
-        "How batches are stored. 'producer': as their producer compressed them; else the leader \
-         compresses anew what comes in another form."),
+        "Compression codec for stored batches. 'producer' retains the producer's codec. With any \
+         other value, the leader recompresses batches that use a different codec."),
     topic("compression.zstd.level", "compression.zstd.level",
         Kind::Int { min: -131_072, max: 22 }, "3", Honour::Yes,
-        "Level for recompression with zstd."),
-    own("confluent.key.schema.validation", Kind::Bool, "false",
-        "'true': keys must be written by a schema that is registered under the topic's subject \
+        "Compression level for zstd."),
+    topic_only("confluent.key.schema.validation", Kind::Bool, "false",
+        "Whether record keys must use a schema registered under the topic's subject \
          (docs/operate/schema-registry.md)."),
-    own("confluent.key.subject.name.strategy", STRATEGIES, TOPIC_NAME_STRATEGY,
-        "Which subject that is: <topic>-key, or by the record's name."),
-    own("confluent.value.schema.validation", Kind::Bool, "false",
-        "The same for values."),
-    own("confluent.value.subject.name.strategy", STRATEGIES, TOPIC_NAME_STRATEGY,
-        "Which subject that is: <topic>-value, or by the record's name."),
-    topic("delete.retention.ms", "log.cleaner.delete.retention.ms", WHOLE, "86400000",
+    topic_only("confluent.key.subject.name.strategy", STRATEGIES, TOPIC_NAME_STRATEGY,
+        "How the subject for key validation is derived: <topic>-key, or from the record name."),
+    topic_only("confluent.value.schema.validation", Kind::Bool, "false",
+        "Whether record values must use a schema registered under the topic's subject."),
+    topic_only("confluent.value.subject.name.strategy", STRATEGIES, TOPIC_NAME_STRATEGY,
+        "How the subject for value validation is derived: <topic>-value, or from the record name."),
+    topic("delete.retention.ms", "log.cleaner.delete.retention.ms", UNSIGNED, "86400000",
         Honour::Yes,
-        "How long a compacted topic keeps a deleted key's marker."),
-    topic("file.delete.delay.ms", "log.segment.delete.delay.ms", WHOLE, "60000",
+        "How long a compacted topic retains tombstones."),
+    topic("file.delete.delay.ms", "log.segment.delete.delay.ms", UNSIGNED, "60000",
         Honour::NoEffect("files are removed as soon as no reader holds them"),
-        "How long files of deleted data stay on disk."),
+        "Delay before a deleted segment is removed from disk."),
     topic("flush.messages", "log.flush.interval.messages", POSITIVE, "9223372036854775807",
         NO_FLUSH, "Records between forced flushes."),
-    topic("flush.ms", "log.flush.interval.ms", WHOLE, "9223372036854775807", NO_FLUSH,
+    topic("flush.ms", "log.flush.interval.ms", UNSIGNED, "9223372036854775807", NO_FLUSH,
         "Time between forced flushes."),
     topic("follower.replication.throttled.replicas", "follower.replication.throttled.replicas",
         Kind::Replicas, "", Honour::Yes,
-        "Replicas that get what they lack at follower.replication.throttled.rate: \
-         partition:node,… or *."),
+        "Follower replicas whose catch-up traffic is limited by \
+         follower.replication.throttled.rate: partition:node,… or *."),
     topic("index.interval.bytes", "log.index.interval.bytes",
-        FROM_0, "4096", Honour::Yes,
-        "Bytes of log between two entries of its index."),
+        INT_FROM_0, "4096", Honour::Yes,
+        "Number of log bytes between index entries."),
     topic("leader.replication.throttled.replicas", "leader.replication.throttled.replicas",
         Kind::Replicas, "", Honour::Yes,
-        "Replicas that, when they lead, send others what they lack at \
-         leader.replication.throttled.rate: partition:node,… or *."),
+        "Leader replicas whose catch-up traffic is limited by leader.replication.throttled.rate: \
+         partition:node,… or *."),
     topic("local.retention.bytes", "log.local.retention.bytes",
         Kind::Long { min: -2, max: i64::MAX }, "-2", ALL_LOCAL,
         "Bytes kept on local disk when older data is in remote storage."),
@@ -115,40 +121,41 @@ pub const TOPIC: &[Property] = &[
         "Time that data stays on local disk when older data is in remote storage."),
     topic("max.compaction.lag.ms", "log.cleaner.max.compaction.lag.ms", POSITIVE,
         "9223372036854775807", Honour::Yes,
-        "Longest time that a record may wait for compaction."),
+        "Maximum time that a record remains ineligible for compaction."),
     topic("max.message.bytes", "message.max.bytes",
-        FROM_0, "1048588", Honour::Yes,
-        "The largest record batch that a producer may send, as compressed by it."),
-    topic("message.timestamp.after.max.ms", "log.message.timestamp.after.max.ms", WHOLE,
+        INT_FROM_0, "1048588", Honour::Yes,
+        "Maximum size of a produced record batch, after the producer's compression."),
+    topic("message.timestamp.after.max.ms", "log.message.timestamp.after.max.ms", UNSIGNED,
         "3600000", Honour::Yes,
-        "How far a record's timestamp may lie ahead of the broker's clock (CreateTime only)."),
-    topic("message.timestamp.before.max.ms", "log.message.timestamp.before.max.ms", WHOLE,
+        "How far a record's timestamp can be ahead of the broker's clock (CreateTime only)."),
+    topic("message.timestamp.before.max.ms", "log.message.timestamp.before.max.ms", UNSIGNED,
         "9223372036854775807", Honour::Yes,
-        "How far a record's timestamp may lie behind the broker's clock (CreateTime only)."),
+        "How far a record's timestamp can be behind the broker's clock (CreateTime only)."),
     topic("message.timestamp.type", "log.message.timestamp.type",
         Kind::Choice(&["CreateTime", "LogAppendTime"]), "CreateTime", Honour::Yes,
-        "Whether records carry their producer's time or the time of their append."),
+        "Whether record timestamps are set by the producer or by the broker on append."),
     topic("min.cleanable.dirty.ratio", "log.cleaner.min.cleanable.ratio",
         Kind::Double { min: 0.0, max: 1.0 }, "0.5", Honour::Yes,
-        "Share of uncompacted data that starts a compaction."),
-    topic("min.compaction.lag.ms", "log.cleaner.min.compaction.lag.ms", WHOLE, "0", Honour::Yes,
-        "Shortest time that a record stays uncompacted."),
+        "Fraction of uncompacted data that triggers compaction."),
+    topic("min.compaction.lag.ms", "log.cleaner.min.compaction.lag.ms", UNSIGNED, "0", Honour::Yes,
+        "Minimum time that a record remains uncompacted."),
     topic("min.insync.replicas", "min.insync.replicas", COUNT, "1", Honour::Yes,
-        "Replicas that must be in sync for a write with acks=all to be taken; a partition that \
-         has fewer needs all of them. A majority is needed in any case."),
+        "Minimum number of in-sync replicas required to accept a write with acks=all, capped at \
+         the replication factor. A majority of replicas is always required."),
     topic("preallocate", "log.preallocate", Kind::Bool, "false",
         Honour::NoEffect("the journal is preallocated; segments never are"),
-        "Whether segment files get their full size at once."),
-    own("redpanda.key.schema.id.validation", Kind::Bool, "false",
-        "As confluent.key.schema.validation."),
-    own("redpanda.key.subject.name.strategy", STRATEGIES, "TopicNameStrategy",
-        "As confluent.key.subject.name.strategy."),
-    own("redpanda.leaders.preference", Kind::Racks, "none",
-        "'racks:a,b': the topic's leaders are in these racks, where a replica is in one."),
-    own("redpanda.value.schema.id.validation", Kind::Bool, "false",
-        "As confluent.value.schema.validation."),
-    own("redpanda.value.subject.name.strategy", STRATEGIES, "TopicNameStrategy",
-        "As confluent.value.subject.name.strategy."),
+        "Whether segment files are preallocated."),
+    topic_only("redpanda.key.schema.id.validation", Kind::Bool, "false",
+        "Equivalent to confluent.key.schema.validation."),
+    topic_only("redpanda.key.subject.name.strategy", STRATEGIES, "TopicNameStrategy",
+        "Equivalent to confluent.key.subject.name.strategy."),
+    topic_only("redpanda.leaders.preference", Kind::Racks, "none",
+        "Preferred racks for partition leaders, such as 'racks:a,b'. Applies to partitions with \
+         a replica in one of these racks."),
+    topic_only("redpanda.value.schema.id.validation", Kind::Bool, "false",
+        "Equivalent to confluent.value.schema.validation."),
+    topic_only("redpanda.value.subject.name.strategy", STRATEGIES, "TopicNameStrategy",
+        "Equivalent to confluent.value.subject.name.strategy."),
     topic("remote.log.copy.disable", "remote.log.copy.disable", Kind::Bool, "false", ALL_LOCAL,
         "Stops copying to remote storage."),
     topic("remote.log.delete.on.disable", "remote.log.delete.on.disable", Kind::Bool, "false",
@@ -156,226 +163,228 @@ pub const TOPIC: &[Property] = &[
     topic("remote.storage.enable", "remote.storage.enable", Kind::Bool, "false", NO_TIERS,
         "Keeps older data in remote storage."),
     topic("retention.bytes", "log.retention.bytes", OR_UNLIMITED, "-1", Honour::Yes,
-        "Bytes that a partition keeps; -1: no limit."),
+        "Maximum bytes retained per partition, or -1 for no limit."),
     topic("retention.ms", "log.retention.ms", OR_UNLIMITED, "604800000", Honour::Yes,
-        "How long a record is kept; -1: forever."),
+        "How long records are retained, or -1 for no limit."),
     topic("segment.bytes", "log.segment.bytes",
         Kind::Int { min: 1_048_576, max: MAX_I32 }, "1073741824", Honour::Yes,
-        "Size at which a new segment file is begun; data is deleted by whole segments."),
+        "Size at which a new segment is rolled. Data is deleted one segment at a time."),
     topic("segment.index.bytes", "log.index.size.max.bytes",
         Kind::Int { min: 4, max: MAX_I32 }, "10485760",
-        Honour::NoEffect("an index halves its density before it gets large"),
-        "Largest size of a segment's index."),
-    topic("segment.jitter.ms", "log.roll.jitter.ms", WHOLE, "0",
-        Honour::NoEffect("segments are begun on time"),
-        "Random time taken off segment.ms."),
+        Honour::NoEffect("indexes become sparser as they grow"),
+        "Maximum size of a segment index."),
+    topic("segment.jitter.ms", "log.roll.jitter.ms", UNSIGNED, "0",
+        Honour::NoEffect("segments are rolled without jitter"),
+        "Maximum random jitter subtracted from segment.ms."),
     topic("segment.ms", "log.roll.ms", POSITIVE, "604800000", Honour::Yes,
-        "Age at which a new segment file is begun even if the present one is not full."),
+        "Age at which a new segment is rolled, even if the active segment is not full."),
     topic("unclean.leader.election.enable", "unclean.leader.election.enable", Kind::Bool, "false",
         Honour::OnlyDefault("a replica that lacks acknowledged records is never made leader"),
-        "Lets a replica lead that lacks acknowledged records."),
+        "Allows an out-of-sync replica to become leader."),
     Property {
         name: "write.caching",
-        // For a whole cluster nobody shall turn durability off by one word.
+        // No cluster default: one setting must not be able to weaken durability for all topics.
         broker_key: None,
         kind: Kind::Bool,
         default: "false",
         honour: Honour::Yes,
-        doc: "'true': acks=all is answered when a majority has written a record, before it is \
-              synced, as Apache Kafka answers. It outlives the end of any or all brokers' \
-              processes; if the hosts of a majority lose their power at once, the newest moments \
-              are lost. Not for internal topics.",
+        doc: "Whether acks=all writes are acknowledged once a majority has written them, without \
+             waiting for fsync, as in Apache Kafka. Records survive any broker process crash, \
+             but the latest writes are lost if a majority of hosts lose power at once. Not \
+             allowed on internal topics.",
     },
 ];
 
-/// Topic properties of Kafka's own tests: taken, but neither suggested nor described unless set.
+/// Topic properties used by Kafka's own tests. Never suggested, and described only if set.
 pub const INTERNAL: &[Property] = &[Property {
     name: "internal.segment.bytes",
     broker_key: None,
     kind: COUNT,
     default: "",
     honour: Honour::Yes,
-    doc: "Takes the place of segment.bytes, which has a least value.",
+    doc: "Overrides segment.bytes and bypasses its minimum.",
 }];
 
 /// Cluster properties that are not the default of a topic property, sorted by name.
 #[rustfmt::skip]
 pub const CLUSTER: &[Property] = &[
     cluster("allow.everyone.if.no.acl.found", Kind::Bool, "false", Honour::Yes,
-        "Whether everybody may do everything with a resource that no access rule covers."),
+        "Whether all principals can access a resource that has no ACLs."),
     cluster("audit.log.enable", Kind::Bool, "false", Honour::Yes,
-        "Whether logins, changes and refusals are written to the topic __audit_log."),
+        "Whether authentications, changes and denials are written to the __audit_log topic."),
     cluster("authorization", Kind::Choice(&["off", "report", "on"]), "off", Honour::Yes,
-        "Whether access rules decide what clients may do. 'report': all is allowed, and the log \
-         says what would be refused."),
+        "Whether ACLs are enforced. 'report' allows all requests and logs those that would be \
+         denied."),
     cluster("auto.create.topics.enable", Kind::Bool, "true", Honour::Yes,
-        "Whether a client's request for an unknown topic creates it."),
+        "Whether requesting an unknown topic creates it. Unlike Apache Kafka, a new cluster sets \
+         this to false unless headrace.yaml enables auto_create_topics_enable."),
     cluster("auto.leader.rebalance.enable", Kind::Bool, "true",
         Honour::Yes,
         "Whether leadership returns to preferred replicas."),
     cluster("controller.voter", Kind::Choice(&["auto", "true", "false"]), "auto", Honour::Yes,
-        "Whether a node votes in the controller's group; for single nodes only. 'auto': the \
-         cluster chooses three or five, as it has seeds. Set by AddRaftVoter and RemoveRaftVoter."),
+        "Whether a node is a voter in the controller quorum. Set per node, also by AddRaftVoter \
+         and RemoveRaftVoter. With 'auto', the cluster picks three or five voters based on the \
+         number of seeds."),
     cluster("default.replication.factor", Kind::Int { min: 1, max: i16::MAX as i64 }, "1",
         Honour::Yes,
-        "Replicas of a topic whose creator does not say. Unless it is set: 3, or as many as there \
-         are nodes; in a cluster that was born before that rule, 1."),
+        "Default replication factor for new topics. If unset, it is 3, capped at the number of \
+         nodes. Clusters created before this default was introduced use 1."),
     cluster("delete.topic.enable", Kind::Bool, "true", Honour::Yes,
         "Whether topics may be deleted."),
     cluster("feature.level.auto.raise", Kind::Bool, "true", Honour::Yes,
-        "Whether the cluster takes up by itself what all its nodes' release can do. 'false': by \
-         `headrace cluster finalize`, until when older releases can come back."),
-    cluster("follower.replication.throttled.rate", WHOLE, "9223372036854775807", Honour::Yes,
-        "Bytes a second that a node gets for its throttled replicas which are not in sync."),
-    cluster("group.consumer.assignment.interval.ms", FROM_0, "1000", AT_ONCE,
-        "Between two assignments: consumer groups of the newer protocol."),
+        "Whether the feature level is raised automatically once all nodes support it. If false, \
+         a rollback remains possible until you run `headrace cluster finalize`."),
+    cluster("follower.replication.throttled.rate", UNSIGNED, "9223372036854775807", Honour::Yes,
+        "Maximum bytes per second that a node receives for throttled, out-of-sync replicas."),
+    cluster("group.consumer.assignment.interval.ms", INT_FROM_0, "1000", ON_DEMAND,
+        "Minimum time between assignment updates for consumer groups (KIP-848)."),
     cluster("group.consumer.assignors", Kind::ListOf(&["uniform", "range"]), "uniform,range",
-        Honour::Yes, "Assignors of the newer consumer protocol, the default first."),
+        Honour::Yes, "Assignors for consumer groups (KIP-848). The first is the default."),
     cluster("group.consumer.heartbeat.interval.ms", COUNT, "5000", Honour::Yes,
-        "How often a member of the newer consumer protocol sends a sign of life."),
-    cluster("group.consumer.max.assignment.interval.ms", FROM_0, "15000", AT_ONCE,
-        "The longest of these intervals: consumer groups of the newer protocol."),
+        "Heartbeat interval for consumer group members (KIP-848)."),
+    cluster("group.consumer.max.assignment.interval.ms", INT_FROM_0, "15000", ON_DEMAND,
+        "Maximum assignment interval for consumer groups (KIP-848)."),
     cluster("group.consumer.max.heartbeat.interval.ms", COUNT, "15000", Honour::Yes,
-        "The longest interval between signs of life for a group of the newer protocol."),
+        "Maximum heartbeat interval for consumer groups (KIP-848)."),
     cluster("group.consumer.max.session.timeout.ms", COUNT, "60000", Honour::Yes,
-        "The longest session timeout that a group of the newer protocol may ask for."),
+        "Maximum session timeout for consumer groups (KIP-848)."),
     cluster("group.consumer.max.size", COUNT, "2147483647", Honour::Yes,
-        "Members that a group of the newer consumer protocol may have."),
+        "Maximum number of members in a consumer group (KIP-848)."),
     cluster("group.consumer.migration.policy",
         Kind::Choice(&["bidirectional", "upgrade", "downgrade", "disabled"]), "bidirectional",
-        Honour::Yes, "Which groups may change their protocol while their members work."),
-    cluster("group.consumer.min.assignment.interval.ms", FROM_0, "0", AT_ONCE,
-        "The shortest of these intervals: consumer groups of the newer protocol."),
+        Honour::Yes, "Allowed online migrations between the classic and consumer protocols."),
+    cluster("group.consumer.min.assignment.interval.ms", INT_FROM_0, "0", ON_DEMAND,
+        "Minimum assignment interval for consumer groups (KIP-848)."),
     cluster("group.consumer.min.heartbeat.interval.ms", COUNT, "5000", Honour::Yes,
-        "The shortest interval between signs of life for a group of the newer protocol."),
+        "Minimum heartbeat interval for consumer groups (KIP-848)."),
     cluster("group.consumer.min.session.timeout.ms", COUNT, "45000", Honour::Yes,
-        "The shortest session timeout that a group of the newer protocol may ask for."),
+        "Minimum session timeout for consumer groups (KIP-848)."),
     cluster("group.consumer.session.timeout.ms", COUNT, "45000", Honour::Yes,
-        "Silence after which a member of the newer consumer protocol is gone."),
-    cluster("group.initial.rebalance.delay.ms", FROM_0, "3000",
+        "Time without a heartbeat after which a consumer group member is removed (KIP-848)."),
+    cluster("group.initial.rebalance.delay.ms", INT_FROM_0, "3000",
         Honour::Yes, "How long a new consumer group waits for more members."),
     cluster("group.max.session.timeout.ms", COUNT, "1800000", Honour::Yes,
-        "The longest session timeout that a consumer may ask for."),
+        "Maximum session timeout that a consumer can request."),
     cluster("group.max.size", COUNT, "2147483647", Honour::Yes,
-        "Members that a consumer group may have."),
+        "Maximum number of members in a classic consumer group."),
     cluster("group.min.session.timeout.ms", COUNT, "6000", Honour::Yes,
-        "The shortest session timeout that a consumer may ask for."),
-    cluster("group.share.assignment.interval.ms", FROM_0, "1000", AT_ONCE,
-        "Between two assignments: share groups."),
+        "Minimum session timeout that a consumer can request."),
+    cluster("group.share.assignment.interval.ms", INT_FROM_0, "1000", ON_DEMAND,
+        "Minimum time between assignment updates for share groups."),
     cluster("group.share.delivery.count.limit", Kind::Int { min: 2, max: 10 }, "5", Honour::Yes,
-        "How often a record is delivered before it counts as rejected."),
+        "Maximum delivery attempts before a record is treated as rejected."),
     cluster("group.share.heartbeat.interval.ms", COUNT, "5000", Honour::Yes,
-        "How often a member of a share group sends a sign of life."),
-    cluster("group.share.max.assignment.interval.ms", FROM_0, "15000", AT_ONCE,
-        "The longest of these intervals: share groups."),
+        "Heartbeat interval for share group members."),
+    cluster("group.share.max.assignment.interval.ms", INT_FROM_0, "15000", ON_DEMAND,
+        "Maximum assignment interval for share groups."),
     cluster("group.share.max.heartbeat.interval.ms", COUNT, "15000", Honour::Yes,
-        "The longest interval between signs of life that a group may ask for: share groups."),
+        "Maximum heartbeat interval for share groups."),
     cluster("group.share.max.record.lock.duration.ms", COUNT, "60000", Honour::Yes,
-        "The longest time that a share group may give its members for a record."),
+        "Maximum record lock duration for share groups."),
     cluster("group.share.max.session.timeout.ms", COUNT, "60000", Honour::Yes,
-        "The longest session timeout that a group may ask for: share groups."),
+        "Maximum session timeout for share groups."),
     cluster("group.share.max.size", Kind::Int { min: 1, max: 1_000 }, "200", Honour::Yes,
-        "Most members of a share group."),
-    cluster("group.share.min.assignment.interval.ms", FROM_0, "0", AT_ONCE,
-        "The shortest of these intervals: share groups."),
+        "Maximum number of members in a share group."),
+    cluster("group.share.min.assignment.interval.ms", INT_FROM_0, "0", ON_DEMAND,
+        "Minimum assignment interval for share groups."),
     cluster("group.share.min.heartbeat.interval.ms", COUNT, "5000", Honour::Yes,
-        "The shortest interval between signs of life that a group may ask for: share groups."),
+        "Minimum heartbeat interval for share groups."),
     cluster("group.share.min.record.lock.duration.ms", COUNT, "15000", Honour::Yes,
-        "The shortest time that a share group may give its members for a record."),
+        "Minimum record lock duration for share groups."),
     cluster("group.share.min.session.timeout.ms", COUNT, "45000", Honour::Yes,
-        "The shortest session timeout that a group may ask for: share groups."),
+        "Minimum session timeout for share groups."),
     cluster("group.share.partition.max.record.locks", Kind::Int { min: 100, max: 10_000 },
-        "2000", Honour::Yes, "Records of a partition that may be delivered and not acknowledged."),
+        "2000", Honour::Yes, "Maximum delivered but unacknowledged records per partition."),
     cluster("group.share.record.lock.duration.ms", COUNT, "30000", Honour::Yes,
-        "How long a member of a share group has a delivered record for itself."),
+        "How long a share group member holds the acquisition lock on a delivered record."),
     cluster("group.share.session.timeout.ms", COUNT, "45000", Honour::Yes,
-        "Silence after which a member of a share group is gone."),
-    cluster("group.streams.assignment.interval.ms", FROM_0, "1000", AT_ONCE,
-        "Between two assignments: streams groups."),
+        "Time without a heartbeat after which a share group member is removed."),
+    cluster("group.streams.assignment.interval.ms", INT_FROM_0, "1000", ON_DEMAND,
+        "Minimum time between assignment updates for streams groups."),
     cluster("group.streams.heartbeat.interval.ms", COUNT, "5000", Honour::Yes,
-        "How often a member of a streams group sends a sign of life."),
-    cluster("group.streams.initial.rebalance.delay.ms", FROM_0, "3000", Honour::Yes,
+        "Heartbeat interval for streams group members."),
+    cluster("group.streams.initial.rebalance.delay.ms", INT_FROM_0, "3000", Honour::Yes,
         "How long a new streams group waits for more members."),
-    cluster("group.streams.max.assignment.interval.ms", FROM_0, "15000", AT_ONCE,
-        "The longest of these intervals: streams groups."),
+    cluster("group.streams.max.assignment.interval.ms", INT_FROM_0, "15000", ON_DEMAND,
+        "Maximum assignment interval for streams groups."),
     cluster("group.streams.max.heartbeat.interval.ms", COUNT, "15000", Honour::Yes,
-        "The longest interval between signs of life that a group may ask for: streams groups."),
+        "Maximum heartbeat interval for streams groups."),
     cluster("group.streams.max.session.timeout.ms", COUNT, "60000", Honour::Yes,
-        "The longest session timeout that a group may ask for: streams groups."),
+        "Maximum session timeout for streams groups."),
     cluster("group.streams.max.size", COUNT, "2147483647", Honour::Yes,
-        "Members that a streams group may have."),
-    cluster("group.streams.min.assignment.interval.ms", FROM_0, "0", AT_ONCE,
-        "The shortest of these intervals: streams groups."),
+        "Maximum number of members in a streams group."),
+    cluster("group.streams.min.assignment.interval.ms", INT_FROM_0, "0", ON_DEMAND,
+        "Minimum assignment interval for streams groups."),
     cluster("group.streams.min.heartbeat.interval.ms", COUNT, "5000", Honour::Yes,
-        "The shortest interval between signs of life that a group may ask for: streams groups."),
+        "Minimum heartbeat interval for streams groups."),
     cluster("group.streams.min.session.timeout.ms", COUNT, "45000", Honour::Yes,
-        "The shortest session timeout that a group may ask for: streams groups."),
+        "Minimum session timeout for streams groups."),
     cluster("group.streams.num.standby.replicas", Kind::Int { min: 0, max: 2 }, "0", Honour::Yes,
-        "Standby tasks of each stateful task."),
+        "Number of standby replicas for each stateful task."),
     cluster("group.streams.session.timeout.ms", COUNT, "45000", Honour::Yes,
-        "Silence after which a member of a streams group is gone."),
-    cluster("leader.replication.throttled.rate", WHOLE, "9223372036854775807", Honour::Yes,
-        "Bytes a second that a node sends, for its throttled replicas, to those not in sync."),
-    cluster("log.cleaner.backoff.ms", WHOLE, "1000", Honour::Yes,
-        "How long after a look for logs to compact that found none the next one comes; a node \
-         looks once a second at most. Apache Kafka's default is 15000."),
+        "Time without a heartbeat after which a streams group member is removed."),
+    cluster("leader.replication.throttled.rate", UNSIGNED, "9223372036854775807", Honour::Yes,
+        "Maximum bytes per second that a node's throttled leaders send to out-of-sync replicas."),
+    cluster("log.cleaner.backoff.ms", UNSIGNED, "1000", Honour::Yes,
+        "Time to wait when there are no logs to compact. A node checks at most once per second. \
+         Apache Kafka's default is 15000."),
     cluster("log.retention.check.interval.ms", POSITIVE, "300000", Honour::Yes,
-        "Between two looks for records that are older than retention.ms. A retention.ms below five \
-         minutes, retention.bytes and deleted records are looked at every second."),
+        "Interval between checks for records older than retention.ms. A retention.ms below five \
+         minutes, retention.bytes and deleted records are checked every second."),
     cluster("num.partitions", COUNT, "1", Honour::Yes,
-        "Partitions of a topic whose creator does not say."),
-    cluster("offset.metadata.max.bytes", FROM_0, "4096", Honour::Yes,
-        "Longest text that a consumer may attach to a committed offset."),
+        "Default number of partitions for new topics."),
+    cluster("offset.metadata.max.bytes", INT_FROM_0, "4096", Honour::Yes,
+        "Maximum size of the metadata attached to a committed offset."),
     cluster("offsets.retention.minutes", COUNT, "10080", Honour::Yes,
-        "How long offsets of a group without members are kept."),
+        "How long committed offsets are retained after a group becomes empty."),
     cluster("offsets.topic.num.partitions", COUNT, "50", Honour::Yes,
-        "Partitions of __consumer_offsets; has effect until the topic exists."),
+        "Number of partitions of __consumer_offsets. Has no effect once the topic exists."),
     cluster("offsets.topic.replication.factor", Kind::Int { min: 1, max: i16::MAX as i64 }, "3",
         Honour::Yes,
-        "Replicas of __consumer_offsets: as many of these as the seed list has nodes."),
+        "Replication factor of __consumer_offsets, capped at the number of nodes."),
     cluster("offsets.topic.segment.bytes", Kind::Int { min: 1_048_576, max: MAX_I32 },
         "104857600", Honour::Yes, "Segment size of __consumer_offsets when it is created."),
     cluster("partition.balancer.enable", Kind::Bool, "true", Honour::Yes,
-        "Whether replicas move by themselves, over racks and to nodes that have less. What \
-         somebody has placed stays there."),
+        "Whether replicas are automatically rebalanced across racks and nodes. Manually assigned \
+         partitions are not moved."),
     cluster("partition.move.max.bytes.per.second", POSITIVE, "104857600", Honour::Yes,
-        "What a node sends at most to replicas that are new to their partitions."),
+        "Maximum bytes per second that a node sends to replicas added by a reassignment."),
     cluster("producer.id.expiration.ms", COUNT, "86400000", Honour::Yes,
-        "How long a partition remembers the sequence numbers of a silent producer."),
-    cluster("replica.alter.log.dirs.io.max.bytes.per.second", WHOLE, "9223372036854775807",
-        Honour::NoEffect("a node has one data folder"),
-        "Bytes a second that are moved between a node's folders."),
+        "How long a partition retains the sequence numbers of an inactive producer."),
+    cluster("replica.alter.log.dirs.io.max.bytes.per.second", UNSIGNED, "9223372036854775807",
+        Honour::NoEffect("each node has a single data directory"),
+        "Maximum bytes per second moved between log directories."),
     cluster("replica.selector.class",
         Kind::Choice(&["", "org.apache.kafka.common.replica.RackAwareReplicaSelector"]), "",
         Honour::Yes,
-        "Set, consumers that name their rack are sent to a follower in it (KIP-392)."),
+        "If set, consumers that specify client.rack fetch from a replica in their rack (KIP-392)."),
     cluster("share.coordinator.state.topic.min.isr", COUNT, "2", Honour::Yes,
         "min.insync.replicas of __share_group_state when it is created."),
     cluster("share.coordinator.state.topic.num.partitions", COUNT, "50", Honour::Yes,
-        "Partitions of __share_group_state; has effect until the topic exists."),
+        "Number of partitions of __share_group_state. Has no effect once the topic exists."),
     cluster("share.coordinator.state.topic.replication.factor",
         Kind::Int { min: 1, max: i16::MAX as i64 }, "3", Honour::Yes,
-        "Replicas of __share_group_state: as many of these as the seed list has nodes."),
+        "Replication factor of __share_group_state, capped at the number of nodes."),
     cluster("super.users", Kind::Principals, "", Honour::Yes,
-        "Who may do everything, whatever access rules say: 'User:ann;User:bob'."),
+        "Principals that bypass all ACLs, such as 'User:ann;User:bob'."),
     cluster("transaction.max.timeout.ms", COUNT, "900000", Honour::Yes,
-        "The longest transaction timeout that a producer may ask for."),
+        "Maximum transaction timeout that a producer can request."),
     cluster("transaction.partition.verification.enable", Kind::Bool, "true", Honour::Yes,
-        "Whether a partition asks the coordinator before a transaction begins in it."),
+        "Whether a partition verifies a transaction with its coordinator before the first write."),
     cluster("transaction.state.log.min.isr", COUNT, "2", Honour::Yes,
         "min.insync.replicas of __transaction_state when it is created."),
     cluster("transaction.state.log.num.partitions", COUNT, "50", Honour::Yes,
-        "Partitions of __transaction_state; has effect until the topic exists."),
+        "Number of partitions of __transaction_state. Has no effect once the topic exists."),
     cluster("transaction.state.log.replication.factor",
         Kind::Int { min: 1, max: i16::MAX as i64 }, "3", Honour::Yes,
-        "Replicas of __transaction_state: as many of these as the seed list has nodes."),
+        "Replication factor of __transaction_state, capped at the number of nodes."),
     cluster("transaction.state.log.segment.bytes", Kind::Int { min: 1_048_576, max: MAX_I32 },
         "104857600", Honour::Yes, "Segment size of __transaction_state when it is created."),
     cluster("transactional.id.expiration.ms", COUNT, "604800000", Honour::Yes,
-        "How long a transactional id without a transaction is remembered."),
+        "How long an inactive transactional ID is retained."),
 ];
 
-/// Kafka's other spellings of a key that we have under one name: (spelling, our key).
+/// Kafka's alternative keys, each paired with the key to use instead.
 pub const OTHER_SPELLINGS: &[(&str, &str)] = &[
     ("log.retention.hours", "log.retention.ms"),
     ("log.retention.minutes", "log.retention.ms"),
@@ -383,9 +392,9 @@ pub const OTHER_SPELLINGS: &[(&str, &str)] = &[
     ("log.roll.jitter.hours", "log.roll.jitter.ms"),
 ];
 
-/// Cluster properties that no node can have for itself: the controller reads them, they count once
-/// when an internal topic is made, or nodes must agree on them. Apache Kafka refuses all of them
-/// for one broker, too (`min.insync.replicas` since KIP-966).
+/// Properties that cannot be overridden per node, because the controller reads them, they apply
+/// only when an internal topic is created, or all nodes must agree. Apache Kafka also rejects them
+/// per broker (`min.insync.replicas` since KIP-966).
 pub const WHOLE_CLUSTER: &[&str] = &[
     "allow.everyone.if.no.acl.found",
     "audit.log.enable",
@@ -429,7 +438,7 @@ pub const WHOLE_CLUSTER: &[&str] = &[
     "transaction.state.log.segment.bytes",
 ];
 
-/// Settings of one node that live in its configuration file, not in the cluster.
+/// Settings that belong in the node configuration file.
 pub const NODE_FILE_KEYS: &[&str] = &[
     "advertised.listeners",
     "broker.id",

@@ -4,17 +4,17 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{cluster_property, Honour, Kind, Property, MATCHES};
 
-/// The value as it will be stored (trimmed), or why it is refused.
+/// Returns the normalized value, or the reason it is invalid.
 pub(super) fn check(property: &Property, value: &str) -> Result<String, String> {
     let value = value.trim();
-    let normal = parse(property.kind, value).map_err(|why| {
-        format!("invalid value '{}' for {}: {why}", shorten(value), property.name)
+    let normalized = parse(property.kind, value).map_err(|reason| {
+        format!("invalid value '{}' for {}: {reason}", shorten(value), property.name)
     })?;
-    honoured(property, &normal)?;
-    Ok(normal)
+    check_supported(property, &normalized)?;
+    Ok(normalized)
 }
 
-/// Whether a group property keeps within what the cluster allows: for example
+/// Checks a group property against the cluster's bounds, such as
 /// `group.streams.min.session.timeout.ms` for `streams.session.timeout.ms`.
 pub(super) fn within_limits(
     property: &Property,
@@ -28,14 +28,14 @@ pub(super) fn within_limits(
         let key = format!("group.{kind}.{end}.{rest}");
         let Some(limit) = cluster_property(&key) else { continue };
         let limit = cluster.get(&key).map_or(limit.default, String::as_str);
-        let (breaks, most) = match limit.parse::<i64>() {
+        let (violated, bound) = match limit.parse::<i64>() {
             Ok(limit) if end == "min" => (n < limit, "least"),
             Ok(limit) => (n > limit, "most"),
             Err(_) => continue,
         };
-        if breaks {
+        if violated {
             return Err(format!(
-                "invalid value '{value}' for {}: must be at {most} {limit}, which {key} says",
+                "invalid value '{value}' for {}: must be at {bound} {limit} (set by {key})",
                 property.name
             ));
         }
@@ -43,7 +43,7 @@ pub(super) fn within_limits(
     Ok(())
 }
 
-/// The value in its normal form, or what a value must look like.
+/// Returns the normalized value, or a description of the expected format.
 fn parse(kind: Kind, value: &str) -> Result<String, String> {
     match kind {
         Kind::Bool => match value.to_ascii_lowercase().as_str() {
@@ -54,7 +54,7 @@ fn parse(kind: Kind, value: &str) -> Result<String, String> {
             Ok(n) if n >= min && n <= max => Ok(n.to_string()),
             Ok(_) if max == i64::MAX => Err(format!("must be at least {min}")),
             Ok(_) => Err(format!("must be between {min} and {max}")),
-            Err(_) => Err("must be a whole number".into()),
+            Err(_) => Err("must be an integer".into()),
         },
         Kind::Level { min, max, default } => match value.parse::<i64>() {
             Ok(n) if n == default || (min..=max).contains(&n) => Ok(n.to_string()),
@@ -65,19 +65,19 @@ fn parse(kind: Kind, value: &str) -> Result<String, String> {
             _ => Err(format!("must be a number between {min} and {max}")),
         },
         Kind::Choice(allowed) => match allowed.iter().find(|a| **a == value) {
-            Some(found) => Ok((*found).to_string()),
+            Some(choice) => Ok((*choice).to_string()),
             None => Err(format!("must be one of {}", allowed.join(", "))),
         },
         Kind::List => Ok(join(items(value))),
         Kind::Principals => parse_principals(value),
         Kind::Replicas => {
-            let found = items(value);
+            let parts = items(value);
             let number = |text: &str| text.parse::<i32>().is_ok_and(|n| n >= 0);
-            let sound = |item: &&str| {
+            let is_valid = |item: &&str| {
                 item.split_once(':').is_some_and(|(part, node)| number(part) && number(node))
             };
-            match found == ["*"] || found.iter().all(sound) {
-                true => Ok(join(found)),
+            match parts == ["*"] || parts.iter().all(is_valid) {
+                true => Ok(join(parts)),
                 false => Err("must be * or a list of partition:node".into()),
             }
         }
@@ -92,43 +92,44 @@ fn parse(kind: Kind, value: &str) -> Result<String, String> {
             _ => Err("must be latest, earliest or by_duration:<ISO 8601 duration>".into()),
         },
         Kind::Matches => {
-            let found = items(value);
-            let sound = |item: &&str| {
+            let parts = items(value);
+            let is_valid = |item: &&str| {
                 item.split_once('=').is_some_and(|(name, pattern)| {
                     MATCHES.contains(&name.trim()) && !pattern.contains('=')
                 })
             };
-            match found.iter().find(|item| !sound(item)) {
-                Some(bad) => Err(format!("illegal client matching pattern {}", shorten(bad))),
-                None => Ok(join(found)),
+            match parts.iter().find(|item| !is_valid(item)) {
+                Some(item) => Err(format!("illegal client matching pattern {}", shorten(item))),
+                None => Ok(join(parts)),
             }
         }
         Kind::ListOf(allowed) | Kind::AnyOf(allowed) => {
-            let found = items(value);
-            let needs_one = matches!(kind, Kind::ListOf(_));
-            if (found.is_empty() && needs_one) || found.iter().any(|item| !allowed.contains(item)) {
+            let parts = items(value);
+            let required = matches!(kind, Kind::ListOf(_));
+            if (parts.is_empty() && required) || parts.iter().any(|item| !allowed.contains(item)) {
                 return Err(format!("must be a list of {}", allowed.join(", ")));
             }
-            Ok(join(found))
+            Ok(join(parts))
         }
     }
 }
 
 fn parse_principals(value: &str) -> Result<String, String> {
-    let found: BTreeSet<&str> = principals(value).collect();
-    let sound = |one: &&str| {
-        one.split_once(':').is_some_and(|(kind, name)| !kind.is_empty() && !name.is_empty())
+    let parts: BTreeSet<&str> = principals(value).collect();
+    let is_valid = |principal: &&str| {
+        principal.split_once(':').is_some_and(|(kind, name)| !kind.is_empty() && !name.is_empty())
     };
-    match found.iter().find(|one| !sound(one)) {
-        Some(bad) => Err(format!(
-            "'{}' is not written <type>:<name>, as in User:alice; a semicolon separates two",
-            shorten(bad)
+    match parts.iter().find(|principal| !is_valid(principal)) {
+        Some(invalid) => Err(format!(
+            "'{}' must have the form <type>:<name>, such as User:alice; separate principals with \
+             semicolons",
+            shorten(invalid)
         )),
-        None => Ok(found.into_iter().collect::<Vec<_>>().join(";")),
+        None => Ok(parts.into_iter().collect::<Vec<_>>().join(";")),
     }
 }
 
-/// Days, hours, minutes and seconds of ISO 8601, at least one and not negative: `P1DT2H3M4.5S`.
+/// Returns whether `text` is a non-negative ISO 8601 duration, such as `P1DT2H3M4.5S`.
 fn is_duration(text: &str) -> bool {
     let Some(text) = text.strip_prefix('P') else { return false };
     let (days, time) = match text.split_once('T') {
@@ -141,9 +142,9 @@ fn is_duration(text: &str) -> bool {
         while !rest.is_empty() {
             let Some(end) = rest.find(|c: char| c.is_ascii_alphabetic()) else { return false };
             let (number, unit) = (&rest[..end], rest[end..].chars().next());
-            let fits = |n: &str| n.bytes().all(|b| b.is_ascii_digit() || b == b'.');
-            let sound = fits(number) && number.parse::<f64>().is_ok();
-            if !sound || !units.any(|known| Some(known) == unit) {
+            let is_decimal = |n: &str| n.bytes().all(|b| b.is_ascii_digit() || b == b'.');
+            let is_valid = is_decimal(number) && number.parse::<f64>().is_ok();
+            if !is_valid || !units.any(|allowed| Some(allowed) == unit) {
                 return false;
             }
             rest = &rest[end + 1..];
@@ -153,19 +154,19 @@ fn is_duration(text: &str) -> bool {
     !(days.is_empty() && time.is_empty()) && parts(days, "D") && parts(time, "HMS")
 }
 
-fn honoured(property: &Property, value: &str) -> Result<(), String> {
+fn check_supported(property: &Property, value: &str) -> Result<(), String> {
     if value == property.default {
         return Ok(());
     }
     match property.honour {
         Honour::Yes | Honour::NoEffect(_) => Ok(()),
-        Honour::OnlyDefault(why) => {
-            Err(format!("{}={} is refused: {why}", property.name, shorten(value)))
+        Honour::OnlyDefault(reason) => {
+            Err(format!("{}={} is not supported: {reason}", property.name, shorten(value)))
         }
     }
 }
 
-/// The items of a list value: no blanks, no empty ones, each once.
+/// Splits a list into trimmed, non-empty, unique items.
 pub(super) fn items(value: &str) -> Vec<&str> {
     let mut out: Vec<&str> = Vec::new();
     for item in value.split(',').map(str::trim).filter(|i| !i.is_empty()) {
@@ -176,16 +177,16 @@ pub(super) fn items(value: &str) -> Vec<&str> {
     out
 }
 
-/// The items of a list of principals.
+/// Returns the items of a list of principals.
 pub(super) fn principals(value: &str) -> impl Iterator<Item = &str> {
-    value.split(';').map(str::trim).filter(|one| !one.is_empty())
+    value.split(';').map(str::trim).filter(|principal| !principal.is_empty())
 }
 
 pub(super) fn join(items: Vec<&str>) -> String {
     items.join(",")
 }
 
-/// A client's text, cut to what belongs into an error message.
+/// Truncates client input for use in an error message.
 pub(super) fn shorten(text: &str) -> String {
     const LIMIT_CHARS: usize = 80;
     if text.chars().count() <= LIMIT_CHARS {
@@ -194,17 +195,17 @@ pub(super) fn shorten(text: &str) -> String {
     text.chars().take(LIMIT_CHARS).chain("…".chars()).collect()
 }
 
-/// The key in `known` that `asked` was probably meant to be.
-pub(super) fn nearest<'a>(asked: &str, known: impl Iterator<Item = &'a str>) -> Option<&'a str> {
+/// Returns the candidate that `key` is most likely a misspelling of.
+pub(super) fn nearest<'a>(key: &str, candidates: impl Iterator<Item = &'a str>) -> Option<&'a str> {
     const LONGEST_KEY_BYTES: usize = 64;
-    if asked.len() > LONGEST_KEY_BYTES {
+    if key.len() > LONGEST_KEY_BYTES {
         return None;
     }
-    let limit = asked.len() / 3;
-    known.map(|k| (distance(asked, k), k)).min().filter(|(d, _)| *d <= limit).map(|(_, k)| k)
+    let limit = key.len() / 3;
+    candidates.map(|k| (distance(key, k), k)).min().filter(|(d, _)| *d <= limit).map(|(_, k)| k)
 }
 
-/// Levenshtein's edit distance.
+/// Returns the Levenshtein distance.
 fn distance(a: &str, b: &str) -> usize {
     let b: Vec<char> = b.chars().collect();
     let mut row: Vec<usize> = (0..=b.len()).collect();

@@ -1,4 +1,4 @@
-//! Rules, quotas and credentials: what is stored, matched and refused.
+//! Storage, matching and validation of ACLs, quotas and credentials.
 
 use std::collections::BTreeMap;
 
@@ -9,18 +9,18 @@ use crate::controller::access::{
 };
 use crate::controller::{ControllerCommand, ControllerReply, ErrorCode, State};
 
-fn ask(cluster: &mut Cluster, command: AccessCommand) -> AccessReply {
+fn apply(cluster: &mut Cluster, command: AccessCommand) -> AccessReply {
     match cluster.ok(ControllerCommand::Access(command)) {
         ControllerReply::Access(reply) => reply,
         other => panic!("unexpected {other:?}"),
     }
 }
 
-/// The error codes of what was refused, 0 for the rest.
+/// Returns each item's error code, or 0 on success.
 fn codes(cluster: &mut Cluster, command: AccessCommand) -> Vec<i16> {
-    match ask(cluster, command) {
-        AccessReply::Each(each) => {
-            each.into_iter().map(|error| error.map_or(0, |error| error.code.0)).collect()
+    match apply(cluster, command) {
+        AccessReply::Each(results) => {
+            results.into_iter().map(|error| error.map_or(0, |error| error.code.0)).collect()
         }
         other => panic!("unexpected {other:?}"),
     }
@@ -51,8 +51,8 @@ fn filter(resource_name: Option<&str>, pattern_type: i8) -> AclFilter {
 }
 
 #[test]
-fn filters_match_as_kip_290_says() {
-    let rules = [acl("orders", 3), acl("ord", 4), acl("*", 3), acl("other", 3)];
+fn filters_follow_kip_290() {
+    let acls = [acl("orders", 3), acl("ord", 4), acl("*", 3), acl("other", 3)];
     for (filter, expected) in [
         (filter(None, 1), [true, true, true, true]),
         (filter(None, 4), [false, true, false, false]),
@@ -62,21 +62,21 @@ fn filters_match_as_kip_290_says() {
         (filter(Some("ord"), 4), [false, true, false, false]),
         (filter(Some("*"), 3), [false, false, true, false]),
     ] {
-        let found: Vec<bool> = rules.iter().map(|acl| filter.matches(acl)).collect();
-        assert_eq!(found, expected, "{filter:?}");
+        let actual: Vec<bool> = acls.iter().map(|acl| filter.matches(acl)).collect();
+        assert_eq!(actual, expected, "{filter:?}");
     }
     let bob = AclFilter { principal: Some("User:bob".into()), ..filter(None, 1) };
     let write = AclFilter { operation: 4, ..filter(None, 1) };
     let deny = AclFilter { permission: 2, ..filter(None, 1) };
-    assert!([bob, write, deny].iter().all(|filter| !filter.matches(&rules[0])));
+    assert!([bob, write, deny].iter().all(|filter| !filter.matches(&acls[0])));
     assert!(AclFilter { operation: 0, ..filter(None, 1) }.check().is_err());
     assert!(filter(None, 2).check().is_ok());
 }
 
 #[test]
-fn rules_are_kept_once_and_deleted_by_filter() {
+fn acls_are_deduplicated_and_deleted_by_filter() {
     let mut cluster = Cluster::with_racks(&["-"]);
-    let bad = [
+    let invalid = [
         Acl { resource_type: 1, ..acl("a", 3) },
         Acl { operation: 1, ..acl("a", 3) },
         Acl { permission: 1, ..acl("a", 3) },
@@ -85,14 +85,14 @@ fn rules_are_kept_once_and_deleted_by_filter() {
         acl("a", 2),
         acl("", 3),
     ];
-    let all = [acl("a", 3), acl("a", 3)].into_iter().chain(bad).collect();
-    let found = codes(&mut cluster, AccessCommand::CreateAcls(all));
-    assert_eq!(found, [0, 0, 42, 42, 42, 42, 42, 42, 42]);
+    let changes = [acl("a", 3), acl("a", 3)].into_iter().chain(invalid).collect();
+    let actual = codes(&mut cluster, AccessCommand::CreateAcls(changes));
+    assert_eq!(actual, [0, 0, 42, 42, 42, 42, 42, 42, 42]);
     assert_eq!(cluster.state.image().acls().len(), 1);
-    let restored = State::restore(&cluster.state.snapshot()).expect("sound");
+    let restored = State::restore(&cluster.state.snapshot()).expect("valid");
     assert_eq!(restored.image().acls(), cluster.state.image().acls());
     let filters = vec![filter(Some("b"), 3), filter(None, 1)];
-    let deleted = ask(&mut cluster, AccessCommand::DeleteAcls(filters));
+    let deleted = apply(&mut cluster, AccessCommand::DeleteAcls(filters));
     assert_eq!(deleted, AccessReply::Deleted(vec![vec![], vec![acl("a", 3)]]));
     assert!(cluster.state.image().acls().is_empty());
 }
@@ -104,7 +104,7 @@ fn quota(entity: &[(&str, Option<&str>)], key: &str, value: Option<f64>) -> Quot
 }
 
 #[test]
-fn quotas_fit_their_entity() {
+fn quotas_are_validated_per_entity_type() {
     let mut cluster = Cluster::with_racks(&["-"]);
     let alter = |changes| AccessCommand::AlterQuotas { changes, validate_only: false };
     let ok = vec![
@@ -113,7 +113,7 @@ fn quotas_fit_their_entity() {
         quota(&[("ip", Some("10.0.0.1"))], "connection_creation_rate", Some(9.0)),
     ];
     assert_eq!(codes(&mut cluster, alter(ok)), [0, 0, 0]);
-    let bad = vec![
+    let invalid = vec![
         quota(&[], "producer_byte_rate", Some(1.0)),
         quota(&[("group", Some("g"))], "producer_byte_rate", Some(1.0)),
         quota(&[("user", Some(""))], "producer_byte_rate", Some(1.0)),
@@ -125,17 +125,17 @@ fn quotas_fit_their_entity() {
         quota(&[("user", Some("a"))], "producer_byte_rate", Some(0.0)),
         quota(&[("user", Some("a"))], "request_percentage", Some(-1.0)),
     ];
-    let expected = vec![42; bad.len()];
-    assert_eq!(codes(&mut cluster, alter(bad)), expected);
+    let expected = vec![42; invalid.len()];
+    assert_eq!(codes(&mut cluster, alter(invalid)), expected);
     let image = cluster.state.image();
     assert_eq!(image.quotas().len(), 3);
     let user = QuotaEntity::from([("user".to_string(), Some("a".to_string()))]);
     let rate = Rate::new(1e6).expect("finite");
     assert_eq!(image.quotas()[&user], BTreeMap::from([("producer_byte_rate".to_string(), rate)]));
-    let restored = State::restore(&cluster.state.snapshot()).expect("sound");
+    let restored = State::restore(&cluster.state.snapshot()).expect("valid");
     assert_eq!(restored.image().quotas(), image.quotas());
-    let gone = vec![quota(&[("user", Some("a"))], "producer_byte_rate", None)];
-    assert_eq!(codes(&mut cluster, alter(gone)), [0]);
+    let removal = vec![quota(&[("user", Some("a"))], "producer_byte_rate", None)];
+    assert_eq!(codes(&mut cluster, alter(removal)), [0]);
     assert!(!cluster.state.image().quotas().contains_key(&user));
 }
 
@@ -152,10 +152,10 @@ fn credential(user: &str, mechanism: i8, iterations: i32) -> ScramChange {
 }
 
 #[test]
-fn credentials_are_checked_and_never_shown() {
+fn credentials_are_validated_and_redacted() {
     let mut cluster = Cluster::with_racks(&["-"]);
     let store = |upsertions| AccessCommand::AlterScram { deletions: vec![], upsertions };
-    let all = vec![
+    let changes = vec![
         credential("a", 1, 4096),
         credential("few", 1, 4095),
         credential("many", 2, 16_385),
@@ -164,13 +164,13 @@ fn credentials_are_checked_and_never_shown() {
         credential("twice", 1, 4096),
         credential("twice", 1, 4096),
     ];
-    let command = store(all);
-    let shown = format!("{command:?}");
-    assert!(shown.contains("[hidden]") && !shown.contains("112, 115"), "{shown}");
+    let command = store(changes);
+    let debug = format!("{command:?}");
+    assert!(debug.contains("[hidden]") && !debug.contains("112, 115"), "{debug}");
     assert_eq!(codes(&mut cluster, command), [0, 93, 93, 33, 93, 92, 92]);
     let image = cluster.state.image();
     assert_eq!(image.scram().len(), 1);
-    let restored = State::restore(&cluster.state.snapshot()).expect("sound");
+    let restored = State::restore(&cluster.state.snapshot()).expect("valid");
     assert_eq!(restored.image().scram(), image.scram());
     let delete = |user: &str| AccessCommand::AlterScram {
         deletions: vec![ScramDeletion { user: user.into(), mechanism: 1 }],
@@ -182,7 +182,7 @@ fn credentials_are_checked_and_never_shown() {
     let both = || store(vec![credential("a", 1, 4096), credential("a", 2, 4096)]);
     assert_eq!(codes(&mut cluster, both()), [0, 0], "kafka-configs sends them together");
     cluster.state = State::default();
-    assert_eq!(codes(&mut cluster, both()), [92, 92], "as release 0.1.0 decides");
+    assert_eq!(codes(&mut cluster, both()), [92, 92], "matches release 0.1.0");
 }
 
 #[test]
@@ -204,11 +204,11 @@ fn the_newest_credential_and_the_first_decoy_key_survive_a_snapshot() {
     assert_eq!(restored.image().decoy_key(), Some(&Secret(vec![1])));
     cluster.state = State::default();
     store(&mut cluster, &[1]);
-    assert_eq!(store(&mut cluster, &[2]), [false, false], "older nodes keep no such mark");
+    assert_eq!(store(&mut cluster, &[2]), [false, false], "older nodes do not store the flag");
 }
 
 #[test]
-fn a_role_goes_with_its_rules() {
+fn deleting_a_role_deletes_its_acls() {
     let mut cluster = Cluster::with_racks(&["-"]);
     let create = |name: &str| RoleChange::Create { name: name.into() };
     let alter = |name: &str, add: &[&str], remove: &[&str]| RoleChange::Alter {
@@ -216,7 +216,7 @@ fn a_role_goes_with_its_rules() {
         add: add.iter().map(ToString::to_string).collect(),
         remove: remove.iter().map(ToString::to_string).collect(),
     };
-    let all = vec![
+    let changes = vec![
         create("ops"),
         alter("ops", &["User:ann", "Group:sales"], &[]),
         create("ops"),
@@ -227,22 +227,22 @@ fn a_role_goes_with_its_rules() {
         alter("ops", &["Robot:ann"], &[]),
         alter("ops", &["User:"], &[]),
     ];
-    let command = AccessCommand::AlterRoles(all);
+    let command = AccessCommand::AlterRoles(changes);
     assert_eq!(codes(&mut cluster, command), [0, 0, 0, 0, 42, 91, 42, 42, 42]);
     let image = cluster.state.image();
     let members: Vec<&str> = image.roles()["ops"].iter().map(String::as_str).collect();
     assert_eq!(members, ["Group:sales", "User:bob"]);
-    let restored = State::restore(&cluster.state.snapshot()).expect("sound");
+    let restored = State::restore(&cluster.state.snapshot()).expect("valid");
     assert_eq!(restored.image().roles(), image.roles());
 
-    let of_role = |name: &str| Acl { principal: format!("RedpandaRole:{name}"), ..acl("a", 3) };
-    let rules = vec![of_role("ops"), of_role("ops2"), acl("a", 3)];
-    assert_eq!(codes(&mut cluster, AccessCommand::CreateAcls(rules)), [0, 0, 0]);
+    let role_acl = |name: &str| Acl { principal: format!("RedpandaRole:{name}"), ..acl("a", 3) };
+    let acls = vec![role_acl("ops"), role_acl("ops2"), acl("a", 3)];
+    assert_eq!(codes(&mut cluster, AccessCommand::CreateAcls(acls)), [0, 0, 0]);
     let delete = || AccessCommand::AlterRoles(vec![RoleChange::Delete { name: "ops".into() }]);
     assert_eq!(codes(&mut cluster, delete()), [0]);
     assert_eq!(codes(&mut cluster, delete()), [91]);
-    let left: Vec<Acl> = cluster.state.image().acls().iter().cloned().collect();
-    assert_eq!(left, [of_role("ops2"), acl("a", 3)]);
+    let remaining: Vec<Acl> = cluster.state.image().acls().iter().cloned().collect();
+    assert_eq!(remaining, [role_acl("ops2"), acl("a", 3)]);
 }
 
 fn token(owner: &str, issued_ms: i64, expires_ms: i64) -> DelegationToken {
@@ -258,7 +258,7 @@ fn token(owner: &str, issued_ms: i64, expires_ms: i64) -> DelegationToken {
 }
 
 #[test]
-fn tokens_go_when_they_expire_or_their_owner_is_deleted() {
+fn tokens_are_removed_on_expiry_or_owner_deletion() {
     let mut cluster = Cluster::with_racks(&["-"]);
     let create = |id: &str, token| AccessCommand::CreateToken { id: id.into(), token };
     let expire =
@@ -272,7 +272,7 @@ fn tokens_go_when_they_expire_or_their_owner_is_deleted() {
     assert_eq!(codes(&mut cluster, expire("c", 200)), [62]);
     assert_eq!(codes(&mut cluster, create("c", token("User:bob", 60, 300))), [0]);
     assert_eq!(ids(&cluster), ["a", "c"], "b had expired");
-    let restored = State::restore(&cluster.state.snapshot()).expect("sound");
+    let restored = State::restore(&cluster.state.snapshot()).expect("valid");
     assert_eq!(restored.image().delegation_tokens(), cluster.state.image().delegation_tokens());
     assert_eq!(codes(&mut cluster, expire("c", 50)), [0]);
     assert_eq!(ids(&cluster), ["a"]);
@@ -285,34 +285,34 @@ fn tokens_go_when_they_expire_or_their_owner_is_deleted() {
     let both = store(vec![credential("ann", 1, 4096), credential("ann", 2, 4096)]);
     assert_eq!(codes(&mut cluster, both), [0, 0]);
     assert_eq!(codes(&mut cluster, delete(1)), [0]);
-    assert_eq!(ids(&cluster), ["a"], "the other password still counts");
+    assert_eq!(ids(&cluster), ["a"], "the other credential remains");
     assert_eq!(codes(&mut cluster, delete(2)), [0]);
     assert!(ids(&cluster).is_empty());
 }
 
 #[test]
-fn roles_and_tokens_wait_for_all_nodes_to_know_them() {
+fn roles_and_tokens_require_feature_level_2() {
     let mut cluster = Cluster::with_racks(&["-"]);
     cluster.state = State::default();
     let roles = AccessCommand::AlterRoles(vec![RoleChange::Create { name: "ops".into() }]);
     let created = AccessCommand::CreateToken { id: "a".into(), token: token("User:a", 0, 9) };
     for command in [roles, created] {
-        let refused = cluster.run(ControllerCommand::Access(command)).expect_err("too early");
-        assert_eq!(refused.code, ErrorCode::UNSUPPORTED_VERSION);
+        let rejected = cluster.run(ControllerCommand::Access(command)).expect_err("too early");
+        assert_eq!(rejected.code, ErrorCode::UNSUPPORTED_VERSION);
     }
 }
 
 #[test]
-fn session_keys_are_renewed_once_and_the_last_one_still_holds() {
+fn session_key_rotates_once_and_retains_the_previous_key() {
     let mut cluster = Cluster::with_racks(&["-"]);
-    let mut renew = |made_ms, after_ms| {
-        let key = SessionKey { made_ms, secret: Secret(vec![1; 32]) };
+    let mut renew = |created_ms, after_ms| {
+        let key = SessionKey { made_ms: created_ms, secret: Secret(vec![1; 32]) };
         assert_eq!(codes(&mut cluster, AccessCommand::RenewSessionKey { key, after_ms }), [0]);
-        let state = State::restore(&cluster.state.snapshot()).expect("sound");
+        let state = State::restore(&cluster.state.snapshot()).expect("valid");
         state.image().session_keys().iter().map(|key| key.made_ms).collect::<Vec<_>>()
     };
     assert_eq!(renew(10, 0), [10]);
-    assert_eq!(renew(11, 0), [10], "two nodes were at it");
+    assert_eq!(renew(11, 0), [10], "a concurrent rotation is ignored");
     assert_eq!(renew(20, 10), [20, 10]);
     assert_eq!(renew(30, 20), [30, 20]);
 }

@@ -1,4 +1,4 @@
-//! What moves by itself, and what does not.
+//! Automatic partition balancing.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -10,15 +10,15 @@ use crate::controller::command::{
 use crate::controller::ControllerCommand;
 use crate::image::{Image, NodeId, RaftGroupId};
 
-struct World {
+struct Fixture {
     cluster: Cluster,
     sizes: HashMap<RaftGroupId, Size>,
     dead: Vec<NodeId>,
 }
 
-impl World {
-    fn new(racks: &[&str]) -> World {
-        World { cluster: Cluster::with_racks(racks), sizes: HashMap::new(), dead: Vec::new() }
+impl Fixture {
+    fn new(racks: &[&str]) -> Fixture {
+        Fixture { cluster: Cluster::with_racks(racks), sizes: HashMap::new(), dead: Vec::new() }
     }
 
     fn create(&mut self, name: &str, partitions: i32, factor: i16) {
@@ -30,20 +30,27 @@ impl World {
         self.cluster.state.image()
     }
 
-    fn next(&self, room: usize, even: bool) -> Vec<Reassignment> {
-        self.with_facts(true, |facts| plan(facts, room, even))
+    fn next(&self, budget: usize, rebalance: bool) -> Vec<Reassignment> {
+        self.with_inputs(true, |inputs| plan(inputs, budget, rebalance))
     }
 
-    fn with_facts<T>(&self, heeds_hands: bool, ask: impl FnOnce(&Facts<'_>) -> T) -> T {
+    fn with_inputs<T>(&self, preserve_manual: bool, run: impl FnOnce(&Facts<'_>) -> T) -> T {
         let image = self.image();
-        let (may_take, is_led) = (|id| !self.dead.contains(&id), |_| true);
+        let (can_receive, has_leader) = (|id| !self.dead.contains(&id), |_| true);
         let (disks, sizes) = (&BTreeMap::new(), &self.sizes);
-        let (may_take, is_led) = (&may_take, &is_led);
-        ask(&Facts { image: &image, sizes, disks, may_take, is_led, heeds_hands })
+        let (can_receive, has_leader) = (&can_receive, &has_leader);
+        run(&Facts {
+            image: &image,
+            sizes,
+            disks,
+            may_take: can_receive,
+            is_led: has_leader,
+            heeds_hands: preserve_manual,
+        })
     }
 
-    /// Carries out moves until there is none left; returns how many replicas moved.
-    fn settle(&mut self, even: bool) -> usize {
+    /// Applies plans until none is left and returns the number of replicas moved.
+    fn settle(&mut self, rebalance: bool) -> usize {
         let mut copied = 0;
         for _ in 0..500 {
             let image = self.image();
@@ -53,7 +60,7 @@ impl World {
                 let group = p.group;
                 self.cluster.ok(ControllerCommand::FinishReassignment { group, replicas, version });
             }
-            let changes = self.next(16, even);
+            let changes = self.next(16, rebalance);
             if changes.is_empty() {
                 return copied;
             }
@@ -64,10 +71,10 @@ impl World {
                 automatic,
             });
         }
-        panic!("no end");
+        panic!("the balancer did not converge");
     }
 
-    /// Replicas and leaderships of each node.
+    /// Returns each node's replica count and leader count.
     fn counts(&self) -> Vec<(usize, usize)> {
         let image = self.image();
         let all = || image.partitions();
@@ -80,141 +87,149 @@ impl World {
 }
 
 #[test]
-fn a_node_that_leaves_is_emptied_and_nobody_gets_too_much() {
-    let mut world = World::new(&["a", "b", "c", "a", "b"]);
-    world.create("t", 50, 3);
-    world.cluster.ok(ControllerCommand::Decommission { node_id: 1, on: true });
-    assert_eq!(world.next(5, false).len(), 5, "a few at a time");
-    world.settle(false);
-    let counts = world.counts();
+fn decommissioning_drains_the_node_and_respects_racks() {
+    let mut fixture = Fixture::new(&["a", "b", "c", "a", "b"]);
+    fixture.create("t", 50, 3);
+    fixture.cluster.ok(ControllerCommand::Decommission { node_id: 1, on: true });
+    assert_eq!(fixture.next(5, false).len(), 5, "limited by the budget");
+    fixture.settle(false);
+    let counts = fixture.counts();
     assert_eq!(counts[1], (0, 0));
     // Rack b has node 4 only, which holds a replica of each partition.
     assert_eq!(counts[4].0, 50, "{counts:?}");
-    world.cluster.ok(ControllerCommand::UnregisterNode { node_id: 1 });
-    let again = world.cluster.run(ControllerCommand::RegisterNode(registration(1, None)));
-    assert!(again.unwrap_err().message.contains("taken out"));
+    fixture.cluster.ok(ControllerCommand::UnregisterNode { node_id: 1 });
+    let again = fixture.cluster.run(ControllerCommand::RegisterNode(registration(1, None)));
+    assert!(again.unwrap_err().message.contains("decommissioned"));
 }
 
 #[test]
-fn a_node_leaves_only_if_the_others_can_hold_all_replicas() {
-    let mut world = World::new(&["-"; 3]);
-    world.create("t", 1, 3);
-    let leave = ControllerCommand::Decommission { node_id: 0, on: true };
-    let refused = world.cluster.run(leave.clone()).unwrap_err();
-    assert!(refused.message.contains("topic 't' has 3 replicas"), "{refused}");
-    world.cluster.ok(ControllerCommand::RegisterNode(registration(3, None)));
-    world.cluster.ok(leave.clone());
-    assert!(world.cluster.run(ControllerCommand::Decommission { node_id: 1, on: true }).is_err());
-    // Kept after all: what was on its way is back.
-    let before = world.image().partition("t", 0).unwrap().replicas.clone();
-    let changes = world.next(16, false);
+fn decommission_requires_enough_remaining_nodes() {
+    let mut fixture = Fixture::new(&["-"; 3]);
+    fixture.create("t", 1, 3);
+    let decommission = ControllerCommand::Decommission { node_id: 0, on: true };
+    let rejected = fixture.cluster.run(decommission.clone()).unwrap_err();
+    assert!(rejected.message.contains("topic 't' has 3 replicas"), "{rejected}");
+    fixture.cluster.ok(ControllerCommand::RegisterNode(registration(3, None)));
+    fixture.cluster.ok(decommission.clone());
+    assert!(fixture.cluster.run(ControllerCommand::Decommission { node_id: 1, on: true }).is_err());
+    // Canceling the decommission reverts its reassignments.
+    let before = fixture.image().partition("t", 0).unwrap().replicas.clone();
+    let changes = fixture.next(16, false);
     let (allow_factor_change, automatic) = (false, true);
-    world.cluster.ok(ControllerCommand::AlterReassignments {
+    fixture.cluster.ok(ControllerCommand::AlterReassignments {
         changes,
         allow_factor_change,
         automatic,
     });
-    assert!(world.image().partition("t", 0).unwrap().is_moving());
-    world.cluster.ok(ControllerCommand::Decommission { node_id: 0, on: false });
-    assert_eq!(world.image().partition("t", 0).unwrap().target(), before);
+    assert!(fixture.image().partition("t", 0).unwrap().is_moving());
+    fixture.cluster.ok(ControllerCommand::Decommission { node_id: 0, on: false });
+    assert_eq!(fixture.image().partition("t", 0).unwrap().target(), before);
 }
 
 #[test]
-fn a_new_node_gets_its_share_and_then_nothing_moves() {
-    let mut world = World::new(&["a", "b", "c"]);
-    world.create("t", 60, 3);
-    assert_eq!(world.settle(true), 0, "it was placed evenly");
-    world.cluster.ok(ControllerCommand::RegisterNode(registration(3, Some("a".into()))));
-    let copied = world.settle(true);
-    let counts = world.counts();
-    // Nodes 0 and 3 share rack a: what is in one of them could not go anywhere else.
+fn balancing_converges_after_a_node_joins() {
+    let mut fixture = Fixture::new(&["a", "b", "c"]);
+    fixture.create("t", 60, 3);
+    assert_eq!(fixture.settle(true), 0, "it was placed evenly");
+    fixture.cluster.ok(ControllerCommand::RegisterNode(registration(3, Some("a".into()))));
+    let copied = fixture.settle(true);
+    let counts = fixture.counts();
+    // Nodes 0 and 3 share rack a, so replicas can move only between them.
     assert_eq!(counts.iter().map(|c| c.0).sum::<usize>(), 180);
     assert!(counts[3].0.abs_diff(30) <= 4 && copied == counts[3].0, "{counts:?} {copied}");
     let led: Vec<usize> = counts.iter().map(|c| c.1).collect();
     assert!(led.iter().all(|led| (12..=18).contains(led)), "{led:?}");
-    assert_eq!(world.settle(true), 0);
+    assert_eq!(fixture.settle(true), 0);
 }
 
 #[test]
-fn bytes_count_and_not_only_replicas() {
-    let mut world = World::new(&["-"; 4]);
-    world.create("t", 40, 2);
-    let image = world.image();
+fn disk_usage_is_balanced() {
+    let mut fixture = Fixture::new(&["-"; 4]);
+    fixture.create("t", 40, 2);
+    let image = fixture.image();
     for p in &image.topic("t").unwrap().partitions {
         let bytes = if p.replicas.contains(&0) { 5_000_000_000 } else { 500_000_000 };
-        world.sizes.insert(p.group, Size { bytes, bytes_per_second: 0 });
+        fixture.sizes.insert(p.group, Size { bytes, bytes_per_second: 0 });
     }
-    assert!(world.settle(true) > 0);
-    let image = world.image();
-    let held = |id: NodeId| {
-        let here = image.partitions().filter(|p| p.replicas.contains(&id));
-        here.map(|p| world.sizes[&p.group].bytes as f64).sum::<f64>()
+    assert!(fixture.settle(true) > 0);
+    let image = fixture.image();
+    let on_node = |id: NodeId| {
+        let hosted = image.partitions().filter(|p| p.replicas.contains(&id));
+        hosted.map(|p| fixture.sizes[&p.group].bytes as f64).sum::<f64>()
     };
-    let mean = (0..4).map(held).sum::<f64>() / 4.0;
-    assert!((0..4).all(|id| (held(id) / mean - 1.0).abs() < 0.25), "{:?}", [0, 1, 2, 3].map(held));
+    let mean = (0..4).map(on_node).sum::<f64>() / 4.0;
+    assert!(
+        (0..4).all(|id| (on_node(id) / mean - 1.0).abs() < 0.25),
+        "{:?}",
+        [0, 1, 2, 3].map(on_node)
+    );
 }
 
 #[test]
-fn replicas_that_share_a_rack_part_and_what_people_placed_stays() {
-    let mut world = World::new(&["a", "a", "b"]);
-    world.create("loose", 1, 2);
+fn replicas_spread_across_racks_unless_manually_assigned() {
+    let mut fixture = Fixture::new(&["a", "a", "b"]);
+    fixture.create("loose", 1, 2);
     let changes =
         vec![Reassignment { topic: "loose".into(), partition: 0, replicas: Some(vec![1, 0]) }];
     let (allow_factor_change, automatic) = (false, true);
-    world.cluster.ok(ControllerCommand::AlterReassignments {
+    fixture.cluster.ok(ControllerCommand::AlterReassignments {
         changes,
         allow_factor_change,
         automatic,
     });
-    world.settle(false);
-    world.cluster.ok(ControllerCommand::ReleasePartitions);
-    let mut placed = world.cluster.topic("placed", -1, -1);
+    fixture.settle(false);
+    fixture.cluster.ok(ControllerCommand::ReleasePartitions);
+    let mut placed = fixture.cluster.topic("placed", -1, -1);
     placed.assignments = vec![Assignment { partition: 0, replicas: vec![0, 1] }];
-    world.cluster.create(vec![placed]);
-    world.settle(true);
-    let of = |world: &World, topic| world.image().partition(topic, 0).unwrap().replicas.clone();
-    assert_eq!((of(&world, "loose"), of(&world, "placed")), (vec![1, 2], vec![0, 1]));
-    world.cluster.ok(ControllerCommand::ReleasePartitions);
-    world.settle(true);
-    assert_eq!(of(&world, "placed"), [0, 2]);
+    fixture.cluster.create(vec![placed]);
+    fixture.settle(true);
+    let replicas_of =
+        |fixture: &Fixture, topic| fixture.image().partition(topic, 0).unwrap().replicas.clone();
+    assert_eq!(
+        (replicas_of(&fixture, "loose"), replicas_of(&fixture, "placed")),
+        (vec![1, 2], vec![0, 1])
+    );
+    fixture.cluster.ok(ControllerCommand::ReleasePartitions);
+    fixture.settle(true);
+    assert_eq!(replicas_of(&fixture, "placed"), [0, 2]);
 }
 
 #[test]
-fn leaders_go_to_the_racks_that_their_topic_names() {
-    let mut world = World::new(&["a", "b", "c"]);
-    world.create("near", 9, 3);
+fn leaders_move_to_preferred_racks() {
+    let mut fixture = Fixture::new(&["a", "b", "c"]);
+    fixture.create("near", 9, 3);
     let (key, value) = ("redpanda.leaders.preference".into(), Some("racks:b".into()));
     let ops = vec![ConfigOp { key, op: ConfigOpKind::Set, value }];
     let changes = vec![ConfigChange { resource: ConfigResource::Topic("near".into()), ops }];
     let (validate_only, replace) = (false, false);
-    world.cluster.ok(ControllerCommand::AlterConfigs { changes, validate_only, replace });
-    assert_eq!(world.settle(true), 0, "nothing is copied");
-    assert_eq!(world.counts(), [(9, 0), (9, 9), (9, 0)]);
+    fixture.cluster.ok(ControllerCommand::AlterConfigs { changes, validate_only, replace });
+    assert_eq!(fixture.settle(true), 0, "nothing is copied");
+    assert_eq!(fixture.counts(), [(9, 0), (9, 9), (9, 0)]);
 }
 
 #[test]
-fn nobody_gets_a_replica_who_is_down() {
-    let mut world = World::new(&["-"; 5]);
-    world.create("t", 10, 3);
-    world.dead = vec![4];
-    world.cluster.ok(ControllerCommand::Decommission { node_id: 0, on: true });
-    let before = world.counts()[4].0;
-    world.settle(false);
-    assert_eq!((world.counts()[0].0, world.counts()[4].0), (0, before));
+fn down_nodes_receive_no_replicas() {
+    let mut fixture = Fixture::new(&["-"; 5]);
+    fixture.create("t", 10, 3);
+    fixture.dead = vec![4];
+    fixture.cluster.ok(ControllerCommand::Decommission { node_id: 0, on: true });
+    let before = fixture.counts()[4].0;
+    fixture.settle(false);
+    assert_eq!((fixture.counts()[0].0, fixture.counts()[4].0), (0, before));
 }
 
 #[test]
-fn people_say_what_they_want_and_get_the_moves_for_it() {
-    let mut world = World::new(&["a", "b", "c", "a"]);
-    world.create("t", 12, 2);
-    let replicas = |aim: &Aim| {
-        let changes = world.with_facts(false, |facts| plan_for(facts, aim, 100));
+fn plans_meet_the_requested_goal() {
+    let mut fixture = Fixture::new(&["a", "b", "c", "a"]);
+    fixture.create("t", 12, 2);
+    let replicas = |goal: &Aim| {
+        let changes = fixture.with_inputs(false, |inputs| plan_for(inputs, goal, 100));
         changes.into_iter().map(|change| change.replicas.unwrap()).collect::<Vec<_>>()
     };
     let emptied = replicas(&Aim::Empty(1));
-    let image = world.image();
-    let held = image.topic("t").unwrap().partitions.iter().filter(|p| p.replicas.contains(&1));
-    assert_eq!(emptied.len(), held.count());
+    let image = fixture.image();
+    let on_node = image.topic("t").unwrap().partitions.iter().filter(|p| p.replicas.contains(&1));
+    assert_eq!(emptied.len(), on_node.count());
     assert!(emptied.iter().all(|nodes| nodes.len() == 2 && !nodes.contains(&1)));
     let more = replicas(&Aim::Copies("t".into(), 3));
     let racks = |nodes: &Vec<NodeId>| nodes.contains(&1) && nodes.contains(&2);
@@ -222,6 +237,6 @@ fn people_say_what_they_want_and_get_the_moves_for_it() {
     let less = replicas(&Aim::Copies("t".into(), 1));
     let leaders: Vec<_> =
         image.topic("t").unwrap().partitions.iter().map(|p| p.replicas[0]).collect();
-    assert_eq!(less.concat(), leaders, "who leads goes on");
+    assert_eq!(less.concat(), leaders, "leaders keep their replicas");
     assert!(replicas(&Aim::Copies("t".into(), 2)).is_empty() && replicas(&Aim::Even).is_empty());
 }

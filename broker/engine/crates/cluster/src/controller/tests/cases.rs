@@ -1,4 +1,4 @@
-//! What is accepted and what is refused, as tables.
+//! Table-driven tests of command validation.
 
 use uuid::Uuid;
 
@@ -47,7 +47,7 @@ fn names_are_checked_as_in_kafka() {
 }
 
 #[test]
-fn shapes_are_checked() {
+fn partition_count_and_replication_factor_are_validated() {
     let table: &[(i32, i16, &str)] = &[
         (1, 1, "ok"),
         (12, 3, "ok"),
@@ -61,8 +61,8 @@ fn shapes_are_checked() {
         (i32::MAX, 1, "POLICY_VIOLATION"),
     ];
     let mut cluster = Cluster::with_racks(&["a", "b", "c"]);
-    for (at, (partitions, factor, expected)) in table.iter().enumerate() {
-        let topic = cluster.topic(&format!("t{at}"), *partitions, *factor);
+    for (index, (partitions, factor, expected)) in table.iter().enumerate() {
+        let topic = cluster.topic(&format!("t{index}"), *partitions, *factor);
         let result = cluster.create(vec![topic]).remove(0);
         assert_eq!(error_of(&result), *expected, "{partitions} {factor}");
     }
@@ -88,8 +88,8 @@ fn explicit_replicas_are_checked() {
         (&[(-1, &[1])], "INVALID_REPLICA_ASSIGNMENT"),
     ];
     let mut cluster = Cluster::with_racks(&["a", "b", "c"]);
-    for (at, (assignments, expected)) in table.iter().enumerate() {
-        let mut topic = cluster.topic(&format!("t{at}"), -1, -1);
+    for (index, (assignments, expected)) in table.iter().enumerate() {
+        let mut topic = cluster.topic(&format!("t{index}"), -1, -1);
         topic.assignments = assignments
             .iter()
             .map(|(partition, replicas)| Assignment {
@@ -107,7 +107,7 @@ fn explicit_replicas_are_checked() {
 }
 
 #[test]
-fn a_request_over_many_topics_answers_for_each() {
+fn multi_topic_request_returns_one_result_per_topic() {
     let mut cluster = Cluster::with_racks(&["-"]);
     let topics = ["a", "b", "b", "c d"].map(|name| cluster.topic(name, 1, 1)).to_vec();
     let validated = cluster.topics(ControllerCommand::CreateTopics {
@@ -121,8 +121,8 @@ fn a_request_over_many_topics_answers_for_each() {
     assert_eq!(validated.iter().map(error_of).collect::<Vec<_>>(), expected);
     assert_eq!(created.iter().map(error_of).collect::<Vec<_>>(), expected);
     let id = created[0].topic_id;
-    let again = NewTopic { topic_id: id, ..cluster.topic("fresh", 1, 1) };
-    assert_eq!(error_of(&cluster.create(vec![again])[0]), "INVALID_REQUEST");
+    let duplicate = NewTopic { topic_id: id, ..cluster.topic("fresh", 1, 1) };
+    assert_eq!(error_of(&cluster.create(vec![duplicate])[0]), "INVALID_REQUEST");
     let deleted = cluster.topics(ControllerCommand::DeleteTopics {
         topics: vec![
             TopicRef::Id(id),
@@ -135,7 +135,7 @@ fn a_request_over_many_topics_answers_for_each() {
     assert_eq!(deleted[0].name, "a");
     assert_eq!(cluster.state.image().groups().len(), 0);
     let topic = cluster.topic("a", 1, 1);
-    assert_eq!(cluster.create(vec![topic])[0].groups, [2], "group ids are never used again");
+    assert_eq!(cluster.create(vec![topic])[0].groups, [2], "group IDs are never reused");
 }
 
 #[test]
@@ -160,7 +160,7 @@ fn partitions_only_grow() {
         let more = MorePartitions {
             name: (*name).to_string(),
             total: *total,
-            assignments: assignments.iter().map(|r| r.to_vec()).collect(),
+            assignments: assignments.iter().map(|request| request.to_vec()).collect(),
         };
         let command = |validate_only| ControllerCommand::CreatePartitions {
             topics: vec![more.clone()],
@@ -188,28 +188,28 @@ fn partitions_only_grow() {
 #[test]
 fn nodes_keep_their_ids() {
     let mut cluster = Cluster::with_racks(&["a", "b", "c"]);
-    let mut come = |wanted, uuid: u128| {
-        let mut r = registration(0, None);
-        r.wanted_id = wanted;
-        r.node_uuid = Uuid::from_u128(uuid);
-        match cluster.run(ControllerCommand::RegisterNode(r)) {
+    let mut register = |requested, uuid: u128| {
+        let mut request = registration(0, None);
+        request.wanted_id = requested;
+        request.node_uuid = Uuid::from_u128(uuid);
+        match cluster.run(ControllerCommand::RegisterNode(request)) {
             Ok(ControllerReply::NodeRegistered { node_id, .. }) => node_id.to_string(),
             other => other.unwrap_err().code.to_string(),
         }
     };
-    assert_eq!(come(None, 1), "3");
-    assert_eq!(come(None, 2), "4");
-    assert_eq!(come(None, 1), "3", "a restart keeps the id");
-    assert_eq!(come(Some(3), 1), "3");
-    assert_eq!(come(Some(4), 1), "DUPLICATE_BROKER_REGISTRATION");
-    assert_eq!(come(Some(0), 5), "DUPLICATE_BROKER_REGISTRATION", "a lost disk gets a new id");
-    assert_eq!(come(Some(-1), 5), "INVALID_REQUEST");
-    assert_eq!(come(Some(77), 5), "77");
-    assert_eq!(come(None, 6), "78");
+    assert_eq!(register(None, 1), "3");
+    assert_eq!(register(None, 2), "4");
+    assert_eq!(register(None, 1), "3", "a restart keeps the id");
+    assert_eq!(register(Some(3), 1), "3");
+    assert_eq!(register(Some(4), 1), "DUPLICATE_BROKER_REGISTRATION");
+    assert_eq!(register(Some(0), 5), "DUPLICATE_BROKER_REGISTRATION", "a lost disk gets a new id");
+    assert_eq!(register(Some(-1), 5), "INVALID_REQUEST");
+    assert_eq!(register(Some(77), 5), "77");
+    assert_eq!(register(None, 6), "78");
 }
 
 #[test]
-fn a_late_seed_still_gets_its_place() {
+fn late_seed_gets_its_reserved_id() {
     let mut state = State::new();
     let cluster_uuid = Uuid::from_u128(1);
     state
@@ -234,12 +234,12 @@ fn a_late_seed_still_gets_its_place() {
 }
 
 #[test]
-fn strangers_are_refused() {
+fn foreign_clusters_and_unsupported_levels_are_rejected() {
     let mut cluster = Cluster::with_racks(&["-"]);
-    let mut r = registration(1, None);
-    r.cluster_uuid = Some(Uuid::from_u128(2));
-    let refusal = cluster.run(ControllerCommand::RegisterNode(r)).unwrap_err();
-    assert_eq!(refusal.code, ErrorCode::INCONSISTENT_CLUSTER_ID);
+    let mut request = registration(1, None);
+    request.cluster_uuid = Some(Uuid::from_u128(2));
+    let rejection = cluster.run(ControllerCommand::RegisterNode(request)).unwrap_err();
+    assert_eq!(rejection.code, ErrorCode::INCONSISTENT_CLUSTER_ID);
     let other = Uuid::from_u128(2);
     let rename = ControllerCommand::SetClusterUuid {
         cluster_uuid: other,
@@ -247,13 +247,13 @@ fn strangers_are_refused() {
         replicated_by_default: true,
     };
     assert_eq!(cluster.run(rename).unwrap_err().code, ErrorCode::INCONSISTENT_CLUSTER_ID);
-    let mut r = registration(1, None);
-    r.feature_level_max = 0;
-    let refusal = cluster.run(ControllerCommand::RegisterNode(r)).unwrap_err();
-    assert_eq!(refusal.code, ErrorCode::UNSUPPORTED_VERSION);
+    let mut request = registration(1, None);
+    request.feature_level_max = 0;
+    let rejection = cluster.run(ControllerCommand::RegisterNode(request)).unwrap_err();
+    assert_eq!(rejection.code, ErrorCode::UNSUPPORTED_VERSION);
     for level in [0, FEATURE_LEVEL_MAX + 1] {
-        let refusal = cluster.run(ControllerCommand::SetFeatureLevel { level }).unwrap_err();
-        assert_eq!(refusal.code, ErrorCode::INVALID_UPDATE_VERSION);
+        let rejection = cluster.run(ControllerCommand::SetFeatureLevel { level }).unwrap_err();
+        assert_eq!(rejection.code, ErrorCode::INVALID_UPDATE_VERSION);
     }
 }
 
@@ -265,7 +265,10 @@ fn one_node_at_a_time_is_in_maintenance() {
     assert!(cluster.run(set(1, true)).is_ok());
     assert_eq!(cluster.run(set(2, true)).unwrap_err().code, ErrorCode::POLICY_VIOLATION);
     cluster.ok(ControllerCommand::RegisterNode(registration(1, Some("b".into()))));
-    assert!(cluster.state.image().node(1).unwrap().maintenance, "a restart does not end it");
+    assert!(
+        cluster.state.image().node(1).unwrap().maintenance,
+        "maintenance mode survives a restart"
+    );
     let topics = vec![cluster.topic("t", 4, 2)];
     cluster.create(topics);
     let image = cluster.state.image();
@@ -277,19 +280,19 @@ fn one_node_at_a_time_is_in_maintenance() {
 }
 
 #[test]
-fn a_node_that_holds_replicas_stays() {
+fn node_with_replicas_cannot_be_unregistered() {
     let mut cluster = Cluster::with_racks(&["-", "-"]);
     let topics = vec![cluster.topic("t", 1, 2)];
     cluster.create(topics);
-    let leave = ControllerCommand::UnregisterNode { node_id: 1 };
-    assert_eq!(cluster.run(leave.clone()).unwrap_err().code, ErrorCode::INVALID_REQUEST);
+    let unregister = ControllerCommand::UnregisterNode { node_id: 1 };
+    assert_eq!(cluster.run(unregister.clone()).unwrap_err().code, ErrorCode::INVALID_REQUEST);
     cluster.topics(ControllerCommand::DeleteTopics { topics: vec![TopicRef::Name("t".into())] });
-    assert!(cluster.run(leave).is_ok());
+    assert!(cluster.run(unregister).is_ok());
     assert!(cluster.state.image().node(1).is_none());
 }
 
 #[test]
-fn producer_ids_are_given_once() {
+fn producer_id_blocks_do_not_overlap() {
     let mut cluster = Cluster::with_racks(&["-"]);
     for first in [0, 1000, 2000] {
         let reply = cluster.ok(ControllerCommand::AllocateProducerIds { node_id: 0 });
@@ -331,7 +334,7 @@ fn internal_topics_wait_for_the_seeds() {
 }
 
 #[test]
-fn cluster_properties_reach_topics_and_deletion() {
+fn cluster_properties_apply_to_topics_and_deletion() {
     let mut cluster = Cluster::with_racks(&["-"]);
     let topics = vec![cluster.topic("t", 1, 1)];
     cluster.create(topics);
@@ -361,8 +364,8 @@ fn cluster_properties_reach_topics_and_deletion() {
     assert_eq!(config.retention_ms, 60_000);
     assert_eq!(config.timestamp_type, TimestampType::LogAppendTime);
     let topics = vec![TopicRef::Name("t".into())];
-    let refused = cluster.topics(ControllerCommand::DeleteTopics { topics });
-    assert_eq!(error_of(&refused[0]), "TOPIC_DELETION_DISABLED");
+    let rejected = cluster.topics(ControllerCommand::DeleteTopics { topics });
+    assert_eq!(error_of(&rejected[0]), "TOPIC_DELETION_DISABLED");
     let topic = cluster.topic("four", -1, -1);
     assert_eq!(cluster.create(vec![topic])[0].partitions, 4);
 }

@@ -1,6 +1,6 @@
-//! docs/protocol/configuration-keys.md says what the tables of properties say.
+//! Checks that docs/protocol/configuration-keys.md matches the property tables.
 //!
-//! `HEADRACE_WRITE_DOCS=1 cargo test -p headrace-cluster document` writes the page anew.
+//! Regenerate it with `HEADRACE_WRITE_DOCS=1 cargo test -p headrace-cluster document`.
 
 use std::fmt::Write;
 use std::path::Path;
@@ -29,8 +29,8 @@ fn values(kind: Kind) -> String {
         }
         Kind::List => "a list".to_owned(),
         Kind::Principals => "`User:NAME;User:NAME`".to_owned(),
-        Kind::ListOf(words) => format!("some of {}", words.join(", ")),
-        Kind::AnyOf(words) => format!("some of {}, or empty", words.join(", ")),
+        Kind::ListOf(words) => format!("one or more of {}", words.join(", ")),
+        Kind::AnyOf(words) => format!("any of {}, or empty", words.join(", ")),
         Kind::Reset => "latest, earliest, by_duration:DURATION".to_owned(),
         Kind::Replicas => "* or a list of PARTITION:NODE".to_string(),
         Kind::Racks => "none, or racks:RACK,…".into(),
@@ -40,20 +40,24 @@ fn values(kind: Kind) -> String {
 
 fn default_of(property: &Property) -> String {
     match property.default {
-        _ if property.name == DEFAULT_REPLICATION_FACTOR => "3, given as many nodes".to_owned(),
+        _ if property.name == DEFAULT_REPLICATION_FACTOR => {
+            "3, capped at the node count".to_owned()
+        }
+        // Bootstrap overrides the table's default with the one from headrace.yaml.
+        _ if property.name == "auto.create.topics.enable" => "false (set at bootstrap)".to_owned(),
         "" => "empty".to_owned(),
         "9223372036854775807" | "2147483647" => "no limit".to_owned(),
         value => value.to_owned(),
     }
 }
 
-/// A table; the column of the cluster's keys only where some have one.
+/// Writes a table, with the "Inherits from" column only if some property inherits.
 fn rows(out: &mut String, properties: &[Property]) {
     let inherits = properties.iter().any(|p| p.broker_key.is_some());
     out.push_str(if inherits {
-        "| key | default from | values | default | what it does |\n|---|---|---|---|---|\n"
+        "| Key | Inherits from | Values | Default | Description |\n|---|---|---|---|---|\n"
     } else {
-        "| key | values | default | what it does |\n|---|---|---|---|\n"
+        "| Key | Values | Default | Description |\n|---|---|---|---|\n"
     });
     for p in properties {
         let from = match p.broker_key {
@@ -74,31 +78,31 @@ fn page() -> String {
     let mut out = String::new();
     for (title, properties) in [
         ("Topics", TOPIC),
-        ("The cluster", CLUSTER),
+        ("Cluster", CLUSTER),
         ("Groups", GROUP),
-        ("Subscriptions to clients' metrics", CLIENT_METRICS),
+        ("Client metrics subscriptions", CLIENT_METRICS),
     ] {
         writeln!(out, "\n## {title}\n").expect("a String");
         rows(&mut out, properties);
     }
     let listed =
         |keys: &[&str]| keys.iter().map(|key| format!("`{key}`")).collect::<Vec<_>>().join(", ");
-    out.push_str("\n## One broker\n\nNot for one broker alone, here as in Apache Kafka: ");
+    out.push_str("\n## Cluster-wide keys\n\nAs in Apache Kafka, these cannot be set per broker: ");
     writeln!(out, "{}.", listed(WHOLE_CLUSTER)).expect("a String");
-    out.push_str("\n## Other spellings\n\n| Kafka's key | set this one |\n|---|---|\n");
-    for (other, ours) in OTHER_SPELLINGS {
-        writeln!(out, "| `{other}` | `{ours}` |").expect("a String");
+    out.push_str("\n## Alternative keys\n\n| Kafka key | Use instead |\n|---|---|\n");
+    for (alternative, canonical) in OTHER_SPELLINGS {
+        writeln!(out, "| `{alternative}` | `{canonical}` |").expect("a String");
     }
-    out.push_str("\n## Settings of one node\n\nSet in its configuration file, headrace.yaml: ");
+    out.push_str("\n## Node settings\n\nSet these in the node configuration file, headrace.yaml: ");
     writeln!(out, "{}.", listed(NODE_FILE_KEYS)).expect("a String");
     out
 }
 
 #[test]
-fn the_page_has_every_key() {
+fn reference_page_is_up_to_date() {
     let path = Path::new(PAGE);
-    let found = std::fs::read_to_string(path).expect("docs/protocol/configuration-keys.md");
-    let (before, rest) = found.split_once(START).expect("the mark before the tables");
+    let contents = std::fs::read_to_string(path).expect("docs/protocol/configuration-keys.md");
+    let (before, rest) = contents.split_once(START).expect("the start marker");
     if std::env::var_os("HEADRACE_WRITE_DOCS").is_some() {
         std::fs::write(path, format!("{before}{START}{}", page())).expect("a writable checkout");
         return;

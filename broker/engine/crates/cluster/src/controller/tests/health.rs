@@ -1,4 +1,4 @@
-//! Health and the restart probe, as a table of clusters.
+//! Cluster health and the restart probe.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use super::super::ControllerCommand;
 use super::Cluster;
 use crate::image::{Image, NodeId, RaftGroupId, CONTROLLER_GROUP};
 
-/// A cluster of three with one topic of factor 3 and one of factor 1 (on node 0).
+/// Three nodes with one RF 3 topic and one RF 1 topic on node 0.
 pub(super) struct World {
     image: Image,
     leaders: BTreeMap<RaftGroupId, Leadership>,
@@ -63,12 +63,12 @@ pub(super) fn world(min_in_sync: &str) -> World {
         validate_only: false,
         replace: false,
     });
-    let all =
+    let leadership =
         |leader, in_sync: &[NodeId]| Leadership { leader, epoch: 4, in_sync: in_sync.to_vec() };
     let leaders = BTreeMap::from([
-        (CONTROLLER_GROUP, all(1, &[0, 1, 2])),
-        (1, all(2, &[0, 1, 2])),
-        (2, all(0, &[0])),
+        (CONTROLLER_GROUP, leadership(1, &[0, 1, 2])),
+        (1, leadership(2, &[0, 1, 2])),
+        (2, leadership(0, &[0])),
     ]);
     World {
         image: cluster.state.image(),
@@ -80,21 +80,21 @@ pub(super) fn world(min_in_sync: &str) -> World {
 }
 
 #[test]
-fn a_living_node_that_is_out_of_service_is_named_with_the_reason() {
-    let mut world = world("1");
-    (world.full, world.dead) = (vec![1, 2], vec![2]);
-    let found = overview(&world, 10);
-    let named: Vec<_> =
-        found.nodes_out_of_service.iter().map(|one| (one.node_id, one.why.as_str())).collect();
-    assert_eq!(named, [(1, "the disk is full")]);
-    assert!(found.unhealthy_reasons.contains(&"nodes_out_of_service"));
+fn degraded_node_is_reported_with_its_reason() {
+    let mut view = world("1");
+    (view.full, view.dead) = (vec![1, 2], vec![2]);
+    let report = overview(&view, 10);
+    let degraded: Vec<_> =
+        report.nodes_out_of_service.iter().map(|node| (node.node_id, node.why.as_str())).collect();
+    assert_eq!(degraded, [(1, "the disk is full")]);
+    assert!(report.unhealthy_reasons.contains(&"nodes_out_of_service"));
 }
 
 #[test]
-fn a_whole_cluster_is_healthy() {
-    let found = overview(&world("1"), 10);
-    assert!(found.is_healthy, "{found:?}");
-    assert_eq!((found.controller_id, found.partitions), (Some(1), 2));
+fn fully_replicated_cluster_is_healthy() {
+    let report = overview(&world("1"), 10);
+    assert!(report.is_healthy, "{report:?}");
+    assert_eq!((report.controller_id, report.partitions), (Some(1), 2));
     let states: Vec<_> = partition_states(&world("1"), Some("three")).collect();
     assert_eq!(states.len(), 1);
     assert_eq!((states[0].leader_id, states[0].leader_epoch), (Some(2), Some(4)));
@@ -102,70 +102,70 @@ fn a_whole_cluster_is_healthy() {
 }
 
 #[test]
-fn what_is_amiss_is_named() {
-    let mut world = world("1");
-    world.dead = vec![2];
-    let found = overview(&world, 10);
+fn unhealthy_reasons_are_reported() {
+    let mut view = world("1");
+    view.dead = vec![2];
+    let report = overview(&view, 10);
     let reasons = ["nodes_down", "leaderless_partitions", "under_replicated_partitions"];
-    assert_eq!(found.unhealthy_reasons, reasons);
-    assert_eq!(found.leaderless_partitions, ["kafka/three/0"]);
-    assert_eq!(found.under_replicated_partitions, ["headrace/controller/0"]);
-    world.leaders.clear();
-    let found = overview(&world, 1);
-    assert!(found.unhealthy_reasons.contains(&"no_elected_controller"));
-    assert_eq!((found.leaderless_count, found.leaderless_partitions.len()), (2, 1));
+    assert_eq!(report.unhealthy_reasons, reasons);
+    assert_eq!(report.leaderless_partitions, ["kafka/three/0"]);
+    assert_eq!(report.under_replicated_partitions, ["headrace/controller/0"]);
+    view.leaders.clear();
+    let report = overview(&view, 1);
+    assert!(report.unhealthy_reasons.contains(&"no_elected_controller"));
+    assert_eq!((report.leaderless_count, report.leaderless_partitions.len()), (2, 1));
 }
 
 #[test]
-fn a_wrong_clock_is_named_and_holds_up_no_restart() {
-    let found = overview(&World { wrong_clocks: vec![1], ..world("1") }, 10);
-    assert!(found.is_healthy);
-    assert_eq!(found.nodes_with_wrong_clock, [1]);
+fn clock_skew_is_reported_but_not_unhealthy() {
+    let report = overview(&World { wrong_clocks: vec![1], ..world("1") }, 10);
+    assert!(report.is_healthy);
+    assert_eq!(report.nodes_with_wrong_clock, [1]);
 }
 
 #[test]
-fn the_probe_says_what_a_stop_would_cost() {
+fn restart_probe_reports_the_impact_of_stopping_a_node() {
     // (min.insync.replicas, lagging replica, node) -> rf1, unavailable, full acks, in sync
     type Row = (&'static str, Option<NodeId>, NodeId, (usize, usize, usize, usize));
     let table: &[Row] = &[
         ("1", None, 1, (0, 0, 0, 2)),
         ("2", None, 1, (0, 0, 0, 2)),
         ("3", None, 1, (0, 0, 1, 2)),
-        ("4", None, 1, (0, 0, 1, 2)), // counts as 3, the number of replicas
+        ("4", None, 1, (0, 0, 1, 2)), // capped at the replica count
         ("1", None, 0, (1, 0, 0, 3)),
         ("1", Some(0), 1, (0, 1, 0, 2)),
-        ("1", Some(1), 1, (0, 0, 0, 1)), // the lagging one itself may go
+        ("1", Some(1), 1, (0, 0, 0, 1)), // the lagging node itself is safe to stop
     ];
     for (min_in_sync, lagging, node, expected) in table {
-        let mut world = world(min_in_sync);
+        let mut view = world(min_in_sync);
         if let Some(lagging) = lagging {
-            world.leaders.get_mut(&1).unwrap().in_sync.retain(|n| n != lagging);
+            view.leaders.get_mut(&1).unwrap().in_sync.retain(|n| n != lagging);
         }
-        let found = restart_probe(&world, *node, 10);
+        let report = restart_probe(&view, *node, 10);
         let outcome = (
-            found.risks.rf1_offline.len(),
-            found.risks.unavailable.len(),
-            found.risks.full_acks_produce_unavailable.len(),
-            found.replicas_in_sync,
+            report.risks.rf1_offline.len(),
+            report.risks.unavailable.len(),
+            report.risks.full_acks_produce_unavailable.len(),
+            report.replicas_in_sync,
         );
-        assert_eq!(outcome, *expected, "{min_in_sync} {lagging:?} {node}: {found:?}");
-        assert_eq!(found.safe, expected.0 + expected.1 + expected.2 == 0);
-        assert_eq!(found.is_controller, *node == 1);
-        // Waiting helps where a replica may yet catch up.
-        let passing = if expected.1 > 0 { vec!["kafka/three/0"] } else { vec![] };
-        assert_eq!(found.passing_risks, passing);
+        assert_eq!(outcome, *expected, "{min_in_sync} {lagging:?} {node}: {report:?}");
+        assert_eq!(report.safe, expected.0 + expected.1 + expected.2 == 0);
+        assert_eq!(report.is_controller, *node == 1);
+        // The risk is transient if a replica can still catch up.
+        let transient = if expected.1 > 0 { vec!["kafka/three/0"] } else { vec![] };
+        assert_eq!(report.passing_risks, transient);
     }
-    let leads = restart_probe(&world("1"), 2, 10);
-    assert_eq!((leads.leaders, leads.replicas), (1, 2));
+    let leader_probe = restart_probe(&world("1"), 2, 10);
+    assert_eq!((leader_probe.leaders, leader_probe.replicas), (1, 2));
 }
 
 #[test]
 fn losing_a_second_controller_is_a_risk() {
-    let mut world = world("1");
-    world.leaders.get_mut(&CONTROLLER_GROUP).unwrap().in_sync = vec![1, 2];
-    let found = restart_probe(&world, 2, 10);
-    assert_eq!(found.risks.unavailable, ["headrace/controller/0"]);
-    assert_eq!((found.passing_risks.len(), found.replicas_leaderless), (1, 0));
-    world.leaders.clear();
-    assert_eq!(restart_probe(&world, 2, 10).replicas_leaderless, 2);
+    let mut view = world("1");
+    view.leaders.get_mut(&CONTROLLER_GROUP).unwrap().in_sync = vec![1, 2];
+    let report = restart_probe(&view, 2, 10);
+    assert_eq!(report.risks.unavailable, ["headrace/controller/0"]);
+    assert_eq!((report.passing_risks.len(), report.replicas_leaderless), (1, 0));
+    view.leaders.clear();
+    assert_eq!(restart_probe(&view, 2, 10).replicas_leaderless, 2);
 }

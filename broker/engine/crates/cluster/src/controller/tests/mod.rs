@@ -1,4 +1,4 @@
-//! The controller's decisions as text tables and properties.
+//! Table-driven and property-based controller tests.
 
 mod access;
 mod balance;
@@ -18,14 +18,14 @@ use super::command::{NewTopic, NodeRegistration, TopicResult};
 use super::{ControllerCommand, ControllerError, ControllerReply, State, FEATURE_LEVEL_MAX};
 use crate::image::{HostPort, Listener, NodeId};
 
-/// A cluster that remembers its index and makes ids as a test needs them.
+/// A controller state with a generator for topic IDs.
 pub(super) struct Cluster {
     pub state: State,
     next_id: u128,
 }
 
 impl Cluster {
-    /// Nodes 0, 1, 2, … in these racks; `-` is no rack.
+    /// Registers nodes 0, 1, 2, … in the given racks. `-` means no rack.
     pub fn with_racks(racks: &[&str]) -> Cluster {
         let mut cluster = Cluster { state: State::new(), next_id: 1 };
         let seed_nodes = i32::try_from(racks.len()).unwrap();
@@ -44,7 +44,7 @@ impl Cluster {
     }
 
     pub fn run(&mut self, command: ControllerCommand) -> Result<ControllerReply, ControllerError> {
-        // Every command goes through its encoding, as in the log.
+        // Round-trip every command through its log encoding.
         let decoded = ControllerCommand::decode(&command.encode()).unwrap();
         assert_eq!(decoded, command);
         self.state.apply(self.state.applied_index() + 1, decoded)

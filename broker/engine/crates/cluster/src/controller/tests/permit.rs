@@ -1,4 +1,4 @@
-//! One holder at a time may stop nodes, one node at a time, and not for ever.
+//! Exclusivity and expiry of the restart permit.
 
 use super::Cluster;
 use crate::controller::{ControllerCommand, State};
@@ -9,10 +9,10 @@ fn take(
     holder: &str,
     node_id: Option<NodeId>,
     now_ms: i64,
-    for_ms: i64,
+    duration_ms: i64,
 ) -> Result<(), String> {
     let holder = holder.to_string();
-    let command = ControllerCommand::TakePermit { holder, node_id, now_ms, for_ms };
+    let command = ControllerCommand::TakePermit { holder, node_id, now_ms, for_ms: duration_ms };
     cluster.run(command).map(|_| ()).map_err(|error| error.message)
 }
 
@@ -21,13 +21,16 @@ fn in_maintenance(cluster: &Cluster) -> Vec<NodeId> {
 }
 
 #[test]
-fn a_second_roll_is_refused_with_the_first_one_s_name() {
+fn second_holder_is_rejected_with_the_current_holder_name() {
     let mut cluster = Cluster::with_racks(&["-"; 3]);
     take(&mut cluster, "ann", None, 0, 60_000).unwrap();
     take(&mut cluster, "ann", Some(1), 10_000, 60_000).unwrap();
     assert_eq!(in_maintenance(&cluster), [1]);
-    let refused = take(&mut cluster, "bob", Some(2), 20_000, 60_000).unwrap_err();
-    assert_eq!(refused, "ann is restarting nodes (node 1 now); that ends in 50 s at the latest");
+    let rejected = take(&mut cluster, "bob", Some(2), 20_000, 60_000).unwrap_err();
+    assert_eq!(
+        rejected,
+        "ann is restarting nodes (currently node 1); the restart permit expires in 50 s"
+    );
     take(&mut cluster, "ann", Some(2), 30_000, 60_000).unwrap();
     assert_eq!(in_maintenance(&cluster), [2], "one at a time");
     let restored = State::restore(&cluster.state.snapshot()).unwrap();
@@ -38,25 +41,25 @@ fn a_second_roll_is_refused_with_the_first_one_s_name() {
 }
 
 #[test]
-fn a_node_that_vanished_blocks_nobody_for_long() {
+fn expired_permit_does_not_block_restarts() {
     let mut cluster = Cluster::with_racks(&["-"; 3]);
     take(&mut cluster, "ann", Some(0), 0, 60_000).unwrap();
     cluster.ok(ControllerCommand::EndPermit { now_ms: 59_999 });
     assert_eq!(in_maintenance(&cluster), [0]);
     cluster.ok(ControllerCommand::EndPermit { now_ms: 60_000 });
     assert!(in_maintenance(&cluster).is_empty());
-    // Another one may also take over before the controller has looked.
+    // Another holder can take an expired permit before the controller removes it.
     take(&mut cluster, "ann", Some(0), 0, 60_000).unwrap();
     take(&mut cluster, "bob", Some(1), 60_000, 60_000).unwrap();
     assert_eq!(in_maintenance(&cluster), [1]);
 }
 
 #[test]
-fn a_node_that_a_person_put_into_maintenance_counts() {
+fn manual_maintenance_blocks_permits_for_other_nodes() {
     let mut cluster = Cluster::with_racks(&["-"; 3]);
     cluster.ok(ControllerCommand::SetMaintenance { node_id: 2, on: true });
-    let refused = take(&mut cluster, "ann", Some(1), 0, 60_000).unwrap_err();
-    assert!(refused.contains("node 2 is in maintenance"), "{refused}");
+    let rejected = take(&mut cluster, "ann", Some(1), 0, 60_000).unwrap_err();
+    assert!(rejected.contains("node 2 is in maintenance"), "{rejected}");
     take(&mut cluster, "ann", Some(2), 0, 60_000).unwrap();
     assert!(take(&mut cluster, "ann", Some(9), 0, 60_000).is_err());
     assert!(take(&mut cluster, " ", None, 0, 60_000).is_err());

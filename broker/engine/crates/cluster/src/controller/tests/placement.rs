@@ -1,4 +1,4 @@
-//! Placement: every property holds for any cluster and any sequence of topics.
+//! Placement invariants across cluster layouts and topic sequences.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,28 +12,28 @@ fn rack_of(image: &Image, node: NodeId) -> String {
     node.rack.clone().unwrap_or_else(|| format!("alone-{}", node.id))
 }
 
-/// How many distinct racks each partition uses, and how evenly replicas and leaders lie.
+/// Returns the minimum rack count per partition and the replica and leader imbalance across nodes.
 fn spread(image: &Image, topic: &str) -> (usize, usize, usize) {
     let topic = image.topic(topic).unwrap();
-    let mut racks_least = usize::MAX;
+    let mut min_racks = usize::MAX;
     let mut replicas: BTreeMap<NodeId, usize> = image.nodes().map(|n| (n.id, 0)).collect();
     let mut leaders = replicas.clone();
     for partition in &topic.partitions {
         let racks: BTreeSet<String> =
             partition.replicas.iter().map(|n| rack_of(image, *n)).collect();
-        racks_least = racks_least.min(racks.len());
+        min_racks = min_racks.min(racks.len());
         *leaders.get_mut(&partition.replicas[0]).unwrap() += 1;
         for node in &partition.replicas {
             *replicas.get_mut(node).unwrap() += 1;
         }
     }
     let gap = |m: &BTreeMap<NodeId, usize>| m.values().max().unwrap() - m.values().min().unwrap();
-    (racks_least, gap(&replicas), gap(&leaders))
+    (min_racks, gap(&replicas), gap(&leaders))
 }
 
-/// racks, partitions, factor -> racks of every partition, most uneven replicas and leaders
+/// Each row is (racks, partitions, factor, expected result of `spread`).
 #[test]
-fn placement_by_table() {
+fn placement_has_the_expected_spread() {
     type Row = (&'static [&'static str], i32, i16, (usize, usize, usize));
     let table: &[Row] = &[
         (&["a", "b", "c"], 12, 3, (3, 0, 0)),
@@ -51,8 +51,8 @@ fn placement_by_table() {
         let mut cluster = Cluster::with_racks(racks);
         let topic = cluster.topic("t", *partitions, *factor);
         cluster.create(vec![topic]);
-        let found = spread(&cluster.state.image(), "t");
-        assert_eq!(found, *expected, "{racks:?} {partitions} {factor}");
+        let actual = spread(&cluster.state.image(), "t");
+        assert_eq!(actual, *expected, "{racks:?} {partitions} {factor}");
     }
 }
 
@@ -70,7 +70,7 @@ fn many_single_partition_topics_even_out() {
     assert_eq!(count, BTreeMap::from([(0, 10), (1, 10), (2, 10)]));
 }
 
-/// Most leaders and replicas that one shard of any node has, and what a fair share would be.
+/// Returns (maximum per shard, fair share) for leaders and for replicas.
 fn busiest_shard(image: &Image, shards: u64) -> [(usize, usize); 2] {
     let mut leaders: BTreeMap<(NodeId, u64), usize> = BTreeMap::new();
     let mut replicas = leaders.clone();
@@ -81,30 +81,33 @@ fn busiest_shard(image: &Image, shards: u64) -> [(usize, usize); 2] {
             *replicas.entry((*node, shard)).or_default() += 1;
         }
     }
-    let places = image.nodes().count() * usize::try_from(shards).unwrap();
+    let total_shards = image.nodes().count() * usize::try_from(shards).unwrap();
     [leaders, replicas].map(|by_shard| {
-        let fair = by_shard.values().sum::<usize>().div_ceil(places);
+        let fair = by_shard.values().sum::<usize>().div_ceil(total_shards);
         (by_shard.into_values().max().unwrap(), fair)
     })
 }
 
-/// As many nodes as shards, or a multiple: going round by number alone, one shard would lead all.
+/// With plain round-robin, these node and shard counts would concentrate leaders on few shards.
 #[test]
-fn all_shards_of_a_node_lead() {
+fn leaders_are_spread_across_shards() {
     for (nodes, shards) in [(3, 3), (3, 6), (4, 4), (4, 8), (5, 5), (6, 4), (6, 12), (3, 8)] {
         for partitions in [1, 12, 4 * nodes * shards] {
             let mut cluster = Cluster::with_racks(&vec!["-"; nodes]);
             for id in 0..i32::try_from(nodes).unwrap() {
-                let mut again = registration(id, None);
-                again.shards = shards as u64;
-                cluster.ok(ControllerCommand::RegisterNode(again));
+                let mut node = registration(id, None);
+                node.shards = shards as u64;
+                cluster.ok(ControllerCommand::RegisterNode(node));
             }
             for n in 0..4 * nodes * shards / partitions {
                 let topic = cluster.topic(&format!("t{n}"), i32::try_from(partitions).unwrap(), 3);
                 cluster.create(vec![topic]);
             }
-            for (most, fair) in busiest_shard(&cluster.state.image(), shards as u64) {
-                assert!(most <= fair + 3, "{nodes} {shards} {partitions}: {most}, not {fair}");
+            for (busiest, fair) in busiest_shard(&cluster.state.image(), shards as u64) {
+                assert!(
+                    busiest <= fair + 3,
+                    "{nodes} {shards} {partitions}: {busiest}, not {fair}"
+                );
             }
         }
     }
@@ -121,7 +124,7 @@ fn dead_nodes_are_used_only_if_needed() {
         let image = cluster.state.image();
         let partitions = &image.topic(name).unwrap().partitions;
         assert_eq!(partitions.iter().any(|p| p.replicas.contains(&1)), uses_dead);
-        assert!(partitions.iter().all(|p| p.replicas[0] != 1), "a dead node shall not lead");
+        assert!(partitions.iter().all(|p| p.replicas[0] != 1), "a dead node must not lead");
     }
 }
 
@@ -129,7 +132,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 64, ..ProptestConfig::default() })]
 
     #[test]
-    fn any_cluster_is_used_well(
+    fn placement_is_rack_aware_and_balanced_on_any_cluster(
         racks in proptest::collection::vec(prop_oneof!["a", "b", "c", "-"], 1..9),
         topics in proptest::collection::vec((1i32..40, 1i16..6), 1..12),
     ) {
@@ -148,8 +151,8 @@ proptest! {
             let distinct: BTreeSet<String> =
                 image.nodes().map(|n| rack_of(&image, n.id)).collect();
             let factor = usize::from(factor.unsigned_abs());
-            let (racks_least, _, leader_gap) = spread(&image, &name);
-            prop_assert_eq!(racks_least, factor.min(distinct.len()));
+            let (min_racks, _, leader_gap) = spread(&image, &name);
+            prop_assert_eq!(min_racks, factor.min(distinct.len()));
             for partition in &image.topic(&name).unwrap().partitions {
                 let nodes: BTreeSet<_> = partition.replicas.iter().collect();
                 prop_assert_eq!(nodes.len(), factor);

@@ -17,28 +17,28 @@ use super::super::{ControllerCommand, ControllerReply, SnapshotError, State, FEA
 use super::{registration, Cluster};
 
 #[test]
-fn the_default_factor_follows_the_nodes_of_clusters_that_were_born_so() {
+fn default_factor_follows_node_count_if_enabled_at_bootstrap() {
     let key = "default.replication.factor";
-    let shown = |state: &State| {
+    let describe = |state: &State| {
         let all = describe_cluster(state.image().layers(None));
         let entry = all.into_iter().find(|e| e.name == key).unwrap();
         (entry.value, entry.source)
     };
-    for (born_so, expected) in [(true, ["1", "2", "3", "3"]), (false, ["1"; 4])] {
+    for (replicated, expected) in [(true, ["1", "2", "3", "3"]), (false, ["1"; 4])] {
         let mut state = State::new();
         let name = ControllerCommand::SetClusterUuid {
             cluster_uuid: Uuid::from_u128(1),
             seed_nodes: 1,
-            replicated_by_default: born_so,
+            replicated_by_default: replicated,
         };
         state.apply(1, name).unwrap();
         for (id, factor) in (0..).zip(expected) {
             let index = state.applied_index() + 1;
             let node = super::registration(id, None);
             state.apply(index, ControllerCommand::RegisterNode(node)).unwrap();
-            assert_eq!(shown(&state), (factor.to_string(), ConfigSource::Default));
+            assert_eq!(describe(&state), (factor.to_string(), ConfigSource::Default));
             let replicas = state.image().replicas_by_nodes();
-            assert_eq!(replicas.map(|n| n.to_string()), born_so.then(|| factor.to_string()));
+            assert_eq!(replicas.map(|n| n.to_string()), replicated.then(|| factor.to_string()));
             state = State::restore(&state.snapshot()).unwrap();
         }
         let ops =
@@ -46,7 +46,7 @@ fn the_default_factor_follows_the_nodes_of_clusters_that_were_born_so() {
         let changes = vec![ConfigChange { resource: ConfigResource::Cluster, ops }];
         let set = ControllerCommand::AlterConfigs { changes, validate_only: false, replace: false };
         state.apply(state.applied_index() + 1, set).unwrap();
-        assert_eq!(shown(&state), ("2".to_string(), ConfigSource::Cluster));
+        assert_eq!(describe(&state), ("2".to_string(), ConfigSource::Cluster));
         assert_eq!(state.image().replicas_by_nodes(), None);
     }
 }
@@ -57,11 +57,11 @@ fn values_are_checked_by_table() {
         (Scope::Topic, "retention.ms", "60000", Ok("60000")),
         (Scope::Topic, "retention.ms", " -1 ", Ok("-1")),
         (Scope::Topic, "retention.ms", "-2", Err("at least -1")),
-        (Scope::Topic, "retention.ms", "soon", Err("whole number")),
+        (Scope::Topic, "retention.ms", "soon", Err("an integer")),
         (Scope::Topic, "segment.bytes", "1048576", Ok("1048576")),
         (Scope::Topic, "segment.bytes", "14", Err("between 1048576")),
         (Scope::Topic, "internal.segment.bytes", "14", Ok("14")),
-        (Scope::Topic, "internal.segment.bytes", "small", Err("whole number")),
+        (Scope::Topic, "internal.segment.bytes", "small", Err("an integer")),
         (Scope::Cluster, "internal.segment.bytes", "14", Err("unknown cluster property")),
         (Scope::Topic, "min.insync.replicas", "0", Err("between 1")),
         (Scope::Topic, "message.timestamp.type", "LogAppendTime", Ok("LogAppendTime")),
@@ -86,14 +86,14 @@ fn values_are_checked_by_table() {
         (Scope::Topic, "compression.lz4.level", "18", Err("between 1 and 17")),
         (Scope::Topic, "compression.type", "rar", Err("one of")),
         (Scope::Topic, "unclean.leader.election.enable", "FALSE", Ok("false")),
-        (Scope::Topic, "unclean.leader.election.enable", "true", Err("refused")),
+        (Scope::Topic, "unclean.leader.election.enable", "true", Err("not supported")),
         (Scope::Topic, "unclean.leader.election.enable", "perhaps", Err("true or false")),
         (Scope::Topic, "min.cleanable.dirty.ratio", "0.5", Ok("0.5")),
         (Scope::Topic, "min.cleanable.dirty.ratio", "NaN", Err("between 0 and 1")),
         (Scope::Topic, "retention.sm", "1", Err("did you mean retention.ms?")),
         (Scope::Topic, "no.such.thing.at.all", "1", Err("unknown topic property")),
         (Scope::Cluster, "num.partitions", "12", Ok("12")),
-        (Scope::Cluster, "controller.voter", "true", Err("on a broker's id")),
+        (Scope::Cluster, "controller.voter", "true", Err("on a specific broker")),
         (Scope::Node, "controller.voter", "true", Ok("true")),
         (Scope::Cluster, "log.retention.ms", "1", Ok("1")),
         (Scope::Cluster, "log.retention.hours", "1", Err("set log.retention.ms")),
@@ -105,25 +105,25 @@ fn values_are_checked_by_table() {
         (Scope::Node, "log.cleaner.backoff.ms", "-1", Err("at least 0")),
         (Scope::Node, "log.retention.hours", "1", Err("set log.retention.ms")),
         (Scope::Node, "log.dirs", "/tmp", Err("headrace.yaml")),
-        (Scope::Node, "num.partitions", "12", Err("holds for the whole cluster")),
-        (Scope::Node, "min.insync.replicas", "1", Err("holds for the whole cluster")),
+        (Scope::Node, "num.partitions", "12", Err("is cluster-wide")),
+        (Scope::Node, "min.insync.replicas", "1", Err("is cluster-wide")),
         (Scope::Node, "mesage.max.bytes", "1", Err("did you mean message.max.bytes?")),
     ];
     for (scope, key, value, expected) in table {
-        let found = scope.check(FEATURE_LEVEL_MAX, key, value);
+        let actual = scope.check(FEATURE_LEVEL_MAX, key, value);
         match expected {
-            Ok(normal) => assert_eq!(found.as_deref(), Ok(*normal), "{key}={value}"),
-            Err(part) => {
-                let error = found.expect_err(key);
+            Ok(normal) => assert_eq!(actual.as_deref(), Ok(*normal), "{key}={value}"),
+            Err(fragment) => {
+                let error = actual.expect_err(key);
                 assert_eq!(error.code, ErrorCode::INVALID_CONFIG);
-                assert!(error.message.contains(part), "{key}={value}: {}", error.message);
+                assert!(error.message.contains(fragment), "{key}={value}: {}", error.message);
             }
         }
     }
 }
 
 #[test]
-fn group_properties_keep_within_what_the_cluster_allows() {
+fn group_properties_respect_cluster_bounds() {
     let key = "streams.session.timeout.ms";
     let set = |value: &str, cluster: &[(&str, &str)]| {
         let op = ConfigOp { key: key.into(), op: ConfigOpKind::Set, value: Some(value.into()) };
@@ -134,10 +134,10 @@ fn group_properties_keep_within_what_the_cluster_allows() {
     let lower = [("group.streams.min.session.timeout.ms", "100")];
     assert_eq!(set("45000", &[]).as_deref(), Ok("45000"));
     assert_eq!(set("10000", &lower).as_deref(), Ok("10000"));
-    let refused = set("44999", &[]).unwrap_err();
-    assert!(refused.contains("at least 45000, which group.streams.min.session"), "{refused}");
-    let refused = set("60001", &lower).unwrap_err();
-    assert!(refused.contains("at most 60000, which group.streams.max.session"), "{refused}");
+    let rejected = set("44999", &[]).unwrap_err();
+    assert!(rejected.contains("at least 45000 (set by group.streams.min.session"), "{rejected}");
+    let rejected = set("60001", &lower).unwrap_err();
+    assert!(rejected.contains("at most 60000 (set by group.streams.max.session"), "{rejected}");
 }
 
 #[test]
@@ -146,9 +146,10 @@ fn every_default_is_valid_and_described() {
         let checked = Scope::Topic.check(FEATURE_LEVEL_MAX, p.name, p.default);
         assert_eq!(checked.as_deref(), Ok(p.default), "{}", p.name);
         let Some(key) = p.broker_key else {
-            let of_registry = ["confluent.", "redpanda."].iter().any(|own| p.name.starts_with(own));
+            let is_vendor_key =
+                ["confluent.", "redpanda."].iter().any(|prefix| p.name.starts_with(prefix));
             assert!(
-                of_registry || p.name == "write.caching",
+                is_vendor_key || p.name == "write.caching",
                 "{} inherits from the cluster",
                 p.name
             );
@@ -162,23 +163,23 @@ fn every_default_is_valid_and_described() {
         assert_eq!(checked.as_deref(), Ok(p.default));
     }
     for p in TOPIC.iter().chain(CLUSTER) {
-        assert!(p.doc.ends_with('.'), "{}: the text is a sentence", p.name);
-        if let Honour::OnlyDefault(why) | Honour::NoEffect(why) = p.honour {
-            assert!(why.len() > 10, "{}: says why", p.name);
+        assert!(p.doc.ends_with('.'), "{}: the description must end with a period", p.name);
+        if let Honour::OnlyDefault(reason) | Honour::NoEffect(reason) = p.honour {
+            assert!(reason.len() > 10, "{}: the reason is missing", p.name);
         }
     }
     assert!(WHOLE_CLUSTER.iter().all(|key| cluster_property(key).is_some()));
     for table in [TOPIC, CLUSTER] {
-        assert!(table.windows(2).all(|w| w[0].name < w[1].name), "sorted, each once");
+        assert!(table.windows(2).all(|w| w[0].name < w[1].name), "sorted and unique");
     }
     let none = BTreeMap::new();
     assert_eq!(describe_topic(&none, Layers::cluster(&none)).len(), TOPIC.len());
     let described = describe_cluster(Layers::cluster(&none));
-    assert!(described.windows(2).all(|w| w[0].name < w[1].name), "sorted, each once");
+    assert!(described.windows(2).all(|w| w[0].name < w[1].name), "sorted and unique");
 }
 
 #[test]
-fn a_described_value_says_where_it_comes_from() {
+fn described_value_reports_its_source() {
     let topic = BTreeMap::from([("retention.ms".to_string(), "1".to_string())]);
     let cluster = BTreeMap::from([("log.retention.ms".to_string(), "2".to_string())]);
     let node = BTreeMap::from([("log.retention.ms".to_string(), "3".to_string())]);
@@ -189,17 +190,20 @@ fn a_described_value_says_where_it_comes_from() {
     };
     let entry = find(&topic, &node, &cluster);
     assert_eq!((entry.value.as_str(), entry.source), ("1", ConfigSource::Topic));
-    let places: Vec<_> = entry.synonyms.iter().map(|(k, v, _)| format!("{k}={v}")).collect();
-    let below = ["log.retention.ms=3", "log.retention.ms=2", "log.retention.ms=604800000"];
-    assert_eq!((&*places[0], &places[1..]), ("retention.ms=1", &below.map(String::from)[..]));
+    let synonyms: Vec<_> = entry.synonyms.iter().map(|(k, v, _)| format!("{k}={v}")).collect();
+    let inherited = ["log.retention.ms=3", "log.retention.ms=2", "log.retention.ms=604800000"];
+    assert_eq!(
+        (&*synonyms[0], &synonyms[1..]),
+        ("retention.ms=1", &inherited.map(String::from)[..])
+    );
     assert_eq!(find(&none, &node, &cluster).source, ConfigSource::Node);
     assert_eq!(find(&none, &none, &cluster).source, ConfigSource::Cluster);
     assert_eq!(find(&none, &none, &none).source, ConfigSource::Default);
 }
 
-/// Kafka Streams' tests of purging set it, and read it back.
+/// Kafka Streams' purge tests set this property and read it back.
 #[test]
-fn an_internal_property_is_described_where_it_is_set() {
+fn internal_property_is_described_only_if_set() {
     let set = |pairs: &[(&str, &str)]| -> BTreeMap<String, String> {
         pairs.iter().map(|(key, value)| ((*key).into(), (*value).into())).collect()
     };
@@ -222,7 +226,7 @@ fn op(key: &str, op: ConfigOpKind, value: Option<&str>) -> ConfigOp {
 }
 
 #[test]
-fn a_subscription_refuses_by_two_codes() {
+fn client_metrics_errors_use_kafka_codes() {
     let check = |value| Scope::ClientMetrics.check(FEATURE_LEVEL_MAX, "interval.ms", value);
     let code = |value| check(value).map_err(|e| e.code);
     assert_eq!(code("soon"), Err(ErrorCode::INVALID_CONFIG));
@@ -231,7 +235,7 @@ fn a_subscription_refuses_by_two_codes() {
 }
 
 #[test]
-fn changes_are_whole_or_not_at_all() {
+fn changes_are_atomic() {
     use ConfigOpKind::{Append, Delete, Set, Subtract};
     let mut cluster = Cluster::with_racks(&["-"]);
     let topics = vec![cluster.topic("t", 1, 1), cluster.topic("__consumer_offsets", 1, 1)];
@@ -247,11 +251,14 @@ fn changes_are_whole_or_not_at_all() {
         (error, text.join(" "))
     };
     let ok = |text: &str| (None, text.to_string());
-    let two = vec![op("retention.ms", Set, Some("5")), op("segment.ms", Set, Some("7"))];
-    assert_eq!(alter("t", two, false), ok("retention.ms=5 segment.ms=7"));
-    let half = vec![op("retention.ms", Delete, None), op("segment.ms", Set, Some("x"))];
+    let both = vec![op("retention.ms", Set, Some("5")), op("segment.ms", Set, Some("7"))];
+    assert_eq!(alter("t", both, false), ok("retention.ms=5 segment.ms=7"));
+    let partly_invalid = vec![op("retention.ms", Delete, None), op("segment.ms", Set, Some("x"))];
     let unchanged = "retention.ms=5 segment.ms=7".to_string();
-    assert_eq!(alter("t", half, false), (Some(ErrorCode::INVALID_CONFIG), unchanged.clone()));
+    assert_eq!(
+        alter("t", partly_invalid, false),
+        (Some(ErrorCode::INVALID_CONFIG), unchanged.clone())
+    );
     let twice = vec![op("retention.ms", Set, Some("1")), op("retention.ms", Set, Some("2"))];
     assert_eq!(alter("t", twice, false), (Some(ErrorCode::INVALID_REQUEST), unchanged.clone()));
     let append = vec![op("retention.ms", Append, Some("1"))];
@@ -263,10 +270,10 @@ fn changes_are_whole_or_not_at_all() {
     assert_eq!(
         alter("t", lags, false).0,
         Some(ErrorCode::INVALID_CONFIG),
-        "longer than the longest"
+        "the minimum lag exceeds the maximum"
     );
     let unset = vec![op("segment.bytes", Delete, None), op("leader.throttled", Delete, None)];
-    assert_eq!(alter("t", unset, false), ok("retention.ms=5 segment.ms=7"), "nothing was there");
+    assert_eq!(alter("t", unset, false), ok("retention.ms=5 segment.ms=7"), "keys were unset");
     assert_eq!(alter("t", vec![op("segment.ms", Delete, None)], false), ok("retention.ms=5"));
     assert_eq!(alter("t", vec![op("segment.ms", Set, Some("9"))], true), ok("segment.ms=9"));
     let internal = "__consumer_offsets";
@@ -275,8 +282,8 @@ fn changes_are_whole_or_not_at_all() {
     let only = vec![op("cleanup.policy", Subtract, Some("delete"))];
     assert_eq!(alter(internal, only, false), ok("cleanup.policy=compact"));
     let caching = |value| vec![op("write.caching", Set, Some(value))];
-    let refused = alter(internal, caching("true"), false);
-    assert_eq!(refused, (Some(ErrorCode::INVALID_CONFIG), "cleanup.policy=compact".to_string()));
+    let rejected = alter(internal, caching("true"), false);
+    assert_eq!(rejected, (Some(ErrorCode::INVALID_CONFIG), "cleanup.policy=compact".to_string()));
     assert_eq!(alter("t", caching("disabled"), false).0, Some(ErrorCode::INVALID_CONFIG));
     assert_eq!(alter("t", caching("true"), false), ok("segment.ms=9 write.caching=true"));
     let missing = alter("no", vec![], false);
@@ -284,7 +291,7 @@ fn changes_are_whole_or_not_at_all() {
 }
 
 #[test]
-fn a_list_of_the_cluster_changes_from_what_it_is() {
+fn list_operations_start_from_the_current_value() {
     let key = "log.cleanup.policy";
     let present = BTreeMap::from([(key.to_string(), "compact".to_string())]);
     let none = BTreeMap::new();
@@ -296,8 +303,7 @@ fn a_list_of_the_cluster_changes_from_what_it_is() {
     assert_eq!(change(&longer, &subtract).unwrap()[key], "delete");
 }
 
-/// Changes the cluster's properties or one node's; the error, and what the image then says is set
-/// for node 1.
+/// Alters cluster or node properties and returns the error code and node 1's overrides.
 fn alter_broker(
     cluster: &mut Cluster,
     resource: ConfigResource,
@@ -313,42 +319,66 @@ fn alter_broker(
 }
 
 #[test]
-fn a_node_has_properties_of_its_own() {
+fn node_overrides_can_be_altered() {
     use ConfigOpKind::{Append, Delete, Set, Subtract};
     let mut cluster = Cluster::with_racks(&["-", "-"]);
-    let mut alter = |resource, key: &str, kind, value: &str, how| {
+    let mut alter = |resource, key: &str, kind, value: &str, flags| {
         let value = (kind != Delete).then_some(value);
-        alter_broker(&mut cluster, resource, vec![op(key, kind, value)], how)
+        alter_broker(&mut cluster, resource, vec![op(key, kind, value)], flags)
     };
-    let (now, whole, node) = ((false, false), ConfigResource::Cluster, ConfigResource::Node);
+    let (incremental, cluster_wide, node) =
+        ((false, false), ConfigResource::Cluster, ConfigResource::Node);
     let ok = |text: &str| (None, text.to_string());
     let bad = |text: &str| (Some(ErrorCode::INVALID_CONFIG), text.to_string());
     let policy = "log.cleanup.policy";
-    assert_eq!(alter(whole.clone(), policy, Set, "compact", now), ok(""));
-    assert_eq!(alter(node(0), "message.max.bytes", Set, "1", now), ok(""));
+    assert_eq!(alter(cluster_wide.clone(), policy, Set, "compact", incremental), ok(""));
+    assert_eq!(alter(node(0), "message.max.bytes", Set, "1", incremental), ok(""));
     assert_eq!(alter(node(1), "message.max.bytes", Set, "7", (true, false)), ok(""));
-    assert_eq!(alter(node(1), "message.max.bytes", Set, "7", now), ok("message.max.bytes=7"));
-    assert_eq!(alter(node(1), "message.max.bytes", Set, "x", now), bad("message.max.bytes=7"));
-    assert_eq!(alter(node(1), "message.max.bytes", Append, "8", now), bad("message.max.bytes=7"));
+    assert_eq!(
+        alter(node(1), "message.max.bytes", Set, "7", incremental),
+        ok("message.max.bytes=7")
+    );
+    assert_eq!(
+        alter(node(1), "message.max.bytes", Set, "x", incremental),
+        bad("message.max.bytes=7")
+    );
+    assert_eq!(
+        alter(node(1), "message.max.bytes", Append, "8", incremental),
+        bad("message.max.bytes=7")
+    );
     let both = "log.cleanup.policy=compact,delete message.max.bytes=7";
-    assert_eq!(alter(node(1), policy, Append, "delete", now), ok(both), "to the cluster's");
+    assert_eq!(
+        alter(node(1), policy, Append, "delete", incremental),
+        ok(both),
+        "extends the inherited list"
+    );
     let less = "log.cleanup.policy=delete message.max.bytes=7";
-    assert_eq!(alter(node(1), policy, Subtract, "compact", now), ok(less), "from its own");
+    assert_eq!(
+        alter(node(1), policy, Subtract, "compact", incremental),
+        ok(less),
+        "edits the override"
+    );
     let rest = "log.cleanup.policy=delete";
-    assert_eq!(alter(node(1), "message.max.bytes", Delete, "", now), ok(rest));
+    assert_eq!(alter(node(1), "message.max.bytes", Delete, "", incremental), ok(rest));
     let replaced = "log.retention.ms=5";
     assert_eq!(alter(node(1), "log.retention.ms", Set, "5", (false, true)), ok(replaced));
     let unknown = Some(ErrorCode::BROKER_ID_NOT_REGISTERED);
-    assert_eq!(alter(node(9), "message.max.bytes", Set, "7", now), (unknown, replaced.into()));
+    assert_eq!(
+        alter(node(9), "message.max.bytes", Set, "7", incremental),
+        (unknown, replaced.into())
+    );
     let saved = State::restore(&cluster.state.snapshot()).unwrap();
     assert_eq!(saved.image().layers(Some(1)).node["log.retention.ms"], "5");
     cluster.ok(ControllerCommand::UnregisterNode { node_id: 1 });
-    assert!(cluster.state.image().layers(Some(1)).node.is_empty(), "they went with the node");
+    assert!(
+        cluster.state.image().layers(Some(1)).node.is_empty(),
+        "overrides are removed with the node"
+    );
 }
 
-/// What nodes agree on is the same everywhere; what is in force is each node's own.
+/// The replicated state is identical on all nodes, but the effective configuration is per node.
 #[test]
-fn a_nodes_properties_are_in_force_there() {
+fn node_overrides_apply_only_on_that_node() {
     let mut cluster = Cluster::with_racks(&["-", "-"]);
     cluster.state = cluster.state.on(1);
     let topics = vec![cluster.topic("t", 1, 1)];
@@ -358,34 +388,34 @@ fn a_nodes_properties_are_in_force_there() {
             .map(|(key, value)| op(key, ConfigOpKind::Set, Some(value)));
         assert_eq!(alter_broker(cluster, resource, ops.to_vec(), (false, false)).0, None);
     };
-    let in_force = |state: &State| {
+    let effective = |state: &State| {
         let image = state.image();
         let retention_ms = image.topic("t").unwrap().config.retention_ms;
         assert_eq!(retention_ms, image.here().log_cleaner_backoff_ms);
         retention_ms
     };
     set(&mut cluster, ConfigResource::Cluster, "5");
-    assert_eq!(in_force(&cluster.state), 5);
+    assert_eq!(effective(&cluster.state), 5);
     set(&mut cluster, ConfigResource::Node(1), "7");
-    assert_eq!(in_force(&cluster.state), 7);
+    assert_eq!(effective(&cluster.state), 7);
     set(&mut cluster, ConfigResource::Node(0), "8");
     set(&mut cluster, ConfigResource::Cluster, "6");
-    assert_eq!(in_force(&cluster.state), 7, "its own value counts first");
+    assert_eq!(effective(&cluster.state), 7, "the node override takes precedence");
     let topic = cluster.topic("later", 1, 1);
     let described = cluster.create(vec![topic]).remove(0).configs;
     let entry = described.iter().find(|e| e.name == "retention.ms").unwrap();
-    assert_eq!(entry.value, "6", "every node gives the same answer");
+    assert_eq!(entry.value, "6", "the reply is the same on every node");
     let image = cluster.state.image();
     assert_eq!(image.topic("later").unwrap().config.retention_ms, 7);
     assert_eq!(image.cluster().log_cleaner_backoff_ms, 6);
     let restored = State::restore(&cluster.state.snapshot()).unwrap();
-    assert_eq!(in_force(&restored), 6);
-    assert_eq!(in_force(&restored.clone().on(0)), 8);
-    assert_eq!(in_force(&restored.on(1)), 7);
+    assert_eq!(effective(&restored), 6);
+    assert_eq!(effective(&restored.clone().on(0)), 8);
+    assert_eq!(effective(&restored.on(1)), 7);
 }
 
 #[test]
-fn a_new_topic_takes_its_overrides() {
+fn new_topic_applies_its_overrides() {
     let mut cluster = Cluster::with_racks(&["-"]);
     let mut topic = cluster.topic("t", 1, 1);
     topic.configs = vec![("max.message.bytes".into(), Some("1000".into()))];
@@ -408,7 +438,7 @@ fn a_new_topic_takes_its_overrides() {
 }
 
 #[test]
-fn commands_of_a_newer_release_are_refused() {
+fn commands_from_a_newer_release_are_rejected() {
     let command = ControllerCommand::AllocateProducerIds { node_id: 1 };
     let text = String::from_utf8(command.encode().to_vec()).unwrap();
     let newer = text.replace("\"v\":1", "\"v\":2");
@@ -431,16 +461,16 @@ fn an_index_is_applied_once() {
 }
 
 #[test]
-fn a_damaged_snapshot_is_refused() {
+fn corrupt_snapshot_is_rejected() {
     let good = Cluster::with_racks(&["a", "b"]).state.snapshot();
     assert!(State::restore(&good).is_ok());
     for end in 0..good.len() {
         assert!(State::restore(&good[..end]).is_err(), "cut at {end}");
     }
-    for at in 0..good.len() {
+    for position in 0..good.len() {
         let mut bad = good.to_vec();
-        bad[at] ^= 1;
-        assert!(State::restore(&bad).is_err(), "flipped at {at}");
+        bad[position] ^= 1;
+        assert!(State::restore(&bad).is_err(), "flipped at {position}");
     }
     let mut newer = good.to_vec();
     newer[8] = 9;
@@ -497,43 +527,43 @@ fn any_command() -> impl Strategy<Value = ControllerCommand> {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 128, ..ProptestConfig::default() })]
 
-    /// Two nodes that apply the same commands agree, also when one was restored half way, and
-    /// whatever is in force on each of them.
+    /// Nodes that apply the same commands converge, regardless of snapshot restores and per-node
+    /// overrides.
     #[test]
-    fn all_nodes_come_to_the_same_state(
+    fn all_nodes_converge_to_the_same_state(
         commands in proptest::collection::vec(any_command(), 1..40),
         restart_at in 0usize..40,
     ) {
         let start = Cluster::with_racks(&["a", "b", "-"]).state;
-        let (mut one, mut two) = (start.clone().on(0), start.on(1));
+        let (mut first, mut second) = (start.clone().on(0), start.on(1));
         for (at, command) in commands.into_iter().enumerate() {
             if at == restart_at {
-                two = State::restore(&two.snapshot()).unwrap().on(1);
+                second = State::restore(&second.snapshot()).unwrap().on(1);
             }
-            let index = one.applied_index() + 1;
-            prop_assert_eq!(one.apply(index, command.clone()), two.apply(index, command));
-            check_maps(&one);
+            let index = first.applied_index() + 1;
+            prop_assert_eq!(first.apply(index, command.clone()), second.apply(index, command));
+            check_maps(&first);
         }
-        prop_assert_eq!(one.snapshot(), two.snapshot());
-        let restored = State::restore(&one.snapshot()).unwrap().on(0);
+        prop_assert_eq!(first.snapshot(), second.snapshot());
+        let restored = State::restore(&first.snapshot()).unwrap().on(0);
         check_maps(&restored);
-        let (a, b) = (one.image(), restored.image());
+        let (a, b) = (first.image(), restored.image());
         prop_assert!(a.topics().eq(b.topics()), "effective configurations included");
         prop_assert_eq!(a.here(), b.here());
         prop_assert!(a.groups().eq(b.groups()));
     }
 }
 
-/// The maps say the same thing in both directions.
+/// Asserts that the forward and reverse indexes agree.
 fn check_maps(state: &State) {
     let image = state.image();
     let partitions: usize = image.topics().map(|t| t.partitions.len()).sum();
     assert_eq!(image.groups().len(), partitions);
     for topic in image.topics() {
         assert_eq!(image.topic_by_id(topic.id).unwrap().name, topic.name);
-        for (at, partition) in (0..).zip(&topic.partitions) {
+        for (position, partition) in (0..).zip(&topic.partitions) {
             let (owner, index, _) = image.group(partition.group).unwrap();
-            assert_eq!((&owner.name, index), (&topic.name, at));
+            assert_eq!((&owner.name, index), (&topic.name, position));
             assert!(partition.group < image.next_group());
         }
     }

@@ -1,4 +1,4 @@
-//! Real nodes that are cut off from each other, both ways or one.
+//! Symmetric and asymmetric network partitions between real nodes.
 
 mod common;
 
@@ -16,30 +16,30 @@ async fn start(network: &Network) -> Cluster {
     for (id, address) in (0..).zip(&listening) {
         cluster.seeds[id as usize] = network.way_to(id, address).await;
     }
-    for (at, rpc_listen) in listening.into_iter().enumerate() {
-        let config = NodeConfig { rpc_listen, ..cluster.config(at) };
+    for (index, rpc_listen) in listening.into_iter().enumerate() {
+        let config = NodeConfig { rpc_listen, ..cluster.config(index) };
         let node = Node::start(config, headrace_env::real()).expect("starts");
-        cluster.nodes[at] = Some(node);
+        cluster.nodes[index] = Some(node);
     }
     cluster.ready().await;
     cluster
 }
 
-/// Waits until others than node 0 serve all of `groups`.
-async fn taken_over(cluster: &Cluster, groups: &[RaftGroupId]) {
+/// Waits until all `groups` are led by nodes other than node 0.
+async fn wait_for_failover(cluster: &Cluster, groups: &[RaftGroupId]) {
     let serves = |node: &Node, group: RaftGroupId| {
         node.partition(group).is_some_and(|handle| handle.offsets().is_leader)
     };
     cluster
         .until("others to take over", |c| {
-            let all = groups.iter().all(|&g| (1..3).any(|at| serves(c.node(at), g)));
+            let all = groups.iter().all(|&g| (1..3).any(|index| serves(c.node(index), g)));
             all.then_some(())
         })
         .await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_that_hears_nobody_is_replaced_though_its_heartbeats_arrive() {
+async fn leader_that_can_send_but_not_receive_is_replaced() {
     let network = Network::default();
     let mut cluster = start(&network).await;
     let groups = cluster.create_topic(0, "t", 6, 3, &[]).await;
@@ -50,11 +50,11 @@ async fn a_leader_that_hears_nobody_is_replaced_though_its_heartbeats_arrive() {
     for node in [1, 2] {
         network.cut(node, 0);
     }
-    taken_over(&cluster, &all).await;
+    wait_for_failover(&cluster, &all).await;
     cluster.until("node 0 to notice", |c| (!c.node(0).is_in_touch()).then_some(())).await;
-    let deaf = cluster.node(0);
-    assert!([0, 1, 2].iter().all(|&id| deaf.is_known(id)), "it tells clients of all");
-    assert!(groups.iter().all(|&g| !deaf.partition(g).expect("hosted").offsets().is_leader));
+    let isolated = cluster.node(0);
+    assert!([0, 1, 2].iter().all(|&id| isolated.is_known(id)), "all brokers are still advertised");
+    assert!(groups.iter().all(|&g| !isolated.partition(g).expect("hosted").offsets().is_leader));
     cluster.create_topic(1, "u", 1, 2, &[]).await;
     network.heal();
     for &group in &groups {
@@ -74,21 +74,21 @@ async fn a_partition_without_a_majority_is_leaderless_everywhere() {
         cluster.append(group, batch("x")).await;
     }
     cluster.stop(1).await;
-    let is_cut = |group: &&RaftGroupId| {
+    let is_affected = |group: &&RaftGroupId| {
         image.group(**group).is_some_and(|(_, _, partition)| partition.replicas.contains(&1))
     };
-    let cut: Vec<RaftGroupId> = group.iter().filter(is_cut).copied().collect();
-    assert!(!cut.is_empty());
+    let affected: Vec<RaftGroupId> = group.iter().filter(is_affected).copied().collect();
+    assert!(!affected.is_empty());
     let gauge = |leaderless: usize| format!("headrace_leaderless_partitions {leaderless}\n");
     cluster
-        .until("all to know it", |c| {
-            let told = |node: &Node| {
-                let leaderless = cut.iter().all(|&group| {
+        .until("all nodes to report leaderless partitions", |c| {
+            let reports = |node: &Node| {
+                let leaderless = affected.iter().all(|&group| {
                     node.leader(group).is_none_or(|info| !node.is_alive(info.leader))
                 });
-                leaderless && node.metrics_text().contains(&gauge(cut.len()))
+                leaderless && node.metrics_text().contains(&gauge(affected.len()))
             };
-            c.up().all(told).then_some(())
+            c.up().all(reports).then_some(())
         })
         .await;
     cluster.start(1);
@@ -97,8 +97,8 @@ async fn a_partition_without_a_majority_is_leaderless_everywhere() {
     }
     cluster
         .until("leaders to be shown again", |c| {
-            let whole = |node: &Node| node.metrics_text().contains(&gauge(0));
-            c.up().all(whole).then_some(())
+            let recovered = |node: &Node| node.metrics_text().contains(&gauge(0));
+            c.up().all(recovered).then_some(())
         })
         .await;
     cluster.stop_all().await;
