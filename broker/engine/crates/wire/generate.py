@@ -1,14 +1,13 @@
 #!/usr/bin/env python3
-"""Generates `src/generated` and `tests/wire/samples` from Kafka's message descriptions.
+"""Generate `src/generated` and `tests/wire/samples` from Kafka's message schemas.
 
-The descriptions lie in the jars of kafka-clients and of Kafka's group and share coordinators.
-
-Run it after changing `APIS` or `KAFKA_VERSION` and commit what it writes:
+The schemas come from the kafka-clients, group coordinator and share coordinator jars.
+Run this after changing `APIS` or `KAFKA_VERSION`, and commit the output:
 
     python3 generate.py            # fetches the jars with Maven if ~/.m2 lacks them
     python3 generate.py --check    # fails if the committed files differ
 
-To serve one more API, add its name to `APIS`, its range to `SERVED` in `src/api.rs`, and run this.
+A new API also needs its version range in `SERVED` in `src/api.rs`.
 """
 
 from __future__ import annotations
@@ -29,7 +28,7 @@ ARTIFACTS = ("kafka-clients", "kafka-group-coordinator", "kafka-share-coordinato
 HERE = Path(__file__).resolve().parent
 OUTPUTS = ("src/generated", "tests/wire/samples")
 
-# Requests and responses that get code. `keys.rs` knows all of Kafka's, coded or not.
+# The APIs to generate messages for. `keys.rs` lists all Kafka APIs regardless.
 APIS = (
     "Produce",
     "Fetch",
@@ -109,8 +108,8 @@ APIS = (
     "AlterShareGroupOffsets",
     "DeleteShareGroupOffsets",
 )
-# Of these the control plane sends requests in JSON, and gets responses in it.
-IN_JSON = frozenset(
+# The APIs that the control plane calls with JSON requests and responses.
+JSON_APIS = frozenset(
     {
         "ConsumerGroupDescribe",
         "ConsumerGroupHeartbeat",
@@ -137,13 +136,13 @@ IN_JSON = frozenset(
         "ShareGroupDescribe",
     }
 )
-# Messages without a key: frame headers, and what classic group members tell each other.
+# Messages without an API key: frame headers and the embedded consumer protocol.
 DATA = {
     "header": ("RequestHeader", "ResponseHeader"),
     "consumer_subscription": ("ConsumerProtocolSubscription",),
     "consumer_assignment": ("ConsumerProtocolAssignment",),
 }
-# Records of `__consumer_offsets` and `__share_group_state` that get code: their keys and values.
+# The `__consumer_offsets` and `__share_group_state` records to generate keys and values for.
 RECORDS = (
     "ConsumerGroupMetadata",
     "ConsumerGroupPartitionMetadata",
@@ -170,63 +169,64 @@ RECORDS = (
 
 
 def find_jar(artifact: str) -> Path:
-    """The jar in Maven's local repository, fetched when it is not there.
+    """Return the jar in the local Maven repository, fetching it if needed.
 
     Raises:
-        FileNotFoundError: Maven ran but left no jar.
+        FileNotFoundError: Maven succeeded but the jar is missing.
     """
     name = f"{artifact}-{KAFKA_VERSION}.jar"
-    folder = Path.home() / ".m2/repository/org/apache/kafka" / artifact / KAFKA_VERSION
-    jar = folder / name
+    directory = Path.home() / ".m2/repository/org/apache/kafka" / artifact / KAFKA_VERSION
+    jar = directory / name
     if not jar.exists():
-        full = f"org.apache.kafka:{artifact}:{KAFKA_VERSION}"
-        goal = ["dependency:get", f"-Dartifact={full}", "-Dtransitive=false"]
+        coordinates = f"org.apache.kafka:{artifact}:{KAFKA_VERSION}"
+        goal = ["dependency:get", f"-Dartifact={coordinates}", "-Dtransitive=false"]
         subprocess.run(["mvn", "-q", "-B", *goal], check=True)
     if not jar.exists():
         raise FileNotFoundError(jar)
     return jar
 
 
-def write(jars: list[Path], into: Path) -> None:
-    """Writes all files below `into` and formats them."""
-    for folder in OUTPUTS:
-        target = into / folder
+def write(jars: list[Path], root: Path) -> None:
+    """Write and format all generated files under `root`."""
+    for directory in OUTPUTS:
+        target = root / directory
         shutil.rmtree(target, ignore_errors=True)
         target.mkdir(parents=True)
     data = DATA | files.record_modules(RECORDS)
-    written = files.render(Source(jars), APIS, data, IN_JSON)
+    written = files.render(Source(jars), APIS, data, JSON_APIS)
     for path, text in written.items():
-        (into / path).write_text(text)
+        (root / path).write_text(text)
     style = ["--edition", "2021", "--config-path", str(HERE.parents[1] / "rustfmt.toml")]
-    subprocess.run(["rustfmt", *style, *(str(into / path) for path in written)], check=True)
+    subprocess.run(["rustfmt", *style, *(str(root / path) for path in written)], check=True)
 
 
-def differences(jars: list[Path]) -> list[str]:
-    """Paths of committed files that differ from what would be written."""
-    found = []
+def stale_files(jars: list[Path]) -> list[str]:
+    """Return the paths of committed files that differ from the generator's output."""
+    stale = []
     with tempfile.TemporaryDirectory() as scratch:
         write(jars, Path(scratch))
-        for folder in OUTPUTS:
-            fresh = {p.name for p in (Path(scratch) / folder).iterdir()}
-            kept = {p.name for p in (HERE / folder).iterdir()}
-            found += [f"{folder}/{name}" for name in sorted(fresh ^ kept)]
-            for name in sorted(fresh & kept):
-                if not filecmp.cmp(Path(scratch) / folder / name, HERE / folder / name, False):
-                    found.append(f"{folder}/{name}")
-    return found
+        for directory in OUTPUTS:
+            generated = {p.name for p in (Path(scratch) / directory).iterdir()}
+            committed = {p.name for p in (HERE / directory).iterdir()}
+            stale += [f"{directory}/{name}" for name in sorted(generated ^ committed)]
+            for name in sorted(generated & committed):
+                if not filecmp.cmp(
+                    Path(scratch) / directory / name, HERE / directory / name, False
+                ):
+                    stale.append(f"{directory}/{name}")
+    return stale
 
 
 def main() -> int:
-    """Runs the command; returns the exit status."""
     parser = argparse.ArgumentParser(description="Generate the wire crate's messages.")
-    parser.add_argument("--jar", type=Path, action="append", help="use this jar (again for more)")
-    parser.add_argument("--check", action="store_true", help="only compare with committed files")
+    parser.add_argument("--jar", type=Path, action="append", help="read this jar (repeatable)")
+    parser.add_argument("--check", action="store_true", help="fail if generated files are stale")
     options = parser.parse_args()
     jars = options.jar or [find_jar(artifact) for artifact in ARTIFACTS]
     if not options.check:
         write(jars, HERE)
         return 0
-    stale = differences(jars)
+    stale = stale_files(jars)
     for path in stale:
         print(f"stale: {path}", file=sys.stderr)
     return 1 if stale else 0

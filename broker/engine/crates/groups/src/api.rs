@@ -1,4 +1,4 @@
-//! What goes into a coordinator and what comes out of it.
+//! The coordinator's inputs and outputs.
 
 use std::sync::Arc;
 
@@ -22,165 +22,133 @@ use uuid::Uuid;
 use crate::records::Record;
 use crate::topics::TopicFilter;
 
-/// Names one request until its answer; the caller picks it and never uses it twice.
+/// Correlates a request with its response. Chosen by the caller and never reused.
 pub type Token = u64;
 
-/// Names one append until [`crate::Coordinator::appended`].
+/// Identifies an append in [`crate::Coordinator::appended`].
 pub type WriteId = u64;
 
-/// Who asks, and in which version of the API.
+/// The client identity and API version of a request.
 #[derive(Clone, Debug)]
 pub struct Call {
-    /// The answer carries it.
     pub token: Token,
-    /// The request's API version: some of them change what an answer means.
+    /// The API version, which affects the semantics of some responses.
     pub version: i16,
-    /// The client's name for itself, may be empty.
+    /// May be empty.
     pub client_id: String,
-    /// Where it connects from, as Kafka shows it (`/192.0.2.7`).
+    /// The client address in Kafka's format (`/192.0.2.7`).
     pub client_host: String,
-    /// A fresh random id, used if a member id has to be made.
+    /// A random UUID, used if a member ID must be generated.
     pub uuid: Uuid,
     /// Limits the topics that a pattern subscription matches; `None` allows all.
     pub topic_filter: Option<Arc<dyn TopicFilter>>,
 }
 
-/// A request about one group. Requests that name several groups are split by the caller.
+/// A request for a single group. The caller splits multi-group requests.
 #[derive(Clone, Debug)]
 pub enum Request {
-    /// Become or stay a member.
     Join(JoinGroupRequest),
-    /// Hand in, or ask for, the assignment.
     Sync(SyncGroupRequest),
-    /// I am alive.
     Heartbeat(HeartbeatRequest),
-    /// One member (v0 to v2) or several leave.
+    /// Removes one member (v0 to v2) or several.
     Leave(LeaveGroupRequest),
-    /// Store offsets. Every topic has its name; its id may be nil.
+    /// Topic names must be resolved; topic IDs may be nil.
     OffsetCommit(OffsetCommitRequest),
-    /// Read offsets of one group. Every topic has its name.
+    /// Topic names must be resolved.
     OffsetFetch(OffsetFetchRequestGroup),
-    /// As [`Request::OffsetFetch`], but `UNSTABLE_OFFSET_COMMIT` for what an open transaction is
-    /// about to change (KIP-447).
+    /// Like [`Request::OffsetFetch`], but returns `UNSTABLE_OFFSET_COMMIT` for partitions with a
+    /// pending transactional commit (KIP-447).
     StableOffsetFetch(OffsetFetchRequestGroup),
-    /// Store offsets as part of a transaction. Every topic has its name.
+    /// Topic names must be resolved.
     TxnOffsetCommit(TransactionalOffsets),
-    /// Write the marker that ends a transaction in the partition, whatever groups it concerns.
+    /// Writes a transaction marker, which applies to every group in the partition.
     EndTransaction {
-        /// The marker.
         marker: Marker,
-        /// Its epoch lies above that of the transaction (KIP-890).
+        /// Whether the marker's epoch was bumped past the transaction's (KIP-890).
         second_protocol: bool,
-        /// The transaction's first offset is below this one.
+        /// An exclusive upper bound on the transaction's first offset.
         began_before: Option<i64>,
     },
-    /// All groups here, filtered by state and type (empty: no filter).
+    /// Lists groups by state and type. Filters are case-insensitive; an empty filter matches all.
     List {
-        /// Names of states, compared without regard to case.
         states: Vec<String>,
-        /// Names of group types, compared without regard to case.
         types: Vec<String>,
     },
-    /// One group in detail.
     Describe(String),
-    /// Delete a group without members.
+    /// Deletes an empty group.
     Delete(String),
-    /// Delete some offsets. Every topic has its name.
+    /// Topic names must be resolved.
     DeleteOffsets(OffsetDeleteRequest),
-    /// Become, stay or stop being a member of a consumer group (KIP-848).
+    /// ConsumerGroupHeartbeat (KIP-848).
     ConsumerHeartbeat(ConsumerGroupHeartbeatRequest),
-    /// One consumer group in detail.
     DescribeConsumers(String),
-    /// Become, stay or stop being a member of a streams group (KIP-1071).
+    /// StreamsGroupHeartbeat (KIP-1071).
     StreamsHeartbeat(StreamsGroupHeartbeatRequest),
-    /// One streams group in detail.
     DescribeStreams(String),
 }
 
-/// Offsets that a transaction commits.
+/// Offsets committed within a transaction.
 #[derive(Clone, Debug)]
 pub struct TransactionalOffsets {
-    /// The request. Every topic has its name.
+    /// Topic names must be resolved.
     pub request: TxnOffsetCommitRequest,
-    /// The ids of the request's topics, in their order; nil or missing when not known.
+    /// Topic IDs in request order; nil or missing if unknown.
     pub topic_ids: Vec<Uuid>,
-    /// Handed back with the append: the transaction's verification by its coordinator.
+    /// Proof of verification by the transaction coordinator, passed through to the append.
     pub verified: Option<u64>,
 }
 
-/// The answer to a [`Request`], of the same kind.
+/// The response to the corresponding [`Request`] variant.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Response {
-    /// To [`Request::Join`].
     Join(JoinGroupResponse),
-    /// To [`Request::Sync`].
     Sync(SyncGroupResponse),
-    /// To [`Request::Heartbeat`].
     Heartbeat(HeartbeatResponse),
-    /// To [`Request::Leave`].
     Leave(LeaveGroupResponse),
-    /// To [`Request::OffsetCommit`].
     OffsetCommit(OffsetCommitResponse),
-    /// To [`Request::OffsetFetch`] and [`Request::StableOffsetFetch`].
+    /// Also used for [`Request::StableOffsetFetch`].
     OffsetFetch(OffsetFetchResponseGroup),
-    /// To [`Request::TxnOffsetCommit`].
     TxnOffsetCommit(TxnOffsetCommitResponse),
-    /// To [`Request::EndTransaction`].
+    /// The response to [`Request::EndTransaction`].
     TransactionEnded(ErrorCode),
-    /// To [`Request::List`].
     List(Vec<ListedGroup>),
-    /// To [`Request::Describe`].
     Describe(DescribedGroup),
-    /// To [`Request::Delete`].
     Delete(DeletableGroupResult),
-    /// To [`Request::DeleteOffsets`].
     DeleteOffsets(OffsetDeleteResponse),
-    /// To [`Request::ConsumerHeartbeat`].
     ConsumerHeartbeat(ConsumerGroupHeartbeatResponse),
-    /// To [`Request::DescribeConsumers`].
     DescribeConsumers(consumer_group_describe::DescribedGroup),
-    /// To [`Request::StreamsHeartbeat`], and the topics that the application waits for.
+    /// Includes the internal topics that the caller must create.
     StreamsHeartbeat(StreamsGroupHeartbeatResponse, Vec<CreatableTopic>),
-    /// To [`Request::DescribeStreams`].
     DescribeStreams(streams_group_describe::DescribedGroup),
 }
 
-/// What the caller must do for the coordinator, in the order given.
+/// An action that the caller must perform. Effects must be applied in order.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Effect {
-    /// Send this answer.
     Reply {
-        /// Of the request.
         token: Token,
-        /// The answer.
         response: Response,
     },
-    /// Append these records to the partition, after those of every earlier append and with
-    /// acks=all, then call [`crate::Coordinator::appended`].
+    /// Append the records with acks=all, after all earlier appends, then call
+    /// [`crate::Coordinator::appended`].
     Append {
-        /// To be handed back.
         write: WriteId,
         /// Never empty.
         records: Vec<Record>,
     },
-    /// As [`Effect::Append`], the records being part of a transaction.
+    /// Like [`Effect::Append`], in a transactional batch.
     AppendTransactional {
-        /// To be handed back.
         write: WriteId,
-        /// Whose transaction.
         producer_id: i64,
-        /// In which epoch.
         producer_epoch: i16,
         /// From [`TransactionalOffsets`].
         verified: Option<u64>,
         /// Never empty.
         records: Vec<Record>,
     },
-    /// As [`Effect::Append`], with the marker that ends a transaction.
+    /// Like [`Effect::Append`], for a transaction marker.
     AppendMarker {
-        /// To be handed back.
         write: WriteId,
-        /// The marker.
         marker: Marker,
         /// From [`Request::EndTransaction`].
         second_protocol: bool,
@@ -189,25 +157,23 @@ pub enum Effect {
     },
 }
 
-/// Why an append did not become durable.
+/// The reason an append failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum WriteError {
-    /// Too few replicas, too slow or too busy: clients look for the coordinator and try again.
-    #[error("the offsets partition took no write")]
+    /// Not enough replicas, a timeout or overload. Clients rediscover the coordinator and retry.
+    #[error("the offsets partition is unavailable for writes")]
     NotAvailable,
-    /// This node does not lead the partition any more.
-    #[error("another node leads the offsets partition")]
+    #[error("this node is not the leader of the offsets partition")]
     NotCoordinator,
-    /// The records are larger than a batch may be.
-    #[error("the group's records are larger than the offsets topic takes")]
+    #[error("the group's records exceed the maximum batch size of the offsets topic")]
     TooLarge,
-    /// The transaction is not, or no more, the producer's or its coordinator's.
-    #[error("the transaction is another one's: {0:?}")]
+    /// The producer or its coordinator was fenced, or does not own the transaction.
+    #[error("transactional write rejected: {0:?}")]
     Producer(ErrorCode),
 }
 
 impl WriteError {
-    /// What a member of the group is told.
+    /// Returns the error code for membership requests.
     pub(crate) fn group_code(self) -> ErrorCode {
         match self {
             WriteError::NotAvailable => ErrorCode::CoordinatorNotAvailable,
@@ -217,7 +183,7 @@ impl WriteError {
         }
     }
 
-    /// What a committer is told.
+    /// Returns the error code for offset commits.
     pub(crate) fn commit_code(self) -> ErrorCode {
         match self {
             WriteError::TooLarge => ErrorCode::InvalidCommitOffsetSize,

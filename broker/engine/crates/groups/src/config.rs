@@ -1,19 +1,19 @@
-//! The coordinator's settings, by Apache Kafka's names and with its defaults.
+//! Coordinator configuration. Names and defaults match Apache Kafka.
 
 use std::sync::Arc;
 
 use crate::consumer::assignor::ASSIGNORS;
 use crate::topics::{no_topics, Topics};
 
-/// Longest group id, member id part, protocol name or instance id that is accepted, in bytes:
-/// they end in records whose lengths have 16 bits, an instance id with a UUID appended.
+/// The maximum length of a group ID, member ID prefix, protocol name or instance ID. Records store
+/// them with 16-bit lengths, and an instance ID gets a UUID appended.
 pub const MAX_NAME_BYTES: usize = 16 * 1024;
 
-/// How long a new member may wait for its first rebalance to end, as Apache Kafka's constant: its
-/// client cannot send heartbeats while its JoinGroup is unanswered.
+/// How long a new member may wait for its first rebalance (as in Apache Kafka). Clients cannot
+/// heartbeat while their JoinGroup is pending.
 pub const NEW_MEMBER_JOIN_TIMEOUT_MS: i64 = 5 * 60 * 1000;
 
-/// What an operator may set, and what the cluster looks like.
+/// Operator settings and a cluster metadata snapshot.
 #[derive(Clone, Debug)]
 pub struct Config {
     /// `group.min.session.timeout.ms`
@@ -22,37 +22,34 @@ pub struct Config {
     pub max_session_timeout_ms: i32,
     /// `group.initial.rebalance.delay.ms`: how long an empty group waits for more members.
     pub initial_rebalance_delay_ms: i32,
-    /// `group.max.size`: members in one group.
+    /// `group.max.size`
     pub max_group_members: usize,
-    /// `group.streams.max.size`: members in one streams group.
+    /// `group.streams.max.size`
     pub max_streams_members: usize,
     /// `offset.metadata.max.bytes`
     pub offset_metadata_max_bytes: usize,
-    /// `offsets.retention.minutes`, as ms.
+    /// `offsets.retention.minutes`, in milliseconds.
     pub offsets_retention_ms: i64,
     /// `offsets.retention.check.interval.ms`
     pub offsets_retention_check_interval_ms: i64,
-    /// Of groups of the newer protocol.
     pub consumer: ConsumerConfig,
-    /// The cluster's topics when these settings were read.
+    /// Topic metadata as of when the settings were read.
     pub topics: Arc<dyn Topics>,
 }
 
-/// Which groups may change their protocol while their members work.
+/// The allowed directions of online protocol migration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MigrationPolicy {
-    /// Both ways.
     Bidirectional,
-    /// From the classic protocol to the newer one.
+    /// Classic to consumer protocol only.
     Upgrade,
-    /// The other way.
+    /// Consumer to classic protocol only.
     Downgrade,
-    /// None.
     Disabled,
 }
 
 impl MigrationPolicy {
-    /// The policy of this name, whatever its case.
+    /// Parses a policy name, ignoring case.
     pub fn named(name: &str) -> Option<Self> {
         match name.to_ascii_lowercase().as_str() {
             "bidirectional" => Some(MigrationPolicy::Bidirectional),
@@ -72,12 +69,12 @@ impl MigrationPolicy {
     }
 }
 
-/// Settings of consumer groups (KIP-848).
+/// Consumer group settings (KIP-848).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConsumerConfig {
     /// `group.consumer.max.size`
     pub max_size: usize,
-    /// `group.consumer.assignors`, the default first.
+    /// `group.consumer.assignors`; the first is the default.
     pub assignors: Vec<String>,
     /// `group.consumer.migration.policy`
     pub migration: MigrationPolicy,
@@ -95,7 +92,7 @@ impl Default for ConsumerConfig {
 
 impl ConsumerConfig {
     pub(crate) fn has_assignor(&self, name: &str) -> bool {
-        self.assignors.iter().any(|known| known == name)
+        self.assignors.iter().any(|assignor| assignor == name)
     }
 
     pub(crate) fn default_assignor(&self) -> &str {
@@ -121,7 +118,7 @@ impl Default for Config {
 }
 
 impl Config {
-    /// Metadata longer than this is refused; a record's 16-bit length bounds the setting.
+    /// Returns the offset metadata limit, capped by the record's 16-bit length field.
     pub(crate) fn metadata_limit_bytes(&self) -> usize {
         self.offset_metadata_max_bytes.min(i16::MAX as usize)
     }

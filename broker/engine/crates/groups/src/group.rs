@@ -1,7 +1,7 @@
-//! One group's state: members, generation, protocol, and the questions asked about them.
+//! Group state: members, generation and protocol.
 //!
 //! ```text
-//!            join                  all joined or time over
+//!            join                  all joined or timed out
 //!   Empty ─────────▶ PreparingRebalance ─────────▶ CompletingRebalance
 //!     ▲                  │      ▲  ▲                      │   │ leader's assignment
 //!     └──── none left ───┘      │  └── join, leave, ──────┘   ▼  made durable
@@ -21,23 +21,23 @@ use crate::offsets::Offsets;
 use crate::records::{subscribed_topics, GroupValue};
 use crate::streams;
 
-/// Where a group is in its life (the names are Apache Kafka's).
+/// The lifecycle state of a classic group. The names match Apache Kafka's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum GroupState {
-    /// No members; perhaps offsets.
+    /// No members, but possibly offsets.
     Empty,
     /// Waiting for members to join.
     PreparingRebalance,
     /// Waiting for the leader's assignment.
     CompletingRebalance,
-    /// Members work with their assignments.
+    /// The assignment is in effect.
     Stable,
     /// About to be removed.
     Dead,
 }
 
 impl GroupState {
-    /// The name that clients see.
+    /// Returns the state name reported to clients.
     pub fn name(self) -> &'static str {
         match self {
             GroupState::Empty => "Empty",
@@ -49,23 +49,23 @@ impl GroupState {
     }
 }
 
-/// How long PreparingRebalance lasts.
+/// The timing of the PreparingRebalance state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct JoinPhase {
     pub(crate) deadline_ms: i64,
-    /// Some while a formerly empty group waits for company: what is left of the wait, at most the
-    /// rebalance timeout in all. Such a phase never ends early.
-    pub(crate) initial_left_ms: Option<i64>,
-    /// A member came since the initial wait was last prolonged.
+    /// How much longer the initial rebalance delay can be extended, bounded by the rebalance
+    /// timeout. Set only for a previously empty group, whose join phase never ends early.
+    pub(crate) initial_remaining_ms: Option<i64>,
+    /// Whether a member joined since the initial delay was last extended.
     pub(crate) member_added: bool,
 }
 
-/// A consumer group (or any other user of the classic protocol) and its offsets.
+/// A classic, consumer or streams group and its offsets.
 #[derive(Clone, Debug)]
 pub(crate) struct Group {
     pub(crate) id: String,
     pub(crate) state: GroupState,
-    /// When it entered the state, Unix ms; -1 when a loaded record did not say.
+    /// The Unix time of the last state change; -1 if the loaded record had none.
     pub(crate) state_since_ms: i64,
     pub(crate) generation: i32,
     /// `consumer`, `connect`, …; none for a group that only stores offsets.
@@ -73,23 +73,22 @@ pub(crate) struct Group {
     pub(crate) protocol: Option<String>,
     pub(crate) leader: Option<String>,
     pub(crate) members: BTreeMap<String, Member>,
-    /// Instance id to member id of the static members.
+    /// Maps instance IDs to member IDs.
     pub(crate) instances: BTreeMap<String, String>,
-    /// Member ids given out (JoinGroup v4) and not used yet, and when they lapse, ms.
+    /// Member IDs that were issued (JoinGroup v4+) but not yet used, with their expiry times in ms.
     pub(crate) pending: BTreeMap<String, i64>,
-    /// Some exactly in PreparingRebalance.
+    /// Set if and only if the state is PreparingRebalance.
     pub(crate) joining: Option<JoinPhase>,
-    /// When members that have not asked for their assignment are dropped; none once all have.
+    /// When members that have not sent SyncGroup are removed; `None` once all have.
     pub(crate) sync_deadline_ms: Option<i64>,
-    /// The leader's assignment of this generation is being written: a retry must not write twice.
+    /// Whether the assignment write is in flight. Prevents a retry from writing it twice.
     pub(crate) assigning: bool,
     pub(crate) offsets: Offsets,
-    /// Some for a consumer group of the newer protocol: then it has the members, and all that
-    /// belongs to the classic protocol above is as in a new group.
+    /// Set for a consumer group (KIP-848). The classic fields above then have their initial values.
     pub(crate) consumer: Option<Box<Hosted>>,
-    /// Some for a streams group, likewise.
+    /// Set for a streams group, like `consumer`.
     pub(crate) streams: Option<Box<streams::Hosted>>,
-    /// Earliest entry of the coordinator's timers for this group.
+    /// The deadline of this group's earliest coordinator timer.
     pub(crate) scheduled_ms: Option<i64>,
 }
 
@@ -120,29 +119,30 @@ impl Group {
         self.state == state
     }
 
-    /// No members, and none on its way.
-    pub(crate) fn is_vacant(&self) -> bool {
-        let none = |hosted: &Hosted| hosted.state.members.is_empty() && !hosted.is_writing();
+    /// Returns whether the group has no members and no membership write in flight.
+    pub(crate) fn has_no_members(&self) -> bool {
+        let no_consumers =
+            |hosted: &Hosted| hosted.state.members.is_empty() && !hosted.is_writing();
         let no_streams =
             |hosted: &streams::Hosted| hosted.state.members.is_empty() && !hosted.is_writing();
         self.is(GroupState::Empty)
-            && self.consumer.as_deref().is_none_or(none)
+            && self.consumer.as_deref().is_none_or(no_consumers)
             && self.streams.as_deref().is_none_or(no_streams)
     }
 
-    /// The group as a streams group, once that is durable.
+    /// Returns the durable streams group state, if any.
     pub(crate) fn streams_state(&self) -> Option<&streams::State> {
         let durable = self.streams.as_ref()?.durable();
-        (!durable.is_void()).then_some(durable)
+        (!durable.has_no_records()).then_some(durable)
     }
 
-    /// The group as a consumer group, once that is durable.
+    /// Returns the durable consumer group state, if any.
     pub(crate) fn consumer_state(&self) -> Option<&State> {
         let durable = self.consumer.as_ref()?.durable();
-        (!durable.is_void()).then_some(durable)
+        (!durable.has_no_records()).then_some(durable)
     }
 
-    /// Nothing about it was ever told to anybody.
+    /// Returns whether the group has no state that a client could have observed.
     pub(crate) fn is_pristine(&self) -> bool {
         self.is(GroupState::Empty)
             && self.generation == 0
@@ -157,7 +157,7 @@ impl Group {
         self.state_since_ms = now_ms;
     }
 
-    /// Is `member_id` (with its instance id, if it claims one) the one it says it is?
+    /// Checks that the member exists and owns `instance_id`, if one is given.
     pub(crate) fn check_member(
         &self,
         member_id: &str,
@@ -177,7 +177,7 @@ impl Group {
         }
     }
 
-    /// Could a member with these protocols work with those who are there?
+    /// Returns whether these protocols are compatible with the current members.
     pub(crate) fn supports(&self, protocol_type: &str, protocols: &[(String, Bytes)]) -> bool {
         if self.members.is_empty() {
             return !protocol_type.is_empty() && !protocols.is_empty();
@@ -187,7 +187,7 @@ impl Group {
             && protocols.iter().any(|(name, _)| common.contains(&name.as_str()))
     }
 
-    /// Protocols that every member speaks.
+    /// Returns the protocols that every member supports.
     fn common_protocols(&self) -> Vec<&str> {
         let mut members = self.members.values();
         let Some(first) = members.next() else { return Vec::new() };
@@ -198,8 +198,8 @@ impl Group {
         common
     }
 
-    /// The protocol with the most first votes among those that all speak; the first by name when
-    /// votes are even, so that every run decides alike.
+    /// Selects the common protocol that most members prefer. Ties are broken by name for
+    /// determinism.
     pub(crate) fn select_protocol(&self) -> Option<String> {
         let common = self.common_protocols();
         let mut votes: BTreeMap<&str, usize> = BTreeMap::new();
@@ -210,14 +210,14 @@ impl Group {
         }
         let mut best: Option<(&str, usize)> = None;
         for (name, count) in votes {
-            if best.is_none_or(|(_, most)| count > most) {
+            if best.is_none_or(|(_, best_count)| count > best_count) {
                 best = Some((name, count));
             }
         }
         best.map(|(name, _)| name.to_owned())
     }
 
-    /// The longest rebalance timeout of any member, ms.
+    /// Returns the longest rebalance timeout of any member.
     pub(crate) fn rebalance_timeout_ms(&self) -> i64 {
         let longest = self.members.values().map(|member| member.rebalance_timeout_ms).max();
         i64::from(longest.unwrap_or(0).max(0))
@@ -235,7 +235,8 @@ impl Group {
         self.members.values().filter(|member| member.join.is_some()).count()
     }
 
-    /// Topics that the members read, when they are consumers and all say so in the known format.
+    /// Returns the subscribed topics, or `None` unless every member has a valid consumer
+    /// subscription.
     pub(crate) fn subscribed(&self) -> Option<Vec<String>> {
         if self.protocol_type.as_deref() != Some("consumer") {
             return None;
@@ -248,12 +249,12 @@ impl Group {
         Some(topics)
     }
 
-    /// The group's record, with `assignments` in place of those in force if given.
+    /// Builds the group's record value. `assignments` overrides the current assignments.
     pub(crate) fn to_value(&self, assignments: Option<&BTreeMap<String, Bytes>>) -> GroupValue {
         let protocol = self.protocol.as_deref();
         let members = self.members.values().map(|member| {
             let assignment = match assignments {
-                Some(given) => given.get(&member.id).cloned().unwrap_or_default(),
+                Some(overrides) => overrides.get(&member.id).cloned().unwrap_or_default(),
                 None => member.assignment.clone(),
             };
             member.to_value(protocol, assignment)
@@ -268,7 +269,6 @@ impl Group {
         }
     }
 
-    /// The next moment at which something must happen without a request.
     pub(crate) fn next_deadline_ms(&self) -> Option<i64> {
         if let Some(hosted) = &self.consumer {
             return hosted.next_deadline_ms();
@@ -279,7 +279,7 @@ impl Group {
         let members = self.members.values().map(Member::expires_ms);
         let pending = self.pending.values().copied();
         let joining = self.joining.iter().map(|phase| phase.deadline_ms);
-        let all = members.chain(pending).chain(joining).chain(self.sync_deadline_ms);
-        all.min().filter(|at| *at != i64::MAX)
+        let deadlines = members.chain(pending).chain(joining).chain(self.sync_deadline_ms);
+        deadlines.min().filter(|deadline_ms| *deadline_ms != i64::MAX)
     }
 }

@@ -1,13 +1,13 @@
-//! Consumer-group coordinators as pure state machines over a replicated topic.
+//! Group coordinators as pure state machines over a replicated topic.
 //!
-//! A [`Coordinator`] owns the groups of one partition of `__consumer_offsets` and speaks Apache
-//! Kafka's classic group protocol (KIP-62, KIP-345 static members, KIP-394 known member ids,
-//! KIP-211 offset expiration), the newer one of consumers (KIP-848) and that of streams groups
-//! (KIP-1071). It has no clock, disk, socket or thread: requests, the time and the
-//! outcome of writes go in, [`Effect`]s come out. What must survive is written as records
-//! ([`records`]) before it is answered, and [`Coordinator::load`] rebuilds the state from them.
+//! A [`Coordinator`] owns the groups of one `__consumer_offsets` partition. It implements the
+//! classic group protocol (KIP-62, KIP-345 static members, KIP-394 required member IDs, KIP-211
+//! offset expiration), the consumer protocol (KIP-848) and the streams protocol (KIP-1071).
+//!
+//! It uses no clock, disk, socket or thread: it takes requests, the time and write outcomes, and
+//! returns [`Effect`]s. State changes are written as [`records`] before they are acknowledged, and
+//! [`Coordinator::load`] replays them.
 
-mod answers;
 mod api;
 mod config;
 mod consumer;
@@ -19,6 +19,7 @@ mod offsets;
 mod record;
 pub mod records;
 mod request;
+mod responses;
 pub mod share;
 mod streams;
 mod topics;
@@ -32,5 +33,5 @@ pub use group::GroupState;
 pub use key::{parse_key, Key};
 pub use topics::{TopicFilter, TopicShape, Topics};
 
-/// Groups with such names are data transforms'. Their offsets are kept for as long as they live.
+/// The group ID prefix of data transforms. Offsets of these groups never expire.
 pub const TRANSFORMS_PREFIX: &str = "headrace.transform.";

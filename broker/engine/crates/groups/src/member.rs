@@ -1,19 +1,19 @@
-//! One member of a group.
+//! Classic group members.
 
 use bytes::Bytes;
 
 use crate::api::Token;
 use crate::records::MemberValue;
 
-/// A request that waits for the group: its token and API version.
+/// A parked JoinGroup or SyncGroup request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Waiter {
     pub(crate) token: Token,
     pub(crate) version: i16,
 }
 
-/// A member as the coordinator knows it. Its text and bytes are copies of its own: slices of the
-/// request would keep whole network buffers alive.
+/// A classic group member. Owns its data, because slices of a request would pin whole network
+/// buffers.
 #[derive(Clone, Debug)]
 pub(crate) struct Member {
     pub(crate) id: String,
@@ -23,25 +23,24 @@ pub(crate) struct Member {
     pub(crate) client_host: String,
     pub(crate) session_timeout_ms: i32,
     pub(crate) rebalance_timeout_ms: i32,
-    /// Protocol name and the member's metadata for it, best first.
+    /// Protocol names and metadata, in order of preference.
     pub(crate) protocols: Vec<(String, Bytes)>,
     pub(crate) assignment: Bytes,
-    /// Its JoinGroup, while it waits for the rebalance.
+    /// The JoinGroup request waiting for the join phase to end.
     pub(crate) join: Option<Waiter>,
-    /// Its SyncGroup, while it waits for the leader's assignment.
+    /// The SyncGroup request waiting for the leader's assignment.
     pub(crate) sync: Option<Waiter>,
-    /// It has not been through a rebalance yet: its wait is bounded, see
-    /// [`crate::NEW_MEMBER_JOIN_TIMEOUT_MS`].
+    /// Whether the member has yet to complete a join. See [`crate::NEW_MEMBER_JOIN_TIMEOUT_MS`].
     pub(crate) is_new: bool,
-    /// It has asked for its assignment in this generation.
+    /// Whether the member has sent SyncGroup in this generation.
     pub(crate) synced: bool,
-    /// When it is taken for dead unless heard of, ms.
+    /// The session deadline.
     pub(crate) deadline_ms: i64,
 }
 
 impl Member {
-    /// The moment at which it is taken for dead. A member whose request waits here is alive by
-    /// definition: it is we who have to answer.
+    /// Returns when the session expires. An established member cannot expire while it is waiting
+    /// for the coordinator to respond.
     pub(crate) fn expires_ms(&self) -> i64 {
         if !self.is_new && (self.join.is_some() || self.sync.is_some()) {
             return i64::MAX;
@@ -49,29 +48,26 @@ impl Member {
         self.deadline_ms
     }
 
-    /// Starts its session anew.
-    pub(crate) fn heard_of(&mut self, now_ms: i64) {
+    pub(crate) fn renew_session(&mut self, now_ms: i64) {
         self.deadline_ms = now_ms.saturating_add(i64::from(self.session_timeout_ms));
     }
 
-    /// Same protocols, in the same order, with the same metadata.
     pub(crate) fn has_protocols(&self, protocols: &[(String, Bytes)]) -> bool {
         self.protocols == protocols
     }
 
-    /// Its metadata for `protocol`; empty when it does not speak it.
+    /// Returns the metadata for `protocol`, or empty bytes if the member does not support it.
     pub(crate) fn metadata(&self, protocol: &str) -> Bytes {
-        let found = self.protocols.iter().find(|(name, _)| name == protocol);
-        found.map(|(_, metadata)| metadata.clone()).unwrap_or_default()
+        let entry = self.protocols.iter().find(|(name, _)| name == protocol);
+        entry.map(|(_, metadata)| metadata.clone()).unwrap_or_default()
     }
 
-    /// Its first choice among `candidates`.
+    /// Returns the member's preferred protocol among `candidates`.
     pub(crate) fn vote<'a>(&'a self, candidates: &[&str]) -> Option<&'a str> {
         let mut names = self.protocols.iter().map(|(name, _)| name.as_str());
         names.find(|name| candidates.contains(name))
     }
 
-    /// As a record holds it.
     pub(crate) fn to_value(&self, protocol: Option<&str>, assignment: Bytes) -> MemberValue {
         MemberValue {
             member_id: self.id.clone(),
@@ -85,7 +81,7 @@ impl Member {
         }
     }
 
-    /// Back from a record; `protocol` is the group's. Its session is set once loading is over.
+    /// Restores a member using the group's `protocol`. Its session starts when loading finishes.
     pub(crate) fn from_value(value: MemberValue, protocol: Option<&str>) -> Self {
         let protocols = protocol.map(|name| (name.to_owned(), value.subscription));
         Member {

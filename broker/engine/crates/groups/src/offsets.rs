@@ -1,13 +1,12 @@
-//! The offsets that one group has committed, and those on their way into the log.
+//! A group's committed and in-flight offsets.
 
 use std::collections::BTreeMap;
 
 use crate::records::{offset_key, OffsetValue, Record};
 
-/// Topic and partition.
 pub(crate) type Place = (String, i32);
 
-/// Committed offsets by topic and partition, and how many writes of each are under way.
+/// Committed offsets and the number of in-flight writes per partition.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Offsets {
     committed: BTreeMap<String, BTreeMap<i32, OffsetValue>>,
@@ -15,23 +14,25 @@ pub(crate) struct Offsets {
 }
 
 impl Offsets {
-    /// Neither an offset nor one on its way.
+    /// Returns whether there are no committed or in-flight offsets.
     pub(crate) fn is_empty(&self) -> bool {
         self.committed.is_empty() && self.writing.is_empty()
     }
 
-    /// Nothing but these, which must be offsets held here, and none on its way.
-    pub(crate) fn is_only(&self, places: &[Place]) -> bool {
-        self.writing.is_empty() && self.iter().count() == places.len()
+    /// Returns whether `topic_partitions` covers all offsets and no write is in flight. Each
+    /// partition must have a committed offset.
+    pub(crate) fn is_only(&self, topic_partitions: &[Place]) -> bool {
+        self.writing.is_empty() && self.iter().count() == topic_partitions.len()
     }
 
     pub(crate) fn get(&self, topic: &str, partition: i32) -> Option<&OffsetValue> {
         self.committed.get(topic)?.get(&partition)
     }
 
-    /// The log holds or may come to hold an offset of this place.
-    pub(crate) fn has(&self, place: &Place) -> bool {
-        self.get(&place.0, place.1).is_some() || self.writing.contains_key(place)
+    /// Returns whether the partition has a committed offset or an in-flight write.
+    pub(crate) fn has(&self, topic_partition: &Place) -> bool {
+        self.get(&topic_partition.0, topic_partition.1).is_some()
+            || self.writing.contains_key(topic_partition)
     }
 
     pub(crate) fn topics(&self) -> impl Iterator<Item = (&String, &BTreeMap<i32, OffsetValue>)> {
@@ -64,59 +65,64 @@ impl Offsets {
         }
     }
 
-    /// The same offset is durable, younger than `renew_ms`, and no write of the place is on its
-    /// way.
+    /// Returns whether the same offset was committed within `rewrite_interval_ms` and no write is
+    /// in flight.
     pub(crate) fn holds(
         &self,
         topic: &str,
         partition: i32,
         value: &OffsetValue,
-        renew_ms: i64,
+        rewrite_interval_ms: i64,
     ) -> bool {
-        let Some(held) = self.get(topic, partition) else { return false };
-        let age_ms = value.commit_timestamp_ms.saturating_sub(held.commit_timestamp_ms);
-        let same = OffsetValue { commit_timestamp_ms: held.commit_timestamp_ms, ..value.clone() };
-        *held == same
-            && (0..renew_ms).contains(&age_ms)
-            && held.expire_timestamp_ms.is_none()
+        let Some(stored) = self.get(topic, partition) else { return false };
+        let age_ms = value.commit_timestamp_ms.saturating_sub(stored.commit_timestamp_ms);
+        let candidate =
+            OffsetValue { commit_timestamp_ms: stored.commit_timestamp_ms, ..value.clone() };
+        *stored == candidate
+            && (0..rewrite_interval_ms).contains(&age_ms)
+            && stored.expire_timestamp_ms.is_none()
             && !self.writing.contains_key(&(topic.to_owned(), partition))
     }
 
-    /// A write of this place (a commit or its deletion) was handed to the log.
+    /// Tracks an in-flight commit or tombstone.
     pub(crate) fn begin(&mut self, topic: &str, partition: i32) {
         *self.writing.entry((topic.to_owned(), partition)).or_default() += 1;
     }
 
-    /// The log has answered, either way.
-    pub(crate) fn end(&mut self, place: &Place) {
-        if let Some(count) = self.writing.get_mut(place) {
+    /// Stops tracking a write, whether it succeeded or failed.
+    pub(crate) fn end(&mut self, topic_partition: &Place) {
+        if let Some(count) = self.writing.get_mut(topic_partition) {
             *count -= 1;
             if *count == 0 {
-                self.writing.remove(place);
+                self.writing.remove(topic_partition);
             }
         }
     }
 
-    /// Everything that the log holds or may come to hold about this group's offsets.
-    pub(crate) fn places(&self) -> Vec<Place> {
-        let mut places: Vec<Place> =
+    /// Returns every partition with a committed offset or an in-flight write.
+    pub(crate) fn topic_partitions(&self) -> Vec<Place> {
+        let mut topic_partitions: Vec<Place> =
             self.iter().map(|(topic, partition, _)| (topic.to_owned(), partition)).collect();
-        let unknown = self.writing.keys().filter(|place| self.get(&place.0, place.1).is_none());
-        places.extend(unknown.cloned());
-        places
+        let uncommitted = self
+            .writing
+            .keys()
+            .filter(|topic_partition| self.get(&topic_partition.0, topic_partition.1).is_none());
+        topic_partitions.extend(uncommitted.cloned());
+        topic_partitions
     }
 
-    /// Offsets that `expired` names and that no write is about to renew or delete.
-    pub(crate) fn select(&self, expired: impl Fn(&str, &OffsetValue) -> bool) -> Vec<Place> {
-        let all = self.iter().filter(|(topic, _, value)| expired(topic, value));
-        let places = all.map(|(topic, partition, _)| (topic.to_owned(), partition));
-        places.filter(|place| !self.writing.contains_key(place)).collect()
+    /// Returns the partitions that match `predicate` and have no write in flight.
+    pub(crate) fn select(&self, predicate: impl Fn(&str, &OffsetValue) -> bool) -> Vec<Place> {
+        let matching = self.iter().filter(|(topic, _, value)| predicate(topic, value));
+        let topic_partitions = matching.map(|(topic, partition, _)| (topic.to_owned(), partition));
+        topic_partitions
+            .filter(|topic_partition| !self.writing.contains_key(topic_partition))
+            .collect()
     }
 }
 
-/// Records that delete these offsets.
-pub(crate) fn tombstones(group: &str, places: &[Place]) -> Vec<Record> {
-    let records = places.iter().map(|(topic, partition)| Record {
+pub(crate) fn tombstones(group: &str, topic_partitions: &[Place]) -> Vec<Record> {
+    let records = topic_partitions.iter().map(|(topic, partition)| Record {
         key: offset_key(group, topic, *partition),
         value: None,
     });

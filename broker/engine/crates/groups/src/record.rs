@@ -1,43 +1,40 @@
-//! A record of a coordinator's topic, and those made of generated messages: a 16-bit kind or
-//! version, then the message.
+//! Coordinator records. Keys and values are a 16-bit type or version followed by a message.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use headrace_wire::Message;
 
-/// One record of `__consumer_offsets`; no value is a tombstone.
+/// A record of a coordinator topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Record {
-    /// What the record is about, see [`Key`].
+    /// See [`crate::Key`].
     pub key: Bytes,
-    /// Its new state, or none to delete it.
+    /// `None` for a tombstone.
     pub value: Option<Bytes>,
 }
 
-/// Why a record's bytes could not be read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RecordError {
-    /// Fewer bytes than a field needs, or a length below zero.
-    #[error("a field of the record is cut short")]
+    /// A field is truncated or has a negative length.
+    #[error("record field is truncated")]
     Truncated,
-    /// Text that is not UTF-8.
-    #[error("a string of the record is not UTF-8")]
+    #[error("record string is not valid UTF-8")]
     Utf8,
-    /// A value version that was not defined when this was written.
-    #[error("value version {0} is not known")]
+    /// The value version is newer than this release supports.
+    #[error("unsupported record value version {0}")]
     Version(i16),
 }
 
-/// Of every generated value.
+/// The version of all values that use generated messages.
 pub(crate) const VALUE_VERSION: i16 = 0;
 
-/// A version, then the message. The coordinator refuses names that do not fit a record, so this
-/// fails for none; a message that did not would be a record that deletes nothing.
-pub(crate) fn bytes(first: i16, message: &impl Message) -> Bytes {
+/// Encodes `prefix` followed by the message. Cannot fail, because the coordinator rejects oversized
+/// names. Ignoring a failure would produce a tombstone with the wrong key.
+pub(crate) fn bytes(prefix: i16, message: &impl Message) -> Bytes {
     let mut out = BytesMut::new();
-    out.put_i16(first);
+    out.put_i16(prefix);
     match message.to_bytes(VALUE_VERSION) {
         Ok(body) => out.put_slice(&body),
-        Err(error) => unreachable!("names were checked on the way in: {error}"),
+        Err(error) => unreachable!("name lengths were validated with the request: {error}"),
     }
     out.freeze()
 }

@@ -1,15 +1,14 @@
-//! The records of `__consumer_offsets`, in Apache Kafka's formats, so that its tools read ours.
+//! `__consumer_offsets` records, in Apache Kafka's formats so that its tools can read them.
 //!
-//! Every key and every value starts with a 16-bit version. Keys 0 and 1 name a committed offset,
-//! key 2 a classic group; those of consumer and of streams groups are in `consumer::records` and
-//! `streams::records`. `key` reads all of them.
-//! A record without a value (a tombstone) deletes what its key names.
+//! Keys and values start with a 16-bit version. Key versions 0 and 1 identify a committed offset
+//! and version 2 a classic group. See `consumer::records` and `streams::records` for the others;
+//! `key` parses them all. A record without a value is a tombstone.
 //!
-//! Values up to version 3 have fixed-width lengths; version 4 is the "flexible" form of KIP-482
-//! (varint lengths plus one, tagged fields). We write group values in version 3. Offsets are
-//! written in version 4 when the topic's id is known, so that an offset of a topic that was
-//! deleted and created again is told from one of its successor; in version 1 when the client
-//! asked for its own retention, since only that version carries it; in version 3 otherwise.
+//! Values up to version 3 have fixed-width lengths; version 4 is flexible (KIP-482). Group values
+//! are written in version 3. Offsets are written in:
+//! - version 1 if the client set a retention time, which only that version stores;
+//! - version 4 if the topic ID is known, to distinguish a recreated topic from the original;
+//! - version 3 otherwise.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use uuid::Uuid;
@@ -21,53 +20,44 @@ pub use crate::record::{Record, RecordError};
 pub struct OffsetValue {
     /// The next offset that the group will read.
     pub offset: i64,
-    /// Leader epoch of the last record read, -1 when the client does not say (KIP-320).
+    /// The leader epoch of the last consumed record; -1 if not provided (KIP-320).
     pub leader_epoch: i32,
-    /// Whatever the client attached.
+    /// Opaque client metadata.
     pub metadata: String,
-    /// When it was committed, Unix ms.
+    /// Unix time.
     pub commit_timestamp_ms: i64,
-    /// When it ends by the client's own wish (OffsetCommit v2 to v4), Unix ms.
+    /// The client-requested expiry as Unix time (OffsetCommit v2 to v4).
     pub expire_timestamp_ms: Option<i64>,
-    /// The topic's id, nil when not known.
+    /// Nil if unknown.
     pub topic_id: Uuid,
 }
 
-/// A group as last made durable (`GroupMetadataValue`).
+/// The persistent state of a classic group (`GroupMetadataValue`).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct GroupValue {
     /// `consumer`, `connect`, …; empty for none.
     pub protocol_type: String,
-    /// Generation of the assignment.
     pub generation: i32,
-    /// The protocol (assignor) that was chosen.
+    /// The selected protocol (assignor).
     pub protocol: Option<String>,
-    /// The leader's member id.
+    /// The leader's member ID.
     pub leader: Option<String>,
-    /// When the group entered its state, Unix ms, -1 when not known.
+    /// The Unix time of the last state change; -1 if unknown.
     pub state_timestamp_ms: i64,
-    /// The members and their assignments.
     pub members: Vec<MemberValue>,
 }
 
-/// A member of a durable group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MemberValue {
-    /// The id that the coordinator gave.
     pub member_id: String,
     /// `group.instance.id` of a static member (KIP-345).
     pub instance_id: Option<String>,
-    /// The client's name for itself.
     pub client_id: String,
-    /// Where it connected from.
     pub client_host: String,
-    /// How long it may take to rejoin, ms.
     pub rebalance_timeout_ms: i32,
-    /// How long it may be silent, ms.
     pub session_timeout_ms: i32,
-    /// Its metadata for the chosen protocol.
+    /// The member's metadata for the selected protocol.
     pub subscription: Bytes,
-    /// What the leader gave it.
     pub assignment: Bytes,
 }
 
@@ -77,31 +67,29 @@ const GROUP_VALUE_VERSION: i16 = 3;
 /// The first value version with varint lengths and tagged fields.
 const FLEXIBLE_FROM: i16 = 4;
 
-/// The key of a committed offset.
 pub fn offset_key(group: &str, topic: &str, partition: i32) -> Bytes {
-    let mut out = Out::new(OFFSET_KEY_VERSION, false);
+    let mut out = Encoder::new(OFFSET_KEY_VERSION, false);
     out.text(group);
     out.text(topic);
     out.bytes.put_i32(partition);
     out.bytes.freeze()
 }
 
-/// The key of a group.
 pub fn group_key(group: &str) -> Bytes {
-    let mut out = Out::new(GROUP_KEY_VERSION, false);
+    let mut out = Encoder::new(GROUP_KEY_VERSION, false);
     out.text(group);
     out.bytes.freeze()
 }
 
 impl OffsetValue {
-    /// The record value, in the lowest version that loses nothing.
+    /// Encodes the value. The module documentation explains the choice of version.
     pub fn encode(&self) -> Bytes {
         let version = match (self.expire_timestamp_ms, self.topic_id.is_nil()) {
             (Some(_), _) => 1,
             (None, true) => 3,
             (None, false) => 4,
         };
-        let mut out = Out::new(version, version >= FLEXIBLE_FROM);
+        let mut out = Encoder::new(version, version >= FLEXIBLE_FROM);
         out.bytes.put_i64(self.offset);
         if version >= 3 {
             out.bytes.put_i32(self.leader_epoch);
@@ -112,7 +100,7 @@ impl OffsetValue {
             out.bytes.put_i64(self.expire_timestamp_ms.unwrap_or(-1));
         }
         if version >= FLEXIBLE_FROM {
-            out.varint(1); // one tagged field: 0, the topic's id, 16 bytes
+            out.varint(1); // one tagged field: tag 0, the 16-byte topic ID
             out.varint(0);
             out.varint(16);
             out.bytes.put_slice(self.topic_id.as_bytes());
@@ -120,10 +108,10 @@ impl OffsetValue {
         out.bytes.freeze()
     }
 
-    /// Reads a record value of version 0 to 4.
+    /// Parses a value of version 0 to 4.
     ///
     /// # Errors
-    /// [`RecordError`].
+    /// [`RecordError`] if it is malformed or has another version.
     pub fn parse(data: &[u8]) -> Result<Self, RecordError> {
         let mut input = In::new(data)?;
         let version = input.known_version()?;
@@ -150,9 +138,9 @@ impl OffsetValue {
 }
 
 impl GroupValue {
-    /// The record value, version 3.
+    /// Encodes the value in version 3.
     pub fn encode(&self) -> Bytes {
-        let mut out = Out::new(GROUP_VALUE_VERSION, false);
+        let mut out = Encoder::new(GROUP_VALUE_VERSION, false);
         out.text(&self.protocol_type);
         out.bytes.put_i32(self.generation);
         out.nullable_text(self.protocol.as_deref());
@@ -172,10 +160,10 @@ impl GroupValue {
         out.bytes.freeze()
     }
 
-    /// Reads a record value of version 0 to 4.
+    /// Parses a value of version 0 to 4.
     ///
     /// # Errors
-    /// [`RecordError`].
+    /// [`RecordError`] if it is malformed or has another version.
     pub fn parse(data: &[u8]) -> Result<Self, RecordError> {
         let mut input = In::new(data)?;
         let version = input.known_version()?;
@@ -187,7 +175,7 @@ impl GroupValue {
             state_timestamp_ms: if version >= 2 { input.i64()? } else { -1 },
             members: Vec::new(),
         };
-        // Each member takes bytes, so a claimed count is never allocated for in advance.
+        // The count is untrusted, so do not preallocate.
         for _ in 0..input.length()?.unwrap_or(0) {
             value.members.push(input.member(version)?);
         }
@@ -197,16 +185,16 @@ impl GroupValue {
 }
 
 /// Writes one key or value.
-struct Out {
+struct Encoder {
     bytes: BytesMut,
     flexible: bool,
 }
 
-impl Out {
+impl Encoder {
     fn new(version: i16, flexible: bool) -> Self {
         let mut bytes = BytesMut::new();
         bytes.put_i16(version);
-        Out { bytes, flexible }
+        Encoder { bytes, flexible }
     }
 
     fn varint(&mut self, mut value: u32) {
@@ -217,8 +205,8 @@ impl Out {
         self.bytes.put_u8(value as u8);
     }
 
-    /// Lengths of text: 16 bits, or a varint plus one. The coordinator refuses names that do not
-    /// fit ([`crate::MAX_NAME_BYTES`]); the cut only keeps a foreign record from stopping us.
+    /// Writes a length-prefixed string. Requests are limited by [`crate::MAX_NAME_BYTES`];
+    /// truncation only prevents a panic on records written by other software.
     fn text(&mut self, text: &str) {
         if self.flexible {
             self.varint(u32::try_from(text.len() + 1).expect("text is far below 4 GiB"));
@@ -226,7 +214,7 @@ impl Out {
             return;
         }
         let text = &text[..floor_char(text, i16::MAX as usize)];
-        self.bytes.put_i16(i16::try_from(text.len()).expect("cut to 16 bits"));
+        self.bytes.put_i16(i16::try_from(text.len()).expect("truncated to fit an i16"));
         self.bytes.put_slice(text.as_bytes());
     }
 
@@ -239,7 +227,7 @@ impl Out {
     }
 
     fn length(&mut self, items: usize) {
-        self.bytes.put_i32(i32::try_from(items).expect("items of a request fit 31 bits"));
+        self.bytes.put_i32(i32::try_from(items).expect("request lengths fit an i32"));
     }
 
     fn blob(&mut self, data: &[u8]) {
@@ -248,16 +236,16 @@ impl Out {
     }
 }
 
-/// The largest cut of `text` at or below `limit` bytes that splits no character.
+/// Returns the last character boundary at or before `limit`.
 fn floor_char(text: &str, limit: usize) -> usize {
-    let mut at = limit.min(text.len());
-    while !text.is_char_boundary(at) {
-        at -= 1;
+    let mut index = limit.min(text.len());
+    while !text.is_char_boundary(index) {
+        index -= 1;
     }
-    at
+    index
 }
 
-/// Reads one key or value; every length is checked against what is left.
+/// Reads one key or value, checking every length against the remaining bytes.
 pub(crate) struct In<'a> {
     pub rest: &'a [u8],
     pub version: i16,
@@ -311,7 +299,7 @@ impl<'a> In<'a> {
         Err(RecordError::Truncated)
     }
 
-    /// A length of bytes or items; none for null.
+    /// Reads a byte or array length. Returns `None` for null.
     fn length(&mut self) -> Result<Option<usize>, RecordError> {
         if self.flexible() {
             return Ok((self.varint()? as usize).checked_sub(1));
@@ -366,22 +354,22 @@ impl<'a> In<'a> {
         Ok(member)
     }
 
-    /// Hands every tagged field to `each`; nothing before the flexible versions.
-    fn tagged(&mut self, mut each: impl FnMut(u32, &[u8])) -> Result<(), RecordError> {
+    /// Calls `visit` for each tagged field. Does nothing for non-flexible versions.
+    fn tagged(&mut self, mut visit: impl FnMut(u32, &[u8])) -> Result<(), RecordError> {
         if !self.flexible() {
             return Ok(());
         }
         for _ in 0..self.varint()? {
             let tag = self.varint()?;
             let size = self.varint()? as usize;
-            each(tag, self.take(size)?);
+            visit(tag, self.take(size)?);
         }
         Ok(())
     }
 }
 
-/// The topics in a consumer's subscription (`ConsumerProtocolSubscription`, all versions): none
-/// when the metadata is not in that format, so that the caller assumes nothing about it.
+/// Returns the topics of a `ConsumerProtocolSubscription` of any version, or `None` if the metadata
+/// has another format.
 pub fn subscribed_topics(metadata: &[u8]) -> Option<Vec<String>> {
     let mut input = In::new(metadata).ok()?;
     if input.version < 0 {
@@ -401,7 +389,7 @@ mod tests {
     use super::*;
     use crate::key::{parse_key, Key};
 
-    /// Bytes as the generated classes of Apache Kafka 4.3.1 write them.
+    /// Decodes a hex fixture. Fixtures match the output of Apache Kafka 4.3.1's generated classes.
     fn hex(text: &str) -> Vec<u8> {
         let digits: Vec<u8> = text.bytes().filter(u8::is_ascii_hexdigit).collect();
         digits
@@ -424,7 +412,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_have_kafkas_bytes() {
+    fn key_encoding_matches_kafka() {
         let key = offset_key("g", "topic", 3);
         assert_eq!(key, hex("0001 0001 67 0005 746f706963 00000003"));
         let parsed = Key::Offset { group: "g".to_owned(), topic: "topic".to_owned(), partition: 3 };
@@ -436,19 +424,19 @@ mod tests {
     }
 
     #[test]
-    fn offset_values_have_kafkas_bytes() {
+    fn offset_value_encoding_matches_kafka() {
         let plain = offset(Uuid::nil(), None);
         let bytes = hex("0003 000000000000002a 00000007 0002 6869 0000000000000102");
         assert_eq!(plain.encode(), bytes);
-        let own_retention = offset(Uuid::nil(), Some(9));
+        let custom_retention = offset(Uuid::nil(), Some(9));
         let bytes = hex("0001 000000000000002a 0002 6869 0000000000000102 0000000000000009");
-        assert_eq!(own_retention.encode(), bytes);
+        assert_eq!(custom_retention.encode(), bytes);
         let id = Uuid::from_u128(0x00112233445566778899aabbccddeeff);
         let with_id = offset(id, None);
         let bytes = hex("0004 000000000000002a 00000007 03 6869 0000000000000102
             01 00 10 00112233445566778899aabbccddeeff");
         assert_eq!(with_id.encode(), bytes);
-        for value in [plain, own_retention, with_id] {
+        for value in [plain, custom_retention, with_id] {
             assert_eq!(OffsetValue::parse(&value.encode()), Ok(value));
         }
         // Versions 0 and 2, which we do not write.
@@ -480,7 +468,7 @@ mod tests {
     }
 
     #[test]
-    fn group_values_have_kafkas_bytes() {
+    fn group_value_encoding_matches_kafka() {
         let bytes = hex("0003 0008 636f6e73756d6572 00000002 0005 72616e6765 0001 6d
             0000000000000001 00000001
             0001 6d ffff 0001 63 0002 2f68 00000003 00000004 00000001 73 00000001 61");
@@ -491,7 +479,7 @@ mod tests {
             0000000000000001 02
             02 6d 00 02 63 03 2f68 00000003 00000004 02 73 02 61 00 00");
         assert_eq!(GroupValue::parse(&flexible), Ok(group()));
-        // Version 0: no timestamp, one timeout, no instance ids.
+        // Version 0: no timestamp, one timeout, no instance IDs.
         let first = hex("0000 0008 636f6e73756d6572 00000002 0005 72616e6765 0001 6d 00000001
             0001 6d 0001 63 0002 2f68 00000004 00000001 73 00000001 61");
         let mut expected = group();
@@ -501,16 +489,16 @@ mod tests {
     }
 
     #[test]
-    fn cut_records_are_errors() {
-        let whole = group().encode();
-        for end in 0..whole.len() {
-            assert_eq!(GroupValue::parse(&whole[..end]), Err(RecordError::Truncated), "{end}");
+    fn malformed_records_are_rejected() {
+        let encoded = group().encode();
+        for end in 0..encoded.len() {
+            assert_eq!(GroupValue::parse(&encoded[..end]), Err(RecordError::Truncated), "{end}");
         }
         assert_eq!(GroupValue::parse(&hex("0005")), Err(RecordError::Version(5)));
         assert_eq!(parse_key(&hex("0002 0002 c328")), Err(RecordError::Utf8));
-        // A count that the bytes do not hold is never allocated for.
-        let claims = hex("0003 0000 00000000 ffff ffff 0000000000000000 7fffffff");
-        assert_eq!(GroupValue::parse(&claims), Err(RecordError::Truncated));
+        // An oversized count must not cause an allocation.
+        let oversized_count = hex("0003 0000 00000000 ffff ffff 0000000000000000 7fffffff");
+        assert_eq!(GroupValue::parse(&oversized_count), Err(RecordError::Truncated));
     }
 
     #[test]

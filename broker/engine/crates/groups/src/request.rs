@@ -1,4 +1,4 @@
-//! Which group a request is about, and the answer that refuses it.
+//! Request routing keys and error responses.
 
 use headrace_wire::messages::describe_groups::DescribedGroup;
 use headrace_wire::messages::offset_fetch::OffsetFetchResponseGroup;
@@ -7,17 +7,16 @@ use headrace_wire::messages::{
 };
 use headrace_wire::ErrorCode;
 
-use crate::answers::{
+use crate::api::{Request, Response};
+use crate::consumer::Refusal;
+use crate::responses::{
     commit_error, delete_result, heartbeat, join_error, leave_error, offset_delete_error,
     sync_error, txn_commit_response,
 };
-use crate::api::{Request, Response};
-use crate::consumer::Refusal;
 use crate::streams;
 
 impl Request {
-    /// The group that the request is about; none for [`Request::List`] and
-    /// [`Request::EndTransaction`].
+    /// Returns the group ID, or `None` for [`Request::List`] and [`Request::EndTransaction`].
     pub fn group(&self) -> Option<&str> {
         match self {
             Request::Join(request) => Some(&request.group_id),
@@ -39,7 +38,7 @@ impl Request {
         }
     }
 
-    /// The answer that refuses this request of this API version with `code`.
+    /// Builds the response that rejects this request with `code`.
     pub fn refuse(&self, version: i16, code: ErrorCode) -> Response {
         match self {
             Request::Join(request) => Response::Join(join_error(&request.member_id, version, code)),
@@ -80,8 +79,8 @@ impl Request {
                 })
             }
             Request::StreamsHeartbeat(_) => {
-                let refusal = Refusal::new(code, code.text());
-                Response::StreamsHeartbeat(streams::refused(refusal), Vec::new())
+                let rejection = Refusal::new(code, code.text());
+                Response::StreamsHeartbeat(streams::refused(rejection), Vec::new())
             }
             Request::DescribeStreams(group) => {
                 Response::DescribeStreams(streams_group_describe::DescribedGroup {

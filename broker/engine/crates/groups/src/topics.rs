@@ -1,16 +1,15 @@
-//! What a coordinator sees of the cluster: its topics, and what was set on single groups.
+//! The coordinator's view of cluster metadata: topics and per-group configuration.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use uuid::Uuid;
 
-/// A topic as group assignment needs it.
+/// The topic metadata needed for assignment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TopicShape {
-    /// Its id.
     pub id: Uuid,
-    /// How many partitions it has.
+    /// The partition count.
     pub partitions: i32,
 }
 
@@ -18,18 +17,16 @@ pub struct TopicShape {
 pub trait TopicFilter: std::fmt::Debug + Send + Sync {
     /// Whether the client may describe this topic.
     fn allows(&self, topic: &str) -> bool;
-    /// Filters with the same version give the same answers.
+    /// Filters with the same version allow the same topics.
     fn version(&self) -> u64;
 }
 
-/// The cluster at one moment.
+/// A snapshot of cluster metadata.
 pub trait Topics: std::fmt::Debug + Send + Sync {
-    /// The topic of this name.
     fn find(&self, name: &str) -> Option<TopicShape>;
-    /// The name of the topic with this id.
     fn name(&self, id: Uuid) -> Option<&str>;
-    /// Hands every topic's name to `each`.
-    fn each_name(&self, each: &mut dyn FnMut(&str));
+    /// Calls `visit` with every topic name.
+    fn each_name(&self, visit: &mut dyn FnMut(&str));
 
     /// `consumer.session.timeout.ms` of a group.
     fn consumer_session_timeout_ms(&self, _group: &str) -> i32 {
@@ -62,20 +59,19 @@ pub trait Topics: std::fmt::Debug + Send + Sync {
     }
 }
 
-/// A number that changes when one of these topics comes, goes or grows (FNV-1a over names, ids and
-/// sizes; 0 stands for no topics).
+/// Hashes topic names, IDs and partition counts with FNV-1a. Returns 0 if none of the topics exist.
 pub(crate) fn hash(names: BTreeSet<&str>, topics: &dyn Topics) -> i64 {
     let mut hash: u64 = 0;
-    for (name, shape) in names.into_iter().filter_map(|n| topics.find(n).map(|s| (n, s))) {
-        let size = shape.partitions.to_be_bytes();
-        let bytes = name.bytes().chain([0]).chain(shape.id.into_bytes()).chain(size);
+    for (name, topic) in names.into_iter().filter_map(|n| topics.find(n).map(|s| (n, s))) {
+        let size = topic.partitions.to_be_bytes();
+        let bytes = name.bytes().chain([0]).chain(topic.id.into_bytes()).chain(size);
         let start = if hash == 0 { 0xcbf2_9ce4_8422_2325 } else { hash };
         hash = bytes.fold(start, |h, b| (h ^ u64::from(b)).wrapping_mul(0x0100_0000_01b3));
     }
     hash as i64
 }
 
-/// A cluster without topics: what a coordinator knows until it is told.
+/// The empty metadata used until the coordinator is configured.
 #[derive(Debug)]
 struct NoTopics;
 
@@ -88,7 +84,7 @@ impl Topics for NoTopics {
         None
     }
 
-    fn each_name(&self, _each: &mut dyn FnMut(&str)) {}
+    fn each_name(&self, _visit: &mut dyn FnMut(&str)) {}
 }
 
 pub(crate) fn no_topics() -> Arc<dyn Topics> {

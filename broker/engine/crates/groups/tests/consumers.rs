@@ -1,40 +1,39 @@
-//! Consumer groups of the newer protocol (KIP-848) under random schedules: members, dynamic and
-//! static, come, go, fall silent and change what they read, answers and writes are lost, topics
-//! come and go, coordinators fail over.
+//! Consumer groups (KIP-848) under random schedules: dynamic and static members join, leave, stall
+//! and resubscribe, responses and writes are lost, topics change, and coordinators fail over.
 //!
-//! No partition is ever at two members, epochs never go back, the log holds all that was told, and
-//! when all is quiet everything that somebody reads is at somebody who reads it.
+//! Checks that no partition has two owners, epochs never decrease, responses match the log, and
+//! every subscribed partition is eventually assigned to a subscriber.
 
 #[path = "../../sim/tests/common/seeds.rs"]
 mod common;
-mod world;
+mod harness;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use common::seeds;
+use harness::{Harness, Rng};
 use headrace_groups::{Config, Request, Response, TopicFilter, WriteError};
 use headrace_wire::messages::consumer_group_describe::DescribedGroup;
 use headrace_wire::messages::consumer_group_heartbeat::{
-    ConsumerGroupHeartbeatResponseTopicPartitions as Given, TopicPartitions,
+    ConsumerGroupHeartbeatResponseTopicPartitions as AssignedTopic, TopicPartitions,
 };
 use headrace_wire::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
 use headrace_wire::ErrorCode;
 use uuid::Uuid;
-use world::{Dice, World};
 
 const GROUP: &str = "g";
 const TOPICS: [&str; 4] = ["apples", "apricots", "beans", "beets"];
 const STEP_MS: i64 = 5_000;
 const SESSION_MS: i64 = 45_000;
 const REBALANCE_MS: i64 = 60_000;
-/// Who lives says at least this often what it has: well within the two above.
-const SILENCE_MS: i64 = 20_000;
+/// The longest interval between a live member's ownership reports; well below both timeouts.
+const REPORT_INTERVAL_MS: i64 = 20_000;
 const MEMBERS: usize = 6;
-/// Rounds of heartbeats until all is quiet: longer than any timeout.
+/// Enough heartbeat rounds to outlast every timeout.
 const ROUNDS: i64 = 2 * REBALANCE_MS / STEP_MS;
 
-type Set = BTreeSet<(Uuid, i32)>;
+type PartitionSet = BTreeSet<(Uuid, i32)>;
 
 /// The topics that a member may not describe: one bit for each of [`TOPICS`].
 #[derive(Clone, Copy, Debug, Default)]
@@ -50,20 +49,19 @@ impl TopicFilter for Hidden {
     }
 }
 
-/// What a member reads.
 #[derive(Clone, Debug, Default)]
-struct Reads {
+struct Subscription {
     names: BTreeSet<String>,
     regex: &'static str,
     hidden: Hidden,
 }
 
-impl Reads {
-    fn drawn(dice: &mut Dice) -> Reads {
-        let names = TOPICS.iter().filter(|_| dice.below(3) == 0);
+impl Subscription {
+    fn random(rng: &mut Rng) -> Subscription {
+        let names = TOPICS.iter().filter(|_| rng.below(3) == 0);
         let names = names.map(|name| (*name).to_owned()).collect();
-        let hidden = Hidden(dice.below(2) * dice.below(1 << TOPICS.len()));
-        Reads { names, hidden, regex: ["", "", "ap.*", "b.*", ".*e.*"][dice.below(5)] }
+        let hidden = Hidden(rng.below(2) * rng.below(1 << TOPICS.len()));
+        Subscription { names, hidden, regex: ["", "", "ap.*", "b.*", ".*e.*"][rng.below(5)] }
     }
 
     fn has(&self, topic: &str) -> bool {
@@ -77,80 +75,79 @@ impl Reads {
     }
 }
 
-/// What happens to one heartbeat.
 #[derive(Clone, Copy, Debug, PartialEq)]
-enum Fate {
-    /// The member gives up what it shall, and says what it has.
-    Whole,
-    /// The member is still busy giving up, and says nothing of it.
-    Busy,
-    /// As `Whole`, but its answer is lost.
+enum HeartbeatMode {
+    /// The member completes its revocations and reports its partitions.
+    Normal,
+    /// The member is still revoking and does not report its partitions.
+    Revoking,
+    /// Like `Normal`, but the response is lost.
     Lost,
 }
 
-/// A client, as it was told.
+/// A simulated consumer.
 #[derive(Clone, Debug, Default)]
 struct Client {
     id: String,
     instance: Option<String>,
-    reads: Reads,
-    /// The next heartbeat says everything: as from real clients after an error, a lost answer or a
-    /// change of what is read.
+    subscription: Subscription,
+    /// Whether the next heartbeat sends all fields, as real clients do after an error, a lost
+    /// response or a subscription change.
     full: bool,
     epoch: i32,
-    told: Set,
-    /// What it works on: `told`, and what it is still giving up.
-    holds: Set,
-    /// When it last said what it has.
-    said_ms: i64,
+    assigned: PartitionSet,
+    /// `assigned` plus the partitions that are still being revoked.
+    owned: PartitionSet,
+    /// When the member last reported its partitions.
+    last_report_ms: i64,
 }
 
-fn set(given: &[Given]) -> Set {
-    let each = given
+fn set(topics: &[AssignedTopic]) -> PartitionSet {
+    let partitions = topics
         .iter()
         .flat_map(|topic| topic.partitions.iter().map(|partition| (topic.topic_id, *partition)));
-    each.collect()
+    partitions.collect()
 }
 
-fn partitions(holds: &Set) -> Vec<TopicPartitions> {
-    let one = |(topic_id, partition): &(Uuid, i32)| TopicPartitions {
+fn partitions(owned: &PartitionSet) -> Vec<TopicPartitions> {
+    let to_entry = |(topic_id, partition): &(Uuid, i32)| TopicPartitions {
         topic_id: *topic_id,
         partitions: vec![*partition],
     };
-    holds.iter().map(one).collect()
+    owned.iter().map(to_entry).collect()
 }
 
-impl World {
+impl Harness {
     fn heartbeat(
         &mut self,
         request: ConsumerGroupHeartbeatRequest,
     ) -> ConsumerGroupHeartbeatResponse {
-        match self.ask(1, Request::ConsumerHeartbeat(request)) {
+        match self.send(1, Request::ConsumerHeartbeat(request)) {
             Response::ConsumerHeartbeat(response) => response,
-            other => panic!("not a heartbeat's answer: {other:?}"),
+            other => panic!("unexpected response: {other:?}"),
         }
     }
 
     fn describe(&mut self) -> DescribedGroup {
-        match self.ask(1, Request::DescribeConsumers(GROUP.to_owned())) {
+        match self.send(1, Request::DescribeConsumers(GROUP.to_owned())) {
             Response::DescribeConsumers(group) => group,
-            other => panic!("not a description: {other:?}"),
+            other => panic!("unexpected response: {other:?}"),
         }
     }
 }
 
 impl Client {
-    /// Abandons everything and joins anew with the next heartbeat.
-    fn forget(&mut self) {
+    /// Drops all partitions and rejoins on the next heartbeat.
+    fn reset(&mut self) {
         self.epoch = 0;
-        self.told.clear();
-        self.holds.clear();
+        self.assigned.clear();
+        self.owned.clear();
         self.full = true;
     }
 
-    fn request(&self, fate: Fate) -> ConsumerGroupHeartbeatRequest {
+    fn request(&self, mode: HeartbeatMode) -> ConsumerGroupHeartbeatRequest {
         let full = self.full || self.epoch == 0;
-        let names = || self.reads.names.iter().map(Into::into).collect();
+        let names = || self.subscription.names.iter().map(Into::into).collect();
         ConsumerGroupHeartbeatRequest {
             group_id: GROUP.into(),
             member_id: self.id.as_str().into(),
@@ -158,21 +155,22 @@ impl Client {
             member_epoch: self.epoch,
             rebalance_timeout_ms: if full { REBALANCE_MS as i32 } else { -1 },
             subscribed_topic_names: full.then(names),
-            subscribed_topic_regex: full.then(|| self.reads.regex.into()),
-            topic_partitions: (fate != Fate::Busy || full).then(|| partitions(&self.holds)),
+            subscribed_topic_regex: full.then(|| self.subscription.regex.into()),
+            topic_partitions: (mode != HeartbeatMode::Revoking || full)
+                .then(|| partitions(&self.owned)),
             ..Default::default()
         }
     }
 
-    fn beat(&mut self, world: &mut World, fate: Fate) {
-        if fate != Fate::Busy {
-            self.holds.clone_from(&self.told);
+    fn heartbeat(&mut self, harness: &mut Harness, mode: HeartbeatMode) {
+        if mode != HeartbeatMode::Revoking {
+            self.owned.clone_from(&self.assigned);
         }
-        let hidden = self.reads.hidden;
-        world.topic_filter = (hidden.0 != 0).then(|| Arc::new(hidden) as _);
-        let response = world.heartbeat(self.request(fate));
+        let hidden = self.subscription.hidden;
+        harness.topic_filter = (hidden.0 != 0).then(|| Arc::new(hidden) as _);
+        let response = harness.heartbeat(self.request(mode));
         let code = ErrorCode::try_from(response.error_code).expect("a known code");
-        if fate == Fate::Lost {
+        if mode == HeartbeatMode::Lost {
             self.full = true;
             return;
         }
@@ -182,23 +180,23 @@ impl Client {
                 self.epoch = response.member_epoch;
                 self.full = false;
                 if let Some(assignment) = response.assignment {
-                    self.told = set(&assignment.topic_partitions);
-                    self.holds.extend(&self.told);
+                    self.assigned = set(&assignment.topic_partitions);
+                    self.owned.extend(&self.assigned);
                 }
-                if fate == Fate::Whole {
-                    self.said_ms = world.now_ms;
+                if mode == HeartbeatMode::Normal {
+                    self.last_report_ms = harness.now_ms;
                 }
             }
-            ErrorCode::FencedMemberEpoch | ErrorCode::UnknownMemberId => self.forget(),
+            ErrorCode::FencedMemberEpoch | ErrorCode::UnknownMemberId => self.reset(),
             _ => self.full = true,
         }
     }
 
-    /// Gives everything up and says goodbye, a static member for a while only.
-    fn leave(&mut self, world: &mut World) {
-        self.forget();
+    /// Leaves the group; a static member leaves temporarily.
+    fn leave(&mut self, harness: &mut Harness) {
+        self.reset();
         let epoch = if self.instance.is_some() { -2 } else { -1 };
-        world.heartbeat(ConsumerGroupHeartbeatRequest {
+        harness.heartbeat(ConsumerGroupHeartbeatRequest {
             group_id: GROUP.into(),
             member_id: self.id.as_str().into(),
             instance_id: self.instance.as_deref().map(Into::into),
@@ -208,188 +206,204 @@ impl Client {
     }
 }
 
-/// One run: what the clients believe beside what the coordinator says.
+/// A seeded run that compares the clients' state with the coordinator's.
 struct Run {
     seed: u64,
-    dice: Dice,
-    world: World,
+    rng: Rng,
+    harness: Harness,
     clients: Vec<Client>,
-    named: usize,
-    /// The highest epochs that were seen: the group's and its assignment's.
+    member_count: usize,
+    /// The highest group epoch and assignment epoch seen so far.
     epochs: (i32, i32),
 }
 
 impl Run {
     fn new(seed: u64) -> Run {
-        let world = World::new(Config::default(), &[("apples", 4), ("beans", 3)]);
-        let (dice, clients) = (Dice(seed), Vec::new());
-        Run { seed, dice, world, clients, named: 0, epochs: (0, 0) }
+        let harness = Harness::new(Config::default(), &[("apples", 4), ("beans", 3)]);
+        let (rng, clients) = (Rng(seed), Vec::new());
+        Run { seed, rng, harness, clients, member_count: 0, epochs: (0, 0) }
     }
 
-    fn new_name(&mut self) -> String {
-        self.named += 1;
-        format!("m{}", self.named)
+    fn next_member_id(&mut self) -> String {
+        self.member_count += 1;
+        format!("m{}", self.member_count)
     }
 
-    fn anybody(&mut self) -> Option<usize> {
-        (!self.clients.is_empty()).then(|| self.dice.below(self.clients.len()))
+    fn random_client(&mut self) -> Option<usize> {
+        (!self.clients.is_empty()).then(|| self.rng.below(self.clients.len()))
     }
 
     fn step(&mut self) {
-        let someone = self.anybody();
-        match (self.dice.below(20), someone) {
+        let target = self.random_client();
+        match (self.rng.below(20), target) {
             (0 | 1, _) if self.clients.len() < MEMBERS => self.join(),
-            (2, Some(at)) => self.leave(at),
-            (3, Some(at)) => drop(self.clients.swap_remove(at)),
-            (4, Some(at)) => self.pause(at),
-            (5, Some(at)) => {
-                self.clients[at].reads = Reads::drawn(&mut self.dice);
-                self.clients[at].full = true;
+            (2, Some(index)) => self.leave(index),
+            (3, Some(index)) => drop(self.clients.swap_remove(index)),
+            (4, Some(index)) => self.pause(index),
+            (5, Some(index)) => {
+                self.clients[index].subscription = Subscription::random(&mut self.rng);
+                self.clients[index].full = true;
             }
-            (13, Some(at)) => self.clients[at].reads.hidden = Reads::drawn(&mut self.dice).hidden,
+            (13, Some(index)) => {
+                self.clients[index].subscription.hidden = Subscription::random(&mut self.rng).hidden
+            }
             (6, _) => self.change_topics(),
             (7, _) => self.fail_over(),
-            (8, _) => self.world.outcome = Err(WriteError::NotAvailable),
+            (8, _) => self.harness.outcome = Err(WriteError::NotAvailable),
             (9 | 10, _) | (_, None) => self.wait(),
-            (draw, Some(at)) => {
-                let fate = match draw {
-                    11 => Fate::Busy,
-                    12 => Fate::Lost,
-                    _ => Fate::Whole,
+            (draw, Some(index)) => {
+                let mode = match draw {
+                    11 => HeartbeatMode::Revoking,
+                    12 => HeartbeatMode::Lost,
+                    _ => HeartbeatMode::Normal,
                 };
-                self.clients[at].beat(&mut self.world, fate);
-                self.world.outcome = Ok(());
+                self.clients[index].heartbeat(&mut self.harness, mode);
+                self.harness.outcome = Ok(());
             }
         }
         self.check();
     }
 
     fn join(&mut self) {
-        let id = self.new_name();
-        let instance = (self.dice.below(3) == 0).then(|| format!("i-{id}"));
-        let (reads, said_ms) = (Reads::drawn(&mut self.dice), self.world.now_ms);
-        self.clients.push(Client { id, instance, reads, said_ms, ..Client::default() });
+        let id = self.next_member_id();
+        let instance = (self.rng.below(3) == 0).then(|| format!("i-{id}"));
+        let (subscription, last_report_ms) =
+            (Subscription::random(&mut self.rng), self.harness.now_ms);
+        self.clients.push(Client {
+            id,
+            instance,
+            subscription,
+            last_report_ms,
+            ..Client::default()
+        });
     }
 
-    fn leave(&mut self, at: usize) {
-        self.clients[at].leave(&mut self.world);
-        if self.clients[at].instance.is_some() {
-            self.clients[at].id = self.new_name();
+    fn leave(&mut self, index: usize) {
+        self.clients[index].leave(&mut self.harness);
+        if self.clients[index].instance.is_some() {
+            self.clients[index].id = self.next_member_id();
         } else {
-            self.clients.swap_remove(at);
+            self.clients.swap_remove(index);
         }
     }
 
-    /// A member is not heard of until its session is over; it knows that, too.
-    fn pause(&mut self, at: usize) {
-        self.world.outcome = Ok(());
-        let mut paused = self.clients.swap_remove(at);
-        let was_in = paused.epoch > 0;
+    /// Stalls a member until its session expires, after which it rejoins.
+    fn pause(&mut self, index: usize) {
+        self.harness.outcome = Ok(());
+        let mut paused = self.clients.swap_remove(index);
+        let was_member = paused.epoch > 0;
         let before = paused.clone();
-        paused.forget();
+        paused.reset();
         for _ in 0..=SESSION_MS / STEP_MS {
             self.wait();
         }
-        if was_in {
-            let request = before.request(Fate::Whole);
-            let code = self.world.heartbeat(request).error_code;
+        if was_member {
+            let request = before.request(HeartbeatMode::Normal);
+            let code = self.harness.heartbeat(request).error_code;
             assert_eq!(code, ErrorCode::UnknownMemberId.code(), "seed {}: {before:?}", self.seed);
         }
-        paused.said_ms = self.world.now_ms;
+        paused.last_report_ms = self.harness.now_ms;
         self.clients.push(paused);
     }
 
     fn change_topics(&mut self) {
-        let name = TOPICS[self.dice.below(TOPICS.len())];
-        match (self.world.cluster.topics.get_mut(name), self.dice.below(3)) {
-            (Some(shape), 0) => shape.partitions += 1,
-            (Some(_), 1) => drop(self.world.cluster.topics.remove(name)),
-            _ => self.world.cluster.create(name, 1 + self.dice.below(4) as i32),
+        let name = TOPICS[self.rng.below(TOPICS.len())];
+        match (self.harness.cluster.topics.get_mut(name), self.rng.below(3)) {
+            (Some(topic), 0) => topic.partitions += 1,
+            (Some(_), 1) => drop(self.harness.cluster.topics.remove(name)),
+            _ => self.harness.cluster.create(name, 1 + self.rng.below(4) as i32),
         }
-        self.world.topics_changed();
+        self.harness.topics_changed();
     }
 
     fn fail_over(&mut self) {
-        let before = self.world.describe();
-        self.world.fail_over();
-        assert_eq!(self.world.describe(), before, "seed {}: the log holds all of it", self.seed);
+        let before = self.harness.describe();
+        self.harness.fail_over();
+        assert_eq!(self.harness.describe(), before, "seed {}: state lost in failover", self.seed);
     }
 
-    /// Time passes; nobody who lives is silent for too long.
+    /// Advances time while keeping live members' sessions alive.
     fn wait(&mut self) {
-        self.world.outcome = Ok(());
-        self.world.sleep(STEP_MS);
+        self.harness.outcome = Ok(());
+        self.harness.sleep(STEP_MS);
         for client in &mut self.clients {
-            if self.world.now_ms - client.said_ms >= SILENCE_MS {
-                client.beat(&mut self.world, Fate::Whole);
+            if self.harness.now_ms - client.last_report_ms >= REPORT_INTERVAL_MS {
+                client.heartbeat(&mut self.harness, HeartbeatMode::Normal);
             }
         }
     }
 
     fn check(&mut self) {
         let (seed, clients) = (self.seed, &self.clients);
-        let mut held = Set::new();
-        for one in clients.iter().flat_map(|client| &client.holds) {
-            assert!(held.insert(*one), "seed {seed}: {one:?} is at two: {clients:#?}");
+        let mut held = PartitionSet::new();
+        for partition in clients.iter().flat_map(|client| &client.owned) {
+            assert!(
+                held.insert(*partition),
+                "seed {seed}: {partition:?} has two owners: {clients:#?}"
+            );
         }
-        let group = self.world.describe();
+        let group = self.harness.describe();
         let mut assigned = BTreeSet::new();
         for member in &group.members {
             for topic in &member.assignment.topic_partitions {
-                for one in &topic.partitions {
-                    let fresh = assigned.insert((topic.topic_id, *one));
-                    assert!(fresh, "seed {seed}: {topic:?} is given twice: {group:#?}");
+                for partition in &topic.partitions {
+                    let is_unique = assigned.insert((topic.topic_id, *partition));
+                    assert!(is_unique, "seed {seed}: {topic:?} is assigned twice: {group:#?}");
                 }
             }
         }
         let epochs = (group.group_epoch, group.assignment_epoch);
-        let (first, second) = self.epochs;
+        let (group_epoch, assignment_epoch) = self.epochs;
         assert!(
-            epochs.0 >= first && epochs.1 >= second,
-            "seed {seed}: {epochs:?} {first} {second}"
+            epochs.0 >= group_epoch && epochs.1 >= assignment_epoch,
+            "seed {seed}: {epochs:?} {group_epoch} {assignment_epoch}"
         );
         self.epochs = epochs;
     }
 
-    /// The trouble is over: everybody lives and is heard of in time.
-    fn settle(&mut self) {
+    /// Stops injecting faults and checks that the group converges.
+    fn converge(&mut self) {
         if self.clients.is_empty() {
             self.join();
         }
         for _ in 0..ROUNDS {
             self.wait();
             for client in &mut self.clients {
-                client.beat(&mut self.world, Fate::Whole);
+                client.heartbeat(&mut self.harness, HeartbeatMode::Normal);
             }
             self.check();
         }
         let (seed, clients) = (self.seed, &self.clients);
-        let topics = &self.world.cluster.topics;
-        let mut wanted = Set::new();
-        for (name, shape) in topics {
-            if clients.iter().any(|client| client.reads.has(name)) {
-                wanted.extend((0..shape.partitions).map(|partition| (shape.id, partition)));
+        let topics = &self.harness.cluster.topics;
+        let mut expected = PartitionSet::new();
+        for (name, topic) in topics {
+            if clients.iter().any(|client| client.subscription.has(name)) {
+                expected.extend((0..topic.partitions).map(|partition| (topic.id, partition)));
             }
         }
-        let held: Set = clients.iter().flat_map(|client| client.holds.clone()).collect();
-        assert_eq!(held, wanted, "seed {seed}: {clients:#?}");
+        let held: PartitionSet = clients.iter().flat_map(|client| client.owned.clone()).collect();
+        assert_eq!(held, expected, "seed {seed}: {clients:#?}");
         for client in clients {
-            let reads = |id| topics.iter().any(|(n, shape)| shape.id == id && client.reads.has(n));
-            assert!(client.holds.iter().all(|(id, _)| reads(*id)), "seed {seed}: {client:?}");
+            let is_subscribed =
+                |id| topics.iter().any(|(n, topic)| topic.id == id && client.subscription.has(n));
+            assert!(
+                client.owned.iter().all(|(id, _)| is_subscribed(*id)),
+                "seed {seed}: {client:?}"
+            );
         }
-        let group = self.world.describe();
+        let group = self.harness.describe();
         assert_eq!((&*group.group_state, group.members.len()), ("Stable", clients.len()));
         self.fail_over();
     }
 }
 
 #[test]
-fn schedules() {
+fn random_schedules_preserve_invariants() {
     for seed in seeds(200) {
         let mut run = Run::new(seed);
         for _ in 0..80 {
             run.step();
         }
-        run.settle();
+        run.converge();
     }
 }

@@ -1,7 +1,7 @@
-//! Runs the texts in `scenarios/`: commands at the line's start, expected effects indented below.
+//! Runs the files in `scenarios/`. Each command is followed by its indented expected effects.
 //!
-//! After a change that is meant, `HEADRACE_RECORD=1 cargo test -p headrace-groups` writes what
-//! happens now into the files; the diff is then read like code. `script/mod.rs` has the language.
+//! After an intended change, run `HEADRACE_RECORD=1 cargo test -p headrace-groups` to update the
+//! files, and review the diff. `script/mod.rs` documents the syntax.
 
 mod script;
 
@@ -10,11 +10,11 @@ use std::path::PathBuf;
 
 use script::Script;
 
-fn folder() -> PathBuf {
+fn scenario_dir() -> PathBuf {
     PathBuf::from("tests/scenarios")
 }
 
-/// The file as it would read if all its commands did what they do now.
+/// Runs a scenario and returns its text with the actual effects.
 fn replay(text: &str) -> String {
     let mut script = Script::new();
     let mut out = String::new();
@@ -38,31 +38,33 @@ fn replay(text: &str) -> String {
 }
 
 #[test]
-fn scenarios_read_as_recorded() {
+fn scenarios_match_recorded_output() {
     let record = std::env::var_os("HEADRACE_RECORD").is_some();
-    let mut files: Vec<PathBuf> =
-        fs::read_dir(folder()).expect("folder").map(|entry| entry.expect("entry").path()).collect();
+    let mut files: Vec<PathBuf> = fs::read_dir(scenario_dir())
+        .expect("directory")
+        .map(|entry| entry.expect("entry").path())
+        .collect();
     files.sort();
-    assert!(files.len() >= 8, "the scenarios are there");
-    let mut wrong = Vec::new();
+    assert!(files.len() >= 8, "scenario files are missing");
+    let mut mismatches = Vec::new();
     for file in files {
         let text = fs::read_to_string(&file).expect("text");
-        let now = replay(&text);
-        if now == text {
+        let actual = replay(&text);
+        if actual == text {
             continue;
         }
         if record {
-            fs::write(&file, &now).expect("recorded");
+            fs::write(&file, &actual).expect("recorded");
         }
-        let differs = text.lines().zip(now.lines()).position(|(was, is)| was != is);
-        let at = differs.unwrap_or(text.lines().count().min(now.lines().count()));
-        wrong.push(format!(
+        let differs = text.lines().zip(actual.lines()).position(|(old, new)| old != new);
+        let line = differs.unwrap_or(text.lines().count().min(actual.lines().count()));
+        mismatches.push(format!(
             "{}:{}\n  expected {:?}\n  found    {:?}",
             file.display(),
-            at + 1,
-            text.lines().nth(at),
-            now.lines().nth(at)
+            line + 1,
+            text.lines().nth(line),
+            actual.lines().nth(line)
         ));
     }
-    assert!(record || wrong.is_empty(), "{}", wrong.join("\n"));
+    assert!(record || mismatches.is_empty(), "{}", mismatches.join("\n"));
 }

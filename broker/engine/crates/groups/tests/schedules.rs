@@ -1,8 +1,6 @@
-//! Random schedules of several clients, writes that fail, time and fail-overs, with what must
-//! hold in all of them.
+//! Checks classic group invariants under random requests, timing, write failures and failovers.
 //!
-//! The leader's assignments say for whom and for which generation they are, so that every answer
-//! shows by itself whether it is the right one.
+//! Each assignment encodes its group, generation and member, so responses are self-verifying.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -29,14 +27,14 @@ use uuid::Uuid;
 
 const GROUPS: [&str; 2] = ["g", "h"];
 const CLIENTS: usize = 5;
-/// The version of every request: the newest of JoinGroup; others are capped below.
+/// The latest JoinGroup version. LeaveGroup is capped in `send`.
 const VERSION: i16 = 9;
 
 #[derive(Clone, Copy, Debug)]
 enum Op {
     Join { client: usize, protocol: u8 },
     Sync { client: usize },
-    Beat { client: usize },
+    Heartbeat { client: usize },
     Leave { client: usize },
     Commit { client: usize, partition: u8 },
     Delete { group: usize },
@@ -51,7 +49,7 @@ fn op() -> impl Strategy<Value = Op> {
     prop_oneof![
         6 => (client.clone(), 0..3u8).prop_map(|(client, protocol)| Op::Join { client, protocol }),
         6 => client.clone().prop_map(|client| Op::Sync { client }),
-        3 => client.clone().prop_map(|client| Op::Beat { client }),
+        3 => client.clone().prop_map(|client| Op::Heartbeat { client }),
         1 => client.clone().prop_map(|client| Op::Leave { client }),
         3 => (client, 0..3u8).prop_map(|(client, partition)| Op::Commit { client, partition }),
         1 => (0..GROUPS.len()).prop_map(|group| Op::Delete { group }),
@@ -66,23 +64,22 @@ fn op() -> impl Strategy<Value = Op> {
 struct Client {
     member_id: String,
     generation: i32,
-    /// The group as told to the leader; empty for others.
+    /// The member list; empty unless this client is the leader.
     members: Vec<String>,
 }
 
-struct World {
+struct Harness {
     config: Config,
     coordinator: Coordinator,
     now_ms: i64,
     log: Vec<Record>,
     pending: VecDeque<(WriteId, Vec<Record>)>,
-    /// Unanswered requests: which client's, and the request.
-    open: BTreeMap<Token, (Option<usize>, Request)>,
+    /// Requests awaiting a response, with the client that sent each.
+    in_flight: BTreeMap<Token, (Option<usize>, Request)>,
     next_token: Token,
     clients: Vec<Client>,
-    /// Leader and protocol of each generation told to anyone, by group and generation, since the
-    /// last fail-over or the group's end: both take generations back. (A group ends with the write
-    /// of its deletion, whoever waits for that.)
+    /// The leader and protocol reported for each (group, generation). Cleared on failover and when
+    /// a group's deletion is written, because both allow generations to be reused.
     generations: BTreeMap<(String, i32), (String, String)>,
     committed: i64,
 }
@@ -96,12 +93,12 @@ fn instance_of(client: usize) -> Option<Str> {
     (client >= 3).then(|| format!("instance{client}").into())
 }
 
-/// What comes before the UUID in a member id; it is the client's forever.
+/// Returns the member ID without its UUID. This prefix is stable for each client.
 fn owner(member_id: &str) -> &str {
     &member_id[..member_id.len().saturating_sub(37)]
 }
 
-impl World {
+impl Harness {
     fn new() -> Self {
         let config = Config {
             initial_rebalance_delay_ms: 100,
@@ -109,13 +106,13 @@ impl World {
             offsets_retention_check_interval_ms: 50_000,
             ..Config::default()
         };
-        World {
+        Harness {
             coordinator: Coordinator::new(config.clone(), 0),
             config,
             now_ms: 0,
             log: Vec::new(),
             pending: VecDeque::new(),
-            open: BTreeMap::new(),
+            in_flight: BTreeMap::new(),
             next_token: 1,
             clients: vec![Client::default(); CLIENTS],
             generations: BTreeMap::new(),
@@ -126,8 +123,8 @@ impl World {
     fn send(&mut self, client: Option<usize>, request: Request) {
         let token = self.next_token;
         self.next_token += 1;
-        self.open.insert(token, (client, request.clone()));
-        let call = Call {
+        self.in_flight.insert(token, (client, request.clone()));
+        let caller = Call {
             token,
             version: VERSION.min(if matches!(request, Request::Leave(_)) { 5 } else { 9 }),
             client_id: client.map(|client| format!("client{client}")).unwrap_or_default(),
@@ -135,80 +132,81 @@ impl World {
             uuid: Uuid::from_u128(u128::from(token)),
             topic_filter: None,
         };
-        let effects = self.coordinator.handle(self.now_ms, call, request);
-        self.take(effects);
+        let effects = self.coordinator.handle(self.now_ms, caller, request);
+        self.apply(effects);
     }
 
-    fn take(&mut self, effects: Vec<Effect>) {
+    fn apply(&mut self, effects: Vec<Effect>) {
         for effect in effects {
             match effect {
                 other @ (Effect::AppendTransactional { .. } | Effect::AppendMarker { .. }) => {
-                    unreachable!("no transaction is asked for: {other:?}")
+                    unreachable!("unexpected transactional effect: {other:?}")
                 }
                 Effect::Append { write, records } => {
                     assert!(!records.is_empty());
                     self.pending.push_back((write, records));
                 }
                 Effect::Reply { token, response } => {
-                    let open = self.open.remove(&token);
-                    let (client, request) = open.expect("one answer to each request");
-                    self.answered(client, &request, response);
+                    let in_flight = self.in_flight.remove(&token);
+                    let (client, request) = in_flight.expect("one response per request");
+                    self.on_response(client, &request, response);
                 }
             }
         }
     }
 
-    fn answered(&mut self, client: Option<usize>, request: &Request, response: Response) {
+    fn on_response(&mut self, client: Option<usize>, request: &Request, response: Response) {
         match (request, response, client) {
             (Request::Join(_), Response::Join(response), Some(client)) => {
-                response.to_bytes(VERSION).expect("fits its version");
-                self.joined(client, &response);
+                response.to_bytes(VERSION).expect("response encodes");
+                self.on_join_response(client, &response);
             }
-            (Request::Sync(asked), Response::Sync(response), Some(client)) => {
-                response.to_bytes(5).expect("fits its version");
+            (Request::Sync(sync), Response::Sync(response), Some(client)) => {
+                response.to_bytes(5).expect("response encodes");
                 if response.error_code == 0 {
-                    let text = String::from_utf8(response.assignment.to_vec()).expect("ours");
+                    let text = String::from_utf8(response.assignment.to_vec()).expect("UTF-8");
                     let parts: Vec<&str> = text.split('|').collect();
-                    let generation = asked.generation_id.to_string();
-                    assert_eq!(parts[..2], [&*asked.group_id, &generation], "{text}");
-                    assert_eq!(owner(parts[2]), owner(&asked.member_id), "{text}");
+                    let generation = sync.generation_id.to_string();
+                    assert_eq!(parts[..2], [&*sync.group_id, &generation], "{text}");
+                    assert_eq!(owner(parts[2]), owner(&sync.member_id), "{text}");
                 }
-                self.refused(client, response.error_code);
+                self.on_error(client, response.error_code);
             }
             (Request::Heartbeat(_), Response::Heartbeat(response), Some(client)) => {
-                self.refused(client, response.error_code);
+                self.on_error(client, response.error_code);
             }
             (Request::Leave(_), Response::Leave(response), _) => {
-                response.to_bytes(5).expect("fits its version");
+                response.to_bytes(5).expect("response encodes");
             }
             (Request::OffsetCommit(_), Response::OffsetCommit(response), _) => {
-                response.to_bytes(9).expect("fits its version");
+                response.to_bytes(9).expect("response encodes");
             }
             (Request::Delete(_), Response::Delete(_), _) => {}
-            (request, response, _) => panic!("{response:?} answers {request:?}"),
+            (request, response, _) => panic!("unexpected {response:?} for {request:?}"),
         }
     }
 
-    fn joined(&mut self, client: usize, response: &JoinGroupResponse) {
-        let code = ErrorCode::try_from(response.error_code).expect("known");
+    fn on_join_response(&mut self, client: usize, response: &JoinGroupResponse) {
+        let code = ErrorCode::try_from(response.error_code).expect("known error code");
         match code {
             ErrorCode::None => {}
             ErrorCode::MemberIdRequired => {
                 self.clients[client].member_id = response.member_id.to_string();
                 return;
             }
-            _ => return self.refused(client, response.error_code),
+            _ => return self.on_error(client, response.error_code),
         }
         let leader = owner(&response.leader).to_owned();
         let protocol = response.protocol_name.as_deref().expect("chosen").to_owned();
         let key = (group_of(client).to_owned(), response.generation_id);
-        let known = self.generations.entry(key).or_insert((leader.clone(), protocol.clone()));
-        assert_eq!(*known, (leader, protocol), "one leader and one protocol a generation");
-        let leads = response.leader == response.member_id;
-        assert_eq!(leads, !response.members.is_empty(), "the leader gets the members");
-        if leads {
-            let own = response.members.iter().any(|m| m.member_id == response.member_id);
-            assert!(own, "the leader is a member");
+        let first_seen = self.generations.entry(key).or_insert((leader.clone(), protocol.clone()));
+        assert_eq!(*first_seen, (leader, protocol), "one leader and protocol per generation");
+        let is_leader = response.leader == response.member_id;
+        assert_eq!(is_leader, !response.members.is_empty(), "the leader gets the members");
+        if is_leader {
+            let includes_leader =
+                response.members.iter().any(|m| m.member_id == response.member_id);
+            assert!(includes_leader, "the leader is a member");
         }
         self.clients[client] = Client {
             member_id: response.member_id.to_string(),
@@ -217,9 +215,9 @@ impl World {
         };
     }
 
-    /// As a real client: forget an id that the coordinator does not know.
-    fn refused(&mut self, client: usize, code: i16) {
-        let code = ErrorCode::try_from(code).expect("known");
+    /// Drops a rejected member ID, as a real client would.
+    fn on_error(&mut self, client: usize, code: i16) {
+        let code = ErrorCode::try_from(code).expect("known error code");
         if matches!(code, ErrorCode::UnknownMemberId | ErrorCode::FencedInstanceId) {
             self.clients[client] = Client::default();
         }
@@ -232,7 +230,7 @@ impl World {
                 let request = self.sync(client);
                 self.send(Some(client), request);
             }
-            Op::Beat { client } => {
+            Op::Heartbeat { client } => {
                 let request = Request::Heartbeat(HeartbeatRequest {
                     group_id: group_of(client).into(),
                     generation_id: self.clients[client].generation,
@@ -262,11 +260,11 @@ impl World {
             Op::Wait { ms } => {
                 self.now_ms += i64::from(ms);
                 let effects = self.coordinator.tick(self.now_ms);
-                self.take(effects);
-                assert!(self.coordinator.next_tick_ms() > self.now_ms, "all that was due is done");
+                self.apply(effects);
+                assert!(self.coordinator.next_tick_ms() > self.now_ms, "overdue timer after tick");
             }
-            Op::AppendOk => self.append_ends(true),
-            Op::AppendFails => self.append_ends(false),
+            Op::AppendOk => self.complete_append(true),
+            Op::AppendFails => self.complete_append(false),
             Op::FailOver => self.fail_over(),
         }
     }
@@ -331,11 +329,12 @@ impl World {
         })
     }
 
-    /// A failure is for commits only: they alone leave no trace in memory when they fail.
-    fn append_ends(&mut self, well: bool) {
+    /// Completes the oldest append. Only commits are failed, because other failed writes can leave
+    /// memory ahead of the log.
+    fn complete_append(&mut self, succeed: bool) {
         let Some((write, records)) = self.pending.pop_front() else { return };
         let commit = records.iter().all(|r| r.key[..2] == [0, 1] && r.value.is_some());
-        let outcome = match well || !commit {
+        let outcome = match succeed || !commit {
             true => {
                 self.log.extend(records);
                 Ok(())
@@ -343,7 +342,7 @@ impl World {
             false => Err(WriteError::NotAvailable),
         };
         let effects = self.coordinator.appended(self.now_ms, write, outcome);
-        self.take(effects);
+        self.apply(effects);
         let coordinator = &self.coordinator;
         self.generations.retain(|(group, _), _| coordinator.state(group).is_some());
     }
@@ -351,36 +350,38 @@ impl World {
     fn load(&self) -> Coordinator {
         let mut coordinator = Coordinator::new(self.config.clone(), self.now_ms);
         for record in &self.log {
-            coordinator.load(&record.key, record.value.as_deref()).expect("our own record");
+            coordinator.load(&record.key, record.value.as_deref()).expect("valid record");
         }
         let effects = coordinator.loaded(self.now_ms);
-        assert!(effects.is_empty(), "loading asks for nothing");
+        assert!(effects.is_empty(), "loading must have no effects");
         coordinator
     }
 
     fn fail_over(&mut self) {
         let effects = self.coordinator.resign(ErrorCode::NotCoordinator);
-        self.take(effects);
-        assert!(self.open.is_empty(), "all that waited was answered");
+        self.apply(effects);
+        assert!(self.in_flight.is_empty(), "resign must fail all pending requests");
         self.pending.clear();
         self.generations.clear();
         self.coordinator = self.load();
     }
 
-    /// With nothing on its way, the log holds all that the coordinator promised.
+    /// Flushes all writes and checks that reloading the log yields the same state.
     fn check_durable(&mut self) {
         while !self.pending.is_empty() {
-            self.append_ends(true);
+            self.complete_append(true);
         }
         let mut rebuilt = self.load();
         for group in GROUPS {
             assert_eq!(offsets(&mut self.coordinator, group), offsets(&mut rebuilt, group));
-            let then = describe(&mut rebuilt, group);
+            let reloaded = describe(&mut rebuilt, group);
             match self.coordinator.state(group) {
                 Some(GroupState::Stable) => {
-                    assert_eq!(describe(&mut self.coordinator, group), then);
+                    assert_eq!(describe(&mut self.coordinator, group), reloaded);
                 }
-                None | Some(GroupState::Empty) => assert!(then.members.is_empty(), "{then:?}"),
+                None | Some(GroupState::Empty) => {
+                    assert!(reloaded.members.is_empty(), "{reloaded:?}")
+                }
                 // A rebalance is not durable.
                 Some(_) => {}
             }
@@ -388,8 +389,8 @@ impl World {
     }
 }
 
-fn ask(coordinator: &mut Coordinator, request: Request) -> Response {
-    let call = Call {
+fn query(coordinator: &mut Coordinator, request: Request) -> Response {
+    let caller = Call {
         token: Token::MAX,
         version: 5,
         client_id: String::new(),
@@ -397,23 +398,23 @@ fn ask(coordinator: &mut Coordinator, request: Request) -> Response {
         uuid: Uuid::nil(),
         topic_filter: None,
     };
-    match coordinator.handle(0, call, request).pop() {
+    match coordinator.handle(0, caller, request).pop() {
         Some(Effect::Reply { response, .. }) => response,
-        other => panic!("an answer at once, not {other:?}"),
+        other => panic!("expected an immediate response, got {other:?}"),
     }
 }
 
 fn offsets(coordinator: &mut Coordinator, group: &str) -> OffsetFetchResponseGroup {
     let request =
         OffsetFetchRequestGroup { group_id: group.into(), topics: None, ..Default::default() };
-    match ask(coordinator, Request::OffsetFetch(request)) {
+    match query(coordinator, Request::OffsetFetch(request)) {
         Response::OffsetFetch(response) => response,
         other => panic!("{other:?}"),
     }
 }
 
 fn describe(coordinator: &mut Coordinator, group: &str) -> DescribedGroup {
-    match ask(coordinator, Request::Describe(group.to_owned())) {
+    match query(coordinator, Request::Describe(group.to_owned())) {
         Response::Describe(response) => response,
         other => panic!("{other:?}"),
     }
@@ -423,20 +424,20 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 600, ..ProptestConfig::default() })]
 
     #[test]
-    fn every_schedule_keeps_the_promises(ops in proptest::collection::vec(op(), 1..250)) {
-        let mut world = World::new();
-        for (at, op) in ops.into_iter().enumerate() {
-            world.run(op);
-            if at % 50 == 49 {
-                world.check_durable();
+    fn random_schedules_preserve_invariants(ops in proptest::collection::vec(op(), 1..250)) {
+        let mut harness = Harness::new();
+        for (index, op) in ops.into_iter().enumerate() {
+            harness.run(op);
+            if index % 50 == 49 {
+                harness.check_durable();
             }
         }
-        world.check_durable();
-        world.fail_over();
+        harness.check_durable();
+        harness.fail_over();
     }
 
     #[test]
-    fn hostile_records_are_refused_not_fatal(
+    fn malformed_records_do_not_panic(
         key in proptest::collection::vec(any::<u8>(), 0..80),
         value in proptest::collection::vec(any::<u8>(), 0..200),
     ) {

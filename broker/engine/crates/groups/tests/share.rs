@@ -1,4 +1,4 @@
-//! Share groups: tables of what happens, and random schedules with what must hold in all of them.
+//! Table-driven and randomized tests of share groups.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,21 +14,21 @@ use proptest::prelude::*;
 use uuid::Uuid;
 
 const LIMITS: Limits = Limits { deliveries: 3, window: 20, lock_ms: 1_000 };
-const HUNGRY: Appetite = Appetite { records: 100, strict: false, range: 100 };
+const LARGE_FETCH: Appetite = Appetite { records: 100, strict: false, range: 100 };
 
 fn acks(first_offset: i64, last_offset: i64, types: &[i8]) -> Vec<AcknowledgementBatch> {
     let acknowledge_types = types.to_vec();
     vec![AcknowledgementBatch { first_offset, last_offset, acknowledge_types }]
 }
 
-/// Acquires from one batch; first and last offset and the count of each range.
-fn take(window: &mut SharePartition, member: &str, batch: (i64, i64)) -> Vec<(i64, i64, i16)> {
-    let from = window.next_fetch().expect("room");
-    let ranges = window.acquire(member, (from, batch.1 + 1), &[batch], HUNGRY, 0);
+/// Acquires from one batch and returns each range's offsets and delivery count.
+fn acquire(window: &mut SharePartition, member: &str, batch: (i64, i64)) -> Vec<(i64, i64, i16)> {
+    let from = window.next_fetch().expect("window is not full");
+    let ranges = window.acquire(member, (from, batch.1 + 1), &[batch], LARGE_FETCH, 0);
     ranges.iter().map(|r| (r.first_offset, r.last_offset, r.delivery_count)).collect()
 }
 
-/// What was to be written, once it is.
+/// Settles an update as durable and returns what it wrote.
 fn durable(
     window: &mut SharePartition,
     update: Result<Update, ErrorCode>,
@@ -40,10 +40,10 @@ fn durable(
 }
 
 #[test]
-fn what_members_say_decides() {
+fn acknowledgments_update_record_state() {
     let mut window = SharePartition::new(LIMITS, 0, &[]);
-    assert_eq!(take(&mut window, "a", (0, 9)), [(0, 9, 1)]);
-    // accept 0-3, release 4-5, reject 6, gap 7; 8 and 9 stay
+    assert_eq!(acquire(&mut window, "a", (0, 9)), [(0, 9, 1)]);
+    // Accept 0-3, release 4-5, reject 6, gap 7; 8 and 9 stay acquired.
     let update = window.acknowledge("a", &acks(0, 7, &[1, 1, 1, 1, 2, 2, 3, 0]), 0);
     let written = durable(&mut window, update);
     assert_eq!((written.0, written.1), (4, 2));
@@ -51,9 +51,9 @@ fn what_members_say_decides() {
         written.2.iter().map(|b| (b.first_offset, b.last_offset, b.delivery_state)).collect();
     assert_eq!(states, [(4, 5, 0), (6, 7, 4)]);
     assert_eq!(window.next_fetch(), Some(4));
-    assert_eq!(take(&mut window, "b", (0, 9)), [(4, 5, 2)], "what came back, for the second time");
-    let refused = |window: &mut SharePartition, member, from, to, types: &[i8]| {
-        window.acknowledge(member, &acks(from, to, types), 0).expect_err("refused")
+    assert_eq!(acquire(&mut window, "b", (0, 9)), [(4, 5, 2)], "released records are redelivered");
+    let rejected = |window: &mut SharePartition, member, from, to, types: &[i8]| {
+        window.acknowledge(member, &acks(from, to, types), 0).expect_err("rejected")
     };
     for (member, from, to, types, code) in [
         ("a", 4, 5, &[1][..], ErrorCode::InvalidRecordState),
@@ -65,146 +65,149 @@ fn what_members_say_decides() {
         ("b", 4, 100, &[1], ErrorCode::InvalidRequest),
         ("b", 4, 5, &[], ErrorCode::InvalidRequest),
     ] {
-        assert_eq!(refused(&mut window, member, from, to, types), code, "{member} {from}-{to}");
+        assert_eq!(rejected(&mut window, member, from, to, types), code, "{member} {from}-{to}");
     }
-    let before_the_window = window.acknowledge("a", &acks(0, 3, &[1]), 0).expect("nobody minds");
+    let before_the_window =
+        window.acknowledge("a", &acks(0, 3, &[1]), 0).expect("ignored silently");
     assert!(before_the_window.is_empty());
 }
 
 #[test]
-fn a_change_counts_when_it_is_durable() {
+fn failed_write_rolls_back_acknowledgment() {
     let mut window = SharePartition::new(LIMITS, 5, &[]);
-    take(&mut window, "a", (5, 6));
+    acquire(&mut window, "a", (5, 6));
     let update = window.acknowledge("a", &acks(5, 6, &[1]), 0).expect("accepted");
-    let twice = window.acknowledge("a", &acks(5, 6, &[1]), 0).expect_err("under way");
+    let twice = window.acknowledge("a", &acks(5, 6, &[1]), 0).expect_err("write in flight");
     assert_eq!((twice, window.start()), (ErrorCode::InvalidRecordState, 5));
     window.settle(update, false);
-    let update = window.acknowledge("a", &acks(5, 6, &[1]), 0).expect("it has them still");
+    let update = window.acknowledge("a", &acks(5, 6, &[1]), 0).expect("still acquired");
     window.settle(update, true);
     assert_eq!((window.start(), window.end()), (7, 7));
 }
 
 #[test]
-fn locks_end_and_are_renewed_and_deliveries_are_limited() {
+fn locks_renew_and_expire_until_delivery_limit() {
     let mut window = SharePartition::new(LIMITS, 0, &[]);
     for round in 1..=3 {
-        assert_eq!(take(&mut window, "a", (0, 0)), [(0, 0, round)]);
+        assert_eq!(acquire(&mut window, "a", (0, 0)), [(0, 0, round)]);
         assert!(window.expire(999).is_none());
         let renewed = window.acknowledge("a", &acks(0, 0, &[4]), 500).expect("renewed");
         assert!(renewed.is_empty() && window.expire(1_400).is_none());
-        let update = window.expire(1_500).expect("over");
+        let update = window.expire(1_500).expect("lock expired");
         window.settle(update, true);
     }
     assert_eq!((window.start(), window.next_fetch()), (1, Some(1)), "the limit is reached");
 }
 
 #[test]
-fn a_lost_session_gives_back_all_at_once() {
+fn lost_session_releases_all_records() {
     let mut window = SharePartition::new(LIMITS, 0, &[]);
-    take(&mut window, "a", (0, 3));
+    acquire(&mut window, "a", (0, 3));
     assert!(window.release("b").is_none());
     let update = window.release("a").expect("four records");
-    assert_eq!(window.next_fetch(), Some(4), "not before it is durable");
+    assert_eq!(window.next_fetch(), Some(4), "unavailable until the write completes");
     window.settle(update, false);
-    assert_eq!(take(&mut window, "b", (0, 3)), [(0, 3, 2)], "and even if that fails");
+    assert_eq!(acquire(&mut window, "b", (0, 3)), [(0, 3, 2)], "released despite the failed write");
 }
 
 #[test]
-fn a_fetch_takes_what_it_wants_and_the_window_allows() {
+fn acquire_respects_fetch_and_window_limits() {
     let batches = [(0, 4), (5, 9), (10, 14), (15, 19), (20, 24)];
-    let ranges = |appetite| {
+    let ranges = |acquire_limits| {
         let mut window = SharePartition::new(LIMITS, 0, &[]);
-        let taken = window.acquire("a", (0, 25), &batches, appetite, 0);
-        taken.iter().map(|r| (r.first_offset, r.last_offset)).collect::<Vec<_>>()
+        let acquired = window.acquire("a", (0, 25), &batches, acquire_limits, 0);
+        acquired.iter().map(|r| (r.first_offset, r.last_offset)).collect::<Vec<_>>()
     };
-    let appetite = |records, strict, range| Appetite { records, strict, range };
-    assert_eq!(ranges(appetite(7, false, 100)), [(0, 9)], "whole batches");
-    assert_eq!(ranges(appetite(7, true, 100)), [(0, 6)], "no more than it said");
-    assert_eq!(ranges(appetite(100, false, 10)), [(0, 9), (10, 19)], "20 is the window");
+    let acquire_limits = |records, strict, range| Appetite { records, strict, range };
+    assert_eq!(ranges(acquire_limits(7, false, 100)), [(0, 9)], "whole batches");
+    assert_eq!(ranges(acquire_limits(7, true, 100)), [(0, 6)], "strict limit");
+    assert_eq!(ranges(acquire_limits(100, false, 10)), [(0, 9), (10, 19)], "window limit");
     let mut window = SharePartition::new(LIMITS, 0, &[]);
-    window.acquire("a", (0, 25), &batches, HUNGRY, 0);
+    window.acquire("a", (0, 25), &batches, LARGE_FETCH, 0);
     assert_eq!(window.next_fetch(), None, "full");
 }
 
-/// What one member gets that gives everything back, fetch by fetch, until nothing comes any more.
+/// Returns the ranges delivered to a member that releases every record it gets.
 fn failures(deliveries: i16, batches: &[(i64, i64)]) -> Vec<(i64, i64, i16)> {
     let limits = Limits { deliveries, window: 1_000, lock_ms: 1_000 };
     let mut window = SharePartition::new(limits, 0, &[]);
     let end = batches.last().map_or(0, |(_, last)| last + 1);
-    let mut given = Vec::new();
+    let mut delivered = Vec::new();
     while let Some(from) = window.next_fetch().filter(|from| *from < end) {
         let read: Vec<_> = batches.iter().copied().filter(|(_, last)| *last >= from).collect();
-        let ranges = window.acquire("a", (from, end), &read, HUNGRY, 0);
+        let ranges = window.acquire("a", (from, end), &read, LARGE_FETCH, 0);
         let [range] = &ranges[..] else { panic!("one range at a time, not {ranges:?}") };
-        given.push((range.first_offset, range.last_offset, range.delivery_count));
-        let update = window.release("a").expect("it has some");
+        delivered.push((range.first_offset, range.last_offset, range.delivery_count));
+        let update = window.release("a").expect("records are acquired");
         window.settle(update, true);
     }
-    given
+    delivered
 }
 
-/// As with Apache Kafka 4.2 and newer.
+/// Matches Apache Kafka 4.2 and later.
 #[test]
-fn who_fails_again_and_again_gets_fewer_records_at_a_time() {
-    let one_by_one = |first: i64, last: i64, count| (first..=last).map(move |at| (at, at, count));
+fn repeated_failures_shrink_deliveries() {
+    let one_by_one =
+        |first: i64, last: i64, count| (first..=last).map(move |offset| (offset, offset, count));
     let mut expected = vec![(0, 99, 1), (0, 99, 2), (0, 99, 3), (0, 49, 4)];
     expected.extend(one_by_one(0, 49, 5));
     expected.push((50, 99, 4));
     expected.extend(one_by_one(50, 99, 5));
     assert_eq!(failures(5, &[(0, 99)]), expected);
-    let small: Vec<_> = (0..100).map(|at| (at, at)).collect();
-    assert_eq!(failures(5, &small), expected, "however its producer had batched them");
+    let small: Vec<_> = (0..100).map(|offset| (offset, offset)).collect();
+    assert_eq!(failures(5, &small), expected, "independent of producer batching");
 
     let halves = failures(10, &[(0, 63)]);
     let whole: Vec<_> = (1..=5).map(|count| (0, 63, count)).collect();
     assert_eq!(halves[..5], whole);
     assert_eq!(halves[5..10], [(0, 31, 6), (0, 15, 7), (0, 7, 8), (0, 3, 9), (0, 0, 10)]);
     assert_eq!(halves[10..14], [(1, 1, 10), (2, 2, 10), (3, 3, 10), (4, 7, 9)]);
-    assert_eq!(failures(2, &[(0, 9)]), [(0, 9, 1), (0, 9, 2)], "too few to tell");
+    assert_eq!(failures(2, &[(0, 9)]), [(0, 9, 1), (0, 9, 2)], "limit too low to throttle");
 }
 
 #[test]
-fn a_record_that_no_consumer_survives_is_archived_alone() {
-    const BAD: i64 = 7;
+fn poison_record_is_archived_alone() {
+    const POISON: i64 = 7;
     let limits = Limits { deliveries: 5, window: 1_000, lock_ms: 1_000 };
     let mut window = SharePartition::new(limits, 0, &[]);
     let mut processed = Vec::new();
     while let Some(from) = window.next_fetch().filter(|from| *from < 20) {
         let read: Vec<_> = [(0, 9), (10, 19)].into_iter().filter(|b| b.1 >= from).collect();
-        let ranges = window.acquire("a", (from, 20), &read, HUNGRY, 0);
+        let ranges = window.acquire("a", (from, 20), &read, LARGE_FETCH, 0);
         let offsets = ranges.iter().flat_map(|range| range.first_offset..=range.last_offset);
         let offsets: Vec<i64> = offsets.collect();
-        let update = if offsets.contains(&BAD) {
-            window.release("a").expect("it had not said anything yet")
+        let update = if offsets.contains(&POISON) {
+            window.release("a").expect("records are acquired")
         } else {
-            let said: Vec<_> = offsets.iter().flat_map(|at| acks(*at, *at, &[1])).collect();
+            let batches: Vec<_> =
+                offsets.iter().flat_map(|offset| acks(*offset, *offset, &[1])).collect();
             processed.extend(offsets);
-            window.acknowledge("a", &said, 0).expect("it has them")
+            window.acknowledge("a", &batches, 0).expect("records are acquired")
         };
         window.settle(update, true);
     }
     processed.sort_unstable();
-    assert_eq!(processed, (0..20).filter(|at| *at != BAD).collect::<Vec<_>>());
+    assert_eq!(processed, (0..20).filter(|offset| *offset != POISON).collect::<Vec<_>>());
 }
 
 #[test]
-fn what_the_log_has_no_more_is_passed_over() {
+fn offsets_missing_from_log_are_skipped() {
     let mut window = SharePartition::new(LIMITS, 0, &[]);
-    let taken = window.acquire("a", (0, 12), &[(3, 4), (8, 8)], HUNGRY, 0);
-    let ranges: Vec<_> = taken.iter().map(|r| (r.first_offset, r.last_offset)).collect();
+    let acquired = window.acquire("a", (0, 12), &[(3, 4), (8, 8)], LARGE_FETCH, 0);
+    let ranges: Vec<_> = acquired.iter().map(|r| (r.first_offset, r.last_offset)).collect();
     assert_eq!((ranges, window.next_fetch()), (vec![(3, 4), (8, 8)], Some(12)));
     let update = window.acknowledge("a", &acks(3, 4, &[2]), 0).expect("released");
     window.settle(update, true);
     window.trim(4);
     assert_eq!((window.start(), window.next_fetch()), (4, Some(4)));
-    assert!(window.acquire("a", (4, 8), &[], HUNGRY, 0).is_empty(), "only a marker was read");
+    assert!(window.acquire("a", (4, 8), &[], LARGE_FETCH, 0).is_empty(), "only a marker was read");
     assert_eq!(window.next_fetch(), Some(12));
     window.trim(30);
-    assert_eq!((window.start(), window.end()), (8, 30), "8 is still with its member");
+    assert_eq!((window.start(), window.end()), (8, 30), "offset 8 is still acquired");
 }
 
 #[test]
-fn sessions_count_their_requests() {
+fn sessions_track_epochs_and_partitions() {
     let mut sessions = Sessions::new(2);
     let key = |member: &str| MemberKey { group: "g".into(), member: member.into() };
     assert_eq!(sessions.advance(&key("a"), 1, 7), Err(ErrorCode::ShareSessionNotFound));
@@ -213,37 +216,37 @@ fn sessions_count_their_requests() {
     assert_eq!(sessions.advance(&key("a"), 1, 7), Ok(()));
     assert_eq!(sessions.advance(&key("b"), OPEN, 8), Ok(()));
     assert_eq!(sessions.advance(&key("c"), OPEN, 8), Err(ErrorCode::ShareSessionLimitReached));
-    let (one, two) = ((Uuid::from_u128(1), 0), (Uuid::from_u128(1), 1));
-    sessions.change(&key("a"), [one, two], []);
+    let (p0, p1) = ((Uuid::from_u128(1), 0), (Uuid::from_u128(1), 1));
+    sessions.change(&key("a"), [p0, p1], []);
     let (first, second) = (sessions.places(&key("a")), sessions.places(&key("a")));
-    assert!(first.len() == 2 && first != second, "each partition comes first in turn");
-    sessions.change(&key("a"), [], [one]);
-    assert_eq!(sessions.places(&key("a")), [two]);
+    assert!(first.len() == 2 && first != second, "partition order rotates");
+    sessions.change(&key("a"), [], [p0]);
+    assert_eq!(sessions.places(&key("a")), [p1]);
     assert_eq!(sessions.disconnected(8), [key("b")]);
     assert_eq!(sessions.advance(&key("a"), CLOSE, 7), Ok(()));
     assert!(sessions.close(&key("a")) && !sessions.any_of("g"));
 }
 
 #[test]
-fn everybody_gets_something_and_everything_is_read() {
+fn assignor_covers_all_members_and_partitions() {
     for members in 1..8usize {
         for partitions in 1..8i32 {
-            let wants: BTreeSet<String> = ["t".to_owned()].into();
+            let subscription: BTreeSet<String> = ["t".to_owned()].into();
             let names: Vec<String> = (0..members).map(|n| format!("m{n}")).collect();
-            let asked = names.iter().map(|name| (&**name, &wants)).collect();
-            let given = assign(&asked, &|_| Some((Uuid::from_u128(9), partitions)));
+            let subscriptions = names.iter().map(|name| (&**name, &subscription)).collect();
+            let assignments = assign(&subscriptions, &|_| Some((Uuid::from_u128(9), partitions)));
             let sizes: Vec<usize> =
-                given.values().map(|topics| topics.values().map(Vec::len).sum()).collect();
-            let read: BTreeSet<i32> =
-                given.values().flat_map(|t| t.values()).flatten().copied().collect();
-            assert_eq!(read, (0..partitions).collect(), "{members} {partitions}");
-            let (least, most) = (sizes.iter().min(), sizes.iter().max());
-            assert!(least >= Some(&1) && most <= least.map(|n| n + 1).as_ref(), "{sizes:?}");
+                assignments.values().map(|topics| topics.values().map(Vec::len).sum()).collect();
+            let assigned: BTreeSet<i32> =
+                assignments.values().flat_map(|t| t.values()).flatten().copied().collect();
+            assert_eq!(assigned, (0..partitions).collect(), "{members} {partitions}");
+            let (min, max) = (sizes.iter().min(), sizes.iter().max());
+            assert!(min >= Some(&1) && max <= min.map(|n| n + 1).as_ref(), "{sizes:?}");
         }
     }
 }
 
-/// The share groups, and the log that makes them.
+/// Share groups and their log.
 #[derive(Default)]
 struct Groups {
     groups: ShareGroups,
@@ -258,7 +261,7 @@ fn topics(name: &str) -> Option<(Uuid, i32)> {
 }
 
 impl Groups {
-    fn beat(
+    fn heartbeat(
         &mut self,
         now_ms: i64,
         member: &str,
@@ -275,13 +278,13 @@ impl Groups {
         let heartbeat =
             Heartbeat { request, client_id: "c".into(), client_host: "/127.0.0.1".into() };
         let outcome = self.groups.heartbeat(now_ms, &heartbeat, &CONFIG, &topics);
-        let (mut records, response) = outcome.map_err(|refused| refused.0)?;
+        let (mut records, response) = outcome.map_err(|rejected| rejected.0)?;
         self.log.append(&mut records);
         Ok(response)
     }
 
-    /// As another node would find them.
-    fn moved(&self) -> ShareGroups {
+    /// Rebuilds the groups from the log, as after a failover.
+    fn reloaded(&self) -> ShareGroups {
         let mut groups = ShareGroups::default();
         for record in &self.log {
             groups.load(&record.key, record.value.as_ref());
@@ -296,44 +299,60 @@ fn partitions(response: &ShareGroupHeartbeatResponse) -> Option<Vec<i32>> {
 }
 
 #[test]
-fn members_come_and_go() {
-    let mut world = Groups::default();
-    assert_eq!(world.beat(0, "a", 3, None).expect_err("new"), ErrorCode::GroupIdNotFound);
-    assert_eq!(world.beat(0, "a", 0, None).expect_err("no topics"), ErrorCode::InvalidRequest);
-    assert_eq!(world.beat(0, "", 0, Some(&["t"])).expect_err("id"), ErrorCode::InvalidRequest);
-    let joined = world.beat(0, "a", 0, Some(&["t", "gone"])).expect("joined");
+fn members_join_expire_and_leave() {
+    let mut harness = Groups::default();
+    assert_eq!(harness.heartbeat(0, "a", 3, None).expect_err("new"), ErrorCode::GroupIdNotFound);
+    assert_eq!(
+        harness.heartbeat(0, "a", 0, None).expect_err("no topics"),
+        ErrorCode::InvalidRequest
+    );
+    assert_eq!(
+        harness.heartbeat(0, "", 0, Some(&["t"])).expect_err("id"),
+        ErrorCode::InvalidRequest
+    );
+    let joined = harness.heartbeat(0, "a", 0, Some(&["t", "gone"])).expect("joined");
     assert_eq!((joined.member_epoch, partitions(&joined)), (1, Some(vec![0, 1, 2, 3])));
-    let quiet = world.beat(10, "a", 1, None).expect("goes on");
-    assert_eq!((quiet.member_epoch, partitions(&quiet)), (1, None));
-    let second = world.beat(20, "b", 0, Some(&["t"])).expect("joined");
+    let unchanged = harness.heartbeat(10, "a", 1, None).expect("valid heartbeat");
+    assert_eq!((unchanged.member_epoch, partitions(&unchanged)), (1, None));
+    let second = harness.heartbeat(20, "b", 0, Some(&["t"])).expect("joined");
     assert_eq!((second.member_epoch, partitions(&second).map(|p| p.len())), (2, Some(2)));
     assert_eq!(
-        world.beat(20, "c", 0, Some(&["t"])).expect_err("full"),
+        harness.heartbeat(20, "c", 0, Some(&["t"])).expect_err("full"),
         ErrorCode::GroupMaxSizeReached
     );
-    assert_eq!(world.beat(20, "b", 7, None).expect_err("ahead"), ErrorCode::FencedMemberEpoch);
-    let less = world.beat(30, "a", 1, None).expect("learns of it");
-    assert_eq!((less.member_epoch, partitions(&less).map(|p| p.len())), (2, Some(2)));
-    let again = world.beat(31, "a", 1, None).expect("the answer was lost");
-    assert_eq!((again.member_epoch, partitions(&again).map(|p| p.len())), (2, Some(2)));
-    assert_eq!(world.groups.list(), world.moved().list());
-    let shown = |groups: &ShareGroups| groups.describe("g", &|_| Some("t".into()));
-    assert_eq!(shown(&world.groups), shown(&world.moved()), "the log tells it all");
-    assert_eq!(world.groups.check_empty("g"), Err(ErrorCode::NonEmptyGroup));
-    let mut records = world.groups.expire(125, &topics);
-    world.log.append(&mut records);
-    assert_eq!(world.beat(126, "b", 2, None).expect_err("was silent"), ErrorCode::UnknownMemberId);
-    let left = world.beat(126, "a", -1, None).expect("leaves");
+    assert_eq!(
+        harness.heartbeat(20, "b", 7, None).expect_err("ahead"),
+        ErrorCode::FencedMemberEpoch
+    );
+    let rebalanced = harness.heartbeat(30, "a", 1, None).expect("new assignment");
+    assert_eq!((rebalanced.member_epoch, partitions(&rebalanced).map(|p| p.len())), (2, Some(2)));
+    let retry = harness.heartbeat(31, "a", 1, None).expect("retry with previous epoch");
+    assert_eq!((retry.member_epoch, partitions(&retry).map(|p| p.len())), (2, Some(2)));
+    assert_eq!(harness.groups.list(), harness.reloaded().list());
+    let snapshot = |groups: &ShareGroups| groups.describe("g", &|_| Some("t".into()));
+    assert_eq!(snapshot(&harness.groups), snapshot(&harness.reloaded()), "state survives a reload");
+    assert_eq!(harness.groups.check_empty("g"), Err(ErrorCode::NonEmptyGroup));
+    let mut records = harness.groups.expire(125, &topics);
+    harness.log.append(&mut records);
+    assert_eq!(
+        harness.heartbeat(126, "b", 2, None).expect_err("session expired"),
+        ErrorCode::UnknownMemberId
+    );
+    let left = harness.heartbeat(126, "a", -1, None).expect("leaves");
     assert_eq!(left.member_epoch, -1);
-    assert_eq!(world.moved().list(), [("g".to_owned(), "Empty")]);
-    assert_eq!(world.moved().started("g").expect("there").len(), 1, "its offsets may be kept");
-    let mut records = world.groups.delete("g").expect("empty");
-    world.log.append(&mut records);
-    assert!(world.moved().list().is_empty());
+    assert_eq!(harness.reloaded().list(), [("g".to_owned(), "Empty")]);
+    assert_eq!(
+        harness.reloaded().started("g").expect("group exists").len(),
+        1,
+        "share state is still tracked"
+    );
+    let mut records = harness.groups.delete("g").expect("empty");
+    harness.log.append(&mut records);
+    assert!(harness.reloaded().list().is_empty());
 }
 
 #[test]
-fn epochs_fence_the_past() {
+fn stale_epochs_are_fenced() {
     let mut states = ShareStates::default();
     let key = StateKey { group: "g".into(), topic: Uuid::from_u128(1), partition: 0 };
     let write = |state_epoch, leader_epoch, start_offset| StateWrite {
@@ -344,10 +363,10 @@ fn epochs_fence_the_past() {
     };
     assert_eq!(states.write(&key, &write(0, 1, 5), 0), Err(ErrorCode::InvalidRequest), "unknown");
     assert_eq!(states.read(&key, 1, 0), Ok((Vec::new(), None)));
-    states.initialize(&key, 2, 10, 0).expect("begun");
+    states.initialize(&key, 2, 10, 0).expect("initialized");
     assert_eq!(states.initialize(&key, 1, 0, 0), Err(ErrorCode::FencedStateEpoch));
-    let (noted, state) = states.read(&key, 4, 0).expect("read");
-    assert_eq!((noted.len(), state.map(|state| state.start_offset)), (1, Some(10)));
+    let (records, state) = states.read(&key, 4, 0).expect("read");
+    assert_eq!((records.len(), state.map(|state| state.start_offset)), (1, Some(10)));
     for (epochs, outcome) in [
         ((2, 3), Err(ErrorCode::FencedLeaderEpoch)),
         ((1, 4), Err(ErrorCode::FencedStateEpoch)),
@@ -360,35 +379,35 @@ fn epochs_fence_the_past() {
     assert!(states.delete(&key).is_empty() && states.get(&key).is_none());
 }
 
-/// One share partition with everything around it.
-struct World {
+/// A share partition, its coordinator and a model of its consumers.
+struct Harness {
     window: SharePartition,
     states: ShareStates,
     log: Vec<Record>,
     key: StateKey,
     leader_epoch: i32,
     now_ms: i64,
-    /// The log's end: one batch a produce.
+    /// The partition's log: one batch per produce request.
     batches: Vec<(i64, i64)>,
-    /// What each member has, as it believes.
-    has: BTreeMap<(usize, i64), ()>,
+    /// The (member, offset) pairs that consumers currently hold.
+    held: BTreeMap<(usize, i64), ()>,
     accepted: BTreeSet<i64>,
-    /// Deliveries since the last fail-over: those before may be forgotten.
+    /// Delivery counts since the last leader change, which may lose earlier ones.
     delivered: BTreeMap<i64, i16>,
-    ended: BTreeSet<i64>,
-    /// Deliveries in all.
-    ever: BTreeMap<i64, i16>,
+    archived: BTreeSet<i64>,
+    /// Delivery counts over the whole run.
+    total_deliveries: BTreeMap<i64, i16>,
 }
 
 #[derive(Clone, Debug)]
 enum Op {
     Produce(u8),
     Fetch { member: usize, records: u8, strict: bool },
-    Say { member: usize, word: i8, every: u8, durable: bool },
+    Acknowledge { member: usize, ack_type: i8, stride: u8, durable: bool },
     Leave(usize),
     Wait(u16),
-    LeaderMoves,
-    CoordinatorMoves,
+    LeaderFailover,
+    CoordinatorFailover,
 }
 
 fn op() -> impl Strategy<Value = Op> {
@@ -398,20 +417,22 @@ fn op() -> impl Strategy<Value = Op> {
         6 => (member.clone(), 1..12u8, any::<bool>())
             .prop_map(|(member, records, strict)| Op::Fetch { member, records, strict }),
         8 => (member.clone(), 0..5i8, 1..4u8, prop::bool::weighted(0.85))
-            .prop_map(|(member, word, every, durable)| Op::Say { member, word, every, durable }),
+            .prop_map(|(member, ack_type, stride, durable)| {
+                Op::Acknowledge { member, ack_type, stride, durable }
+            }),
         1 => member.prop_map(Op::Leave),
         2 => (1..1_500u16).prop_map(Op::Wait),
-        1 => Just(Op::LeaderMoves),
-        1 => Just(Op::CoordinatorMoves),
+        1 => Just(Op::LeaderFailover),
+        1 => Just(Op::CoordinatorFailover),
     ]
 }
 
-impl World {
-    fn new() -> World {
+impl Harness {
+    fn new() -> Harness {
         let key = StateKey { group: "g".into(), topic: Uuid::from_u128(1), partition: 0 };
         let mut states = ShareStates::default();
         let log = states.initialize(&key, 0, 0, 0).expect("fresh");
-        World {
+        Harness {
             window: SharePartition::new(LIMITS, 0, &[]),
             states,
             log,
@@ -419,11 +440,11 @@ impl World {
             leader_epoch: 1,
             now_ms: 0,
             batches: Vec::new(),
-            has: BTreeMap::new(),
+            held: BTreeMap::new(),
             accepted: BTreeSet::new(),
             delivered: BTreeMap::new(),
-            ended: BTreeSet::new(),
-            ever: BTreeMap::new(),
+            archived: BTreeSet::new(),
+            total_deliveries: BTreeMap::new(),
         }
     }
 
@@ -449,62 +470,63 @@ impl World {
     fn fetch(&mut self, member: usize, records: usize, strict: bool) {
         let Some(from) = self.window.next_fetch() else { return };
         let read: Vec<_> = self.batches.iter().copied().filter(|(_, l)| *l >= from).collect();
-        let appetite = Appetite { records, strict, range: 4 };
+        let acquire_limits = Appetite { records, strict, range: 4 };
         let span = (from, self.end());
         let name = format!("m{member}");
-        let taken = self.window.acquire(&name, span, &read, appetite, self.now_ms);
+        let acquired = self.window.acquire(&name, span, &read, acquire_limits, self.now_ms);
         let mut count = 0;
-        let is_last = taken.iter().any(|range| range.delivery_count == LIMITS.deliveries);
-        for range in taken {
+        let is_last = acquired.iter().any(|range| range.delivery_count == LIMITS.deliveries);
+        for range in acquired {
             for offset in range.first_offset..=range.last_offset {
                 count += 1;
-                assert!(!self.accepted.contains(&offset), "{offset} was accepted and came again");
-                assert!(!self.ended.contains(&offset), "{offset} was archived and came again");
+                assert!(!self.accepted.contains(&offset), "{offset} redelivered after accept");
+                assert!(!self.archived.contains(&offset), "{offset} redelivered after archive");
                 assert!(range.delivery_count <= LIMITS.deliveries, "{offset} beyond its limit");
-                assert!(!self.has.keys().any(|(_, held)| *held == offset), "{offset} for two");
+                assert!(!self.held.keys().any(|(_, held)| *held == offset), "{offset} held twice");
                 let before = self.delivered.entry(offset).or_default();
                 *before += 1;
-                *self.ever.entry(offset).or_default() += 1;
-                assert!(range.delivery_count >= *before, "{offset} is counted");
-                self.has.insert((member, offset), ());
+                *self.total_deliveries.entry(offset).or_default() += 1;
+                assert!(range.delivery_count >= *before, "{offset} delivery count is too low");
+                self.held.insert((member, offset), ());
             }
         }
         assert!(!strict || count <= records);
-        assert!(!is_last || count == 1, "a last delivery is of one record");
+        assert!(!is_last || count == 1, "a final attempt must contain one record");
     }
 
-    fn say(&mut self, member: usize, word: i8, every: usize, durable: bool) {
+    fn acknowledge(&mut self, member: usize, ack_type: i8, stride: usize, durable: bool) {
         let held: Vec<i64> =
-            self.has.keys().filter(|(m, _)| *m == member).map(|(_, offset)| *offset).collect();
-        let said: Vec<i64> = held.into_iter().step_by(every).collect();
+            self.held.keys().filter(|(m, _)| *m == member).map(|(_, offset)| *offset).collect();
+        let offsets: Vec<i64> = held.into_iter().step_by(stride).collect();
         let batches: Vec<_> =
-            said.iter().flat_map(|offset| acks(*offset, *offset, &[word])).collect();
+            offsets.iter().flat_map(|offset| acks(*offset, *offset, &[ack_type])).collect();
         let name = format!("m{member}");
-        let update = self.window.acknowledge(&name, &batches, self.now_ms).expect("it has them");
-        let forever = !update.is_empty() && durable;
+        let update =
+            self.window.acknowledge(&name, &batches, self.now_ms).expect("records are acquired");
+        let persisted = !update.is_empty() && durable;
         self.write(update, durable);
-        for offset in said.into_iter().filter(|_| forever) {
-            self.has.remove(&(member, offset));
-            match word {
+        for offset in offsets.into_iter().filter(|_| persisted) {
+            self.held.remove(&(member, offset));
+            match ack_type {
                 1 => drop(self.accepted.insert(offset)),
-                0 | 3 => drop(self.ended.insert(offset)),
-                _ => self.note_end(offset),
+                0 | 3 => drop(self.archived.insert(offset)),
+                _ => self.archive_if_exhausted(offset),
             }
         }
     }
 
-    /// A record that came back at its last delivery is over.
-    fn note_end(&mut self, offset: i64) {
+    /// Marks a released record as archived if it reached the delivery limit.
+    fn archive_if_exhausted(&mut self, offset: i64) {
         if self.delivered.get(&offset) == Some(&LIMITS.deliveries) {
-            self.ended.insert(offset);
+            self.archived.insert(offset);
         }
     }
 
-    fn forget(&mut self, gone: impl Fn(usize) -> bool) {
-        let lost: Vec<_> = self.has.keys().filter(|(m, _)| gone(*m)).copied().collect();
+    fn release_held(&mut self, is_affected: impl Fn(usize) -> bool) {
+        let lost: Vec<_> = self.held.keys().filter(|(m, _)| is_affected(*m)).copied().collect();
         for (member, offset) in lost {
-            self.has.remove(&(member, offset));
-            self.note_end(offset);
+            self.held.remove(&(member, offset));
+            self.archive_if_exhausted(offset);
         }
     }
 
@@ -517,65 +539,70 @@ impl World {
             Op::Fetch { member, records, strict } => {
                 self.fetch(member, usize::from(records), strict);
             }
-            Op::Say { member, word, every, durable } => {
-                self.say(member, word, usize::from(every), durable);
+            Op::Acknowledge { member, ack_type, stride, durable } => {
+                self.acknowledge(member, ack_type, usize::from(stride), durable);
             }
             Op::Leave(member) => {
                 if let Some(update) = self.window.release(&format!("m{member}")) {
                     self.write(update, true);
                 }
-                self.forget(|m| m == member);
+                self.release_held(|m| m == member);
             }
             Op::Wait(ms) => {
                 self.now_ms += i64::from(ms);
-                // all locks end together: a member that is let go does not know which it had
+                // Expire all locks at once, because the model does not track their deadlines.
                 if let Some(update) = self.window.expire(self.now_ms + LIMITS.lock_ms) {
                     self.write(update, true);
                 }
-                self.forget(|_| true);
+                self.release_held(|_| true);
             }
-            Op::LeaderMoves => {
+            Op::LeaderFailover => {
                 self.leader_epoch += 1;
                 let read = self.states.read(&self.key, self.leader_epoch, self.now_ms);
                 let (records, state) = read.expect("newer");
                 self.log.extend(records);
-                let state = state.expect("begun");
+                let state = state.expect("initialized");
                 self.window = SharePartition::new(LIMITS, state.start_offset, &state.batches);
-                self.has.clear();
-                // deliveries that nobody spoke of were not durable
+                self.held.clear();
+                // Unacknowledged deliveries were not persisted.
                 self.delivered.clear();
             }
-            Op::CoordinatorMoves => {
+            Op::CoordinatorFailover => {
                 let before = self.states.get(&self.key).cloned();
                 self.states = ShareStates::default();
                 for record in &self.log {
                     self.states.load(&record.key, record.value.as_ref());
                 }
-                let now = self.states.get(&self.key);
-                let shown = |s: &headrace_groups::share::ShareState| {
+                let reloaded = self.states.get(&self.key);
+                let snapshot = |s: &headrace_groups::share::ShareState| {
                     (s.state_epoch, s.leader_epoch, s.start_offset, s.complete, s.batches.clone())
                 };
-                assert_eq!(before.as_ref().map(shown), now.map(shown), "the log tells it all");
+                assert_eq!(
+                    before.as_ref().map(snapshot),
+                    reloaded.map(snapshot),
+                    "state survives a reload"
+                );
             }
         }
     }
 
-    /// In the end everything was accepted or ended: nothing is lost.
+    /// Consumes the remaining records and checks that none were lost.
     fn drain(&mut self) {
         self.step(&Op::Wait(2_000));
         for _ in 0..1_000 {
             self.fetch(0, 100, false);
-            if self.has.is_empty() {
+            if self.held.is_empty() {
                 break;
             }
-            self.say(0, 1, 1, true);
+            self.acknowledge(0, 1, 1, true);
         }
         let all: BTreeSet<i64> = (0..self.end()).collect();
-        let over: BTreeSet<i64> = self.accepted.union(&self.ended).copied().collect();
-        let lost: Vec<_> = all.difference(&over).collect();
-        // fail-overs hide deliveries from the test, never from the limit
-        let worn_out = |offset: &i64| self.ever.get(offset) >= Some(&LIMITS.deliveries);
-        assert!(lost.iter().all(|offset| worn_out(offset)), "lost: {lost:?}");
+        let completed: BTreeSet<i64> = self.accepted.union(&self.archived).copied().collect();
+        let lost: Vec<_> = all.difference(&completed).collect();
+        // After a failover, the model can miss that a record reached its delivery limit.
+        let hit_limit =
+            |offset: &i64| self.total_deliveries.get(offset) >= Some(&LIMITS.deliveries);
+        assert!(lost.iter().all(|offset| hit_limit(offset)), "lost: {lost:?}");
         assert_eq!(self.window.start(), self.end());
     }
 }
@@ -584,11 +611,11 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 400, ..ProptestConfig::default() })]
 
     #[test]
-    fn every_record_is_processed_or_comes_again(ops in prop::collection::vec(op(), 1..120)) {
-        let mut world = World::new();
+    fn every_record_is_processed_or_redelivered(ops in prop::collection::vec(op(), 1..120)) {
+        let mut harness = Harness::new();
         for op in &ops {
-            world.step(op);
+            harness.step(op);
         }
-        world.drain();
+        harness.drain();
     }
 }

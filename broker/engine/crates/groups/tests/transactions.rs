@@ -1,4 +1,4 @@
-//! Offsets of transactions: unseen until the marker, then all or none, also from the log alone.
+//! Transactional offsets become visible atomically with the commit marker, also after a reload.
 
 use std::collections::VecDeque;
 
@@ -25,30 +25,30 @@ use headrace_wire::ErrorCode;
 use proptest::prelude::*;
 use uuid::Uuid;
 
-/// What the log got: a record, with the producer if it is part of a transaction, or a marker.
+/// A record, with its producer ID if it is transactional, or a marker.
 #[derive(Clone)]
-enum Logged {
+enum LogEntry {
     Record(Option<i64>, Bytes, Option<Bytes>),
     Marker(Marker),
 }
 
-struct World {
+struct Harness {
     coordinator: Coordinator,
-    log: Vec<Logged>,
+    log: Vec<LogEntry>,
     outcome: Result<(), WriteError>,
 }
 
-impl World {
-    fn new() -> World {
-        World {
+impl Harness {
+    fn new() -> Harness {
+        Harness {
             coordinator: Coordinator::new(Config::default(), 0),
             log: Vec::new(),
             outcome: Ok(()),
         }
     }
 
-    fn ask(&mut self, request: Request) -> Response {
-        let call = Call {
+    fn send(&mut self, request: Request) -> Response {
+        let caller = Call {
             token: 1,
             version: 5,
             client_id: String::new(),
@@ -56,18 +56,18 @@ impl World {
             uuid: Uuid::nil(),
             topic_filter: None,
         };
-        let effects = self.coordinator.handle(1_000, call, request);
-        self.follow(effects).expect("an answer")
+        let effects = self.coordinator.handle(1_000, caller, request);
+        self.apply(effects).expect("a response")
     }
 
-    /// Carries out what the coordinator wants; the last answer.
-    fn follow(&mut self, effects: Vec<Effect>) -> Option<Response> {
-        let mut todo = VecDeque::from(effects);
-        let mut answer = None;
-        while let Some(effect) = todo.pop_front() {
+    /// Applies effects and returns the last response.
+    fn apply(&mut self, effects: Vec<Effect>) -> Option<Response> {
+        let mut queue = VecDeque::from(effects);
+        let mut last_response = None;
+        while let Some(effect) = queue.pop_front() {
             let (write, outcome) = match effect {
                 Effect::Reply { response, .. } => {
-                    answer = Some(response);
+                    last_response = Some(response);
                     continue;
                 }
                 Effect::AppendTransactional { write, producer_id, records, .. } => {
@@ -78,7 +78,7 @@ impl World {
                 }
                 Effect::AppendMarker { write, marker, .. } => {
                     if self.outcome.is_ok() {
-                        self.log.push(Logged::Marker(marker));
+                        self.log.push(LogEntry::Marker(marker));
                     }
                     (write, self.outcome)
                 }
@@ -87,13 +87,13 @@ impl World {
                     (write, Ok(()))
                 }
             };
-            todo.extend(self.coordinator.appended(1_000, write, outcome));
+            queue.extend(self.coordinator.appended(1_000, write, outcome));
         }
-        answer
+        last_response
     }
 
     fn record(&mut self, producer: Option<i64>, records: Vec<Record>) {
-        self.log.extend(records.into_iter().map(|r| Logged::Record(producer, r.key, r.value)));
+        self.log.extend(records.into_iter().map(|r| LogEntry::Record(producer, r.key, r.value)));
     }
 
     fn commit(&mut self, producer_id: i64, offset: i64, generation_id: i32) -> i16 {
@@ -116,7 +116,7 @@ impl World {
             ..Default::default()
         };
         let commit = TransactionalOffsets { request, topic_ids: Vec::new(), verified: None };
-        match self.ask(Request::TxnOffsetCommit(commit)) {
+        match self.send(Request::TxnOffsetCommit(commit)) {
             Response::TxnOffsetCommit(response) => response.topics[0].partitions[0].error_code,
             other => panic!("{other:?}"),
         }
@@ -124,7 +124,7 @@ impl World {
 
     fn end(&mut self, producer_id: i64, commit: bool) -> ErrorCode {
         let marker = Marker { producer_id, producer_epoch: 1, commit, coordinator_epoch: 0 };
-        match self.ask(Request::EndTransaction {
+        match self.send(Request::EndTransaction {
             marker,
             second_protocol: true,
             began_before: None,
@@ -134,8 +134,8 @@ impl World {
         }
     }
 
-    /// A commit outside of any transaction.
-    fn commit_plainly(&mut self, partition: i32, offset: i64) -> i16 {
+    /// Commits an offset outside a transaction.
+    fn commit_direct(&mut self, partition: i32, offset: i64) -> i16 {
         let request = OffsetCommitRequest {
             group_id: "g".into(),
             generation_id_or_member_epoch: -1,
@@ -151,15 +151,15 @@ impl World {
             }],
             ..Default::default()
         };
-        match self.ask(Request::OffsetCommit(request)) {
+        match self.send(Request::OffsetCommit(request)) {
             Response::OffsetCommit(response) => response.topics[0].partitions[0].error_code,
             other => panic!("{other:?}"),
         }
     }
 
     fn delete(&mut self) {
-        let answer = self.ask(Request::Delete("g".into()));
-        assert!(matches!(answer, Response::Delete(_)), "{answer:?}");
+        let response = self.send(Request::Delete("g".into()));
+        assert!(matches!(response, Response::Delete(_)), "{response:?}");
     }
 
     fn delete_offset(&mut self, partition: i32) -> i16 {
@@ -170,7 +170,7 @@ impl World {
                 partitions: vec![OffsetDeleteRequestPartition { partition_index: partition }],
             }],
         };
-        match self.ask(Request::DeleteOffsets(request)) {
+        match self.send(Request::DeleteOffsets(request)) {
             Response::DeleteOffsets(response) if response.error_code != 0 => response.error_code,
             Response::DeleteOffsets(response) => response.topics[0].partitions[0].error_code,
             other => panic!("{other:?}"),
@@ -195,65 +195,68 @@ impl World {
             true => Request::StableOffsetFetch(group),
             false => Request::OffsetFetch(group),
         };
-        match self.ask(request) {
+        match self.send(request) {
             Response::OffsetFetch(group) => {
-                let found = &group.topics[0].partitions[0];
-                (found.committed_offset, found.error_code)
+                let fetched = &group.topics[0].partitions[0];
+                (fetched.committed_offset, fetched.error_code)
             }
             other => panic!("{other:?}"),
         }
     }
 
-    /// As compaction leaves the log: of each key the newest record that counts, before the first
-    /// open transaction; markers stay.
+    /// Simulates compaction: before the first open transaction, keeps only markers and the latest
+    /// committed record of each key.
     fn compact(&mut self) {
-        let fate = |from: usize, producer: i64| {
-            self.log[from..].iter().find_map(|logged| match logged {
-                Logged::Marker(marker) if marker.producer_id == producer => Some(marker.commit),
+        let txn_outcome = |from: usize, producer: i64| {
+            self.log[from..].iter().find_map(|entry| match entry {
+                LogEntry::Marker(marker) if marker.producer_id == producer => Some(marker.commit),
                 _ => None,
             })
         };
-        let open = |at: &usize| match &self.log[*at] {
-            Logged::Record(Some(producer), ..) => fate(*at, *producer).is_none(),
+        let is_open = |index: &usize| match &self.log[*index] {
+            LogEntry::Record(Some(producer), ..) => txn_outcome(*index, *producer).is_none(),
             _ => false,
         };
-        let stable = (0..self.log.len()).find(open).unwrap_or(self.log.len());
-        let counts = |at: usize| match &self.log[at] {
-            Logged::Record(Some(producer), ..) => fate(at, *producer) == Some(true),
-            Logged::Record(None, ..) => true,
-            Logged::Marker(_) => false,
+        let stable = (0..self.log.len()).find(is_open).unwrap_or(self.log.len());
+        let is_committed = |index: usize| match &self.log[index] {
+            LogEntry::Record(Some(producer), ..) => txn_outcome(index, *producer) == Some(true),
+            LogEntry::Record(None, ..) => true,
+            LogEntry::Marker(_) => false,
         };
-        let key_of = |at: usize| match &self.log[at] {
-            Logged::Record(_, key, _) => Some(key.clone()),
-            Logged::Marker(_) => None,
+        let key_of = |index: usize| match &self.log[index] {
+            LogEntry::Record(_, key, _) => Some(key.clone()),
+            LogEntry::Marker(_) => None,
         };
-        let stays = |at: usize| match key_of(at) {
-            Some(_) if at >= stable => true,
+        let is_retained = |index: usize| match key_of(index) {
+            Some(_) if index >= stable => true,
             Some(key) => {
-                let newer = |later: usize| counts(later) && key_of(later).as_ref() == Some(&key);
-                counts(at) && !(at + 1..stable).any(newer)
+                let newer =
+                    |later: usize| is_committed(later) && key_of(later).as_ref() == Some(&key);
+                is_committed(index) && !(index + 1..stable).any(newer)
             }
             None => true,
         };
-        let kept = (0..self.log.len()).filter(|&at| stays(at)).map(|at| self.log[at].clone());
+        let kept = (0..self.log.len())
+            .filter(|&index| is_retained(index))
+            .map(|index| self.log[index].clone());
         self.log = kept.collect();
     }
 
-    /// The next coordinator, from the log alone.
+    /// Replaces the coordinator with one loaded from the log.
     fn fail_over(&mut self) {
         self.coordinator = Coordinator::new(Config::default(), 0);
-        for logged in &self.log {
-            match logged {
-                Logged::Record(producer, key, value) => {
+        for entry in &self.log {
+            match entry {
+                LogEntry::Record(producer, key, value) => {
                     let loaded = match producer {
                         Some(producer) => {
                             self.coordinator.load_open(*producer, key, value.as_deref())
                         }
                         None => self.coordinator.load(key, value.as_deref()),
                     };
-                    loaded.expect("our own record");
+                    loaded.expect("valid record");
                 }
-                Logged::Marker(marker) => self.coordinator.load_marker(marker),
+                LogEntry::Marker(marker) => self.coordinator.load_marker(marker),
             }
         }
         self.coordinator.loaded(2_000);
@@ -263,43 +266,43 @@ impl World {
 const UNSTABLE: i16 = ErrorCode::UnstableOffsetCommit.code();
 
 #[test]
-fn offsets_are_seen_after_the_commit_marker_only() {
-    let mut world = World::new();
-    assert_eq!(world.commit(7, 10, -1), 0);
-    assert_eq!(world.fetch(false), (-1, 0));
-    assert_eq!(world.fetch(true), (-1, UNSTABLE));
-    world.fail_over();
-    assert_eq!(world.fetch(true), (-1, UNSTABLE), "the log knows that it is open");
-    assert_eq!(world.end(7, true), ErrorCode::None);
-    assert_eq!(world.fetch(true), (10, 0));
-    assert_eq!(world.commit(7, 20, -1), 0);
-    assert_eq!((world.fetch(false), world.fetch(true)), ((10, 0), (-1, UNSTABLE)));
-    assert_eq!(world.end(8, true), ErrorCode::None, "another producer's");
-    assert_eq!(world.fetch(true), (-1, UNSTABLE));
-    assert_eq!(world.end(7, false), ErrorCode::None);
-    assert_eq!(world.fetch(true), (10, 0), "aborted");
-    world.fail_over();
-    assert_eq!(world.fetch(true), (10, 0));
+fn offsets_are_visible_only_after_commit_marker() {
+    let mut harness = Harness::new();
+    assert_eq!(harness.commit(7, 10, -1), 0);
+    assert_eq!(harness.fetch(false), (-1, 0));
+    assert_eq!(harness.fetch(true), (-1, UNSTABLE));
+    harness.fail_over();
+    assert_eq!(harness.fetch(true), (-1, UNSTABLE), "still pending after failover");
+    assert_eq!(harness.end(7, true), ErrorCode::None);
+    assert_eq!(harness.fetch(true), (10, 0));
+    assert_eq!(harness.commit(7, 20, -1), 0);
+    assert_eq!((harness.fetch(false), harness.fetch(true)), ((10, 0), (-1, UNSTABLE)));
+    assert_eq!(harness.end(8, true), ErrorCode::None, "marker of another producer");
+    assert_eq!(harness.fetch(true), (-1, UNSTABLE));
+    assert_eq!(harness.end(7, false), ErrorCode::None);
+    assert_eq!(harness.fetch(true), (10, 0), "aborted");
+    harness.fail_over();
+    assert_eq!(harness.fetch(true), (10, 0));
 }
 
 #[test]
-fn refusals_leave_no_trace() {
-    let mut world = World::new();
-    assert_eq!(world.commit(7, 10, 3), ErrorCode::IllegalGeneration.code(), "no such group");
-    world.outcome = Err(WriteError::Producer(ErrorCode::InvalidProducerEpoch));
-    assert_eq!(world.commit(7, 10, -1), ErrorCode::InvalidProducerEpoch.code());
-    assert_eq!(world.fetch(true), (-1, 0));
-    world.outcome = Ok(());
-    assert_eq!(world.commit(7, 10, -1), 0);
-    world.outcome = Err(WriteError::NotAvailable);
-    assert_eq!(world.end(7, true), ErrorCode::CoordinatorNotAvailable);
-    assert_eq!(world.fetch(true), (-1, UNSTABLE), "it is to be written again");
+fn failed_requests_leave_state_unchanged() {
+    let mut harness = Harness::new();
+    assert_eq!(harness.commit(7, 10, 3), ErrorCode::IllegalGeneration.code(), "no such group");
+    harness.outcome = Err(WriteError::Producer(ErrorCode::InvalidProducerEpoch));
+    assert_eq!(harness.commit(7, 10, -1), ErrorCode::InvalidProducerEpoch.code());
+    assert_eq!(harness.fetch(true), (-1, 0));
+    harness.outcome = Ok(());
+    assert_eq!(harness.commit(7, 10, -1), 0);
+    harness.outcome = Err(WriteError::NotAvailable);
+    assert_eq!(harness.end(7, true), ErrorCode::CoordinatorNotAvailable);
+    assert_eq!(harness.fetch(true), (-1, UNSTABLE), "pending until the marker is retried");
 }
 
-/// A member of the newer protocol commits in its epoch or not at all (KIP-848).
+/// Transactional commits are validated against the member epoch (KIP-848).
 #[test]
-fn a_consumer_commits_in_its_epoch() {
-    let mut world = World::new();
+fn commit_requires_current_member_epoch() {
+    let mut harness = Harness::new();
     let join = ConsumerGroupHeartbeatRequest {
         group_id: "g".into(),
         member_id: "m".into(),
@@ -308,8 +311,8 @@ fn a_consumer_commits_in_its_epoch() {
         topic_partitions: Some(Vec::new()),
         ..Default::default()
     };
-    let Response::ConsumerHeartbeat(joined) = world.ask(Request::ConsumerHeartbeat(join)) else {
-        panic!("a heartbeat's answer");
+    let Response::ConsumerHeartbeat(joined) = harness.send(Request::ConsumerHeartbeat(join)) else {
+        panic!("expected ConsumerHeartbeat");
     };
     assert_eq!((joined.error_code, joined.member_epoch), (0, 1));
     let mut commit = |member: &str, generation_id| {
@@ -325,86 +328,90 @@ fn a_consumer_commits_in_its_epoch() {
             ..Default::default()
         };
         let commit = TransactionalOffsets { request, topic_ids: Vec::new(), verified: None };
-        let Response::TxnOffsetCommit(answer) = world.ask(Request::TxnOffsetCommit(commit)) else {
-            panic!("a commit's answer");
+        let Response::TxnOffsetCommit(response) = harness.send(Request::TxnOffsetCommit(commit))
+        else {
+            panic!("expected TxnOffsetCommit");
         };
-        answer.topics[0].partitions[0].error_code
+        response.topics[0].partitions[0].error_code
     };
     assert_eq!(commit("m", 1), 0);
-    assert_eq!(commit("", -1), 0, "nobody is named");
+    assert_eq!(commit("", -1), 0, "no member identity");
     assert_eq!(commit("m", 0), ErrorCode::IllegalGeneration.code());
     assert_eq!(commit("m", 2), ErrorCode::IllegalGeneration.code());
     assert_eq!(commit("other", 1), ErrorCode::UnknownMemberId.code());
 }
 
-/// The log's order decides, as in Apache Kafka, not that of the markers.
+/// As in Apache Kafka, record order wins over marker order.
 #[test]
-fn a_later_commit_outlives_an_earlier_transaction() {
-    let mut world = World::new();
-    assert_eq!(world.commit(7, 10, -1), 0);
-    assert_eq!(world.commit_plainly(0, 30), 0);
-    assert_eq!((world.fetch(false), world.fetch(true)), ((30, 0), (-1, UNSTABLE)), "7 is open");
-    assert_eq!(world.end(7, true), ErrorCode::None);
-    assert_eq!(world.fetch(true), (30, 0));
+fn later_commit_supersedes_earlier_transaction() {
+    let mut harness = Harness::new();
+    assert_eq!(harness.commit(7, 10, -1), 0);
+    assert_eq!(harness.commit_direct(0, 30), 0);
+    assert_eq!((harness.fetch(false), harness.fetch(true)), ((30, 0), (-1, UNSTABLE)), "7 is open");
+    assert_eq!(harness.end(7, true), ErrorCode::None);
+    assert_eq!(harness.fetch(true), (30, 0));
 
-    assert_eq!(world.commit(7, 40, -1), 0);
-    assert_eq!(world.commit(8, 50, -1), 0);
-    assert_eq!(world.end(8, true), ErrorCode::None);
-    assert_eq!(world.end(7, true), ErrorCode::None);
-    assert_eq!(world.fetch(true), (50, 0));
+    assert_eq!(harness.commit(7, 40, -1), 0);
+    assert_eq!(harness.commit(8, 50, -1), 0);
+    assert_eq!(harness.end(8, true), ErrorCode::None);
+    assert_eq!(harness.end(7, true), ErrorCode::None);
+    assert_eq!(harness.fetch(true), (50, 0));
 
-    assert_eq!(world.commit(7, 60, -1), 0);
-    assert_eq!(world.commit_plainly(0, 50), 0, "the same as before, and yet the newest");
-    assert_eq!(world.end(7, true), ErrorCode::None);
-    assert_eq!(world.fetch(true), (50, 0));
+    assert_eq!(harness.commit(7, 60, -1), 0);
+    assert_eq!(harness.commit_direct(0, 50), 0, "an unchanged offset must still be written");
+    assert_eq!(harness.end(7, true), ErrorCode::None);
+    assert_eq!(harness.fetch(true), (50, 0));
 
-    assert_eq!(world.commit(7, 70, -1), 0);
-    world.delete();
-    assert_eq!(world.end(7, true), ErrorCode::None);
-    assert_eq!(world.fetch(true), (-1, 0), "it was deleted with its group");
+    assert_eq!(harness.commit(7, 70, -1), 0);
+    harness.delete();
+    assert_eq!(harness.end(7, true), ErrorCode::None);
+    assert_eq!(harness.fetch(true), (-1, 0), "deleted with its group");
 }
 
-/// A deletion counts for what open transactions have written so far, and for nothing after it.
+/// A deletion affects the pending offsets written before it, but not later ones.
 #[test]
-fn deleted_offsets_do_not_come_back_with_their_transaction() {
-    let mut world = World::new();
-    assert_eq!(world.delete_offset(0), ErrorCode::GroupIdNotFound.code());
-    assert_eq!(world.commit_to(0, 7, 10, -1), 0);
-    assert_eq!(world.commit_to(1, 7, 11, -1), 0);
-    assert_eq!(world.delete_offset(0), 0, "a transaction alone has it");
-    assert_eq!(world.fetch_from(0, true), (-1, 0), "nothing is open there");
-    assert_eq!(world.fetch_from(1, true), (-1, UNSTABLE));
-    world.fail_over();
-    assert_eq!((world.fetch_from(0, true), world.fetch_from(1, true)), ((-1, 0), (-1, UNSTABLE)));
-    assert_eq!(world.end(7, true), ErrorCode::None);
-    assert_eq!((world.fetch_from(0, true), world.fetch_from(1, true)), ((-1, 0), (11, 0)));
+fn commit_marker_does_not_restore_deleted_offsets() {
+    let mut harness = Harness::new();
+    assert_eq!(harness.delete_offset(0), ErrorCode::GroupIdNotFound.code());
+    assert_eq!(harness.commit_to(0, 7, 10, -1), 0);
+    assert_eq!(harness.commit_to(1, 7, 11, -1), 0);
+    assert_eq!(harness.delete_offset(0), 0, "a pending offset can be deleted");
+    assert_eq!(harness.fetch_from(0, true), (-1, 0), "no longer pending");
+    assert_eq!(harness.fetch_from(1, true), (-1, UNSTABLE));
+    harness.fail_over();
+    assert_eq!(
+        (harness.fetch_from(0, true), harness.fetch_from(1, true)),
+        ((-1, 0), (-1, UNSTABLE))
+    );
+    assert_eq!(harness.end(7, true), ErrorCode::None);
+    assert_eq!((harness.fetch_from(0, true), harness.fetch_from(1, true)), ((-1, 0), (11, 0)));
 
-    assert_eq!(world.commit(7, 20, -1), 0);
-    assert_eq!(world.delete_offset(0), 0);
-    assert_eq!(world.commit(7, 21, -1), 0);
-    assert_eq!(world.end(7, true), ErrorCode::None);
-    assert_eq!(world.fetch(true), (21, 0));
+    assert_eq!(harness.commit(7, 20, -1), 0);
+    assert_eq!(harness.delete_offset(0), 0);
+    assert_eq!(harness.commit(7, 21, -1), 0);
+    assert_eq!(harness.end(7, true), ErrorCode::None);
+    assert_eq!(harness.fetch(true), (21, 0));
 
-    assert_eq!(world.commit(7, 30, -1), 0);
-    let effects = world.coordinator.topics_deleted(&[("t".to_owned(), Uuid::nil())]);
-    world.follow(effects);
-    assert_eq!(world.end(7, true), ErrorCode::None);
-    assert_eq!(world.fetch(true), (-1, 0), "its topic is gone");
+    assert_eq!(harness.commit(7, 30, -1), 0);
+    let effects = harness.coordinator.topics_deleted(&[("t".to_owned(), Uuid::nil())]);
+    harness.apply(effects);
+    assert_eq!(harness.end(7, true), ErrorCode::None);
+    assert_eq!(harness.fetch(true), (-1, 0), "deleted with its topic");
 }
 
 #[test]
-fn an_offset_that_a_transaction_renews_does_not_expire() {
-    let mut world = World::new();
-    assert_eq!((world.commit_plainly(0, 10), world.commit_plainly(1, 11)), (0, 0));
-    assert_eq!(world.commit(7, 20, -1), 0);
-    let effects = world.coordinator.tick(1_000 + 2 * Config::default().offsets_retention_ms);
-    world.follow(effects);
-    assert_eq!((world.fetch_from(0, false), world.fetch_from(1, false)), ((10, 0), (-1, 0)));
-    assert_eq!(world.end(7, true), ErrorCode::None);
-    assert_eq!(world.fetch(true), (20, 0));
-    let effects = world.coordinator.tick(1_000 + 4 * Config::default().offsets_retention_ms);
-    world.follow(effects);
-    assert_eq!(world.fetch(true), (-1, 0), "nobody renews it");
+fn offset_with_pending_commit_does_not_expire() {
+    let mut harness = Harness::new();
+    assert_eq!((harness.commit_direct(0, 10), harness.commit_direct(1, 11)), (0, 0));
+    assert_eq!(harness.commit(7, 20, -1), 0);
+    let effects = harness.coordinator.tick(1_000 + 2 * Config::default().offsets_retention_ms);
+    harness.apply(effects);
+    assert_eq!((harness.fetch_from(0, false), harness.fetch_from(1, false)), ((10, 0), (-1, 0)));
+    assert_eq!(harness.end(7, true), ErrorCode::None);
+    assert_eq!(harness.fetch(true), (20, 0));
+    let effects = harness.coordinator.tick(1_000 + 4 * Config::default().offsets_retention_ms);
+    harness.apply(effects);
+    assert_eq!(harness.fetch(true), (-1, 0), "expires once no commit is pending");
 }
 
 #[derive(Clone, Debug)]
@@ -430,38 +437,37 @@ fn step() -> impl Strategy<Value = Step> {
 }
 
 proptest! {
-    /// A coordinator knows the same offsets whether it saw them committed, read the log, or read
-    /// what compaction left of it.
+    /// The offsets are the same in memory, after a reload, and after reloading a compacted log.
     #[test]
-    fn the_log_tells_all_compacted_or_not(steps in prop::collection::vec(step(), 1..40)) {
-        let mut world = World::new();
+    fn offsets_survive_reload_and_compaction(steps in prop::collection::vec(step(), 1..40)) {
+        let mut harness = Harness::new();
         for (n, step) in steps.into_iter().enumerate() {
             let offset = n as i64;
             match step {
                 Step::Transactional { producer, partition } => {
-                    prop_assert_eq!(world.commit_to(partition, producer, offset, -1), 0);
+                    prop_assert_eq!(harness.commit_to(partition, producer, offset, -1), 0);
                 }
                 Step::Plain { partition } => {
-                    prop_assert_eq!(world.commit_plainly(partition, offset), 0);
+                    prop_assert_eq!(harness.commit_direct(partition, offset), 0);
                 }
                 Step::End { producer, commit } => {
-                    prop_assert_eq!(world.end(producer, commit), ErrorCode::None);
+                    prop_assert_eq!(harness.end(producer, commit), ErrorCode::None);
                 }
                 Step::DeleteOffset { partition } => {
-                    world.delete_offset(partition);
+                    harness.delete_offset(partition);
                 }
-                Step::Delete => world.delete(),
+                Step::Delete => harness.delete(),
             }
         }
-        let known = |world: &mut World| {
-            let asked = [(0, false), (0, true), (1, false), (1, true)];
-            asked.map(|(partition, stable)| world.fetch_from(partition, stable))
+        let fetch_all = |harness: &mut Harness| {
+            let queries = [(0, false), (0, true), (1, false), (1, true)];
+            queries.map(|(partition, stable)| harness.fetch_from(partition, stable))
         };
-        let seen = known(&mut world);
-        world.fail_over();
-        prop_assert_eq!(known(&mut world), seen, "from the log");
-        world.compact();
-        world.fail_over();
-        prop_assert_eq!(known(&mut world), seen, "from the compacted log");
+        let expected = fetch_all(&mut harness);
+        harness.fail_over();
+        prop_assert_eq!(fetch_all(&mut harness), expected, "from the log");
+        harness.compact();
+        harness.fail_over();
+        prop_assert_eq!(fetch_all(&mut harness), expected, "from the compacted log");
     }
 }

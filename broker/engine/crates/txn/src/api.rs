@@ -1,17 +1,17 @@
-//! What goes into a coordinator and what comes out of it.
+//! The coordinator's inputs and outputs.
 
 use headrace_wire::ErrorCode;
 
 use crate::records::Record;
 use crate::state::{Partitions, State};
 
-/// Names one request until its answer; the caller picks it and never uses it twice.
+/// Correlates a request with its response. Chosen by the caller and never reused.
 pub type Token = u64;
 
-/// Names one append until [`crate::Coordinator::appended`].
+/// Identifies an append in [`crate::Coordinator::appended`].
 pub type WriteId = u64;
 
-/// What an operator may set, by Apache Kafka's names.
+/// Transaction coordinator settings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Config {
     /// `transaction.max.timeout.ms`
@@ -26,73 +26,56 @@ impl Default for Config {
     }
 }
 
-/// A producer id and its epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Producer {
-    /// The id.
     pub id: i64,
-    /// The epoch.
     pub epoch: i16,
 }
 
-/// A request about one transactional id, or about all.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Request {
-    /// InitProducerId: take the transactional id over, ending whatever was under way.
+    /// InitProducerId: takes over the transactional ID and aborts any open transaction.
     Init {
-        /// Whose.
         transactional_id: String,
-        /// How long its transactions may take, ms.
+        /// The transaction timeout.
         timeout_ms: i32,
-        /// What the producer believes to be (KIP-360).
+        /// The producer's current ID and epoch, if it is recovering from an error (KIP-360).
         expected: Option<Producer>,
-        /// A producer id that nobody has, if the caller has one at hand.
+        /// An unused producer ID, if the caller has one available.
         fresh_id: Option<i64>,
     },
     /// AddPartitionsToTxn and AddOffsetsToTxn.
     Add {
-        /// Whose.
         transactional_id: String,
-        /// As which producer.
         producer: Producer,
-        /// What to add.
         partitions: Partitions,
-        /// The client bumps epochs (KIP-890).
+        /// Whether the client uses transaction version 2 (KIP-890).
         second_protocol: bool,
-        /// The partitions' Raft groups have lower ids than this: what gets their names later is
-        /// something else.
+        /// An exclusive upper bound on the partitions' replica group IDs. Distinguishes them from
+        /// the partitions of a recreated topic.
         groups_below: u64,
     },
-    /// Are these partitions part of the open transaction?
-    Verify {
-        /// Whose.
-        transactional_id: String,
-        /// As which producer.
-        producer: Producer,
-        /// Which.
-        partitions: Partitions,
-    },
+    /// Checks that the partitions belong to the open transaction.
+    Verify { transactional_id: String, producer: Producer, partitions: Partitions },
     /// EndTxn.
     End {
-        /// Whose.
         transactional_id: String,
-        /// As which producer.
         producer: Producer,
-        /// Commit, or abort.
+        /// `false` to abort.
         commit: bool,
-        /// The client bumps epochs (KIP-890).
+        /// Whether the client uses transaction version 2 (KIP-890).
         second_protocol: bool,
         /// As in [`Request::Init`].
         fresh_id: Option<i64>,
     },
-    /// One transactional id in detail.
+    /// DescribeTransactions for one transactional ID.
     Describe(String),
-    /// All transactional ids.
+    /// ListTransactions.
     List,
 }
 
 impl Request {
-    /// The transactional id that the request is about; none for [`Request::List`].
+    /// Returns the transactional ID, or `None` for [`Request::List`].
     pub fn transactional_id(&self) -> Option<&str> {
         match self {
             Request::Init { transactional_id, .. }
@@ -105,104 +88,84 @@ impl Request {
     }
 }
 
-/// The answer to a [`Request`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Response {
-    /// To [`Request::Init`] and [`Request::End`]: the producer from now on.
+    /// The producer ID and epoch to use after [`Request::Init`] or [`Request::End`].
     Producer(Producer),
-    /// To [`Request::Add`].
     Added,
-    /// To [`Request::Verify`]: those of the partitions that are no part of the transaction.
+    /// Lists the requested partitions that are not part of the transaction.
     Verified {
-        /// Empty when all are.
         missing: Partitions,
     },
-    /// To [`Request::Describe`].
     Description(Description),
-    /// To [`Request::List`].
     List(Vec<Listed>),
-    /// Ask again with a `fresh_id`.
+    /// The caller must retry with a `fresh_id`.
     WantsProducerId,
-    /// To any.
     Refused(ErrorCode),
 }
 
-/// A transactional id in detail.
+/// A DescribeTransactions entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Description {
-    /// Where its transaction stands.
     pub state: State,
-    /// How long its transactions may take, ms.
+    /// The transaction timeout.
     pub timeout_ms: i32,
-    /// When the present one began, Unix ms, -1 without one.
+    /// The Unix time at which the current transaction started; -1 if there is none.
     pub start_ms: i64,
-    /// Its producer.
     pub producer: Producer,
-    /// The partitions of the present transaction.
+    /// The partitions of the current transaction.
     pub partitions: Partitions,
 }
 
-/// A transactional id in a list.
+/// A ListTransactions entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Listed {
-    /// The id.
     pub transactional_id: String,
-    /// Its producer id.
     pub producer_id: i64,
-    /// Where its transaction stands.
     pub state: State,
-    /// When the present one began, Unix ms, -1 without one.
+    /// The Unix time at which the current transaction started; -1 if there is none.
     pub start_ms: i64,
 }
 
-/// Markers that are to be written to every partition of a transaction.
+/// The markers to write to every partition of a transaction.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Markers {
-    /// Whose transaction.
     pub transactional_id: String,
     /// The producer, with the epoch that ends the transaction.
     pub producer: Producer,
-    /// Commit, or abort.
+    /// `false` to abort.
     pub commit: bool,
-    /// The epoch lies above that of the records (KIP-890).
+    /// Whether the epoch was bumped past that of the transaction's records (KIP-890).
     pub second_protocol: bool,
-    /// Where to.
     pub partitions: Partitions,
-    /// As in [`Request::Add`]; 0: not known any more.
+    /// See [`Request::Add`]; 0 if unknown.
     pub groups_below: u64,
 }
 
-/// What the caller must do for the coordinator, in the order given.
+/// An action that the caller must perform. Effects must be applied in order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Effect {
-    /// Send this answer.
     Reply {
-        /// Of the request.
         token: Token,
-        /// The answer.
         response: Response,
     },
-    /// Append the record to the partition, after those of every earlier append and with acks=all,
-    /// then call [`crate::Coordinator::appended`].
+    /// Append the record with acks=all, after all earlier appends, then call
+    /// [`crate::Coordinator::appended`].
     Append {
-        /// To be handed back.
         write: WriteId,
-        /// What to append.
         record: Record,
     },
-    /// Write these markers, trying for as long as it takes, then call
-    /// [`crate::Coordinator::markers_written`].
+    /// Write the markers, retrying indefinitely, then call [`crate::Coordinator::markers_written`].
     WriteMarkers(Markers),
 }
 
-/// Why an append did not become durable.
+/// The reason an append failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum WriteError {
-    /// Too few replicas, too slow or too busy: clients try again.
-    #[error("the transaction topic took no write")]
+    /// Not enough replicas, a timeout or overload. Clients retry.
+    #[error("the transaction state topic is unavailable for writes")]
     NotAvailable,
-    /// The record is larger than a batch may be.
-    #[error("the transaction's record is larger than the transaction topic takes")]
+    #[error("the record exceeds the maximum batch size of the transaction state topic")]
     TooLarge,
 }
 

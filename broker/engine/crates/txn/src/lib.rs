@@ -1,10 +1,11 @@
 //! Transaction coordinators as pure state machines over a replicated topic.
 //!
-//! A [`Coordinator`] owns the transactional ids of one partition of `__transaction_state` and
-//! decides as Apache Kafka's does (KIP-98, KIP-360, KIP-447, KIP-890 with both protocols). It has
-//! no clock, disk, socket or thread: requests, the time, the outcome of writes and the news that
-//! markers were written go in, [`Effect`]s come out. What must survive is written as records
-//! ([`records`]) before it is answered or acted on, and [`Coordinator::load`] rebuilds the state.
+//! A [`Coordinator`] owns the transactional IDs of one `__transaction_state` partition and follows
+//! Apache Kafka's semantics (KIP-98, KIP-360, KIP-447, and KIP-890 with both transaction versions).
+//!
+//! It uses no clock, disk, socket or thread: it takes requests, the time and write outcomes, and
+//! returns [`Effect`]s. State changes are written as [`records`] before they take effect, and
+//! [`Coordinator::load`] replays them.
 
 mod api;
 mod coordinator;

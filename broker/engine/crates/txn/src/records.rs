@@ -1,35 +1,34 @@
-//! The records of `__transaction_state`, in Apache Kafka's formats, so that its tools read ours.
+//! `__transaction_state` records, in Apache Kafka's formats so that its tools can read them.
 //!
-//! A key is a 16-bit version, 0, and the transactional id. A value starts with its version; we
-//! read 0 and 1 and write 1, the "flexible" form of KIP-482, whose tagged fields hold what the
-//! second transaction protocol added. A record without a value deletes the id.
+//! A key is a 16-bit version (0) followed by the transactional ID. Values are read in versions 0
+//! and 1 and written in version 1, whose tagged fields (KIP-482) hold the additions of transaction
+//! version 2. A tombstone deletes the ID.
 
 use bytes::Bytes;
 use headrace_wire::{DecodeError, EncodeError, Reader, TaggedFields, Writer};
 
-use crate::state::{Metadata, Partitions, State, NO_EPOCH, NO_ID};
+use crate::state::{Metadata, Partitions, State, NO_EPOCH, NO_PRODUCER_ID};
 
 const KEY_VERSION: i16 = 0;
 const VALUE_VERSION: i16 = 1;
 const TAG_PREVIOUS_ID: u32 = 0;
 const TAG_NEXT_ID: u32 = 1;
 const TAG_CLIENT_VERSION: u32 = 2;
-/// The least that a topic of a value takes: two lengths.
+/// The minimum encoded size of a topic entry: two length fields.
 const TOPIC_MIN_BYTES: usize = 2;
 
-/// One record of `__transaction_state`; no value is a tombstone.
+/// A `__transaction_state` record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Record {
-    /// Whose.
     pub key: Bytes,
-    /// Its new state, or none to delete it.
+    /// `None` for a tombstone.
     pub value: Option<Bytes>,
 }
 
-/// The key of a transactional id.
+/// Encodes a record key.
 ///
 /// # Errors
-/// When the id is too long.
+/// Fails if the ID is too long.
 pub fn encode_key(transactional_id: &str) -> Result<Bytes, EncodeError> {
     let mut out = Writer::new();
     out.i16(KEY_VERSION);
@@ -37,10 +36,10 @@ pub fn encode_key(transactional_id: &str) -> Result<Bytes, EncodeError> {
     Ok(out.into_bytes())
 }
 
-/// Reads a record's key: the transactional id.
+/// Decodes a record key into its transactional ID.
 ///
 /// # Errors
-/// When the bytes are not a key of a known version.
+/// Fails if the key is malformed or has an unsupported version.
 pub fn decode_key(data: &[u8]) -> Result<String, DecodeError> {
     let mut input = Reader::new(Bytes::copy_from_slice(data));
     let version = input.i16()?;
@@ -51,10 +50,10 @@ pub fn decode_key(data: &[u8]) -> Result<String, DecodeError> {
 }
 
 impl Metadata {
-    /// The record value.
+    /// Encodes the record value.
     ///
     /// # Errors
-    /// When a topic's name is too long.
+    /// Fails if a topic name is too long.
     pub fn encode(&self) -> Result<Bytes, EncodeError> {
         let mut out = Writer::new();
         out.i16(VALUE_VERSION);
@@ -80,7 +79,7 @@ impl Metadata {
         for (tag, id) in
             [(TAG_PREVIOUS_ID, self.previous_producer_id), (TAG_NEXT_ID, self.next_producer_id)]
         {
-            if id != NO_ID {
+            if id != NO_PRODUCER_ID {
                 tags.put(tag, |out| {
                     out.i64(id);
                     Ok(())
@@ -97,10 +96,10 @@ impl Metadata {
         Ok(out.into_bytes())
     }
 
-    /// Reads a record value.
+    /// Decodes a record value.
     ///
     /// # Errors
-    /// When the bytes are not a value of a known version.
+    /// Fails if the value is malformed or has an unsupported version.
     pub fn decode(data: &[u8]) -> Result<Metadata, DecodeError> {
         let mut input = Reader::new(Bytes::copy_from_slice(data));
         let version = input.i16()?;
@@ -113,7 +112,7 @@ impl Metadata {
         let timeout_ms = input.i32()?;
         let status = input.i8()?;
         let state = State::ALL.into_iter().find(|state| *state as i8 == status);
-        let state = state.ok_or(DecodeError::Record("no such state of a transaction"))?;
+        let state = state.ok_or(DecodeError::Record("unknown transaction state"))?;
         let topics = input.nullable_array(flexible, TOPIC_MIN_BYTES, |input| {
             let topic = input.string(flexible)?.to_string();
             let indexes = input.array(flexible, 4, Reader::i32)?;
@@ -125,7 +124,7 @@ impl Metadata {
         let partitions: Partitions = topics.unwrap_or_default().into_iter().collect();
         let update_ms = input.i64()?;
         let start_ms = input.i64()?;
-        let (mut previous, mut next, mut client_version) = (NO_ID, NO_ID, 0);
+        let (mut previous, mut next, mut client_version) = (NO_PRODUCER_ID, NO_PRODUCER_ID, 0);
         if flexible {
             input.tagged_fields(|tag, input| {
                 match tag {
@@ -178,11 +177,11 @@ mod tests {
     }
 
     #[test]
-    fn records_come_back() {
-        assert_eq!(decode_key(&encode_key("my-id").expect("short")), Ok("my-id".to_owned()));
+    fn records_round_trip() {
+        assert_eq!(decode_key(&encode_key("my-id").expect("encodes")), Ok("my-id".to_owned()));
         for state in State::ALL {
             let written = metadata(state);
-            let bytes = written.encode().expect("short");
+            let bytes = written.encode().expect("encodes");
             assert_eq!(Metadata::decode(&bytes), Ok(written));
             for len in 0..bytes.len() {
                 assert!(Metadata::decode(&bytes[..len]).is_err(), "{len} bytes");
@@ -205,17 +204,17 @@ mod tests {
                 Ok(())
             })
         })
-        .expect("short");
+        .expect("encodes");
         out.i64(20);
         out.i64(10);
-        let read = Metadata::decode(&out.into_bytes()).expect("version 0");
-        assert_eq!((read.producer_id, read.epoch, read.state), (9, 1, State::Ongoing));
-        assert_eq!(read.partitions, Partitions::from([("t".to_owned(), [4].into())]));
-        assert_eq!((read.start_ms, read.update_ms, read.client_version), (10, 20, 0));
+        let decoded = Metadata::decode(&out.into_bytes()).expect("version 0");
+        assert_eq!((decoded.producer_id, decoded.epoch, decoded.state), (9, 1, State::Ongoing));
+        assert_eq!(decoded.partitions, Partitions::from([("t".to_owned(), [4].into())]));
+        assert_eq!((decoded.start_ms, decoded.update_ms, decoded.client_version), (10, 20, 0));
     }
 
     #[test]
-    fn foreign_records_are_refused() {
+    fn unsupported_records_are_rejected() {
         assert!(decode_key(&[0, 1, 0, 1, b'x']).is_err());
         assert!(Metadata::decode(&[0, 2]).is_err());
         assert!(Metadata::decode(&[]).is_err());

@@ -1,51 +1,48 @@
-//! One transactional id's state.
+//! The state of a transactional ID.
 //!
 //! ```text
-//!            partitions added          end asked for          markers written
-//!   Empty ───────────────────▶ Ongoing ──────────────▶ Prepare ───────────────▶ Complete
-//!     ▲                           ▲                    Commit or               Commit or
-//!     │ InitProducerId            └──────────────────── Abort ◀── timeout ───── Abort
-//!     └───────────────────────────────────────────────────────────────────────────┘
+//!           add partitions           EndTxn, timeout                  markers written
+//!   Empty ─────────────────▶ Ongoing ───────────────▶ PrepareCommit ───────────────▶
+//!   CompleteCommit
+//!     ▲                         ▲                     PrepareAbort                   CompleteAbort
+//!     │                         └──────────────────── add partitions ─────────────────────┤
+//!     └────────────────────────────────────────────── InitProducerId ─────────────────────┘
 //! ```
 //!
-//! Each change is a whole new [`Metadata`], which counts once it is in the log.
+//! Each transition creates a new [`Metadata`], which takes effect once it is durable.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::api::Producer;
 
-/// Topic to partition indexes.
+/// Partition indexes by topic.
 pub type Partitions = BTreeMap<String, BTreeSet<i32>>;
 
-/// No epoch was given out yet, or none is known.
+/// An unassigned or unknown epoch.
 pub(crate) const NO_EPOCH: i16 = -1;
-/// From this epoch on a producer id is used up: the one above ends its last transaction.
+/// The epoch at which a producer ID is exhausted. `i16::MAX` is reserved for its final markers.
 pub(crate) const LAST_EPOCH: i16 = i16::MAX - 1;
-/// No producer id.
-pub(crate) const NO_ID: i64 = -1;
-/// The client's version of the protocol that bumps the epoch with each transaction.
-pub(crate) const SECOND_PROTOCOL: i16 = 2;
+pub(crate) const NO_PRODUCER_ID: i64 = -1;
+/// The transaction version that bumps the epoch after every transaction (KIP-890).
+pub(crate) const TRANSACTION_V2: i16 = 2;
 
-/// Where a transaction stands (the names and numbers are Apache Kafka's).
+/// A transaction's state. The names and values match Apache Kafka's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[repr(i8)]
 pub enum State {
-    /// No transaction since the producer was initialised.
+    /// No transaction since the producer was initialized.
     Empty = 0,
     /// Partitions were added.
     Ongoing = 1,
-    /// It will be committed: markers are on their way.
+    /// Commit markers are being written.
     PrepareCommit = 2,
-    /// It will be aborted: markers are on their way.
+    /// Abort markers are being written.
     PrepareAbort = 3,
-    /// It was committed.
     CompleteCommit = 4,
-    /// It was aborted.
     CompleteAbort = 5,
 }
 
 impl State {
-    /// Every state.
     pub const ALL: [State; 6] = [
         State::Empty,
         State::Ongoing,
@@ -55,7 +52,7 @@ impl State {
         State::CompleteAbort,
     ];
 
-    /// The name that clients see.
+    /// Returns the state name reported to clients.
     pub fn name(self) -> &'static str {
         match self {
             State::Empty => "Empty",
@@ -67,38 +64,34 @@ impl State {
         }
     }
 
-    /// Its fate is decided, its markers are not all written.
+    /// Returns whether the outcome is decided but markers are still outstanding.
     pub(crate) fn is_prepared(self) -> bool {
         matches!(self, State::PrepareCommit | State::PrepareAbort)
     }
 }
 
-/// What the log holds of a transactional id.
+/// The persistent state of a transactional ID.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Metadata {
-    /// The producer id.
     pub producer_id: i64,
-    /// The one before it, whose epochs are used up.
+    /// The exhausted producer ID that `producer_id` replaced.
     pub previous_producer_id: i64,
-    /// The one after it, once the transaction under way is complete.
+    /// The producer ID to switch to when the current transaction completes.
     pub next_producer_id: i64,
-    /// The epoch.
     pub epoch: i16,
-    /// The epoch before, if its producer may ask again; not in the log.
+    /// The previous epoch, if a retry may still use it. Not persisted.
     pub last_epoch: i16,
-    /// How long a transaction may take, ms.
+    /// The transaction timeout.
     pub timeout_ms: i32,
-    /// Where it stands.
     pub state: State,
-    /// What belongs to the transaction.
     pub partitions: Partitions,
-    /// As in [`crate::Request::Add`]; not in the log, so 0 after a load.
+    /// See [`crate::Request::Add`]. Not persisted, so 0 after loading.
     pub groups_below: u64,
-    /// When the transaction began, Unix ms, -1 without one.
+    /// The Unix time at which the transaction started; -1 if there is none.
     pub start_ms: i64,
-    /// When this was written, Unix ms.
+    /// The Unix time of the last update.
     pub update_ms: i64,
-    /// The transaction protocol of the client that wrote last.
+    /// The transaction version of the client that made the last update.
     pub client_version: i16,
 }
 
@@ -106,8 +99,8 @@ impl Metadata {
     pub(crate) fn new(producer_id: i64) -> Self {
         Metadata {
             producer_id,
-            previous_producer_id: NO_ID,
-            next_producer_id: NO_ID,
+            previous_producer_id: NO_PRODUCER_ID,
+            next_producer_id: NO_PRODUCER_ID,
             epoch: NO_EPOCH,
             last_epoch: NO_EPOCH,
             timeout_ms: 0,
@@ -124,10 +117,10 @@ impl Metadata {
         Producer { id: self.producer_id, epoch: self.epoch }
     }
 
-    /// Who the producer will be when the transaction under way is complete.
+    /// Returns the producer ID and epoch that apply once the current transaction completes.
     pub(crate) fn producer_after(&self) -> Producer {
         match self.next_producer_id {
-            NO_ID => self.producer(),
+            NO_PRODUCER_ID => self.producer(),
             id => Producer { id, epoch: 0 },
         }
     }
@@ -136,17 +129,17 @@ impl Metadata {
         self.epoch >= LAST_EPOCH
     }
 
-    /// The producer missed the answer that told of a new epoch.
+    /// Returns whether `epoch` is from a producer that missed the last epoch bump.
     pub(crate) fn was_bumped_from(&self, epoch: i16) -> bool {
         epoch != i16::MAX && self.epoch == epoch + 1
     }
 
-    /// The producer missed the answer that told of a new producer id.
+    /// Returns whether `producer` missed the response that replaced its ID.
     pub(crate) fn was_replaced_from(&self, producer: Producer) -> bool {
         self.previous_producer_id == producer.id && producer.epoch == LAST_EPOCH && self.epoch == 0
     }
 
-    /// As it is written once all markers are there.
+    /// Returns the state to persist once all markers are written.
     pub(crate) fn complete(&self, now_ms: i64) -> Metadata {
         let state = match self.state {
             State::PrepareCommit => State::CompleteCommit,
@@ -162,7 +155,7 @@ impl Metadata {
             } else {
                 self.previous_producer_id
             },
-            next_producer_id: NO_ID,
+            next_producer_id: NO_PRODUCER_ID,
             state,
             partitions: Partitions::new(),
             update_ms: now_ms,

@@ -1,4 +1,4 @@
-"""Puts the generated text of all messages into files."""
+"""Assemble the generated code into files."""
 
 from __future__ import annotations
 
@@ -21,12 +21,12 @@ NEVER = 32767
 
 
 def snake(name: str) -> str:
-    """`OffsetFetch` as `offset_fetch`."""
+    """Convert `OffsetFetch` to `offset_fetch`."""
     return re.sub(r"(?<=[a-z0-9])(?=[A-Z])", "_", name).lower()
 
 
 def record_modules(records: Iterable[str]) -> dict[str, tuple[str, str]]:
-    """One module for the key and the value of each record."""
+    """Map each record's module name to its key and value message names."""
     return {f"{snake(record)}_record": (f"{record}Key", f"{record}Value") for record in records}
 
 
@@ -34,9 +34,9 @@ def render(
     source: Source,
     apis: Sequence[str],
     data: Mapping[str, Sequence[str]],
-    in_json: Collection[str],
+    json_apis: Collection[str],
 ) -> dict[str, str]:
-    """Path to text of every file, not yet formatted. `in_json`: APIs that JSON can be, too."""
+    """Return the unformatted text of every file by path. `json_apis` get serde support."""
     out: dict[str, str] = {}
     modules: dict[str, list[Message]] = {}
     for api in apis:
@@ -46,7 +46,7 @@ def render(
     for module, names in data.items():
         modules[module] = [source.message(name) for name in names]
     for module, messages in modules.items():
-        is_json = messages[0].name.removesuffix("Request") in in_json
+        is_json = messages[0].name.removesuffix("Request") in json_apis
         out[f"{SOURCES}/{module}.rs"] = _module(module, messages, is_json=is_json)
         out[f"{SAMPLES}/{module}.rs"] = _sample_module(module, messages)
     out[f"{SOURCES}/mod.rs"] = _index(modules)
@@ -88,8 +88,8 @@ def _module(module: str, messages: list[Message], *, is_json: bool) -> str:
             "uuid": ["Uuid"],
         },
     )
-    about = f"//! `{module}`: {' and '.join(f'[`{message.name}`]' for message in messages)}.\n"
-    return f"{HEADER}{about}#![allow(missing_docs)]\n\n{uses}\n{text}"
+    module_doc = f"//! `{module}`: {' and '.join(f'[`{message.name}`]' for message in messages)}.\n"
+    return f"{HEADER}{module_doc}#![allow(missing_docs)]\n\n{uses}\n{text}"
 
 
 def _uses(text: str, names: Mapping[str, Sequence[str]]) -> str:
@@ -102,7 +102,7 @@ def _uses(text: str, names: Mapping[str, Sequence[str]]) -> str:
 
 
 def _index(modules: Mapping[str, list[Message]]) -> str:
-    text = f"{HEADER}//! One module an API; the messages themselves are named here too.\n\n"
+    text = f"{HEADER}//! One module per API, with the top-level messages re-exported.\n\n"
     text += "pub mod keys;\n"
     text += "".join(f"pub mod {module};\n" for module in modules)
     for module, messages in modules.items():
@@ -120,27 +120,27 @@ def _keys(source: Source) -> str:
         first = "NEVER" if flexible.empty else flexible.low
         variants += f"{name} = {raw['apiKey']},"
         stable = valid.high - int(raw.get("latestVersionUnstable", False))
-        listed = str("broker" in raw.get("listeners", [])).lower()
+        is_broker_api = str("broker" in raw.get("listeners", [])).lower()
         rows += (
             f'Row {{ key: ApiKey::{name}, name: "{name}", min: {valid.low}, max: {valid.high}, '
-            f"stable_max: {stable}, first_flexible: {first}, broker: {listed} }},"
+            f"stable_max: {stable}, first_flexible: {first}, broker: {is_broker_api} }},"
         )
     return (
-        f"{HEADER}//! Every API key of Kafka with the versions that its newest client knows.\n\n"
-        "/// An API of Kafka, served here or not.\n"
+        f"{HEADER}//! All Kafka API keys and their version ranges.\n\n"
+        "/// A Kafka API, whether or not this broker supports it.\n"
         "#[allow(missing_docs)]\n"
         "#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]\n#[repr(i16)]\n"
         f"pub enum ApiKey {{ {variants} }}\n\n"
-        "/// The first flexible version of an API that has none.\n"
+        "/// The `first_flexible` value of an API without flexible versions.\n"
         f"pub const NEVER: i16 = {NEVER};\n\n"
-        "/// What Kafka's description says of an API.\n"
+        "/// An API's metadata from Kafka's message schema.\n"
         "pub(crate) struct Row {\n"
         "pub key: ApiKey, pub name: &'static str, pub min: i16, pub max: i16,\n"
-        "/// Below `max` when that version is still being designed and not answered.\n"
+        "/// Lower than `max` if the latest version is unstable.\n"
         "pub stable_max: i16, pub first_flexible: i16,\n"
-        "/// Answered by brokers, not only by controllers.\n"
+        "/// Whether brokers serve the API, as opposed to controllers only.\n"
         "pub broker: bool }\n\n"
-        f"/// By ascending key.\npub(crate) const ROWS: &[Row] = &[{rows}];\n"
+        f"/// Sorted by key.\npub(crate) const ROWS: &[Row] = &[{rows}];\n"
     )
 
 

@@ -1,4 +1,4 @@
-"""Writes the Rust of one message: its structs, their defaults, `decode` and `encode`."""
+"""Generate a message's Rust structs with `Default`, `decode` and `encode`."""
 
 from __future__ import annotations
 
@@ -23,19 +23,18 @@ SCALARS = {
 SIZED = {"string": "Str", "bytes": "Bytes", "records": "Records"}
 
 
-def element_type(item: Field) -> str:
-    """The Rust type of a field's value, or of its elements."""
-    return SCALARS.get(item.kind) or SIZED.get(item.kind) or item.kind
+def element_type(field: Field) -> str:
+    """Return the Rust type of a field's value or array elements."""
+    return SCALARS.get(field.kind) or SIZED.get(field.kind) or field.kind
 
 
-def rust_type(item: Field) -> str:
-    """The Rust type of a field."""
-    name = f"Vec<{element_type(item)}>" if item.is_array else element_type(item)
-    return name if item.nullable.empty else f"Option<{name}>"
+def rust_type(field: Field) -> str:
+    name = f"Vec<{element_type(field)}>" if field.is_array else element_type(field)
+    return name if field.nullable.empty else f"Option<{name}>"
 
 
 def condition(versions: Versions, within: Versions) -> str:
-    """A Rust expression for "the version is one of these", given that it is `within`."""
+    """Return a Rust test for `version` being in `versions`, assuming that it is in `within`."""
     if versions.covers(within):
         return "true"
     span = versions & within
@@ -50,73 +49,73 @@ def condition(versions: Versions, within: Versions) -> str:
     return f"({span.low}..={span.high}).contains(&version)"
 
 
-def default_value(item: Field) -> str:
-    """The field's default.
+def default_value(field: Field) -> str:
+    """Return the field's default as a Rust expression.
 
-    As the description says, with one exception: a field that may be null in all of its versions
-    and names no default is null here (`None`), where Kafka has an empty string or array.
+    This follows the schema, except that a field that is always nullable and has no explicit default
+    is `None`, whereas Kafka uses an empty string or array.
     """
-    optional = not item.nullable.empty
-    if optional and (item.default == "null" or item.default is None):
-        always = item.nullable.covers(item.versions)
-        return "None" if item.default == "null" or always else f"Some({_empty(item)})"
-    inner = _empty(item)
-    if item.default and not item.is_array and item.kind in SCALARS:
-        inner = _scalar(item)
-    elif item.default:
-        raise SchemaError(f"{item.name} has the default {item.default}")
+    optional = not field.nullable.empty
+    if optional and (field.default == "null" or field.default is None):
+        always = field.nullable.covers(field.versions)
+        return "None" if field.default == "null" or always else f"Some({_empty(field)})"
+    inner = _empty(field)
+    if field.default and not field.is_array and field.kind in SCALARS:
+        inner = _scalar(field)
+    elif field.default:
+        raise SchemaError(f"{field.name} has an unsupported default: {field.default}")
     return f"Some({inner})" if optional else inner
 
 
-def _empty(item: Field) -> str:
-    if item.is_array:
+def _empty(field: Field) -> str:
+    if field.is_array:
         return "Vec::new()"
-    if item.kind == "uuid":
+    if field.kind == "uuid":
         return "Uuid::nil()"
-    if item.kind == "bool":
+    if field.kind == "bool":
         return "false"
-    if item.kind == "float64":
+    if field.kind == "float64":
         return "0.0"
-    if item.kind in SCALARS:
+    if field.kind in SCALARS:
         return "0"
-    return f"{element_type(item)}::default()"
+    return f"{element_type(field)}::default()"
 
 
-def _scalar(item: Field) -> str:
-    text = item.default or ""
-    if item.kind == "bool":
+def _scalar(field: Field) -> str:
+    text = field.default or ""
+    if field.kind == "bool":
         return text
     number = int(text, 0)
     limits = {"int32": 2**31, "int64": 2**63}
-    limit = limits.get(item.kind)
+    limit = limits.get(field.kind)
     if limit and number == limit - 1:
-        return f"{SCALARS[item.kind]}::MAX"
+        return f"{SCALARS[field.kind]}::MAX"
     if limit and number == -limit:
-        return f"{SCALARS[item.kind]}::MIN"
+        return f"{SCALARS[field.kind]}::MIN"
     return str(number)
 
 
-def is_default(item: Field, place: str) -> str:
-    """A Rust expression for "the field has its default"."""
-    value = default_value(item)
+def is_default(field: Field, accessor: str) -> str:
+    """Return a Rust expression that tests whether the field has its default value."""
+    value = default_value(field)
     if value == "None":
-        return f"{place}.is_none()"
+        return f"{accessor}.is_none()"
     if value == "Some(Vec::new())":
-        return f"{place}.as_ref().is_some_and(Vec::is_empty)"
+        return f"{accessor}.as_ref().is_some_and(Vec::is_empty)"
     if not value.startswith("Some("):
-        if item.is_array or item.kind in SIZED:
-            return f"{place}.is_empty()"
-        short = {"true": place, "false": f"!{place}", "Uuid::nil()": f"{place}.is_nil()"}
+        if field.is_array or field.kind in SIZED:
+            return f"{accessor}.is_empty()"
+        short = {"true": accessor, "false": f"!{accessor}", "Uuid::nil()": f"{accessor}.is_nil()"}
         if value in short:
             return short[value]
-    return f"{place} == {value}"
+    return f"{accessor} == {value}"
 
 
 class StructWriter:
-    """Writes one struct of a message."""
+    """Code generator for one struct of a message."""
 
     def __init__(self, message: Message, struct: Struct, *, is_json: bool) -> None:
-        """`struct` must belong to `message`. `is_json`: a request is read from JSON, too."""
+        """Prepare to render `struct` of `message`. `is_json` adds serde derives."""
         self.is_json = is_json
         self.message = message
         self.struct = struct
@@ -124,7 +123,7 @@ class StructWriter:
         self.span = message.versions if self.is_top else struct.versions
 
     def render(self) -> str:
-        """The struct, its `Default`, `decode` and `encode`."""
+        """Return the struct definition with `Default`, `decode` and `encode`."""
         return f"{self._definition()}\n{self._default()}\n{self._impl()}"
 
     def _definition(self) -> str:
@@ -138,20 +137,21 @@ class StructWriter:
         elif self.is_json:
             derives += ", Serialize"
         fields = "".join(
-            f"{self._form(f)}pub {f.rust_name}: {rust_type(f)}," for f in self.struct.fields
+            f"{self._serde_attribute(f)}pub {f.rust_name}: {rust_type(f)},"
+            for f in self.struct.fields
         )
         return f"#[derive({derives})]\n{attributes}pub struct {self.struct.name} {{ {fields} }}\n"
 
-    def _form(self, item: Field) -> str:
-        """How bytes are written in JSON."""
-        if not self.is_json or item.kind != "bytes":
+    def _serde_attribute(self, field: Field) -> str:
+        """Return the serde attribute for a bytes field."""
+        if not self.is_json or field.kind != "bytes":
             return ""
-        return f'#[serde(serialize_with = "crate::json::{item.rust_name}")]\n'
+        return f'#[serde(serialize_with = "crate::json::{field.rust_name}")]\n'
 
     def _default_is_plain(self) -> bool:
         return all(
-            default_value(item) == ("None" if not item.nullable.empty else _empty(item))
-            for item in self.struct.fields
+            default_value(field) == ("None" if not field.nullable.empty else _empty(field))
+            for field in self.struct.fields
         )
 
     def _default(self) -> str:
@@ -171,8 +171,8 @@ class StructWriter:
             )
         return f"impl {self.struct.name} {{ {ranges}{decode}\n{encode} }}\n"
 
-    def _flexible(self, item: Field) -> str:
-        return condition(item.flexible, self.span & item.versions)
+    def _flexible(self, field: Field) -> str:
+        return condition(field.flexible, self.span & field.versions)
 
     # -- decode --
 
@@ -180,13 +180,13 @@ class StructWriter:
         lines = []
         if self.is_top:
             lines.append(self._check("DecodeError"))
-        for item in self.struct.fields:
-            if item.tag is None:
-                lines.append(self._decode_plain(item))
+        for field in self.struct.fields:
+            if field.tag is None:
+                lines.append(self._decode_plain(field))
             else:
-                lines.append(f"let mut {item.rust_name} = {default_value(item)};")
+                lines.append(f"let mut {field.rust_name} = {default_value(field)};")
         lines.append(self._decode_tags())
-        names = ",".join(item.rust_name for item in self.struct.fields)
+        names = ",".join(field.rust_name for field in self.struct.fields)
         body = "\n".join(line for line in lines if line)
         version = parameter("version", body)
         buf = parameter("buf", body)
@@ -202,54 +202,54 @@ class StructWriter:
             f' {{ message: "{self.struct.name}", version }}); }}'
         )
 
-    def _decode_plain(self, item: Field) -> str:
-        value = self._decode_value(item)
-        here = condition(item.versions, self.span)
-        if here == "false":
-            value = default_value(item)
-        elif here != "true":
-            value = f"if {here} {{ {value} }} else {{ {default_value(item)} }}"
-        return f"let {item.rust_name} = {value};"
+    def _decode_plain(self, field: Field) -> str:
+        value = self._decode_value(field)
+        in_version = condition(field.versions, self.span)
+        if in_version == "false":
+            value = default_value(field)
+        elif in_version != "true":
+            value = f"if {in_version} {{ {value} }} else {{ {default_value(field)} }}"
+        return f"let {field.rust_name} = {value};"
 
-    def _decode_value(self, item: Field) -> str:
-        null = condition(item.nullable, item.versions)
+    def _decode_value(self, field: Field) -> str:
+        null = condition(field.nullable, field.versions)
         if null == "false":
-            return f"{self._read(item, nullable=False)}?"
+            return f"{self._read(field, nullable=False)}?"
         if null == "true":
-            return f"{self._read(item, nullable=True)}?"
-        plain = self._read(item, nullable=False)
-        return f"if {null} {{ {self._read(item, nullable=True)}? }} else {{ Some({plain}?) }}"
+            return f"{self._read(field, nullable=True)}?"
+        plain = self._read(field, nullable=False)
+        return f"if {null} {{ {self._read(field, nullable=True)}? }} else {{ Some({plain}?) }}"
 
-    def _read(self, item: Field, *, nullable: bool) -> str:
+    def _read(self, field: Field, *, nullable: bool) -> str:
         prefix = "nullable_" if nullable else ""
-        flexible = self._flexible(item)
-        if item.is_array:
-            least = self.message.least_bytes(item.kind, flexible=item.flexible)
-            element = self._read_element(item, flexible)
-            return f"buf.{prefix}array({flexible}, {least}, |buf| {element})"
-        if item.is_struct and nullable:
-            return f"buf.nullable_struct(|buf| {self._read_element(item, flexible)})"
-        if item.kind in SIZED:
-            return f"buf.{prefix}{item.kind}({flexible})"
-        return self._read_element(item, flexible)
+        flexible = self._flexible(field)
+        if field.is_array:
+            min_size = self.message.min_bytes(field.kind, flexible=field.flexible)
+            element = self._read_element(field, flexible)
+            return f"buf.{prefix}array({flexible}, {min_size}, |buf| {element})"
+        if field.is_struct and nullable:
+            return f"buf.nullable_struct(|buf| {self._read_element(field, flexible)})"
+        if field.kind in SIZED:
+            return f"buf.{prefix}{field.kind}({flexible})"
+        return self._read_element(field, flexible)
 
-    def _read_element(self, item: Field, flexible: str) -> str:
-        if item.is_struct:
-            return f"{item.kind}::decode(buf, version)"
-        if item.kind in SIZED:
-            return f"buf.{item.kind}({flexible})"
-        return f"buf.{SCALARS[item.kind].lower()}()"
+    def _read_element(self, field: Field, flexible: str) -> str:
+        if field.is_struct:
+            return f"{field.kind}::decode(buf, version)"
+        if field.kind in SIZED:
+            return f"buf.{field.kind}({flexible})"
+        return f"buf.{SCALARS[field.kind].lower()}()"
 
     def _decode_tags(self) -> str:
         flexible = condition(self.message.flexible, self.span)
         if flexible == "false":
             return ""
         arms = ""
-        for item in self._tagged():
-            here = condition(item.versions, self.span & self.message.flexible)
-            guard = "" if here == "true" else f" if {here}"
-            value = self._decode_value(item)
-            arms += f"{item.tag}{guard} => {{ {item.rust_name} = {value}; }}"
+        for field in self._tagged():
+            in_version = condition(field.versions, self.span & self.message.flexible)
+            guard = "" if in_version == "true" else f" if {in_version}"
+            value = self._decode_value(field)
+            arms += f"{field.tag}{guard} => {{ {field.rust_name} = {value}; }}"
         read = "buf.skip_tagged_fields()?;"
         if arms:
             read = (
@@ -259,14 +259,14 @@ class StructWriter:
         return read if flexible == "true" else f"if {flexible} {{ {read} }}"
 
     def _tagged(self) -> list[Field]:
-        tagged = [item for item in self.struct.fields if item.tag is not None]
-        return sorted(tagged, key=lambda item: item.tag or 0)
+        tagged = [field for field in self.struct.fields if field.tag is not None]
+        return sorted(tagged, key=lambda field: field.tag or 0)
 
     # -- encode --
 
     def _encode(self) -> str:
         lines = [self._check("EncodeError")] if self.is_top else []
-        lines += [self._encode_plain(item) for item in self.struct.fields if item.tag is None]
+        lines += [self._encode_plain(field) for field in self.struct.fields if field.tag is None]
         lines.append(self._encode_tags())
         body = "\n".join(line for line in lines if line)
         version = parameter("version", body)
@@ -276,103 +276,103 @@ class StructWriter:
             f" -> Result<(), EncodeError> {{ {body}\nOk(()) }}\n"
         )
 
-    def _absent(self, item: Field) -> str:
-        """What happens in a version that cannot carry the field."""
-        if item.ignorable:
+    def _absent(self, field: Field) -> str:
+        """Return the check to emit for versions that do not support the field."""
+        if field.ignorable:
             return ""
-        unset = is_default(item, f"self.{item.rust_name}")
-        return f"absent({self._label(item)}, version, {unset})?;"
+        unset = is_default(field, f"self.{field.rust_name}")
+        return f"absent({self._label(field)}, version, {unset})?;"
 
-    def _label(self, item: Field) -> str:
-        return f'"{self.struct.name}.{item.rust_name.removeprefix("r#")}"'
+    def _label(self, field: Field) -> str:
+        return f'"{self.struct.name}.{field.rust_name.removeprefix("r#")}"'
 
-    def _encode_plain(self, item: Field) -> str:
-        here = condition(item.versions, self.span)
-        absent = self._absent(item)
-        if here == "false":
+    def _encode_plain(self, field: Field) -> str:
+        in_version = condition(field.versions, self.span)
+        absent = self._absent(field)
+        if in_version == "false":
             return absent
-        value = self._encode_value(item)
-        if here == "true":
+        value = self._encode_value(field)
+        if in_version == "true":
             return value
         otherwise = f" else {{ {absent} }}" if absent else ""
-        return f"if {here} {{ {value} }}{otherwise}"
+        return f"if {in_version} {{ {value} }}{otherwise}"
 
-    def _encode_value(self, item: Field) -> str:
-        null = condition(item.nullable, item.versions)
-        place = f"self.{item.rust_name}"
+    def _encode_value(self, field: Field) -> str:
+        null = condition(field.nullable, field.versions)
+        accessor = f"self.{field.rust_name}"
         if null == "false":
-            return self._write(item, f"&{place}", nullable=False)
+            return self._write(field, f"&{accessor}", nullable=False)
         if null == "true":
-            return self._write(item, self._option(item), nullable=True)
-        required = f"required({self._label(item)}, version, {place}.as_ref())?"
-        plain = self._write(item, required, nullable=False)
-        nullable = self._write(item, self._option(item), nullable=True)
+            return self._write(field, self._option(field), nullable=True)
+        required = f"required({self._label(field)}, version, {accessor}.as_ref())?"
+        plain = self._write(field, required, nullable=False)
+        nullable = self._write(field, self._option(field), nullable=True)
         return f"if {null} {{ {nullable} }} else {{ {plain} }}"
 
     @staticmethod
-    def _option(item: Field) -> str:
-        borrow = "as_deref" if item.is_array or item.kind == "string" else "as_ref"
-        return f"self.{item.rust_name}.{borrow}()"
+    def _option(field: Field) -> str:
+        borrow = "as_deref" if field.is_array or field.kind == "string" else "as_ref"
+        return f"self.{field.rust_name}.{borrow}()"
 
-    def _write(self, item: Field, value: str, *, nullable: bool) -> str:
+    def _write(self, field: Field, value: str, *, nullable: bool) -> str:
         prefix = "nullable_" if nullable else ""
-        flexible = self._flexible(item)
-        if item.is_array:
-            element = self._write_element(item, flexible)
+        flexible = self._flexible(field)
+        if field.is_array:
+            element = self._write_element(field, flexible)
             return f"out.{prefix}array({value}, {flexible}, |out, value| {element})?;"
-        if item.kind in SIZED:
-            return f"out.{prefix}{item.kind}({value}, {flexible})?;"
-        if item.is_struct and nullable:
+        if field.kind in SIZED:
+            return f"out.{prefix}{field.kind}({value}, {flexible})?;"
+        if field.is_struct and nullable:
             write = "|out, value| value.encode(out, version)"
             return f"out.nullable_struct({value}, {write})?;"
-        if item.is_struct:
+        if field.is_struct:
             return f"{value.removeprefix('&')}.encode(out, version)?;"
-        return f"out.{SCALARS[item.kind].lower()}({value.removeprefix('&')});"
+        return f"out.{SCALARS[field.kind].lower()}({value.removeprefix('&')});"
 
-    def _write_element(self, item: Field, flexible: str) -> str:
-        if item.is_struct:
+    def _write_element(self, field: Field, flexible: str) -> str:
+        if field.is_struct:
             return "value.encode(out, version)"
-        if item.kind in SIZED:
-            return f"out.{item.kind}(value, {flexible})"
-        return f"{{ out.{SCALARS[item.kind].lower()}(*value); Ok(()) }}"
+        if field.kind in SIZED:
+            return f"out.{field.kind}(value, {flexible})"
+        return f"{{ out.{SCALARS[field.kind].lower()}(*value); Ok(()) }}"
 
     def _encode_tags(self) -> str:
         flexible = condition(self.message.flexible, self.span)
         tagged = self._tagged()
-        missing = "".join(self._absent(item) for item in tagged)
+        missing = "".join(self._absent(field) for field in tagged)
         if flexible == "false":
             return missing
         write = "out.no_tagged_fields();"
         if tagged:
-            puts = "".join(self._put_tag(item) for item in tagged)
+            puts = "".join(self._put_tag(field) for field in tagged)
             write = f"let mut tags = TaggedFields::default(); {puts} out.tagged_fields(tags);"
         if flexible == "true":
             return write
         otherwise = f" else {{ {missing} }}" if missing else ""
         return f"if {flexible} {{ {write} }}{otherwise}"
 
-    def _put_tag(self, item: Field) -> str:
-        unset = is_default(item, f"self.{item.rust_name}")
-        put = f"tags.put({item.tag}, |out| {{ {self._encode_value(item)} Ok(()) }})?;"
-        here = condition(item.versions, self.span & self.message.flexible)
-        absent = self._absent(item)
-        if here == "true":
+    def _put_tag(self, field: Field) -> str:
+        unset = is_default(field, f"self.{field.rust_name}")
+        put = f"tags.put({field.tag}, |out| {{ {self._encode_value(field)} Ok(()) }})?;"
+        in_version = condition(field.versions, self.span & self.message.flexible)
+        absent = self._absent(field)
+        if in_version == "true":
             return f"if {negate(unset)} {{ {put} }}"
         if not absent:
-            return f"if {here} && {negate(unset)} {{ {put} }}"
-        return f"if {here} {{ if {negate(unset)} {{ {put} }} }} else {{ {absent} }}"
+            return f"if {in_version} && {negate(unset)} {{ {put} }}"
+        return f"if {in_version} {{ if {negate(unset)} {{ {put} }} }} else {{ {absent} }}"
 
 
 def parameter(name: str, body: str) -> str:
-    """The name of a parameter, with Rust's mark when `body` does not use it.
+    """Return `name`, prefixed with an underscore if `body` does not use it.
 
-    A field of that name is no use of it.
+    A struct field with the same name does not count as a use.
     """
     return name if re.search(rf"\b{name}\b(?!:)", body) else f"_{name}"
 
 
 def negate(expression: str) -> str:
-    """The opposite of an expression that [`is_default`] made."""
+    """Negate an expression returned by `is_default`."""
     if expression.startswith("!"):
         return expression[1:]
     if " == " in expression:

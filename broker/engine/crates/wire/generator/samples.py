@@ -1,4 +1,4 @@
-"""Writes test code that makes a message up from random bytes, for every version of it."""
+"""Generate test code that builds sample messages from random bytes."""
 
 from __future__ import annotations
 
@@ -11,14 +11,14 @@ if TYPE_CHECKING:
 
 
 def render(struct: Struct) -> str:
-    """An implementation of `Sample` for `struct`."""
+    """Return the `Sample` implementation for `struct`."""
     fields = ""
-    for item in struct.fields:
-        here = condition(item.versions, struct.versions)
-        value = _value(item)
-        if here != "true":
-            value = f"if {here} {{ {value} }} else {{ {default_value(item)} }}"
-        fields += f"{item.rust_name}: {value},"
+    for field in struct.fields:
+        in_version = condition(field.versions, struct.versions)
+        value = _value(field)
+        if in_version != "true":
+            value = f"if {in_version} {{ {value} }} else {{ {default_value(field)} }}"
+        fields += f"{field.rust_name}: {value},"
     draw, version = parameter("draw", fields), parameter("version", fields)
     return (
         f"impl Sample for {struct.name} {{"
@@ -26,18 +26,18 @@ def render(struct: Struct) -> str:
     )
 
 
-def _value(item: Field) -> str:
-    plain = _plain(item)
-    null = condition(item.nullable, item.versions)
+def _value(field: Field) -> str:
+    plain = _plain(field)
+    null = condition(field.nullable, field.versions)
     if null == "false":
-        return f"Some({plain})" if not item.nullable.empty else plain
+        return f"Some({plain})" if not field.nullable.empty else plain
     if null == "true":
         return f"draw.option(|draw| {plain})"
     return f"if {null} {{ draw.option(|draw| {plain}) }} else {{ Some({plain}) }}"
 
 
-def _plain(item: Field) -> str:
-    element = f"{item.kind}::sample(draw, version)"
-    if item.kind in SCALARS or item.kind in SIZED:
-        element = f"draw.{SCALARS.get(item.kind, item.kind).lower()}()"
-    return f"draw.array(|draw| {element})" if item.is_array else element
+def _plain(field: Field) -> str:
+    element = f"{field.kind}::sample(draw, version)"
+    if field.kind in SCALARS or field.kind in SIZED:
+        element = f"draw.{SCALARS.get(field.kind, field.kind).lower()}()"
+    return f"draw.array(|draw| {element})" if field.is_array else element

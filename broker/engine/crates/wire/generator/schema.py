@@ -1,8 +1,7 @@
-"""Kafka's message descriptions (JSON with comments) as typed values.
+"""Parse Kafka's message schemas (JSON with comments).
 
-The descriptions lie in Kafka's jars under `common/message/`. Their format is Kafka's own
-(KIP-482 for flexible versions and tagged fields, KIP-893 for nullable structs). Texts in them
-(`about`, comments) are not read.
+The schemas are under `common/message/` in Kafka's jars. See KIP-482 for flexible versions and
+tagged fields, and KIP-893 for nullable structs. Comments and `about` texts are ignored.
 """
 
 from __future__ import annotations
@@ -18,7 +17,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
 MAX_VERSION = 32767
-# Bytes that a value takes at least, by (type, flexible).
+# The encoded size of each fixed-width type.
 FIXED_BYTES = {
     "bool": 1,
     "int8": 1,
@@ -32,19 +31,19 @@ FIXED_BYTES = {
 
 
 class SchemaError(Exception):
-    """A description uses something that this generator does not know."""
+    """A schema uses a feature that this generator does not support."""
 
 
 @dataclass(frozen=True)
 class Versions:
-    """A range of versions, both ends included; empty when `low > high`."""
+    """An inclusive version range; empty if `low > high`."""
 
     low: int
     high: int
 
     @classmethod
     def parse(cls, text: str | None) -> Versions:
-        """Reads `none`, `3`, `3-5` or `3+`."""
+        """Parse `none`, `3`, `3-5` or `3+`."""
         if text is None or text == "none":
             return EMPTY
         if text.endswith("+"):
@@ -64,7 +63,7 @@ class Versions:
         return self.low <= version <= self.high
 
     def covers(self, other: Versions) -> bool:
-        """Whether every version of `other` is one of these."""
+        """Return whether this range includes every version of `other`."""
         return other.empty or (self.low <= other.low and other.high <= self.high)
 
     @property
@@ -97,7 +96,7 @@ class Field:
 
     @property
     def rust_name(self) -> str:
-        """The name in Rust's case; `type` and `match` are keywords there."""
+        """The snake_case name, as a raw identifier if it is a Rust keyword."""
         parts = re.sub(r"([a-z0-9])([A-Z])", r"\1_\2", self.name)
         name = re.sub(r"([A-Z]+)([A-Z][a-z])", r"\1_\2", parts).lower()
         return f"r#{name}" if name in {"type", "match"} else name
@@ -114,7 +113,7 @@ class Struct:
 
 @dataclass
 class Message:
-    """A request, a response, a header or a piece of data with versions of its own."""
+    """A request, response, header or other independently versioned structure."""
 
     name: str
     kind: str
@@ -125,11 +124,11 @@ class Message:
 
     @property
     def top(self) -> Struct:
-        """The message itself."""
+        """The top-level struct."""
         return self.structs[self.name]
 
-    def least_bytes(self, kind: str, *, is_array: bool = False, flexible: Versions) -> int:
-        """The fewest bytes that a value of `kind` takes in any version."""
+    def min_bytes(self, kind: str, *, is_array: bool = False, flexible: Versions) -> int:
+        """Return the minimum encoded size of `kind` across all versions."""
         compact = not flexible.empty
         if is_array or kind in {"bytes", "records"}:
             return 1 if compact else 4
@@ -143,21 +142,20 @@ class Message:
 
     def _struct_bytes(self, struct: Struct, version: int) -> int:
         total = 1 if version in self.flexible else 0
-        for item in struct.fields:
-            if item.tag is None and version in item.versions:
-                if item.is_struct and not item.is_array and not item.nullable.empty:
+        for member in struct.fields:
+            if member.tag is None and version in member.versions:
+                if member.is_struct and not member.is_array and not member.nullable.empty:
                     total += 1
                     continue
-                flexible = item.flexible if version in item.flexible else EMPTY
-                total += self.least_bytes(item.kind, is_array=item.is_array, flexible=flexible)
+                flexible = member.flexible if version in member.flexible else EMPTY
+                total += self.min_bytes(member.kind, is_array=member.is_array, flexible=flexible)
         return total
 
 
 class Source:
-    """The descriptions in some of Kafka's jars."""
+    """The message schemas in a set of Kafka jars."""
 
     def __init__(self, jars: Iterable[Path]) -> None:
-        """Reads every description of `jars`."""
         self._raw: dict[str, dict[str, Any]] = {}
         for jar in jars:
             with zipfile.ZipFile(jar) as archive:
@@ -170,39 +168,39 @@ class Source:
     def _parse(text: str) -> dict[str, Any]:
         parsed = json.loads(re.sub(r"^\s*//.*$", "", text, flags=re.MULTILINE))
         if not isinstance(parsed, dict):
-            raise SchemaError("a message description must be an object")
+            raise SchemaError("a message schema must be a JSON object")
         return parsed
 
     def requests(self) -> list[dict[str, Any]]:
-        """The raw description of every request that still has a version, by key."""
-        found = [
+        """Return the raw schemas of all requests that have a valid version, sorted by API key."""
+        requests = [
             raw
             for raw in self._raw.values()
             if raw["type"] == "request" and raw["validVersions"] != "none"
         ]
-        return sorted(found, key=lambda raw: int(raw["apiKey"]))
+        return sorted(requests, key=lambda raw: int(raw["apiKey"]))
 
     def message(self, name: str) -> Message:
-        """The message called `name`, its structs resolved."""
+        """Return the named message with its structs resolved."""
         raw = self._raw[name]
         valid = Versions.parse(raw["validVersions"])
         flexible = Versions.parse(raw.get("flexibleVersions")) & valid
         message = Message(name, raw["type"], raw.get("apiKey"), valid, flexible)
-        common = {item["name"]: item["fields"] for item in raw.get("commonStructs", [])}
+        common = {member["name"]: member["fields"] for member in raw.get("commonStructs", [])}
         self._add_struct(message, common, name, raw["fields"], valid)
         for struct in message.structs.values():
             struct.fields = [
                 replace(
-                    item,
-                    versions=item.versions & struct.versions,
-                    nullable=item.nullable & struct.versions,
+                    member,
+                    versions=member.versions & struct.versions,
+                    nullable=member.nullable & struct.versions,
                 )
-                for item in struct.fields
-                if not (item.versions & struct.versions).empty
+                for member in struct.fields
+                if not (member.versions & struct.versions).empty
             ]
-        used = {item.kind for struct in message.structs.values() for item in struct.fields}
-        for gone in set(message.structs) - used - {name}:
-            del message.structs[gone]
+        used = {member.kind for struct in message.structs.values() for member in struct.fields}
+        for unused in set(message.structs) - used - {name}:
+            del message.structs[unused]
         return message
 
     def _add_struct(
@@ -218,14 +216,14 @@ class Source:
             fields = [self._field(message, raw) for raw in raw_fields]
             struct = message.structs[name] = Struct(name, fields)
         struct.versions |= span
-        for item, raw in zip(struct.fields, raw_fields, strict=True):
-            if item.is_struct:
-                nested = raw.get("fields") or common[item.kind]
-                self._add_struct(message, common, item.kind, nested, span & item.versions)
+        for member, raw in zip(struct.fields, raw_fields, strict=True):
+            if member.is_struct:
+                nested = raw.get("fields") or common[member.kind]
+                self._add_struct(message, common, member.kind, nested, span & member.versions)
 
     @staticmethod
     def _field(message: Message, raw: dict[str, Any]) -> Field:
-        # keys of records have one version, which their fields do not repeat
+        # Record keys have a single version, so their fields omit `versions`.
         versions = Versions.parse(raw.get("versions", "0+")) & message.versions
         tagged = raw.get("taggedVersions")
         if tagged is not None and Versions.parse(tagged) & message.versions != versions:
@@ -251,18 +249,19 @@ class Source:
 
 
 def rename_clashes(request: Message, response: Message) -> Message:
-    """The response with those structs renamed whose names the request uses too.
+    """Return the response, renaming structs whose names clash with the request's.
 
-    Both live in one Rust module. A struct that is the same in both would be shared, but no pair of
-    messages has one.
+    Both messages share a Rust module. No clashing structs are identical, so none can be shared.
     """
-    taken = set(request.structs) & set(response.structs)
-    if not taken:
+    clashes = set(request.structs) & set(response.structs)
+    if not clashes:
         return response
-    names = {old: f"{response.name}{old}" for old in taken}
+    names = {old: f"{response.name}{old}" for old in clashes}
     structs = {}
     for struct in response.structs.values():
-        fields = [replace(item, kind=names.get(item.kind, item.kind)) for item in struct.fields]
+        fields = [
+            replace(member, kind=names.get(member.kind, member.kind)) for member in struct.fields
+        ]
         name = names.get(struct.name, struct.name)
         structs[name] = Struct(name, fields, struct.versions)
     return replace(response, structs=structs)

@@ -1,18 +1,16 @@
-//! Which APIs and versions this broker answers, and which header each message has.
+//! The supported API versions and their header versions.
 
 pub use crate::generated::keys::{ApiKey, NEVER};
 use crate::generated::keys::{Row, ROWS};
 
-/// The versions answered of one API.
+/// The supported version range of an API.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Served {
-    /// The API.
     pub key: ApiKey,
-    /// The lowest version that `ApiVersions` names.
+    /// The lowest version advertised in `ApiVersions`.
     pub min: i16,
-    /// The highest.
     pub max: i16,
-    /// The lowest version that is really answered; only Produce names lower ones than it answers.
+    /// The lowest version accepted. Differs from `min` only for Produce.
     pub min_answered: i16,
 }
 
@@ -20,10 +18,10 @@ const fn served(key: ApiKey, min: i16, max: i16) -> Served {
     Served { key, min, max, min_answered: min }
 }
 
-/// What `ApiVersions` answers, by ascending key.
+/// The APIs advertised in `ApiVersions`, sorted by key.
 ///
-/// Produce is named from 0 as Apache Kafka names it, since old librdkafka takes the minimum for a
-/// sign of the record format; versions below 3 are refused all the same (KAFKA-18659).
+/// As in Apache Kafka, Produce is advertised from version 0 because old librdkafka releases infer
+/// the record format from the minimum. Versions below 3 are still rejected (KAFKA-18659).
 pub const SERVED: &[Served] = &[
     Served { key: ApiKey::Produce, min: 0, max: 13, min_answered: 3 },
     served(ApiKey::Fetch, 4, 18),
@@ -104,18 +102,16 @@ pub const SERVED: &[Served] = &[
     served(ApiKey::DeleteShareGroupOffsets, 0, 0),
 ];
 
-/// The entry of [`SERVED`] for `key`.
 pub fn find(key: ApiKey) -> Option<&'static Served> {
     SERVED.iter().find(|entry| entry.key == key)
 }
 
-/// Whether a request of this key and version is answered. Any other ends the connection, except
-/// an `ApiVersions` of a version too high, which is answered in version 0 (KIP-511).
+/// Returns whether this API version is supported. An unsupported request closes the connection,
+/// except for a newer `ApiVersions`, which gets a version 0 response (KIP-511).
 pub fn is_answered(key: ApiKey, version: i16) -> bool {
     find(key).is_some_and(|entry| (entry.min_answered..=entry.max).contains(&version))
 }
 
-/// The version of the request's header.
 pub fn request_header_version(key: ApiKey, version: i16) -> i16 {
     if version >= key.first_flexible() {
         2
@@ -124,40 +120,38 @@ pub fn request_header_version(key: ApiKey, version: i16) -> i16 {
     }
 }
 
-/// The version of the response's header. An `ApiVersions` response always has the oldest: its
-/// reader does not know yet what the broker speaks (KIP-511).
+/// Returns the response header version. `ApiVersions` always uses version 0, because the client
+/// does not know the broker's versions yet (KIP-511).
 pub fn response_header_version(key: ApiKey, version: i16) -> i16 {
     i16::from(key != ApiKey::ApiVersions && version >= key.first_flexible())
 }
 
 impl ApiKey {
     fn row(self) -> &'static Row {
-        let at = ROWS.binary_search_by_key(&(self as i16), |row| row.key as i16);
-        &ROWS[at.expect("every key has a row: both are generated from one list")]
+        let index = ROWS.binary_search_by_key(&(self as i16), |row| row.key as i16);
+        &ROWS[index.expect("every key has a row: both are generated from one list")]
     }
 
-    /// All keys, ascending.
+    /// Returns all keys in ascending order.
     pub fn all() -> impl Iterator<Item = ApiKey> {
         ROWS.iter().map(|row| row.key)
     }
 
-    /// Kafka's name for the API.
     pub fn name(self) -> &'static str {
         self.row().name
     }
 
-    /// The lowest and highest version in Kafka's message descriptions.
+    /// Returns the version range in Kafka's message schema.
     pub fn kafka_versions(self) -> (i16, i16) {
         (self.row().min, self.row().max)
     }
 
-    /// The lowest and highest version that a Kafka broker answers; none for an API that only its
-    /// controllers have. Leaves out a newest version that is still being designed.
+    /// Returns the stable version range of a Kafka broker, or `None` for a controller-only API.
     pub fn kafka_broker_versions(self) -> Option<(i16, i16)> {
         self.row().broker.then(|| (self.row().min, self.row().stable_max))
     }
 
-    /// The first flexible version (KIP-482), or [`NEVER`].
+    /// Returns the first flexible version (KIP-482), or [`NEVER`].
     pub fn first_flexible(self) -> i16 {
         self.row().first_flexible
     }
@@ -168,7 +162,7 @@ impl TryFrom<i16> for ApiKey {
 
     fn try_from(key: i16) -> Result<Self, i16> {
         match ROWS.binary_search_by_key(&key, |row| row.key as i16) {
-            Ok(at) => Ok(ROWS[at].key),
+            Ok(index) => Ok(ROWS[index].key),
             Err(_) => Err(key),
         }
     }
@@ -185,7 +179,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn served_rises_and_stays_within_kafka() {
+    fn served_apis_are_sorted_and_within_kafka_ranges() {
         assert!(SERVED.windows(2).all(|pair| pair[0].key < pair[1].key));
         for entry in SERVED {
             let (min, max) = entry.key.kafka_broker_versions().expect("a broker's API");
@@ -195,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn old_produce_is_named_and_refused() {
+    fn old_produce_is_advertised_but_rejected() {
         assert_eq!(find(ApiKey::Produce).map(|entry| entry.min), Some(0));
         assert!(!is_answered(ApiKey::Produce, 2));
         assert!(is_answered(ApiKey::Produce, 3));
@@ -203,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn headers_turn_flexible_with_the_message() {
+    fn flexible_messages_use_flexible_headers() {
         assert_eq!(request_header_version(ApiKey::Fetch, 11), 1);
         assert_eq!(request_header_version(ApiKey::Fetch, 12), 2);
         assert_eq!(response_header_version(ApiKey::Fetch, 12), 1);
@@ -213,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_come_back_from_their_number() {
+    fn api_keys_round_trip() {
         for key in ApiKey::all() {
             assert_eq!(ApiKey::try_from(key as i16), Ok(key));
         }

@@ -1,40 +1,34 @@
-//! The four codecs of record batches, as Kafka's clients write and read them.
+//! Record batch compression, compatible with Kafka clients.
 //!
-//! | id | codec | form |
+//! | ID | Codec | Format |
 //! |---|---|---|
-//! | 1 | gzip | members in a row (RFC 1952) |
-//! | 2 | snappy | one raw block, or snappy-java's stream of blocks; we write the latter |
-//! | 3 | lz4 | one frame, blocks of 64 KiB |
-//! | 4 | zstd | frames in a row |
+//! | 1 | gzip | concatenated members (RFC 1952) |
+//! | 2 | snappy | one raw block or a snappy-java stream; only the latter is written |
+//! | 3 | lz4 | one frame with 64 KiB blocks |
+//! | 4 | zstd | concatenated frames |
 //!
-//! What a stranger compressed is read as a stream, so that memory is the codec's window and not
-//! what the data expands to. Who needs all of it at once states a limit.
+//! Untrusted input is decompressed as a stream, so memory is bounded by the codec's window. Callers
+//! that need the whole output must pass a limit.
 
 use std::io::{self, Read, Write};
 
 use crate::error::DecodeError;
 
-/// No batch may expand beyond this: the size that Apache Kafka's default
-/// (`socket.request.max.bytes`) lets a batch without compression have.
+/// The maximum decompressed batch size. Equals Apache Kafka's default `socket.request.max.bytes`,
+/// which limits uncompressed batches.
 pub const BODY_MAX_BYTES: usize = 100 << 20;
 
-/// How the records of a batch are compressed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Codec {
-    /// Not at all.
     None,
-    /// Deflate in gzip's wrapping.
     Gzip,
-    /// Snappy.
     Snappy,
-    /// LZ4 in its frame format.
     Lz4,
-    /// Zstandard.
     Zstd,
 }
 
 impl Codec {
-    /// By Kafka's id, as [`crate::batch::BatchHeader::compression`] gives it.
+    /// Converts an ID from [`crate::batch::BatchHeader::compression`].
     pub fn from_id(id: i16) -> Option<Codec> {
         match id {
             0 => Some(Codec::None),
@@ -46,23 +40,21 @@ impl Codec {
         }
     }
 
-    /// Kafka's id.
     pub fn id(self) -> i16 {
         self as i16
     }
 }
 
-/// A codec and how hard it tries.
+/// A codec and compression level.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Compression {
-    /// The codec.
     pub codec: Codec,
-    /// Its level, in the codec's own numbers; has no meaning for snappy.
+    /// Codec-specific; ignored for snappy.
     pub level: i32,
 }
 
 impl From<Codec> for Compression {
-    /// At Apache Kafka's default level.
+    /// Uses Apache Kafka's default level.
     fn from(codec: Codec) -> Self {
         let level = match codec {
             Codec::None | Codec::Snappy => 0,
@@ -74,71 +66,72 @@ impl From<Codec> for Compression {
     }
 }
 
-/// Reads what `codec` made of some records.
+/// Returns a streaming decompressor.
 ///
 /// # Errors
-/// When the codec's state cannot be set up.
+/// Fails if the decoder cannot be initialized.
 pub fn reader(codec: Codec, data: &[u8]) -> io::Result<Box<dyn Read + '_>> {
     Ok(match codec {
         Codec::None => Box::new(data),
         Codec::Gzip => Box::new(flate2::bufread::MultiGzDecoder::new(data)),
         Codec::Snappy => Box::new(SnappyReader::new(data)?),
         Codec::Lz4 => Box::new(lz4::Decoder::new(data)?),
-        // windows up to 128 MiB, as clients accept; of one only what is filled becomes memory
+        // Accepts windows up to 128 MiB, as clients do. Only the part in use becomes resident.
         Codec::Zstd => Box::new(zstd::stream::read::Decoder::with_buffer(data)?),
     })
 }
 
-/// Whether all Kafka clients can read what a stranger compressed. Apache Kafka's know a part of the
-/// LZ4 frame format: version 1, blocks that do not depend on each other, no dictionary, an end
-/// mark. librdkafka minds what follows the frame. For the other codecs [`reader`] takes what
-/// clients take.
+/// Checks that all Kafka clients can decompress `data`.
+///
+/// The Java client supports a subset of the LZ4 frame format: version 1, independent blocks, no
+/// dictionary, and an end mark. librdkafka rejects trailing bytes. For the other codecs, [`reader`]
+/// accepts the same input as clients.
 ///
 /// # Errors
-/// `Lz4Frame`, or `Trailing` for bytes behind the frame.
+/// `Lz4Frame`, or `Trailing` if bytes follow the frame.
 pub fn check_form(codec: Codec, data: &[u8]) -> Result<(), DecodeError> {
     if codec != Codec::Lz4 {
         return Ok(());
     }
-    let refused = |why| Err(DecodeError::Lz4Frame(why));
-    let cut = || DecodeError::Lz4Frame("it is cut short");
+    let reject = |reason| Err(DecodeError::Lz4Frame(reason));
+    let truncated = || DecodeError::Lz4Frame("truncated frame");
     let Some((&[0x04, 0x22, 0x4d, 0x18, flags, sizes], rest)) = data.split_first_chunk() else {
-        return refused("it does not begin with a frame's magic number");
+        return reject("invalid magic number");
     };
-    let has = |flag: u8, bytes: usize| if flags & flag == 0 { 0 } else { bytes };
+    let optional_len = |flag: u8, bytes: usize| if flags & flag == 0 { 0 } else { bytes };
     let size_id = sizes >> 4;
     let faults = [
-        (flags >> 6 != 1, "its version is not 1"),
-        (flags & 0x20 == 0, "its blocks depend on each other"),
-        (flags & 0x01 != 0, "it needs a dictionary"),
+        (flags >> 6 != 1, "frame version is not 1"),
+        (flags & 0x20 == 0, "dependent blocks"),
+        (flags & 0x01 != 0, "dictionary required"),
         (flags & 0x02 != 0 || sizes & 0x0f != 0, "reserved bits are set"),
-        (!(4..=7).contains(&size_id), "its block size does not exist"),
+        (!(4..=7).contains(&size_id), "invalid block size"),
     ];
-    if let Some((_, why)) = faults.into_iter().find(|(is_there, _)| *is_there) {
-        return refused(why);
+    if let Some((_, reason)) = faults.into_iter().find(|(failed, _)| *failed) {
+        return reject(reason);
     }
     let block_max_bytes = 1 << (2 * size_id + 8);
-    // The content's size may precede the header's checksum.
-    let mut rest = rest.get(has(0x08, 8) + 1..).ok_or_else(cut)?;
+    // An optional content size precedes the header checksum.
+    let mut rest = rest.get(optional_len(0x08, 8) + 1..).ok_or_else(truncated)?;
     loop {
-        let (size, block) = rest.split_first_chunk().ok_or_else(cut)?;
-        // The highest bit says that the block is not compressed.
+        let (size, block) = rest.split_first_chunk().ok_or_else(truncated)?;
+        // The high bit marks an uncompressed block.
         let size = u32::from_le_bytes(*size) as usize & 0x7fff_ffff;
         if size == 0 {
-            let left = block.get(has(0x04, 4)..).ok_or_else(cut)?.len();
-            return if left == 0 { Ok(()) } else { Err(DecodeError::Trailing(left)) };
+            let remaining = block.get(optional_len(0x04, 4)..).ok_or_else(truncated)?.len();
+            return if remaining == 0 { Ok(()) } else { Err(DecodeError::Trailing(remaining)) };
         }
         if size > block_max_bytes {
-            return refused("a block is larger than the header says");
+            return reject("block exceeds the declared maximum size");
         }
-        rest = block.get(size + has(0x10, 4)..).ok_or_else(cut)?;
+        rest = block.get(size + optional_len(0x10, 4)..).ok_or_else(truncated)?;
     }
 }
 
-/// All that `data` expands to.
+/// Decompresses `data` into memory.
 ///
 /// # Errors
-/// `TooLarge` beyond `limit_bytes`, `Compression` for what the codec did not write.
+/// `TooLarge` if the output exceeds `limit_bytes`; `Compression` if the input is corrupt.
 pub fn expand(codec: Codec, data: &[u8], limit_bytes: usize) -> Result<Vec<u8>, DecodeError> {
     let mut out = Vec::new();
     let mut source = reader(codec, data)?.take(limit_bytes as u64 + 1);
@@ -149,18 +142,22 @@ pub fn expand(codec: Codec, data: &[u8], limit_bytes: usize) -> Result<Vec<u8>, 
     Ok(out)
 }
 
-/// Compresses all that `source` has behind what is in `out`.
+/// Compresses `source` and appends the output to `out`.
 ///
 /// # Errors
-/// Those of `source`.
-pub fn compress(to: Compression, source: &mut dyn Read, mut out: Vec<u8>) -> io::Result<Vec<u8>> {
-    match to.codec {
+/// Propagates read errors from `source`.
+pub fn compress(
+    compression: Compression,
+    source: &mut dyn Read,
+    mut out: Vec<u8>,
+) -> io::Result<Vec<u8>> {
+    match compression.codec {
         Codec::None => {
             io::copy(source, &mut out)?;
             Ok(out)
         }
         Codec::Gzip => {
-            let level = match u32::try_from(to.level) {
+            let level = match u32::try_from(compression.level) {
                 Ok(level) => flate2::Compression::new(level.min(9)),
                 Err(_) => flate2::Compression::default(),
             };
@@ -171,7 +168,7 @@ pub fn compress(to: Compression, source: &mut dyn Read, mut out: Vec<u8>) -> io:
         Codec::Snappy => write_snappy(source, out),
         Codec::Lz4 => {
             let mut lz4 = lz4::EncoderBuilder::new()
-                .level(to.level.unsigned_abs())
+                .level(compression.level.unsigned_abs())
                 .block_size(lz4::BlockSize::Max64KB)
                 .block_mode(lz4::BlockMode::Independent)
                 .block_checksum(lz4::liblz4::BlockChecksum::NoBlockChecksum)
@@ -182,71 +179,71 @@ pub fn compress(to: Compression, source: &mut dyn Read, mut out: Vec<u8>) -> io:
             finished.map(|()| out)
         }
         Codec::Zstd => {
-            let mut zstd = zstd::stream::write::Encoder::new(out, to.level)?;
+            let mut zstd = zstd::stream::write::Encoder::new(out, compression.level)?;
             io::copy(source, &mut zstd)?;
             zstd.finish()
         }
     }
 }
 
-/// What snappy-java begins its streams with: the magic, its version, the least one to read it.
+/// The snappy-java stream header: magic, version and minimum compatible version.
 const SNAPPY_HEADER: [u8; 16] = *b"\x82SNAPPY\0\0\0\0\x01\0\0\0\x01";
 const SNAPPY_MAGIC_BYTES: usize = 8;
 /// snappy-java's block size.
 const SNAPPY_BLOCK_BYTES: usize = 32 << 10;
-/// A copy of three bytes gives at most 64: no block expands more than this.
-const SNAPPY_MOST_EXPANSION: usize = 22;
+/// The maximum expansion ratio: a 3-byte copy element yields at most 64 bytes.
+const SNAPPY_MAX_EXPANSION: usize = 22;
 
 /// Reads a raw block, or the blocks of a stream one by one.
 struct SnappyReader<'a> {
-    left: &'a [u8],
+    remaining: &'a [u8],
     framed: bool,
     block: Vec<u8>,
-    at: usize,
+    position: usize,
 }
 
 impl<'a> SnappyReader<'a> {
     fn new(data: &'a [u8]) -> io::Result<Self> {
         let framed = data.starts_with(&SNAPPY_HEADER[..SNAPPY_MAGIC_BYTES]);
-        let left = match framed {
+        let remaining = match framed {
             true => data.get(SNAPPY_HEADER.len()..).ok_or(io::ErrorKind::UnexpectedEof)?,
             false => data,
         };
-        Ok(SnappyReader { left, framed, block: Vec::new(), at: 0 })
+        Ok(SnappyReader { remaining, framed, block: Vec::new(), position: 0 })
     }
 
-    /// The next block's bytes before they are expanded.
+    /// Returns the next compressed block.
     fn next_block(&mut self) -> io::Result<&'a [u8]> {
         if !self.framed {
-            return Ok(std::mem::take(&mut self.left));
+            return Ok(std::mem::take(&mut self.remaining));
         }
         let (length, rest) =
-            self.left.split_first_chunk::<4>().ok_or(io::ErrorKind::UnexpectedEof)?;
+            self.remaining.split_first_chunk::<4>().ok_or(io::ErrorKind::UnexpectedEof)?;
         let length = u32::from_be_bytes(*length) as usize;
         let block = rest.get(..length).ok_or(io::ErrorKind::UnexpectedEof)?;
-        self.left = &rest[length..];
+        self.remaining = &rest[length..];
         Ok(block)
     }
 }
 
 impl Read for SnappyReader<'_> {
     fn read(&mut self, buf: &mut [u8]) -> io::Result<usize> {
-        while self.at == self.block.len() {
-            if self.left.is_empty() {
+        while self.position == self.block.len() {
+            if self.remaining.is_empty() {
                 return Ok(0);
             }
             let block = self.next_block()?;
             let claimed = snap::raw::decompress_len(block)?;
-            if claimed > block.len().saturating_mul(SNAPPY_MOST_EXPANSION) {
+            if claimed > block.len().saturating_mul(SNAPPY_MAX_EXPANSION) {
                 return Err(io::Error::from(io::ErrorKind::InvalidData));
             }
             self.block.resize(claimed, 0);
             let size = snap::raw::Decoder::new().decompress(block, &mut self.block)?;
             self.block.truncate(size);
-            self.at = 0;
+            self.position = 0;
         }
-        let size = (&self.block[self.at..]).read(buf)?;
-        self.at += size;
+        let size = (&self.block[self.position..]).read(buf)?;
+        self.position += size;
         Ok(size)
     }
 }
@@ -274,26 +271,26 @@ mod tests {
     const CODECS: [Codec; 5] = [Codec::None, Codec::Gzip, Codec::Snappy, Codec::Lz4, Codec::Zstd];
 
     fn text(size: usize) -> Vec<u8> {
-        (0..size).map(|at| (at * at / 97 % 61) as u8 + b'0').collect()
+        (0..size).map(|position| (position * position / 97 % 61) as u8 + b'0').collect()
     }
 
-    fn squeeze(codec: Codec, level: i32, data: &[u8]) -> Vec<u8> {
+    fn compress_bytes(codec: Codec, level: i32, data: &[u8]) -> Vec<u8> {
         compress(Compression { codec, level }, &mut &data[..], Vec::new()).expect("in memory")
     }
 
     #[test]
-    fn what_is_compressed_comes_back() {
+    fn codecs_round_trip() {
         for codec in CODECS {
             for size in [0, 1, 100, 32 << 10, 300_001] {
                 for level in [1, 9] {
                     let data = text(size);
-                    let small = squeeze(codec, level, &data);
-                    assert!(codec == Codec::None || size < 1_000 || small.len() < size);
-                    let back = expand(codec, &small, size);
-                    assert_eq!(back.as_ref(), Ok(&data), "{codec:?} {size}");
+                    let compressed = compress_bytes(codec, level, &data);
+                    assert!(codec == Codec::None || size < 1_000 || compressed.len() < size);
+                    let decompressed = expand(codec, &compressed, size);
+                    assert_eq!(decompressed.as_ref(), Ok(&data), "{codec:?} {size}");
                     if size > 0 {
-                        let refused = expand(codec, &small, size - 1);
-                        assert!(matches!(refused, Err(DecodeError::TooLarge { .. })), "{codec:?}");
+                        let rejected = expand(codec, &compressed, size - 1);
+                        assert!(matches!(rejected, Err(DecodeError::TooLarge { .. })), "{codec:?}");
                     }
                 }
             }
@@ -301,7 +298,7 @@ mod tests {
     }
 
     #[test]
-    fn lz4_frames_that_some_client_cannot_read_are_told_apart() {
+    fn incompatible_lz4_frames_are_rejected() {
         let data = text(150_000);
         let frame = |mode, size| {
             let builder = lz4::EncoderBuilder::new().block_mode(mode).block_size(size).clone();
@@ -313,28 +310,25 @@ mod tests {
         for size in [lz4::BlockSize::Max64KB, lz4::BlockSize::Max4MB] {
             assert_eq!(check(&frame(lz4::BlockMode::Independent, size.clone())), Ok(()));
             let linked = frame(lz4::BlockMode::Linked, size);
-            assert_eq!(
-                check(&linked),
-                Err(DecodeError::Lz4Frame("its blocks depend on each other"))
-            );
-            // What is stored can be read nevertheless.
+            assert_eq!(check(&linked), Err(DecodeError::Lz4Frame("dependent blocks")));
+            // Frames that are already stored remain readable.
             assert_eq!(expand(Codec::Lz4, &linked, data.len()).as_ref(), Ok(&data));
         }
-        let sound = squeeze(Codec::Lz4, 1, &data);
-        assert_eq!(check(&sound), Ok(()));
-        for len in 0..sound.len() {
-            assert!(matches!(check(&sound[..len]), Err(DecodeError::Lz4Frame(_))), "{len}");
+        let valid = compress_bytes(Codec::Lz4, 1, &data);
+        assert_eq!(check(&valid), Ok(()));
+        for len in 0..valid.len() {
+            assert!(matches!(check(&valid[..len]), Err(DecodeError::Lz4Frame(_))), "{len}");
         }
-        assert_eq!(check(&[&sound[..], b"more"].concat()), Err(DecodeError::Trailing(4)));
-        for (at, bits) in [(0, 1), (4, 0xc0), (4, 0x20), (4, 1), (4, 2), (5, 1), (5, 0x80)] {
-            let mut changed = sound.clone();
-            changed[at] ^= bits;
-            assert!(matches!(check(&changed), Err(DecodeError::Lz4Frame(_))), "{at} {bits}");
+        assert_eq!(check(&[&valid[..], b"more"].concat()), Err(DecodeError::Trailing(4)));
+        for (position, bits) in [(0, 1), (4, 0xc0), (4, 0x20), (4, 1), (4, 2), (5, 1), (5, 0x80)] {
+            let mut changed = valid.clone();
+            changed[position] ^= bits;
+            assert!(matches!(check(&changed), Err(DecodeError::Lz4Frame(_))), "{position} {bits}");
         }
     }
 
     #[test]
-    fn ids_are_kafka_s() {
+    fn codec_ids_match_kafka() {
         for (id, codec) in (0..).zip(CODECS) {
             assert_eq!((codec.id(), Codec::from_id(id)), (id, Some(codec)));
         }
@@ -342,20 +336,24 @@ mod tests {
     }
 
     #[test]
-    fn snappy_without_a_stream_s_header_is_one_block() {
+    fn raw_snappy_block_is_accepted() {
         let data = text(100_000);
         let raw = snap::raw::Encoder::new().compress_vec(&data).expect("in memory");
         assert_eq!(expand(Codec::Snappy, &raw, data.len()), Ok(data));
     }
 
     #[test]
-    fn levels_out_of_the_ordinary_do_as_well() {
+    fn extreme_levels_round_trip() {
         let data = text(10_000);
         for (codec, level) in
             [(Codec::Gzip, -1), (Codec::Lz4, 17), (Codec::Zstd, -131_072), (Codec::Zstd, 22)]
         {
-            let small = squeeze(codec, level, &data);
-            assert_eq!(expand(codec, &small, data.len()).as_ref(), Ok(&data), "{codec:?} {level}");
+            let compressed = compress_bytes(codec, level, &data);
+            assert_eq!(
+                expand(codec, &compressed, data.len()).as_ref(),
+                Ok(&data),
+                "{codec:?} {level}"
+            );
         }
     }
 }

@@ -1,8 +1,8 @@
-//! Kafka's error codes, with texts of our own for those that carry a message.
+//! Kafka's error codes, with Headrace's own descriptions.
 
 macro_rules! error_codes {
     ($($variant:ident = $code:literal, $name:literal, $retry:ident, $text:literal;)*) => {
-        /// An error code as responses carry it.
+        /// A Kafka protocol error code.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
         #[repr(i16)]
         pub enum ErrorCode {
@@ -10,20 +10,20 @@ macro_rules! error_codes {
         }
 
         impl ErrorCode {
-            /// Every code, ascending.
+            /// All codes in ascending order.
             pub const ALL: &'static [ErrorCode] = &[$(ErrorCode::$variant,)*];
 
-            /// Kafka's name, as in `NOT_LEADER_OR_FOLLOWER`.
+            /// Returns Kafka's name for the code, such as `NOT_LEADER_OR_FOLLOWER`.
             pub fn name(self) -> &'static str {
                 match self { $(ErrorCode::$variant => $name,)* }
             }
 
-            /// What it means, for a response's message field or a log line.
+            /// Returns a description for error messages and logs.
             pub fn text(self) -> &'static str {
                 match self { $(ErrorCode::$variant => $text,)* }
             }
 
-            /// Whether Kafka's own client tries again after it.
+            /// Returns whether Kafka's Java client treats the error as retriable.
             pub fn retriable(self) -> bool {
                 match self { $(ErrorCode::$variant => error_codes!(@ $retry),)* }
             }
@@ -42,150 +42,149 @@ macro_rules! error_codes {
 }
 
 error_codes! {
-    UnknownServerError = -1, "UNKNOWN_SERVER_ERROR", final, "the broker failed in a way it has no code for";
+    UnknownServerError = -1, "UNKNOWN_SERVER_ERROR", final, "unexpected server error";
     None = 0, "NONE", final, "no error";
-    OffsetOutOfRange = 1, "OFFSET_OUT_OF_RANGE", final, "the offset lies outside the partition's log";
-    CorruptMessage = 2, "CORRUPT_MESSAGE", retry, "the batch is damaged, too large or in a wrong format";
-    UnknownTopicOrPartition = 3, "UNKNOWN_TOPIC_OR_PARTITION", retry, "this broker knows no such topic or partition";
-    InvalidFetchSize = 4, "INVALID_FETCH_SIZE", final, "the fetch size is not valid";
-    LeaderNotAvailable = 5, "LEADER_NOT_AVAILABLE", retry, "the partition has no leader at the moment";
-    NotLeaderOrFollower = 6, "NOT_LEADER_OR_FOLLOWER", retry, "this broker does not lead the partition";
-    RequestTimedOut = 7, "REQUEST_TIMED_OUT", retry, "the request was not done in time";
-    BrokerNotAvailable = 8, "BROKER_NOT_AVAILABLE", final, "the broker cannot be reached";
-    ReplicaNotAvailable = 9, "REPLICA_NOT_AVAILABLE", retry, "the replica cannot be reached";
+    OffsetOutOfRange = 1, "OFFSET_OUT_OF_RANGE", final, "the offset is out of range for the partition";
+    CorruptMessage = 2, "CORRUPT_MESSAGE", retry, "the batch is corrupt, too large or in an invalid format";
+    UnknownTopicOrPartition = 3, "UNKNOWN_TOPIC_OR_PARTITION", retry, "the topic or partition does not exist on this broker";
+    InvalidFetchSize = 4, "INVALID_FETCH_SIZE", final, "the fetch size is invalid";
+    LeaderNotAvailable = 5, "LEADER_NOT_AVAILABLE", retry, "the partition currently has no leader";
+    NotLeaderOrFollower = 6, "NOT_LEADER_OR_FOLLOWER", retry, "this broker is not the leader of the partition";
+    RequestTimedOut = 7, "REQUEST_TIMED_OUT", retry, "the request timed out";
+    BrokerNotAvailable = 8, "BROKER_NOT_AVAILABLE", final, "the broker is unavailable";
+    ReplicaNotAvailable = 9, "REPLICA_NOT_AVAILABLE", retry, "the replica is unavailable";
     MessageTooLarge = 10, "MESSAGE_TOO_LARGE", final, "the batch is larger than the topic allows";
-    StaleControllerEpoch = 11, "STALE_CONTROLLER_EPOCH", final, "the controller's epoch is old";
+    StaleControllerEpoch = 11, "STALE_CONTROLLER_EPOCH", final, "the controller epoch is stale";
     OffsetMetadataTooLarge = 12, "OFFSET_METADATA_TOO_LARGE", final, "the metadata of a committed offset is too long";
-    NetworkException = 13, "NETWORK_EXCEPTION", retry, "the connection broke before an answer came";
+    NetworkException = 13, "NETWORK_EXCEPTION", retry, "the connection was closed before a response was received";
     CoordinatorLoadInProgress = 14, "COORDINATOR_LOAD_IN_PROGRESS", retry, "the coordinator is still loading its state";
-    CoordinatorNotAvailable = 15, "COORDINATOR_NOT_AVAILABLE", retry, "there is no coordinator at the moment";
-    NotCoordinator = 16, "NOT_COORDINATOR", retry, "this broker does not coordinate the group";
-    InvalidTopicException = 17, "INVALID_TOPIC_EXCEPTION", final, "the topic's name is not valid, or it may not be written to";
+    CoordinatorNotAvailable = 15, "COORDINATOR_NOT_AVAILABLE", retry, "the coordinator is unavailable";
+    NotCoordinator = 16, "NOT_COORDINATOR", retry, "this broker is not the coordinator";
+    InvalidTopicException = 17, "INVALID_TOPIC_EXCEPTION", final, "the topic name is invalid or the topic is not writable";
     RecordListTooLarge = 18, "RECORD_LIST_TOO_LARGE", final, "the records are larger than a segment";
-    NotEnoughReplicas = 19, "NOT_ENOUGH_REPLICAS", retry, "too few replicas are in sync to write";
+    NotEnoughReplicas = 19, "NOT_ENOUGH_REPLICAS", retry, "not enough in-sync replicas to accept the write";
     NotEnoughReplicasAfterAppend = 20, "NOT_ENOUGH_REPLICAS_AFTER_APPEND", retry, "the records were written, but too few replicas are in sync";
     InvalidRequiredAcks = 21, "INVALID_REQUIRED_ACKS", final, "acks must be -1, 0 or 1";
-    IllegalGeneration = 22, "ILLEGAL_GENERATION", final, "the group has moved on to another generation";
-    InconsistentGroupProtocol = 23, "INCONSISTENT_GROUP_PROTOCOL", final, "the member's protocol type or assignors do not fit the group's";
-    InvalidGroupId = 24, "INVALID_GROUP_ID", final, "the group id is not valid";
-    UnknownMemberId = 25, "UNKNOWN_MEMBER_ID", final, "the group has no such member";
-    InvalidSessionTimeout = 26, "INVALID_SESSION_TIMEOUT", final, "the session timeout lies outside the allowed range";
+    IllegalGeneration = 22, "ILLEGAL_GENERATION", final, "the group generation is not current";
+    InconsistentGroupProtocol = 23, "INCONSISTENT_GROUP_PROTOCOL", final, "the member's protocol type or assignors are incompatible with the group";
+    InvalidGroupId = 24, "INVALID_GROUP_ID", final, "the group ID is invalid";
+    UnknownMemberId = 25, "UNKNOWN_MEMBER_ID", final, "the member ID is not known to the group";
+    InvalidSessionTimeout = 26, "INVALID_SESSION_TIMEOUT", final, "the session timeout is outside the allowed range";
     RebalanceInProgress = 27, "REBALANCE_IN_PROGRESS", final, "the group is rebalancing: rejoin";
     InvalidCommitOffsetSize = 28, "INVALID_COMMIT_OFFSET_SIZE", final, "the committed offsets are too large to store";
-    TopicAuthorizationFailed = 29, "TOPIC_AUTHORIZATION_FAILED", final, "not allowed on this topic";
-    GroupAuthorizationFailed = 30, "GROUP_AUTHORIZATION_FAILED", final, "not allowed on this group";
-    ClusterAuthorizationFailed = 31, "CLUSTER_AUTHORIZATION_FAILED", final, "not allowed on this cluster";
-    InvalidTimestamp = 32, "INVALID_TIMESTAMP", final, "the record's timestamp is too far off";
-    UnsupportedSaslMechanism = 33, "UNSUPPORTED_SASL_MECHANISM", final, "the broker does not offer this SASL mechanism";
-    IllegalSaslState = 34, "ILLEGAL_SASL_STATE", final, "the request does not fit the state of the SASL exchange";
+    TopicAuthorizationFailed = 29, "TOPIC_AUTHORIZATION_FAILED", final, "topic authorization failed";
+    GroupAuthorizationFailed = 30, "GROUP_AUTHORIZATION_FAILED", final, "group authorization failed";
+    ClusterAuthorizationFailed = 31, "CLUSTER_AUTHORIZATION_FAILED", final, "cluster authorization failed";
+    InvalidTimestamp = 32, "INVALID_TIMESTAMP", final, "the record timestamp is outside the allowed range";
+    UnsupportedSaslMechanism = 33, "UNSUPPORTED_SASL_MECHANISM", final, "the SASL mechanism is not enabled on this broker";
+    IllegalSaslState = 34, "ILLEGAL_SASL_STATE", final, "the request is invalid in the current SASL state";
     UnsupportedVersion = 35, "UNSUPPORTED_VERSION", final, "the broker does not support this version of the API";
-    TopicAlreadyExists = 36, "TOPIC_ALREADY_EXISTS", final, "a topic of this name exists";
-    InvalidPartitions = 37, "INVALID_PARTITIONS", final, "the number of partitions is not valid";
-    InvalidReplicationFactor = 38, "INVALID_REPLICATION_FACTOR", final, "the replication factor is not valid or exceeds the number of brokers";
-    InvalidReplicaAssignment = 39, "INVALID_REPLICA_ASSIGNMENT", final, "the replica assignment is not valid";
-    InvalidConfig = 40, "INVALID_CONFIG", final, "the configuration is not valid";
+    TopicAlreadyExists = 36, "TOPIC_ALREADY_EXISTS", final, "the topic already exists";
+    InvalidPartitions = 37, "INVALID_PARTITIONS", final, "the number of partitions is invalid";
+    InvalidReplicationFactor = 38, "INVALID_REPLICATION_FACTOR", final, "the replication factor is invalid or exceeds the number of brokers";
+    InvalidReplicaAssignment = 39, "INVALID_REPLICA_ASSIGNMENT", final, "the replica assignment is invalid";
+    InvalidConfig = 40, "INVALID_CONFIG", final, "the configuration is invalid";
     NotController = 41, "NOT_CONTROLLER", retry, "this broker is not the controller";
-    InvalidRequest = 42, "INVALID_REQUEST", final, "the request contradicts itself or the protocol";
-    UnsupportedForMessageFormat = 43, "UNSUPPORTED_FOR_MESSAGE_FORMAT", final, "the record format cannot do this";
-    PolicyViolation = 44, "POLICY_VIOLATION", final, "the cluster's policy forbids this";
-    OutOfOrderSequenceNumber = 45, "OUT_OF_ORDER_SEQUENCE_NUMBER", final, "the producer's sequence number does not follow the last one";
-    DuplicateSequenceNumber = 46, "DUPLICATE_SEQUENCE_NUMBER", final, "the producer's sequence number was used before";
-    InvalidProducerEpoch = 47, "INVALID_PRODUCER_EPOCH", final, "the producer's epoch is old";
-    InvalidTxnState = 48, "INVALID_TXN_STATE", final, "the transaction's state does not allow this";
-    InvalidProducerIdMapping = 49, "INVALID_PRODUCER_ID_MAPPING", final, "the producer id does not belong to the transactional id";
+    InvalidRequest = 42, "INVALID_REQUEST", final, "the request is malformed or inconsistent";
+    UnsupportedForMessageFormat = 43, "UNSUPPORTED_FOR_MESSAGE_FORMAT", final, "the record format does not support this request";
+    PolicyViolation = 44, "POLICY_VIOLATION", final, "the request violates a cluster policy";
+    OutOfOrderSequenceNumber = 45, "OUT_OF_ORDER_SEQUENCE_NUMBER", final, "the producer's sequence number is out of order";
+    DuplicateSequenceNumber = 46, "DUPLICATE_SEQUENCE_NUMBER", final, "the producer's sequence number is a duplicate";
+    InvalidProducerEpoch = 47, "INVALID_PRODUCER_EPOCH", final, "the producer epoch is stale";
+    InvalidTxnState = 48, "INVALID_TXN_STATE", final, "the operation is invalid in the current transaction state";
+    InvalidProducerIdMapping = 49, "INVALID_PRODUCER_ID_MAPPING", final, "the producer ID does not belong to the transactional ID";
     InvalidTransactionTimeout = 50, "INVALID_TRANSACTION_TIMEOUT", final, "the transaction timeout exceeds the broker's limit";
-    ConcurrentTransactions = 51, "CONCURRENT_TRANSACTIONS", retry, "another operation on the transaction is under way";
-    TransactionCoordinatorFenced = 52, "TRANSACTION_COORDINATOR_FENCED", final, "another coordinator has taken the transaction over";
-    TransactionalIdAuthorizationFailed = 53, "TRANSACTIONAL_ID_AUTHORIZATION_FAILED", final, "not allowed for this transactional id";
+    ConcurrentTransactions = 51, "CONCURRENT_TRANSACTIONS", retry, "another operation on the transaction is in progress";
+    TransactionCoordinatorFenced = 52, "TRANSACTION_COORDINATOR_FENCED", final, "the transaction coordinator was fenced by a newer one";
+    TransactionalIdAuthorizationFailed = 53, "TRANSACTIONAL_ID_AUTHORIZATION_FAILED", final, "transactional ID authorization failed";
     SecurityDisabled = 54, "SECURITY_DISABLED", final, "security is not enabled";
-    OperationNotAttempted = 55, "OPERATION_NOT_ATTEMPTED", final, "not tried, since another part of the request failed";
-    KafkaStorageError = 56, "KAFKA_STORAGE_ERROR", retry, "the broker's disk failed";
-    LogDirNotFound = 57, "LOG_DIR_NOT_FOUND", final, "the broker has no such log directory";
+    OperationNotAttempted = 55, "OPERATION_NOT_ATTEMPTED", final, "not attempted because another part of the request failed";
+    KafkaStorageError = 56, "KAFKA_STORAGE_ERROR", retry, "disk error on the broker";
+    LogDirNotFound = 57, "LOG_DIR_NOT_FOUND", final, "log directory not found";
     SaslAuthenticationFailed = 58, "SASL_AUTHENTICATION_FAILED", final, "authentication failed";
-    UnknownProducerId = 59, "UNKNOWN_PRODUCER_ID", final, "the broker knows nothing of this producer id";
+    UnknownProducerId = 59, "UNKNOWN_PRODUCER_ID", final, "the producer ID is not known to the broker";
     ReassignmentInProgress = 60, "REASSIGNMENT_IN_PROGRESS", final, "the partition is being reassigned";
     DelegationTokenAuthDisabled = 61, "DELEGATION_TOKEN_AUTH_DISABLED", final, "delegation tokens are not enabled";
-    DelegationTokenNotFound = 62, "DELEGATION_TOKEN_NOT_FOUND", final, "there is no such delegation token";
+    DelegationTokenNotFound = 62, "DELEGATION_TOKEN_NOT_FOUND", final, "delegation token not found";
     DelegationTokenOwnerMismatch = 63, "DELEGATION_TOKEN_OWNER_MISMATCH", final, "the delegation token belongs to another owner";
-    DelegationTokenRequestNotAllowed = 64, "DELEGATION_TOKEN_REQUEST_NOT_ALLOWED", final, "this connection may not ask for delegation tokens";
-    DelegationTokenAuthorizationFailed = 65, "DELEGATION_TOKEN_AUTHORIZATION_FAILED", final, "not allowed for delegation tokens";
+    DelegationTokenRequestNotAllowed = 64, "DELEGATION_TOKEN_REQUEST_NOT_ALLOWED", final, "delegation token requests are not allowed on this connection";
+    DelegationTokenAuthorizationFailed = 65, "DELEGATION_TOKEN_AUTHORIZATION_FAILED", final, "delegation token authorization failed";
     DelegationTokenExpired = 66, "DELEGATION_TOKEN_EXPIRED", final, "the delegation token has expired";
     InvalidPrincipalType = 67, "INVALID_PRINCIPAL_TYPE", final, "the principal's type is not supported";
     NonEmptyGroup = 68, "NON_EMPTY_GROUP", final, "the group still has members";
-    GroupIdNotFound = 69, "GROUP_ID_NOT_FOUND", final, "there is no such group";
-    FetchSessionIdNotFound = 70, "FETCH_SESSION_ID_NOT_FOUND", retry, "there is no such fetch session";
-    InvalidFetchSessionEpoch = 71, "INVALID_FETCH_SESSION_EPOCH", retry, "the fetch session's epoch is not valid";
-    ListenerNotFound = 72, "LISTENER_NOT_FOUND", retry, "the leader has no listener of this name";
-    TopicDeletionDisabled = 73, "TOPIC_DELETION_DISABLED", final, "topics may not be deleted here";
+    GroupIdNotFound = 69, "GROUP_ID_NOT_FOUND", final, "the group does not exist";
+    FetchSessionIdNotFound = 70, "FETCH_SESSION_ID_NOT_FOUND", retry, "fetch session not found";
+    InvalidFetchSessionEpoch = 71, "INVALID_FETCH_SESSION_EPOCH", retry, "the fetch session's epoch is invalid";
+    ListenerNotFound = 72, "LISTENER_NOT_FOUND", retry, "the leader has no matching listener";
+    TopicDeletionDisabled = 73, "TOPIC_DELETION_DISABLED", final, "topic deletion is disabled";
     FencedLeaderEpoch = 74, "FENCED_LEADER_EPOCH", retry, "the leader epoch is older than the broker's";
     UnknownLeaderEpoch = 75, "UNKNOWN_LEADER_EPOCH", retry, "the leader epoch is newer than the broker's";
-    UnsupportedCompressionType = 76, "UNSUPPORTED_COMPRESSION_TYPE", final, "the compression type is not allowed here";
-    StaleBrokerEpoch = 77, "STALE_BROKER_EPOCH", final, "the broker's epoch is old";
+    UnsupportedCompressionType = 76, "UNSUPPORTED_COMPRESSION_TYPE", final, "the compression type is not supported for this request";
+    StaleBrokerEpoch = 77, "STALE_BROKER_EPOCH", final, "the broker epoch is stale";
     OffsetNotAvailable = 78, "OFFSET_NOT_AVAILABLE", retry, "the new leader does not know its high watermark yet";
-    MemberIdRequired = 79, "MEMBER_ID_REQUIRED", final, "join again with the member id in the answer";
-    PreferredLeaderNotAvailable = 80, "PREFERRED_LEADER_NOT_AVAILABLE", retry, "the preferred leader cannot lead at the moment";
-    GroupMaxSizeReached = 81, "GROUP_MAX_SIZE_REACHED", final, "the group has as many members as it may have";
-    FencedInstanceId = 82, "FENCED_INSTANCE_ID", final, "another member has taken this instance id";
-    EligibleLeadersNotAvailable = 83, "ELIGIBLE_LEADERS_NOT_AVAILABLE", retry, "no replica that may lead can lead at the moment";
-    ElectionNotNeeded = 84, "ELECTION_NOT_NEEDED", retry, "the leader need not change";
-    NoReassignmentInProgress = 85, "NO_REASSIGNMENT_IN_PROGRESS", final, "no reassignment is under way";
+    MemberIdRequired = 79, "MEMBER_ID_REQUIRED", final, "rejoin with the member ID from the response";
+    PreferredLeaderNotAvailable = 80, "PREFERRED_LEADER_NOT_AVAILABLE", retry, "the preferred leader is unavailable";
+    GroupMaxSizeReached = 81, "GROUP_MAX_SIZE_REACHED", final, "the group has reached its maximum size";
+    FencedInstanceId = 82, "FENCED_INSTANCE_ID", final, "fenced by another member with the same instance ID";
+    EligibleLeadersNotAvailable = 83, "ELIGIBLE_LEADERS_NOT_AVAILABLE", retry, "no eligible leader is available";
+    ElectionNotNeeded = 84, "ELECTION_NOT_NEEDED", retry, "no leader election is needed";
+    NoReassignmentInProgress = 85, "NO_REASSIGNMENT_IN_PROGRESS", final, "no reassignment is in progress";
     GroupSubscribedToTopic = 86, "GROUP_SUBSCRIBED_TO_TOPIC", final, "the group is subscribed to the topic";
-    InvalidRecord = 87, "INVALID_RECORD", final, "a record fails the topic's rules";
-    UnstableOffsetCommit = 88, "UNSTABLE_OFFSET_COMMIT", retry, "a pending transaction holds these offsets";
-    ThrottlingQuotaExceeded = 89, "THROTTLING_QUOTA_EXCEEDED", retry, "too many changes in too short a time";
-    ProducerFenced = 90, "PRODUCER_FENCED", final, "a newer producer has taken the transactional id";
-    ResourceNotFound = 91, "RESOURCE_NOT_FOUND", final, "there is no such resource";
-    DuplicateResource = 92, "DUPLICATE_RESOURCE", final, "the resource exists";
+    InvalidRecord = 87, "INVALID_RECORD", final, "a record failed validation";
+    UnstableOffsetCommit = 88, "UNSTABLE_OFFSET_COMMIT", retry, "the offsets have a pending transactional commit";
+    ThrottlingQuotaExceeded = 89, "THROTTLING_QUOTA_EXCEEDED", retry, "the throttling quota was exceeded";
+    ProducerFenced = 90, "PRODUCER_FENCED", final, "fenced by a newer producer with the same transactional ID";
+    ResourceNotFound = 91, "RESOURCE_NOT_FOUND", final, "resource not found";
+    DuplicateResource = 92, "DUPLICATE_RESOURCE", final, "the request refers to the same resource twice";
     UnacceptableCredential = 93, "UNACCEPTABLE_CREDENTIAL", final, "the credential is not acceptable";
     InconsistentVoterSet = 94, "INCONSISTENT_VOTER_SET", final, "sender and receiver disagree on the voters";
-    InvalidUpdateVersion = 95, "INVALID_UPDATE_VERSION", final, "the feature level is not valid";
+    InvalidUpdateVersion = 95, "INVALID_UPDATE_VERSION", final, "the feature level is invalid";
     FeatureUpdateFailed = 96, "FEATURE_UPDATE_FAILED", final, "the features could not be updated";
     PrincipalDeserializationFailure = 97, "PRINCIPAL_DESERIALIZATION_FAILURE", final, "the forwarded principal cannot be read";
-    SnapshotNotFound = 98, "SNAPSHOT_NOT_FOUND", final, "there is no such snapshot";
-    PositionOutOfRange = 99, "POSITION_OUT_OF_RANGE", final, "the position lies outside the snapshot";
-    UnknownTopicId = 100, "UNKNOWN_TOPIC_ID", retry, "this broker knows no topic of this id";
-    DuplicateBrokerRegistration = 101, "DUPLICATE_BROKER_REGISTRATION", final, "a broker of this id is registered";
-    BrokerIdNotRegistered = 102, "BROKER_ID_NOT_REGISTERED", final, "no broker of this id is registered";
-    InconsistentTopicId = 103, "INCONSISTENT_TOPIC_ID", retry, "the topic id does not belong to the topic's name";
-    InconsistentClusterId = 104, "INCONSISTENT_CLUSTER_ID", final, "the request is meant for another cluster";
-    TransactionalIdNotFound = 105, "TRANSACTIONAL_ID_NOT_FOUND", final, "there is no such transactional id";
-    FetchSessionTopicIdError = 106, "FETCH_SESSION_TOPIC_ID_ERROR", retry, "the fetch session mixes topic names and topic ids";
-    IneligibleReplica = 107, "INELIGIBLE_REPLICA", final, "the replica may not join the in-sync set";
-    NewLeaderElected = 108, "NEW_LEADER_ELECTED", final, "the in-sync set changed the leader";
-    OffsetMovedToTieredStorage = 109, "OFFSET_MOVED_TO_TIERED_STORAGE", final, "the offset now lies in tiered storage";
+    SnapshotNotFound = 98, "SNAPSHOT_NOT_FOUND", final, "snapshot not found";
+    PositionOutOfRange = 99, "POSITION_OUT_OF_RANGE", final, "the position is outside the snapshot";
+    UnknownTopicId = 100, "UNKNOWN_TOPIC_ID", retry, "the topic ID is not known to this broker";
+    DuplicateBrokerRegistration = 101, "DUPLICATE_BROKER_REGISTRATION", final, "a broker with this ID is already registered";
+    BrokerIdNotRegistered = 102, "BROKER_ID_NOT_REGISTERED", final, "no broker with this ID is registered";
+    InconsistentTopicId = 103, "INCONSISTENT_TOPIC_ID", retry, "the topic ID does not match the topic name";
+    InconsistentClusterId = 104, "INCONSISTENT_CLUSTER_ID", final, "the cluster ID does not match this cluster";
+    TransactionalIdNotFound = 105, "TRANSACTIONAL_ID_NOT_FOUND", final, "transactional ID not found";
+    FetchSessionTopicIdError = 106, "FETCH_SESSION_TOPIC_ID_ERROR", retry, "the fetch session mixes topic names and topic IDs";
+    IneligibleReplica = 107, "INELIGIBLE_REPLICA", final, "the replica is not eligible to join the ISR";
+    NewLeaderElected = 108, "NEW_LEADER_ELECTED", final, "the ISR change caused a new leader to be elected";
+    OffsetMovedToTieredStorage = 109, "OFFSET_MOVED_TO_TIERED_STORAGE", final, "the offset has moved to tiered storage";
     FencedMemberEpoch = 110, "FENCED_MEMBER_EPOCH", final, "the member's epoch was fenced: rejoin";
-    UnreleasedInstanceId = 111, "UNRELEASED_INSTANCE_ID", final, "another member still holds this instance id";
-    UnsupportedAssignor = 112, "UNSUPPORTED_ASSIGNOR", final, "the group coordinator does not have this assignor";
-    StaleMemberEpoch = 113, "STALE_MEMBER_EPOCH", final, "the member's epoch is old";
-    MismatchedEndpointType = 114, "MISMATCHED_ENDPOINT_TYPE", final, "the request came to the wrong kind of endpoint";
-    UnsupportedEndpointType = 115, "UNSUPPORTED_ENDPOINT_TYPE", final, "this kind of endpoint is not supported";
-    UnknownControllerId = 116, "UNKNOWN_CONTROLLER_ID", final, "there is no controller of this id";
-    UnknownSubscriptionId = 117, "UNKNOWN_SUBSCRIPTION_ID", final, "there is no such telemetry subscription";
-    TelemetryTooLarge = 118, "TELEMETRY_TOO_LARGE", final, "the telemetry is too large";
-    InvalidRegistration = 119, "INVALID_REGISTRATION", final, "the controller found the broker's registration not valid";
+    UnreleasedInstanceId = 111, "UNRELEASED_INSTANCE_ID", final, "another member still holds this instance ID";
+    UnsupportedAssignor = 112, "UNSUPPORTED_ASSIGNOR", final, "the assignor is not supported by the group coordinator";
+    StaleMemberEpoch = 113, "STALE_MEMBER_EPOCH", final, "the member epoch is stale";
+    MismatchedEndpointType = 114, "MISMATCHED_ENDPOINT_TYPE", final, "the request was sent to the wrong endpoint type";
+    UnsupportedEndpointType = 115, "UNSUPPORTED_ENDPOINT_TYPE", final, "the endpoint type is not supported";
+    UnknownControllerId = 116, "UNKNOWN_CONTROLLER_ID", final, "unknown controller ID";
+    UnknownSubscriptionId = 117, "UNKNOWN_SUBSCRIPTION_ID", final, "unknown telemetry subscription ID";
+    TelemetryTooLarge = 118, "TELEMETRY_TOO_LARGE", final, "the telemetry payload is too large";
+    InvalidRegistration = 119, "INVALID_REGISTRATION", final, "the controller rejected the broker registration";
     TransactionAbortable = 120, "TRANSACTION_ABORTABLE", final, "the transaction must be aborted";
-    InvalidRecordState = 121, "INVALID_RECORD_STATE", final, "the record's state does not allow this";
-    ShareSessionNotFound = 122, "SHARE_SESSION_NOT_FOUND", retry, "there is no such share session";
-    InvalidShareSessionEpoch = 123, "INVALID_SHARE_SESSION_EPOCH", retry, "the share session's epoch is not valid";
-    FencedStateEpoch = 124, "FENCED_STATE_EPOCH", final, "the share coordinator's state epoch is old";
-    InvalidVoterKey = 125, "INVALID_VOTER_KEY", final, "the voter's key does not fit";
-    DuplicateVoter = 126, "DUPLICATE_VOTER", final, "the voter is in the set";
-    VoterNotFound = 127, "VOTER_NOT_FOUND", final, "the voter is not in the set";
-    InvalidRegularExpression = 128, "INVALID_REGULAR_EXPRESSION", final, "the regular expression is not valid";
-    RebootstrapRequired = 129, "REBOOTSTRAP_REQUIRED", final, "the client must start over from its bootstrap servers";
-    StreamsInvalidTopology = 130, "STREAMS_INVALID_TOPOLOGY", final, "the topology is not valid";
-    StreamsInvalidTopologyEpoch = 131, "STREAMS_INVALID_TOPOLOGY_EPOCH", final, "the topology's epoch is not valid";
-    StreamsTopologyFenced = 132, "STREAMS_TOPOLOGY_FENCED", final, "the topology's epoch is old";
-    ShareSessionLimitReached = 133, "SHARE_SESSION_LIMIT_REACHED", retry, "the broker holds as many share sessions as it may";
+    InvalidRecordState = 121, "INVALID_RECORD_STATE", final, "the operation is invalid in the record's current state";
+    ShareSessionNotFound = 122, "SHARE_SESSION_NOT_FOUND", retry, "share session not found";
+    InvalidShareSessionEpoch = 123, "INVALID_SHARE_SESSION_EPOCH", retry, "the share session's epoch is invalid";
+    FencedStateEpoch = 124, "FENCED_STATE_EPOCH", final, "the share state epoch is stale";
+    InvalidVoterKey = 125, "INVALID_VOTER_KEY", final, "the voter key does not match the receiving replica";
+    DuplicateVoter = 126, "DUPLICATE_VOTER", final, "the node is already a voter";
+    VoterNotFound = 127, "VOTER_NOT_FOUND", final, "the node is not a voter";
+    InvalidRegularExpression = 128, "INVALID_REGULAR_EXPRESSION", final, "the regular expression is invalid";
+    RebootstrapRequired = 129, "REBOOTSTRAP_REQUIRED", final, "the client must reconnect through its bootstrap servers";
+    StreamsInvalidTopology = 130, "STREAMS_INVALID_TOPOLOGY", final, "the topology is invalid";
+    StreamsInvalidTopologyEpoch = 131, "STREAMS_INVALID_TOPOLOGY_EPOCH", final, "the topology's epoch is invalid";
+    StreamsTopologyFenced = 132, "STREAMS_TOPOLOGY_FENCED", final, "the topology epoch is stale";
+    ShareSessionLimitReached = 133, "SHARE_SESSION_LIMIT_REACHED", retry, "the share session limit has been reached";
 }
 
 impl ErrorCode {
-    /// The number on the wire.
+    /// Returns the wire value.
     pub const fn code(self) -> i16 {
         self as i16
     }
 
-    /// No error.
     pub fn is_ok(self) -> bool {
         self == ErrorCode::None
     }
@@ -208,16 +207,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn codes_are_dense_and_come_back() {
-        for (at, &code) in ErrorCode::ALL.iter().enumerate() {
-            assert_eq!(usize::try_from(code.code() + 1), Ok(at));
+    fn codes_are_contiguous_and_round_trip() {
+        for (index, &code) in ErrorCode::ALL.iter().enumerate() {
+            assert_eq!(usize::try_from(code.code() + 1), Ok(index));
             assert_eq!(ErrorCode::try_from(code.code()), Ok(code));
         }
         assert_eq!(ErrorCode::try_from(134), Err(134));
     }
 
     #[test]
-    fn a_client_retries_what_a_new_leader_cures() {
+    fn leadership_errors_are_retriable() {
         assert!(ErrorCode::NotLeaderOrFollower.retriable());
         assert!(!ErrorCode::OutOfOrderSequenceNumber.retriable());
         assert_eq!(ErrorCode::NotLeaderOrFollower.name(), "NOT_LEADER_OR_FOLLOWER");

@@ -1,8 +1,7 @@
 //! Transaction markers: the control batches that end a transaction in a partition (KIP-98).
 //!
-//! A marker is one record in a batch of its own, with the control and the transactional bit set
-//! and the producer's id and epoch in the header. Its key is a version and a type, its value a
-//! version and the epoch of the coordinator that decided:
+//! A marker is a single-record batch with the control and transactional bits set and the producer
+//! ID and epoch in its header. The record layout is:
 //!
 //! | field | bytes |
 //! |---|---|
@@ -21,21 +20,19 @@ const VERSION: i16 = 0;
 const ABORT: i16 = 0;
 const COMMIT: i16 = 1;
 
-/// The end of a transaction.
+/// A commit or abort marker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Marker {
-    /// Whose transaction.
     pub producer_id: i64,
-    /// The epoch with which it ends.
     pub producer_epoch: i16,
-    /// Committed, or aborted.
+    /// `false` for an abort.
     pub commit: bool,
-    /// The epoch of the coordinator that decided.
+    /// The epoch of the transaction coordinator that sent the marker.
     pub coordinator_epoch: i32,
 }
 
 impl Marker {
-    /// The control batch, sealed, with base offset 0.
+    /// Builds the control batch, with base offset 0.
     pub fn batch(&self, now_ms: i64) -> Bytes {
         let kind = if self.commit { COMMIT } else { ABORT };
         let key = [VERSION.to_be_bytes(), kind.to_be_bytes()].concat();
@@ -46,29 +43,29 @@ impl Marker {
             .transactional()
             .control();
         builder.push(now_ms, Some(&key), Some(&value), &[]);
-        builder.build().expect("one short record is a batch")
+        builder.build().expect("a marker always fits in a batch")
     }
 
-    /// Reads a control batch that takes an offset.
+    /// Parses a control batch.
     ///
     /// # Errors
-    /// When it is no marker.
+    /// Fails if the batch is not a transaction marker.
     pub fn parse(header: &BatchHeader, batch: &Bytes) -> Result<Marker, DecodeError> {
-        let no_marker = DecodeError::Record("the control batch is no transaction marker");
+        let not_a_marker = DecodeError::Record("control batch is not a transaction marker");
         let first = RecordIter::new(*header, batch)?.next();
-        let record = first.ok_or(no_marker.clone())??;
+        let record = first.ok_or(not_a_marker.clone())??;
         let key = record.key.unwrap_or_default();
         let value = record.value.unwrap_or_default();
-        // Later versions may add fields behind these.
+        // Later versions may append fields.
         let (Some(&[_, _, k0, k1]), Some(&[_, _, e0, e1, e2, e3])) =
             (key.first_chunk(), value.first_chunk())
         else {
-            return Err(no_marker);
+            return Err(not_a_marker);
         };
         let commit = match i16::from_be_bytes([k0, k1]) {
             ABORT => false,
             COMMIT => true,
-            _ => return Err(no_marker),
+            _ => return Err(not_a_marker),
         };
         Ok(Marker {
             producer_id: header.producer_id,
@@ -84,12 +81,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn markers_come_back_and_nothing_else_does() {
+    fn markers_round_trip_and_invalid_keys_are_rejected() {
         for commit in [true, false] {
             let marker =
                 Marker { producer_id: 7, producer_epoch: 3, commit, coordinator_epoch: 12 };
             let batch = marker.batch(1_000);
-            let header = BatchHeader::parse(&batch).expect("sound");
+            let header = BatchHeader::parse(&batch).expect("valid");
             assert!(header.is_control() && header.is_transactional());
             assert_eq!((header.last_offset_delta, header.base_sequence), (0, -1));
             assert_eq!(Marker::parse(&header, &batch), Ok(marker));
@@ -98,7 +95,7 @@ mod tests {
             let mut builder = BatchBuilder::new().producer(1, 0, -1).control();
             builder.push(0, Some(key), Some(b"\0\0\0\0\0\0"), &[]);
             let batch = builder.build().expect("one record");
-            let header = BatchHeader::parse(&batch).expect("sound");
+            let header = BatchHeader::parse(&batch).expect("valid");
             assert!(Marker::parse(&header, &batch).is_err());
         }
     }

@@ -1,4 +1,4 @@
-//! What all messages have in common, and helpers of the generated code.
+//! Message traits and helpers for the generated code.
 
 use bytes::Bytes;
 
@@ -7,33 +7,32 @@ use crate::generated::keys::ApiKey;
 use crate::reader::Reader;
 use crate::writer::Writer;
 
-/// A request, a response, a header, or a piece of data with versions of its own.
+/// A request, response, header or other independently versioned structure.
 ///
-/// Every message has the same functions inherently; the trait is for code over all of them.
+/// Messages also have inherent `decode` and `encode` methods; the trait is for generic code.
 pub trait Message: Sized + Clone + Default + std::fmt::Debug + PartialEq {
-    /// Kafka's name for it.
+    /// The name in Kafka's schema.
     const NAME: &'static str;
-    /// The lowest version that can be read and written.
     const MIN_VERSION: i16;
-    /// The highest.
     const MAX_VERSION: i16;
 
-    /// Reads the fields of `version`; others get their defaults.
+    /// Decodes a message. Fields absent from `version` get their defaults, and trailing bytes
+    /// remain in `buf`.
     ///
     /// # Errors
-    /// [`DecodeError`]; bytes after the last field are left in `buf`.
+    /// [`DecodeError`].
     fn decode(buf: &mut Reader, version: i16) -> Result<Self, DecodeError>;
 
-    /// Writes the fields of `version`.
+    /// Encodes the message.
     ///
     /// # Errors
-    /// [`EncodeError`] when a field that may not be dropped is set and `version` lacks it.
+    /// [`EncodeError`] if a non-ignorable field is set that `version` does not support.
     fn encode(&self, out: &mut Writer, version: i16) -> Result<(), EncodeError>;
 
-    /// Reads a message that fills `data`.
+    /// Decodes a message that spans all of `data`.
     ///
     /// # Errors
-    /// [`DecodeError`], also `Trailing`.
+    /// [`DecodeError`], including `Trailing`.
     fn from_bytes(data: Bytes, version: i16) -> Result<Self, DecodeError> {
         let mut buf = Reader::new(data);
         let message = Self::decode(&mut buf, version)?;
@@ -41,7 +40,7 @@ pub trait Message: Sized + Clone + Default + std::fmt::Debug + PartialEq {
         Ok(message)
     }
 
-    /// The message's bytes in one piece.
+    /// Encodes the message into a contiguous buffer.
     ///
     /// # Errors
     /// [`EncodeError`].
@@ -52,15 +51,14 @@ pub trait Message: Sized + Clone + Default + std::fmt::Debug + PartialEq {
     }
 }
 
-/// A message that a client sends and a broker answers.
+/// A Kafka API request.
 pub trait Request: Message {
-    /// Its API.
     const KEY: ApiKey;
-    /// What answers it, in the same version.
+    /// The response, which uses the request's version.
     type Response: Message;
 }
 
-/// Fails when a field is set that `version` cannot carry.
+/// Checks that a field absent from `version` has its default value.
 pub(crate) fn absent(
     field: &'static str,
     version: i16,
@@ -73,7 +71,7 @@ pub(crate) fn absent(
     }
 }
 
-/// Fails when a field is null that `version` cannot carry as null.
+/// Unwraps a field that is not nullable in `version`.
 pub(crate) fn required<T>(
     field: &'static str,
     version: i16,

@@ -1,10 +1,10 @@
-//! The hash by which Kafka's Java clients choose a key's partition, so that a key's records are in
-//! one partition whoever wrote them.
+//! The Java client's murmur2 partitioner, so that a key maps to the same partition for every
+//! producer.
 
 const SEED: u32 = 0x9747_b28c;
 const MIX: u32 = 0x5bd1_e995;
 
-/// The partition of a key among `partitions`.
+/// Returns the partition for `key`, given the partition count.
 pub fn partition(key: &[u8], partitions: i32) -> i32 {
     (murmur2(key) & 0x7fff_ffff) as i32 % partitions.max(1)
 }
@@ -19,8 +19,8 @@ fn murmur2(data: &[u8]) -> u32 {
         hash = hash.wrapping_mul(MIX) ^ word.wrapping_mul(MIX);
     }
     if !rest.is_empty() {
-        for (at, byte) in rest.iter().enumerate() {
-            hash ^= u32::from(*byte) << (8 * at);
+        for (index, byte) in rest.iter().enumerate() {
+            hash ^= u32::from(*byte) << (8 * index);
         }
         hash = hash.wrapping_mul(MIX);
     }
@@ -33,10 +33,10 @@ fn murmur2(data: &[u8]) -> u32 {
 mod tests {
     use super::*;
 
-    /// The numbers are those of Kafka's own library.
+    /// The expected hashes come from Kafka's Java client.
     #[test]
-    fn keys_are_placed_as_by_java() {
-        let known: [(&[u8], i32); 6] = [
+    fn hashes_match_java_client() {
+        let cases: [(&[u8], i32); 6] = [
             (b"21", -973_932_308),
             (b"foobar", -790_332_482),
             (b"a-little-bit-long-string", -985_981_536),
@@ -44,7 +44,7 @@ mod tests {
             (b"lkjh234lh9fiuh90y23oiuhsafujhadof229phr9h19h89h8", -58_897_971),
             (b"abc", 479_470_107),
         ];
-        for (key, hash) in known {
+        for (key, hash) in cases {
             assert_eq!(murmur2(key) as i32, hash, "{}", String::from_utf8_lossy(key));
         }
         assert_eq!(partition(b"abc", 10), 7);

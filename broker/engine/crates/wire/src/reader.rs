@@ -1,10 +1,9 @@
-//! [`Reader`]: takes fields off a received frame.
+//! Decodes fields from an untrusted frame.
 //!
-//! The bytes come from a stranger. Three rules hold for every field:
-//! 1. a length is compared with the bytes that are left before anything is allocated;
-//! 2. strings, bytes and records are slices of the frame, never copies;
-//! 3. memory for array elements is charged to a budget proportional to the frame, since an element
-//!    of one byte on the wire may take a hundred in memory.
+//! 1. Lengths are checked against the remaining bytes before allocating.
+//! 2. Strings, bytes and records are slices of the frame, never copies.
+//! 3. Arrays are charged to a memory budget proportional to the frame size, because a one-byte
+//!    element on the wire can take a hundred bytes in memory.
 
 use bytes::Bytes;
 use uuid::Uuid;
@@ -15,21 +14,21 @@ use crate::string::Str;
 
 type Result<T> = std::result::Result<T, DecodeError>;
 
-/// Budget for decoded elements: this much for any frame,
+/// The memory budget that every frame gets.
 const BUDGET_BASE_BYTES: usize = 1 << 20;
-/// plus this many times the frame,
+/// The additional budget per byte of the frame.
 const BUDGET_FACTOR: usize = 8;
-/// but no more than this: every thread that decodes may hold as much at once. A commit of 400,000
-/// partitions stays below.
+/// The budget cap, which every decoding thread may use at once. Fits a commit of 400,000
+/// partitions.
 const BUDGET_MAX_BYTES: usize = 64 << 20;
-/// Kafka's limit for strings, whichever length prefix they have.
+/// Kafka's string length limit, for both classic and compact strings.
 const STRING_MAX_BYTES: usize = i16::MAX as usize;
 
 /// A cursor over one frame.
 #[derive(Clone, Debug)]
 pub struct Reader {
     data: Bytes,
-    at: usize,
+    position: usize,
     end: usize,
     budget_bytes: usize,
     spent_bytes: usize,
@@ -48,26 +47,25 @@ macro_rules! fixed {
 }
 
 impl Reader {
-    /// A reader over `data` with the default memory budget.
+    /// Creates a reader with the default memory budget.
     pub fn new(data: Bytes) -> Self {
         let budget = BUDGET_BASE_BYTES.saturating_add(data.len().saturating_mul(BUDGET_FACTOR));
         Self::with_budget(data, budget.min(BUDGET_MAX_BYTES))
     }
 
-    /// A reader whose arrays may take `budget_bytes` of memory together.
+    /// Creates a reader whose decoded arrays may use `budget_bytes` in total.
     pub fn with_budget(data: Bytes, budget_bytes: usize) -> Self {
         let end = data.len();
-        Reader { data, at: 0, end, budget_bytes, spent_bytes: 0 }
+        Reader { data, position: 0, end, budget_bytes, spent_bytes: 0 }
     }
 
-    /// Bytes not read yet.
     pub fn remaining(&self) -> usize {
-        self.end - self.at
+        self.end - self.position
     }
 
-    /// The next byte, which stays unread.
+    /// Returns the next byte without consuming it.
     pub fn peek(&self) -> Option<u8> {
-        self.data[self.at..self.end].first().copied()
+        self.data[self.position..self.end].first().copied()
     }
 
     /// Checks that everything was read.
@@ -81,25 +79,25 @@ impl Reader {
         }
     }
 
-    /// The next `len` bytes, shared with the frame.
+    /// Reads `len` bytes without copying.
     ///
     /// # Errors
     /// `Truncated`.
     pub fn take(&mut self, len: usize) -> Result<Bytes> {
-        self.need(len)?;
-        let slice = self.data.slice(self.at..self.at + len);
-        self.at += len;
+        self.ensure_remaining(len)?;
+        let slice = self.data.slice(self.position..self.position + len);
+        self.position += len;
         Ok(slice)
     }
 
-    /// Everything that is left, shared with the frame.
+    /// Reads all remaining bytes without copying.
     pub fn rest(&mut self) -> Bytes {
-        let slice = self.data.slice(self.at..self.end);
-        self.at = self.end;
+        let slice = self.data.slice(self.position..self.end);
+        self.position = self.end;
         slice
     }
 
-    fn need(&self, len: usize) -> Result<()> {
+    fn ensure_remaining(&self, len: usize) -> Result<()> {
         let have = self.remaining();
         if len > have {
             return Err(DecodeError::Truncated { need: len, have });
@@ -108,10 +106,10 @@ impl Reader {
     }
 
     fn array_of<const N: usize>(&mut self) -> Result<[u8; N]> {
-        self.need(N)?;
+        self.ensure_remaining(N)?;
         let mut out = [0; N];
-        out.copy_from_slice(&self.data[self.at..self.at + N]);
-        self.at += N;
+        out.copy_from_slice(&self.data[self.position..self.position + N]);
+        self.position += N;
         Ok(out)
     }
 
@@ -134,7 +132,7 @@ impl Reader {
         f64: f64;
     }
 
-    /// `bool`: anything but 0 is true.
+    /// Reads a `bool`. Any nonzero byte is true.
     ///
     /// # Errors
     /// `Truncated`.
@@ -142,7 +140,7 @@ impl Reader {
         Ok(self.u8()? != 0)
     }
 
-    /// `uuid`, 16 bytes.
+    /// Reads a 16-byte UUID.
     ///
     /// # Errors
     /// `Truncated`.
@@ -150,7 +148,7 @@ impl Reader {
         Ok(Uuid::from_bytes(self.array_of()?))
     }
 
-    /// An unsigned variable-length integer of at most 5 bytes (KIP-482).
+    /// Reads an unsigned varint of at most 5 bytes (KIP-482).
     ///
     /// # Errors
     /// `Truncated` or `Varint`.
@@ -166,7 +164,7 @@ impl Reader {
         Err(DecodeError::Varint)
     }
 
-    /// A zig-zag integer of at most 10 bytes, as records have it; `varint` and `varlong` alike.
+    /// Reads a zigzag varint of at most 10 bytes, as used in records.
     ///
     /// # Errors
     /// `Truncated` or `Varint`.
@@ -185,7 +183,7 @@ impl Reader {
         Err(DecodeError::Varint)
     }
 
-    /// A zig-zag integer that must fit 32 bits.
+    /// Reads a zigzag varint that must fit in 32 bits.
     ///
     /// # Errors
     /// `Truncated` or `Varint`.
@@ -193,7 +191,7 @@ impl Reader {
         i32::try_from(self.varlong()?).map_err(|_| DecodeError::Varint)
     }
 
-    /// A length in the compact form: null is 0, a length is stored one higher.
+    /// Reads a compact length: 0 for null, otherwise the length plus one.
     fn compact_len(&mut self) -> Result<Option<usize>> {
         Ok((self.uvarint()? as usize).checked_sub(1))
     }
@@ -214,7 +212,7 @@ impl Reader {
         }
     }
 
-    /// A string or null; `flexible` picks the compact length.
+    /// Reads a nullable string. `flexible` selects the compact encoding.
     ///
     /// # Errors
     /// `Truncated`, `Length`, `Utf8`.
@@ -226,18 +224,10 @@ impl Reader {
         Str::from_utf8(self.take(len)?).map(Some).map_err(|_| DecodeError::Utf8)
     }
 
-    /// A string.
-    ///
-    /// # Errors
-    /// As [`nullable_string`](Self::nullable_string), and `UnexpectedNull`.
     pub fn string(&mut self, flexible: bool) -> Result<Str> {
         self.nullable_string(flexible)?.ok_or(DecodeError::UnexpectedNull)
     }
 
-    /// Bytes or null.
-    ///
-    /// # Errors
-    /// `Truncated`.
     pub fn nullable_bytes(&mut self, flexible: bool) -> Result<Option<Bytes>> {
         match self.bytes_len(flexible)? {
             Some(len) => self.take(len).map(Some),
@@ -245,35 +235,23 @@ impl Reader {
         }
     }
 
-    /// Bytes.
-    ///
-    /// # Errors
-    /// `Truncated` or `UnexpectedNull`.
     pub fn bytes(&mut self, flexible: bool) -> Result<Bytes> {
         self.nullable_bytes(flexible)?.ok_or(DecodeError::UnexpectedNull)
     }
 
-    /// Record batches or null.
-    ///
-    /// # Errors
-    /// `Truncated`.
     pub fn nullable_records(&mut self, flexible: bool) -> Result<Option<Records>> {
         Ok(self.nullable_bytes(flexible)?.map(Records::from))
     }
 
-    /// Record batches.
-    ///
-    /// # Errors
-    /// `Truncated` or `UnexpectedNull`.
     pub fn records(&mut self, flexible: bool) -> Result<Records> {
         self.bytes(flexible).map(Records::from)
     }
 
-    /// An array or null. `element_bytes` is the least that one element takes on the wire.
+    /// Reads a nullable array. `element_bytes` is the minimum encoded size of an element.
     ///
     /// # Errors
-    /// `Truncated` when so many elements cannot be there, `TooLarge` when they would take more
-    /// memory than the budget, and whatever `element` returns.
+    /// `Truncated` if the elements cannot fit in the remaining bytes, `TooLarge` if they would
+    /// exceed the memory budget, or any error from `element`.
     pub fn nullable_array<T>(
         &mut self,
         flexible: bool,
@@ -281,7 +259,7 @@ impl Reader {
         mut element: impl FnMut(&mut Self) -> Result<T>,
     ) -> Result<Option<Vec<T>>> {
         let Some(count) = self.bytes_len(flexible)? else { return Ok(None) };
-        self.need(count.saturating_mul(element_bytes.max(1)))?;
+        self.ensure_remaining(count.saturating_mul(element_bytes.max(1)))?;
         self.charge(count.saturating_mul(size_of::<T>()))?;
         let mut out = Vec::with_capacity(count);
         for _ in 0..count {
@@ -290,10 +268,6 @@ impl Reader {
         Ok(Some(out))
     }
 
-    /// An array.
-    ///
-    /// # Errors
-    /// As [`nullable_array`](Self::nullable_array), and `UnexpectedNull`.
     pub fn array<T>(
         &mut self,
         flexible: bool,
@@ -303,10 +277,10 @@ impl Reader {
         self.nullable_array(flexible, element_bytes, element)?.ok_or(DecodeError::UnexpectedNull)
     }
 
-    /// A nullable struct: a byte below 0 says null.
+    /// Reads a nullable struct. A negative marker byte means null.
     ///
     /// # Errors
-    /// `Truncated` and whatever `read` returns.
+    /// `Truncated`, or any error from `read`.
     pub fn nullable_struct<T>(
         &mut self,
         read: impl FnOnce(&mut Self) -> Result<T>,
@@ -317,37 +291,33 @@ impl Reader {
         read(self).map(Some)
     }
 
-    /// The tagged fields that end a flexible struct (KIP-482). `field` reads the content of a tag
-    /// that it knows and returns whether it did; other tags are skipped.
+    /// Reads the tagged fields of a flexible struct (KIP-482). `field` returns whether it
+    /// recognized and decoded the tag; other tags are skipped.
     ///
     /// # Errors
-    /// `Truncated`, `TaggedField` and whatever `field` returns.
+    /// `Truncated`, `TaggedField`, or any error from `field`.
     pub fn tagged_fields(
         &mut self,
         mut field: impl FnMut(u32, &mut Self) -> Result<bool>,
     ) -> Result<()> {
         let count = self.uvarint()? as usize;
-        self.need(count.saturating_mul(2))?;
+        self.ensure_remaining(count.saturating_mul(2))?;
         for _ in 0..count {
             let tag = self.uvarint()?;
             let len = self.uvarint()? as usize;
-            self.need(len)?;
-            let (outer, inner) = (self.end, self.at + len);
+            self.ensure_remaining(len)?;
+            let (outer, inner) = (self.end, self.position + len);
             self.end = inner;
-            let known = field(tag, self)?;
-            if known && self.at != inner {
-                return Err(DecodeError::TaggedField { tag, left: inner - self.at });
+            let recognized = field(tag, self)?;
+            if recognized && self.position != inner {
+                return Err(DecodeError::TaggedField { tag, left: inner - self.position });
             }
-            self.at = inner;
+            self.position = inner;
             self.end = outer;
         }
         Ok(())
     }
 
-    /// Tagged fields of a struct that knows none.
-    ///
-    /// # Errors
-    /// `Truncated`.
     pub fn skip_tagged_fields(&mut self) -> Result<()> {
         self.tagged_fields(|_, _| Ok(false))
     }

@@ -1,8 +1,7 @@
-//! Record batches as messages carry them, and the records inside of a batch.
+//! The `records` field of messages, and reading and building record batches.
 //!
-//! A produced batch is stored as it came, unless its topic wants it compressed in another way
-//! ([`recompress`]). Records are taken out only by those who read their own topics (controller,
-//! coordinators) and by tests; checks and look-ups make do with [`crate::scan`].
+//! Produced batches are stored unchanged unless the topic requires another codec ([`recompress`]).
+//! Validation and lookups use [`crate::scan`], which does not materialize records.
 
 use bytes::{Bytes, BytesMut};
 
@@ -12,9 +11,9 @@ use crate::error::DecodeError;
 use crate::reader::Reader;
 use crate::writer::{join, Writer};
 
-/// The content of a `records` field: whole batches, in one or several chunks of memory.
+/// The contents of a `records` field: complete batches in one or more chunks.
 ///
-/// A fetch response is put together from chunks of the log without copying them.
+/// Chunks let a fetch response reference log data without copying it.
 #[derive(Clone, Default)]
 pub struct Records(Chunks);
 
@@ -31,35 +30,34 @@ impl Default for Chunks {
 }
 
 impl Records {
-    /// No records; unlike null.
+    /// Returns an empty record set, which is distinct from null.
     pub fn empty() -> Self {
         Self::default()
     }
 
-    /// Bytes in all chunks.
+    /// Returns the total size in bytes.
     pub fn len(&self) -> usize {
         self.chunks().iter().map(Bytes::len).sum()
     }
 
-    /// There is no byte.
     pub fn is_empty(&self) -> bool {
         self.chunks().iter().all(Bytes::is_empty)
     }
 
-    /// The chunks in order. A batch may span no two chunks.
+    /// Returns the chunks in order. A batch must not span chunks.
     pub fn chunks(&self) -> &[Bytes] {
         match &self.0 {
-            Chunks::One(one) => one,
-            Chunks::Many(many) => many,
+            Chunks::One(chunk) => chunk,
+            Chunks::Many(chunks) => chunks,
         }
     }
 
-    /// Everything in one piece; copied only if there are several chunks. Decoded records always
-    /// are one chunk.
+    /// Returns a contiguous buffer, copying only if there are multiple chunks. Decoded records are
+    /// always a single chunk.
     pub fn into_bytes(self) -> Bytes {
         match self.0 {
-            Chunks::One([one]) => one,
-            Chunks::Many(many) => join(many),
+            Chunks::One([chunk]) => chunk,
+            Chunks::Many(chunks) => join(chunks),
         }
     }
 }
@@ -77,7 +75,7 @@ impl From<Vec<Bytes>> for Records {
 }
 
 impl PartialEq for Records {
-    /// The same bytes, however they are cut into chunks.
+    /// Compares bytes, ignoring chunk boundaries.
     fn eq(&self, other: &Self) -> bool {
         self.len() == other.len() && self.clone().into_bytes() == other.clone().into_bytes()
     }
@@ -91,67 +89,63 @@ impl std::fmt::Debug for Records {
     }
 }
 
-/// Cuts `data` into its batches. Headers are checked, CRCs are not; after an error it ends.
+/// Splits `data` into batches, validating headers but not CRCs. Stops after the first error.
 pub fn batches(data: Bytes) -> impl Iterator<Item = Result<(BatchHeader, Bytes), BatchError>> {
-    let mut left = data;
+    let mut remaining = data;
     std::iter::from_fn(move || {
-        if left.is_empty() {
+        if remaining.is_empty() {
             return None;
         }
-        match BatchHeader::parse(&left) {
-            Ok(header) => Some(Ok((header, left.split_to(header.size_bytes)))),
+        match BatchHeader::parse(&remaining) {
+            Ok(header) => Some(Ok((header, remaining.split_to(header.size_bytes)))),
             Err(error) => {
-                left.clear();
+                remaining.clear();
                 Some(Err(error))
             }
         }
     })
 }
 
-/// A header of a record. Keys are text by convention only, so they are bytes here.
+/// A record header. The key is stored as bytes because it is UTF-8 by convention only.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RecordHeader {
-    /// Its name.
     pub key: Bytes,
-    /// Its value.
     pub value: Option<Bytes>,
 }
 
-/// One record; its bytes are slices of the batch.
+/// A record whose fields are slices of its batch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Record {
     /// Absolute offset.
     pub offset: i64,
-    /// Unix ms: the record's own, or the batch's when it was stamped on append.
+    /// The record's Unix timestamp, or the batch's with LogAppendTime.
     pub timestamp_ms: i64,
-    /// Key.
     pub key: Option<Bytes>,
-    /// Value; null is a tombstone on a compacted topic.
+    /// `None` is a tombstone in a compacted topic.
     pub value: Option<Bytes>,
-    /// Headers in order.
     pub headers: Vec<RecordHeader>,
 }
 
-/// The least that a record takes: length, attributes, two deltas, two lengths, header count.
+/// The minimum record size: length, attributes, two deltas, two lengths and header count.
 const RECORD_MIN_BYTES: usize = 7;
-/// The least that a record header takes: two lengths.
+/// The minimum record header size: two lengths.
 const RECORD_HEADER_MIN_BYTES: usize = 2;
 
-/// Reads the records of one batch, one at a time. Compressed ones are expanded all at once.
+/// Iterates over the records of a batch. Decompresses the whole batch up front.
 #[derive(Debug)]
 pub struct RecordIter {
     header: BatchHeader,
     body: Bytes,
     reader: Reader,
-    left: usize,
+    remaining: usize,
 }
 
 impl RecordIter {
-    /// Starts on a whole batch as [`batches`] gives it. Raft-only batches have no records.
+    /// Creates an iterator over a batch from [`batches`]. Raft-only batches yield no records.
     ///
     /// # Errors
-    /// `Record` when the batch claims more records than fit; `Compression`; `TooLarge` for more
-    /// than [`BODY_MAX_BYTES`].
+    /// `Record` if the record count exceeds the batch size, `Compression` if the data is corrupt,
+    /// or `TooLarge` if it expands beyond [`BODY_MAX_BYTES`].
     pub fn new(header: BatchHeader, batch: &Bytes) -> Result<Self, DecodeError> {
         let codec = Codec::from_id(header.compression()).ok_or(DecodeError::Compression)?;
         if batch.len() < header.size_bytes || header.size_bytes < HEADER_BYTES {
@@ -164,26 +158,28 @@ impl RecordIter {
         };
         let reader = Reader::new(body.clone());
         // A Raft-only batch carries its payload where the records would be.
-        let left = if header.takes_no_offset() { 0 } else { header.record_count };
-        let left = usize::try_from(left).map_err(|_| DecodeError::Length(i64::from(left)))?;
-        if left.saturating_mul(RECORD_MIN_BYTES) > reader.remaining() {
-            return Err(DecodeError::Record("more records are claimed than fit"));
+        let remaining = if header.takes_no_offset() { 0 } else { header.record_count };
+        let remaining =
+            usize::try_from(remaining).map_err(|_| DecodeError::Length(i64::from(remaining)))?;
+        if remaining.saturating_mul(RECORD_MIN_BYTES) > reader.remaining() {
+            return Err(DecodeError::Record("record count exceeds the batch size"));
         }
-        Ok(RecordIter { header, body, reader, left })
+        Ok(RecordIter { header, body, reader, remaining })
     }
 
-    /// Where in the expanded records the next one begins.
+    /// Returns the position of the next record in the decompressed body.
     fn position(&self) -> usize {
         self.body.len() - self.reader.remaining()
     }
 
     fn read(&mut self) -> Result<Record, DecodeError> {
-        let mut body = Reader::new(sized(&mut self.reader)?.ok_or(DecodeError::UnexpectedNull)?);
+        let mut body =
+            Reader::new(read_sized(&mut self.reader)?.ok_or(DecodeError::UnexpectedNull)?);
         let _attributes = body.i8()?;
         let timestamp_delta = body.varlong()?;
         let offset_delta = body.varint()?;
         if offset_delta < 0 || offset_delta > self.header.last_offset_delta {
-            return Err(DecodeError::Record("offset lies outside the batch"));
+            return Err(DecodeError::Record("offset is outside the batch"));
         }
         let timestamp_ms = if self.header.is_log_append_time() {
             self.header.max_timestamp_ms
@@ -193,17 +189,17 @@ impl RecordIter {
                 .checked_add(timestamp_delta)
                 .ok_or(DecodeError::Record("timestamp overflows"))?
         };
-        let key = sized(&mut body)?;
-        let value = sized(&mut body)?;
+        let key = read_sized(&mut body)?;
+        let value = read_sized(&mut body)?;
         let count = body.varint()?;
         let count = usize::try_from(count).map_err(|_| DecodeError::Length(i64::from(count)))?;
         if count.saturating_mul(RECORD_HEADER_MIN_BYTES) > body.remaining() {
-            return Err(DecodeError::Record("more headers are claimed than fit"));
+            return Err(DecodeError::Record("header count exceeds the record size"));
         }
         let mut headers = Vec::with_capacity(count);
         for _ in 0..count {
-            let key = sized(&mut body)?.ok_or(DecodeError::UnexpectedNull)?;
-            headers.push(RecordHeader { key, value: sized(&mut body)? });
+            let key = read_sized(&mut body)?.ok_or(DecodeError::UnexpectedNull)?;
+            headers.push(RecordHeader { key, value: read_sized(&mut body)? });
         }
         body.finish()?;
         let offset = self.header.base_offset + i64::from(offset_delta);
@@ -211,8 +207,8 @@ impl RecordIter {
     }
 }
 
-/// Bytes after a zig-zag length; below 0 is null.
-fn sized(reader: &mut Reader) -> Result<Option<Bytes>, DecodeError> {
+/// Reads bytes prefixed by a zigzag length. A negative length means null.
+fn read_sized(reader: &mut Reader) -> Result<Option<Bytes>, DecodeError> {
     match usize::try_from(reader.varint()?) {
         Ok(len) => reader.take(len).map(Some),
         Err(_) => Ok(None),
@@ -223,30 +219,29 @@ impl Iterator for RecordIter {
     type Item = Result<Record, DecodeError>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        if self.left == 0 {
+        if self.remaining == 0 {
             return None;
         }
-        self.left -= 1;
+        self.remaining -= 1;
         let mut record = self.read();
-        if record.is_ok() && self.left == 0 && self.reader.remaining() > 0 {
+        if record.is_ok() && self.remaining == 0 && self.reader.remaining() > 0 {
             record = Err(DecodeError::Trailing(self.reader.remaining()));
         }
         if record.is_err() {
-            self.left = 0;
+            self.remaining = 0;
         }
         Some(record)
     }
 }
 
-/// Every record in `data`, which holds whole batches; Raft-only batches are passed
-/// over. For those who read their own topics.
+/// Decodes all records in a sequence of complete batches, skipping Raft-only batches.
 ///
 /// # Errors
-/// The first malformed batch or record.
+/// Fails on the first malformed batch or record.
 pub fn read_all(data: Bytes) -> Result<Vec<Record>, DecodeError> {
     let mut out = Vec::new();
-    for item in batches(data) {
-        let (header, batch) = item.map_err(|_| DecodeError::Record("the batch is malformed"))?;
+    for parsed in batches(data) {
+        let (header, batch) = parsed.map_err(|_| DecodeError::Record("the batch is malformed"))?;
         for record in RecordIter::new(header, &batch)? {
             out.push(record?);
         }
@@ -254,40 +249,39 @@ pub fn read_all(data: Bytes) -> Result<Vec<Record>, DecodeError> {
     Ok(out)
 }
 
-/// The same batch with its records compressed as `to` says, sealed. Records stay as they are.
+/// Recompresses a batch with `target` and recomputes its CRC. The records are unchanged.
 ///
 /// # Errors
-/// `Compression` for damaged records; `TooLarge` when they come to more than `limit_bytes` (or
-/// [`BODY_MAX_BYTES`] on the way).
+/// `Compression` if the data is corrupt. `TooLarge` if the result exceeds `limit_bytes` or the
+/// decompressed data exceeds [`BODY_MAX_BYTES`].
 pub fn recompress(
     header: &BatchHeader,
     batch: &[u8],
-    to: Compression,
+    target: Compression,
     limit_bytes: usize,
 ) -> Result<Bytes, DecodeError> {
     let body = batch
         .get(HEADER_BYTES..header.size_bytes)
         .ok_or(DecodeError::Truncated { need: header.size_bytes, have: batch.len() })?;
     let codec = Codec::from_id(header.compression()).ok_or(DecodeError::Compression)?;
-    // without a codec the output is as large as what is read
-    let most = if to.codec == Codec::None { limit_bytes } else { BODY_MAX_BYTES };
-    let mut source = std::io::Read::take(compression::reader(codec, body)?, most as u64 + 1);
-    let mut out = compression::compress(to, &mut source, batch[..HEADER_BYTES].to_vec())?;
+    // Without compression, the output limit also bounds the decompressed input.
+    let read_limit = if target.codec == Codec::None { limit_bytes } else { BODY_MAX_BYTES };
+    let mut source = std::io::Read::take(compression::reader(codec, body)?, read_limit as u64 + 1);
+    let mut out = compression::compress(target, &mut source, batch[..HEADER_BYTES].to_vec())?;
     if source.limit() == 0 || out.len() > limit_bytes {
         return Err(DecodeError::TooLarge { budget_bytes: limit_bytes });
     }
-    batch::set_compression(&mut out, to.codec);
+    batch::set_compression(&mut out, target.codec);
     Ok(out.into())
 }
 
-/// The batch with only those records that `keep` wants, or `None` if it wants all of them.
+/// Returns the batch with only the records that match `keep`, or `None` if all match.
 ///
-/// Everything else of the header stays, so the batch takes the offsets and sequence numbers that
-/// it took before, also when no record is left; but its largest timestamp is that of what is left
-/// (-1 for nothing).
+/// The batch keeps its offset and sequence ranges, even if it becomes empty. The maximum timestamp
+/// is recomputed, and is -1 for an empty batch.
 ///
 /// # Errors
-/// Those of [`RecordIter`].
+/// See [`RecordIter::new`].
 pub fn retain(
     header: &BatchHeader,
     batch: &Bytes,
@@ -316,22 +310,19 @@ pub fn retain(
     Ok(Some(out.into()))
 }
 
-/// Why a batch cannot be built.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BuildError {
-    /// A batch holds at least one record.
     #[error("a batch needs at least one record")]
     Empty,
-    /// Lengths are 32 bits.
+    /// A length or count overflows 32 bits.
     #[error("a batch of {0} bytes or records is too large")]
     TooLarge(usize),
-    /// Offsets must rise.
-    #[error("offset delta {0} does not follow the one before")]
+    #[error("offset delta {0} is out of order")]
     Offset(i32),
 }
 
-/// Puts records into one uncompressed batch with base offset 0 and leader epoch 0; the leader
-/// stamps both (see [`batch::stamp`]).
+/// Builds an uncompressed batch. The base offset and leader epoch are 0 until the leader calls
+/// [`batch::stamp`].
 #[derive(Debug)]
 pub struct BatchBuilder {
     body: BytesMut,
@@ -353,7 +344,7 @@ impl Default for BatchBuilder {
 }
 
 impl BatchBuilder {
-    /// An empty batch without producer id.
+    /// Creates an empty builder with no producer ID.
     pub fn new() -> Self {
         BatchBuilder {
             body: BytesMut::new(),
@@ -369,21 +360,21 @@ impl BatchBuilder {
         }
     }
 
-    /// Written by an idempotent or transactional producer.
+    /// Sets the identity of an idempotent or transactional producer.
     #[must_use]
     pub fn producer(mut self, id: i64, epoch: i16, base_sequence: i32) -> Self {
         (self.producer_id, self.producer_epoch, self.base_sequence) = (id, epoch, base_sequence);
         self
     }
 
-    /// Part of a transaction.
+    /// Sets the transactional flag.
     #[must_use]
     pub fn transactional(mut self) -> Self {
         self.attributes |= batch::TRANSACTIONAL_BIT;
         self
     }
 
-    /// A control batch that takes offsets, as transaction markers do.
+    /// Sets the control flag. Unlike a Raft-only batch, the result consumes offsets.
     #[must_use]
     pub fn control(mut self) -> Self {
         self.attributes |= batch::CONTROL_BIT;
@@ -414,7 +405,7 @@ impl BatchBuilder {
         self.add(offset_delta, timestamp_ms, key, value, headers)
     }
 
-    /// Adds a record as it is, at the next offset.
+    /// Adds a copy of `record` at the next offset.
     pub fn push_record(&mut self, record: &Record) -> &mut Self {
         let headers = record.headers.iter();
         let headers = headers.map(|header| (&*header.key, header.value.as_deref()));
@@ -471,25 +462,23 @@ impl BatchBuilder {
         }
     }
 
-    /// Records so far.
+    /// Returns the number of records.
     pub fn len(&self) -> usize {
         self.count
     }
 
-    /// No record yet.
     pub fn is_empty(&self) -> bool {
         self.count == 0
     }
 
-    /// The size of the batch so far.
     pub fn size_bytes(&self) -> usize {
         HEADER_BYTES + self.body.len()
     }
 
-    /// The sealed batch.
+    /// Builds the batch and computes its CRC.
     ///
     /// # Errors
-    /// [`BuildError`]; also for what an earlier `push` could not take.
+    /// [`BuildError`], including errors deferred from `push`.
     pub fn build(&self) -> Result<Bytes, BuildError> {
         if let Some(error) = self.failed {
             return Err(error);

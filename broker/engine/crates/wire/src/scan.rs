@@ -1,7 +1,6 @@
-//! Walks over the records of a batch, compressed or not, without holding them.
+//! Streams record metadata from a batch in constant memory.
 //!
-//! Entry point: [`Scan`]. Keys, values and headers are passed over; memory does not depend on
-//! what the batch holds. For the records themselves there is [`crate::records::RecordIter`].
+//! [`Scan`] skips keys, values and headers. Use [`crate::records::RecordIter`] to read them.
 
 use std::io::{self, BufRead, BufReader, Read, Take};
 
@@ -11,114 +10,111 @@ use crate::error::DecodeError;
 
 type Result<T> = std::result::Result<T, DecodeError>;
 
-/// What a record says of itself.
+/// A record's metadata.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RecordHead {
     /// Absolute offset.
     pub offset: i64,
-    /// Unix ms: the record's own, or the batch's when it was stamped on append.
+    /// The record's Unix timestamp, or the batch's with LogAppendTime.
     pub timestamp_ms: i64,
-    /// Its key is not null.
     pub has_key: bool,
 }
 
 enum Source<'a> {
-    Whole(&'a [u8]),
-    Parts(BufReader<Take<Box<dyn Read + 'a>>>),
+    Uncompressed(&'a [u8]),
+    Compressed(BufReader<Take<Box<dyn Read + 'a>>>),
 }
 
 impl Source<'_> {
     fn buffer(&mut self) -> io::Result<&[u8]> {
         match self {
-            Source::Whole(data) => Ok(data),
-            Source::Parts(parts) => parts.fill_buf(),
+            Source::Uncompressed(data) => Ok(data),
+            Source::Compressed(stream) => stream.fill_buf(),
         }
     }
 
     fn consume(&mut self, bytes: usize) {
         match self {
-            Source::Whole(data) => *data = &data[bytes..],
-            Source::Parts(parts) => parts.consume(bytes),
+            Source::Uncompressed(data) => *data = &data[bytes..],
+            Source::Compressed(stream) => stream.consume(bytes),
         }
     }
 
-    /// More was expanded than a batch may hold.
-    fn is_over(&self) -> bool {
-        matches!(self, Source::Parts(parts) if parts.get_ref().limit() == 0)
+    /// Returns whether the decompressed data has exceeded the batch size limit.
+    fn exceeds_limit(&self) -> bool {
+        matches!(self, Source::Compressed(stream) if stream.get_ref().limit() == 0)
     }
 }
 
-/// The heads of one batch's records, in order. After an error it ends.
+/// Iterates over the metadata of a batch's records. Stops after the first error.
 ///
-/// Everything is checked that can be without the records themselves: their number, their lengths
-/// and those of their fields, and that nothing follows the last one.
+/// Validates the record count, all lengths, and that no bytes follow the last record.
 pub struct Scan<'a> {
     header: BatchHeader,
     source: Source<'a>,
-    left: i32,
-    /// Bytes that the present record's fields may still take.
+    remaining: i32,
+    /// The unread bytes of the current record.
     record_bytes: usize,
 }
 
 impl<'a> Scan<'a> {
-    /// Starts on a whole batch as [`crate::records::batches`] gives it. Raft-only batches have no
-    /// records.
+    /// Scans a batch from [`crate::records::batches`]. Raft-only batches yield no records.
     ///
     /// # Errors
-    /// `Truncated`, or `Compression` for a codec that does not exist.
+    /// `Truncated`, or `Compression` for an unknown codec.
     pub fn new(header: BatchHeader, batch: &'a [u8]) -> Result<Self> {
         let body = batch
             .get(HEADER_BYTES..header.size_bytes)
             .ok_or(DecodeError::Truncated { need: header.size_bytes, have: batch.len() })?;
         let codec = Codec::from_id(header.compression()).ok_or(DecodeError::Compression)?;
         let source = match codec {
-            Codec::None => Source::Whole(body),
+            Codec::None => Source::Uncompressed(body),
             codec => {
-                let parts = compression::reader(codec, body)?;
-                Source::Parts(BufReader::new(parts.take(BODY_MAX_BYTES as u64 + 1)))
+                let stream = compression::reader(codec, body)?;
+                Source::Compressed(BufReader::new(stream.take(BODY_MAX_BYTES as u64 + 1)))
             }
         };
-        let left = if header.takes_no_offset() { 0 } else { header.record_count };
-        Ok(Scan { header, source, left, record_bytes: 0 })
+        let remaining = if header.takes_no_offset() { 0 } else { header.record_count };
+        Ok(Scan { header, source, remaining, record_bytes: 0 })
     }
 
     fn byte(&mut self) -> Result<u8> {
-        let Some(&byte) = self.source.buffer()?.first() else { return Err(self.ended()) };
+        let Some(&byte) = self.source.buffer()?.first() else { return Err(self.eof_error()) };
         self.source.consume(1);
         Ok(byte)
     }
 
-    fn ended(&self) -> DecodeError {
-        match self.source.is_over() {
+    fn eof_error(&self) -> DecodeError {
+        match self.source.exceeds_limit() {
             true => DecodeError::TooLarge { budget_bytes: BODY_MAX_BYTES },
-            false => DecodeError::Record("more records are claimed than there are"),
+            false => DecodeError::Record("batch has fewer records than its header declares"),
         }
     }
 
-    /// A zig-zag integer, and how many bytes it took.
-    fn number(&mut self) -> Result<(i64, usize)> {
+    /// Reads a zigzag varint and returns it with its encoded size.
+    fn read_zigzag(&mut self) -> Result<(i64, usize)> {
         let mut value = 0u64;
-        for at in 0..10 {
+        for index in 0..10 {
             let byte = self.byte()?;
-            if at == 9 && byte > 1 {
+            if index == 9 && byte > 1 {
                 break;
             }
-            value |= u64::from(byte & 0x7f) << (7 * at);
+            value |= u64::from(byte & 0x7f) << (7 * index);
             if byte & 0x80 == 0 {
-                return Ok(((value >> 1) as i64 ^ -((value & 1) as i64), at + 1));
+                return Ok(((value >> 1) as i64 ^ -((value & 1) as i64), index + 1));
             }
         }
         Err(DecodeError::Varint)
     }
 
     fn spend(&mut self, bytes: usize) -> Result<()> {
-        let left = self.record_bytes.checked_sub(bytes);
-        self.record_bytes = left.ok_or(DecodeError::Record("a field reaches past the record"))?;
+        let remaining = self.record_bytes.checked_sub(bytes);
+        self.record_bytes = remaining.ok_or(DecodeError::Record("field overruns the record"))?;
         Ok(())
     }
 
     fn varlong(&mut self) -> Result<i64> {
-        let (value, bytes) = self.number()?;
+        let (value, bytes) = self.read_zigzag()?;
         self.spend(bytes)?;
         Ok(value)
     }
@@ -127,30 +123,30 @@ impl<'a> Scan<'a> {
         i32::try_from(self.varlong()?).map_err(|_| DecodeError::Varint)
     }
 
-    /// Passes over bytes with their length before them; false for null.
+    /// Skips a length-prefixed field. Returns `false` if it is null.
     fn skip_sized(&mut self) -> Result<bool> {
-        let Ok(mut left) = usize::try_from(self.varint()?) else { return Ok(false) };
-        self.spend(left)?;
-        while left > 0 {
-            let there = self.source.buffer()?.len().min(left);
-            if there == 0 {
-                return Err(self.ended());
+        let Ok(mut remaining) = usize::try_from(self.varint()?) else { return Ok(false) };
+        self.spend(remaining)?;
+        while remaining > 0 {
+            let available = self.source.buffer()?.len().min(remaining);
+            if available == 0 {
+                return Err(self.eof_error());
             }
-            self.source.consume(there);
-            left -= there;
+            self.source.consume(available);
+            remaining -= available;
         }
         Ok(true)
     }
 
     fn read(&mut self) -> Result<RecordHead> {
-        let (size, _) = self.number()?;
+        let (size, _) = self.read_zigzag()?;
         self.record_bytes = usize::try_from(size).map_err(|_| DecodeError::Length(size))?;
         self.byte()?;
         self.spend(1)?;
         let timestamp_delta = self.varlong()?;
         let offset_delta = self.varint()?;
         if offset_delta < 0 || offset_delta > self.header.last_offset_delta {
-            return Err(DecodeError::Record("offset lies outside the batch"));
+            return Err(DecodeError::Record("offset is outside the batch"));
         }
         let timestamp_ms = match self.header.is_log_append_time() {
             true => Some(self.header.max_timestamp_ms),
@@ -176,11 +172,11 @@ impl<'a> Scan<'a> {
         Ok(RecordHead { offset, timestamp_ms, has_key })
     }
 
-    /// Nothing may follow the last record.
+    /// Rejects bytes after the last record.
     fn check_end(&mut self) -> Result<()> {
         match self.source.buffer()?.len() {
             0 => Ok(()),
-            left => Err(DecodeError::Trailing(left)),
+            remaining => Err(DecodeError::Trailing(remaining)),
         }
     }
 }
@@ -189,16 +185,16 @@ impl Iterator for Scan<'_> {
     type Item = Result<RecordHead>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        if self.left <= 0 {
+        if self.remaining <= 0 {
             return None;
         }
-        self.left -= 1;
+        self.remaining -= 1;
         let mut head = self.read();
-        if head.is_ok() && self.left == 0 {
+        if head.is_ok() && self.remaining == 0 {
             head = self.check_end().and(head);
         }
         if head.is_err() {
-            self.left = 0;
+            self.remaining = 0;
         }
         Some(head)
     }

@@ -1,4 +1,4 @@
-//! [`Str`]: UTF-8 text that shares the frame it was read from.
+//! Zero-copy UTF-8 strings.
 
 use std::borrow::Borrow;
 use std::fmt;
@@ -8,39 +8,37 @@ use std::ops::Deref;
 use bytes::Bytes;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-/// Text over shared bytes: cloning copies a pointer, and a decoded string points into its frame.
+/// A cheaply cloneable string. A decoded `Str` points into its frame.
 ///
-/// A `Str` keeps the whole frame alive. What outlives its request (a group's member id, a cached
-/// client name) must be [`detach`](Str::detach)ed, or a small string pins megabytes.
+/// Call [`detach`](Str::detach) on strings that outlive their request, such as member IDs.
+/// Otherwise a short string can pin a frame of several megabytes.
 #[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Str(Bytes);
 
 impl Str {
-    /// Text that is part of the program; allocates nothing.
+    /// Wraps a static string without allocating.
     pub const fn from_static(text: &'static str) -> Self {
         Str(Bytes::from_static(text.as_bytes()))
     }
 
-    /// Takes bytes as text without a copy.
+    /// Wraps bytes without copying.
     ///
     /// # Errors
-    /// When they are not UTF-8.
+    /// Fails if they are not valid UTF-8.
     pub fn from_utf8(data: Bytes) -> Result<Self, std::str::Utf8Error> {
         std::str::from_utf8(&data)?;
         Ok(Str(data))
     }
 
-    /// The text.
     pub fn as_str(&self) -> &str {
-        std::str::from_utf8(&self.0).expect("checked when the Str was made")
+        std::str::from_utf8(&self.0).expect("validated on construction")
     }
 
-    /// The text's bytes, shared.
     pub fn as_bytes(&self) -> &Bytes {
         &self.0
     }
 
-    /// A copy with memory of its own, which no longer keeps the frame alive.
+    /// Returns a copy that does not keep the frame alive.
     #[must_use]
     pub fn detach(&self) -> Self {
         Str(Bytes::copy_from_slice(&self.0))
@@ -68,7 +66,7 @@ impl Borrow<str> for Str {
 }
 
 impl Hash for Str {
-    // As `str` hashes, which `Borrow<str>` demands.
+    // `Borrow<str>` requires the same hash as `str`.
     fn hash<H: Hasher>(&self, state: &mut H) {
         self.as_str().hash(state);
     }
@@ -123,14 +121,14 @@ impl PartialEq<&str> for Str {
 }
 
 impl Serialize for Str {
-    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
-        to.serialize_str(self)
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_str(self)
     }
 }
 
 impl<'de> Deserialize<'de> for Str {
-    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-        String::deserialize(from).map(Str::from)
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        String::deserialize(deserializer).map(Str::from)
     }
 }
 
@@ -140,23 +138,23 @@ mod tests {
     use std::collections::HashMap;
 
     #[test]
-    fn a_map_of_str_is_asked_with_a_plain_str() {
+    fn map_lookup_accepts_plain_str() {
         let map = HashMap::from([(Str::from("orders"), 1)]);
         assert_eq!(map.get("orders"), Some(&1));
     }
 
     #[test]
-    fn bytes_that_are_not_text_are_refused() {
+    fn invalid_utf8_is_rejected() {
         assert!(Str::from_utf8(Bytes::from_static(&[0x66, 0xff])).is_err());
     }
 
     #[test]
-    fn detach_leaves_the_frame() {
+    fn detach_copies_out_of_frame() {
         let frame = Bytes::from(b"..name..".to_vec());
         let text = Str::from_utf8(frame.slice(2..6)).expect("text");
         assert!(frame.as_ptr_range().contains(&text.as_bytes().as_ptr()));
-        let own = text.detach();
-        assert!(!frame.as_ptr_range().contains(&own.as_bytes().as_ptr()));
-        assert_eq!(own, text);
+        let detached = text.detach();
+        assert!(!frame.as_ptr_range().contains(&detached.as_bytes().as_ptr()));
+        assert_eq!(detached, text);
     }
 }

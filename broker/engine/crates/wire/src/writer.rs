@@ -1,7 +1,7 @@
-//! [`Writer`]: a message as a list of chunks.
+//! Encodes a message as a list of chunks for a vectored write.
 //!
-//! Small fields go into one growing buffer. Large byte fields (the records of a fetch response)
-//! are attached as they are, shared and uncopied, and leave in the same vectored write.
+//! Small fields are copied into a buffer. Large bytes fields, such as fetched records, are attached
+//! by reference.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use uuid::Uuid;
@@ -11,21 +11,20 @@ use crate::records::Records;
 
 type Result<T> = std::result::Result<T, EncodeError>;
 
-/// From this size on a byte field is attached instead of copied: below it the copy is cheaper than
-/// one more chunk.
-const SHARE_FROM_BYTES: usize = 1024;
-/// Room for the frame's length, kept before the first byte.
+/// The size from which a bytes field is attached by reference. Smaller fields are cheaper to copy.
+const ZERO_COPY_MIN_BYTES: usize = 1024;
+/// The space reserved for the frame length.
 const FRAME_PREFIX_BYTES: usize = 4;
-const START_BYTES: usize = 256;
+const INITIAL_CAPACITY_BYTES: usize = 256;
 
 /// Collects the bytes of one frame.
 #[derive(Debug)]
 pub struct Writer {
-    /// The first chunk, with room for the frame length; empty until the first attachment.
+    /// The first chunk, including the frame length prefix; empty until the first attachment.
     first: BytesMut,
     /// Finished chunks after `first`.
     rest: Vec<Bytes>,
-    /// What is being written.
+    /// The current chunk.
     tail: BytesMut,
     len: usize,
 }
@@ -46,29 +45,26 @@ macro_rules! fixed {
 }
 
 impl Writer {
-    /// An empty writer.
     pub fn new() -> Self {
-        Self::with_capacity(START_BYTES)
+        Self::with_capacity(INITIAL_CAPACITY_BYTES)
     }
 
-    /// An empty writer with room for `bytes` before its buffer grows.
     pub fn with_capacity(bytes: usize) -> Self {
         let mut tail = BytesMut::with_capacity(FRAME_PREFIX_BYTES + bytes);
         tail.put_bytes(0, FRAME_PREFIX_BYTES);
         Writer { first: BytesMut::new(), rest: Vec::new(), tail, len: 0 }
     }
 
-    /// Bytes written.
+    /// Returns the number of bytes written.
     pub fn len(&self) -> usize {
         self.len
     }
 
-    /// Nothing was written.
     pub fn is_empty(&self) -> bool {
         self.len == 0
     }
 
-    /// The chunks in order, without the frame length.
+    /// Returns the chunks without the frame length.
     pub fn into_chunks(self) -> Vec<Bytes> {
         let mut chunks = self.finish(None);
         let _ = chunks[0].split_to(FRAME_PREFIX_BYTES);
@@ -76,7 +72,7 @@ impl Writer {
         chunks
     }
 
-    /// The chunks of a whole frame: a 4-byte length, then what was written.
+    /// Returns the chunks, prefixed with the 4-byte frame length.
     ///
     /// # Errors
     /// `TooLong` above 2 GiB.
@@ -85,13 +81,13 @@ impl Writer {
         Ok(self.finish(Some(len)))
     }
 
-    /// Everything in one piece, copied if there are several chunks; without the frame length.
+    /// Returns a contiguous buffer without the frame length. Copies if there are multiple chunks.
     pub fn into_bytes(self) -> Bytes {
         join(self.into_chunks())
     }
 
     fn finish(mut self, len: Option<i32>) -> Vec<Bytes> {
-        self.cut();
+        self.finish_chunk();
         if let Some(len) = len {
             self.first[..FRAME_PREFIX_BYTES].copy_from_slice(&len.to_be_bytes());
         }
@@ -101,29 +97,28 @@ impl Writer {
         chunks
     }
 
-    /// Ends the chunk that is being written.
-    fn cut(&mut self) {
-        let done = self.tail.split();
+    fn finish_chunk(&mut self) {
+        let chunk = self.tail.split();
         if self.first.is_empty() {
-            self.first = done;
-        } else if !done.is_empty() {
-            self.rest.push(done.freeze());
+            self.first = chunk;
+        } else if !chunk.is_empty() {
+            self.rest.push(chunk.freeze());
         }
     }
 
-    /// Raw bytes, copied.
+    /// Copies raw bytes.
     pub fn put(&mut self, data: &[u8]) {
         self.tail.put_slice(data);
         self.len += data.len();
     }
 
-    /// Raw bytes, attached without a copy when they are large.
+    /// Writes raw bytes, by reference if they are large.
     pub fn put_shared(&mut self, data: &Bytes) {
-        if data.len() < SHARE_FROM_BYTES {
+        if data.len() < ZERO_COPY_MIN_BYTES {
             self.put(data);
             return;
         }
-        self.cut();
+        self.finish_chunk();
         self.rest.push(data.clone());
         self.len += data.len();
     }
@@ -147,17 +142,14 @@ impl Writer {
         f64: f64;
     }
 
-    /// `bool`.
     pub fn bool(&mut self, value: bool) {
         self.u8(u8::from(value));
     }
 
-    /// `uuid`.
     pub fn uuid(&mut self, value: Uuid) {
         self.put(value.as_bytes());
     }
 
-    /// An unsigned variable-length integer.
     pub fn uvarint(&mut self, mut value: u32) {
         while value >= 0x80 {
             self.u8((value & 0x7f) as u8 | 0x80);
@@ -166,17 +158,17 @@ impl Writer {
         self.u8(value as u8);
     }
 
-    /// A zig-zag integer, as records have it.
+    /// Writes a zigzag varint, as used in records.
     pub fn varlong(&mut self, value: i64) {
-        let mut left = ((value << 1) ^ (value >> 63)) as u64;
-        while left >= 0x80 {
-            self.u8((left & 0x7f) as u8 | 0x80);
-            left >>= 7;
+        let mut remaining = ((value << 1) ^ (value >> 63)) as u64;
+        while remaining >= 0x80 {
+            self.u8((remaining & 0x7f) as u8 | 0x80);
+            remaining >>= 7;
         }
-        self.u8(left as u8);
+        self.u8(remaining as u8);
     }
 
-    /// A zig-zag integer of 32 bits: the same bytes as [`varlong`](Self::varlong).
+    /// Writes a 32-bit zigzag varint, encoded like [`varlong`](Self::varlong).
     pub fn varint(&mut self, value: i32) {
         self.varlong(i64::from(value));
     }
@@ -208,7 +200,7 @@ impl Writer {
         Ok(())
     }
 
-    /// A string or null; `flexible` picks the compact length.
+    /// Writes a nullable string. `flexible` selects the compact encoding.
     ///
     /// # Errors
     /// `TooLong` above 32,767 bytes.
@@ -228,18 +220,10 @@ impl Writer {
         Ok(())
     }
 
-    /// A string.
-    ///
-    /// # Errors
-    /// `TooLong`.
     pub fn string(&mut self, value: &str, flexible: bool) -> Result<()> {
         self.nullable_string(Some(value), flexible)
     }
 
-    /// Bytes or null.
-    ///
-    /// # Errors
-    /// `TooLong`.
     pub fn nullable_bytes(&mut self, value: Option<&Bytes>, flexible: bool) -> Result<()> {
         self.bytes_len(value.map(Bytes::len), flexible)?;
         if let Some(data) = value {
@@ -248,18 +232,10 @@ impl Writer {
         Ok(())
     }
 
-    /// Bytes.
-    ///
-    /// # Errors
-    /// `TooLong`.
     pub fn bytes(&mut self, value: &Bytes, flexible: bool) -> Result<()> {
         self.nullable_bytes(Some(value), flexible)
     }
 
-    /// Record batches or null.
-    ///
-    /// # Errors
-    /// `TooLong`.
     pub fn nullable_records(&mut self, value: Option<&Records>, flexible: bool) -> Result<()> {
         self.bytes_len(value.map(Records::len), flexible)?;
         for chunk in value.map_or(&[][..], Records::chunks) {
@@ -268,18 +244,10 @@ impl Writer {
         Ok(())
     }
 
-    /// Record batches.
-    ///
-    /// # Errors
-    /// `TooLong`.
     pub fn records(&mut self, value: &Records, flexible: bool) -> Result<()> {
         self.nullable_records(Some(value), flexible)
     }
 
-    /// An array or null.
-    ///
-    /// # Errors
-    /// `TooLong` and whatever `element` returns.
     pub fn nullable_array<T>(
         &mut self,
         values: Option<&[T]>,
@@ -293,10 +261,6 @@ impl Writer {
         Ok(())
     }
 
-    /// An array.
-    ///
-    /// # Errors
-    /// `TooLong` and whatever `element` returns.
     pub fn array<T>(
         &mut self,
         values: &[T],
@@ -306,10 +270,6 @@ impl Writer {
         self.nullable_array(Some(values), flexible, element)
     }
 
-    /// A nullable struct.
-    ///
-    /// # Errors
-    /// Whatever `write` returns.
     pub fn nullable_struct<T>(
         &mut self,
         value: Option<&T>,
@@ -327,7 +287,7 @@ impl Writer {
         }
     }
 
-    /// The tagged fields that end a flexible struct.
+    /// Writes the tagged fields that end a flexible struct.
     pub fn tagged_fields(&mut self, fields: TaggedFields) {
         self.uvarint(fields.count);
         for chunk in fields.content.map(Writer::into_chunks).unwrap_or_default() {
@@ -335,13 +295,13 @@ impl Writer {
         }
     }
 
-    /// The end of a flexible struct without tagged fields.
+    /// Ends a flexible struct that has no tagged fields.
     pub fn no_tagged_fields(&mut self) {
         self.uvarint(0);
     }
 }
 
-/// The tagged fields of one struct, to be put in ascending order of their tags.
+/// The tagged fields of a struct. They must be added in ascending tag order.
 #[derive(Debug, Default)]
 pub struct TaggedFields {
     count: u32,
@@ -352,7 +312,7 @@ impl TaggedFields {
     /// Adds a field; `write` writes its content.
     ///
     /// # Errors
-    /// `TooLong` and whatever `write` returns.
+    /// `TooLong` or any error from `write`.
     pub fn put(&mut self, tag: u32, write: impl FnOnce(&mut Writer) -> Result<()>) -> Result<()> {
         let mut content = Writer::new();
         write(&mut content)?;
@@ -368,16 +328,16 @@ impl TaggedFields {
     }
 }
 
-/// Chunks in one piece; a single chunk is not copied.
+/// Concatenates chunks. A single chunk is not copied.
 pub(crate) fn join(mut chunks: Vec<Bytes>) -> Bytes {
     if chunks.len() == 1 {
         return chunks.swap_remove(0);
     }
-    let mut whole = BytesMut::with_capacity(chunks.iter().map(Bytes::len).sum());
+    let mut joined = BytesMut::with_capacity(chunks.iter().map(Bytes::len).sum());
     for chunk in &chunks {
-        whole.put_slice(chunk);
+        joined.put_slice(chunk);
     }
-    whole.freeze()
+    joined.freeze()
 }
 
 #[cfg(test)]
@@ -385,7 +345,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn large_fields_are_attached_uncopied() {
+    fn large_fields_are_not_copied() {
         let big = Bytes::from(vec![7; 4096]);
         let mut out = Writer::new();
         out.i32(1);
@@ -409,11 +369,11 @@ mod tests {
     }
 
     #[test]
-    fn strings_have_kafkas_limit_in_both_forms() {
+    fn string_limit_applies_to_both_encodings() {
         let long = "x".repeat(32_768);
         for flexible in [false, true] {
-            let refused = Writer::new().string(&long, flexible);
-            assert_eq!(refused, Err(EncodeError::TooLong(32_768)));
+            let rejected = Writer::new().string(&long, flexible);
+            assert_eq!(rejected, Err(EncodeError::TooLong(32_768)));
         }
     }
 }

@@ -1,5 +1,5 @@
-//! The server's assignors: `uniform` and `range`. Both are sticky and, as Apache Kafka's since 4.0,
-//! look at no racks.
+//! The server-side assignors, `uniform` and `range`. Both are sticky and, as in Apache Kafka since
+//! 4.0, not rack-aware.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,28 +7,27 @@ use uuid::Uuid;
 
 use super::member::Partitions;
 
-/// What one member brings to an assignment.
-pub(crate) struct Candidate {
-    /// Topics that it reads and that exist.
+/// The assignor's input for one member.
+pub(crate) struct MemberSpec {
+    /// The subscribed topics that exist.
     pub(crate) topics: BTreeSet<Uuid>,
-    /// Its target until now.
-    pub(crate) before: Partitions,
+    /// The previous target assignment.
+    pub(crate) previous: Partitions,
 }
 
-/// Members by id (a static member's id may change: its target moves with it).
-pub(crate) type Candidates = BTreeMap<String, Candidate>;
+/// Members by ID. A static member keeps its target when its ID changes.
+pub(crate) type MemberSpecs = BTreeMap<String, MemberSpec>;
 
-/// How many partitions a topic has.
-pub(crate) type Counts = BTreeMap<Uuid, i32>;
+pub(crate) type PartitionCounts = BTreeMap<Uuid, i32>;
 
-/// The assignors that there are, Kafka's default first.
+/// The supported assignors, with Kafka's default first.
 pub(crate) const ASSIGNORS: [&str; 2] = ["uniform", "range"];
 
-/// The new target of every member.
+/// Computes every member's target assignment.
 pub(crate) fn assign(
     assignor: &str,
-    candidates: &Candidates,
-    counts: &Counts,
+    candidates: &MemberSpecs,
+    counts: &PartitionCounts,
 ) -> BTreeMap<String, Partitions> {
     let mut targets = match assignor {
         "range" => range(candidates, counts),
@@ -40,37 +39,41 @@ pub(crate) fn assign(
     targets
 }
 
-/// Members of every topic that is read, in the order of their ids.
-fn readers<'a>(candidates: &'a Candidates) -> BTreeMap<Uuid, Vec<&'a str>> {
-    let mut readers: BTreeMap<Uuid, Vec<&'a str>> = BTreeMap::new();
+/// Returns the subscribers of each topic, sorted by member ID.
+fn subscribers<'a>(candidates: &'a MemberSpecs) -> BTreeMap<Uuid, Vec<&'a str>> {
+    let mut subscribers: BTreeMap<Uuid, Vec<&'a str>> = BTreeMap::new();
     for (id, candidate) in candidates {
         for topic in &candidate.topics {
-            readers.entry(*topic).or_default().push(id);
+            subscribers.entry(*topic).or_default().push(id);
         }
     }
-    readers
+    subscribers
 }
 
-/// Each topic by itself in runs of neighbouring partitions, so that the same numbers of topics
-/// with the same readers meet in one member.
-fn range(candidates: &Candidates, counts: &Counts) -> BTreeMap<String, Partitions> {
+/// Assigns each topic in contiguous ranges, so that equal partition numbers of co-partitioned
+/// topics go to the same member.
+fn range(candidates: &MemberSpecs, counts: &PartitionCounts) -> BTreeMap<String, Partitions> {
     let mut targets: BTreeMap<String, Partitions> = BTreeMap::new();
-    for (topic, members) in readers(candidates) {
+    for (topic, members) in subscribers(candidates) {
         let count = counts.get(&topic).copied().unwrap_or(0).max(0).unsigned_abs() as usize;
         let (quota, mut extra) = (count / members.len(), count % members.len());
-        let mut free: BTreeSet<i32> = (0..).take(count).collect();
+        let mut unassigned: BTreeSet<i32> = (0..).take(count).collect();
         let mut unfilled = Vec::new();
         for member in members {
-            let before = candidates.get(member).and_then(|c| c.before.get(&topic));
-            let mut kept: BTreeSet<i32> =
-                before.into_iter().flatten().copied().filter(|p| free.contains(p)).collect();
-            let room = quota + usize::from(kept.len() > quota && extra > 0);
-            extra -= room - quota;
-            while kept.len() > room {
+            let previous = candidates.get(member).and_then(|c| c.previous.get(&topic));
+            let mut kept: BTreeSet<i32> = previous
+                .into_iter()
+                .flatten()
+                .copied()
+                .filter(|p| unassigned.contains(p))
+                .collect();
+            let capacity = quota + usize::from(kept.len() > quota && extra > 0);
+            extra -= capacity - quota;
+            while kept.len() > capacity {
                 kept.pop_last();
             }
-            free.retain(|partition| !kept.contains(partition));
-            if room == quota {
+            unassigned.retain(|partition| !kept.contains(partition));
+            if capacity == quota {
                 unfilled.push((member, quota - kept.len()));
             }
             targets.entry(member.to_owned()).or_default().insert(topic, kept);
@@ -79,7 +82,7 @@ fn range(candidates: &Candidates, counts: &Counts) -> BTreeMap<String, Partition
             let missing = missing + usize::from(extra > 0);
             extra = extra.saturating_sub(1);
             let target = targets.entry(member.to_owned()).or_default().entry(topic).or_default();
-            target.extend(std::iter::from_fn(|| free.pop_first()).take(missing));
+            target.extend(std::iter::from_fn(|| unassigned.pop_first()).take(missing));
         }
     }
     for target in targets.values_mut() {
@@ -88,76 +91,80 @@ fn range(candidates: &Candidates, counts: &Counts) -> BTreeMap<String, Partition
     targets
 }
 
-/// All topics together as evenly as subscriptions allow: what can stay stays, what is free goes to
-/// whoever has least, and partitions move from full members to others until that gains nothing.
-fn uniform(candidates: &Candidates, counts: &Counts) -> BTreeMap<String, Partitions> {
-    let readers = readers(candidates);
-    let total: usize = readers.keys().map(|id| counts.get(id).map_or(0, |n| *n as usize)).sum();
-    let same = readers.values().all(|members| members.len() == candidates.len());
-    let mut work = Work::new(candidates, same.then_some(total));
-    let mut free: Vec<(Uuid, i32)> = Vec::new();
-    for (topic, members) in &readers {
+/// Balances partitions across all topics as evenly as subscriptions allow. Keeps existing
+/// assignments, gives the rest to the least loaded members, then evens out the load.
+fn uniform(candidates: &MemberSpecs, counts: &PartitionCounts) -> BTreeMap<String, Partitions> {
+    let subscribers = subscribers(candidates);
+    let total: usize = subscribers.keys().map(|id| counts.get(id).map_or(0, |n| *n as usize)).sum();
+    let homogeneous = subscribers.values().all(|members| members.len() == candidates.len());
+    let mut builder = AssignmentBuilder::new(candidates, homogeneous.then_some(total));
+    let mut unassigned: Vec<(Uuid, i32)> = Vec::new();
+    for (topic, members) in &subscribers {
         for partition in 0..counts.get(topic).copied().unwrap_or(0) {
-            if !work.keep(candidates, members, (*topic, partition)) {
-                free.push((*topic, partition));
+            if !builder.keep(candidates, members, (*topic, partition)) {
+                unassigned.push((*topic, partition));
             }
         }
     }
-    // Those with few readers first: they have the least choice.
-    free.sort_by_key(|(topic, partition)| (readers[topic].len(), *partition, *topic));
-    for place in free {
-        work.give_to_least(&readers[&place.0], place);
+    // Assign the most constrained partitions (fewest subscribers) first.
+    unassigned.sort_by_key(|(topic, partition)| (subscribers[topic].len(), *partition, *topic));
+    for topic_partition in unassigned {
+        builder.assign_to_least_loaded(&subscribers[&topic_partition.0], topic_partition);
     }
-    work.balance(&readers);
-    work.targets()
+    builder.balance(&subscribers);
+    builder.targets()
 }
 
-/// An assignment that grows.
-struct Work {
+struct AssignmentBuilder {
     owners: BTreeMap<(Uuid, i32), String>,
     loads: BTreeMap<String, usize>,
-    /// With equal subscriptions: the most that each may keep.
+    /// The most partitions each member may keep. Set only if all subscriptions are identical.
     quotas: BTreeMap<String, usize>,
 }
 
-impl Work {
-    fn new(candidates: &Candidates, even_total: Option<usize>) -> Self {
+impl AssignmentBuilder {
+    fn new(candidates: &MemberSpecs, even_total: Option<usize>) -> Self {
         let loads = candidates.keys().map(|id| (id.clone(), 0)).collect();
         let mut quotas = BTreeMap::new();
         if let Some(total) = even_total.filter(|_| !candidates.is_empty()) {
-            let (each, extra) = (total / candidates.len(), total % candidates.len());
-            // The fullest keep one more, so that the fewest partitions move.
+            let (base_quota, extra) = (total / candidates.len(), total % candidates.len());
+            // The most loaded members keep the extra partitions, which minimizes movement.
             let mut ids: Vec<&String> = candidates.keys().collect();
-            let held = |id: &String| -> usize {
-                let before = candidates.get(id).map(|c| &c.before);
-                before.into_iter().flatten().map(|(_, partitions)| partitions.len()).sum()
+            let previous_load = |id: &String| -> usize {
+                let previous = candidates.get(id).map(|c| &c.previous);
+                previous.into_iter().flatten().map(|(_, partitions)| partitions.len()).sum()
             };
-            ids.sort_by_key(|id| std::cmp::Reverse(held(id)));
-            for (at, id) in ids.into_iter().enumerate() {
-                quotas.insert(id.clone(), each + usize::from(at < extra));
+            ids.sort_by_key(|id| std::cmp::Reverse(previous_load(id)));
+            for (rank, id) in ids.into_iter().enumerate() {
+                quotas.insert(id.clone(), base_quota + usize::from(rank < extra));
             }
         }
-        Work { owners: BTreeMap::new(), loads, quotas }
+        AssignmentBuilder { owners: BTreeMap::new(), loads, quotas }
     }
 
-    /// Leaves a partition with the member that had it, if it may keep it.
-    fn keep(&mut self, candidates: &Candidates, members: &[&str], place: (Uuid, i32)) -> bool {
-        let had = |id: &&&str| {
-            let before = candidates.get(**id).and_then(|c| c.before.get(&place.0));
-            before.is_some_and(|partitions| partitions.contains(&place.1))
+    /// Keeps a partition with its previous owner if the quota allows.
+    fn keep(
+        &mut self,
+        candidates: &MemberSpecs,
+        members: &[&str],
+        topic_partition: (Uuid, i32),
+    ) -> bool {
+        let was_owner = |id: &&&str| {
+            let previous = candidates.get(**id).and_then(|c| c.previous.get(&topic_partition.0));
+            previous.is_some_and(|partitions| partitions.contains(&topic_partition.1))
         };
-        let Some(owner) = members.iter().find(had) else { return false };
+        let Some(owner) = members.iter().find(was_owner) else { return false };
         let load = self.loads.get(*owner).copied().unwrap_or(0);
         if self.quotas.get(*owner).is_some_and(|quota| load >= *quota) {
             return false;
         }
-        self.give(owner, place);
+        self.assign(owner, topic_partition);
         true
     }
 
-    fn give(&mut self, id: &str, place: (Uuid, i32)) {
-        if let Some(before) = self.owners.insert(place, id.to_owned()) {
-            *self.loads.entry(before).or_default() -= 1;
+    fn assign(&mut self, id: &str, topic_partition: (Uuid, i32)) {
+        if let Some(previous) = self.owners.insert(topic_partition, id.to_owned()) {
+            *self.loads.entry(previous).or_default() -= 1;
         }
         *self.loads.entry(id.to_owned()).or_default() += 1;
     }
@@ -166,24 +173,25 @@ impl Work {
         self.loads.get(id).copied().unwrap_or(0)
     }
 
-    fn give_to_least(&mut self, members: &[&str], place: (Uuid, i32)) {
+    fn assign_to_least_loaded(&mut self, members: &[&str], topic_partition: (Uuid, i32)) {
         if let Some(id) = members.iter().min_by_key(|id| self.load(id)) {
-            self.give(id, place);
+            self.assign(id, topic_partition);
         }
     }
 
-    /// Moves partitions while a move makes two members more even. Each move lowers the sum of the
-    /// squares of the loads, so this ends.
-    fn balance(&mut self, readers: &BTreeMap<Uuid, Vec<&str>>) {
+    /// Moves partitions until no move improves the balance. Terminates because each move reduces
+    /// the sum of squared loads.
+    fn balance(&mut self, subscribers: &BTreeMap<Uuid, Vec<&str>>) {
         let mut moved = true;
         while moved {
             moved = false;
-            let places: Vec<(Uuid, i32)> = self.owners.keys().copied().collect();
-            for place in places {
-                let load = self.load(&self.owners[&place]);
-                let least = readers[&place.0].iter().min_by_key(|id| self.load(id)).copied();
-                if let Some(other) = least.filter(|id| self.load(id) + 1 < load) {
-                    self.give(other, place);
+            let topic_partitions: Vec<(Uuid, i32)> = self.owners.keys().copied().collect();
+            for topic_partition in topic_partitions {
+                let load = self.load(&self.owners[&topic_partition]);
+                let least_loaded =
+                    subscribers[&topic_partition.0].iter().min_by_key(|id| self.load(id)).copied();
+                if let Some(other) = least_loaded.filter(|id| self.load(id) + 1 < load) {
+                    self.assign(other, topic_partition);
                     moved = true;
                 }
             }

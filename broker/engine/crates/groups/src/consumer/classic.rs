@@ -1,5 +1,5 @@
-//! Members that speak the classic protocol in a consumer group: their generation is their epoch,
-//! a rebalance is told to each by itself, and the server's assignor assigns.
+//! Classic-protocol members of a consumer group. They use their member epoch as the generation,
+//! rebalance individually, and get their partitions from the server-side assignor.
 
 use std::sync::Arc;
 
@@ -13,52 +13,53 @@ use headrace_wire::messages::{
 use headrace_wire::{ErrorCode, Message, Str};
 
 use super::heartbeat::{check_instance, unknown_instance};
-use super::member::{names, ClassicPart, Held, Member, MemberState, Partitions};
+use super::member::{names, ClassicMetadata, Held, Member, MemberState, Partitions};
 use super::timers::rebalance_timeout_ms;
 use super::{Hosted, State, View};
 use crate::api::Call;
 use crate::config::MAX_NAME_BYTES;
 use crate::topics::Topics;
 
-/// The only protocol type that consumer groups know.
+/// The only protocol type that consumer groups support.
 pub(crate) const CONSUMER: &str = "consumer";
-/// From this version on a new dynamic member first gets its id, then joins with it (KIP-394).
+/// The first version in which a new dynamic member must rejoin with its assigned ID (KIP-394).
 const MEMBER_ID_REQUIRED_FROM: i16 = 4;
 
-/// Why a join is refused, and the member id that the answer carries.
-pub(super) type JoinRefusal = (ErrorCode, String);
+/// The error code and member ID for a rejected JoinGroup.
+pub(super) type JoinRejection = (ErrorCode, String);
 
-/// A consumer's metadata, and the version that it is in.
-pub(crate) fn subscription_of(metadata: &[u8]) -> Option<(i16, ConsumerProtocolSubscription)> {
+/// Decodes a consumer's metadata into its version and subscription.
+pub(crate) fn decode_subscription(metadata: &[u8]) -> Option<(i16, ConsumerProtocolSubscription)> {
     let (version, body) = metadata.split_first_chunk()?;
     let version = i16::from_be_bytes(*version);
-    // A newer version only adds fields.
-    let known = version.min(ConsumerProtocolSubscription::MAX_VERSION);
+    // Newer versions only append fields.
+    let supported_version = version.min(ConsumerProtocolSubscription::MAX_VERSION);
     let mut reader = headrace_wire::Reader::new(Bytes::copy_from_slice(body));
-    let subscription = ConsumerProtocolSubscription::decode(&mut reader, known).ok()?;
-    Some((known, subscription))
+    let subscription = ConsumerProtocolSubscription::decode(&mut reader, supported_version).ok()?;
+    Some((supported_version, subscription))
 }
 
-/// A consumer's assignment: what the leader gave it.
-pub(crate) fn assignment_of(blob: &[u8], topics: &dyn Topics) -> Option<Partitions> {
+/// Decodes an assignment made by a classic group leader.
+pub(crate) fn decode_assignment(blob: &[u8], topics: &dyn Topics) -> Option<Partitions> {
     if blob.is_empty() {
         return Some(Partitions::new());
     }
     let (version, body) = blob.split_first_chunk()?;
     let version = i16::from_be_bytes(*version).min(ConsumerProtocolAssignment::MAX_VERSION);
     let mut reader = headrace_wire::Reader::new(Bytes::copy_from_slice(body));
-    let given = ConsumerProtocolAssignment::decode(&mut reader, version).ok()?;
-    let known = given.assigned_partitions.into_iter().filter_map(|topic| {
-        let found = topics.find(&topic.topic)?;
-        Some((found.id, topic.partitions.into_iter().collect()))
+    let assignment = ConsumerProtocolAssignment::decode(&mut reader, version).ok()?;
+    let partitions = assignment.assigned_partitions.into_iter().filter_map(|topic| {
+        let metadata = topics.find(&topic.topic)?;
+        Some((metadata.id, topic.partitions.into_iter().collect()))
     });
-    Some(known.collect())
+    Some(partitions.collect())
 }
 
-/// The same the other way, in the version of the member's own metadata.
-pub(crate) fn assignment_blob(member: &Member, held: &Held, topics: &dyn Topics) -> Bytes {
+/// Encodes an assignment in the version of the member's subscription.
+pub(crate) fn encode_assignment(member: &Member, held: &Held, topics: &dyn Topics) -> Bytes {
     let first = member.subscription.classic.as_ref().and_then(|c| c.protocols.first());
-    let version = first.and_then(|(_, metadata)| subscription_of(metadata)).map_or(0, |(v, _)| v);
+    let version =
+        first.and_then(|(_, metadata)| decode_subscription(metadata)).map_or(0, |(v, _)| v);
     let assigned = names(held).into_iter().filter_map(|(id, partitions)| {
         let topic = Str::from(topics.name(id)?);
         Some(TopicPartition { topic, partitions: partitions.into_iter().collect() })
@@ -69,28 +70,28 @@ pub(crate) fn assignment_blob(member: &Member, held: &Held, topics: &dyn Topics)
     };
     let mut blob = BytesMut::new();
     blob.put_i16(version);
-    // Topic names of the cluster fit their length fields.
+    // Cannot fail: valid topic names fit their length fields.
     blob.put_slice(&message.to_bytes(version).unwrap_or_default());
     blob.freeze()
 }
 
 impl State {
-    /// The member that the ids name.
+    /// Looks up a member by instance ID, if present, or by member ID.
     fn resolve(
         &self,
         member_id: &str,
         instance_id: Option<&str>,
     ) -> Result<(String, Arc<Member>), ErrorCode> {
         let Some(instance_id) = instance_id else {
-            let found = self.members.get(member_id).ok_or(ErrorCode::UnknownMemberId)?;
-            return Ok((member_id.to_owned(), Arc::clone(found)));
+            let member = self.members.get(member_id).ok_or(ErrorCode::UnknownMemberId)?;
+            return Ok((member_id.to_owned(), Arc::clone(member)));
         };
         let (id, member) = self.static_member(instance_id).ok_or(ErrorCode::UnknownMemberId)?;
-        check_instance(id, member_id, instance_id).map_err(|refusal| refusal.code)?;
+        check_instance(id, member_id, instance_id).map_err(|rejection| rejection.code)?;
         Ok((id.clone(), Arc::clone(member)))
     }
 
-    /// As above, and it has to speak the classic protocol in this generation.
+    /// Like `resolve`, but also requires a classic member in this generation.
     fn classic_member(
         &self,
         member_id: &str,
@@ -107,33 +108,36 @@ impl State {
         }
     }
 
-    /// Whether every classic member speaks one of these protocols.
+    /// Returns whether every other classic member supports one of these protocols.
     fn supports(&self, protocol_type: &str, protocols: &[(String, Bytes)], joiner: &str) -> bool {
-        let speaks = |classic: &ClassicPart| {
-            classic.protocols.iter().any(|(name, _)| protocols.iter().any(|(own, _)| own == name))
+        let is_compatible = |classic: &ClassicMetadata| {
+            classic
+                .protocols
+                .iter()
+                .any(|(name, _)| protocols.iter().any(|(offered, _)| offered == name))
         };
         let others = self.members.iter().filter(|(id, _)| *id != joiner);
         let mut others = others.filter_map(|(_, member)| member.subscription.classic.as_ref());
-        protocol_type == CONSUMER && !protocols.is_empty() && others.all(speaks)
+        protocol_type == CONSUMER && !protocols.is_empty() && others.all(is_compatible)
     }
 
-    /// A classic member has to rejoin to get further.
+    /// Returns whether a classic member must rejoin to make progress.
     fn must_rejoin(&self, id: &str, member: &Member) -> bool {
-        let waits = || {
-            let has = |topic, partition: &i32| {
-                let own = member.current.assigned.get(topic);
-                own.is_some_and(|own| own.contains_key(partition))
+        let is_blocked = || {
+            let owns = |topic, partition: &i32| {
+                let assigned = member.current.assigned.get(topic);
+                assigned.is_some_and(|assigned| assigned.contains_key(partition))
             };
             let target = self.target(id);
             let mut missing = target.iter().flat_map(|(topic, partitions)| {
-                partitions.iter().filter(move |p| !has(topic, p)).map(move |p| (*topic, *p))
+                partitions.iter().filter(move |p| !owns(topic, p)).map(move |p| (*topic, *p))
             });
             missing.any(|(topic, partition)| self.is_held(topic, partition))
         };
         member.current.epoch < self.epoch
             || match member.current.state {
                 MemberState::UnrevokedPartitions => true,
-                MemberState::UnreleasedPartitions => !waits(),
+                MemberState::UnreleasedPartitions => !is_blocked(),
                 MemberState::Stable | MemberState::Unknown => false,
             }
     }
@@ -142,87 +146,89 @@ impl State {
 impl Hosted {
     pub(super) fn join_classic(
         &mut self,
-        view: View,
-        call: &Call,
+        ctx: View,
+        caller: &Call,
         request: &JoinGroupRequest,
-    ) -> Result<JoinGroupResponse, JoinRefusal> {
-        let refuse = |code| (code, request.member_id.to_string());
-        let bounds = view.config.min_session_timeout_ms..=view.config.max_session_timeout_ms;
+    ) -> Result<JoinGroupResponse, JoinRejection> {
+        let reject = |code| (code, request.member_id.to_string());
+        let bounds = ctx.config.min_session_timeout_ms..=ctx.config.max_session_timeout_ms;
         if !bounds.contains(&request.session_timeout_ms) {
-            return Err(refuse(ErrorCode::InvalidSessionTimeout));
+            return Err(reject(ErrorCode::InvalidSessionTimeout));
         }
         let protocols = request.protocols.iter().map(|protocol| {
             (protocol.name.to_string(), Bytes::copy_from_slice(&protocol.metadata))
         });
         let protocols: Vec<(String, Bytes)> = protocols.collect();
-        let texts = request.protocols.iter().map(|protocol| &protocol.name);
-        let mut texts = texts.chain(&request.group_instance_id).chain([&request.member_id]);
-        if texts.any(|text| text.len() > MAX_NAME_BYTES) {
-            return Err(refuse(ErrorCode::InvalidRequest));
+        let names = request.protocols.iter().map(|protocol| &protocol.name);
+        let mut names = names.chain(&request.group_instance_id).chain([&request.member_id]);
+        if names.any(|name| name.len() > MAX_NAME_BYTES) {
+            return Err(reject(ErrorCode::InvalidRequest));
         }
-        let unknown = request.member_id.is_empty();
+        let is_new = request.member_id.is_empty();
         let instance = request.group_instance_id.as_deref();
-        let id = match unknown {
-            true => format!("{}-{}", instance.unwrap_or(&call.client_id), call.uuid),
+        let id = match is_new {
+            true => format!("{}-{}", instance.unwrap_or(&caller.client_id), caller.uuid),
             false => request.member_id.to_string(),
         };
-        self.check_room(view, &request.member_id).map_err(|r| (r.code, String::new()))?;
-        let first = protocols.first().and_then(|(_, metadata)| subscription_of(metadata));
+        self.check_capacity(ctx, &request.member_id).map_err(|r| (r.code, String::new()))?;
+        let first = protocols.first().and_then(|(_, metadata)| decode_subscription(metadata));
         let supported = self.state.supports(&request.protocol_type, &protocols, &id);
-        let Some((_, wanted)) = first.filter(|_| supported) else {
-            return Err(refuse(ErrorCode::InconsistentGroupProtocol));
+        let Some((_, requested)) = first.filter(|_| supported) else {
+            return Err(reject(ErrorCode::InconsistentGroupProtocol));
         };
-        if unknown && instance.is_none() && call.version >= MEMBER_ID_REQUIRED_FROM {
+        if is_new && instance.is_none() && caller.version >= MEMBER_ID_REQUIRED_FROM {
             return Err((ErrorCode::MemberIdRequired, id));
         }
-        let before = self.joiner(&id, instance, unknown).map_err(refuse)?;
-        let mut member = before.clone();
-        let own = &mut member.subscription;
-        own.instance_id = instance.map(str::to_owned).or_else(|| own.instance_id.take());
-        own.rack_id = wanted.rack_id.as_ref().map(Str::to_string).or_else(|| own.rack_id.take());
-        own.rebalance_timeout_ms = request.rebalance_timeout_ms;
-        own.topics = wanted.topics.iter().map(Str::to_string).collect();
-        own.regex = String::new();
-        own.client_id.clone_from(&call.client_id);
-        own.client_host.clone_from(&call.client_host);
+        let previous = self.joining_member(&id, instance, is_new).map_err(reject)?;
+        let mut member = previous.clone();
+        let subscription = &mut member.subscription;
+        subscription.instance_id =
+            instance.map(str::to_owned).or_else(|| subscription.instance_id.take());
+        subscription.rack_id =
+            requested.rack_id.as_ref().map(Str::to_string).or_else(|| subscription.rack_id.take());
+        subscription.rebalance_timeout_ms = request.rebalance_timeout_ms;
+        subscription.topics = requested.topics.iter().map(Str::to_string).collect();
+        subscription.regex = String::new();
+        subscription.client_id.clone_from(&caller.client_id);
+        subscription.client_host.clone_from(&caller.client_host);
         let session_timeout_ms = request.session_timeout_ms;
-        own.classic = Some(ClassicPart { session_timeout_ms, protocols });
-        let (old, new) = (&before.subscription, &member.subscription);
+        subscription.classic = Some(ClassicMetadata { session_timeout_ms, protocols });
+        let (old, new) = (&previous.subscription, &member.subscription);
         let resubscribed = old.topics != new.topics || old.regex != new.regex;
         self.put(&id, member);
-        let owned = wanted.owned_partitions.iter().filter_map(|topic| {
-            let found = view.topics.find(&topic.topic)?;
-            Some((found.id, topic.partitions.iter().copied().collect()))
+        let owned = requested.owned_partitions.iter().filter_map(|topic| {
+            let topic_metadata = ctx.topics.find(&topic.topic)?;
+            Some((topic_metadata.id, topic.partitions.iter().copied().collect()))
         });
-        self.follow(view, &id, Some(&owned.collect()), resubscribed);
-        Ok(self.joined(view, id))
+        self.follow(ctx, &id, Some(&owned.collect()), resubscribed);
+        Ok(self.complete_classic_join(ctx, id))
     }
 
-    /// The member that joins, as it was: new, known, or the heir of a static one.
-    fn joiner(
+    /// Returns the joining member's prior state: new, existing, or inherited from a static member.
+    fn joining_member(
         &mut self,
         id: &str,
         instance: Option<&str>,
-        unknown: bool,
+        is_new: bool,
     ) -> Result<Member, ErrorCode> {
         let Some(instance) = instance else {
             return Ok(self.state.members.get(id).map(|m| (**m).clone()).unwrap_or_default());
         };
-        let held = self.state.static_member(instance);
-        match held.map(|(held_by, member)| (held_by.clone(), Arc::clone(member))) {
-            None if unknown => Ok(Member::default()),
+        let existing = self.state.static_member(instance);
+        match existing.map(|(owner_id, member)| (owner_id.clone(), Arc::clone(member))) {
+            None if is_new => Ok(Member::default()),
             None => Err(unknown_instance(instance).code),
-            Some((held_by, member)) if unknown => Ok(self.take_over(&held_by, id, &member)),
-            Some((held_by, member)) => {
-                check_instance(&held_by, id, instance).map_err(|refusal| refusal.code)?;
+            Some((owner_id, member)) if is_new => Ok(self.take_over(&owner_id, id, &member)),
+            Some((owner_id, member)) => {
+                check_instance(&owner_id, id, instance).map_err(|rejection| rejection.code)?;
                 Ok((*member).clone())
             }
         }
     }
 
-    fn joined(&mut self, view: View, id: String) -> JoinGroupResponse {
-        self.heard_of(view, &id);
-        self.watch_revocation(view.now_ms, &id);
+    fn complete_classic_join(&mut self, ctx: View, id: String) -> JoinGroupResponse {
+        self.renew_session(ctx, &id);
+        self.update_revocation_timer(ctx.now_ms, &id);
         let Some(member) = self.state.members.get(&id) else { return JoinGroupResponse::default() };
         let timeout_ms = rebalance_timeout_ms(member);
         let classic = member.subscription.classic.as_ref();
@@ -236,18 +242,18 @@ impl Hosted {
         };
         let timers = self.timers.entry(id).or_default();
         timers.join_ms = None;
-        timers.sync_ms = Some(view.now_ms.saturating_add(timeout_ms));
+        timers.sync_ms = Some(ctx.now_ms.saturating_add(timeout_ms));
         response
     }
 
-    /// A classic member was told to rejoin: it has the rebalance timeout to do so.
+    /// Gives a classic member the rebalance timeout to rejoin.
     fn await_join(&mut self, now_ms: i64, id: &str, member: &Member) {
         let deadline_ms = now_ms.saturating_add(rebalance_timeout_ms(member));
         let timers = self.timers.entry(id.to_owned()).or_default();
         timers.join_ms.get_or_insert(deadline_ms);
     }
 
-    /// Classic members whose group was converted in the middle of a rebalance have to rejoin.
+    /// Starts the rejoin timers of classic members after an upgrade in mid-rebalance.
     pub(super) fn await_joins(&mut self, now_ms: i64) {
         for (id, member) in self.state.members.clone() {
             if member.is_classic() {
@@ -258,7 +264,7 @@ impl Hosted {
 
     pub(super) fn sync_classic(
         &mut self,
-        view: View,
+        ctx: View,
         request: &SyncGroupRequest,
     ) -> Result<SyncGroupResponse, ErrorCode> {
         let instance = request.group_instance_id.as_deref();
@@ -266,63 +272,60 @@ impl Hosted {
         let (id, member) = self.state.classic_member(&request.member_id, instance, generation)?;
         let classic = member.subscription.classic.as_ref();
         let protocol = classic.and_then(|c| c.protocols.first()).map(|(name, _)| name.as_str());
-        let differs = |given: &Option<Str>, ours: Option<&str>| {
-            given.as_deref().is_some_and(|given| Some(given) != ours)
+        let differs = |requested: &Option<Str>, expected: Option<&str>| {
+            requested.as_deref().is_some_and(|requested| Some(requested) != expected)
         };
         if differs(&request.protocol_type, Some(CONSUMER))
             || differs(&request.protocol_name, protocol)
         {
             return Err(ErrorCode::InconsistentGroupProtocol);
         }
-        // Who has yet to give partitions up has rejoined already and is behind for good reason.
+        // A member that is revoking partitions has already rejoined, so its older epoch is
+        // expected.
         if self.state.epoch > member.current.epoch
             && member.current.state != MemberState::UnrevokedPartitions
         {
-            self.await_join(view.now_ms, &id, &member);
+            self.await_join(ctx.now_ms, &id, &member);
             return Err(ErrorCode::RebalanceInProgress);
         }
-        self.heard_of(view, &id);
+        self.renew_session(ctx, &id);
         self.timers.entry(id).or_default().sync_ms = None;
         Ok(SyncGroupResponse {
             protocol_type: Some(Str::from(CONSUMER)),
             protocol_name: protocol.map(Str::from),
-            assignment: assignment_blob(&member, &member.current.assigned, view.topics),
+            assignment: encode_assignment(&member, &member.current.assigned, ctx.topics),
             ..Default::default()
         })
     }
 
-    pub(super) fn heartbeat_classic(
-        &mut self,
-        view: View,
-        request: &HeartbeatRequest,
-    ) -> ErrorCode {
+    pub(super) fn heartbeat_classic(&mut self, ctx: View, request: &HeartbeatRequest) -> ErrorCode {
         let instance = request.group_instance_id.as_deref();
         let generation = request.generation_id;
-        let found = self.state.classic_member(&request.member_id, instance, generation);
-        let (id, member) = match found {
-            Ok(found) => found,
+        let lookup = self.state.classic_member(&request.member_id, instance, generation);
+        let (id, member) = match lookup {
+            Ok(lookup) => lookup,
             Err(code) => return code,
         };
-        self.heard_of(view, &id);
+        self.renew_session(ctx, &id);
         if !self.state.must_rejoin(&id, &member) {
             return ErrorCode::None;
         }
-        self.await_join(view.now_ms, &id, &member);
+        self.await_join(ctx.now_ms, &id, &member);
         ErrorCode::RebalanceInProgress
     }
 
-    /// The outcome for each of the leaving members, in their order.
+    /// Returns one error code per member, in request order.
     pub(super) fn leave_classic(
         &mut self,
-        view: View,
+        ctx: View,
         leaving: &[MemberIdentity],
     ) -> Vec<ErrorCode> {
-        let mut gone = Vec::new();
+        let mut removed = Vec::new();
         let mut codes = Vec::with_capacity(leaving.len());
         for identity in leaving {
             let instance = identity.group_instance_id.as_deref();
-            let found = match instance.filter(|_| identity.member_id.is_empty()) {
-                // An administrator removes a static member by its instance id alone.
+            let member_id = match instance.filter(|_| identity.member_id.is_empty()) {
+                // Administrators can remove a static member by instance ID alone.
                 Some(instance) => self.state.static_member(instance).map(|(id, _)| id.clone()),
                 None => match self.state.resolve(&identity.member_id, instance) {
                     Ok((id, member)) => member.is_classic().then_some(id),
@@ -332,14 +335,14 @@ impl Hosted {
                     }
                 },
             };
-            codes.push(match &found {
+            codes.push(match &member_id {
                 Some(_) => ErrorCode::None,
                 None => ErrorCode::UnknownMemberId,
             });
-            gone.extend(found);
+            removed.extend(member_id);
         }
-        if !gone.is_empty() {
-            self.fence(view, &gone);
+        if !removed.is_empty() {
+            self.fence(ctx, &removed);
         }
         codes
     }

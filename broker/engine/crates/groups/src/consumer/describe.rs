@@ -1,4 +1,4 @@
-//! ConsumerGroupDescribe: the group, its members, what they have and what they shall have.
+//! ConsumerGroupDescribe handling.
 
 use headrace_wire::messages::consumer_group_describe::{
     Assignment, DescribedGroup, Member as DescribedMember, TopicPartitions,
@@ -8,47 +8,49 @@ use headrace_wire::Str;
 use super::member::{names, Member, Partitions};
 use super::{State, View};
 
-/// Whether a member speaks the classic (0) or the newer protocol (1).
+/// Returns 0 for the classic protocol and 1 for the consumer protocol.
 fn member_type(member: &Member) -> i8 {
     i8::from(!member.is_classic())
 }
 
 impl State {
-    pub(crate) fn describe(&self, view: View) -> DescribedGroup {
+    pub(crate) fn describe(&self, ctx: View) -> DescribedGroup {
         let members = self.members.iter().map(|(id, member)| {
-            let own = &member.subscription;
+            let subscription = &member.subscription;
             DescribedMember {
                 member_id: id.into(),
-                instance_id: own.instance_id.as_ref().map(Str::from),
-                rack_id: own.rack_id.as_ref().map(Str::from),
+                instance_id: subscription.instance_id.as_ref().map(Str::from),
+                rack_id: subscription.rack_id.as_ref().map(Str::from),
                 member_epoch: member.current.epoch,
-                client_id: (&own.client_id).into(),
-                client_host: (&own.client_host).into(),
-                subscribed_topic_names: own.topics.iter().map(Str::from).collect(),
-                subscribed_topic_regex: Some(&own.regex).filter(|r| !r.is_empty()).map(Str::from),
-                assignment: shown(&names(&member.current.assigned), view),
-                target_assignment: shown(&self.target(id), view),
+                client_id: (&subscription.client_id).into(),
+                client_host: (&subscription.client_host).into(),
+                subscribed_topic_names: subscription.topics.iter().map(Str::from).collect(),
+                subscribed_topic_regex: Some(&subscription.regex)
+                    .filter(|r| !r.is_empty())
+                    .map(Str::from),
+                assignment: describe_assignment(&names(&member.current.assigned), ctx),
+                target_assignment: describe_assignment(&self.target(id), ctx),
                 member_type: member_type(member),
             }
         });
         DescribedGroup {
-            group_id: view.group_id.into(),
+            group_id: ctx.group_id.into(),
             group_state: self.name().into(),
             group_epoch: self.epoch,
             assignment_epoch: self.target_epoch,
-            assignor_name: self.assignor(view.config).into(),
+            assignor_name: self.assignor(ctx.config).into(),
             members: members.collect(),
             ..Default::default()
         }
     }
 }
 
-/// Topics that do not exist any more have no name to show and are left out.
-fn shown(partitions: &Partitions, view: View) -> Assignment {
+/// Omits deleted topics, whose names are no longer known.
+fn describe_assignment(partitions: &Partitions, ctx: View) -> Assignment {
     let topics = partitions.iter().filter_map(|(id, partitions)| {
         Some(TopicPartitions {
             topic_id: *id,
-            topic_name: view.topics.name(*id)?.into(),
+            topic_name: ctx.topics.name(*id)?.into(),
             partitions: partitions.iter().copied().collect(),
         })
     });

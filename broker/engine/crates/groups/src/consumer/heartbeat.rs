@@ -1,4 +1,4 @@
-//! ConsumerGroupHeartbeat: joining, staying and leaving.
+//! ConsumerGroupHeartbeat handling.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -11,24 +11,25 @@ use headrace_wire::{ErrorCode, Str};
 
 use super::member::{names, Current, Member, Partitions};
 use super::regexes::compile;
-use super::{Hosted, Refusal, View, LEAVE_EPOCH, LEAVE_FOR_A_WHILE_EPOCH};
+use super::{Hosted, Refusal, View, LEAVE_EPOCH, STATIC_LEAVE_EPOCH};
 use crate::api::Call;
 use crate::config::{Config, MAX_NAME_BYTES};
 
-/// From this version on the client makes its own member id.
-const OWN_MEMBER_ID_FROM: i16 = 1;
+/// The first version in which the client generates its member ID.
+const CLIENT_MEMBER_ID_FROM: i16 = 1;
 
-fn invalid<T>(why: &str) -> Result<T, Refusal> {
-    Err(Refusal::new(ErrorCode::InvalidRequest, why))
+fn invalid<T>(message: &str) -> Result<T, Refusal> {
+    Err(Refusal::new(ErrorCode::InvalidRequest, message))
 }
 
-/// What can be said of a request without knowing its group.
+/// Performs the validation that does not depend on group state.
 pub(crate) fn check(
     config: &Config,
     version: i16,
     request: &ConsumerGroupHeartbeatRequest,
 ) -> Result<(), Refusal> {
-    if request.member_id.is_empty() && (version >= OWN_MEMBER_ID_FROM || request.member_epoch != 0)
+    if request.member_id.is_empty()
+        && (version >= CLIENT_MEMBER_ID_FROM || request.member_epoch != 0)
     {
         return invalid("MemberId can't be empty.");
     }
@@ -46,23 +47,24 @@ pub(crate) fn check(
     let names = names.chain(&request.instance_id).chain(&request.rack_id);
     let mut names = names.chain([&request.member_id]);
     if names.any(|name| name.len() > MAX_NAME_BYTES) {
-        return invalid("A name is too long.");
+        return invalid("A member, instance, rack or topic name is too long.");
     }
     match request.member_epoch {
         0 => check_join(request)?,
-        LEAVE_FOR_A_WHILE_EPOCH if request.instance_id.is_none() => {
+        STATIC_LEAVE_EPOCH if request.instance_id.is_none() => {
             return invalid("InstanceId can't be null.");
         }
-        LEAVE_EPOCH | LEAVE_FOR_A_WHILE_EPOCH | 1.. => {}
+        LEAVE_EPOCH | STATIC_LEAVE_EPOCH | 1.. => {}
         _ => return invalid("MemberEpoch is invalid."),
     }
     let Some(assignor) = request.server_assignor.as_deref() else { return Ok(()) };
     if config.consumer.has_assignor(assignor) {
         return Ok(());
     }
-    let known = config.consumer.assignors.join(", ");
-    let why = format!("ServerAssignor {assignor} is not supported. Supported assignors: {known}.");
-    Err(Refusal::new(ErrorCode::UnsupportedAssignor, why))
+    let supported = config.consumer.assignors.join(", ");
+    let message =
+        format!("ServerAssignor {assignor} is not supported. Supported assignors: {supported}.");
+    Err(Refusal::new(ErrorCode::UnsupportedAssignor, message))
 }
 
 fn check_join(request: &ConsumerGroupHeartbeatRequest) -> Result<(), Refusal> {
@@ -82,105 +84,104 @@ fn check_join(request: &ConsumerGroupHeartbeatRequest) -> Result<(), Refusal> {
 }
 
 fn owned_partitions(owned: &[TopicPartitions]) -> Partitions {
-    let mut all = Partitions::new();
+    let mut partitions = Partitions::new();
     for topic in owned {
-        all.entry(topic.topic_id).or_default().extend(&topic.partitions);
+        partitions.entry(topic.topic_id).or_default().extend(&topic.partitions);
     }
-    all
+    partitions
 }
 
 impl Hosted {
     pub(super) fn heartbeat(
         &mut self,
-        view: View,
-        call: &Call,
+        ctx: View,
+        caller: &Call,
         request: &ConsumerGroupHeartbeatRequest,
     ) -> Result<ConsumerGroupHeartbeatResponse, Refusal> {
         if request.member_epoch < 0 {
-            return self.leave_new(view, request);
+            return self.leave_consumer(ctx, request);
         }
         let owned = request.topic_partitions.as_deref().map(owned_partitions);
         let id = match request.member_id.is_empty() {
-            true => call.uuid.to_string(),
+            true => caller.uuid.to_string(),
             false => request.member_id.to_string(),
         };
-        self.check_room(view, &request.member_id)?;
-        let before = match request.instance_id.as_deref() {
-            None => self.dynamic_member(view, &id, request.member_epoch, owned.as_ref())?,
+        self.check_capacity(ctx, &request.member_id)?;
+        let previous = match request.instance_id.as_deref() {
+            None => self.dynamic_member(ctx, &id, request.member_epoch, owned.as_ref())?,
             Some(instance) => {
-                self.known_instance(&id, instance, request.member_epoch, owned.as_ref())?
+                self.resolve_static_member(&id, instance, request.member_epoch, owned.as_ref())?
             }
         };
-        let mut member = before.clone();
-        subscribe(&mut member, call, request)?;
-        let (old, new) = (&before.subscription, &member.subscription);
+        let mut member = previous.clone();
+        subscribe(&mut member, caller, request)?;
+        let (old, new) = (&previous.subscription, &member.subscription);
         let resubscribed = old.topics != new.topics || old.regex != new.regex;
         self.put(&id, member);
-        let filter_changed = self.update_filter(&id, call.topic_filter.clone());
-        self.follow(view, &id, owned.as_ref(), resubscribed || filter_changed);
-        self.heard_of(view, &id);
-        self.watch_revocation(view.now_ms, &id);
+        let filter_changed = self.update_filter(&id, caller.topic_filter.clone());
+        self.follow(ctx, &id, owned.as_ref(), resubscribed || filter_changed);
+        self.renew_session(ctx, &id);
+        self.update_revocation_timer(ctx.now_ms, &id);
         let Some(member) = self.state.members.get(&id) else {
-            return Err(unknown_member(view.group_id, &id));
+            return Err(unknown_member(ctx.group_id, &id));
         };
-        let full = request.rebalance_timeout_ms != -1
+        let is_full_request = request.rebalance_timeout_ms != -1
             && owned.is_some()
             && (request.subscribed_topic_names.is_some()
                 || request.subscribed_topic_regex.is_some());
-        let tell = request.member_epoch == 0
-            || full
-            || !before.current.has_same_partitions(&member.current);
+        let send_assignment = request.member_epoch == 0
+            || is_full_request
+            || !previous.current.has_same_partitions(&member.current);
         Ok(ConsumerGroupHeartbeatResponse {
             member_id: Some(Str::from(&id)),
             member_epoch: member.current.epoch,
-            heartbeat_interval_ms: view.topics.consumer_heartbeat_interval_ms(view.group_id),
-            assignment: tell.then(|| assignment(&member.current)),
+            heartbeat_interval_ms: ctx.topics.consumer_heartbeat_interval_ms(ctx.group_id),
+            assignment: send_assignment.then(|| assignment(&member.current)),
             ..Default::default()
         })
     }
 
-    /// What follows from a member's word: perhaps a new epoch, then new targets, then a step
-    /// towards its own.
+    /// Bumps the group epoch and recomputes the target if needed, then reconciles the member.
     pub(super) fn follow(
         &mut self,
-        view: View,
+        ctx: View,
         id: &str,
         owned: Option<&Partitions>,
         resubscribed: bool,
     ) {
         if resubscribed {
             self.edit().drop_unused_regexes();
-            // What a pattern resolves to depends on its subscribers.
+            // A pattern's resolved topics depend on its subscribers.
             self.stale = true;
         }
-        self.resolve_regexes(view.topics, view.now_ms);
-        let moved = std::mem::take(&mut self.stale)
-            && self.state.metadata_hash != self.state.hash(view.topics);
-        if self.state.epoch == 0 || resubscribed || moved {
-            self.edit().raise_epoch(view.topics);
+        self.resolve_regexes(ctx.topics, ctx.now_ms);
+        let metadata_changed = std::mem::take(&mut self.stale)
+            && self.state.metadata_hash != self.state.hash(ctx.topics);
+        if self.state.epoch == 0 || resubscribed || metadata_changed {
+            self.edit().bump_epoch(ctx.topics);
         }
         if self.state.epoch > self.state.target_epoch {
-            Arc::make_mut(&mut self.state).retarget(view, &self.filters);
+            Arc::make_mut(&mut self.state).compute_targets(ctx, &self.filters);
         }
         let Some(member) = self.state.members.get(id).cloned() else { return };
-        let next = self.state.reconciled(id, &member, view.topics, owned, resubscribed);
+        let next = self.state.reconciled(id, &member, ctx.topics, owned, resubscribed);
         self.put(id, next);
     }
 
-    pub(super) fn check_room(&self, view: View, id: &str) -> Result<(), Refusal> {
-        let limit = view.config.consumer.max_size;
+    pub(super) fn check_capacity(&self, ctx: View, id: &str) -> Result<(), Refusal> {
+        let limit = ctx.config.consumer.max_size;
         let members = &self.state.members;
         if members.len() < limit || (!id.is_empty() && members.contains_key(id)) {
             return Ok(());
         }
-        let why =
+        let message =
             format!("The consumer group has reached its maximum capacity of {limit} members.");
-        Err(Refusal::new(ErrorCode::GroupMaxSizeReached, why))
+        Err(Refusal::new(ErrorCode::GroupMaxSizeReached, message))
     }
 
     fn dynamic_member(
         &self,
-        view: View,
+        ctx: View,
         id: &str,
         epoch: i32,
         owned: Option<&Partitions>,
@@ -191,84 +192,83 @@ impl Hosted {
                 Ok((**member).clone())
             }
             None if epoch == 0 => Ok(Member::default()),
-            None => Err(unknown_member(view.group_id, id)),
+            None => Err(unknown_member(ctx.group_id, id)),
         }
     }
 
-    /// The member behind an instance id. One that left for a while hands its place over to
-    /// whoever comes with its instance id; so does one that spoke the classic protocol, which does
-    /// not say goodbye when it restarts.
-    fn known_instance(
+    /// Looks up a static member. A new member can take over the instance ID if its owner left
+    /// temporarily or uses the classic protocol, which sends no leave request on restart.
+    fn resolve_static_member(
         &mut self,
         id: &str,
         instance: &str,
         epoch: i32,
         owned: Option<&Partitions>,
     ) -> Result<Member, Refusal> {
-        let held = self.state.static_member(instance);
-        let held = held.map(|(held_by, member)| (held_by.clone(), Arc::clone(member)));
-        match held {
+        let existing = self.state.static_member(instance);
+        let existing = existing.map(|(owner_id, member)| (owner_id.clone(), Arc::clone(member)));
+        match existing {
             None if epoch == 0 => Ok(Member::default()),
             None => Err(unknown_instance(instance)),
-            Some((held_by, member)) if epoch == 0 => {
-                if member.current.epoch == LEAVE_FOR_A_WHILE_EPOCH || member.is_classic() {
-                    return Ok(self.take_over(&held_by, id, &member));
+            Some((owner_id, member)) if epoch == 0 => {
+                if member.current.epoch == STATIC_LEAVE_EPOCH || member.is_classic() {
+                    return Ok(self.take_over(&owner_id, id, &member));
                 }
-                if held_by == id {
+                if owner_id == id {
                     return Ok((*member).clone());
                 }
-                let why = format!(
+                let message = format!(
                     "Static member {id} with instance id {instance} cannot join the group \
-                     because the instance id is owned by {held_by} member."
+                     because the instance id is owned by {owner_id} member."
                 );
-                Err(Refusal::new(ErrorCode::UnreleasedInstanceId, why))
+                Err(Refusal::new(ErrorCode::UnreleasedInstanceId, message))
             }
-            Some((held_by, member)) => {
-                check_instance(&held_by, id, instance)?;
+            Some((owner_id, member)) => {
+                check_instance(&owner_id, id, instance)?;
                 check_epoch(&member.current, epoch, owned)?;
                 Ok((*member).clone())
             }
         }
     }
 
-    /// Gives a static member's place, partitions and target to a new member id.
+    /// Transfers a static member's state and assignments to a new member ID.
     pub(super) fn take_over(&mut self, old: &str, id: &str, member: &Member) -> Member {
-        let mut heir = member.clone();
-        heir.current.epoch = 0;
-        heir.current.previous_epoch = 0;
+        let mut replacement = member.clone();
+        replacement.current.epoch = 0;
+        replacement.current.previous_epoch = 0;
         let state = self.edit();
         state.members.remove(old);
         if let Some(target) = state.targets.remove(old) {
             state.targets.insert(id.to_owned(), target);
         }
-        state.set(id, heir.clone());
+        state.set(id, replacement.clone());
         self.drop_timers();
-        heir
+        replacement
     }
 
-    fn leave_new(
+    fn leave_consumer(
         &mut self,
-        view: View,
+        ctx: View,
         request: &ConsumerGroupHeartbeatRequest,
     ) -> Result<ConsumerGroupHeartbeatResponse, Refusal> {
         let id: &str = &request.member_id;
         let member = match request.instance_id.as_deref() {
-            None => self.state.members.get(id).ok_or_else(|| unknown_member(view.group_id, id))?,
+            None => self.state.members.get(id).ok_or_else(|| unknown_member(ctx.group_id, id))?,
             Some(instance) => {
-                let held = self.state.static_member(instance);
-                let (held_by, member) = held.ok_or_else(|| unknown_instance(instance))?;
-                check_instance(held_by, id, instance)?;
+                let existing = self.state.static_member(instance);
+                let (owner_id, member) = existing.ok_or_else(|| unknown_instance(instance))?;
+                check_instance(owner_id, id, instance)?;
                 member
             }
         };
-        if request.member_epoch == LEAVE_FOR_A_WHILE_EPOCH {
-            let mut away = (**member).clone();
-            away.current.epoch = LEAVE_FOR_A_WHILE_EPOCH;
-            away.current.revoking = BTreeMap::new();
-            self.put(id, away);
-            self.watch_revocation(view.now_ms, id);
+        if request.member_epoch == STATIC_LEAVE_EPOCH {
+            let mut departed = (**member).clone();
+            departed.current.epoch = STATIC_LEAVE_EPOCH;
+            departed.current.revoking = BTreeMap::new();
+            self.put(id, departed);
+            self.update_revocation_timer(ctx.now_ms, id);
         } else {
-            self.fence(view, &[id.to_owned()]);
+            self.fence(ctx, &[id.to_owned()]);
         }
         Ok(ConsumerGroupHeartbeatResponse {
             member_id: Some(request.member_id.clone()),
@@ -277,97 +277,100 @@ impl Hosted {
         })
     }
 
-    /// Throws members out; the others share their partitions from the next heartbeat on.
-    pub(super) fn fence(&mut self, view: View, ids: &[String]) {
+    /// Removes members. Their partitions are redistributed on the next heartbeat.
+    pub(super) fn fence(&mut self, ctx: View, ids: &[String]) {
         let state = self.edit();
         ids.iter().for_each(|id| state.remove(id));
-        state.raise_epoch(view.topics);
+        state.bump_epoch(ctx.topics);
         self.stale = true;
         self.drop_timers();
     }
 
-    /// Throws out whoever is overdue.
-    pub(super) fn expire(&mut self, view: View) {
-        let gone = self.overdue(view.now_ms);
-        if !gone.is_empty() {
-            self.fence(view, &gone);
+    /// Removes members that have timed out.
+    pub(super) fn expire(&mut self, ctx: View) {
+        let expired = self.overdue(ctx.now_ms);
+        if !expired.is_empty() {
+            self.fence(ctx, &expired);
         }
     }
 }
 
 fn subscribe(
     member: &mut Member,
-    call: &Call,
+    caller: &Call,
     request: &ConsumerGroupHeartbeatRequest,
 ) -> Result<(), Refusal> {
-    let own = &mut member.subscription;
+    let subscription = &mut member.subscription;
     let text = |text: &Option<Str>| text.as_ref().map(Str::to_string);
-    own.instance_id = text(&request.instance_id).or_else(|| own.instance_id.take());
-    own.rack_id = text(&request.rack_id).or_else(|| own.rack_id.take());
-    own.assignor = text(&request.server_assignor).or_else(|| own.assignor.take());
+    subscription.instance_id =
+        text(&request.instance_id).or_else(|| subscription.instance_id.take());
+    subscription.rack_id = text(&request.rack_id).or_else(|| subscription.rack_id.take());
+    subscription.assignor = text(&request.server_assignor).or_else(|| subscription.assignor.take());
     if request.rebalance_timeout_ms != -1 {
-        own.rebalance_timeout_ms = request.rebalance_timeout_ms;
+        subscription.rebalance_timeout_ms = request.rebalance_timeout_ms;
     }
     if let Some(topics) = &request.subscribed_topic_names {
-        own.topics = topics.iter().map(Str::to_string).collect::<BTreeSet<String>>();
+        subscription.topics = topics.iter().map(Str::to_string).collect::<BTreeSet<String>>();
     }
     if let Some(regex) = request.subscribed_topic_regex.as_deref() {
-        if own.regex != regex && !regex.is_empty() {
+        if subscription.regex != regex && !regex.is_empty() {
             compile(regex)?;
         }
-        own.regex = regex.to_owned();
+        subscription.regex = regex.to_owned();
     }
-    own.client_id.clone_from(&call.client_id);
-    own.client_host.clone_from(&call.client_host);
-    own.classic = None;
+    subscription.client_id.clone_from(&caller.client_id);
+    subscription.client_host.clone_from(&caller.client_host);
+    subscription.classic = None;
     Ok(())
 }
 
-/// Is the epoch the member's, or the one before whose answer was lost?
+/// Accepts the current epoch, or the previous one if the response that bumped it was lost.
 fn check_epoch(current: &Current, epoch: i32, owned: Option<&Partitions>) -> Result<(), Refusal> {
-    let ours = current.epoch;
-    let than = match epoch {
+    let current_epoch = current.epoch;
+    let comparison = match epoch {
         0 => return Ok(()),
-        _ if epoch == ours => return Ok(()),
-        _ if epoch > ours => "greater",
+        _ if epoch == current_epoch => return Ok(()),
+        _ if epoch > current_epoch => "greater",
         _ => {
-            let lost = epoch == current.previous_epoch
+            let response_lost = epoch == current.previous_epoch
                 && owned.is_some_and(|owned| is_subset(owned, &names(&current.assigned)));
-            if lost {
+            if response_lost {
                 return Ok(());
             }
             "smaller"
         }
     };
-    let why = format!(
-        "The consumer group member has a {than} member epoch ({epoch}) than the one known by the \
-         group coordinator ({ours}). The member must abandon all its partitions and rejoin."
+    let message = format!(
+        "The consumer group member has a {comparison} member epoch ({epoch}) than the one known \
+         by the group coordinator ({current_epoch}). The member must abandon all its partitions \
+         and rejoin."
     );
-    Err(Refusal::new(ErrorCode::FencedMemberEpoch, why))
+    Err(Refusal::new(ErrorCode::FencedMemberEpoch, message))
 }
 
-fn is_subset(some: &Partitions, all: &Partitions) -> bool {
-    some.iter().all(|(id, partitions)| {
-        partitions.is_empty() || all.get(id).is_some_and(|held| partitions.is_subset(held))
+fn is_subset(subset: &Partitions, superset: &Partitions) -> bool {
+    subset.iter().all(|(id, partitions)| {
+        partitions.is_empty()
+            || superset.get(id).is_some_and(|assigned| partitions.is_subset(assigned))
     })
 }
 
 pub(super) fn unknown_member(group: &str, id: &str) -> Refusal {
-    let why = format!("Member {id} is not a member of group {group}.");
-    Refusal::new(ErrorCode::UnknownMemberId, why)
+    let message = format!("Member {id} is not a member of group {group}.");
+    Refusal::new(ErrorCode::UnknownMemberId, message)
 }
 
 pub(super) fn unknown_instance(instance: &str) -> Refusal {
     Refusal::new(ErrorCode::UnknownMemberId, format!("Instance id {instance} is unknown."))
 }
 
-pub(super) fn check_instance(held_by: &str, id: &str, instance: &str) -> Result<(), Refusal> {
-    if held_by == id {
+pub(super) fn check_instance(owner_id: &str, id: &str, instance: &str) -> Result<(), Refusal> {
+    if owner_id == id {
         return Ok(());
     }
-    let why =
-        format!("Static member {id} with instance id {instance} was fenced by member {held_by}.");
-    Err(Refusal::new(ErrorCode::FencedInstanceId, why))
+    let message =
+        format!("Static member {id} with instance id {instance} was fenced by member {owner_id}.");
+    Err(Refusal::new(ErrorCode::FencedInstanceId, message))
 }
 
 fn assignment(current: &Current) -> Assignment {

@@ -1,4 +1,4 @@
-//! One member of a consumer group, as the log holds it.
+//! The persistent state of a consumer group member.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,20 +8,20 @@ use uuid::Uuid;
 /// Partitions by topic.
 pub(crate) type Partitions = BTreeMap<Uuid, BTreeSet<i32>>;
 
-/// Partitions by topic, each with the epoch at which its member got it (KIP-1251).
+/// Partitions by topic, each with its assignment epoch (KIP-1251).
 pub(crate) type Held = BTreeMap<Uuid, BTreeMap<i32, i32>>;
 
-/// How far a member is on the way to its target assignment. The numbers are Kafka's.
+/// A member's reconciliation state. The values match Kafka's.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum MemberState {
-    /// It has what it had when its epoch began, and nothing is asked of it.
+    /// Fully reconciled at its current epoch.
     #[default]
     Stable = 0,
-    /// It has to give up partitions first.
+    /// Must revoke partitions before its epoch can advance.
     UnrevokedPartitions = 1,
-    /// It waits for partitions that others still hold.
+    /// Waiting for other members to release partitions.
     UnreleasedPartitions = 2,
-    /// Written by a newer release: the member has to start over.
+    /// Written by a newer release; the member must reconcile from scratch.
     Unknown = 127,
 }
 
@@ -36,15 +36,15 @@ impl MemberState {
     }
 }
 
-/// What a member that still speaks the classic protocol said when it joined.
+/// JoinGroup metadata of a member that uses the classic protocol.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct ClassicPart {
+pub(crate) struct ClassicMetadata {
     pub(crate) session_timeout_ms: i32,
-    /// Protocol name and the member's metadata for it, best first.
+    /// Protocol names and metadata, in order of preference.
     pub(crate) protocols: Vec<(String, Bytes)>,
 }
 
-/// Who a member is and what it wants to read.
+/// A member's identity and subscription.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Subscription {
     pub(crate) instance_id: Option<String>,
@@ -52,28 +52,26 @@ pub(crate) struct Subscription {
     pub(crate) client_id: String,
     pub(crate) client_host: String,
     pub(crate) topics: BTreeSet<String>,
-    /// Empty for none.
+    /// Empty if there is no pattern subscription.
     pub(crate) regex: String,
     pub(crate) rebalance_timeout_ms: i32,
     pub(crate) assignor: Option<String>,
-    /// Some while the member speaks the classic protocol.
-    pub(crate) classic: Option<ClassicPart>,
+    /// Set if the member uses the classic protocol.
+    pub(crate) classic: Option<ClassicMetadata>,
 }
 
-/// What a member has.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Current {
     pub(crate) epoch: i32,
     pub(crate) previous_epoch: i32,
     pub(crate) state: MemberState,
     pub(crate) assigned: Held,
-    /// What it was told to give up and has not confirmed yet.
+    /// Partitions whose revocation has not been acknowledged.
     pub(crate) revoking: Held,
 }
 
 impl Current {
-    /// The epoch to be in from now on; a member may still ask with the one before, since the
-    /// answer that raised it can be lost.
+    /// Advances the epoch. The previous epoch is kept because the response may be lost.
     pub(crate) fn enter(&mut self, epoch: i32) {
         if self.epoch != epoch {
             self.previous_epoch = self.epoch;
@@ -81,13 +79,12 @@ impl Current {
         }
     }
 
-    /// The same partitions, whenever they were assigned.
+    /// Compares assigned partitions, ignoring assignment epochs.
     pub(crate) fn has_same_partitions(&self, other: &Current) -> bool {
         names(&self.assigned) == names(&other.assigned)
     }
 }
 
-/// A member of a consumer group.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Member {
     pub(crate) subscription: Subscription,
@@ -100,7 +97,6 @@ impl Member {
     }
 }
 
-/// Without the epochs.
 pub(crate) fn names(held: &Held) -> Partitions {
     let topics = held.iter().filter(|(_, partitions)| !partitions.is_empty());
     topics.map(|(id, partitions)| (*id, partitions.keys().copied().collect())).collect()

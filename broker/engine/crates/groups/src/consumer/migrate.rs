@@ -1,64 +1,66 @@
-//! From a classic group to a consumer group and back, with its members at work (KIP-848).
+//! Online migration between classic and consumer groups (KIP-848).
 //!
-//! Up: the first member that comes with the newer protocol turns the group. Its generation becomes
-//! the epoch, assignments become targets; members that still speak the classic protocol stay, and
-//! rejoin one by one. Down: when the last member of the newer protocol is gone.
+//! A group is upgraded when the first consumer-protocol member joins. The generation becomes the
+//! epoch, assignments become targets, and classic members rejoin individually. The group is
+//! downgraded when the last consumer-protocol member leaves.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use headrace_wire::ErrorCode;
 
-use super::classic::{assignment_blob, assignment_of, subscription_of, CONSUMER};
-use super::member::{ClassicPart, Current, Held, Member, Partitions, Subscription};
+use super::classic::{decode_assignment, decode_subscription, encode_assignment, CONSUMER};
+use super::member::{ClassicMetadata, Current, Held, Member, Partitions, Subscription};
 use super::{Hosted, Refusal, State, View};
 use crate::group::{Group, GroupState};
 use crate::member::Member as ClassicMember;
 
-/// A change of protocol that is being written.
+/// A protocol migration whose write is in flight.
 #[derive(Debug)]
 pub(crate) enum Conversion {
     /// The classic group becomes a consumer group.
     Up {
-        /// Its members were asked to rejoin and may not have done so.
-        unsettled: bool,
+        /// A rebalance was in progress, so members may still have to rejoin.
+        rebalancing: bool,
     },
     /// The consumer group becomes this classic group.
     Down(Box<Group>),
 }
 
 impl Group {
-    /// The group's members as a consumer group's.
+    /// Converts the group to consumer group state.
     ///
     /// # Errors
-    /// `GROUP_ID_NOT_FOUND` when it may not be turned.
-    pub(crate) fn upgraded(&self, view: View) -> Result<State, Refusal> {
-        let refuse = |why: &str| {
-            let why =
-                format!("Cannot upgrade classic group {} to consumer group because {why}", self.id);
-            Err(Refusal::new(ErrorCode::GroupIdNotFound, why))
+    /// `GROUP_ID_NOT_FOUND` if the group cannot be upgraded.
+    pub(crate) fn upgraded(&self, ctx: View) -> Result<State, Refusal> {
+        let reject = |reason: &str| {
+            let reason = format!(
+                "Cannot upgrade classic group {} to consumer group because {reason}",
+                self.id
+            );
+            Err(Refusal::new(ErrorCode::GroupIdNotFound, reason))
         };
         if self.members.is_empty() {
             return Ok(State { epoch: self.generation, ..State::default() });
         }
-        if !view.config.consumer.migration.upgrades() {
-            return refuse("online upgrade is disabled.");
+        if !ctx.config.consumer.migration.upgrades() {
+            return reject("online upgrade is disabled.");
         }
         if self.protocol_type.as_deref() != Some(CONSUMER) {
-            return refuse("the group does not use the consumer embedded protocol.");
+            return reject("the group does not use the consumer embedded protocol.");
         }
-        if self.members.len() > view.config.consumer.max_size {
-            return refuse("the group size exceeds the consumer group maximum size.");
+        if self.members.len() > ctx.config.consumer.max_size {
+            return reject("the group size exceeds the consumer group maximum size.");
         }
         let mut state = State {
             epoch: self.generation,
             target_epoch: self.generation,
-            target_ms: view.now_ms,
+            target_ms: ctx.now_ms,
             ..State::default()
         };
         for member in self.members.values() {
-            let Some((member, target)) = upgraded_member(self.generation, member, view) else {
-                return refuse("an unsupported custom assignor is in use.");
+            let Some((member, target)) = upgraded_member(self.generation, member, ctx) else {
+                return reject("an unsupported custom assignor is in use.");
             };
             state.members.insert(member.0, Arc::new(member.1));
             state.targets.insert(target.0, Arc::new(target.1));
@@ -66,8 +68,8 @@ impl Group {
         Ok(state)
     }
 
-    /// Ends what waits in the classic group: its members find themselves in a consumer group.
-    pub(crate) fn forget_members(&mut self) {
+    /// Resets the classic protocol state after an upgrade.
+    pub(crate) fn reset_classic_state(&mut self) {
         let offsets = std::mem::take(&mut self.offsets);
         let consumer = self.consumer.take();
         let (scheduled_ms, state_since_ms) = (self.scheduled_ms, self.state_since_ms);
@@ -76,30 +78,30 @@ impl Group {
     }
 }
 
-type Named<T> = (String, T);
+type WithMemberId<T> = (String, T);
 
 fn upgraded_member(
     generation: i32,
     member: &ClassicMember,
-    view: View,
-) -> Option<(Named<Member>, Named<Partitions>)> {
+    ctx: View,
+) -> Option<(WithMemberId<Member>, WithMemberId<Partitions>)> {
     let first = member.protocols.first().map(|(_, metadata)| metadata.clone());
-    let (_, wanted) = subscription_of(&first.unwrap_or_default())?;
-    let target = assignment_of(&member.assignment, view.topics)?;
+    let (_, requested) = decode_subscription(&first.unwrap_or_default())?;
+    let target = decode_assignment(&member.assignment, ctx.topics)?;
     let with_epoch = |partitions: &std::collections::BTreeSet<i32>| -> BTreeMap<i32, i32> {
         partitions.iter().map(|partition| (*partition, generation)).collect()
     };
     let assigned: Held = target.iter().map(|(id, p)| (*id, with_epoch(p))).collect();
     let subscription = Subscription {
         instance_id: member.instance_id.clone(),
-        rack_id: wanted.rack_id.as_ref().map(ToString::to_string),
+        rack_id: requested.rack_id.as_ref().map(ToString::to_string),
         client_id: member.client_id.clone(),
         client_host: member.client_host.clone(),
-        topics: wanted.topics.iter().map(ToString::to_string).collect(),
+        topics: requested.topics.iter().map(ToString::to_string).collect(),
         regex: String::new(),
         rebalance_timeout_ms: member.rebalance_timeout_ms,
         assignor: None,
-        classic: Some(ClassicPart {
+        classic: Some(ClassicMetadata {
             session_timeout_ms: member.session_timeout_ms,
             protocols: member.protocols.clone(),
         }),
@@ -111,42 +113,42 @@ fn upgraded_member(
 }
 
 impl Hosted {
-    /// The classic group that this one has to become: all its members speak that protocol, and
-    /// the settings allow it. `generation` is the last epoch that they can have been told.
-    pub(super) fn downgraded(&self, view: View, generation: i32) -> Option<Group> {
+    /// Returns the equivalent classic group if all members are classic and the policy allows a
+    /// downgrade. `generation` is the latest epoch that members may have seen.
+    pub(super) fn downgraded(&self, ctx: View, generation: i32) -> Option<Group> {
         let members = &self.state.members;
         if members.is_empty()
-            || members.len() > view.config.max_group_members
-            || !view.config.consumer.migration.downgrades()
+            || members.len() > ctx.config.max_group_members
+            || !ctx.config.consumer.migration.downgrades()
             || !members.values().all(|member| member.is_classic())
         {
             return None;
         }
-        let mut group = Group::new(view.group_id, view.now_ms);
+        let mut group = Group::new(ctx.group_id, ctx.now_ms);
         group.state = GroupState::Stable;
         group.generation = generation;
         group.protocol_type = Some(CONSUMER.to_owned());
         for (id, member) in members {
             let Some(classic) = &member.subscription.classic else { continue };
-            let own = &member.subscription;
-            if let Some(instance_id) = &own.instance_id {
+            let subscription = &member.subscription;
+            if let Some(instance_id) = &subscription.instance_id {
                 group.instances.insert(instance_id.clone(), id.clone());
             }
-            let assignment = assignment_blob(member, &member.current.assigned, view.topics);
+            let assignment = encode_assignment(member, &member.current.assigned, ctx.topics);
             let classic = ClassicMember {
                 id: id.clone(),
-                instance_id: own.instance_id.clone(),
-                client_id: own.client_id.clone(),
-                client_host: own.client_host.clone(),
+                instance_id: subscription.instance_id.clone(),
+                client_id: subscription.client_id.clone(),
+                client_host: subscription.client_host.clone(),
                 session_timeout_ms: classic.session_timeout_ms,
-                rebalance_timeout_ms: own.rebalance_timeout_ms,
+                rebalance_timeout_ms: subscription.rebalance_timeout_ms,
                 protocols: classic.protocols.clone(),
                 assignment,
                 join: None,
                 sync: None,
                 is_new: false,
                 synced: true,
-                deadline_ms: view.now_ms.saturating_add(i64::from(classic.session_timeout_ms)),
+                deadline_ms: ctx.now_ms.saturating_add(i64::from(classic.session_timeout_ms)),
             };
             group.members.insert(id.clone(), classic);
         }

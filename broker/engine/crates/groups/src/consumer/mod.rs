@@ -1,15 +1,13 @@
-//! Consumer groups of the newer protocol (KIP-848): members heartbeat, the coordinator assigns.
+//! Consumer groups (KIP-848): members heartbeat and the coordinator assigns partitions.
 //!
 //! ```text
-//!  subscription, members or topics change ─▶ group epoch + 1
-//!  group epoch > target epoch             ─▶ an assignor makes a new target, target epoch follows
-//!  member's epoch < target epoch          ─▶ each heartbeat moves the member one step: give up,
-//!                                            wait for what others still hold, take
+//!  subscription, members or topics change ─▶ bump the group epoch
+//!  group epoch > target epoch             ─▶ compute a new target assignment
+//!  member epoch < target epoch            ─▶ one step per heartbeat: revoke, wait, assign
 //! ```
 //!
-//! [`State`] is what the log holds and nothing else; a request changes a copy of it, and the
-//! difference is written ([`records`]). What only this node knows, such as when a member was last
-//! heard of, is in [`Hosted`].
+//! [`ConsumerState`] mirrors the log. Requests modify a copy and the diff is written ([`records`]).
+//! Node-local state, such as session deadlines, lives in [`ConsumerGroup`].
 
 pub(crate) mod assignor;
 pub(crate) mod classic;
@@ -35,19 +33,19 @@ use crate::api::{Call, Request, Response, Token};
 use crate::config::Config;
 use crate::records::{Record, RecordError};
 use crate::topics::{hash, Topics};
-use assignor::{Candidate, Candidates, Counts};
+use assignor::{MemberSpec, MemberSpecs, PartitionCounts};
 use member::{Held, Member, MemberState, Partitions};
 pub(crate) use migrate::Conversion;
 use regexes::Resolved;
 use timers::Timers;
 use visibility::MemberFilters;
 
-/// A member that leaves for good.
+/// The epoch sent by a member that leaves permanently.
 pub(crate) const LEAVE_EPOCH: i32 = -1;
-/// A static member that leaves for a while.
-pub(crate) const LEAVE_FOR_A_WHILE_EPOCH: i32 = -2;
+/// The epoch sent by a static member that leaves temporarily.
+pub(crate) const STATIC_LEAVE_EPOCH: i32 = -2;
 
-/// Why a request is refused, with the words that go with the code.
+/// The error code and message for a rejected request.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Refusal {
     pub(crate) code: ErrorCode,
@@ -55,12 +53,12 @@ pub(crate) struct Refusal {
 }
 
 impl Refusal {
-    pub(crate) fn new(code: ErrorCode, why: impl Into<String>) -> Self {
-        Refusal { code, why: why.into() }
+    pub(crate) fn new(code: ErrorCode, message: impl Into<String>) -> Self {
+        Refusal { code, why: message.into() }
     }
 }
 
-/// What a request is judged by besides the group.
+/// The inputs to request handling other than the group's own state.
 #[derive(Clone, Copy)]
 pub(crate) struct View<'a> {
     pub(crate) group_id: &'a str,
@@ -69,16 +67,16 @@ pub(crate) struct View<'a> {
     pub(crate) now_ms: i64,
 }
 
-/// A consumer group as the log holds it.
+/// The persistent state of a consumer group.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct State {
-    /// Rises with every change that calls for a new target.
+    /// Bumped by every change that requires a new target assignment.
     pub(crate) epoch: i32,
-    /// Of the topics that are read, to notice that they change.
+    /// A hash of the subscribed topics' metadata, used to detect changes.
     pub(crate) metadata_hash: i64,
-    /// The group's epoch for which the targets were made.
+    /// The group epoch at which the target assignment was computed.
     pub(crate) target_epoch: i32,
-    /// When that was, Unix ms.
+    /// When the target assignment was computed (Unix time).
     pub(crate) target_ms: i64,
     pub(crate) members: BTreeMap<String, Arc<Member>>,
     pub(crate) targets: BTreeMap<String, Arc<Partitions>>,
@@ -86,21 +84,21 @@ pub(crate) struct State {
     pub(crate) regexes: BTreeMap<String, Arc<Resolved>>,
 }
 
-/// A consumer group at work on this node.
+/// The runtime state of a consumer group on this node.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Hosted {
     pub(crate) state: Arc<State>,
-    /// Some while a change is being written: what to go back to should that fail.
+    /// The state to restore if the in-flight write fails; `None` if there is no such write.
     durable: Option<Arc<State>>,
-    /// What waits for that write, in order of arrival.
+    /// Requests queued behind the in-flight write.
     waiting: VecDeque<(Call, Request)>,
     timers: BTreeMap<String, Timers>,
-    /// Topics may have changed since the hash was made.
+    /// Whether topics may have changed since the hash was computed.
     stale: bool,
     filters: MemberFilters,
 }
 
-/// An answer that is given once the change behind it is durable.
+/// A response that is deferred until its state change is durable.
 #[derive(Debug)]
 pub(crate) struct Pending {
     pub(crate) token: Token,
@@ -110,9 +108,9 @@ pub(crate) struct Pending {
 }
 
 impl State {
-    /// The name that clients see.
+    /// Returns the state name reported to clients.
     pub(crate) fn name(&self) -> &'static str {
-        let settled = |(id, member): (&String, &Arc<Member>)| {
+        let is_reconciled = |(id, member): (&String, &Arc<Member>)| {
             let current = &member.current;
             current.state == MemberState::Stable
                 && (current.epoch == self.target_epoch || !self.targets.contains_key(id))
@@ -121,14 +119,13 @@ impl State {
             "Empty"
         } else if self.epoch > self.target_epoch {
             "Assigning"
-        } else if self.members.iter().all(settled) {
+        } else if self.members.iter().all(is_reconciled) {
             "Stable"
         } else {
             "Reconciling"
         }
     }
 
-    /// The member with this instance id.
     pub(crate) fn static_member(&self, instance_id: &str) -> Option<(&String, &Arc<Member>)> {
         self.members
             .iter()
@@ -139,14 +136,14 @@ impl State {
         self.members.insert(id.to_owned(), Arc::new(member));
     }
 
-    /// Takes a member out, and its regular expression if nobody else uses it.
+    /// Removes a member, and its regular expression if no other member uses it.
     pub(crate) fn remove(&mut self, id: &str) {
         self.members.remove(id);
         self.targets.remove(id);
         self.drop_unused_regexes();
     }
 
-    /// Names of the topics that a member reads, whether they exist or not.
+    /// Returns the names of a member's subscribed topics, including nonexistent ones.
     pub(crate) fn subscribed<'a>(&'a self, member: &'a Member) -> BTreeSet<&'a str> {
         let mut names: BTreeSet<&str> =
             member.subscription.topics.iter().map(String::as_str).collect();
@@ -156,34 +153,34 @@ impl State {
         names
     }
 
-    /// Whether any member reads the topic.
+    /// Returns whether any member subscribes to the topic.
     pub(crate) fn reads(&self, topic: &str) -> bool {
         self.members.values().any(|member| self.subscribed(member).contains(topic))
     }
 
     fn subscribed_ids(&self, member: &Member, topics: &dyn Topics) -> BTreeSet<Uuid> {
         let names = self.subscribed(member).into_iter();
-        names.filter_map(|name| topics.find(name)).map(|shape| shape.id).collect()
+        names.filter_map(|name| topics.find(name)).map(|metadata| metadata.id).collect()
     }
 
-    /// A number that changes when a topic that is read comes, goes or grows.
+    /// Returns a hash that changes when a subscribed topic is created, deleted or expanded.
     fn hash(&self, topics: &dyn Topics) -> i64 {
         let members = self.members.values();
         hash(members.flat_map(|member| self.subscribed(member)).collect(), topics)
     }
 
-    /// Raises the group's epoch, with the topics as they are now.
-    pub(crate) fn raise_epoch(&mut self, topics: &dyn Topics) {
+    /// Bumps the group epoch and refreshes the metadata hash.
+    pub(crate) fn bump_epoch(&mut self, topics: &dyn Topics) {
         self.epoch = self.epoch.saturating_add(1);
         self.metadata_hash = self.hash(topics);
     }
 
-    /// The assignor that most members name; the first configured when none does.
+    /// Returns the assignor that most members prefer, or the configured default.
     pub(crate) fn assignor<'a>(&'a self, config: &'a Config) -> &'a str {
         let mut votes: BTreeMap<&str, usize> = BTreeMap::new();
         for member in self.members.values() {
-            let named = member.subscription.assignor.as_deref();
-            if let Some(name) = named.filter(|name| config.consumer.has_assignor(name)) {
+            let preferred = member.subscription.assignor.as_deref();
+            if let Some(name) = preferred.filter(|name| config.consumer.has_assignor(name)) {
                 *votes.entry(name).or_default() += 1;
             }
         }
@@ -191,38 +188,38 @@ impl State {
         best.map(|(name, _)| name).unwrap_or_else(|| config.consumer.default_assignor())
     }
 
-    /// Makes new targets if the group's epoch is ahead of them.
-    fn retarget(&mut self, view: View, filters: &MemberFilters) {
+    /// Recomputes the target assignment if it is older than the group epoch.
+    fn compute_targets(&mut self, ctx: View, filters: &MemberFilters) {
         if self.epoch <= self.target_epoch {
             return;
         }
-        let mut counts = Counts::new();
-        let mut candidates = Candidates::new();
+        let mut counts = PartitionCounts::new();
+        let mut candidates = MemberSpecs::new();
         for (id, member) in &self.members {
-            let mut reads = BTreeSet::new();
+            let mut topic_ids = BTreeSet::new();
             let mut names = self.subscribed(member);
             names.retain(|&name| {
                 member.subscription.topics.contains(name) || filters.allows(id, name) != Some(false)
             });
-            for shape in names.iter().filter_map(|name| view.topics.find(name)) {
-                counts.insert(shape.id, shape.partitions);
-                reads.insert(shape.id);
+            for metadata in names.iter().filter_map(|name| ctx.topics.find(name)) {
+                counts.insert(metadata.id, metadata.partitions);
+                topic_ids.insert(metadata.id);
             }
-            let before = self.targets.get(id).map(|target| (**target).clone());
-            let before = before.unwrap_or_default();
-            candidates.insert(id.clone(), Candidate { topics: reads, before });
+            let previous = self.targets.get(id).map(|target| (**target).clone());
+            let previous = previous.unwrap_or_default();
+            candidates.insert(id.clone(), MemberSpec { topics: topic_ids, previous });
         }
-        let made = assignor::assign(self.assignor(view.config), &candidates, &counts);
-        for (id, target) in made {
-            if self.targets.get(&id).is_none_or(|before| **before != target) {
+        let targets = assignor::assign(self.assignor(ctx.config), &candidates, &counts);
+        for (id, target) in targets {
+            if self.targets.get(&id).is_none_or(|previous| **previous != target) {
                 self.targets.insert(id, Arc::new(target));
             }
         }
         self.target_epoch = self.epoch;
-        self.target_ms = view.now_ms;
+        self.target_ms = ctx.now_ms;
     }
 
-    /// Whether any member holds the partition, be it for the last moment.
+    /// Returns whether any member owns the partition, even if its revocation is pending.
     fn is_held(&self, id: Uuid, partition: i32) -> bool {
         let holds = |held: &Held| held.get(&id).is_some_and(|p| p.contains_key(&partition));
         let mut members = self.members.values();
@@ -233,7 +230,7 @@ impl State {
         self.targets.get(id).cloned().unwrap_or_default()
     }
 
-    /// The member one step nearer to its target.
+    /// Returns the member after one reconciliation step.
     fn reconciled(
         &self,
         id: &str,
@@ -242,13 +239,13 @@ impl State {
         owned: Option<&Partitions>,
         resubscribed: bool,
     ) -> Member {
-        let quiet = member.current.state == MemberState::Stable
+        let up_to_date = member.current.state == MemberState::Stable
             && member.current.epoch == self.target_epoch
             && !resubscribed;
-        if quiet {
+        if up_to_date {
             return member.clone();
         }
-        let goal = reconcile::Goal {
+        let reconciler = reconcile::Goal {
             target_epoch: self.target_epoch,
             target: &self.target(id),
             subscribed: &self.subscribed_ids(member, topics),
@@ -256,17 +253,16 @@ impl State {
             resubscribed,
             is_held: &|id, partition| self.is_held(id, partition),
         };
-        goal.step(member)
+        reconciler.step(member)
     }
 }
 
 impl Hosted {
-    /// A group out of the log, or a new one.
     pub(crate) fn new(state: State) -> Self {
         Hosted { state: Arc::new(state), stale: true, ..Hosted::default() }
     }
 
-    /// Takes one record of the log.
+    /// Replays a log record.
     pub(crate) fn load(
         &mut self,
         entry: records::Entry,
@@ -275,7 +271,6 @@ impl Hosted {
         self.edit().load(entry, value)
     }
 
-    /// What is durable.
     pub(crate) fn durable(&self) -> &State {
         self.durable.as_ref().unwrap_or(&self.state)
     }
@@ -284,29 +279,28 @@ impl Hosted {
         self.durable.is_some()
     }
 
-    /// The cluster's topics have changed: the next heartbeat looks at them.
+    /// Makes the next heartbeat recheck topic metadata.
     pub(crate) fn topics_changed(&mut self) {
         self.stale = true;
     }
 
-    pub(crate) fn wait(&mut self, call: Call, request: Request) {
-        self.waiting.push_back((call, request));
+    pub(crate) fn wait(&mut self, caller: Call, request: Request) {
+        self.waiting.push_back((caller, request));
     }
 
-    /// Puts a request before all others.
-    pub(crate) fn wait_first(&mut self, first: (Call, Request)) {
+    pub(crate) fn enqueue_front(&mut self, first: (Call, Request)) {
         self.waiting.push_front(first);
     }
 
-    /// What waits and can be answered in one turn: up to a request that ends the group as it is.
+    /// Dequeues requests up to the first one that deletes or converts the group.
     pub(crate) fn take_batch(&mut self) -> Vec<(Call, Request)> {
         let empty = self.state.members.is_empty();
-        let ends = |request: &Request| match request {
+        let ends_group = |request: &Request| match request {
             Request::Delete(_) => true,
             Request::Join(_) => empty,
             _ => false,
         };
-        let count = self.waiting.iter().take_while(|(_, request)| !ends(request)).count();
+        let count = self.waiting.iter().take_while(|(_, request)| !ends_group(request)).count();
         self.waiting.drain(..count).collect()
     }
 
@@ -314,27 +308,26 @@ impl Hosted {
         self.waiting.pop_front()
     }
 
-    /// Empties the state; the records that say so.
+    /// Clears the state and returns the tombstones to write.
     pub(crate) fn clear(&mut self, group: &str) -> Vec<Record> {
-        let before = std::mem::take(&mut self.state);
-        let records = before.changes(group, &self.state);
-        self.durable = Some(before);
+        let previous = std::mem::take(&mut self.state);
+        let records = previous.changes(group, &self.state);
+        self.durable = Some(previous);
         records
     }
 
-    /// Takes all that waits.
     pub(crate) fn take_waiting(&mut self) -> VecDeque<(Call, Request)> {
         std::mem::take(&mut self.waiting)
     }
 
-    /// The state, to be changed. The copy is made when somebody else holds the old one.
+    /// Returns the state for modification, cloning it if it is shared.
     fn edit(&mut self) -> &mut State {
         Arc::make_mut(&mut self.state)
     }
 
-    /// Puts a member into the state unless it is there just so.
+    /// Stores a member, avoiding the state clone if it is unchanged.
     fn put(&mut self, id: &str, member: Member) {
-        if self.state.members.get(id).is_none_or(|held| **held != member) {
+        if self.state.members.get(id).is_none_or(|existing| **existing != member) {
             self.edit().set(id, member);
         }
     }

@@ -1,4 +1,4 @@
-//! Who may commit and read a consumer group's offsets.
+//! Validation of offset commits and fetches for consumer groups.
 
 use headrace_wire::messages::offset_fetch::OffsetFetchRequestGroup;
 use headrace_wire::messages::OffsetCommitRequest;
@@ -19,47 +19,51 @@ impl State {
         request: &OffsetCommitRequest,
     ) -> Result<(), ErrorCode> {
         let epoch = request.generation_id_or_member_epoch;
-        // A tool that only stores offsets must not disturb a group with members.
+        // Commits without a member epoch (admin tools) are allowed only if the group is empty.
         if epoch < 0 && self.members.is_empty() {
             return Ok(());
         }
         let member = self.members.get(&*request.member_id).ok_or(ErrorCode::UnknownMemberId)?;
-        let ours = member.current.epoch;
+        let current_epoch = member.current.epoch;
         if member.is_classic() {
-            return (epoch == ours).then_some(()).ok_or(ErrorCode::IllegalGeneration);
+            return (epoch == current_epoch).then_some(()).ok_or(ErrorCode::IllegalGeneration);
         }
         if version < EPOCH_FROM {
             return Err(ErrorCode::UnsupportedVersion);
         }
-        let places = request.topics.iter().flat_map(|topic| {
+        let topic_partitions = request.topics.iter().flat_map(|topic| {
             topic.partitions.iter().map(|partition| (topic.topic_id, partition.partition_index))
         });
-        if epoch == ours || (epoch < ours && committed_in_time(&member.current, epoch, places)) {
+        if epoch == current_epoch
+            || (epoch < current_epoch && owned_since(&member.current, epoch, topic_partitions))
+        {
             return Ok(());
         }
         Err(ErrorCode::StaleMemberEpoch)
     }
 
-    /// A producer that names no member is not looked at. The request has no word for a stale
-    /// epoch of its own.
+    /// Skips validation if the producer sends no member identity. TxnOffsetCommit has no error code
+    /// for a stale member epoch, so `ILLEGAL_GENERATION` is used.
     pub(crate) fn check_txn_commit(&self, commit: &TransactionalOffsets) -> Result<(), ErrorCode> {
         let request = &commit.request;
         let epoch = request.generation_id;
-        let named = !request.member_id.is_empty() || request.group_instance_id.is_some();
-        if epoch < 0 && (!named || self.members.is_empty()) {
+        let has_identity = !request.member_id.is_empty() || request.group_instance_id.is_some();
+        if epoch < 0 && (!has_identity || self.members.is_empty()) {
             return Ok(());
         }
         let member = self.members.get(&*request.member_id).ok_or(ErrorCode::UnknownMemberId)?;
         let ids = commit.topic_ids.iter().copied().chain(std::iter::repeat(Uuid::nil()));
-        let places = request.topics.iter().zip(ids).flat_map(|(topic, id)| {
+        let topic_partitions = request.topics.iter().zip(ids).flat_map(|(topic, id)| {
             topic.partitions.iter().map(move |partition| (id, partition.partition_index))
         });
-        let ours = member.current.epoch;
-        let in_time = || {
-            let early = !member.is_classic() && epoch < ours;
-            early && committed_in_time(&member.current, epoch, places)
+        let current_epoch = member.current.epoch;
+        let stale_but_valid = || {
+            let is_stale = !member.is_classic() && epoch < current_epoch;
+            is_stale && owned_since(&member.current, epoch, topic_partitions)
         };
-        (epoch == ours || in_time()).then_some(()).ok_or(ErrorCode::IllegalGeneration)
+        (epoch == current_epoch || stale_but_valid())
+            .then_some(())
+            .ok_or(ErrorCode::IllegalGeneration)
     }
 
     pub(crate) fn check_fetch(&self, request: &OffsetFetchRequestGroup) -> Result<(), ErrorCode> {
@@ -76,19 +80,20 @@ impl State {
     }
 }
 
-/// A member commits in an epoch that has passed: nobody else can have had these partitions since,
-/// if it has held them all along (KIP-1251).
-fn committed_in_time(
+/// Returns whether the member has owned all these partitions since `epoch`, in which case a commit
+/// with that stale epoch is safe (KIP-1251).
+fn owned_since(
     current: &Current,
     epoch: i32,
-    mut places: impl Iterator<Item = (Uuid, i32)>,
+    mut topic_partitions: impl Iterator<Item = (Uuid, i32)>,
 ) -> bool {
-    let since = |held: &Held, topic, partition: i32| -> Option<i32> {
+    let assignment_epoch = |held: &Held, topic, partition: i32| -> Option<i32> {
         held.get(&topic)?.get(&partition).copied()
     };
     epoch >= 0
-        && places.all(|(id, index)| {
-            let held = since(&current.assigned, id, index);
-            held.or_else(|| since(&current.revoking, id, index)).is_some_and(|at| at <= epoch)
+        && topic_partitions.all(|(id, index)| {
+            let held = assignment_epoch(&current.assigned, id, index);
+            held.or_else(|| assignment_epoch(&current.revoking, id, index))
+                .is_some_and(|assigned_at| assigned_at <= epoch)
         })
 }

@@ -1,7 +1,7 @@
-//! From what a member has to what it shall have: give up, wait for others to give up, take.
+//! Moves a member toward its target assignment: revoke, wait for other members, then assign.
 //!
-//! A partition has one holder at any time: whoever was told to give it up counts as its holder
-//! until it has confirmed, or was thrown out.
+//! A partition has at most one owner. A member owns a revoked partition until it acknowledges the
+//! revocation or is fenced.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,22 +9,21 @@ use uuid::Uuid;
 
 use super::member::{Held, Member, MemberState, Partitions};
 
-/// What a reconciliation looks at besides the member.
 pub(crate) struct Goal<'a> {
     pub(crate) target_epoch: i32,
     pub(crate) target: &'a Partitions,
-    /// Topics that the member reads, by id.
+    /// The IDs of the member's subscribed topics.
     pub(crate) subscribed: &'a BTreeSet<Uuid>,
-    /// What the member says it has; none when that has not changed.
+    /// The partitions that the member reports owning; `None` if unchanged.
     pub(crate) owned: Option<&'a Partitions>,
-    /// The subscription has changed in this very request.
+    /// Whether this request changed the subscription.
     pub(crate) resubscribed: bool,
-    /// Whether somebody holds the partition.
+    /// Returns whether any member owns the partition.
     pub(crate) is_held: &'a dyn Fn(Uuid, i32) -> bool,
 }
 
 impl Goal<'_> {
-    /// Does the member still have any of these? It does unless it says otherwise.
+    /// Returns whether the member still owns any of `revoking`. Assumes so if it reports nothing.
     fn still_owns(&self, revoking: &Held) -> bool {
         let Some(owned) = self.owned else { return true };
         owned.iter().any(|(id, partitions)| {
@@ -32,7 +31,7 @@ impl Goal<'_> {
         })
     }
 
-    /// The member, one step further; as it was when there is nothing to do.
+    /// Returns the member after one reconciliation step, which may be a no-op.
     pub(crate) fn step(&self, member: &Member) -> Member {
         let current = &member.current;
         match current.state {
@@ -50,18 +49,18 @@ impl Goal<'_> {
         }
     }
 
-    /// Takes away topics that the member does not read any more, at once.
+    /// Immediately revokes the partitions of unsubscribed topics.
     fn drop_unsubscribed(&self, member: &Member) -> Member {
         let mut next = member.clone();
-        let (kept, gone): (Held, Held) = std::mem::take(&mut next.current.assigned)
+        let (kept, unsubscribed): (Held, Held) = std::mem::take(&mut next.current.assigned)
             .into_iter()
             .partition(|(id, _)| self.subscribed.contains(id));
         next.current.assigned = kept;
-        if gone.is_empty() {
+        if unsubscribed.is_empty() {
             return next;
         }
         let mut revoking = next.current.revoking.clone();
-        for (id, partitions) in gone {
+        for (id, partitions) in unsubscribed {
             revoking.entry(id).or_default().extend(partitions);
         }
         if self.still_owns(&revoking) {
@@ -75,13 +74,13 @@ impl Goal<'_> {
         let mut kept = Held::new();
         let mut revoking = Held::new();
         for (id, partitions) in &member.current.assigned {
-            let wanted = self.wanted(*id);
+            let target = self.target_partitions(*id);
             for (partition, epoch) in partitions {
-                let into = match wanted.is_some_and(|wanted| wanted.contains(partition)) {
+                let destination = match target.is_some_and(|target| target.contains(partition)) {
                     true => &mut kept,
                     false => &mut revoking,
                 };
-                into.entry(*id).or_default().insert(*partition, *epoch);
+                destination.entry(*id).or_default().insert(*partition, *epoch);
             }
         }
         let mut next = member.clone();
@@ -91,23 +90,27 @@ impl Goal<'_> {
             next.current.revoking = revoking;
             return next;
         }
-        let mut waits = false;
+        let mut has_unreleased = false;
         for id in self.target.keys() {
-            let had = kept.get(id).cloned().unwrap_or_default();
-            let missing = self.wanted(*id).into_iter().flatten().filter(|p| !had.contains_key(p));
+            let retained = kept.get(id).cloned().unwrap_or_default();
+            let missing = self
+                .target_partitions(*id)
+                .into_iter()
+                .flatten()
+                .filter(|p| !retained.contains_key(p));
             for partition in missing {
-                // What it has just given up itself is free for it again.
-                let own = holds(&member.current.revoking, *id, *partition)
+                // The member may take back a partition that it has just revoked.
+                let is_owner = holds(&member.current.revoking, *id, *partition)
                     || holds(&member.current.assigned, *id, *partition);
-                if (self.is_held)(*id, *partition) && !own {
-                    waits = true;
+                if (self.is_held)(*id, *partition) && !is_owner {
+                    has_unreleased = true;
                 } else {
                     kept.entry(*id).or_default().insert(*partition, self.target_epoch);
                 }
             }
         }
         next.current.enter(self.target_epoch);
-        next.current.state = match waits {
+        next.current.state = match has_unreleased {
             true => MemberState::UnreleasedPartitions,
             false => MemberState::Stable,
         };
@@ -116,8 +119,8 @@ impl Goal<'_> {
         next
     }
 
-    /// The target's partitions of a topic, if the member reads it.
-    fn wanted(&self, id: Uuid) -> Option<&BTreeSet<i32>> {
+    /// Returns a topic's target partitions if the member subscribes to it.
+    fn target_partitions(&self, id: Uuid) -> Option<&BTreeSet<i32>> {
         self.target.get(&id).filter(|_| self.subscribed.contains(&id))
     }
 }

@@ -1,4 +1,4 @@
-//! A consumer group in `__consumer_offsets`: what changed as records, and back.
+//! Converts consumer group state to and from `__consumer_offsets` records.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -19,13 +19,15 @@ use headrace_wire::messages::{
 };
 use headrace_wire::Str;
 
-use super::member::{ClassicPart, Current, Held, Member, MemberState, Partitions, Subscription};
+use super::member::{
+    ClassicMetadata, Current, Held, Member, MemberState, Partitions, Subscription,
+};
 use super::regexes::Resolved;
 use super::State;
 use crate::record::{bytes, delete, message, put, Record, RecordError, VALUE_VERSION};
 
 const GROUP: i16 = 3;
-/// Written by releases of Kafka before 4.1; its content is not needed.
+/// Written by Kafka before 4.1; the value is ignored.
 const PARTITIONS: i16 = 4;
 const MEMBER: i16 = 5;
 const TARGETS: i16 = 6;
@@ -33,7 +35,7 @@ const TARGET: i16 = 7;
 const CURRENT: i16 = 8;
 const REGEX: i16 = 16;
 
-/// The keys of one group's records.
+/// Builds the record keys of a group.
 struct Keys<'a>(&'a str);
 
 impl Keys<'_> {
@@ -67,12 +69,12 @@ impl Keys<'_> {
 }
 
 impl State {
-    /// Nothing of it is in the log.
-    pub(crate) fn is_void(&self) -> bool {
+    /// Returns whether the log has no records for this group.
+    pub(crate) fn has_no_records(&self) -> bool {
         self.epoch == 0 && self.target_epoch == 0 && self.members.is_empty()
     }
 
-    /// The records that lead from `self` to `next`.
+    /// Returns the records that transform `self` into `next`.
     pub(crate) fn changes(&self, group: &str, next: &State) -> Vec<Record> {
         let keys = Keys(group);
         let mut records = Vec::new();
@@ -84,8 +86,8 @@ impl State {
             records.push(delete(keys.regex(regex)));
         }
         for (id, member) in &next.members {
-            let before = self.members.get(id);
-            if before.is_none_or(|before| before.subscription != member.subscription) {
+            let previous = self.members.get(id);
+            if previous.is_none_or(|previous| previous.subscription != member.subscription) {
                 records.push(put(keys.member(id), &member.subscription.to_value()));
             }
         }
@@ -94,18 +96,18 @@ impl State {
                 records.push(put(keys.regex(regex), &resolved.to_value()));
             }
         }
-        let heads = [(self.epoch, self.metadata_hash), (next.epoch, next.metadata_hash)];
-        if heads[0] != heads[1] && !next.is_void() {
-            let (epoch, metadata_hash) = heads[1];
+        let metadata = [(self.epoch, self.metadata_hash), (next.epoch, next.metadata_hash)];
+        if metadata[0] != metadata[1] && !next.has_no_records() {
+            let (epoch, metadata_hash) = metadata[1];
             let value = ConsumerGroupMetadataValue { epoch, metadata_hash };
             records.push(put(keys.group(), &value));
         }
         for (id, target) in &next.targets {
             if self.targets.get(id) != Some(target) {
-                records.push(put(keys.target(id), &target_value(target)));
+                records.push(put(keys.target(id), &encode_target(target)));
             }
         }
-        if self.target_epoch != next.target_epoch && !next.is_void() {
+        if self.target_epoch != next.target_epoch && !next.has_no_records() {
             let value = ConsumerGroupTargetAssignmentMetadataValue {
                 assignment_epoch: next.target_epoch,
                 assignment_timestamp: next.target_ms,
@@ -113,12 +115,12 @@ impl State {
             records.push(put(keys.targets(), &value));
         }
         for (id, member) in &next.members {
-            let before = self.members.get(id).map(|before| &before.current);
-            if before.unwrap_or(&Current::default()) != &member.current {
+            let previous = self.members.get(id).map(|previous| &previous.current);
+            if previous.unwrap_or(&Current::default()) != &member.current {
                 records.push(put(keys.current(id), &member.current.to_value()));
             }
         }
-        if next.is_void() && !self.is_void() {
+        if next.has_no_records() && !self.has_no_records() {
             records.extend([delete(keys.targets()), delete(keys.group())]);
         }
         records
@@ -154,7 +156,7 @@ impl Subscription {
 
     fn from_value(value: ConsumerGroupMemberMetadataValue) -> Self {
         let text = |text: Option<Str>| text.map(|text| text.to_string());
-        let classic = value.classic_member_metadata.map(|classic| ClassicPart {
+        let classic = value.classic_member_metadata.map(|classic| ClassicMetadata {
             session_timeout_ms: classic.session_timeout_ms,
             protocols: classic
                 .supported_protocols
@@ -192,13 +194,13 @@ impl Current {
             member_epoch: self.epoch,
             previous_member_epoch: self.previous_epoch,
             state: self.state as i8,
-            assigned_partitions: held_value(&self.assigned),
-            partitions_pending_revocation: held_value(&self.revoking),
+            assigned_partitions: encode_partition_epochs(&self.assigned),
+            partitions_pending_revocation: encode_partition_epochs(&self.revoking),
         }
     }
 
     fn from_value(value: &ConsumerGroupCurrentMemberAssignmentValue) -> Self {
-        let held = |topics: &[TopicPartitions]| held_from(topics, value.member_epoch);
+        let held = |topics: &[TopicPartitions]| decode_partition_epochs(topics, value.member_epoch);
         Current {
             epoch: value.member_epoch,
             previous_epoch: value.previous_member_epoch,
@@ -209,7 +211,7 @@ impl Current {
     }
 }
 
-fn held_value(held: &Held) -> Vec<TopicPartitions> {
+fn encode_partition_epochs(held: &Held) -> Vec<TopicPartitions> {
     let topics = held.iter().map(|(id, partitions)| TopicPartitions {
         topic_id: *id,
         partitions: partitions.keys().copied().collect(),
@@ -218,8 +220,8 @@ fn held_value(held: &Held) -> Vec<TopicPartitions> {
     topics.collect()
 }
 
-/// Records of releases before 4.3 have no epochs: the member's own is then the safe one.
-fn held_from(topics: &[TopicPartitions], member_epoch: i32) -> Held {
+/// Records from Kafka before 4.3 have no assignment epochs; the member epoch is a safe default.
+fn decode_partition_epochs(topics: &[TopicPartitions], member_epoch: i32) -> Held {
     let mut held = Held::new();
     for topic in topics {
         let epochs = topic.assignment_epochs.iter().flatten().copied();
@@ -230,7 +232,7 @@ fn held_from(topics: &[TopicPartitions], member_epoch: i32) -> Held {
     held
 }
 
-fn target_value(target: &Partitions) -> ConsumerGroupTargetAssignmentMemberValue {
+fn encode_target(target: &Partitions) -> ConsumerGroupTargetAssignmentMemberValue {
     let topics = target.iter().map(|(id, partitions)| TopicPartition {
         topic_id: *id,
         partitions: partitions.iter().copied().collect(),
@@ -238,20 +240,20 @@ fn target_value(target: &Partitions) -> ConsumerGroupTargetAssignmentMemberValue
     ConsumerGroupTargetAssignmentMemberValue { topic_partitions: topics.collect() }
 }
 
-fn target_from(value: &ConsumerGroupTargetAssignmentMemberValue) -> Partitions {
+fn decode_target(value: &ConsumerGroupTargetAssignmentMemberValue) -> Partitions {
     let topics = value.topic_partitions.iter();
     topics.map(|t| (t.topic_id, t.partitions.iter().copied().collect::<BTreeSet<i32>>())).collect()
 }
 
-/// What a record of a consumer group is about.
+/// The parsed key of a consumer group record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entry {
     pub(crate) group: String,
-    about: About,
+    record_type: RecordType,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum About {
+enum RecordType {
     Group,
     Partitions,
     Member(String),
@@ -261,42 +263,44 @@ enum About {
     Regex(String),
 }
 
-/// Reads the rest of a key of this kind; none when it is of another kind of group.
+/// Parses a key body. Returns `None` if `kind` is not a consumer group record type.
 pub(crate) fn parse_key(kind: i16, body: &[u8]) -> Result<Option<Entry>, RecordError> {
-    let (group, about) = match kind {
-        GROUP => (message::<ConsumerGroupMetadataKey>(body, 0)?.group_id, About::Group),
-        // The same fields.
-        PARTITIONS => (message::<ConsumerGroupMetadataKey>(body, 0)?.group_id, About::Partitions),
+    let (group, record_type) = match kind {
+        GROUP => (message::<ConsumerGroupMetadataKey>(body, 0)?.group_id, RecordType::Group),
+        // This key has the same layout as the group metadata key.
+        PARTITIONS => {
+            (message::<ConsumerGroupMetadataKey>(body, 0)?.group_id, RecordType::Partitions)
+        }
         MEMBER => {
             let key = message::<ConsumerGroupMemberMetadataKey>(body, 0)?;
-            (key.group_id, About::Member(key.member_id.to_string()))
+            (key.group_id, RecordType::Member(key.member_id.to_string()))
         }
         TARGETS => {
             let key = message::<ConsumerGroupTargetAssignmentMetadataKey>(body, 0)?;
-            (key.group_id, About::Targets)
+            (key.group_id, RecordType::Targets)
         }
         TARGET => {
             let key = message::<ConsumerGroupTargetAssignmentMemberKey>(body, 0)?;
-            (key.group_id, About::Target(key.member_id.to_string()))
+            (key.group_id, RecordType::Target(key.member_id.to_string()))
         }
         CURRENT => {
             let key = message::<ConsumerGroupCurrentMemberAssignmentKey>(body, 0)?;
-            (key.group_id, About::Current(key.member_id.to_string()))
+            (key.group_id, RecordType::Current(key.member_id.to_string()))
         }
         REGEX => {
             let key = message::<ConsumerGroupRegularExpressionKey>(body, 0)?;
-            (key.group_id, About::Regex(key.regular_expression.to_string()))
+            (key.group_id, RecordType::Regex(key.regular_expression.to_string()))
         }
         _ => return Ok(None),
     };
-    Ok(Some(Entry { group: group.to_string(), about }))
+    Ok(Some(Entry { group: group.to_string(), record_type }))
 }
 
 impl State {
-    /// Takes one record of the log. Compaction may put a member's records in any order.
+    /// Replays a log record. After compaction, a member's records may appear in any order.
     pub(crate) fn load(&mut self, entry: Entry, value: Option<&[u8]>) -> Result<(), RecordError> {
         let Some(value) = value else {
-            self.unload(entry);
+            self.apply_tombstone(entry);
             return Ok(());
         };
         let (version, body) = value.split_first_chunk().ok_or(RecordError::Truncated)?;
@@ -304,30 +308,30 @@ impl State {
         if version != VALUE_VERSION {
             return Err(RecordError::Version(version));
         }
-        match entry.about {
-            About::Group => {
+        match entry.record_type {
+            RecordType::Group => {
                 let value = message::<ConsumerGroupMetadataValue>(body, version)?;
                 (self.epoch, self.metadata_hash) = (value.epoch, value.metadata_hash);
             }
-            About::Partitions => {}
-            About::Member(id) => {
+            RecordType::Partitions => {}
+            RecordType::Member(id) => {
                 let value = message::<ConsumerGroupMemberMetadataValue>(body, version)?;
                 self.member(id).subscription = Subscription::from_value(value);
             }
-            About::Targets => {
+            RecordType::Targets => {
                 let value = message::<ConsumerGroupTargetAssignmentMetadataValue>(body, version)?;
                 self.target_epoch = value.assignment_epoch;
                 self.target_ms = value.assignment_timestamp;
             }
-            About::Target(id) => {
+            RecordType::Target(id) => {
                 let value = message::<ConsumerGroupTargetAssignmentMemberValue>(body, version)?;
-                self.targets.insert(id, Arc::new(target_from(&value)));
+                self.targets.insert(id, Arc::new(decode_target(&value)));
             }
-            About::Current(id) => {
+            RecordType::Current(id) => {
                 let value = message::<ConsumerGroupCurrentMemberAssignmentValue>(body, version)?;
                 self.member(id).current = Current::from_value(&value);
             }
-            About::Regex(regex) => {
+            RecordType::Regex(regex) => {
                 let value = message::<ConsumerGroupRegularExpressionValue>(body, version)?;
                 let topics = value.topics.iter().map(Str::to_string).collect();
                 let resolved = Resolved { topics, at_ms: value.timestamp };
@@ -337,23 +341,23 @@ impl State {
         Ok(())
     }
 
-    fn unload(&mut self, entry: Entry) {
-        match entry.about {
-            About::Group => (self.epoch, self.metadata_hash) = (0, 0),
-            About::Partitions => {}
-            About::Member(id) => {
+    fn apply_tombstone(&mut self, entry: Entry) {
+        match entry.record_type {
+            RecordType::Group => (self.epoch, self.metadata_hash) = (0, 0),
+            RecordType::Partitions => {}
+            RecordType::Member(id) => {
                 self.members.remove(&id);
             }
-            About::Targets => (self.target_epoch, self.target_ms) = (0, 0),
-            About::Target(id) => {
+            RecordType::Targets => (self.target_epoch, self.target_ms) = (0, 0),
+            RecordType::Target(id) => {
                 self.targets.remove(&id);
             }
-            About::Current(id) => {
+            RecordType::Current(id) => {
                 if self.members.contains_key(&id) {
                     self.member(id).current = Current::default();
                 }
             }
-            About::Regex(regex) => {
+            RecordType::Regex(regex) => {
                 self.regexes.remove(&regex);
             }
         }

@@ -1,4 +1,4 @@
-//! One turn of a consumer group: requests change a copy of the state, the difference is written.
+//! Applies a batch of requests to a copy of a consumer group's state and computes the diff.
 
 use std::sync::Arc;
 
@@ -8,113 +8,112 @@ use headrace_wire::messages::{
 use headrace_wire::ErrorCode;
 
 use super::{Conversion, Hosted, MemberFilters, Pending, Refusal, State, View};
-use crate::answers::{heartbeat, join_error, leave_response, leaving, sync_error};
 use crate::api::{Call, Request, Response};
 use crate::records::Record;
+use crate::responses::{heartbeat, join_error, leave_response, leaving, sync_error};
 
-/// What a turn leads to.
 pub(crate) struct Outcome {
-    /// Empty: nothing changed, and the answers can go out at once.
+    /// If empty, nothing changed and the responses can be sent immediately.
     pub(crate) records: Vec<Record>,
-    pub(crate) answers: Vec<Pending>,
-    /// The group speaks the classic protocol once the records are written.
+    pub(crate) responses: Vec<Pending>,
+    /// The protocol migration that takes effect once the records are written.
     pub(crate) conversion: Option<Conversion>,
 }
 
-/// An answer that refuses a heartbeat.
-pub(crate) fn refused(refusal: Refusal) -> ConsumerGroupHeartbeatResponse {
+pub(crate) fn refused(rejection: Refusal) -> ConsumerGroupHeartbeatResponse {
     ConsumerGroupHeartbeatResponse {
-        error_code: refusal.code.code(),
-        error_message: Some(refusal.why.into()),
+        error_code: rejection.code.code(),
+        error_message: Some(rejection.why.into()),
         ..Default::default()
     }
 }
 
 impl Hosted {
-    /// Answers the requests and whatever has become due. `before` is what the log holds.
+    /// Handles expired timers, then the requests. `previous` is the durable state.
     pub(crate) fn turn(
         &mut self,
-        view: View,
-        before: Arc<State>,
+        ctx: View,
+        previous: Arc<State>,
         requests: impl IntoIterator<Item = (Call, Request)>,
     ) -> Outcome {
-        self.expire(view);
-        let answers = requests.into_iter().map(|(call, request)| {
-            let response = self.answer(view, &call, &request);
-            Pending { token: call.token, version: call.version, request, response }
+        self.expire(ctx);
+        let responses = requests.into_iter().map(|(caller, request)| {
+            let response = self.handle(ctx, &caller, &request);
+            Pending { token: caller.token, version: caller.version, request, response }
         });
-        let answers: Vec<Pending> = answers.collect();
-        let ended = before.members.values().any(|member| !member.is_classic());
-        if let Some(classic) = self.downgraded(view, before.epoch).filter(|_| ended) {
-            let mut records = before.changes(view.group_id, &State::default());
-            let key = crate::records::group_key(view.group_id);
+        let responses: Vec<Pending> = responses.collect();
+        let had_consumer_members = previous.members.values().any(|member| !member.is_classic());
+        if let Some(classic) = self.downgraded(ctx, previous.epoch).filter(|_| had_consumer_members)
+        {
+            let mut records = previous.changes(ctx.group_id, &State::default());
+            let key = crate::records::group_key(ctx.group_id);
             let value = Some(classic.to_value(None).encode());
             records.push(Record { key, value });
-            self.durable = Some(before);
+            self.durable = Some(previous);
             let conversion = Some(Conversion::Down(Box::new(classic)));
-            return Outcome { records, answers, conversion };
+            return Outcome { records, responses, conversion };
         }
-        let records = before.changes(view.group_id, &self.state);
+        let records = previous.changes(ctx.group_id, &self.state);
         if !records.is_empty() {
-            self.durable = Some(before);
+            self.durable = Some(previous);
         }
-        Outcome { records, answers, conversion: None }
+        Outcome { records, responses, conversion: None }
     }
 
-    /// A refused request changes nothing.
-    fn answer(&mut self, view: View, call: &Call, request: &Request) -> Response {
-        let before = Arc::clone(&self.state);
+    /// Handles a request. A rejected request leaves the state unchanged.
+    fn handle(&mut self, ctx: View, caller: &Call, request: &Request) -> Response {
+        let previous = Arc::clone(&self.state);
         match request {
             Request::ConsumerHeartbeat(request) => Response::ConsumerHeartbeat(
-                self.heartbeat(view, call, request).unwrap_or_else(|refusal| {
-                    self.state = before;
-                    refused(refusal)
+                self.heartbeat(ctx, caller, request).unwrap_or_else(|rejection| {
+                    self.state = previous;
+                    refused(rejection)
                 }),
             ),
-            Request::Join(request) => Response::Join(self.answer_join(view, call, request)),
+            Request::Join(request) => Response::Join(self.handle_join(ctx, caller, request)),
             Request::Sync(request) => {
-                Response::Sync(self.sync_classic(view, request).unwrap_or_else(sync_error))
+                Response::Sync(self.sync_classic(ctx, request).unwrap_or_else(sync_error))
             }
             Request::Heartbeat(request) => {
-                Response::Heartbeat(heartbeat(self.heartbeat_classic(view, request)))
+                Response::Heartbeat(heartbeat(self.heartbeat_classic(ctx, request)))
             }
             Request::Leave(request) => {
-                let leaving = leaving(call.version, request);
-                let codes = self.leave_classic(view, &leaving);
-                Response::Leave(leave_response(call.version, &leaving, &codes))
+                let leaving = leaving(caller.version, request);
+                let codes = self.leave_classic(ctx, &leaving);
+                Response::Leave(leave_response(caller.version, &leaving, &codes))
             }
-            other => other.refuse(call.version, ErrorCode::UnknownServerError),
+            other => other.refuse(caller.version, ErrorCode::UnknownServerError),
         }
     }
 
-    fn answer_join(
+    fn handle_join(
         &mut self,
-        view: View,
-        call: &Call,
+        ctx: View,
+        caller: &Call,
         request: &JoinGroupRequest,
     ) -> JoinGroupResponse {
-        let before = Arc::clone(&self.state);
-        self.join_classic(view, call, request).unwrap_or_else(|(code, id)| {
-            self.state = before;
-            join_error(&id, call.version, code)
+        let previous = Arc::clone(&self.state);
+        self.join_classic(ctx, caller, request).unwrap_or_else(|(code, id)| {
+            self.state = previous;
+            join_error(&id, caller.version, code)
         })
     }
 
-    /// The turn's records are in the log.
+    /// Marks the current state as durable after a successful write.
     pub(crate) fn settle(&mut self) {
         self.durable = None;
         self.drop_timers();
     }
 
-    /// They are not: back to what the log holds.
-    pub(crate) fn revert(&mut self, view: View) {
+    /// Restores the durable state after a failed write.
+    pub(crate) fn revert(&mut self, ctx: View) {
         if let Some(durable) = self.durable.take() {
             self.state = durable;
             self.stale = true;
             self.filters = MemberFilters::default();
         }
         self.drop_timers();
-        // Who was thrown out is back, and has to be heard of anew.
+        // Members restored by the rollback need new timers.
         let ids: Vec<String> = self
             .state
             .members
@@ -123,16 +122,16 @@ impl Hosted {
             .cloned()
             .collect();
         for id in ids {
-            self.heard_of(view, &id);
-            self.watch_revocation(view.now_ms, &id);
+            self.renew_session(ctx, &id);
+            self.update_revocation_timer(ctx.now_ms, &id);
         }
     }
 
-    /// A classic group has just become this one.
-    pub(crate) fn converted(&mut self, view: View, unsettled: bool) {
-        self.start_timers(view);
-        if unsettled {
-            self.await_joins(view.now_ms);
+    /// Starts the timers after an upgrade from a classic group.
+    pub(crate) fn converted(&mut self, ctx: View, rebalancing: bool) {
+        self.start_timers(ctx);
+        if rebalancing {
+            self.await_joins(ctx.now_ms);
         }
     }
 }

@@ -1,8 +1,8 @@
 //! Restricts pattern subscriptions to the topics that each member may describe.
 //!
-//! A pattern resolves to the topics that at least one of its subscribers may describe, and that set
-//! is stored. The filters are not: each heartbeat brings its member's current one, before that
-//! member is given any partition.
+//! A pattern resolves to the topics that at least one subscriber may describe, and that set is
+//! persisted. Filters are not persisted: each heartbeat supplies the member's current filter before
+//! any partition is assigned to it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! What administrators ask: lists, descriptions, deletions.
+//! Handlers that list, describe and delete groups.
 
 use headrace_wire::messages::consumer_group_describe;
 use headrace_wire::messages::describe_groups::{DescribedGroup, DescribedGroupMember};
@@ -6,89 +6,89 @@ use headrace_wire::messages::list_groups::ListedGroup;
 use headrace_wire::{ErrorCode, Str};
 
 use super::Coordinator;
-use crate::answers::delete_result;
 use crate::api::{Call, Response};
 use crate::consumer::classic::CONSUMER;
 use crate::group::{Group, GroupState};
+use crate::responses::delete_result;
 use crate::streams::STREAMS;
 
-/// From this version on an unknown group is an error, not a dead group.
+/// The first version that reports an unknown group as an error instead of as `Dead`.
 const GROUP_ID_NOT_FOUND_FROM: i16 = 6;
-/// The type of groups whose members assign among themselves; KIP-848's is `consumer`.
+/// The group type with client-side assignment.
 const CLASSIC: &str = "classic";
 
 impl Coordinator {
-    pub(super) fn list(&mut self, call: &Call, states: &[String], types: &[String]) {
-        let wanted = |filter: &[String], name: &str| {
-            filter.is_empty() || filter.iter().any(|item| item.eq_ignore_ascii_case(name))
+    pub(super) fn list(&mut self, caller: &Call, states: &[String], types: &[String]) {
+        let matches = |filter: &[String], name: &str| {
+            filter.is_empty() || filter.iter().any(|allowed| allowed.eq_ignore_ascii_case(name))
         };
         let listed = self.groups.values().map(Group::listed).filter(|listed| {
-            wanted(states, &listed.group_state) && wanted(types, &listed.group_type)
+            matches(states, &listed.group_state) && matches(types, &listed.group_type)
         });
         let listed = listed.collect();
-        self.context.reply(call.token, Response::List(listed));
+        self.context.reply(caller.token, Response::List(listed));
     }
 
-    pub(super) fn describe(&mut self, call: &Call, id: &str) {
+    pub(super) fn describe(&mut self, caller: &Call, id: &str) {
         let group = self.groups.get(id);
         let classic =
             |group: &&Group| group.consumer_state().is_none() && group.streams_state().is_none();
         let described = match group.filter(classic) {
             Some(group) => group.describe(),
             None => {
-                let mut none = DescribedGroup {
+                let mut not_found = DescribedGroup {
                     group_id: id.into(),
                     group_state: GroupState::Dead.name().into(),
                     ..Default::default()
                 };
-                if call.version >= GROUP_ID_NOT_FOUND_FROM {
-                    none.error_code = ErrorCode::GroupIdNotFound.code();
-                    let why = match group {
+                if caller.version >= GROUP_ID_NOT_FOUND_FROM {
+                    not_found.error_code = ErrorCode::GroupIdNotFound.code();
+                    let message = match group {
                         Some(_) => format!("Group {id} is not a classic group."),
                         None => format!("Group {id} not found."),
                     };
-                    none.error_message = Some(why.into());
+                    not_found.error_message = Some(message.into());
                 }
-                none
+                not_found
             }
         };
-        self.context.reply(call.token, Response::Describe(described));
+        self.context.reply(caller.token, Response::Describe(described));
     }
 
-    pub(super) fn describe_consumers(&mut self, now_ms: i64, call: &Call, id: &str) {
+    pub(super) fn describe_consumers(&mut self, now_ms: i64, caller: &Call, id: &str) {
         let group = self.groups.get(id);
         let state = group.and_then(Group::consumer_state);
         let described = match state {
             Some(state) => state.describe(self.context.view(id, now_ms)),
             None => {
-                let why = match group {
+                let message = match group {
                     Some(_) => format!("Group {id} is not a consumer group."),
                     None => format!("Group {id} not found."),
                 };
                 consumer_group_describe::DescribedGroup {
                     group_id: id.into(),
                     error_code: ErrorCode::GroupIdNotFound.code(),
-                    error_message: Some(why.into()),
+                    error_message: Some(message.into()),
                     ..Default::default()
                 }
             }
         };
-        self.context.reply(call.token, Response::DescribeConsumers(described));
+        self.context.reply(caller.token, Response::DescribeConsumers(described));
     }
 
-    pub(super) fn delete(&mut self, call: &Call, id: &str) {
-        let open = self.unstable(id);
-        self.make_if_open(id);
+    pub(super) fn delete(&mut self, caller: &Call, id: &str) {
+        let pending = self.unstable(id);
+        self.create_if_pending(id);
         let code = match self.groups.get_mut(id) {
             None => ErrorCode::GroupIdNotFound,
             Some(group) if group.is(GroupState::Dead) => ErrorCode::GroupIdNotFound,
-            Some(group) if group.is_vacant() => {
-                group.delete(&mut self.context, call.token, open);
+            Some(group) if group.has_no_members() => {
+                group.delete(&mut self.context, caller.token, pending);
                 return;
             }
             Some(_) => ErrorCode::NonEmptyGroup,
         };
-        self.context.reply(call.token, Response::Delete(delete_result(id, code)));
+        self.context.reply(caller.token, Response::Delete(delete_result(id, code)));
     }
 }
 
@@ -111,29 +111,29 @@ impl Group {
         }
     }
 
-    /// Metadata and assignments are shown once they are settled.
+    /// Includes member metadata and assignments only if the group is stable.
     fn describe(&self) -> DescribedGroup {
-        let settled = self.is(GroupState::Stable);
+        let is_stable = self.is(GroupState::Stable);
         let protocol = self.protocol.as_deref().unwrap_or_default();
         let members = self.members.values().map(|member| {
-            let mut shown = DescribedGroupMember {
+            let mut described = DescribedGroupMember {
                 member_id: (&member.id).into(),
                 group_instance_id: member.instance_id.as_ref().map(Str::from),
                 client_id: (&member.client_id).into(),
                 client_host: (&member.client_host).into(),
                 ..Default::default()
             };
-            if settled {
-                shown.member_metadata = member.metadata(protocol);
-                shown.member_assignment = member.assignment.clone();
+            if is_stable {
+                described.member_metadata = member.metadata(protocol);
+                described.member_assignment = member.assignment.clone();
             }
-            shown
+            described
         });
         DescribedGroup {
             group_id: (&self.id).into(),
             group_state: self.state.name().into(),
             protocol_type: self.protocol_type.as_deref().unwrap_or_default().into(),
-            protocol_data: if settled { protocol.into() } else { "".into() },
+            protocol_data: if is_stable { protocol.into() } else { "".into() },
             members: members.collect(),
             ..Default::default()
         }

@@ -1,4 +1,4 @@
-//! OffsetCommit: checked, written, then visible and answered.
+//! OffsetCommit handling. Offsets are acknowledged and visible only once they are durable.
 
 use headrace_wire::messages::offset_commit::OffsetCommitRequestPartition;
 use headrace_wire::messages::OffsetCommitRequest;
@@ -7,52 +7,56 @@ use uuid::Uuid;
 
 use super::writes::{Completion, Plan, Planned};
 use super::{Context, Coordinator};
-use crate::answers::{commit_error, commit_response};
 use crate::api::{Call, Response, Token, WriteError};
 use crate::group::{Group, GroupState};
 use crate::records::{offset_key, OffsetValue, Record};
+use crate::responses::{commit_error, commit_response};
 
-/// An offset that is committed again unchanged is written again only after this time, or a tenth
-/// of the retention if that is less: consumers commit every few seconds whether they read
-/// anything or not. Tools that read `__consumer_offsets` take a group that is silent for longer
-/// for a dead one.
-const MAX_RENEW_MS: i64 = 60 * 1000;
-/// The first version of OffsetCommit whose clients know GROUP_ID_NOT_FOUND (KIP-848).
-const NO_GROUP_FROM: i16 = 9;
+/// How often an unchanged offset is rewritten, capped at a tenth of the retention period. Idle
+/// consumers commit every few seconds, so most such writes are skipped. A longer interval would
+/// make tools that read `__consumer_offsets` consider the group dead.
+const MAX_REWRITE_INTERVAL_MS: i64 = 60 * 1000;
+/// The first OffsetCommit version that supports GROUP_ID_NOT_FOUND (KIP-848).
+const GROUP_ID_NOT_FOUND_FROM: i16 = 9;
 
 impl Coordinator {
-    pub(super) fn offset_commit(&mut self, now_ms: i64, call: &Call, request: OffsetCommitRequest) {
+    pub(super) fn offset_commit(
+        &mut self,
+        now_ms: i64,
+        caller: &Call,
+        request: OffsetCommitRequest,
+    ) {
         let id: &str = &request.group_id;
-        let member = request.generation_id_or_member_epoch >= 0;
+        let is_member = request.generation_id_or_member_epoch >= 0;
         if !self.groups.contains_key(id) {
-            if member {
-                let code = match call.version >= NO_GROUP_FROM {
+            if is_member {
+                let code = match caller.version >= GROUP_ID_NOT_FOUND_FROM {
                     true => ErrorCode::GroupIdNotFound,
                     false => ErrorCode::IllegalGeneration,
                 };
                 let response = commit_error(&request, code);
-                self.context.reply(call.token, Response::OffsetCommit(response));
+                self.context.reply(caller.token, Response::OffsetCommit(response));
                 return;
             }
-            // Offsets without membership: the group exists from here on.
+            // A commit from a standalone consumer creates the group.
             self.groups.insert(id.to_owned(), Group::new(id, now_ms));
         }
-        // What a transaction may be about to change is not known to be the same as before.
-        let renew_ms = match self.in_transaction(id) {
+        // Never skip the write while a transaction could still change the offset.
+        let rewrite_interval_ms = match self.in_transaction(id) {
             true => 0,
-            false => MAX_RENEW_MS.min(self.context.config.offsets_retention_ms / 10),
+            false => MAX_REWRITE_INTERVAL_MS.min(self.context.config.offsets_retention_ms / 10),
         };
         let Some(group) = self.groups.get_mut(id) else { return };
-        let checked = match (group.consumer_state(), group.streams_state()) {
-            (Some(state), _) => state.check_commit(call.version, &request),
-            (None, Some(state)) => state.check_commit(call.version, &request),
+        let validation = match (group.consumer_state(), group.streams_state()) {
+            (Some(state), _) => state.check_commit(caller.version, &request),
+            (None, Some(state)) => state.check_commit(caller.version, &request),
             (None, None) => group.check_commit(&request),
         };
-        match checked {
-            Ok(()) => group.commit(&mut self.context, now_ms, renew_ms, call, request),
+        match validation {
+            Ok(()) => group.commit(&mut self.context, now_ms, rewrite_interval_ms, caller, request),
             Err(code) => {
                 let response = commit_error(&request, code);
-                self.context.reply(call.token, Response::OffsetCommit(response));
+                self.context.reply(caller.token, Response::OffsetCommit(response));
             }
         }
     }
@@ -66,7 +70,7 @@ impl Group {
         let generation = request.generation_id_or_member_epoch;
         let anonymous = request.member_id.is_empty() && request.group_instance_id.is_none();
         if generation < 0 && (self.is(GroupState::Empty) || anonymous) {
-            // A client that only stores offsets must not disturb the members of a living group.
+            // Commits from non-members are allowed only if the group is empty.
             return match self.is(GroupState::Empty) {
                 true => Ok(()),
                 false => Err(ErrorCode::UnknownMemberId),
@@ -76,7 +80,7 @@ impl Group {
         if generation != self.generation {
             return Err(ErrorCode::IllegalGeneration);
         }
-        // Between joining and its assignment a member owns nothing to commit for.
+        // A member owns no partitions between JoinGroup and SyncGroup.
         match self.state {
             GroupState::CompletingRebalance => Err(ErrorCode::RebalanceInProgress),
             _ => Ok(()),
@@ -87,12 +91,12 @@ impl Group {
         &mut self,
         ctx: &mut Context,
         now_ms: i64,
-        renew_ms: i64,
-        call: &Call,
+        rewrite_interval_ms: i64,
+        caller: &Call,
         request: OffsetCommitRequest,
     ) {
         if let Some(member) = self.members.get_mut(&*request.member_id) {
-            member.heard_of(now_ms);
+            member.renew_session(now_ms);
         }
         let limit_bytes = ctx.config.metadata_limit_bytes();
         let expire_ms = match request.retention_time_ms {
@@ -107,7 +111,9 @@ impl Group {
                 let index = partition.partition_index;
                 let planned = match value {
                     Err(code) => Planned::Refused(code),
-                    Ok(value) if self.offsets.holds(&topic.name, index, &value, renew_ms) => {
+                    Ok(value)
+                        if self.offsets.holds(&topic.name, index, &value, rewrite_interval_ms) =>
+                    {
                         Planned::Same
                     }
                     Ok(value) => {
@@ -121,11 +127,11 @@ impl Group {
             }
         }
         if records.is_empty() {
-            let response = commit_response(&request, |at| plan[at].code(Ok(())));
-            ctx.reply(call.token, Response::OffsetCommit(response));
+            let response = commit_response(&request, |position| plan[position].code(Ok(())));
+            ctx.reply(caller.token, Response::OffsetCommit(response));
             return;
         }
-        let completion = Completion::Commit { token: call.token, request, plan };
+        let completion = Completion::Commit { token: caller.token, request, plan };
         ctx.append(&self.id, records, completion);
     }
 
@@ -137,8 +143,8 @@ impl Group {
         plan: Plan,
         outcome: Result<(), WriteError>,
     ) {
-        let coded = outcome.map_err(WriteError::commit_code);
-        let response = commit_response(request, |at| plan[at].code(coded));
+        let write_result = outcome.map_err(WriteError::commit_code);
+        let response = commit_response(request, |position| plan[position].code(write_result));
         let partitions = request.topics.iter().flat_map(|topic| {
             topic.partitions.iter().map(|partition| (&topic.name, partition.partition_index))
         });

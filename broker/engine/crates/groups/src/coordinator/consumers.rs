@@ -1,5 +1,5 @@
-//! Requests to consumer groups: each group has one write under way at most, and what comes
-//! meanwhile shares the next.
+//! Queues consumer group requests. A group has at most one write in flight; requests that arrive
+//! during it are batched into the next write.
 
 use std::sync::Arc;
 
@@ -22,8 +22,8 @@ impl Context {
 }
 
 impl Coordinator {
-    /// Whether a request is answered here. Whoever speaks the classic protocol in a consumer
-    /// group is.
+    /// Returns whether a request targets a consumer group, including requests from its classic
+    /// members.
     pub(super) fn is_for_consumers(&self, request: &Request) -> bool {
         match request {
             Request::ConsumerHeartbeat(_) => true,
@@ -39,75 +39,78 @@ impl Coordinator {
         }
     }
 
-    pub(super) fn consumer_request(&mut self, now_ms: i64, call: Call, request: Request) {
-        if let Request::ConsumerHeartbeat(asked) = &request {
-            let checked = check(&self.context.config, call.version, asked);
-            match checked.and_then(|()| self.beginning(now_ms, asked)) {
+    pub(super) fn consumer_request(&mut self, now_ms: i64, caller: Call, request: Request) {
+        if let Request::ConsumerHeartbeat(heartbeat) = &request {
+            let validation = check(&self.context.config, caller.version, heartbeat);
+            match validation.and_then(|()| self.initial_consumer_state(now_ms, heartbeat)) {
                 Ok(None) => {}
-                Ok(Some(state)) => return self.begin(now_ms, state, call, request),
-                Err(refusal) => {
-                    let response = Response::ConsumerHeartbeat(refused(refusal));
-                    return self.context.reply(call.token, response);
+                Ok(Some(state)) => {
+                    return self.create_consumer_group(now_ms, state, caller, request)
+                }
+                Err(rejection) => {
+                    let response = Response::ConsumerHeartbeat(refused(rejection));
+                    return self.context.reply(caller.token, response);
                 }
             }
         }
         let id = request.group().unwrap_or_default().to_owned();
         if let Some(hosted) = self.groups.get_mut(&id).and_then(|group| group.consumer.as_mut()) {
-            hosted.wait(call, request);
+            hosted.wait(caller, request);
             self.serve_consumers(now_ms, &id);
         }
     }
 
-    /// The state in which a group that is no consumer group becomes one; none when it is one.
-    fn beginning(
+    /// Returns the initial state of a new or upgraded consumer group, or `None` if it already
+    /// exists.
+    fn initial_consumer_state(
         &self,
         now_ms: i64,
         request: &ConsumerGroupHeartbeatRequest,
     ) -> Result<Option<State>, Refusal> {
         let id: &str = &request.group_id;
-        let refuse = |why: String| Err(Refusal::new(ErrorCode::GroupIdNotFound, why));
+        let not_found = |message: String| Err(Refusal::new(ErrorCode::GroupIdNotFound, message));
         match self.groups.get(id) {
             Some(group) if group.is(GroupState::Dead) => {
-                let why = "The group is being deleted.";
-                Err(Refusal::new(ErrorCode::CoordinatorNotAvailable, why))
+                let message = "The group is being deleted.";
+                Err(Refusal::new(ErrorCode::CoordinatorNotAvailable, message))
             }
             Some(group) if group.consumer.is_some() => Ok(None),
             None if request.member_epoch == 0 => Ok(Some(State::default())),
-            None => refuse(format!("Group {id} not found.")),
+            None => not_found(format!("Group {id} not found.")),
             Some(group) if request.member_epoch == 0 && group.streams.is_none() => {
                 group.upgraded(self.context.view(id, now_ms)).map(Some)
             }
-            Some(_) => refuse(format!("Group {id} is not a consumer group.")),
+            Some(_) => not_found(format!("Group {id} is not a consumer group.")),
         }
     }
 
-    /// Makes a consumer group with its first member of the newer protocol.
-    fn begin(&mut self, now_ms: i64, state: State, call: Call, request: Request) {
+    /// Creates a consumer group when its first consumer-protocol member joins.
+    fn create_consumer_group(&mut self, now_ms: i64, state: State, caller: Call, request: Request) {
         let id = request.group().unwrap_or_default().to_owned();
         let Coordinator { groups, context, .. } = self;
         let group = groups.entry(id.clone()).or_insert_with_key(|id| Group::new(id, now_ms));
         let mut hosted = Hosted::new(state);
         let view = context.view(&id, now_ms);
-        let mut outcome = hosted.turn(view, Arc::default(), [(call, request)]);
-        // Refused: everything stays as it was.
+        let mut outcome = hosted.turn(view, Arc::default(), [(caller, request)]);
+        // If the join was rejected, leave the group unchanged.
         let joined = hosted.state.members.values().any(|member| !member.is_classic());
         if !joined || outcome.records.is_empty() {
-            context.answer(outcome.answers);
+            context.answer(outcome.responses);
             if group.is_pristine() {
                 groups.remove(&id);
             }
             return;
         }
-        let unsettled = !matches!(group.state, GroupState::Stable | GroupState::Empty);
-        outcome.conversion = Some(Conversion::Up { unsettled });
+        let rebalancing = !matches!(group.state, GroupState::Stable | GroupState::Empty);
+        outcome.conversion = Some(Conversion::Up { rebalancing });
         if group.generation > 0 {
             outcome.records.insert(0, Record { key: group_key(&id), value: None });
         }
         group.consumer = Some(Box::new(hosted));
-        context.write_turn(&id, outcome);
+        context.write_batch(&id, outcome);
     }
 
-    /// Serves what waits, as far as writes allow.
+    /// Processes queued requests until a write is in flight.
     pub(super) fn serve_consumers(&mut self, now_ms: i64, id: &str) {
         loop {
             let Coordinator { groups, context, .. } = &mut *self;
@@ -115,9 +118,10 @@ impl Coordinator {
             let dead = group.is(GroupState::Dead);
             let Some(hosted) = &mut group.consumer else { return };
             if dead {
-                for (call, request) in hosted.take_waiting() {
-                    let response = request.refuse(call.version, ErrorCode::CoordinatorNotAvailable);
-                    context.reply(call.token, response);
+                for (caller, request) in hosted.take_waiting() {
+                    let response =
+                        request.refuse(caller.version, ErrorCode::CoordinatorNotAvailable);
+                    context.reply(caller.token, response);
                 }
                 return;
             }
@@ -126,68 +130,70 @@ impl Coordinator {
             }
             let batch = hosted.take_batch();
             if !batch.is_empty() {
-                let before = Arc::clone(&hosted.state);
-                let outcome = hosted.turn(context.view(id, now_ms), before, batch);
-                context.write_turn(id, outcome);
+                let previous = Arc::clone(&hosted.state);
+                let outcome = hosted.turn(context.view(id, now_ms), previous, batch);
+                context.write_batch(id, outcome);
                 continue;
             }
             match hosted.take_next() {
                 None => return,
-                Some((call, Request::Delete(_))) => self.delete(&call, id),
-                Some(other) => self.dissolve(now_ms, id, other),
+                Some((caller, Request::Delete(_))) => self.delete(&caller, id),
+                Some(other) => self.downgrade_empty_group(now_ms, id, other),
             }
         }
     }
 
-    /// The classic protocol takes an empty consumer group over.
-    fn dissolve(&mut self, now_ms: i64, id: &str, first: (Call, Request)) {
+    /// Converts an empty consumer group to a classic group.
+    fn downgrade_empty_group(&mut self, now_ms: i64, id: &str, first: (Call, Request)) {
         let Some(group) = self.groups.get_mut(id) else { return };
         let Some(hosted) = &mut group.consumer else { return };
         let records = hosted.clear(id);
-        hosted.wait_first(first);
+        hosted.enqueue_front(first);
         let classic = Box::new(Group::new(id, now_ms));
         let conversion = Some(Conversion::Down(classic));
         if records.is_empty() {
             self.consumers_written(now_ms, id, Vec::new(), conversion, Ok(()));
         } else {
-            let outcome = Outcome { records, answers: Vec::new(), conversion };
-            self.context.write_turn(id, outcome);
+            let outcome = Outcome { records, responses: Vec::new(), conversion };
+            self.context.write_batch(id, outcome);
         }
     }
 
-    /// A turn's records are in the log, or are not.
+    /// Handles the outcome of a batch's write.
     pub(super) fn consumers_written(
         &mut self,
         now_ms: i64,
         id: &str,
-        mut answers: Vec<Pending>,
+        mut responses: Vec<Pending>,
         conversion: Option<Conversion>,
         outcome: Result<(), WriteError>,
     ) {
         if let Err(error) = outcome {
-            for pending in &mut answers {
+            for pending in &mut responses {
                 pending.response = pending.request.refuse(pending.version, error.group_code());
             }
         }
-        self.context.answer(answers);
+        self.context.answer(responses);
         let Coordinator { groups, context, .. } = &mut *self;
         let Some(group) = groups.get_mut(id) else { return };
-        let mut homeless = Default::default();
+        let mut to_reroute = Default::default();
         match (outcome, conversion) {
-            (Ok(()), Some(Conversion::Up { unsettled })) => {
-                group.end_waits(context, ErrorCode::RebalanceInProgress);
-                group.forget_members();
+            (Ok(()), Some(Conversion::Up { rebalancing })) => {
+                group.fail_pending_requests(context, ErrorCode::RebalanceInProgress);
+                group.reset_classic_state();
                 if let Some(hosted) = &mut group.consumer {
                     hosted.settle();
-                    hosted.converted(context.view(id, now_ms), unsettled);
+                    hosted.converted(context.view(id, now_ms), rebalancing);
                 }
             }
             (Ok(()), Some(Conversion::Down(classic))) => {
-                homeless = group.consumer.take().map(|mut h| h.take_waiting()).unwrap_or_default();
+                to_reroute =
+                    group.consumer.take().map(|mut h| h.take_waiting()).unwrap_or_default();
                 group.become_classic(context, now_ms, *classic);
             }
             (Err(_), Some(Conversion::Up { .. })) => {
-                homeless = group.consumer.take().map(|mut h| h.take_waiting()).unwrap_or_default();
+                to_reroute =
+                    group.consumer.take().map(|mut h| h.take_waiting()).unwrap_or_default();
                 if group.is_pristine() {
                     groups.remove(id);
                 }
@@ -201,54 +207,55 @@ impl Coordinator {
                 }
             }
         }
-        for (call, request) in homeless {
-            self.route(now_ms, call, request);
+        for (caller, request) in to_reroute {
+            self.route(now_ms, caller, request);
         }
         self.serve_consumers(now_ms, id);
     }
 
-    /// Throws overdue members of a consumer group out.
+    /// Removes consumer group members that have timed out.
     pub(super) fn expire_consumers(&mut self, now_ms: i64, id: &str) {
         let Coordinator { groups, context, .. } = &mut *self;
         let Some(hosted) = groups.get_mut(id).and_then(|group| group.consumer.as_mut()) else {
             return;
         };
         if !hosted.is_writing() {
-            let before = Arc::clone(&hosted.state);
-            let outcome = hosted.turn(context.view(id, now_ms), before, []);
-            context.write_turn(id, outcome);
+            let previous = Arc::clone(&hosted.state);
+            let outcome = hosted.turn(context.view(id, now_ms), previous, []);
+            context.write_batch(id, outcome);
         }
     }
 }
 
 impl Context {
-    pub(super) fn answer(&mut self, answers: Vec<Pending>) {
-        let replies = answers.into_iter();
-        let replies = replies.map(|a| Effect::Reply { token: a.token, response: a.response });
+    pub(super) fn answer(&mut self, responses: Vec<Pending>) {
+        let replies = responses.into_iter();
+        let replies = replies
+            .map(|pending| Effect::Reply { token: pending.token, response: pending.response });
         self.effects.extend(replies);
     }
 
-    /// Writes what a turn changed, or answers at once when it changed nothing.
-    fn write_turn(&mut self, id: &str, outcome: Outcome) {
-        let Outcome { records, answers, conversion } = outcome;
+    /// Appends a batch's records, or responds immediately if there are none.
+    fn write_batch(&mut self, id: &str, outcome: Outcome) {
+        let Outcome { records, responses, conversion } = outcome;
         if records.is_empty() {
-            self.answer(answers);
+            self.answer(responses);
         } else {
-            self.append(id, records, Completion::Consumers { answers, conversion });
+            self.append(id, records, Completion::Consumers { responses, conversion });
         }
     }
 }
 
 impl Group {
-    /// Answers every waiting JoinGroup and SyncGroup with `code`.
-    fn end_waits(&mut self, ctx: &mut Context, code: ErrorCode) {
+    /// Fails every pending JoinGroup and SyncGroup with `code`.
+    fn fail_pending_requests(&mut self, ctx: &mut Context, code: ErrorCode) {
         let ids: Vec<String> = self.members.keys().cloned().collect();
         for id in ids {
             self.remove_member(ctx, &id, code);
         }
     }
 
-    /// Takes over the members of `classic`, which have to rejoin.
+    /// Adopts the members of `classic` and starts a rebalance.
     fn become_classic(&mut self, ctx: &mut Context, now_ms: i64, classic: Group) {
         let offsets = std::mem::take(&mut self.offsets);
         let scheduled_ms = self.scheduled_ms;

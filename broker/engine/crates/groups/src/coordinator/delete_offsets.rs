@@ -1,5 +1,4 @@
-//! OffsetDelete: offsets of topics that the group's members do not read, those of open transactions
-//! included.
+//! OffsetDelete handling. Deletes committed and pending offsets of unsubscribed topics.
 
 use std::collections::BTreeSet;
 
@@ -8,26 +7,28 @@ use headrace_wire::ErrorCode;
 
 use super::writes::Completion;
 use super::{Context, Coordinator};
-use crate::answers::{offset_delete_error, offset_delete_response};
 use crate::api::{Call, Response};
 use crate::consumer::classic::CONSUMER;
 use crate::group::{Group, GroupState};
 use crate::offsets::{tombstones, Place};
+use crate::responses::{offset_delete_error, offset_delete_response};
 
 impl Coordinator {
-    pub(super) fn delete_offsets(&mut self, call: &Call, request: OffsetDeleteRequest) {
-        let open = self.unstable(&request.group_id);
-        self.make_if_open(&request.group_id);
+    pub(super) fn delete_offsets(&mut self, caller: &Call, request: OffsetDeleteRequest) {
+        let pending = self.unstable(&request.group_id);
+        self.create_if_pending(&request.group_id);
         let code = match self.groups.get_mut(&*request.group_id) {
             None => ErrorCode::GroupIdNotFound,
             Some(group) if group.is(GroupState::Dead) => ErrorCode::GroupIdNotFound,
-            // What members read is known for consumers only.
+            // Subscriptions are known only for the `consumer` protocol type.
             Some(group) if !group.members.is_empty() && !group.has_consumers() => {
                 ErrorCode::NonEmptyGroup
             }
-            Some(group) => return group.delete_offsets(&mut self.context, call, request, &open),
+            Some(group) => {
+                return group.delete_offsets(&mut self.context, caller, request, &pending)
+            }
         };
-        self.context.reply(call.token, Response::DeleteOffsets(offset_delete_error(code)));
+        self.context.reply(caller.token, Response::DeleteOffsets(offset_delete_error(code)));
     }
 }
 
@@ -40,7 +41,8 @@ impl Group {
         match (self.consumer_state(), self.streams_state()) {
             (Some(state), _) => state.reads(topic),
             (None, Some(state)) => state.reads(topic),
-            // Members whose subscription cannot be read, or is not chosen yet, may read anything.
+            // If subscriptions are unparsable or no protocol is selected, assume every topic is in
+            // use.
             (None, None) => match self.subscribed() {
                 Some(topics) => topics.iter().any(|name| name == topic),
                 None => !self.members.is_empty(),
@@ -51,35 +53,37 @@ impl Group {
     fn delete_offsets(
         &mut self,
         ctx: &mut Context,
-        call: &Call,
+        caller: &Call,
         request: OffsetDeleteRequest,
-        open: &BTreeSet<Place>,
+        pending: &BTreeSet<Place>,
     ) {
         let mut codes = Vec::new();
-        let mut places = Vec::new();
+        let mut topic_partitions = Vec::new();
         for topic in &request.topics {
-            let reads = self.reads(&topic.name);
+            let subscribed = self.reads(&topic.name);
             for partition in &topic.partitions {
-                codes.push(match reads {
+                codes.push(match subscribed {
                     true => ErrorCode::GroupSubscribedToTopic,
                     false => ErrorCode::None,
                 });
-                let place = (topic.name.to_string(), partition.partition_index);
-                let is_known = self.offsets.has(&place) || open.contains(&place);
-                if !reads && is_known && !places.contains(&place) {
-                    places.push(place);
+                let topic_partition = (topic.name.to_string(), partition.partition_index);
+                let is_known =
+                    self.offsets.has(&topic_partition) || pending.contains(&topic_partition);
+                if !subscribed && is_known && !topic_partitions.contains(&topic_partition) {
+                    topic_partitions.push(topic_partition);
                 }
             }
         }
-        if places.is_empty() {
+        if topic_partitions.is_empty() {
             let response = offset_delete_response(&request, &codes);
-            return ctx.reply(call.token, Response::DeleteOffsets(response));
+            return ctx.reply(caller.token, Response::DeleteOffsets(response));
         }
-        for (topic, partition) in &places {
+        for (topic, partition) in &topic_partitions {
             self.offsets.begin(topic, *partition);
         }
-        let records = tombstones(&self.id, &places);
-        let completion = Completion::DeleteOffsets { token: call.token, request, codes, places };
+        let records = tombstones(&self.id, &topic_partitions);
+        let completion =
+            Completion::DeleteOffsets { token: caller.token, request, codes, topic_partitions };
         ctx.append(&self.id, records, completion);
     }
 }

@@ -1,4 +1,4 @@
-//! Offsets that nobody needs any more: expired (KIP-211), or of a deleted topic.
+//! Removes expired offsets (KIP-211) and the offsets of deleted topics.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,60 +13,61 @@ use crate::offsets::{tombstones, Place};
 use crate::records::{group_key, OffsetValue, Record};
 use crate::streams;
 
-/// Tombstones in one append, so that its batch stays far below `max.message.bytes`.
+/// Keeps each batch well below `max.message.bytes`.
 const TOMBSTONES_PER_APPEND: usize = 1_000;
 
 impl Coordinator {
-    /// Deletes what has expired in every group, and groups of which nothing is left.
+    /// Deletes expired offsets and the groups left empty as a result.
     ///
-    /// What an open transaction is about to commit keeps the older offset and its group.
+    /// A pending transactional commit keeps the older offset and its group from expiring.
     pub(super) fn expire_offsets(&mut self, now_ms: i64) {
         let retention_ms = self.context.config.offsets_retention_ms;
-        let mut forgotten = Vec::new();
-        let mut open: BTreeMap<String, BTreeSet<Place>> = BTreeMap::new();
-        for (group, place, _) in self.open_places() {
-            open.entry(group.to_owned()).or_default().insert(place);
+        let mut to_drop = Vec::new();
+        let mut pending: BTreeMap<String, BTreeSet<Place>> = BTreeMap::new();
+        for (group, topic_partition, _) in self.iter_pending_offsets() {
+            pending.entry(group.to_owned()).or_default().insert(topic_partition);
         }
         for (id, group) in &mut self.groups {
             if id.starts_with(crate::TRANSFORMS_PREFIX) {
-                // one that pauses for a month goes on where it was
+                // A transform must resume from its offsets no matter how long it was paused.
                 continue;
             }
             let mut expired = group.expired(now_ms, retention_ms);
-            if let Some(open) = open.get(id) {
-                expired.retain(|place| !open.contains(place));
+            if let Some(pending) = pending.get(id) {
+                expired.retain(|topic_partition| !pending.contains(topic_partition));
                 group.append_tombstones(&mut self.context, expired);
             } else if group.remove_offsets(&mut self.context, expired) {
-                forgotten.push(id.clone());
+                to_drop.push(id.clone());
             }
         }
-        for id in forgotten {
+        for id in to_drop {
             self.groups.remove(&id);
         }
     }
 
-    /// Deletes the offsets of topics that were deleted, and those of open transactions. An offset
-    /// is kept if it is known to be of another topic with the same name.
+    /// Deletes the committed and pending offsets of deleted topics. Keeps offsets whose topic ID
+    /// belongs to another topic with the same name.
     pub fn topics_deleted(&mut self, topics: &[(String, Uuid)]) -> Vec<Effect> {
-        let gone = |name: &str, value: &OffsetValue| {
+        let is_deleted = |name: &str, value: &OffsetValue| {
             topics.iter().any(|(topic, id)| {
                 topic == name && (value.topic_id.is_nil() || id.is_nil() || value.topic_id == *id)
             })
         };
-        let mut places: BTreeMap<String, BTreeSet<Place>> = BTreeMap::new();
+        let mut topic_partitions: BTreeMap<String, BTreeSet<Place>> = BTreeMap::new();
         for (id, group) in &self.groups {
-            places.insert(id.clone(), group.offsets.select(gone).into_iter().collect());
+            topic_partitions
+                .insert(id.clone(), group.offsets.select(is_deleted).into_iter().collect());
         }
-        for (id, place, value) in self.open_places() {
-            if value.is_some_and(|value| gone(&place.0, value)) {
-                places.entry(id.to_owned()).or_default().insert(place);
+        for (id, topic_partition, value) in self.iter_pending_offsets() {
+            if value.is_some_and(|value| is_deleted(&topic_partition.0, value)) {
+                topic_partitions.entry(id.to_owned()).or_default().insert(topic_partition);
             }
         }
-        for (id, places) in places {
-            self.make_if_open(&id);
+        for (id, topic_partitions) in topic_partitions {
+            self.create_if_pending(&id);
             let alive = self.groups.get_mut(&id).filter(|group| !group.is(GroupState::Dead));
             if let Some(group) = alive {
-                group.append_tombstones(&mut self.context, places.into_iter().collect());
+                group.append_tombstones(&mut self.context, topic_partitions.into_iter().collect());
             }
         }
         std::mem::take(&mut self.context.effects)
@@ -74,10 +75,10 @@ impl Coordinator {
 }
 
 impl Group {
-    /// Offsets that are out of their time.
+    /// Returns the partitions whose offsets have expired.
     ///
-    /// The time runs from the commit, for a group that had members from when it lost the last one
-    /// if that was later. While there are consumers, only topics they do not read can expire.
+    /// Retention starts at the commit or when the group became empty, whichever is later. While a
+    /// group has consumers, only offsets of unsubscribed topics expire.
     fn expired(&self, now_ms: i64, retention_ms: i64) -> Vec<Place> {
         let since_ms = match (&self.protocol_type, self.state) {
             (_, GroupState::Dead) => return Vec::new(),
@@ -86,21 +87,21 @@ impl Group {
             (None, _) | (Some(_), GroupState::Stable) => i64::MIN,
             _ => return Vec::new(),
         };
-        let mut read = BTreeSet::new();
+        let mut subscribed = BTreeSet::new();
         if self.is(GroupState::Stable) {
             match self.subscribed() {
-                Some(topics) => read.extend(topics),
+                Some(topics) => subscribed.extend(topics),
                 None => return Vec::new(),
             }
         }
         self.offsets.select(|topic, value| {
             let by_consumers = self.consumer.as_ref().is_some_and(|c| c.state.reads(topic));
             let by_streams = self.streams.as_ref().is_some_and(|s| s.state.reads(topic));
-            if by_consumers || by_streams || read.contains(topic) {
+            if by_consumers || by_streams || subscribed.contains(topic) {
                 return false;
             }
             match value.expire_timestamp_ms {
-                Some(at) => now_ms >= at,
+                Some(expires_ms) => now_ms >= expires_ms,
                 None => {
                     let from_ms = value.commit_timestamp_ms.max(since_ms);
                     now_ms.saturating_sub(from_ms) >= retention_ms
@@ -109,35 +110,35 @@ impl Group {
         })
     }
 
-    /// Deletes these offsets, and the group if nothing else is left of it. True when the group was
-    /// never written, so that it can be forgotten on the spot.
-    fn remove_offsets(&mut self, ctx: &mut Context, places: Vec<Place>) -> bool {
-        let idle = self.is_vacant() && self.pending.is_empty();
-        if !idle || !self.offsets.is_only(&places) {
-            self.append_tombstones(ctx, places);
+    /// Deletes the offsets, and the group if that leaves it empty. Returns `true` if the group was
+    /// never persisted and can be dropped immediately.
+    fn remove_offsets(&mut self, ctx: &mut Context, topic_partitions: Vec<Place>) -> bool {
+        let idle = self.has_no_members() && self.pending.is_empty();
+        if !idle || !self.offsets.is_only(&topic_partitions) {
+            self.append_tombstones(ctx, topic_partitions);
             return false;
         }
         if self.is_pristine() {
             return true;
         }
-        self.append_tombstones(ctx, places);
-        self.die(ctx, None);
+        self.append_tombstones(ctx, topic_partitions);
+        self.mark_dead(ctx, None);
         false
     }
 
-    fn append_tombstones(&mut self, ctx: &mut Context, places: Vec<Place>) {
-        for (topic, partition) in &places {
+    fn append_tombstones(&mut self, ctx: &mut Context, topic_partitions: Vec<Place>) {
+        for (topic, partition) in &topic_partitions {
             self.offsets.begin(topic, *partition);
         }
-        for chunk in places.chunks(TOMBSTONES_PER_APPEND) {
+        for chunk in topic_partitions.chunks(TOMBSTONES_PER_APPEND) {
             let records = tombstones(&self.id, chunk);
-            ctx.append(&self.id, records, Completion::Expire { places: chunk.to_vec() });
+            ctx.append(&self.id, records, Completion::Expire { topic_partitions: chunk.to_vec() });
         }
     }
 
-    /// Deletes the group's own record; it is gone once that is written.
-    pub(super) fn die(&mut self, ctx: &mut Context, token: Option<u64>) {
-        // Not `enter`: should the write fail, the group is empty since when it was before.
+    /// Marks the group as dead and writes its tombstones. It is removed once they are durable.
+    pub(super) fn mark_dead(&mut self, ctx: &mut Context, token: Option<u64>) {
+        // Bypass `transition_to` to preserve the state timestamp in case the write fails.
         self.state = GroupState::Dead;
         self.pending.clear();
         let records = match (&self.consumer, &self.streams) {
@@ -152,11 +153,10 @@ impl Group {
         ctx.append(&self.id, records, Completion::Delete { token });
     }
 
-    /// Deletes all its offsets, those being written and those of `open` transactions included, and
-    /// then the group.
-    pub(super) fn delete(&mut self, ctx: &mut Context, token: u64, mut open: BTreeSet<Place>) {
-        open.extend(self.offsets.places());
-        self.append_tombstones(ctx, open.into_iter().collect());
-        self.die(ctx, Some(token));
+    /// Deletes all offsets, including in-flight and `pending` transactional ones, then the group.
+    pub(super) fn delete(&mut self, ctx: &mut Context, token: u64, mut pending: BTreeSet<Place>) {
+        pending.extend(self.offsets.topic_partitions());
+        self.append_tombstones(ctx, pending.into_iter().collect());
+        self.mark_dead(ctx, Some(token));
     }
 }

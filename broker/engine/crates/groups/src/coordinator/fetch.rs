@@ -1,7 +1,7 @@
-//! OffsetFetch of one group: only what is durable is ever shown.
+//! OffsetFetch handling. Only durable offsets are returned.
 //!
-//! Who asks for stable offsets (KIP-447) is told of those that an open transaction is about to
-//! change, and asks again.
+//! A client that requires stable offsets (KIP-447) gets a retriable error for partitions with a
+//! pending transactional commit.
 
 use std::collections::BTreeSet;
 
@@ -18,38 +18,39 @@ use crate::group::{Group, GroupState};
 use crate::offsets::Place;
 use crate::records::OffsetValue;
 
-/// What stands for "nothing committed".
+/// Returned if no offset has been committed.
 const NO_OFFSET: i64 = -1;
 
 impl Coordinator {
     pub(super) fn offset_fetch(
         &mut self,
-        call: &Call,
+        caller: &Call,
         request: &OffsetFetchRequestGroup,
-        stable: bool,
+        require_stable: bool,
     ) {
         let group = self.groups.get(&*request.group_id);
         let group = group.filter(|group| !group.is(GroupState::Dead));
         let consumers = group.and_then(Group::consumer_state);
         let streams = group.and_then(Group::streams_state);
-        let checked = consumers.map(|state| state.check_fetch(request));
-        let checked = checked.or_else(|| streams.map(|state| state.check_fetch(request)));
-        if let Some(Err(code)) = checked {
+        let validation = consumers.map(|state| state.check_fetch(request));
+        let validation = validation.or_else(|| streams.map(|state| state.check_fetch(request)));
+        if let Some(Err(code)) = validation {
             let response = OffsetFetchResponseGroup {
                 group_id: request.group_id.clone(),
                 error_code: code.code(),
                 ..Default::default()
             };
-            return self.context.reply(call.token, Response::OffsetFetch(response));
+            return self.context.reply(caller.token, Response::OffsetFetch(response));
         }
         let topics = match &request.topics {
             None => group.map(all_topics).unwrap_or_default(),
-            Some(asked) => {
-                let topics = asked.iter().map(|topic| {
+            Some(requested) => {
+                let topics = requested.iter().map(|topic| {
                     let partitions = topic.partition_indexes.iter().map(|index| {
-                        let found = group.and_then(|group| group.offsets.get(&topic.name, *index));
-                        let found = found.filter(|value| same_topic(value, topic.topic_id));
-                        partition(*index, found)
+                        let committed =
+                            group.and_then(|group| group.offsets.get(&topic.name, *index));
+                        let committed = committed.filter(|value| same_topic(value, topic.topic_id));
+                        partition(*index, committed)
                     });
                     OffsetFetchResponseTopics {
                         name: topic.name.clone(),
@@ -61,7 +62,7 @@ impl Coordinator {
             }
         };
         let mut topics: Vec<OffsetFetchResponseTopics> = topics;
-        if stable {
+        if require_stable {
             let unstable = self.unstable(&request.group_id);
             mark_unstable(&mut topics, &unstable);
         }
@@ -70,7 +71,7 @@ impl Coordinator {
             topics,
             error_code: ErrorCode::None.code(),
         };
-        self.context.reply(call.token, Response::OffsetFetch(response));
+        self.context.reply(caller.token, Response::OffsetFetch(response));
     }
 }
 
@@ -79,19 +80,19 @@ fn mark_unstable(topics: &mut [OffsetFetchResponseTopics], unstable: &BTreeSet<P
         return;
     }
     for topic in topics {
-        for found in &mut topic.partitions {
-            if unstable.contains(&(topic.name.to_string(), found.partition_index)) {
+        for response in &mut topic.partitions {
+            if unstable.contains(&(topic.name.to_string(), response.partition_index)) {
                 let error_code = ErrorCode::UnstableOffsetCommit.code();
-                *found = OffsetFetchResponsePartitions {
+                *response = OffsetFetchResponsePartitions {
                     error_code,
-                    ..partition(found.partition_index, None)
+                    ..partition(response.partition_index, None)
                 };
             }
         }
     }
 }
 
-/// False when the offset is of a deleted topic that had the same name.
+/// Returns `false` if the offset belongs to a deleted topic with the same name.
 fn same_topic(value: &OffsetValue, topic_id: Uuid) -> bool {
     topic_id.is_nil() || value.topic_id.is_nil() || value.topic_id == topic_id
 }

@@ -1,4 +1,4 @@
-//! JoinGroup: becoming a member, staying one, coming back as a static one.
+//! JoinGroup handling for new, existing and returning static members.
 
 use bytes::Bytes;
 use headrace_wire::messages::join_group::JoinGroupResponseMember;
@@ -8,22 +8,22 @@ use uuid::Uuid;
 
 use super::writes::Completion;
 use super::{Context, Coordinator};
-use crate::answers::{join_error, sync_error};
 use crate::api::{Call, Response};
 use crate::config::{Config, MAX_NAME_BYTES, NEW_MEMBER_JOIN_TIMEOUT_MS};
 use crate::group::{Group, GroupState};
 use crate::member::{Member, Waiter};
 use crate::records::{group_key, Record};
+use crate::responses::{join_error, sync_error};
 
-/// From this version on a new dynamic member first gets its id, then joins with it (KIP-394).
+/// The first version in which a new dynamic member must rejoin with its assigned ID (KIP-394).
 const MEMBER_ID_REQUIRED_FROM: i16 = 4;
-/// From this version on a returning static leader can be told to keep the assignment (KIP-814).
+/// The first version in which a returning static leader can skip assignment (KIP-814).
 const SKIP_ASSIGNMENT_FROM: i16 = 9;
 
-/// Why a join is refused, and the member id that the answer carries.
-type Refusal = (ErrorCode, String);
+/// The error code and member ID for a rejected JoinGroup.
+type JoinRejection = (ErrorCode, String);
 
-/// A JoinGroup request in our own memory.
+/// An owned copy of a JoinGroup request.
 struct Joiner {
     waiter: Waiter,
     member_id: String,
@@ -38,7 +38,7 @@ struct Joiner {
 }
 
 impl Joiner {
-    fn new(config: &Config, call: Call, request: &JoinGroupRequest) -> Result<Self, ErrorCode> {
+    fn new(config: &Config, caller: Call, request: &JoinGroupRequest) -> Result<Self, ErrorCode> {
         let session_timeout_ms = request.session_timeout_ms;
         let bounds = config.min_session_timeout_ms..=config.max_session_timeout_ms;
         if !bounds.contains(&session_timeout_ms) {
@@ -54,20 +54,20 @@ impl Joiner {
             (protocol.name.to_string(), Bytes::copy_from_slice(&protocol.metadata))
         });
         Ok(Joiner {
-            waiter: Waiter { token: call.token, version: call.version },
+            waiter: Waiter { token: caller.token, version: caller.version },
             member_id: request.member_id.to_string(),
             instance_id: request.group_instance_id.as_ref().map(Str::to_string),
-            client_id: call.client_id,
-            client_host: call.client_host,
+            client_id: caller.client_id,
+            client_host: caller.client_host,
             session_timeout_ms,
-            // Version 0 knew one timeout for both.
-            rebalance_timeout_ms: match call.version {
+            // Version 0 has no separate rebalance timeout.
+            rebalance_timeout_ms: match caller.version {
                 0 => session_timeout_ms,
                 _ => request.rebalance_timeout_ms,
             },
             protocol_type: request.protocol_type.to_string(),
             protocols: protocols.collect(),
-            uuid: call.uuid,
+            uuid: caller.uuid,
         })
     }
 
@@ -75,18 +75,18 @@ impl Joiner {
         self.waiter.version
     }
 
-    /// A new member id: the instance's or the client's name, and a random part.
-    fn fresh_id(&self) -> String {
+    /// Generates a member ID from the instance or client ID and a UUID.
+    fn generate_member_id(&self) -> String {
         let name = self.instance_id.as_deref().unwrap_or(&self.client_id);
         format!("{name}-{}", self.uuid)
     }
 }
 
 impl Coordinator {
-    pub(super) fn join(&mut self, now_ms: i64, call: Call, request: JoinGroupRequest) {
-        let (token, version) = (call.token, call.version);
+    pub(super) fn join(&mut self, now_ms: i64, caller: Call, request: JoinGroupRequest) {
+        let (token, version) = (caller.token, caller.version);
         let id: &str = &request.group_id;
-        let outcome = Joiner::new(&self.context.config, call, &request)
+        let outcome = Joiner::new(&self.context.config, caller, &request)
             .map_err(|code| (code, request.member_id.to_string()))
             .and_then(|joiner| {
                 if joiner.member_id.is_empty() && !self.groups.contains_key(id) {
@@ -107,11 +107,16 @@ impl Coordinator {
 }
 
 impl Group {
-    fn join(&mut self, ctx: &mut Context, now_ms: i64, joiner: Joiner) -> Result<(), Refusal> {
+    fn join(
+        &mut self,
+        ctx: &mut Context,
+        now_ms: i64,
+        joiner: Joiner,
+    ) -> Result<(), JoinRejection> {
         if self.is(GroupState::Dead) {
             return Err((ErrorCode::CoordinatorNotAvailable, joiner.member_id));
         }
-        if !self.has_room(&joiner, ctx.config.max_group_members) {
+        if !self.has_capacity(&joiner, ctx.config.max_group_members) {
             if self.remove_member(ctx, &joiner.member_id, ErrorCode::UnknownMemberId) {
                 self.after_removal(ctx, now_ms);
             }
@@ -124,23 +129,23 @@ impl Group {
         if joiner.member_id.is_empty() {
             self.join_new(ctx, now_ms, joiner)
         } else {
-            self.join_known(ctx, now_ms, joiner)
+            self.join_existing(ctx, now_ms, joiner)
         }
     }
 
-    /// `group.max.size`: while members gather, those who have joined count; later all do. A
-    /// static member that comes back takes no new place.
-    fn has_room(&self, joiner: &Joiner, limit: usize) -> bool {
+    /// Enforces `group.max.size`. During the join phase, only members that have rejoined are
+    /// counted. A returning static member is always admitted.
+    fn has_capacity(&self, joiner: &Joiner, limit: usize) -> bool {
         let member_id = &joiner.member_id;
-        let returns = |id: &String| member_id.is_empty() && self.instances.contains_key(id);
-        if joiner.instance_id.as_ref().is_some_and(returns) {
+        let is_returning = |id: &String| member_id.is_empty() && self.instances.contains_key(id);
+        if joiner.instance_id.as_ref().is_some_and(is_returning) {
             return true;
         }
         match self.state {
             GroupState::Empty | GroupState::Dead => true,
             GroupState::PreparingRebalance => {
-                let waits = self.members.get(member_id).is_some_and(|m| m.join.is_some());
-                waits || self.joined() < limit
+                let has_joined = self.members.get(member_id).is_some_and(|m| m.join.is_some());
+                has_joined || self.joined() < limit
             }
             GroupState::CompletingRebalance | GroupState::Stable => {
                 self.members.contains_key(member_id) || self.members.len() < limit
@@ -148,27 +153,32 @@ impl Group {
         }
     }
 
-    fn join_new(&mut self, ctx: &mut Context, now_ms: i64, joiner: Joiner) -> Result<(), Refusal> {
-        let id = joiner.fresh_id();
+    fn join_new(
+        &mut self,
+        ctx: &mut Context,
+        now_ms: i64,
+        joiner: Joiner,
+    ) -> Result<(), JoinRejection> {
+        let id = joiner.generate_member_id();
         if let Some(instance_id) = &joiner.instance_id {
             if let Some(old) = self.instances.get(instance_id).cloned() {
                 return self.replace_static(ctx, now_ms, &old, id, joiner);
             }
         } else if joiner.version() >= MEMBER_ID_REQUIRED_FROM {
-            let lapses_ms = now_ms.saturating_add(i64::from(joiner.session_timeout_ms));
-            self.pending.insert(id.clone(), lapses_ms);
+            let expires_ms = now_ms.saturating_add(i64::from(joiner.session_timeout_ms));
+            self.pending.insert(id.clone(), expires_ms);
             return Err((ErrorCode::MemberIdRequired, id));
         }
         self.add_member(ctx, now_ms, id, joiner);
         Ok(())
     }
 
-    fn join_known(
+    fn join_existing(
         &mut self,
         ctx: &mut Context,
         now_ms: i64,
         joiner: Joiner,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), JoinRejection> {
         let id = joiner.member_id.clone();
         if joiner.instance_id.is_none() && self.pending.contains_key(&id) {
             self.add_member(ctx, now_ms, id, joiner);
@@ -177,19 +187,19 @@ impl Group {
         if let Err(code) = self.check_member(&id, joiner.instance_id.as_deref()) {
             return Err((code, id));
         }
-        let same = self.members.get(&id).is_some_and(|m| m.has_protocols(&joiner.protocols));
-        let current = match self.state {
+        let unchanged = self.members.get(&id).is_some_and(|m| m.has_protocols(&joiner.protocols));
+        let up_to_date = match self.state {
             GroupState::Empty | GroupState::Dead => return Err((ErrorCode::UnknownMemberId, id)),
             GroupState::PreparingRebalance => false,
-            // Its answer got lost; nothing has changed since.
-            GroupState::CompletingRebalance => same,
-            // A follower that missed nothing; a leader that rejoins wants a new assignment.
-            GroupState::Stable => same && !self.is_leader(&id),
+            // A retry after a lost response.
+            GroupState::CompletingRebalance => unchanged,
+            // An unchanged follower needs no rebalance. A leader rejoins to trigger one.
+            GroupState::Stable => unchanged && !self.is_leader(&id),
         };
-        if current {
+        if up_to_date {
             let response = self.join_response(&id);
             if let Some(member) = self.members.get_mut(&id) {
-                member.heard_of(now_ms);
+                member.renew_session(now_ms);
             }
             ctx.reply(joiner.waiter.token, Response::Join(response));
             return Ok(());
@@ -232,7 +242,7 @@ impl Group {
         self.rebalance(ctx, now_ms);
     }
 
-    /// Takes over what a rejoining member says; with `wait` its request waits for the rebalance.
+    /// Updates a rejoining member. If `wait` is set, parks its request until the join phase ends.
     fn update_member(&mut self, ctx: &mut Context, id: &str, joiner: Joiner, wait: bool) {
         let Some(member) = self.members.get_mut(id) else { return };
         member.protocols = joiner.protocols;
@@ -243,7 +253,7 @@ impl Group {
         if !wait {
             return;
         }
-        // A client that repeats its request has given up on the first one.
+        // A retry means that the client has abandoned the earlier request.
         if let Some(earlier) = member.join.replace(joiner.waiter) {
             let code = ErrorCode::RebalanceInProgress;
             let response = join_error(id, earlier.version, code);
@@ -251,8 +261,7 @@ impl Group {
         }
     }
 
-    /// A static member came back without its member id: it gets a new one and its old place. The
-    /// old id is fenced from here on.
+    /// Assigns a new member ID to a returning static member and fences the old ID.
     fn replace_static(
         &mut self,
         ctx: &mut Context,
@@ -260,12 +269,12 @@ impl Group {
         old: &str,
         id: String,
         joiner: Joiner,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), JoinRejection> {
         let Some(mut member) = self.members.remove(old) else {
             return Err((ErrorCode::UnknownMemberId, String::new()));
         };
         fence(ctx, &mut member);
-        let leader_before = self.leader.clone();
+        let previous_leader = self.leader.clone();
         if self.is_leader(old) {
             self.leader = Some(id.clone());
         }
@@ -275,22 +284,22 @@ impl Group {
         member.id = id.clone();
         member.synced = true;
         self.members.insert(id.clone(), member);
-        let stays = self.is(GroupState::Stable);
+        let is_stable = self.is(GroupState::Stable);
         let waiter = joiner.waiter;
         self.update_member(ctx, &id, joiner, false);
         if let Some(member) = self.members.get_mut(&id) {
-            member.heard_of(now_ms);
+            member.renew_session(now_ms);
         }
         self.check_all_synced();
-        if stays && self.protocol == self.select_protocol() {
+        if is_stable && self.protocol == self.select_protocol() {
             let mut response = self.join_response(&id);
-            let leads = self.is_leader(&id);
+            let is_leader = self.is_leader(&id);
             if waiter.version >= SKIP_ASSIGNMENT_FROM {
-                response.skip_assignment = leads;
-            } else if leads {
-                // Named leader, an older client would compute an assignment that nobody asked
-                // for; under its old id it does not take the name for its own.
-                response.leader = leader_before.unwrap_or_default().into();
+                response.skip_assignment = is_leader;
+            } else if is_leader {
+                // An older client that sees itself as leader computes a needless assignment.
+                // Reporting its old ID as the leader prevents that.
+                response.leader = previous_leader.unwrap_or_default().into();
                 response.members.clear();
             }
             let value = self.to_value(None).encode();
@@ -306,16 +315,16 @@ impl Group {
         Ok(())
     }
 
-    /// The answer to a member that is in the current generation; the leader gets all members.
+    /// Builds the response for the current generation. Only the leader receives the member list.
     pub(super) fn join_response(&self, member_id: &str) -> JoinGroupResponse {
         let protocol = self.protocol.clone().unwrap_or_default();
         let members = self.is_leader(member_id).then(|| {
-            let all = self.members.values().map(|member| JoinGroupResponseMember {
+            let entries = self.members.values().map(|member| JoinGroupResponseMember {
                 member_id: (&member.id).into(),
                 group_instance_id: member.instance_id.as_ref().map(Str::from),
                 metadata: member.metadata(&protocol),
             });
-            all.collect()
+            entries.collect()
         });
         JoinGroupResponse {
             generation_id: self.generation,
@@ -329,7 +338,7 @@ impl Group {
     }
 }
 
-/// Ends the waits of a member whose instance id was taken over.
+/// Fails the pending requests of a member whose instance ID was taken over.
 fn fence(ctx: &mut Context, member: &mut Member) {
     let code = ErrorCode::FencedInstanceId;
     if let Some(waiter) = member.join.take() {

@@ -1,17 +1,17 @@
-//! LeaveGroup: one member (v0 to v2), or several, by member id or by instance id (KIP-345).
+//! LeaveGroup: one member (v0 to v2), or several, by member ID or by instance ID (KIP-345).
 
 use headrace_wire::messages::leave_group::MemberIdentity;
 use headrace_wire::messages::LeaveGroupRequest;
 use headrace_wire::ErrorCode;
 
 use super::{Context, Coordinator};
-use crate::answers::{leave_error, leave_response, leaving};
 use crate::api::{Call, Response};
 use crate::group::{Group, GroupState};
+use crate::responses::{leave_error, leave_response, leaving};
 
 impl Coordinator {
-    pub(super) fn leave(&mut self, now_ms: i64, call: &Call, request: &LeaveGroupRequest) {
-        let leaving = leaving(call.version, request);
+    pub(super) fn leave(&mut self, now_ms: i64, caller: &Call, request: &LeaveGroupRequest) {
+        let leaving = leaving(caller.version, request);
         let ctx = &mut self.context;
         let response = match self.groups.get_mut(&*request.group_id) {
             Some(group) if group.is(GroupState::Dead) => {
@@ -19,19 +19,19 @@ impl Coordinator {
             }
             None => {
                 let codes = vec![ErrorCode::UnknownMemberId; leaving.len()];
-                leave_response(call.version, &leaving, &codes)
+                leave_response(caller.version, &leaving, &codes)
             }
             Some(group) => {
                 let codes = group.leave(ctx, now_ms, &leaving);
-                leave_response(call.version, &leaving, &codes)
+                leave_response(caller.version, &leaving, &codes)
             }
         };
-        ctx.reply(call.token, Response::Leave(response));
+        ctx.reply(caller.token, Response::Leave(response));
     }
 }
 
 impl Group {
-    /// Takes all of them out, then rebalances once.
+    /// Removes all the members, then rebalances once.
     fn leave(
         &mut self,
         ctx: &mut Context,
@@ -42,7 +42,7 @@ impl Group {
         let mut removed = false;
         for member in leaving {
             let instance_id = member.group_instance_id.as_deref();
-            codes.push(match self.leaver(&member.member_id, instance_id) {
+            codes.push(match self.resolve_leaving_member(&member.member_id, instance_id) {
                 Err(code) => code,
                 Ok(id) => {
                     self.pending.remove(&id);
@@ -59,9 +59,12 @@ impl Group {
         codes
     }
 
-    /// The member id that is meant. An administrator removes a static member by its instance id
-    /// alone.
-    fn leaver(&self, member_id: &str, instance_id: Option<&str>) -> Result<String, ErrorCode> {
+    /// Resolves the member ID. Administrators can remove a static member by instance ID alone.
+    fn resolve_leaving_member(
+        &self,
+        member_id: &str,
+        instance_id: Option<&str>,
+    ) -> Result<String, ErrorCode> {
         if let (true, Some(instance_id)) = (member_id.is_empty(), instance_id) {
             return self.instances.get(instance_id).cloned().ok_or(ErrorCode::UnknownMemberId);
         }

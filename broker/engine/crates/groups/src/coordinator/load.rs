@@ -1,4 +1,4 @@
-//! Rebuilding the state from the log when this node becomes the partition's leader.
+//! Rebuilds state from the log when this node becomes the partition leader.
 
 use super::Coordinator;
 use crate::api::Effect;
@@ -9,11 +9,11 @@ use crate::member::Member;
 use crate::records::{GroupValue, OffsetValue, RecordError};
 
 impl Coordinator {
-    /// Takes one record of a transaction of `producer_id`, in log order, before any request: it
-    /// counts when [`Coordinator::load_marker`] brings a commit.
+    /// Replays a transactional record, which takes effect when [`Coordinator::load_marker`] sees a
+    /// commit. Call in log order, before handling requests.
     ///
     /// # Errors
-    /// As [`Coordinator::load`].
+    /// See [`Coordinator::load`].
     pub fn load_open(
         &mut self,
         producer_id: i64,
@@ -22,31 +22,31 @@ impl Coordinator {
     ) -> Result<(), RecordError> {
         if let (Key::Offset { group, topic, partition }, Some(value)) = (parse_key(key)?, value) {
             let value = OffsetValue::parse(value)?;
-            self.keep_open(producer_id, &group, (topic, partition), value);
+            self.add_pending_offset(producer_id, &group, (topic, partition), value);
         }
         Ok(())
     }
 
-    /// Takes one record of the log, in log order, before any request. Later records replace
-    /// earlier ones with the same key.
+    /// Replays a record. Call in log order, before handling requests. Later records replace earlier
+    /// ones with the same key.
     ///
     /// # Errors
-    /// [`RecordError`]: the record is none of ours; the state is as before, loading can go on.
+    /// [`RecordError`] if the record is malformed. The state is unchanged and loading can continue.
     pub fn load(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<(), RecordError> {
         match parse_key(key)? {
             Key::Offset { group: id, topic, partition } => {
                 let value = value.map(OffsetValue::parse).transpose()?;
-                let place = (topic, partition);
+                let topic_partition = (topic, partition);
                 match value {
-                    Some(_) => self.supersede(&id, &place, u64::MAX),
-                    None => self.forget_open(&id, &place),
+                    Some(_) => self.supersede(&id, &topic_partition, u64::MAX),
+                    None => self.remove_pending_offsets(&id, &topic_partition),
                 }
                 if let Some(value) = value {
                     let group = self.groups.entry(id).or_insert_with_key(|id| Group::new(id, -1));
-                    group.offsets.set(&place.0, partition, value);
+                    group.offsets.set(&topic_partition.0, partition, value);
                 } else if let Some(group) = self.groups.get_mut(&id) {
-                    group.offsets.remove(&place.0, partition);
-                    self.drop_if_void(&id);
+                    group.offsets.remove(&topic_partition.0, partition);
+                    self.drop_if_unused(&id);
                 }
             }
             Key::Group { group: id } => match value {
@@ -58,7 +58,7 @@ impl Coordinator {
                 None => {
                     if let Some(group) = self.groups.get_mut(&id) {
                         group.restore(GroupValue { state_timestamp_ms: -1, ..Default::default() });
-                        self.drop_if_void(&id);
+                        self.drop_if_unused(&id);
                     }
                 }
             },
@@ -71,9 +71,9 @@ impl Coordinator {
                 let hosted =
                     group.consumer.get_or_insert_with(|| Box::new(Hosted::new(State::default())));
                 hosted.load(entry, value)?;
-                if group.consumer.as_ref().is_some_and(|hosted| hosted.state.is_void()) {
+                if group.consumer.as_ref().is_some_and(|hosted| hosted.state.has_no_records()) {
                     group.consumer = None;
-                    self.drop_if_void(&id);
+                    self.drop_if_unused(&id);
                 }
             }
             Key::Streams(entry) => {
@@ -83,8 +83,8 @@ impl Coordinator {
                 }
                 let Some(group) = self.groups.get_mut(&id) else { return Ok(()) };
                 group.streams.get_or_insert_default().load(entry, value)?;
-                if group.streams.take_if(|hosted| hosted.state.is_void()).is_some() {
-                    self.drop_if_void(&id);
+                if group.streams.take_if(|hosted| hosted.state.has_no_records()).is_some() {
+                    self.drop_if_unused(&id);
                 }
             }
             Key::Other(_) => {}
@@ -92,28 +92,28 @@ impl Coordinator {
         Ok(())
     }
 
-    /// Forgets a group of which the log holds nothing any more.
-    fn drop_if_void(&mut self, id: &str) {
-        let void = |group: &Group| {
+    /// Drops a group that has no live records.
+    fn drop_if_unused(&mut self, id: &str) {
+        let is_unused = |group: &Group| {
             group.offsets.is_empty()
                 && group.members.is_empty()
                 && group.protocol_type.is_none()
                 && group.consumer.is_none()
                 && group.streams.is_none()
         };
-        if self.groups.get(id).is_some_and(void) {
+        if self.groups.get(id).is_some_and(is_unused) {
             self.groups.remove(id);
         }
     }
 
-    /// All records are in: members get a fresh session, since this node has not heard of any yet.
+    /// Finishes loading. Members get a new session because this node has not seen their heartbeats.
     pub fn loaded(&mut self, now_ms: i64) -> Vec<Effect> {
         let limit = self.context.config.max_group_members;
         let ids: Vec<String> = self.groups.keys().cloned().collect();
         for id in ids {
             if let Some(group) = self.groups.get_mut(&id) {
                 for member in group.members.values_mut() {
-                    member.heard_of(now_ms);
+                    member.renew_session(now_ms);
                 }
                 if let Some(hosted) = &mut group.consumer {
                     hosted.start_timers(self.context.view(&id, now_ms));
@@ -121,7 +121,7 @@ impl Coordinator {
                 if let Some(hosted) = &mut group.streams {
                     hosted.start_timers(self.context.view(&id, now_ms));
                 }
-                // The limit was lowered: those who come back last find no room.
+                // The limit was lowered; the last members to rejoin are rejected.
                 if group.members.len() > limit {
                     group.rebalance(&mut self.context, now_ms);
                 }

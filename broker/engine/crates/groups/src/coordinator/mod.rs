@@ -1,7 +1,7 @@
-//! The coordinator of one partition of `__consumer_offsets`.
+//! The coordinator of one `__consumer_offsets` partition.
 //!
-//! This file routes; each request's rules are in the module of its name. A group's methods get a
-//! [`Context`] for what lies outside the group: settings, answers, writes.
+//! This file routes requests to the handler modules. Group methods use a [`Context`] to read
+//! settings, send responses and append records.
 
 mod admin;
 mod commit;
@@ -24,39 +24,40 @@ use std::collections::{BTreeMap, BinaryHeap};
 use headrace_wire::messages::HeartbeatRequest;
 use headrace_wire::ErrorCode;
 
-use crate::answers::heartbeat;
 use crate::api::{Call, Effect, Request, Response, Token, WriteId};
 use crate::config::{Config, MAX_NAME_BYTES};
 use crate::group::{Group, GroupState};
 use crate::records::Record;
-use transactions::{OpenOffsets, TransactionWrite};
+use crate::responses::heartbeat;
+use transactions::{PendingOffsets, TransactionWrite};
 use writes::{Completion, Write};
 
-/// The groups of one partition of `__consumer_offsets`.
+/// Manages the groups of one `__consumer_offsets` partition.
 ///
-/// Every call takes the time (Unix ms) and returns what its caller must do. Each request is
-/// answered exactly once: at once, after other members' requests, after the timeout it waits
-/// for, after its write, or in [`Coordinator::resign`].
+/// Methods take the time in Unix milliseconds and return effects for the caller to apply. Every
+/// request gets exactly one response: immediately, when a rebalance completes, on a timeout, after
+/// its write, or from [`Coordinator::resign`].
 #[derive(Debug)]
 pub struct Coordinator {
     groups: BTreeMap<String, Group>,
-    /// What open transactions will commit.
-    open_offsets: OpenOffsets,
-    /// Of the next of them.
+    /// Offsets written by open transactions.
+    pending_offsets: PendingOffsets,
+    /// The sequence counter for pending offsets.
     next_order: u64,
     transaction_writes: BTreeMap<WriteId, TransactionWrite>,
     context: Context,
-    /// Earliest first: (ms, group). Entries whose group is scheduled for another time are stale.
+    /// A min-heap of (deadline, group). An entry is stale if it differs from the group's
+    /// `scheduled_ms`.
     timers: BinaryHeap<Reverse<(i64, String)>>,
     next_expiry_ms: i64,
 }
 
-/// What a group's methods need from outside.
+/// The coordinator state that group methods need.
 #[derive(Debug)]
 struct Context {
     config: Config,
     effects: Vec<Effect>,
-    /// Handed to the log, not answered by it.
+    /// In-flight writes.
     writes: BTreeMap<WriteId, Write>,
     next_write: WriteId,
 }
@@ -73,7 +74,7 @@ impl Context {
     }
 
     fn append(&mut self, group: &str, records: Vec<Record>, completion: Completion) {
-        debug_assert!(!records.is_empty(), "an append has records");
+        debug_assert!(!records.is_empty(), "an append must contain records");
         let write = self.new_write();
         self.writes.insert(write, Write { group: group.to_owned(), completion });
         self.effects.push(Effect::Append { write, records });
@@ -81,14 +82,14 @@ impl Context {
 }
 
 impl Coordinator {
-    /// A coordinator without groups; [`Coordinator::load`] brings in those of the log.
+    /// Creates an empty coordinator. Use [`Coordinator::load`] to restore groups from the log.
     pub fn new(config: Config, now_ms: i64) -> Self {
         let next_expiry_ms = now_ms.saturating_add(config.offsets_retention_check_interval_ms);
         let context =
             Context { config, effects: Vec::new(), writes: BTreeMap::new(), next_write: 1 };
         Coordinator {
             groups: BTreeMap::new(),
-            open_offsets: OpenOffsets::new(),
+            pending_offsets: PendingOffsets::new(),
             next_order: 0,
             transaction_writes: BTreeMap::new(),
             context,
@@ -97,13 +98,12 @@ impl Coordinator {
         }
     }
 
-    /// Takes changed settings, and the cluster's topics as they are now: groups that read what has
-    /// changed are rebalanced. The others hold for what comes; sessions and rebalances
-    /// under way keep the times that they began with.
+    /// Applies new settings and topic metadata. Groups subscribed to changed topics rebalance.
+    /// Sessions and rebalances in progress keep their original timeouts.
     pub fn configure(&mut self, config: Config) {
         let interval_ms = config.offsets_retention_check_interval_ms;
-        let before_ms = self.context.config.offsets_retention_check_interval_ms;
-        self.next_expiry_ms = self.next_expiry_ms.saturating_add(interval_ms - before_ms);
+        let old_interval_ms = self.context.config.offsets_retention_check_interval_ms;
+        self.next_expiry_ms = self.next_expiry_ms.saturating_add(interval_ms - old_interval_ms);
         self.context.config = config;
         for hosted in self.groups.values_mut().filter_map(|group| group.consumer.as_mut()) {
             hosted.topics_changed();
@@ -113,90 +113,87 @@ impl Coordinator {
         }
     }
 
-    /// Groups here, dead ones included.
+    /// Returns the number of groups, including dead ones.
     pub fn group_count(&self) -> usize {
         self.groups.len()
     }
 
-    /// A group's state; none when it is not known here.
     pub fn state(&self, group: &str) -> Option<GroupState> {
         self.groups.get(group).map(|group| group.state)
     }
 
-    /// Appends whose outcome is not known yet.
     pub fn writes_in_flight(&self) -> usize {
         self.context.writes.len() + self.transaction_writes.len()
     }
 
-    /// Takes one request.
-    pub fn handle(&mut self, now_ms: i64, call: Call, request: Request) -> Vec<Effect> {
-        if let Some(code) = unacceptable(&request) {
-            let response = request.refuse(call.version, code);
-            return vec![Effect::Reply { token: call.token, response }];
+    pub fn handle(&mut self, now_ms: i64, caller: Call, request: Request) -> Vec<Effect> {
+        if let Some(code) = group_id_error(&request) {
+            let response = request.refuse(caller.version, code);
+            return vec![Effect::Reply { token: caller.token, response }];
         }
-        // Heartbeats and reads bring no deadline nearer.
-        let eager = !matches!(
+        // These requests never move a deadline earlier.
+        let reschedule = !matches!(
             request,
             Request::Heartbeat(_)
                 | Request::OffsetFetch(_)
                 | Request::StableOffsetFetch(_)
                 | Request::TxnOffsetCommit(_)
         );
-        let group_id = request.group().filter(|_| eager).map(str::to_owned);
-        self.route(now_ms, call, request);
+        let group_id = request.group().filter(|_| reschedule).map(str::to_owned);
+        self.route(now_ms, caller, request);
         if let Some(group_id) = group_id {
             self.schedule(&group_id);
         }
         std::mem::take(&mut self.context.effects)
     }
 
-    fn route(&mut self, now_ms: i64, call: Call, request: Request) {
+    fn route(&mut self, now_ms: i64, caller: Call, request: Request) {
         if self.is_for_consumers(&request) {
-            return self.consumer_request(now_ms, call, request);
+            return self.consumer_request(now_ms, caller, request);
         }
         if self.is_for_streams(&request) {
-            return self.streams_request(now_ms, call, request);
+            return self.streams_request(now_ms, caller, request);
         }
         match request {
-            Request::Join(request) => self.join(now_ms, call, request),
-            Request::Sync(request) => self.sync(now_ms, call, request),
-            Request::Heartbeat(request) => self.heartbeat(now_ms, &call, &request),
-            Request::Leave(request) => self.leave(now_ms, &call, &request),
-            Request::OffsetCommit(request) => self.offset_commit(now_ms, &call, request),
-            Request::OffsetFetch(request) => self.offset_fetch(&call, &request, false),
-            Request::StableOffsetFetch(request) => self.offset_fetch(&call, &request, true),
-            Request::TxnOffsetCommit(commit) => self.txn_offset_commit(now_ms, &call, commit),
+            Request::Join(request) => self.join(now_ms, caller, request),
+            Request::Sync(request) => self.sync(now_ms, caller, request),
+            Request::Heartbeat(request) => self.heartbeat(now_ms, &caller, &request),
+            Request::Leave(request) => self.leave(now_ms, &caller, &request),
+            Request::OffsetCommit(request) => self.offset_commit(now_ms, &caller, request),
+            Request::OffsetFetch(request) => self.offset_fetch(&caller, &request, false),
+            Request::StableOffsetFetch(request) => self.offset_fetch(&caller, &request, true),
+            Request::TxnOffsetCommit(commit) => self.txn_offset_commit(now_ms, &caller, commit),
             Request::EndTransaction { marker, second_protocol, began_before } => {
-                self.end_transaction(&call, marker, second_protocol, began_before);
+                self.end_transaction(&caller, marker, second_protocol, began_before);
             }
-            Request::List { states, types } => self.list(&call, &states, &types),
-            Request::Describe(group) => self.describe(&call, &group),
-            Request::Delete(group) => self.delete(&call, &group),
-            Request::DescribeConsumers(group) => self.describe_consumers(now_ms, &call, &group),
-            Request::DeleteOffsets(request) => self.delete_offsets(&call, request),
-            Request::ConsumerHeartbeat(_) => self.consumer_request(now_ms, call, request),
-            Request::DescribeStreams(group) => self.describe_streams(now_ms, &call, &group),
-            Request::StreamsHeartbeat(_) => self.streams_request(now_ms, call, request),
+            Request::List { states, types } => self.list(&caller, &states, &types),
+            Request::Describe(group) => self.describe(&caller, &group),
+            Request::Delete(group) => self.delete(&caller, &group),
+            Request::DescribeConsumers(group) => self.describe_consumers(now_ms, &caller, &group),
+            Request::DeleteOffsets(request) => self.delete_offsets(&caller, request),
+            Request::ConsumerHeartbeat(_) => self.consumer_request(now_ms, caller, request),
+            Request::DescribeStreams(group) => self.describe_streams(now_ms, &caller, &group),
+            Request::StreamsHeartbeat(_) => self.streams_request(now_ms, caller, request),
         }
     }
 
-    fn heartbeat(&mut self, now_ms: i64, call: &Call, request: &HeartbeatRequest) {
+    fn heartbeat(&mut self, now_ms: i64, caller: &Call, request: &HeartbeatRequest) {
         let code = match self.groups.get_mut(&*request.group_id) {
             None => ErrorCode::UnknownMemberId,
             Some(group) => group.heartbeat(now_ms, request),
         };
-        self.context.reply(call.token, Response::Heartbeat(heartbeat(code)));
+        self.context.reply(caller.token, Response::Heartbeat(heartbeat(code)));
     }
 
-    /// Does what is due: sessions and rebalances that ran out, offsets that expired.
+    /// Handles session timeouts, rebalance timeouts and offset expiration.
     pub fn tick(&mut self, now_ms: i64) -> Vec<Effect> {
-        while let Some(Reverse((at, _))) = self.timers.peek() {
-            if *at > now_ms {
+        while let Some(Reverse((deadline_ms, _))) = self.timers.peek() {
+            if *deadline_ms > now_ms {
                 break;
             }
-            let Some(Reverse((at, group_id))) = self.timers.pop() else { break };
+            let Some(Reverse((deadline_ms, group_id))) = self.timers.pop() else { break };
             let Some(group) = self.groups.get_mut(&group_id) else { continue };
-            if group.scheduled_ms != Some(at) {
+            if group.scheduled_ms != Some(deadline_ms) {
                 continue;
             }
             group.scheduled_ms = None;
@@ -215,36 +212,37 @@ impl Coordinator {
         std::mem::take(&mut self.context.effects)
     }
 
-    /// When [`Coordinator::tick`] is wanted next, Unix ms. Earlier calls do no harm.
+    /// Returns the Unix time at which [`Coordinator::tick`] is next due. Calling it earlier is
+    /// harmless.
     pub fn next_tick_ms(&self) -> i64 {
-        let timer = self.timers.peek().map(|Reverse((at, _))| *at);
+        let timer = self.timers.peek().map(|Reverse((deadline_ms, _))| *deadline_ms);
         timer.unwrap_or(i64::MAX).min(self.next_expiry_ms)
     }
 
-    /// Makes sure that the group's next deadline is among the timers. Sessions that heartbeats
-    /// prolong keep their old entry, which finds nothing to do and is replaced when it fires.
+    /// Ensures that a timer covers the group's next deadline. A renewed session keeps its old
+    /// timer, which fires as a no-op and is then rescheduled.
     fn schedule(&mut self, group_id: &str) {
         let Some(group) = self.groups.get_mut(group_id) else { return };
-        let Some(at) = group.next_deadline_ms() else { return };
-        if group.scheduled_ms.is_none_or(|scheduled| at < scheduled) {
-            group.scheduled_ms = Some(at);
-            self.timers.push(Reverse((at, group_id.to_owned())));
+        let Some(deadline_ms) = group.next_deadline_ms() else { return };
+        if group.scheduled_ms.is_none_or(|scheduled| deadline_ms < scheduled) {
+            group.scheduled_ms = Some(deadline_ms);
+            self.timers.push(Reverse((deadline_ms, group_id.to_owned())));
         }
     }
 }
 
-/// Why a request is refused whatever the state of its group.
-fn unacceptable(request: &Request) -> Option<ErrorCode> {
+/// Validates the group ID, regardless of group state.
+fn group_id_error(request: &Request) -> Option<ErrorCode> {
     let group = request.group()?;
     if group.len() > MAX_NAME_BYTES {
         return Some(ErrorCode::InvalidGroupId);
     }
-    let members = matches!(
+    let is_membership = matches!(
         request,
         Request::Join(_) | Request::Sync(_) | Request::Heartbeat(_) | Request::Leave(_)
     );
-    // Offsets may be kept under the empty name, as in Apache Kafka; membership needs a name.
-    (members && group.is_empty()).then_some(ErrorCode::InvalidGroupId)
+    // As in Apache Kafka, an empty group ID is valid for offsets but not for membership.
+    (is_membership && group.is_empty()).then_some(ErrorCode::InvalidGroupId)
 }
 
 impl Group {
@@ -262,7 +260,7 @@ impl Group {
         let Some(member) = self.members.get_mut(&*request.member_id) else {
             return ErrorCode::UnknownMemberId;
         };
-        member.heard_of(now_ms);
+        member.renew_session(now_ms);
         match self.state {
             GroupState::PreparingRebalance => ErrorCode::RebalanceInProgress,
             _ => ErrorCode::None,

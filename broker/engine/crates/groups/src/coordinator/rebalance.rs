@@ -1,17 +1,16 @@
-//! The rebalance: gathering members, the next generation, and what happens when time runs out.
+//! Classic rebalances: the join phase, generation changes and timeouts.
 
 use headrace_wire::ErrorCode;
 
 use super::writes::Completion;
 use super::Context;
-use crate::answers::{join_error, sync_error};
 use crate::api::Response;
 use crate::group::{Group, GroupState, JoinPhase};
 use crate::records::{group_key, Record};
+use crate::responses::{join_error, sync_error};
 
 impl Group {
-    /// Starts a rebalance unless one is gathering members already, and ends it if nobody is left
-    /// to wait for.
+    /// Starts a join phase unless one is in progress, and completes it if all members have joined.
     pub(super) fn rebalance(&mut self, ctx: &mut Context, now_ms: i64) {
         if !matches!(self.state, GroupState::PreparingRebalance | GroupState::Dead) {
             self.prepare_rebalance(ctx, now_ms);
@@ -21,7 +20,7 @@ impl Group {
 
     fn prepare_rebalance(&mut self, ctx: &mut Context, now_ms: i64) {
         if self.is(GroupState::CompletingRebalance) {
-            self.answer_syncs(ctx, now_ms, Err(ErrorCode::RebalanceInProgress));
+            self.respond_to_syncs(ctx, now_ms, Err(ErrorCode::RebalanceInProgress));
         }
         self.assigning = false;
         self.sync_deadline_ms = None;
@@ -30,13 +29,13 @@ impl Group {
             let delay_ms = i64::from(ctx.config.initial_rebalance_delay_ms.max(0));
             JoinPhase {
                 deadline_ms: now_ms.saturating_add(delay_ms),
-                initial_left_ms: Some((timeout_ms - delay_ms).max(0)),
+                initial_remaining_ms: Some((timeout_ms - delay_ms).max(0)),
                 member_added: false,
             }
         } else {
             JoinPhase {
                 deadline_ms: now_ms.saturating_add(timeout_ms),
-                initial_left_ms: None,
+                initial_remaining_ms: None,
                 member_added: false,
             }
         };
@@ -44,33 +43,35 @@ impl Group {
         self.enter(GroupState::PreparingRebalance, now_ms);
     }
 
-    /// Ends the gathering of members when all are there or the time is over.
+    /// Completes the join phase if all members have joined or its deadline has passed.
     pub(super) fn poll_join(&mut self, ctx: &mut Context, now_ms: i64) {
         let all_joined = self.all_joined();
         let Some(phase) = &mut self.joining else { return };
         if now_ms < phase.deadline_ms {
-            if phase.initial_left_ms.is_none() && all_joined {
+            if phase.initial_remaining_ms.is_none() && all_joined {
                 self.complete_join(ctx, now_ms);
             }
             return;
         }
-        // The first members of a group tend to come together: as long as they keep coming, and
-        // within the rebalance timeout, the initial wait starts again.
-        if let Some(left_ms) = phase.initial_left_ms.filter(|left_ms| *left_ms > 0) {
+        // Members of a new group tend to start together, so each arrival extends the initial delay,
+        // up to the rebalance timeout.
+        if let Some(remaining_ms) =
+            phase.initial_remaining_ms.filter(|remaining_ms| *remaining_ms > 0)
+        {
             if phase.member_added {
                 let configured_ms = i64::from(ctx.config.initial_rebalance_delay_ms.max(0));
-                let delay_ms = configured_ms.min(left_ms);
+                let delay_ms = configured_ms.min(remaining_ms);
                 phase.member_added = false;
                 phase.deadline_ms = now_ms.saturating_add(delay_ms);
-                phase.initial_left_ms = Some(left_ms - delay_ms);
+                phase.initial_remaining_ms = Some(remaining_ms - delay_ms);
                 return;
             }
         }
         self.complete_join(ctx, now_ms);
     }
 
-    /// Begins the next generation with the members that have joined, and with the static ones,
-    /// which keep their place until their session ends.
+    /// Starts the next generation with the members that rejoined. Absent static members remain
+    /// until their sessions expire.
     fn complete_join(&mut self, ctx: &mut Context, now_ms: i64) {
         let absent = self.members.values().filter(|m| m.join.is_none() && m.instance_id.is_none());
         let absent: Vec<String> = absent.map(|member| member.id.clone()).collect();
@@ -78,10 +79,10 @@ impl Group {
             self.remove_member(ctx, &id, ErrorCode::UnknownMemberId);
         }
         if !self.members.is_empty() && !self.elect_joined_leader() {
-            // Only static members that are away: without a leader nobody could assign.
+            // Only absent static members remain, so there is no leader to compute an assignment.
             let deadline_ms = now_ms.saturating_add(self.rebalance_timeout_ms().max(1));
             self.joining =
-                Some(JoinPhase { deadline_ms, initial_left_ms: None, member_added: false });
+                Some(JoinPhase { deadline_ms, initial_remaining_ms: None, member_added: false });
             return;
         }
         self.joining = None;
@@ -98,10 +99,10 @@ impl Group {
         self.protocol = self.select_protocol();
         self.enter(GroupState::CompletingRebalance, now_ms);
         self.sync_deadline_ms = Some(now_ms.saturating_add(self.rebalance_timeout_ms().max(1)));
-        self.answer_joins(ctx, now_ms);
+        self.respond_to_joins(ctx, now_ms);
     }
 
-    /// Keeps a leader that has joined, or makes one of those who have the leader.
+    /// Ensures that the leader is a member that has rejoined. Returns `false` if none has.
     fn elect_joined_leader(&mut self) -> bool {
         let joined = |id: &String| self.members.get(id).is_some_and(|m| m.join.is_some());
         if self.leader.as_ref().is_some_and(joined) {
@@ -117,7 +118,7 @@ impl Group {
         }
     }
 
-    fn answer_joins(&mut self, ctx: &mut Context, now_ms: i64) {
+    fn respond_to_joins(&mut self, ctx: &mut Context, now_ms: i64) {
         let ids: Vec<String> = self.members.keys().cloned().collect();
         for id in ids {
             let response = self.join_response(&id);
@@ -125,15 +126,14 @@ impl Group {
             member.synced = false;
             if let Some(waiter) = member.join.take() {
                 member.is_new = false;
-                member.heard_of(now_ms);
+                member.renew_session(now_ms);
                 ctx.reply(waiter.token, Response::Join(response));
             }
         }
     }
 
-    /// Answers every waiting SyncGroup with its assignment, or with an error, in which case the
-    /// assignments of this generation are void.
-    pub(super) fn answer_syncs(
+    /// Responds to every pending SyncGroup. An error also discards this generation's assignments.
+    pub(super) fn respond_to_syncs(
         &mut self,
         ctx: &mut Context,
         now_ms: i64,
@@ -150,14 +150,14 @@ impl Group {
                 member.assignment.clear();
             }
             if let Some(waiter) = member.sync.take() {
-                member.heard_of(now_ms);
+                member.renew_session(now_ms);
                 ctx.reply(waiter.token, Response::Sync(response));
             }
         }
     }
 
-    /// Takes a member out and answers what it waits for with `code`. True when it was there; then
-    /// [`Group::after_removal`] must follow.
+    /// Removes a member and fails its pending requests with `code`. Returns whether it existed, in
+    /// which case the caller must call [`Group::after_removal`].
     pub(super) fn remove_member(&mut self, ctx: &mut Context, id: &str, code: ErrorCode) -> bool {
         let Some(mut member) = self.members.remove(id) else { return false };
         if let Some(waiter) = member.join.take() {
@@ -178,7 +178,7 @@ impl Group {
         true
     }
 
-    /// The others have to share the work anew.
+    /// Rebalances the remaining members.
     pub(super) fn after_removal(&mut self, ctx: &mut Context, now_ms: i64) {
         if matches!(self.state, GroupState::Stable | GroupState::CompletingRebalance) {
             self.prepare_rebalance(ctx, now_ms);
@@ -186,25 +186,25 @@ impl Group {
         self.poll_join(ctx, now_ms);
     }
 
-    /// Once all have asked for their assignment nobody can be late with it.
+    /// Cancels the sync deadline once every member has sent SyncGroup.
     pub(super) fn check_all_synced(&mut self) {
         if self.members.values().all(|member| member.synced) {
             self.sync_deadline_ms = None;
         }
     }
 
-    /// Does what is due at `now_ms`.
+    /// Handles the timeouts that are due at `now_ms`.
     pub(super) fn time_out(&mut self, ctx: &mut Context, now_ms: i64) {
-        self.pending.retain(|_, lapses_ms| *lapses_ms > now_ms);
-        let silent = self.members.values().filter(|member| member.expires_ms() <= now_ms);
-        let mut gone: Vec<String> = silent.map(|member| member.id.clone()).collect();
-        if self.sync_deadline_ms.is_some_and(|at| at <= now_ms) {
+        self.pending.retain(|_, expires_ms| *expires_ms > now_ms);
+        let expired = self.members.values().filter(|member| member.expires_ms() <= now_ms);
+        let mut to_remove: Vec<String> = expired.map(|member| member.id.clone()).collect();
+        if self.sync_deadline_ms.is_some_and(|deadline_ms| deadline_ms <= now_ms) {
             self.sync_deadline_ms = None;
             let late = self.members.values().filter(|member| !member.synced);
-            gone.extend(late.map(|member| member.id.clone()));
+            to_remove.extend(late.map(|member| member.id.clone()));
         }
         let mut removed = false;
-        for id in gone {
+        for id in to_remove {
             removed |= self.remove_member(ctx, &id, ErrorCode::UnknownMemberId);
         }
         if removed {

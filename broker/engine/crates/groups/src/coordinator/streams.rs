@@ -1,5 +1,5 @@
-//! Requests to streams groups: each group has one write under way at most, and what comes
-//! meanwhile shares the next.
+//! Queues streams group requests. A group has at most one write in flight; requests that arrive
+//! during it are batched into the next write.
 
 use headrace_wire::messages::{streams_group_describe, StreamsGroupHeartbeatRequest};
 use headrace_wire::ErrorCode;
@@ -14,8 +14,8 @@ use crate::streams::heartbeat::check;
 use crate::streams::{refused, Hosted, Outcome};
 
 impl Coordinator {
-    /// Whether a request is answered here: what a streams group's own protocol has, and what ends
-    /// such a group.
+    /// Returns whether a request is a streams heartbeat, or could delete or convert a streams
+    /// group.
     pub(super) fn is_for_streams(&self, request: &Request) -> bool {
         match request {
             Request::StreamsHeartbeat(_) => true,
@@ -27,61 +27,65 @@ impl Coordinator {
         }
     }
 
-    pub(super) fn streams_request(&mut self, now_ms: i64, call: Call, request: Request) {
+    pub(super) fn streams_request(&mut self, now_ms: i64, caller: Call, request: Request) {
         let id = request.group().unwrap_or_default().to_owned();
-        let mut ends = Vec::new();
-        if let Request::StreamsHeartbeat(asked) = &request {
-            match check(asked).and_then(|()| self.may_begin(asked)) {
-                Ok(records) => ends = records,
-                Err(refusal) => {
-                    let response = Response::StreamsHeartbeat(refused(refusal), Vec::new());
-                    return self.context.reply(call.token, response);
+        let mut tombstones = Vec::new();
+        if let Request::StreamsHeartbeat(heartbeat) = &request {
+            match check(heartbeat).and_then(|()| self.check_streams_group(heartbeat)) {
+                Ok(records) => tombstones = records,
+                Err(rejection) => {
+                    let response = Response::StreamsHeartbeat(refused(rejection), Vec::new());
+                    return self.context.reply(caller.token, response);
                 }
             }
         }
         let group = self.groups.entry(id.clone()).or_insert_with_key(|id| Group::new(id, now_ms));
-        group.streams.get_or_insert_default().wait(call, request);
-        self.serve_streams_after(now_ms, &id, ends);
+        group.streams.get_or_insert_default().wait(caller, request);
+        self.serve_streams_after(now_ms, &id, tombstones);
     }
 
-    /// Whether the group is, or can become, a streams group: one that has no members may have
-    /// been of the classic protocol. The records that end that.
-    fn may_begin(&self, request: &StreamsGroupHeartbeatRequest) -> Result<Vec<Record>, Refusal> {
+    /// Checks that the group is, or can become, a streams group. Returns the tombstone to write
+    /// when converting an empty classic group.
+    fn check_streams_group(
+        &self,
+        request: &StreamsGroupHeartbeatRequest,
+    ) -> Result<Vec<Record>, Refusal> {
         let id: &str = &request.group_id;
-        let joins = request.member_epoch == 0;
-        let not_found = |why: String| Err(Refusal::new(ErrorCode::GroupIdNotFound, why));
+        let is_joining = request.member_epoch == 0;
+        let not_found = |message: String| Err(Refusal::new(ErrorCode::GroupIdNotFound, message));
         match self.groups.get(id) {
             Some(group) if group.is(GroupState::Dead) => {
-                let why = "The group is being deleted.";
-                Err(Refusal::new(ErrorCode::CoordinatorNotAvailable, why))
+                let message = "The group is being deleted.";
+                Err(Refusal::new(ErrorCode::CoordinatorNotAvailable, message))
             }
             Some(group) if group.streams.is_some() => Ok(Vec::new()),
-            None if joins => Ok(Vec::new()),
+            None if is_joining => Ok(Vec::new()),
             None => not_found(format!("Group {id} not found.")),
-            Some(group) if joins && group.consumer.is_none() && group.is_idle() => {
+            Some(group) if is_joining && group.consumer.is_none() && group.is_idle() => {
                 let written = group.generation > 0;
-                let end = Record { key: group_key(id), value: None };
-                Ok(written.then_some(end).into_iter().collect())
+                let tombstone = Record { key: group_key(id), value: None };
+                Ok(written.then_some(tombstone).into_iter().collect())
             }
             Some(_) => not_found(format!("Group {id} is not a streams group.")),
         }
     }
 
-    /// Serves what waits, as far as writes allow.
+    /// Processes queued requests until a write is in flight.
     pub(super) fn serve_streams(&mut self, now_ms: i64, id: &str) {
         self.serve_streams_after(now_ms, id, Vec::new());
     }
 
-    fn serve_streams_after(&mut self, now_ms: i64, id: &str, mut first: Vec<Record>) {
+    fn serve_streams_after(&mut self, now_ms: i64, id: &str, mut tombstones: Vec<Record>) {
         loop {
             let Coordinator { groups, context, .. } = &mut *self;
             let Some(group) = groups.get_mut(id) else { return };
             let dead = group.is(GroupState::Dead);
             let Some(hosted) = &mut group.streams else { return };
             if dead {
-                for (call, request) in hosted.take_waiting() {
-                    let response = request.refuse(call.version, ErrorCode::CoordinatorNotAvailable);
-                    context.reply(call.token, response);
+                for (caller, request) in hosted.take_waiting() {
+                    let response =
+                        request.refuse(caller.version, ErrorCode::CoordinatorNotAvailable);
+                    context.reply(caller.token, response);
                 }
                 return;
             }
@@ -92,82 +96,82 @@ impl Coordinator {
             if !batch.is_empty() {
                 let mut outcome = hosted.turn(context.view(id, now_ms), batch);
                 if !outcome.records.is_empty() {
-                    outcome.records.splice(0..0, first.drain(..));
+                    outcome.records.splice(0..0, tombstones.drain(..));
                 }
                 context.write_streams(id, outcome);
                 continue;
             }
             match hosted.take_next() {
                 None => break,
-                Some((call, Request::Delete(_))) => self.delete(&call, id),
-                Some((call, request)) if hosted.state.members.is_empty() => {
-                    self.end_streams(now_ms, id, (call, request));
+                Some((caller, Request::Delete(_))) => self.delete(&caller, id),
+                Some((caller, request)) if hosted.state.members.is_empty() => {
+                    self.convert_streams_to_classic(now_ms, id, (caller, request));
                 }
-                Some((call, request)) => {
+                Some((caller, request)) => {
                     let code = ErrorCode::InconsistentGroupProtocol;
-                    context.reply(call.token, request.refuse(call.version, code));
+                    context.reply(caller.token, request.refuse(caller.version, code));
                 }
             }
         }
-        self.drop_streams_if_void(id);
+        self.drop_streams_if_unused(id);
     }
 
-    /// The classic protocol takes an empty streams group over.
-    fn end_streams(&mut self, now_ms: i64, id: &str, first: (Call, Request)) {
+    /// Converts an empty streams group to a classic group.
+    fn convert_streams_to_classic(&mut self, now_ms: i64, id: &str, first: (Call, Request)) {
         let Some(hosted) = self.groups.get_mut(id).and_then(|group| group.streams.as_mut()) else {
             return;
         };
         let records = hosted.clear(id);
-        hosted.wait_first(first);
+        hosted.enqueue_front(first);
         if records.is_empty() {
             self.streams_written(now_ms, id, Vec::new(), Ok(()));
         } else {
-            self.context.write_streams(id, Outcome { records, answers: Vec::new() });
+            self.context.write_streams(id, Outcome { records, responses: Vec::new() });
         }
     }
 
-    /// A turn's records are in the log, or are not.
+    /// Handles the outcome of a batch's write.
     pub(super) fn streams_written(
         &mut self,
         now_ms: i64,
         id: &str,
-        mut answers: Vec<Pending>,
+        mut responses: Vec<Pending>,
         outcome: Result<(), WriteError>,
     ) {
         if let Err(error) = outcome {
-            for pending in &mut answers {
+            for pending in &mut responses {
                 pending.response = pending.request.refuse(pending.version, error.group_code());
             }
         }
-        self.context.answer(answers);
+        self.context.answer(responses);
         let Coordinator { groups, context, .. } = &mut *self;
         let Some(group) = groups.get_mut(id) else { return };
         let Some(hosted) = &mut group.streams else { return };
         match outcome {
             Ok(()) => {
                 hosted.settle();
-                group.forget_classic();
+                group.clear_classic_protocol();
             }
             Err(_) => hosted.revert(context.view(id, now_ms)),
         }
-        for (call, request) in self.drop_streams_if_void(id) {
-            self.route(now_ms, call, request);
+        for (caller, request) in self.drop_streams_if_unused(id) {
+            self.route(now_ms, caller, request);
         }
         self.serve_streams(now_ms, id);
     }
 
-    /// A group of which the log holds nothing is none; what waits for it.
-    fn drop_streams_if_void(&mut self, id: &str) -> Vec<(Call, Request)> {
+    /// Drops streams state that has no records in the log and returns its queued requests.
+    fn drop_streams_if_unused(&mut self, id: &str) -> Vec<(Call, Request)> {
         let Some(group) = self.groups.get_mut(id) else { return Vec::new() };
-        let void = |hosted: &Hosted| hosted.state.is_void() && !hosted.is_writing();
-        let gone = group.streams.take_if(|hosted| void(hosted));
-        if gone.is_some() && group.is_pristine() {
+        let is_unused = |hosted: &Hosted| hosted.state.has_no_records() && !hosted.is_writing();
+        let removed = group.streams.take_if(|hosted| is_unused(hosted));
+        if removed.is_some() && group.is_pristine() {
             self.groups.remove(id);
         }
-        gone.into_iter().flat_map(|mut hosted| hosted.take_waiting()).collect()
+        removed.into_iter().flat_map(|mut hosted| hosted.take_waiting()).collect()
     }
 
-    /// Throws overdue members out, and makes targets that were waited with.
+    /// Removes members that have timed out and computes any delayed target assignment.
     pub(super) fn expire_streams(&mut self, now_ms: i64, id: &str) {
         let Coordinator { groups, context, .. } = &mut *self;
         let Some(hosted) = groups.get_mut(id).and_then(|group| group.streams.as_mut()) else {
@@ -179,47 +183,47 @@ impl Coordinator {
         }
     }
 
-    pub(super) fn describe_streams(&mut self, now_ms: i64, call: &Call, id: &str) {
+    pub(super) fn describe_streams(&mut self, now_ms: i64, caller: &Call, id: &str) {
         let group = self.groups.get(id);
         let described = match group.and_then(Group::streams_state) {
             Some(state) => state.describe(self.context.view(id, now_ms)),
             None => {
-                let why = match group {
+                let message = match group {
                     Some(_) => format!("Group {id} is not a streams group."),
                     None => format!("Group {id} not found."),
                 };
                 streams_group_describe::DescribedGroup {
                     group_id: id.into(),
                     error_code: ErrorCode::GroupIdNotFound.code(),
-                    error_message: Some(why.into()),
+                    error_message: Some(message.into()),
                     ..Default::default()
                 }
             }
         };
-        self.context.reply(call.token, Response::DescribeStreams(described));
+        self.context.reply(caller.token, Response::DescribeStreams(described));
     }
 }
 
 impl Context {
-    /// Writes what a turn changed, or answers at once when it changed nothing.
+    /// Appends a batch's records, or responds immediately if there are none.
     fn write_streams(&mut self, id: &str, outcome: Outcome) {
-        let Outcome { records, answers } = outcome;
+        let Outcome { records, responses } = outcome;
         if records.is_empty() {
-            self.answer(answers);
+            self.answer(responses);
         } else {
-            self.append(id, records, Completion::Streams { answers });
+            self.append(id, records, Completion::Streams { responses });
         }
     }
 }
 
 impl Group {
-    /// No members of the classic protocol, and none on its way.
+    /// Returns whether the group has no current or pending classic members.
     fn is_idle(&self) -> bool {
         self.is(GroupState::Empty) && self.pending.is_empty()
     }
 
-    /// What the classic protocol left behind when it ended.
-    fn forget_classic(&mut self) {
+    /// Clears the state left over from the classic protocol.
+    fn clear_classic_protocol(&mut self) {
         (self.generation, self.protocol_type, self.protocol) = (0, None, None);
     }
 }

@@ -1,4 +1,4 @@
-//! SyncGroup: the leader hands in the assignment, everybody gets their part once it is durable.
+//! SyncGroup handling. The leader submits the assignment, which is distributed once it is durable.
 
 use std::collections::BTreeMap;
 
@@ -8,20 +8,20 @@ use headrace_wire::{ErrorCode, Str};
 
 use super::writes::Completion;
 use super::{Context, Coordinator};
-use crate::answers::sync_error;
 use crate::api::{Call, Response, WriteError};
 use crate::group::{Group, GroupState};
 use crate::member::Waiter;
 use crate::records::{group_key, Record};
+use crate::responses::sync_error;
 
 impl Coordinator {
-    pub(super) fn sync(&mut self, now_ms: i64, call: Call, request: SyncGroupRequest) {
+    pub(super) fn sync(&mut self, now_ms: i64, caller: Call, request: SyncGroupRequest) {
         let outcome = match self.groups.get_mut(&*request.group_id) {
             None => Err(ErrorCode::UnknownMemberId),
-            Some(group) => group.sync(&mut self.context, now_ms, &call, &request),
+            Some(group) => group.sync(&mut self.context, now_ms, &caller, &request),
         };
         if let Err(code) = outcome {
-            self.context.reply(call.token, Response::Sync(sync_error(code)));
+            self.context.reply(caller.token, Response::Sync(sync_error(code)));
         }
     }
 }
@@ -35,8 +35,8 @@ impl Group {
         if request.generation_id != self.generation {
             return Err(ErrorCode::IllegalGeneration);
         }
-        let differs = |given: &Option<Str>, ours: &Option<String>| {
-            given.as_deref().is_some_and(|given| Some(given) != ours.as_deref())
+        let differs = |requested: &Option<Str>, expected: &Option<String>| {
+            requested.as_deref().is_some_and(|requested| Some(requested) != expected.as_deref())
         };
         if differs(&request.protocol_type, &self.protocol_type)
             || differs(&request.protocol_name, &self.protocol)
@@ -46,17 +46,17 @@ impl Group {
         Ok(())
     }
 
-    /// An error is the caller's to answer; otherwise the request is answered or waits.
+    /// Responds to the request or parks it. On error, the caller must respond.
     fn sync(
         &mut self,
         ctx: &mut Context,
         now_ms: i64,
-        call: &Call,
+        caller: &Call,
         request: &SyncGroupRequest,
     ) -> Result<(), ErrorCode> {
         self.check_sync(request)?;
         let id: &str = &request.member_id;
-        let waiter = Waiter { token: call.token, version: call.version };
+        let waiter = Waiter { token: caller.token, version: caller.version };
         let Some(member) = self.members.get_mut(id) else {
             return Err(ErrorCode::UnknownMemberId);
         };
@@ -75,7 +75,7 @@ impl Group {
             }
             GroupState::Stable => {
                 member.synced = true;
-                member.heard_of(now_ms);
+                member.renew_session(now_ms);
                 ctx.reply(waiter.token, Response::Sync(self.sync_response(id)));
             }
         }
@@ -83,13 +83,13 @@ impl Group {
         Ok(())
     }
 
-    /// Members that the leader forgot get an empty assignment; strangers get none.
+    /// Members that the leader omitted get an empty assignment. Unknown members are ignored.
     fn write_assignment(&mut self, ctx: &mut Context, request: &SyncGroupRequest) {
         let mut assignments: BTreeMap<String, Bytes> = BTreeMap::new();
-        for given in &request.assignments {
-            if self.members.contains_key(&*given.member_id) {
-                let own = Bytes::copy_from_slice(&given.assignment);
-                assignments.insert(given.member_id.to_string(), own);
+        for entry in &request.assignments {
+            if self.members.contains_key(&*entry.member_id) {
+                let assignment = Bytes::copy_from_slice(&entry.assignment);
+                assignments.insert(entry.member_id.to_string(), assignment);
             }
         }
         self.assigning = true;
@@ -99,8 +99,8 @@ impl Group {
         ctx.append(&self.id, vec![record], completion);
     }
 
-    /// The write of an assignment has ended. If the group has moved on meanwhile, it does not
-    /// count: whoever waited was answered then.
+    /// Handles the outcome of an assignment write. Ignores it if another rebalance has started,
+    /// because the pending requests have already been failed.
     pub(super) fn assigned(
         &mut self,
         ctx: &mut Context,
@@ -114,7 +114,7 @@ impl Group {
         }
         self.assigning = false;
         if let Err(error) = outcome {
-            self.answer_syncs(ctx, now_ms, Err(error.group_code()));
+            self.respond_to_syncs(ctx, now_ms, Err(error.group_code()));
             self.rebalance(ctx, now_ms);
             return;
         }
@@ -122,7 +122,7 @@ impl Group {
             member.assignment = assignments.remove(&member.id).unwrap_or_default();
         }
         self.enter(GroupState::Stable, now_ms);
-        self.answer_syncs(ctx, now_ms, Ok(()));
+        self.respond_to_syncs(ctx, now_ms, Ok(()));
     }
 
     pub(super) fn sync_response(&self, member_id: &str) -> SyncGroupResponse {

@@ -1,4 +1,4 @@
-//! What waits for the log, and what happens when it has answered.
+//! In-flight writes and their completion handlers.
 
 use std::collections::BTreeMap;
 
@@ -7,32 +7,29 @@ use headrace_wire::messages::{JoinGroupResponse, OffsetCommitRequest, OffsetDele
 use headrace_wire::ErrorCode;
 
 use super::{Context, Coordinator};
-use crate::answers::{
-    commit_response, delete_result, join_error, offset_delete_error, offset_delete_response,
-};
 use crate::api::{Call, Effect, Request, Response, Token, WriteError, WriteId};
 use crate::consumer::{Conversion, Pending};
 use crate::group::{Group, GroupState};
 use crate::member::Waiter;
 use crate::offsets::Place;
 use crate::records::OffsetValue;
+use crate::responses::{
+    commit_response, delete_result, join_error, offset_delete_error, offset_delete_response,
+};
 
-/// What becomes of each partition of a commit, counted over all topics of the request.
+/// The action for each partition of a commit, in request order.
 pub(super) type Plan = Vec<Planned>;
 
-/// What becomes of one partition of a commit.
 #[derive(Debug)]
 pub(super) enum Planned {
-    /// It is being written.
     Write(OffsetValue),
-    /// The same was written a while ago: nothing to do.
+    /// The same offset was written recently, so the write is skipped.
     Same,
-    /// It cannot be stored.
     Refused(ErrorCode),
 }
 
 impl Planned {
-    /// The answer, when the write ends as `outcome` says.
+    /// Returns the partition's error code for the given write outcome.
     pub(super) fn code(&self, outcome: Result<(), ErrorCode>) -> ErrorCode {
         match (self, outcome) {
             (Planned::Refused(code), _) => *code,
@@ -42,72 +39,73 @@ impl Planned {
     }
 }
 
-/// An append that has not been answered.
+/// An in-flight append.
 #[derive(Debug)]
 pub(super) struct Write {
     pub(super) group: String,
     pub(super) completion: Completion,
 }
 
-/// What the outcome of an append means.
+/// The operation to finish when an append completes.
 #[derive(Debug)]
 pub(super) enum Completion {
-    /// The group has no members any more. Nobody waits for it.
+    /// The group became empty. No request is waiting.
     Empty,
-    /// The leader's assignment of a generation.
+    /// The leader's assignment for a generation.
     Assignment { generation: i32, assignments: BTreeMap<String, Bytes> },
-    /// A static member got a new member id.
+    /// A static member got a new member ID.
     StaticMember { waiter: Waiter, response: Box<JoinGroupResponse> },
-    /// Offsets were committed; the nth partition of the request has the nth code unless written.
+    /// An offset commit.
     Commit { token: Token, request: OffsetCommitRequest, plan: Plan },
-    /// Some offsets expired or lost their topic.
-    Expire { places: Vec<Place> },
-    /// A turn of a consumer group.
-    Consumers { answers: Vec<Pending>, conversion: Option<Conversion> },
-    /// A turn of a streams group.
-    Streams { answers: Vec<Pending> },
-    /// A request deleted some offsets; the nth partition of the request has the nth code.
+    /// Offsets expired or their topic was deleted.
+    Expire { topic_partitions: Vec<Place> },
+    /// A batch of consumer group requests.
+    Consumers { responses: Vec<Pending>, conversion: Option<Conversion> },
+    /// A batch of streams group requests.
+    Streams { responses: Vec<Pending> },
+    /// An OffsetDelete request. `codes` has one entry per partition, in request order.
     DeleteOffsets {
         token: Token,
         request: OffsetDeleteRequest,
         codes: Vec<ErrorCode>,
-        places: Vec<Place>,
+        topic_partitions: Vec<Place>,
     },
-    /// The group was deleted, by a request or because nothing was left of it.
+    /// The group was deleted on request or because it expired.
     Delete { token: Option<Token> },
 }
 
 impl Coordinator {
-    /// Tells the outcome of an append. Outcomes come in the order of the appends.
+    /// Reports the outcome of an append. Outcomes must be reported in append order.
     pub fn appended(
         &mut self,
         now_ms: i64,
         write: WriteId,
         outcome: Result<(), WriteError>,
     ) -> Vec<Effect> {
-        if let Some(done) = self.transaction_writes.remove(&write) {
-            self.transaction_written(now_ms, done, outcome);
+        if let Some(txn_write) = self.transaction_writes.remove(&write) {
+            self.transaction_written(now_ms, txn_write, outcome);
             return std::mem::take(&mut self.context.effects);
         }
         let Some(Write { group: id, completion }) = self.context.writes.remove(&write) else {
             return Vec::new();
         };
         if let Completion::Delete { token } = completion {
-            self.deleted(&id, token, outcome);
+            self.on_group_deleted(&id, token, outcome);
             self.serve_consumers(now_ms, &id);
             self.serve_streams(now_ms, &id);
-        } else if let Completion::Consumers { answers, conversion } = completion {
-            self.consumers_written(now_ms, &id, answers, conversion, outcome);
-        } else if let Completion::Streams { answers } = completion {
-            self.streams_written(now_ms, &id, answers, outcome);
+        } else if let Completion::Consumers { responses, conversion } = completion {
+            self.consumers_written(now_ms, &id, responses, conversion, outcome);
+        } else if let Completion::Streams { responses } = completion {
+            self.streams_written(now_ms, &id, responses, outcome);
         } else if let Some(group) = self.groups.get_mut(&id) {
-            let places = if outcome.is_ok() { completion.places() } else { Vec::new() };
+            let topic_partitions =
+                if outcome.is_ok() { completion.topic_partitions() } else { Vec::new() };
             let is_commit = matches!(completion, Completion::Commit { .. });
             group.written(&mut self.context, now_ms, completion, outcome);
-            for place in places {
+            for topic_partition in topic_partitions {
                 match is_commit {
-                    true => self.supersede(&id, &place, u64::MAX),
-                    false => self.forget_open(&id, &place),
+                    true => self.supersede(&id, &topic_partition, u64::MAX),
+                    false => self.remove_pending_offsets(&id, &topic_partition),
                 }
             }
         }
@@ -115,20 +113,27 @@ impl Coordinator {
         std::mem::take(&mut self.context.effects)
     }
 
-    fn deleted(&mut self, id: &str, token: Option<Token>, mut outcome: Result<(), WriteError>) {
+    fn on_group_deleted(
+        &mut self,
+        id: &str,
+        token: Option<Token>,
+        mut outcome: Result<(), WriteError>,
+    ) {
         if let Some(group) = self.groups.get_mut(id) {
-            // An offset is left when its deletion failed: it must not outlive its group.
+            // A remaining offset means that its tombstone failed. It must not outlive the group.
             if outcome.is_ok() && !group.offsets.is_empty() {
                 outcome = Err(WriteError::NotAvailable);
             }
             if outcome.is_ok() {
-                let gone = self.groups.remove(id);
-                for (call, request) in gone.into_iter().flat_map(|mut group| group.take_waiting()) {
+                let removed = self.groups.remove(id);
+                for (caller, request) in
+                    removed.into_iter().flat_map(|mut group| group.take_waiting())
+                {
                     let code = ErrorCode::CoordinatorNotAvailable;
-                    self.context.reply(call.token, request.refuse(call.version, code));
+                    self.context.reply(caller.token, request.refuse(caller.version, code));
                 }
             } else {
-                // As it was: only an empty group is ever deleted.
+                // Restore the previous state; only empty groups are ever deleted.
                 group.state = GroupState::Empty;
             }
         }
@@ -138,22 +143,22 @@ impl Coordinator {
         }
     }
 
-    /// This node no longer leads the partition: answers everything that waits with `code` and
-    /// forgets all groups. Outcomes of appends may still arrive; they mean nothing.
+    /// Handles loss of leadership: fails all pending requests with `code` and unloads all groups.
+    /// Append outcomes that arrive later are ignored.
     pub fn resign(&mut self, code: ErrorCode) -> Vec<Effect> {
         for group in std::mem::take(&mut self.groups).values_mut() {
             let ids: Vec<String> = group.members.keys().cloned().collect();
             for id in ids {
                 group.remove_member(&mut self.context, &id, code);
             }
-            for (call, request) in group.take_waiting() {
-                self.context.reply(call.token, request.refuse(call.version, code));
+            for (caller, request) in group.take_waiting() {
+                self.context.reply(caller.token, request.refuse(caller.version, code));
             }
         }
         self.timers.clear();
-        self.open_offsets.clear();
-        for done in std::mem::take(&mut self.transaction_writes).into_values() {
-            let (token, response) = done.refusal(code);
+        self.pending_offsets.clear();
+        for txn_write in std::mem::take(&mut self.transaction_writes).into_values() {
+            let (token, response) = txn_write.error_response(code);
             self.context.reply(token, response);
         }
         for write in std::mem::take(&mut self.context.writes).into_values() {
@@ -164,20 +169,20 @@ impl Coordinator {
 }
 
 impl Completion {
-    /// What the write committed or deleted.
-    fn places(&self) -> Vec<Place> {
+    /// Returns the partitions whose offsets the write committed or deleted.
+    fn topic_partitions(&self) -> Vec<Place> {
         match self {
             Completion::Commit { request, plan, .. } => {
-                let places = request.topics.iter().flat_map(|topic| {
-                    let place = |index: i32| (topic.name.to_string(), index);
-                    topic.partitions.iter().map(move |p| place(p.partition_index))
+                let topic_partitions = request.topics.iter().flat_map(|topic| {
+                    let topic_partition = |index: i32| (topic.name.to_string(), index);
+                    topic.partitions.iter().map(move |p| topic_partition(p.partition_index))
                 });
-                let written = places.zip(plan).filter(|(_, p)| matches!(p, Planned::Write(_)));
-                written.map(|(place, _)| place).collect()
+                let written =
+                    topic_partitions.zip(plan).filter(|(_, p)| matches!(p, Planned::Write(_)));
+                written.map(|(topic_partition, _)| topic_partition).collect()
             }
-            Completion::Expire { places } | Completion::DeleteOffsets { places, .. } => {
-                places.clone()
-            }
+            Completion::Expire { topic_partitions }
+            | Completion::DeleteOffsets { topic_partitions, .. } => topic_partitions.clone(),
             _ => Vec::new(),
         }
     }
@@ -190,15 +195,15 @@ impl Completion {
                 ctx.reply(waiter.token, Response::Join(response));
             }
             Completion::Commit { token, request, plan } => {
-                let response = commit_response(&request, |at| plan[at].code(Err(code)));
+                let response = commit_response(&request, |position| plan[position].code(Err(code)));
                 ctx.reply(token, Response::OffsetCommit(response));
             }
             Completion::Delete { token: Some(token) } => {
                 ctx.reply(token, Response::Delete(delete_result(group, code)));
             }
             Completion::Delete { token: None } => {}
-            Completion::Consumers { answers, .. } | Completion::Streams { answers } => {
-                for pending in answers {
+            Completion::Consumers { responses, .. } | Completion::Streams { responses } => {
+                for pending in responses {
                     ctx.reply(pending.token, pending.request.refuse(pending.version, code));
                 }
             }
@@ -210,7 +215,7 @@ impl Completion {
 }
 
 impl Group {
-    /// Takes all requests that wait for the group's write.
+    /// Drains the requests queued behind the group's write.
     fn take_waiting(&mut self) -> Vec<(Call, Request)> {
         let consumers = self.consumer.iter_mut().flat_map(|hosted| hosted.take_waiting());
         let streams = self.streams.iter_mut().flat_map(|hosted| hosted.take_waiting());
@@ -225,8 +230,8 @@ impl Group {
         outcome: Result<(), WriteError>,
     ) {
         match completion {
-            // A failed write of an empty group leaves the older record: after a fail-over its
-            // members are taken for alive until their sessions end, which does no harm.
+            // If the write for an empty group fails, the older record remains. This is harmless:
+            // after a failover, its members reappear only until their sessions expire.
             Completion::Empty
             | Completion::Delete { .. }
             | Completion::Consumers { .. }
@@ -244,9 +249,11 @@ impl Group {
             Completion::Commit { token, request, plan } => {
                 self.committed(ctx, token, &request, plan, outcome);
             }
-            Completion::Expire { places } => self.offsets_deleted(&places, outcome),
-            Completion::DeleteOffsets { token, request, codes, places } => {
-                self.offsets_deleted(&places, outcome);
+            Completion::Expire { topic_partitions } => {
+                self.on_offsets_deleted(&topic_partitions, outcome)
+            }
+            Completion::DeleteOffsets { token, request, codes, topic_partitions } => {
+                self.on_offsets_deleted(&topic_partitions, outcome);
                 let response = match outcome {
                     Ok(()) => offset_delete_response(&request, &codes),
                     Err(error) => offset_delete_error(error.group_code()),
@@ -255,11 +262,11 @@ impl Group {
             }
         }
     }
-    fn offsets_deleted(&mut self, places: &[Place], outcome: Result<(), WriteError>) {
-        for place in places {
-            self.offsets.end(place);
+    fn on_offsets_deleted(&mut self, topic_partitions: &[Place], outcome: Result<(), WriteError>) {
+        for topic_partition in topic_partitions {
+            self.offsets.end(topic_partition);
             if outcome.is_ok() {
-                self.offsets.remove(&place.0, place.1);
+                self.offsets.remove(&topic_partition.0, topic_partition.1);
             }
         }
     }

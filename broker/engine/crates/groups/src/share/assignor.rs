@@ -1,4 +1,4 @@
-//! The simple assignor: every partition has a reader, every reader a partition.
+//! The `simple` assignor for share groups.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,37 +7,40 @@ use uuid::Uuid;
 /// Partitions by topic.
 pub type Assignment = BTreeMap<Uuid, Vec<i32>>;
 
-/// Gives the members of a share group partitions of what they subscribed to.
+/// Assigns the partitions of subscribed topics to the members of a share group.
 ///
-/// Of each topic, every partition goes to at least one of its readers and every reader gets at
-/// least one partition; the numbers differ by one at most. Where the dealing begins moves on from
-/// topic to topic, so that topics of few partitions do not all meet the same member.
+/// For each topic, every partition gets at least one subscriber and every subscriber at least one
+/// partition, with counts differing by at most one. The starting member rotates between topics, so
+/// that small topics do not all land on the same member.
 pub fn assign(
     members: &BTreeMap<&str, &BTreeSet<String>>,
     topics: &dyn Fn(&str) -> Option<(Uuid, i32)>,
 ) -> BTreeMap<String, Assignment> {
-    let mut given: BTreeMap<String, Assignment> =
+    let mut assignments: BTreeMap<String, Assignment> =
         members.keys().map(|member| ((*member).to_owned(), Assignment::new())).collect();
     let names: BTreeSet<&String> = members.values().copied().flatten().collect();
-    let mut dealt = 0;
+    let mut rotation = 0;
     for name in names {
         let Some((topic, partitions)) = topics(name) else { continue };
-        let readers: Vec<&str> =
-            members.iter().filter(|(_, wants)| wants.contains(name)).map(|(id, _)| *id).collect();
+        let subscribers: Vec<&str> = members
+            .iter()
+            .filter(|(_, subscription)| subscription.contains(name))
+            .map(|(id, _)| *id)
+            .collect();
         let partitions = usize::try_from(partitions).unwrap_or(0);
-        if partitions == 0 || readers.is_empty() {
+        if partitions == 0 || subscribers.is_empty() {
             continue;
         }
-        for turn in 0..partitions.max(readers.len()) {
-            let reader = readers[(dealt + turn) % readers.len()];
-            let partition = i32::try_from(turn % partitions).unwrap_or(0);
-            let topics = given.entry(reader.to_owned()).or_default();
+        for slot in 0..partitions.max(subscribers.len()) {
+            let subscriber = subscribers[(rotation + slot) % subscribers.len()];
+            let partition = i32::try_from(slot % partitions).unwrap_or(0);
+            let topics = assignments.entry(subscriber.to_owned()).or_default();
             topics.entry(topic).or_default().push(partition);
         }
-        dealt += partitions;
+        rotation += partitions;
     }
-    for partitions in given.values_mut().flat_map(BTreeMap::values_mut) {
+    for partitions in assignments.values_mut().flat_map(BTreeMap::values_mut) {
         partitions.sort_unstable();
     }
-    given
+    assignments
 }

@@ -1,9 +1,8 @@
-//! Share groups' members and assignments: the share groups of one partition of
-//! `__consumer_offsets`.
+//! Membership and assignment for the share groups of one `__consumer_offsets` partition.
 //!
-//! A member says with each heartbeat what it reads and learns what it gets. There is nothing to
-//! hand over: partitions are shared, so a new assignment holds as soon as it is known. The group's
-//! epoch rises with every change of members, subscriptions or topics.
+//! Heartbeats carry the subscription and return the assignment. Partitions are shared, so a new
+//! assignment takes effect without revocation. The group epoch is bumped whenever members,
+//! subscriptions or topics change.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,7 +12,7 @@ use headrace_wire::messages::share_group_heartbeat as heartbeat;
 use headrace_wire::messages::{
     share_group_current_member_assignment_record as current,
     share_group_member_metadata_record as metadata, share_group_metadata_record as group_record,
-    share_group_state_partition_metadata_record as started,
+    share_group_state_partition_metadata_record as partition_metadata,
     share_group_target_assignment_member_record as target,
     share_group_target_assignment_metadata_record as target_epoch, ShareGroupHeartbeatRequest,
     ShareGroupHeartbeatResponse,
@@ -31,17 +30,15 @@ const GROUP: i16 = 11;
 const TARGET: i16 = 12;
 const TARGET_MEMBER: i16 = 13;
 const CURRENT: i16 = 14;
-const STARTED: i16 = 15;
-/// A member that leaves says so with this epoch.
-const LEAVES: i32 = -1;
-/// A member that has left is answered with its own epoch; one that joins has this.
-const JOINS: i32 = 0;
+const PARTITION_METADATA: i16 = 15;
+const LEAVE_EPOCH: i32 = -1;
+const JOIN_EPOCH: i32 = 0;
 /// How long a member may take to find a new coordinator: Kafka's default session timeout.
 const FIRST_HEARTBEAT_MS: i64 = 45_000;
-/// The only state of a member: there is nothing to hand over.
+/// The only member state, because share groups have no revocation.
 const STABLE: i8 = 0;
 
-/// What an operator may set, by Apache Kafka's names.
+/// Share group settings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct GroupsConfig {
     /// `share.session.timeout.ms`
@@ -52,23 +49,21 @@ pub struct GroupsConfig {
     pub max_members: usize,
 }
 
-/// A heartbeat and who sends it.
+/// A heartbeat request and the client's identity.
 #[derive(Clone, Debug)]
 pub struct Heartbeat {
-    /// The request.
     pub request: ShareGroupHeartbeatRequest,
-    /// The client's name for itself.
     pub client_id: String,
-    /// Where it connects from, as Kafka shows it.
+    /// The client address in Kafka's format.
     pub client_host: String,
 }
 
-/// Why a heartbeat is refused, in words.
+/// The error code and message for a rejected heartbeat.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Refused(pub ErrorCode, pub String);
 
-/// Id and partition count of a topic, if it exists.
-type Topics<'t> = &'t dyn Fn(&str) -> Option<(Uuid, i32)>;
+/// Looks up a topic's ID and partition count.
+type TopicLookup<'t> = &'t dyn Fn(&str) -> Option<(Uuid, i32)>;
 
 #[derive(Clone, Debug, Default)]
 struct Member {
@@ -86,11 +81,11 @@ struct Member {
 #[derive(Clone, Debug, Default)]
 struct Group {
     epoch: i32,
-    /// Of what the members' topics looked like at the last assignment.
+    /// The hash of the subscribed topics at the last assignment.
     topics_hash: i64,
     target_epoch: i32,
     members: BTreeMap<String, Member>,
-    /// Partitions that anybody ever got: their offsets may be kept.
+    /// Every partition that was ever assigned and may therefore have share state.
     started: BTreeMap<Uuid, (String, BTreeSet<i32>)>,
 }
 
@@ -101,28 +96,28 @@ pub struct ShareGroups {
 }
 
 impl ShareGroups {
-    /// Takes a record of the log; those of other kinds of groups are skipped.
+    /// Replays a log record. Ignores records of other group types.
     pub fn load(&mut self, key: &Bytes, value: Option<&Bytes>) {
-        // what cannot be read was not written by us: it is left out like another kind's
+        // Unparsable records were not written by Headrace, so skip them too.
         let _ = self.try_load(key, value);
     }
 
     fn try_load(&mut self, key: &Bytes, value: Option<&Bytes>) -> Option<()> {
         let (kind, key) = split(key)?;
-        if !(MEMBER..=STARTED).contains(&kind) {
+        if !(MEMBER..=PARTITION_METADATA).contains(&kind) {
             return None;
         }
         let mut key = Reader::new(key);
         let id = key.string(false).ok()?.to_string();
         let value = value.and_then(split);
-        let gone = value.is_none();
+        let is_tombstone = value.is_none();
         let (version, value) = value.unwrap_or_default();
         let mut value = Reader::new(value);
-        if gone && kind == GROUP {
+        if is_tombstone && kind == GROUP {
             self.groups.remove(&id);
             return Some(());
         }
-        let group = match gone {
+        let group = match is_tombstone {
             true => self.groups.get_mut(&id)?,
             false => self.groups.entry(id).or_default(),
         };
@@ -132,13 +127,13 @@ impl ShareGroups {
                     group_record::ShareGroupMetadataValue::decode(&mut value, version).ok()?;
                 (group.epoch, group.topics_hash) = (value.epoch, value.metadata_hash);
             }
-            TARGET if !gone => {
+            TARGET if !is_tombstone => {
                 type Value = target_epoch::ShareGroupTargetAssignmentMetadataValue;
                 group.target_epoch = Value::decode(&mut value, version).ok()?.assignment_epoch;
             }
-            STARTED => {
-                type Value = started::ShareGroupStatePartitionMetadataValue;
-                let topics = match gone {
+            PARTITION_METADATA => {
+                type Value = partition_metadata::ShareGroupStatePartitionMetadataValue;
+                let topics = match is_tombstone {
                     true => Vec::new(),
                     false => Value::decode(&mut value, version).ok()?.initialized_topics,
                 };
@@ -149,34 +144,34 @@ impl ShareGroups {
             }
             _ => {
                 let member = key.string(false).ok()?.to_string();
-                group.load_member(kind, member, version, value, gone)?;
+                group.load_member(kind, member, version, value, is_tombstone)?;
             }
         }
         Some(())
     }
 
-    /// All records are in: members get time to find this coordinator.
+    /// Finishes loading and gives members time to find this coordinator.
     pub fn loaded(&mut self, now_ms: i64) {
         for member in self.groups.values_mut().flat_map(|group| group.members.values_mut()) {
             member.deadline_ms = now_ms.saturating_add(FIRST_HEARTBEAT_MS);
         }
     }
 
-    /// Takes a heartbeat.
+    /// Handles a heartbeat.
     ///
     /// # Errors
-    /// Nothing has changed then.
+    /// [`HeartbeatError`] if the request is rejected. The state is unchanged.
     pub fn heartbeat(
         &mut self,
         now_ms: i64,
         heartbeat: &Heartbeat,
         config: &GroupsConfig,
-        topics: Topics<'_>,
+        topics: TopicLookup<'_>,
     ) -> Result<(Vec<Record>, ShareGroupHeartbeatResponse), Refused> {
         let request = &heartbeat.request;
         validate(request)?;
         let (id, member_id) = (&*request.group_id, &*request.member_id);
-        if request.member_epoch == LEAVES {
+        if request.member_epoch == LEAVE_EPOCH {
             let unknown = || Refused(ErrorCode::UnknownMemberId, unknown_member(member_id, id));
             let group = self.groups.get_mut(id).ok_or_else(|| {
                 Refused(ErrorCode::GroupIdNotFound, format!("Group {id} not found."))
@@ -185,20 +180,20 @@ impl ShareGroups {
             let records = group.remove(id, &[member_id.to_owned()], now_ms, topics);
             let response = ShareGroupHeartbeatResponse {
                 member_id: Some(request.member_id.clone()),
-                member_epoch: LEAVES,
+                member_epoch: LEAVE_EPOCH,
                 ..Default::default()
             };
             return Ok((records, response));
         }
-        if request.member_epoch == JOINS {
+        if request.member_epoch == JOIN_EPOCH {
             let group = self.groups.get(id);
             let is_new = group.is_none_or(|group| !group.members.contains_key(member_id));
             if is_new && group.map_or(0, |group| group.members.len()) >= config.max_members {
-                let why = format!(
+                let message = format!(
                     "The share group has reached its maximum capacity of {} members.",
                     config.max_members
                 );
-                return Err(Refused(ErrorCode::GroupMaxSizeReached, why));
+                return Err(Refused(ErrorCode::GroupMaxSizeReached, message));
             }
         } else {
             let group = self.groups.get(id).ok_or_else(|| {
@@ -207,44 +202,43 @@ impl ShareGroups {
             group.check_epoch(id, member_id, request.member_epoch)?;
         }
         let group = self.groups.entry(id.to_owned()).or_default();
-        Ok(group.keep(now_ms, heartbeat, config, topics))
+        Ok(group.upsert_member(now_ms, heartbeat, config, topics))
     }
 
-    /// Removes members that were silent for too long.
-    pub fn expire(&mut self, now_ms: i64, topics: Topics<'_>) -> Vec<Record> {
+    /// Removes members whose sessions have expired.
+    pub fn expire(&mut self, now_ms: i64, topics: TopicLookup<'_>) -> Vec<Record> {
         let mut records = Vec::new();
         for (id, group) in &mut self.groups {
-            let dead = group.members.iter().filter(|(_, member)| member.deadline_ms <= now_ms);
-            let dead: Vec<String> = dead.map(|(id, _)| id.clone()).collect();
-            if !dead.is_empty() {
-                records.append(&mut group.remove(id, &dead, now_ms, topics));
+            let expired = group.members.iter().filter(|(_, member)| member.deadline_ms <= now_ms);
+            let expired: Vec<String> = expired.map(|(id, _)| id.clone()).collect();
+            if !expired.is_empty() {
+                records.append(&mut group.remove(id, &expired, now_ms, topics));
             }
         }
         records
     }
 
-    /// Group ids and the names of their states.
+    /// Returns each group's ID and state name.
     pub fn list(&self) -> Vec<(String, &'static str)> {
         self.groups.iter().map(|(id, group)| (id.clone(), group.state())).collect()
     }
 
-    /// Whether there is such a share group.
     pub fn contains(&self, group: &str) -> bool {
         self.groups.contains_key(group)
     }
 
-    /// One group in detail, if it is there. `name` gives a topic's name.
+    /// Describes a group. `topic_name` resolves topic IDs.
     pub fn describe(
         &self,
         id: &str,
-        name: &dyn Fn(Uuid) -> Option<String>,
+        topic_name: &dyn Fn(Uuid) -> Option<String>,
     ) -> Option<describe::DescribedGroup> {
         let group = self.groups.get(id)?;
         let members = group.members.iter().map(|(member_id, member)| {
             let partitions = member.assigned.iter().filter_map(|(topic, partitions)| {
                 Some(describe::TopicPartitions {
                     topic_id: *topic,
-                    topic_name: Str::from(name(*topic)?),
+                    topic_name: Str::from(topic_name(*topic)?),
                     partitions: partitions.clone(),
                 })
             });
@@ -269,7 +263,7 @@ impl ShareGroups {
         })
     }
 
-    /// The partitions of a group whose offsets may be kept, by topic: its name and the partitions.
+    /// Returns the topic names and partitions that may have share state, by topic ID.
     ///
     /// # Errors
     /// `GROUP_ID_NOT_FOUND`.
@@ -277,7 +271,7 @@ impl ShareGroups {
         self.groups.get(id).map(|group| group.started.clone()).ok_or(ErrorCode::GroupIdNotFound)
     }
 
-    /// Checks that a group is there and has no members, as changes of its offsets need.
+    /// Checks that a group exists and is empty, which is required to alter its offsets.
     ///
     /// # Errors
     /// `GROUP_ID_NOT_FOUND` or `NON_EMPTY_GROUP`.
@@ -286,39 +280,41 @@ impl ShareGroups {
         group.members.is_empty().then_some(()).ok_or(ErrorCode::NonEmptyGroup)
     }
 
-    /// Notes partitions whose offsets are set without any member; creates the group.
-    pub fn start(&mut self, id: &str, places: &[(Uuid, String, i32)]) -> Vec<Record> {
+    /// Registers partitions whose offsets an administrator sets. Creates the group if needed.
+    pub fn start(&mut self, id: &str, topic_partitions: &[(Uuid, String, i32)]) -> Vec<Record> {
         let is_new = !self.groups.contains_key(id);
         let group = self.groups.entry(id.to_owned()).or_default();
         let mut records: Vec<Record> = is_new.then(|| group.record(id)).into_iter().collect();
         let mut changed = false;
-        for (topic, name, partition) in places {
+        for (topic, name, partition) in topic_partitions {
             let topic = group.started.entry(*topic).or_insert_with(|| (name.clone(), [].into()));
             changed |= topic.1.insert(*partition);
         }
-        records.extend(changed.then(|| group.started_record(id)));
+        records.extend(changed.then(|| group.partition_metadata_record(id)));
         records
     }
 
-    /// Forgets topics of a group, whose offsets were deleted.
+    /// Unregisters topics whose offsets were deleted.
     pub fn forget(&mut self, id: &str, topics: &[Uuid]) -> Vec<Record> {
         let Some(group) = self.groups.get_mut(id) else { return Vec::new() };
         group.started.retain(|topic, _| !topics.contains(topic));
-        vec![group.started_record(id)]
+        vec![group.partition_metadata_record(id)]
     }
 
-    /// Deletes a group without members.
+    /// Deletes an empty group.
     ///
     /// # Errors
-    /// As [`ShareGroups::check_empty`].
+    /// See [`ShareGroups::check_empty`].
     pub fn delete(&mut self, id: &str) -> Result<Vec<Record>, ErrorCode> {
         self.check_empty(id)?;
         self.groups.remove(id);
         let group_id = Str::from(id);
         Ok(vec![
             tombstone(
-                STARTED,
-                &started::ShareGroupStatePartitionMetadataKey { group_id: group_id.clone() },
+                PARTITION_METADATA,
+                &partition_metadata::ShareGroupStatePartitionMetadataKey {
+                    group_id: group_id.clone(),
+                },
             ),
             tombstone(
                 TARGET,
@@ -336,10 +332,10 @@ impl Group {
         id: String,
         version: i16,
         mut value: Reader,
-        gone: bool,
+        is_tombstone: bool,
     ) -> Option<()> {
-        if gone {
-            // a member leaves with all its records
+        if is_tombstone {
+            // A member's records are always deleted together.
             self.members.remove(&id);
             return Some(());
         }
@@ -384,33 +380,33 @@ impl Group {
             .members
             .get(member_id)
             .ok_or_else(|| Refused(ErrorCode::UnknownMemberId, unknown_member(member_id, id)))?;
-        // the answer to the last heartbeat may have been lost
+        // The response to the previous heartbeat may have been lost.
         if epoch == member.epoch || epoch == member.previous_epoch {
             return Ok(());
         }
-        let side = if epoch > member.epoch { "greater" } else { "smaller" };
-        let why = format!(
-            "The share group member has a {side} member epoch ({epoch}) than the one known by the \
-             group coordinator ({}). The member must abandon all its partitions and rejoin.",
+        let comparison = if epoch > member.epoch { "greater" } else { "smaller" };
+        let message = format!(
+            "The share group member has a {comparison} member epoch ({epoch}) than the one known \
+             by the group coordinator ({}). The member must abandon all its partitions and rejoin.",
             member.epoch
         );
-        Err(Refused(ErrorCode::FencedMemberEpoch, why))
+        Err(Refused(ErrorCode::FencedMemberEpoch, message))
     }
 
-    /// A member joins or goes on.
-    fn keep(
+    /// Adds or updates a member.
+    fn upsert_member(
         &mut self,
         now_ms: i64,
         heartbeat: &Heartbeat,
         config: &GroupsConfig,
-        topics: Topics<'_>,
+        topics: TopicLookup<'_>,
     ) -> (Vec<Record>, ShareGroupHeartbeatResponse) {
         let request = &heartbeat.request;
         let (id, member_id) = (&*request.group_id, &*request.member_id);
         let is_new = !self.members.contains_key(member_id);
         let member = self.members.entry(member_id.to_owned()).or_default();
         member.deadline_ms = now_ms.saturating_add(i64::from(config.session_timeout_ms));
-        let before = (member.rack.clone(), member.topics.clone(), member.client_host.clone());
+        let previous = (member.rack.clone(), member.topics.clone(), member.client_host.clone());
         if let Some(names) = &request.subscribed_topic_names {
             member.topics = names.iter().map(Str::to_string).collect();
         }
@@ -421,12 +417,12 @@ impl Group {
         member.client_host.clone_from(&heartbeat.client_host);
         let mut records = Vec::new();
         if is_new
-            || before != (member.rack.clone(), member.topics.clone(), member.client_host.clone())
+            || previous != (member.rack.clone(), member.topics.clone(), member.client_host.clone())
         {
             records.push(member.record(id, member_id));
         }
-        let subscribed = is_new || before.1 != member.topics;
-        if subscribed || self.hash(topics) != self.topics_hash {
+        let subscription_changed = is_new || previous.1 != member.topics;
+        if subscription_changed || self.hash(topics) != self.topics_hash {
             records.append(&mut self.reassign(id, now_ms, topics));
         }
         let epoch = self.epoch;
@@ -436,15 +432,16 @@ impl Group {
             ..Default::default()
         };
         if let Some(member) = self.members.get_mut(member_id) {
-            let mut news = request.member_epoch == JOINS || request.member_epoch != member.epoch;
+            let mut send_assignment =
+                request.member_epoch == JOIN_EPOCH || request.member_epoch != member.epoch;
             if member.epoch != epoch {
                 member.previous_epoch = std::mem::replace(&mut member.epoch, epoch);
-                news |= member.assigned != member.target;
+                send_assignment |= member.assigned != member.target;
                 member.assigned.clone_from(&member.target);
                 records.push(member.current_record(id, member_id));
             }
             response.member_epoch = member.epoch;
-            if news || request.subscribed_topic_names.is_some() {
+            if send_assignment || request.subscribed_topic_names.is_some() {
                 let topic_partitions = member.assigned.iter().map(|(topic, partitions)| {
                     heartbeat::TopicPartitions { topic_id: *topic, partitions: partitions.clone() }
                 });
@@ -455,13 +452,12 @@ impl Group {
         (records, response)
     }
 
-    /// Removes members that are there.
     fn remove(
         &mut self,
         id: &str,
         members: &[String],
         now_ms: i64,
-        topics: Topics<'_>,
+        topics: TopicLookup<'_>,
     ) -> Vec<Record> {
         let mut records = Vec::new();
         for member_id in members {
@@ -490,21 +486,23 @@ impl Group {
         records
     }
 
-    /// A new epoch with a new target for everybody.
-    fn reassign(&mut self, id: &str, now_ms: i64, topics: Topics<'_>) -> Vec<Record> {
+    /// Bumps the group epoch and computes a new target assignment.
+    fn reassign(&mut self, id: &str, now_ms: i64, topics: TopicLookup<'_>) -> Vec<Record> {
         self.epoch = self.epoch.saturating_add(1);
         self.topics_hash = self.hash(topics);
         let mut records = vec![self.record(id)];
-        let wants = self.members.iter().map(|(id, member)| (&**id, &member.topics)).collect();
-        let mut targets = assign(&wants, topics);
-        let mut fresh = false;
-        for (name, (topic, partitions)) in self.known(topics) {
-            let (_, had) = self.started.entry(topic).or_insert_with(|| (name, BTreeSet::new()));
-            let before = had.len();
-            had.extend(0..partitions);
-            fresh |= had.len() > before;
+        let subscriptions =
+            self.members.iter().map(|(id, member)| (&**id, &member.topics)).collect();
+        let mut targets = assign(&subscriptions, topics);
+        let mut has_new_partitions = false;
+        for (name, (topic, partitions)) in self.subscribed_topics(topics) {
+            let (_, initialized) =
+                self.started.entry(topic).or_insert_with(|| (name, BTreeSet::new()));
+            let previous = initialized.len();
+            initialized.extend(0..partitions);
+            has_new_partitions |= initialized.len() > previous;
         }
-        records.extend(fresh.then(|| self.started_record(id)));
+        records.extend(has_new_partitions.then(|| self.partition_metadata_record(id)));
         for (member_id, member) in &mut self.members {
             let target = targets.remove(member_id).unwrap_or_default();
             if member.target != target {
@@ -522,24 +520,24 @@ impl Group {
         records
     }
 
-    /// The topics that somebody reads and that exist, by name.
-    fn known(&self, topics: Topics<'_>) -> BTreeMap<String, (Uuid, i32)> {
+    /// Returns the subscribed topics that exist.
+    fn subscribed_topics(&self, topics: TopicLookup<'_>) -> BTreeMap<String, (Uuid, i32)> {
         let names = self.members.values().flat_map(|member| &member.topics);
         names.filter_map(|name| Some((name.clone(), topics(name)?))).collect()
     }
 
-    /// FNV-1a over the topics that the members read: a change shows in it.
-    fn hash(&self, topics: Topics<'_>) -> i64 {
+    /// Hashes the subscribed topics' metadata with FNV-1a to detect changes.
+    fn hash(&self, topics: TopicLookup<'_>) -> i64 {
         let mut hash: u64 = 0xcbf2_9ce4_8422_2325;
-        let mut take = |bytes: &[u8]| {
+        let mut update = |bytes: &[u8]| {
             for byte in bytes {
                 hash = (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3);
             }
         };
-        for (name, (topic, partitions)) in self.known(topics) {
-            take(name.as_bytes());
-            take(topic.as_bytes());
-            take(&partitions.to_be_bytes());
+        for (name, (topic, partitions)) in self.subscribed_topics(topics) {
+            update(name.as_bytes());
+            update(topic.as_bytes());
+            update(&partitions.to_be_bytes());
         }
         i64::from_be_bytes(hash.to_be_bytes())
     }
@@ -553,19 +551,21 @@ impl Group {
         record(GROUP, &key, &value)
     }
 
-    fn started_record(&self, id: &str) -> Record {
-        let topics =
-            self.started.iter().map(|(topic, (name, partitions))| started::TopicPartitionsInfo {
+    fn partition_metadata_record(&self, id: &str) -> Record {
+        let topics = self.started.iter().map(|(topic, (name, partitions))| {
+            partition_metadata::TopicPartitionsInfo {
                 topic_id: *topic,
                 topic_name: Str::from(&**name),
                 partitions: partitions.iter().copied().collect(),
-            });
-        let key = started::ShareGroupStatePartitionMetadataKey { group_id: Str::from(id) };
-        let value = started::ShareGroupStatePartitionMetadataValue {
+            }
+        });
+        let key =
+            partition_metadata::ShareGroupStatePartitionMetadataKey { group_id: Str::from(id) };
+        let value = partition_metadata::ShareGroupStatePartitionMetadataValue {
             initialized_topics: topics.collect(),
             ..Default::default()
         };
-        record(STARTED, &key, &value)
+        record(PARTITION_METADATA, &key, &value)
     }
 }
 
@@ -621,26 +621,26 @@ fn unknown_member(member: &str, group: &str) -> String {
     format!("Member {member} is not a member of group {group}.")
 }
 
-/// Why a heartbeat makes no sense whatever the state of its group.
+/// Performs the validation that does not depend on group state.
 fn validate(request: &ShareGroupHeartbeatRequest) -> Result<(), Refused> {
-    let invalid = |why: &str| Err(Refused(ErrorCode::InvalidRequest, why.to_owned()));
+    let invalid = |message: &str| Err(Refused(ErrorCode::InvalidRequest, message.to_owned()));
     if request.group_id.trim().is_empty() {
         return invalid("GroupId can't be empty.");
     }
     if request.group_id.len() > MAX_NAME_BYTES || request.member_id.len() > MAX_NAME_BYTES {
-        return invalid("the group's or the member's id is too long");
+        return invalid("GroupId or MemberId is too long.");
     }
     if request.member_id.trim().is_empty() {
         return invalid("MemberId can't be empty.");
     }
-    if request.member_epoch < LEAVES {
+    if request.member_epoch < LEAVE_EPOCH {
         return invalid("MemberEpoch is invalid.");
     }
     if request.rack_id.as_deref().is_some_and(|rack| rack.trim().is_empty()) {
         return invalid("RackId can't be empty.");
     }
     let names = request.subscribed_topic_names.as_deref().unwrap_or_default();
-    if request.member_epoch == JOINS && names.is_empty() {
+    if request.member_epoch == JOIN_EPOCH && names.is_empty() {
         return invalid("SubscribedTopicNames must be set in first request.");
     }
     Ok(())

@@ -1,15 +1,15 @@
 //! Share groups (KIP-932) as pure state machines.
 //!
-//! | module | |
+//! | Module | Contents |
 //! |---|---|
-//! | `groups`, `assignor` | members and who reads what: kept in `__consumer_offsets` |
-//! | `partition` | the records in flight of one partition in one group, on its leader |
-//! | `state` | what of that is durable: kept in `__share_group_state` |
-//! | `session` | what a member reads from one broker |
+//! | `groups`, `assignor` | membership and assignment, stored in `__consumer_offsets` |
+//! | `partition` | a share partition's in-flight records, on the partition leader |
+//! | `state` | durable delivery state, stored in `__share_group_state` |
+//! | `session` | the partitions that a member fetches from one broker |
 //!
-//! Unlike the coordinator of the classic protocol, these hold a change at once and return the
-//! records that make it durable. Whoever hosts them answers only then, and when a write fails or
-//! its fate is not known forgets the machine and loads the log again.
+//! Unlike the classic coordinator, these apply changes immediately and return the records to write.
+//! The host responds only after the write. If it fails or its outcome is unknown, the host must
+//! discard the state machine and reload the log.
 
 mod assignor;
 mod groups;

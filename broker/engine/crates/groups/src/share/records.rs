@@ -1,17 +1,16 @@
-//! Records of generated messages: a 16-bit kind or version, then the message.
+//! Share record framing: a 16-bit type or version followed by a message.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use headrace_wire::Message;
 
 use crate::records::Record;
 
-/// A record of a key and a value; a message that cannot be written (a string beyond 32 KiB, which
-/// no request brings here) becomes an empty value, which is skipped when it is read.
+/// Builds a record. A message that fails to encode becomes empty and is skipped on load. That takes
+/// a string over 32 KiB, which request validation rules out.
 pub(super) fn record(kind: i16, key: &impl Message, value: &impl Message) -> Record {
     Record { key: framed(kind, key), value: Some(framed(0, value)) }
 }
 
-/// A record that deletes its key.
 pub(super) fn tombstone(kind: i16, key: &impl Message) -> Record {
     Record { key: framed(kind, key), value: None }
 }
@@ -24,7 +23,7 @@ fn framed(kind: i16, message: &impl Message) -> Bytes {
     out.freeze()
 }
 
-/// The kind or version, and the message's bytes.
+/// Splits a key or value into its 16-bit prefix and message bytes.
 pub(super) fn split(data: &Bytes) -> Option<(i16, Bytes)> {
     let kind = data.first_chunk().map(|kind| i16::from_be_bytes(*kind))?;
     Some((kind, data.slice(2..)))

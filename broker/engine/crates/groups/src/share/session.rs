@@ -1,4 +1,4 @@
-//! Share sessions: what a member reads from this broker, kept between its requests (KIP-932).
+//! Share sessions: the partitions that each member fetches from this broker (KIP-932).
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -7,19 +7,16 @@ use uuid::Uuid;
 
 /// The epoch of a request that opens a session.
 pub const OPEN: i32 = 0;
-/// The epoch of a request that closes it.
+/// The epoch of a request that closes a session.
 pub const CLOSE: i32 = -1;
 
-/// A group's member.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct MemberKey {
-    /// The share group's id.
     pub group: String,
-    /// The member's id.
     pub member: String,
 }
 
-/// A partition by its topic's id and its index.
+/// A topic ID and partition index.
 pub type Place = (Uuid, i32);
 
 #[derive(Debug)]
@@ -27,8 +24,8 @@ struct Session {
     epoch: i32,
     connection: u64,
     places: BTreeSet<Place>,
-    /// Where the next fetch begins, so that every partition gets its turn.
-    turn: usize,
+    /// The index of the partition to fetch first. Rotates for fairness.
+    rotation: usize,
 }
 
 /// The sessions of one broker.
@@ -39,12 +36,11 @@ pub struct Sessions {
 }
 
 impl Sessions {
-    /// No sessions yet, and never more than `limit`.
     pub fn new(limit: usize) -> Self {
         Sessions { sessions: HashMap::new(), limit }
     }
 
-    /// Checks a request's epoch and opens the session if it asks for that.
+    /// Validates and advances the session epoch, or opens a session for [`OPEN`].
     ///
     /// # Errors
     /// `SHARE_SESSION_NOT_FOUND`, `INVALID_SHARE_SESSION_EPOCH` or `SHARE_SESSION_LIMIT_REACHED`.
@@ -58,7 +54,7 @@ impl Sessions {
             if !self.sessions.contains_key(key) && self.sessions.len() >= self.limit {
                 return Err(ErrorCode::ShareSessionLimitReached);
             }
-            let session = Session { epoch: 1, connection, places: BTreeSet::new(), turn: 0 };
+            let session = Session { epoch: 1, connection, places: BTreeSet::new(), rotation: 0 };
             self.sessions.insert(key.clone(), session);
             return Ok(());
         }
@@ -83,29 +79,29 @@ impl Sessions {
     ) {
         if let Some(session) = self.sessions.get_mut(key) {
             session.places.extend(added);
-            for place in forgotten {
-                session.places.remove(&place);
+            for partition in forgotten {
+                session.places.remove(&partition);
             }
         }
     }
 
-    /// The session's partitions, each time from another one on.
+    /// Returns the session's partitions, rotated by one on each call.
     pub fn places(&mut self, key: &MemberKey) -> Vec<Place> {
         let Some(session) = self.sessions.get_mut(key) else { return Vec::new() };
-        let mut places: Vec<Place> = session.places.iter().copied().collect();
-        if !places.is_empty() {
-            session.turn = (session.turn + 1) % places.len();
-            places.rotate_left(session.turn);
+        let mut partitions: Vec<Place> = session.places.iter().copied().collect();
+        if !partitions.is_empty() {
+            session.rotation = (session.rotation + 1) % partitions.len();
+            partitions.rotate_left(session.rotation);
         }
-        places
+        partitions
     }
 
-    /// Ends a session; false when there was none.
+    /// Closes a session. Returns whether it existed.
     pub fn close(&mut self, key: &MemberKey) -> bool {
         self.sessions.remove(key).is_some()
     }
 
-    /// Ends the sessions of a connection that was lost; whose they were.
+    /// Closes the sessions of a lost connection and returns their members.
     pub fn disconnected(&mut self, connection: u64) -> Vec<MemberKey> {
         let lost = self.sessions.iter().filter(|(_, session)| session.connection == connection);
         let lost: Vec<MemberKey> = lost.map(|(key, _)| key.clone()).collect();
@@ -115,7 +111,7 @@ impl Sessions {
         lost
     }
 
-    /// Whether anybody of the group has a session here.
+    /// Returns whether any member of the group has a session.
     pub fn any_of(&self, group: &str) -> bool {
         self.sessions.keys().any(|key| key.group == group)
     }

@@ -1,8 +1,8 @@
-//! The durable state of share partitions: one partition of `__share_group_state` (KIP-932).
+//! The durable share state in one `__share_group_state` partition (KIP-932).
 //!
-//! A snapshot holds a share partition's whole state, an update what has changed since; both are
-//! Apache Kafka's records. Every change checks two epochs: the leader's, so that a leader that was
-//! replaced writes no more, and the state's, which rises when somebody resets the offsets.
+//! Snapshot records hold a share partition's full state and update records hold deltas, both in
+//! Apache Kafka's format. The leader epoch fences former leaders, and the state epoch fences writes
+//! that predate an offset reset.
 
 use std::collections::HashMap;
 
@@ -15,79 +15,72 @@ use uuid::Uuid;
 use super::records::{record, split, tombstone};
 use crate::records::Record;
 
-/// Updates after which the next change is written as a snapshot.
+/// The number of update records between snapshots.
 const UPDATES_PER_SNAPSHOT: u32 = 500;
 const SNAPSHOT: i16 = 0;
 const UPDATE: i16 = 1;
-/// A start offset that nobody has chosen yet.
+/// An uninitialized start offset.
 pub const NO_OFFSET: i64 = -1;
 
-/// Which share partition.
+/// Identifies a share partition.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct StateKey {
-    /// The share group's id.
     pub group: String,
-    /// The topic's id.
     pub topic: Uuid,
-    /// The partition's index.
     pub partition: i32,
 }
 
-/// Offsets in one state.
+/// An inclusive range of offsets with the same state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct StateBatch {
-    /// The first of them.
     pub first_offset: i64,
-    /// The last of them.
     pub last_offset: i64,
-    /// One of [`Delivery`](super::Delivery)'s numbers.
+    /// A [`DeliveryState`](super::DeliveryState) value.
     pub delivery_state: i8,
-    /// How often they were delivered.
     pub delivery_count: i16,
 }
 
 /// A share partition's state.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ShareState {
-    /// Rises with every reset of the offsets.
+    /// Bumped by every offset reset.
     pub state_epoch: i32,
-    /// Of the last leader that wrote or read it.
+    /// The epoch of the last leader that read or wrote the state.
     pub leader_epoch: i32,
-    /// The first offset that is not done, or [`NO_OFFSET`].
+    /// The first incomplete offset, or [`NO_OFFSET`].
     pub start_offset: i64,
-    /// Offsets from there on that are done; -1 when nobody counted.
+    /// The number of completed offsets after `start_offset`; -1 if unknown.
     pub complete: i32,
-    /// Offsets from there on whose state is known, rising.
+    /// The known states from `start_offset` onward, in offset order.
     pub batches: Vec<StateBatch>,
     snapshot_epoch: i32,
     created_ms: i64,
     updates: u32,
 }
 
-/// A leader's change of a share partition's state.
+/// A state change submitted by the partition leader.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StateWrite {
-    /// The state's epoch as the leader read it.
+    /// The state epoch that the leader last read.
     pub state_epoch: i32,
-    /// The leader's epoch.
     pub leader_epoch: i32,
-    /// The new start, or [`NO_OFFSET`] to keep it.
+    /// The new start offset, or [`NO_OFFSET`] to keep the current one.
     pub start_offset: i64,
     /// See [`ShareState::complete`].
     pub complete: i32,
-    /// What has changed.
+    /// The changed ranges.
     pub batches: Vec<StateBatch>,
 }
 
-/// The share partitions of one partition of `__share_group_state`. Changes hold at once in memory;
-/// the caller makes the records durable or forgets all and loads the log again.
+/// The share partitions of one `__share_group_state` partition. Changes apply in memory
+/// immediately; the caller must persist the returned records or reload from the log.
 #[derive(Debug, Default)]
 pub struct ShareStates {
     states: HashMap<StateKey, ShareState>,
 }
 
 impl ShareStates {
-    /// Takes a record of the log.
+    /// Replays a log record.
     pub fn load(&mut self, key: &Bytes, value: Option<&Bytes>) {
         let (Some((kind, key)), value) = (split(key), value.and_then(split)) else { return };
         match (kind, value) {
@@ -119,15 +112,14 @@ impl ShareStates {
         }
     }
 
-    /// The state, if there is one.
     pub fn get(&self, key: &StateKey) -> Option<&ShareState> {
         self.states.get(key)
     }
 
-    /// Begins, or begins anew, at `start_offset`.
+    /// Initializes or resets a share partition at `start_offset`.
     ///
     /// # Errors
-    /// `FENCED_STATE_EPOCH` for an epoch of the past.
+    /// `FENCED_STATE_EPOCH` if the epoch is stale.
     pub fn initialize(
         &mut self,
         key: &StateKey,
@@ -135,16 +127,16 @@ impl ShareStates {
         start_offset: i64,
         now_ms: i64,
     ) -> Result<Vec<Record>, ErrorCode> {
-        let before = self.states.get(key);
-        if before.is_some_and(|state| state.state_epoch > state_epoch) {
+        let previous = self.states.get(key);
+        if previous.is_some_and(|state| state.state_epoch > state_epoch) {
             return Err(ErrorCode::FencedStateEpoch);
         }
         let state = ShareState {
             state_epoch,
-            leader_epoch: before.map_or(0, |state| state.leader_epoch),
+            leader_epoch: previous.map_or(0, |state| state.leader_epoch),
             start_offset,
             complete: 0,
-            snapshot_epoch: before.map_or(0, |state| state.snapshot_epoch.saturating_add(1)),
+            snapshot_epoch: previous.map_or(0, |state| state.snapshot_epoch.saturating_add(1)),
             created_ms: now_ms,
             ..Default::default()
         };
@@ -153,11 +145,11 @@ impl ShareStates {
         Ok(vec![record])
     }
 
-    /// Takes a leader's change.
+    /// Applies a leader's state change.
     ///
     /// # Errors
-    /// `INVALID_REQUEST` for a share partition without a state, `FENCED_LEADER_EPOCH` and
-    /// `FENCED_STATE_EPOCH` for a leader of the past.
+    /// `INVALID_REQUEST` if the partition is uninitialized; `FENCED_LEADER_EPOCH` or
+    /// `FENCED_STATE_EPOCH` if an epoch is stale.
     pub fn write(
         &mut self,
         key: &StateKey,
@@ -167,14 +159,14 @@ impl ShareStates {
         let state = self.states.get_mut(key).ok_or(ErrorCode::InvalidRequest)?;
         state.check(write.leader_epoch, write.state_epoch)?;
         state.merge(write);
-        Ok(vec![state.changed(key, write, now_ms)])
+        Ok(vec![state.record_change(key, write, now_ms)])
     }
 
-    /// The state for a leader that begins; none when there is none yet. The leader's epoch is
-    /// noted, so that older ones can write no more.
+    /// Returns the state, if any, for a new leader. Records the leader epoch to fence older
+    /// leaders.
     ///
     /// # Errors
-    /// `FENCED_LEADER_EPOCH` for a leader of the past.
+    /// `FENCED_LEADER_EPOCH` if the epoch is stale.
     pub fn read(
         &mut self,
         key: &StateKey,
@@ -186,21 +178,21 @@ impl ShareStates {
         if leader_epoch == state.leader_epoch {
             return Ok((Vec::new(), Some(state.clone())));
         }
-        let note = StateWrite {
+        let epoch_update = StateWrite {
             leader_epoch,
             start_offset: NO_OFFSET,
             complete: state.complete,
             ..Default::default()
         };
-        state.merge(&note);
-        let record = state.changed(key, &note, now_ms);
+        state.merge(&epoch_update);
+        let record = state.record_change(key, &epoch_update, now_ms);
         Ok((vec![record], Some(state.clone())))
     }
 
-    /// Forgets a share partition; what is not there needs no record.
+    /// Deletes a share partition and returns its tombstone, if it existed.
     pub fn delete(&mut self, key: &StateKey) -> Vec<Record> {
-        let gone = self.states.remove(key);
-        gone.map(|_| tombstone(SNAPSHOT, &snapshot_key(key))).into_iter().collect()
+        let removed = self.states.remove(key);
+        removed.map(|_| tombstone(SNAPSHOT, &snapshot_key(key))).into_iter().collect()
     }
 }
 
@@ -224,8 +216,8 @@ impl ShareState {
         self.batches = overlay(&self.batches, &write.batches, self.start_offset);
     }
 
-    /// The record of a change that was merged.
-    fn changed(&mut self, key: &StateKey, write: &StateWrite, now_ms: i64) -> Record {
+    /// Returns the update or snapshot record for a merged change.
+    fn record_change(&mut self, key: &StateKey, write: &StateWrite, now_ms: i64) -> Record {
         if self.updates >= UPDATES_PER_SNAPSHOT {
             self.updates = 0;
             self.snapshot_epoch = self.snapshot_epoch.saturating_add(1);
@@ -321,30 +313,30 @@ fn from_update(value: &update::ShareUpdateValue) -> StateWrite {
     }
 }
 
-/// `new` laid over `old`, from `start` on, neighbours in one state joined.
+/// Overlays `new` on `old`, drops offsets below `start`, and merges adjacent equal ranges.
 fn overlay(old: &[StateBatch], new: &[StateBatch], start: i64) -> Vec<StateBatch> {
-    let mut all: Vec<StateBatch> = Vec::with_capacity(old.len() + new.len());
-    for &top in old.iter().chain(new).filter(|batch| batch.first_offset <= batch.last_offset) {
-        let mut next = Vec::with_capacity(all.len() + 1);
-        for under in all {
-            if under.first_offset < top.first_offset {
-                let last_offset = under.last_offset.min(top.first_offset - 1);
-                next.push(StateBatch { last_offset, ..under });
+    let mut batches: Vec<StateBatch> = Vec::with_capacity(old.len() + new.len());
+    for &newer in old.iter().chain(new).filter(|batch| batch.first_offset <= batch.last_offset) {
+        let mut next = Vec::with_capacity(batches.len() + 1);
+        for older in batches {
+            if older.first_offset < newer.first_offset {
+                let last_offset = older.last_offset.min(newer.first_offset - 1);
+                next.push(StateBatch { last_offset, ..older });
             }
-            if under.last_offset > top.last_offset {
-                let first_offset = under.first_offset.max(top.last_offset + 1);
-                next.push(StateBatch { first_offset, ..under });
+            if older.last_offset > newer.last_offset {
+                let first_offset = older.first_offset.max(newer.last_offset + 1);
+                next.push(StateBatch { first_offset, ..older });
             }
         }
-        next.push(top);
-        all = next;
+        next.push(newer);
+        batches = next;
     }
-    all.retain(|batch| batch.last_offset >= start);
-    all.sort_unstable_by_key(|batch| batch.first_offset);
-    let mut joined: Vec<StateBatch> = Vec::with_capacity(all.len());
-    for mut batch in all {
+    batches.retain(|batch| batch.last_offset >= start);
+    batches.sort_unstable_by_key(|batch| batch.first_offset);
+    let mut merged: Vec<StateBatch> = Vec::with_capacity(batches.len());
+    for mut batch in batches {
         batch.first_offset = batch.first_offset.max(start);
-        match joined.last_mut() {
+        match merged.last_mut() {
             Some(last)
                 if last.last_offset.checked_add(1) == Some(batch.first_offset)
                     && last.delivery_state == batch.delivery_state
@@ -352,8 +344,8 @@ fn overlay(old: &[StateBatch], new: &[StateBatch], start: i64) -> Vec<StateBatch
             {
                 last.last_offset = batch.last_offset;
             }
-            _ => joined.push(batch),
+            _ => merged.push(batch),
         }
     }
-    joined
+    merged
 }

@@ -1,85 +1,86 @@
-//! Who runs which task: as many for everyone, and as before where that allows.
+//! A sticky, balanced task assignor.
 //!
-//! A member that ran a task keeps it while it has room; else one that stood by for it takes it
-//! over; else whoever has the least. Standbys go to processes that have no copy of the task.
+//! An active task stays with its previous owner if the quota allows. Otherwise it goes to a
+//! previous standby or, failing that, to the least loaded member. Standbys go to processes that do
+//! not already host the task.
 
 use std::collections::BTreeMap;
 
 use super::tasks::{add, has, Tasks};
 
-/// A member before the assignment.
+/// The assignor's input for one member.
 #[derive(Clone, Debug)]
-pub(crate) struct Candidate {
+pub(crate) struct MemberSpec {
     pub(crate) process_id: String,
-    pub(crate) before: Tasks,
+    pub(crate) previous: Tasks,
 }
 
-/// A subtopology's size.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Shape {
+pub(crate) struct SubtopologySpec {
     pub(crate) tasks: i32,
-    /// It has state, of which standbys can keep a copy.
+    /// Only stateful subtopologies get standby tasks.
     pub(crate) stateful: bool,
 }
 
-/// The work of one assignment.
-struct Draft<'a> {
-    candidates: &'a BTreeMap<String, Candidate>,
-    given: BTreeMap<&'a str, Tasks>,
+struct AssignmentBuilder<'a> {
+    candidates: &'a BTreeMap<String, MemberSpec>,
+    targets: BTreeMap<&'a str, Tasks>,
     active: BTreeMap<&'a str, usize>,
     standby: BTreeMap<&'a str, usize>,
 }
 
-/// New targets of all members.
+/// Computes every member's target assignment.
 pub(crate) fn assign(
-    candidates: &BTreeMap<String, Candidate>,
-    shapes: &BTreeMap<String, Shape>,
+    candidates: &BTreeMap<String, MemberSpec>,
+    specs: &BTreeMap<String, SubtopologySpec>,
     standby_replicas: usize,
 ) -> BTreeMap<String, Tasks> {
     let zero = || candidates.keys().map(|id| (id.as_str(), 0)).collect();
-    let given = candidates.keys().map(|id| (id.as_str(), Tasks::default())).collect();
-    let mut draft = Draft { candidates, given, active: zero(), standby: zero() };
+    let targets = candidates.keys().map(|id| (id.as_str(), Tasks::default())).collect();
+    let mut builder = AssignmentBuilder { candidates, targets, active: zero(), standby: zero() };
     if !candidates.is_empty() {
-        // Neighbours in this order go to different members, so each subtopology is spread.
-        let mut tasks: Vec<(i32, &str)> = shapes
+        // Adjacent tasks in this order go to different members, which spreads each subtopology.
+        let mut tasks: Vec<(i32, &str)> = specs
             .iter()
-            .flat_map(|(id, shape)| (0..shape.tasks).map(move |p| (p, id.as_str())))
+            .flat_map(|(id, spec)| (0..spec.tasks).map(move |p| (p, id.as_str())))
             .collect();
         tasks.sort_unstable();
-        draft.place_active(&tasks);
-        tasks.retain(|(_, id)| shapes[*id].stateful);
-        draft.place_standbys(&tasks, standby_replicas);
+        builder.place_active(&tasks);
+        tasks.retain(|(_, id)| specs[*id].stateful);
+        builder.place_standbys(&tasks, standby_replicas);
     }
-    draft.given.into_iter().map(|(id, tasks)| (id.to_owned(), tasks)).collect()
+    builder.targets.into_iter().map(|(id, tasks)| (id.to_owned(), tasks)).collect()
 }
 
-impl<'a> Draft<'a> {
+impl<'a> AssignmentBuilder<'a> {
     fn place_active(&mut self, tasks: &[(i32, &str)]) {
         let floor = tasks.len() / self.candidates.len();
         let mut extras = tasks.len() % self.candidates.len();
-        let mut open = Vec::new();
+        let mut unassigned = Vec::new();
         for &(partition, id) in tasks {
             let candidates = self.candidates;
-            let ran = |(_, c): &(&String, &Candidate)| has(&c.before.active, id, partition);
-            match candidates.iter().find(ran) {
-                Some((member, _)) if self.has_room(member, floor, &mut extras) => {
-                    self.run(member, id, partition);
+            let was_active =
+                |(_, c): &(&String, &MemberSpec)| has(&c.previous.active, id, partition);
+            match candidates.iter().find(was_active) {
+                Some((member, _)) if self.try_reserve(member, floor, &mut extras) => {
+                    self.assign_active(member, id, partition);
                 }
-                _ => open.push((partition, id)),
+                _ => unassigned.push((partition, id)),
             }
         }
-        for (partition, id) in open {
+        for (partition, id) in unassigned {
             let candidates = self.candidates;
-            let stood_by = candidates.iter().filter(|(_, c)| has(&c.before.standby, id, partition));
-            let mut heirs = stood_by.map(|(member, _)| member.as_str());
-            let heir = heirs.find(|member| self.has_room(member, floor, &mut extras));
-            let member = heir.or_else(|| {
-                let member = self.least_busy(|_| true)?;
-                // The one with the least has room, as the sum is what there is to give.
-                self.has_room(member, floor, &mut extras).then_some(member)
+            let standbys =
+                candidates.iter().filter(|(_, c)| has(&c.previous.standby, id, partition));
+            let mut successors = standbys.map(|(member, _)| member.as_str());
+            let successor = successors.find(|member| self.try_reserve(member, floor, &mut extras));
+            let member = successor.or_else(|| {
+                let member = self.least_loaded(|_| true)?;
+                // The quotas sum to the task count, so the least loaded member has capacity.
+                self.try_reserve(member, floor, &mut extras).then_some(member)
             });
             if let Some(member) = member {
-                self.run(member, id, partition);
+                self.assign_active(member, id, partition);
             }
         }
     }
@@ -89,23 +90,26 @@ impl<'a> Draft<'a> {
         let quota = total.div_ceil(self.candidates.len());
         for _ in 0..replicas {
             for &(partition, id) in tasks {
-                let free = |member: &str| !self.process_has_copy(member, id, partition);
+                let is_eligible = |member: &str| !self.process_hosts_task(member, id, partition);
                 let candidates = self.candidates;
                 let kept = candidates.iter().find(|(member, candidate)| {
-                    has(&candidate.before.standby, id, partition)
+                    has(&candidate.previous.standby, id, partition)
                         && self.standby[member.as_str()] < quota
-                        && free(member)
+                        && is_eligible(member)
                 });
                 let member = kept.map(|(member, _)| member.as_str());
-                let Some(member) = member.or_else(|| self.least_busy(free)) else { continue };
-                self.give(member, |tasks| add(&mut tasks.standby, id, partition));
+                let Some(member) = member.or_else(|| self.least_loaded(is_eligible)) else {
+                    continue;
+                };
+                self.update_target(member, |tasks| add(&mut tasks.standby, id, partition));
                 *self.standby.entry(member).or_default() += 1;
             }
         }
     }
 
-    /// Whether the member may have one more; the last ones of `extras` go to who asks first.
-    fn has_room(&self, member: &str, floor: usize, extras: &mut usize) -> bool {
+    /// Reserves capacity for one more task. The `extras` above `floor` are first come, first
+    /// served.
+    fn try_reserve(&self, member: &str, floor: usize, extras: &mut usize) -> bool {
         let load = self.active[member];
         if load == floor && *extras > 0 {
             *extras -= 1;
@@ -114,34 +118,35 @@ impl<'a> Draft<'a> {
         load < floor
     }
 
-    fn run(&mut self, member: &'a str, id: &str, partition: i32) {
-        self.give(member, |tasks| add(&mut tasks.active, id, partition));
+    fn assign_active(&mut self, member: &'a str, id: &str, partition: i32) {
+        self.update_target(member, |tasks| add(&mut tasks.active, id, partition));
         *self.active.entry(member).or_default() += 1;
     }
 
-    fn give(&mut self, member: &'a str, change: impl FnOnce(&mut Tasks)) {
-        change(self.given.entry(member).or_default());
+    fn update_target(&mut self, member: &'a str, change: impl FnOnce(&mut Tasks)) {
+        change(self.targets.entry(member).or_default());
     }
 
-    /// The member with the least to do, of the process with the least to do for each member.
-    fn least_busy(&self, fits: impl Fn(&str) -> bool) -> Option<&'a str> {
+    /// Returns the least loaded eligible member. Ties are broken by process load.
+    fn least_loaded(&self, is_eligible: impl Fn(&str) -> bool) -> Option<&'a str> {
         let load = |member: &str| self.active[member] + self.standby[member];
         let mut processes: BTreeMap<&str, usize> = BTreeMap::new();
         for (member, candidate) in self.candidates {
             *processes.entry(&candidate.process_id).or_default() += load(member);
         }
-        let fitting = self.candidates.iter().filter(|(member, _)| fits(member));
-        let best = fitting.min_by_key(|(member, candidate)| {
+        let eligible = self.candidates.iter().filter(|(member, _)| is_eligible(member));
+        let best = eligible.min_by_key(|(member, candidate)| {
             (load(member), processes[candidate.process_id.as_str()], *member)
         });
         best.map(|(member, _)| member.as_str())
     }
 
-    fn process_has_copy(&self, member: &str, id: &str, partition: i32) -> bool {
+    fn process_hosts_task(&self, member: &str, id: &str, partition: i32) -> bool {
         let process = &self.candidates[member].process_id;
-        self.given.iter().any(|(other, tasks)| {
-            let copy = has(&tasks.active, id, partition) || has(&tasks.standby, id, partition);
-            copy && self.candidates[*other].process_id == *process
+        self.targets.iter().any(|(other, tasks)| {
+            let hosts_task =
+                has(&tasks.active, id, partition) || has(&tasks.standby, id, partition);
+            hosts_task && self.candidates[*other].process_id == *process
         })
     }
 }
@@ -150,71 +155,77 @@ impl<'a> Draft<'a> {
 mod tests {
     use super::*;
 
-    fn shapes(sizes: &[(&str, i32, bool)]) -> BTreeMap<String, Shape> {
-        let shape =
-            |&(id, tasks, stateful): &(&str, i32, bool)| (id.to_owned(), Shape { tasks, stateful });
-        sizes.iter().map(shape).collect()
+    fn specs(sizes: &[(&str, i32, bool)]) -> BTreeMap<String, SubtopologySpec> {
+        let spec = |&(id, tasks, stateful): &(&str, i32, bool)| {
+            (id.to_owned(), SubtopologySpec { tasks, stateful })
+        };
+        sizes.iter().map(spec).collect()
     }
 
-    fn fresh(members: &[(&str, &str)]) -> BTreeMap<String, Candidate> {
+    fn new_members(members: &[(&str, &str)]) -> BTreeMap<String, MemberSpec> {
         let candidate = |&(id, process): &(&str, &str)| {
             let process_id = process.to_owned();
-            (id.to_owned(), Candidate { process_id, before: Tasks::default() })
+            (id.to_owned(), MemberSpec { process_id, previous: Tasks::default() })
         };
         members.iter().map(candidate).collect()
     }
 
-    fn loads(made: &BTreeMap<String, Tasks>) -> Vec<(usize, usize)> {
+    fn loads(assignment: &BTreeMap<String, Tasks>) -> Vec<(usize, usize)> {
         let count = |ids: &super::super::tasks::TaskIds| ids.values().map(|p| p.len()).sum();
-        made.values().map(|tasks| (count(&tasks.active), count(&tasks.standby))).collect()
+        assignment.values().map(|tasks| (count(&tasks.active), count(&tasks.standby))).collect()
     }
 
-    /// The members with what they were given.
-    fn later(
-        mut members: BTreeMap<String, Candidate>,
-        made: &BTreeMap<String, Tasks>,
-    ) -> BTreeMap<String, Candidate> {
+    /// Sets each member's previous assignment.
+    fn with_previous(
+        mut members: BTreeMap<String, MemberSpec>,
+        assignment: &BTreeMap<String, Tasks>,
+    ) -> BTreeMap<String, MemberSpec> {
         for (id, candidate) in &mut members {
-            candidate.before = made.get(id).cloned().unwrap_or_default();
+            candidate.previous = assignment.get(id).cloned().unwrap_or_default();
         }
         members
     }
 
     #[test]
-    fn everyone_gets_as_many_and_keeps_them() {
-        let shapes = shapes(&[("0", 4, false), ("1", 3, true)]);
-        let one = fresh(&[("a", "p")]);
-        let alone = assign(&one, &shapes, 0);
-        assert_eq!(loads(&alone), [(7, 0)]);
-        let two = later(fresh(&[("a", "p"), ("b", "q")]), &alone);
-        let shared = assign(&two, &shapes, 0);
-        assert_eq!(loads(&shared), [(4, 0), (3, 0)]);
-        for (id, partitions) in &shared["a"].active {
-            assert!(partitions.is_subset(&alone["a"].active[id]), "what it has, it had");
+    fn assignment_is_balanced_and_sticky() {
+        let specs = specs(&[("0", 4, false), ("1", 3, true)]);
+        let one_member = new_members(&[("a", "p")]);
+        let initial = assign(&one_member, &specs, 0);
+        assert_eq!(loads(&initial), [(7, 0)]);
+        let two_members = with_previous(new_members(&[("a", "p"), ("b", "q")]), &initial);
+        let rebalanced = assign(&two_members, &specs, 0);
+        assert_eq!(loads(&rebalanced), [(4, 0), (3, 0)]);
+        for (id, partitions) in &rebalanced["a"].active {
+            assert!(partitions.is_subset(&initial["a"].active[id]), "a must keep its own tasks");
         }
-        assert_eq!(assign(&later(two, &shared), &shapes, 0), shared, "nothing moves for nothing");
+        assert_eq!(
+            assign(&with_previous(two_members, &rebalanced), &specs, 0),
+            rebalanced,
+            "assignment must be sticky"
+        );
     }
 
     #[test]
-    fn standbys_live_in_other_processes_and_inherit() {
-        let shapes = shapes(&[("0", 2, false), ("1", 4, true)]);
-        let members = fresh(&[("a", "p"), ("b", "p"), ("c", "q")]);
-        let made = assign(&members, &shapes, 1);
-        let standbys = |id: &str| made[id].standby.clone();
-        for (id, tasks) in &made {
+    fn standbys_run_in_other_processes_and_take_over() {
+        let specs = specs(&[("0", 2, false), ("1", 4, true)]);
+        let members = new_members(&[("a", "p"), ("b", "p"), ("c", "q")]);
+        let assignment = assign(&members, &specs, 1);
+        let standbys = |id: &str| assignment[id].standby.clone();
+        for (id, tasks) in &assignment {
             for (subtopology, partition) in super::super::tasks::each(&tasks.active) {
                 let process = &members[id].process_id;
-                let copies = made.iter().filter(|(_, t)| has(&t.standby, subtopology, partition));
-                let copies: Vec<&String> = copies.map(|(other, _)| other).collect();
-                assert_eq!(copies.len(), usize::from(subtopology == "1"));
-                assert!(copies.iter().all(|other| members[*other].process_id != *process));
+                let standby_owners =
+                    assignment.iter().filter(|(_, t)| has(&t.standby, subtopology, partition));
+                let standby_owners: Vec<&String> = standby_owners.map(|(other, _)| other).collect();
+                assert_eq!(standby_owners.len(), usize::from(subtopology == "1"));
+                assert!(standby_owners.iter().all(|other| members[*other].process_id != *process));
             }
         }
-        // q dies: what it ran and had a standby goes on where the copy is
-        let lost = made["c"].active.clone();
-        let mut left = later(members.clone(), &made);
-        left.remove("c");
-        let after = assign(&left, &shapes, 1);
+        // Process q fails: its tasks move to their standbys.
+        let lost = assignment["c"].active.clone();
+        let mut survivors = with_previous(members.clone(), &assignment);
+        survivors.remove("c");
+        let after = assign(&survivors, &specs, 1);
         assert_eq!(loads(&after).iter().map(|(active, _)| active).sum::<usize>(), 6);
         let inherited = lost.get("1").into_iter().flatten().filter(|p| {
             ["a", "b"]
@@ -222,11 +233,14 @@ mod tests {
                 .any(|m| has(&standbys(m), "1", **p) && has(&after[*m].active, "1", **p))
         });
         assert!(inherited.count() >= 1);
-        assert!(after.values().all(|tasks| tasks.standby.is_empty()), "one process has no other");
+        assert!(
+            after.values().all(|tasks| tasks.standby.is_empty()),
+            "standbys need two processes"
+        );
     }
 
     #[test]
-    fn nobody_gets_nothing() {
-        assert!(assign(&BTreeMap::new(), &shapes(&[("0", 3, true)]), 2).is_empty());
+    fn empty_group_gets_empty_assignment() {
+        assert!(assign(&BTreeMap::new(), &specs(&[("0", 3, true)]), 2).is_empty());
     }
 }

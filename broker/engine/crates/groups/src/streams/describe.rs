@@ -1,8 +1,8 @@
-//! StreamsGroupDescribe: the group, its topology, its members and their tasks.
+//! StreamsGroupDescribe handling.
 
 use headrace_wire::messages::streams_group_describe::{
     Assignment, DescribedGroup, Endpoint, KeyValue, Member as DescribedMember, Subtopology,
-    TaskIds as ShownIds, TopicInfo, Topology,
+    TaskIds as DescribedTaskIds, TopicInfo, Topology,
 };
 use headrace_wire::messages::streams_group_topology_record as persisted;
 use headrace_wire::messages::StreamsGroupTopologyValue;
@@ -15,52 +15,53 @@ use super::State;
 use crate::consumer::View;
 
 impl State {
-    pub(crate) fn describe(&self, view: View) -> DescribedGroup {
+    pub(crate) fn describe(&self, ctx: View) -> DescribedGroup {
         let members = self.members.iter().map(|(id, member)| {
-            let target = self.targets.get(id).map(|target| shown(target)).unwrap_or_default();
-            described(id, member, target)
+            let target =
+                self.targets.get(id).map(|target| describe_tasks(target)).unwrap_or_default();
+            describe_member(id, member, target)
         });
         DescribedGroup {
-            group_id: view.group_id.into(),
+            group_id: ctx.group_id.into(),
             group_state: self.name().into(),
-            group_epoch: self.head.epoch,
+            group_epoch: self.metadata.epoch,
             assignment_epoch: self.target_epoch,
-            topology: self.topology.as_ref().map(|known| shown_topology(known, view)),
+            topology: self.topology.as_ref().map(|topology| describe_topology(topology, ctx)),
             members: members.collect(),
             ..Default::default()
         }
     }
 }
 
-fn described(id: &str, member: &Member, target_assignment: Assignment) -> DescribedMember {
-    let own = &member.profile;
+fn describe_member(id: &str, member: &Member, target_assignment: Assignment) -> DescribedMember {
+    let profile = &member.profile;
     let tag = |(key, value): (&String, &String)| KeyValue { key: key.into(), value: value.into() };
     DescribedMember {
         member_id: id.into(),
         member_epoch: member.current.epoch,
-        rack_id: own.rack_id.as_ref().map(Str::from),
-        client_id: (&own.client_id).into(),
-        client_host: (&own.client_host).into(),
-        topology_epoch: own.topology_epoch,
-        process_id: (&own.process_id).into(),
-        user_endpoint: own
+        rack_id: profile.rack_id.as_ref().map(Str::from),
+        client_id: (&profile.client_id).into(),
+        client_host: (&profile.client_host).into(),
+        topology_epoch: profile.topology_epoch,
+        process_id: (&profile.process_id).into(),
+        user_endpoint: profile
             .endpoint
             .as_ref()
             .map(|(host, port)| Endpoint { host: host.into(), port: *port }),
-        client_tags: own.tags.iter().map(tag).collect(),
-        assignment: shown(&member.current.assigned.tasks()),
+        client_tags: profile.tags.iter().map(tag).collect(),
+        assignment: describe_tasks(&member.current.assigned.tasks()),
         target_assignment,
         ..Default::default()
     }
 }
 
-fn shown(tasks: &Tasks) -> Assignment {
-    let ids = |ids: &TaskIds| -> Vec<ShownIds> {
-        let each = ids.iter().map(|(id, partitions)| ShownIds {
+fn describe_tasks(tasks: &Tasks) -> Assignment {
+    let ids = |ids: &TaskIds| -> Vec<DescribedTaskIds> {
+        let entries = ids.iter().map(|(id, partitions)| DescribedTaskIds {
             subtopology_id: id.into(),
             partitions: partitions.iter().copied().collect(),
         });
-        each.collect()
+        entries.collect()
     };
     Assignment {
         active_tasks: ids(&tasks.active),
@@ -69,29 +70,32 @@ fn shown(tasks: &Tasks) -> Assignment {
     }
 }
 
-/// Sizes of topics are shown as far as they are known.
-fn shown_topology(topology: &StreamsGroupTopologyValue, view: View) -> Topology {
-    let configured = configure(topology, view.topics).unwrap_or_default();
-    let each = topology.subtopologies.iter().map(|one| Subtopology {
-        subtopology_id: one.subtopology_id.clone(),
-        source_topics: one.source_topics.clone(),
-        repartition_sink_topics: one.repartition_sink_topics.clone(),
-        state_changelog_topics: infos(&one.state_changelog_topics, &configured),
-        repartition_source_topics: infos(&one.repartition_source_topics, &configured),
+/// Includes the computed partition counts where they are known.
+fn describe_topology(topology: &StreamsGroupTopologyValue, ctx: View) -> Topology {
+    let configured = configure(topology, ctx.topics).unwrap_or_default();
+    let subtopologies = topology.subtopologies.iter().map(|subtopology| Subtopology {
+        subtopology_id: subtopology.subtopology_id.clone(),
+        source_topics: subtopology.source_topics.clone(),
+        repartition_sink_topics: subtopology.repartition_sink_topics.clone(),
+        state_changelog_topics: describe_topics(&subtopology.state_changelog_topics, &configured),
+        repartition_source_topics: describe_topics(
+            &subtopology.repartition_source_topics,
+            &configured,
+        ),
     });
-    Topology { epoch: topology.epoch, subtopologies: Some(each.collect()) }
+    Topology { epoch: topology.epoch, subtopologies: Some(subtopologies.collect()) }
 }
 
-fn infos(topics: &[persisted::TopicInfo], configured: &Configured) -> Vec<TopicInfo> {
-    let each = topics.iter().map(|topic| TopicInfo {
+fn describe_topics(topics: &[persisted::TopicInfo], configured: &Configured) -> Vec<TopicInfo> {
+    let entries = topics.iter().map(|topic| TopicInfo {
         name: topic.name.clone(),
         partitions: configured.sizes.get(&*topic.name).copied().unwrap_or(topic.partitions),
         replication_factor: topic.replication_factor,
         topic_configs: topic
             .topic_configs
             .iter()
-            .map(|one| KeyValue { key: one.key.clone(), value: one.value.clone() })
+            .map(|config| KeyValue { key: config.key.clone(), value: config.value.clone() })
             .collect(),
     });
-    each.collect()
+    entries.collect()
 }

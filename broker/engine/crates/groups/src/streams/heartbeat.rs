@@ -1,4 +1,4 @@
-//! StreamsGroupHeartbeat: joining, staying and leaving.
+//! StreamsGroupHeartbeat handling.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -6,7 +6,8 @@ use std::sync::Arc;
 use headrace_wire::messages::create_topics::CreatableTopic;
 use headrace_wire::messages::streams_group_heartbeat::{
     EndpointToPartitions, StreamsGroupHeartbeatResponseEndpoint,
-    StreamsGroupHeartbeatResponseTaskIds as Given, TaskIds as Owned, TopicPartition, Topology,
+    StreamsGroupHeartbeatResponseTaskIds as ResponseTaskIds, TaskIds as RequestTaskIds,
+    TopicPartition, Topology,
 };
 use headrace_wire::messages::streams_group_topology_record as persisted;
 use headrace_wire::messages::{
@@ -21,15 +22,15 @@ use super::topology::{sources_of, Configured, Status};
 use super::{Hosted, State, STANDBY_REPLICAS};
 use crate::api::Call;
 use crate::config::MAX_NAME_BYTES;
-use crate::consumer::{Refusal, View, LEAVE_EPOCH, LEAVE_FOR_A_WHILE_EPOCH};
+use crate::consumer::{Refusal, View, LEAVE_EPOCH, STATIC_LEAVE_EPOCH};
 
-type Answer = (StreamsGroupHeartbeatResponse, Vec<CreatableTopic>);
+type HeartbeatOutput = (StreamsGroupHeartbeatResponse, Vec<CreatableTopic>);
 
-fn invalid<T>(why: impl Into<String>) -> Result<T, Refusal> {
-    Err(Refusal::new(ErrorCode::InvalidRequest, why))
+fn invalid<T>(message: impl Into<String>) -> Result<T, Refusal> {
+    Err(Refusal::new(ErrorCode::InvalidRequest, message))
 }
 
-/// What can be said of a request without knowing its group.
+/// Performs the validation that does not depend on group state.
 pub(crate) fn check(request: &StreamsGroupHeartbeatRequest) -> Result<(), Refusal> {
     check_supported(request)?;
     if request.member_id.is_empty() {
@@ -44,8 +45,8 @@ pub(crate) fn check(request: &StreamsGroupHeartbeatRequest) -> Result<(), Refusa
     check_lengths(request)?;
     match request.member_epoch {
         0 => check_join(request)?,
-        LEAVE_FOR_A_WHILE_EPOCH => return invalid("InstanceId can't be null."),
-        ..LEAVE_FOR_A_WHILE_EPOCH => {
+        STATIC_LEAVE_EPOCH => return invalid("InstanceId can't be null."),
+        ..STATIC_LEAVE_EPOCH => {
             let epoch = request.member_epoch;
             return invalid(format!(
                 "MemberEpoch is {epoch}, but must be greater than or equal to -2."
@@ -56,15 +57,15 @@ pub(crate) fn check(request: &StreamsGroupHeartbeatRequest) -> Result<(), Refusa
         }
         LEAVE_EPOCH | 1.. => {}
     }
-    let told = [&request.active_tasks, &request.standby_tasks, &request.warmup_tasks];
-    let told = told.iter().filter(|tasks| tasks.is_some()).count();
-    match told {
+    let reported = [&request.active_tasks, &request.standby_tasks, &request.warmup_tasks];
+    let reported = reported.iter().filter(|tasks| tasks.is_some()).count();
+    match reported {
         0 | 3 => Ok(()),
         _ => invalid("If one task-type is non-null, all must be non-null."),
     }
 }
 
-/// Parts of the protocol that no release of Apache Kafka serves yet either.
+/// Rejects protocol features that Apache Kafka does not support yet either.
 fn check_supported(request: &StreamsGroupHeartbeatRequest) -> Result<(), Refusal> {
     if request.instance_id.is_some() {
         return invalid("Static membership is not yet supported.");
@@ -85,14 +86,14 @@ fn check_supported(request: &StreamsGroupHeartbeatRequest) -> Result<(), Refusal
     Ok(())
 }
 
-/// Names end in records whose lengths are bounded.
+/// Rejects strings that are too long to store in a record.
 fn check_lengths(request: &StreamsGroupHeartbeatRequest) -> Result<(), Refusal> {
     let tags = request.client_tags.iter().flatten().flat_map(|tag| [&tag.key, &tag.value]);
-    let endpoint = request.user_endpoint.iter().map(|at| &at.host);
-    let own = [&request.member_id, &request.group_id];
-    let names = request.rack_id.iter().chain(&request.process_id).chain(own);
+    let endpoint = request.user_endpoint.iter().map(|endpoint| &endpoint.host);
+    let ids = [&request.member_id, &request.group_id];
+    let names = request.rack_id.iter().chain(&request.process_id).chain(ids);
     match names.chain(tags).chain(endpoint).any(|name| name.len() > MAX_NAME_BYTES) {
-        true => invalid("A name is too long."),
+        true => invalid("An ID, client tag or endpoint host is too long."),
         false => Ok(()),
     }
 }
@@ -101,11 +102,12 @@ fn check_join(request: &StreamsGroupHeartbeatRequest) -> Result<(), Refusal> {
     if request.rebalance_timeout_ms == -1 {
         return invalid("RebalanceTimeoutMs must be provided in first request.");
     }
-    let some = |tasks: &Option<Vec<Owned>>| tasks.as_ref().is_some_and(|tasks| !tasks.is_empty());
-    if some(&request.active_tasks) {
+    let non_empty =
+        |tasks: &Option<Vec<RequestTaskIds>>| tasks.as_ref().is_some_and(|tasks| !tasks.is_empty());
+    if non_empty(&request.active_tasks) {
         return invalid("ActiveTasks must be empty when (re-)joining.");
     }
-    if some(&request.standby_tasks) {
+    if non_empty(&request.standby_tasks) {
         return invalid("StandbyTasks must be empty when (re-)joining.");
     }
     let Some(topology) = &request.topology else {
@@ -114,70 +116,71 @@ fn check_join(request: &StreamsGroupHeartbeatRequest) -> Result<(), Refusal> {
     let mut changelogs = topology.subtopologies.iter().flat_map(|s| &s.state_changelog_topics);
     let Some(sized) = changelogs.find(|topic| topic.partitions != 0) else { return Ok(()) };
     let (name, partitions) = (&sized.name, sized.partitions);
-    let why = format!(
+    let message = format!(
         "Changelog topic {name} must have an undefined partition count, but it is set to \
          {partitions}."
     );
-    Err(Refusal::new(ErrorCode::StreamsInvalidTopology, why))
+    Err(Refusal::new(ErrorCode::StreamsInvalidTopology, message))
 }
 
 impl Hosted {
     pub(super) fn heartbeat(
         &mut self,
-        view: View,
-        call: &Call,
+        ctx: View,
+        caller: &Call,
         request: &StreamsGroupHeartbeatRequest,
-    ) -> Result<Answer, Refusal> {
+    ) -> Result<HeartbeatOutput, Refusal> {
         let id: &str = &request.member_id;
         if request.member_epoch == LEAVE_EPOCH {
-            return self.leave(view, request).map(|response| (response, Vec::new()));
+            return self.leave(ctx, request).map(|response| (response, Vec::new()));
         }
         let owned = owned_tasks(request);
-        let before = self.known_member(view, id, request.member_epoch, owned.as_ref())?;
-        let mut member = before.clone();
-        update(&mut member.profile, call, request);
+        let previous = self.resolve_member(ctx, id, request.member_epoch, owned.as_ref())?;
+        let mut member = previous.clone();
+        update(&mut member.profile, caller, request);
         let mut statuses = Vec::new();
         let was_empty = self.state.members.is_empty();
-        let changed = !self.state.members.contains_key(id) || before.profile != member.profile;
+        let changed = !self.state.members.contains_key(id) || previous.profile != member.profile;
         self.edit().members.insert(id.to_owned(), Arc::new(member));
-        self.take_topology(request)?;
-        let known = self.state.topology.as_ref().map_or(0, |topology| topology.epoch);
-        let own = self.state.members[id].profile.topology_epoch;
-        if own < known {
+        self.register_topology(request)?;
+        let group_epoch = self.state.topology.as_ref().map_or(0, |topology| topology.epoch);
+        let member_epoch = self.state.members[id].profile.topology_epoch;
+        if member_epoch < group_epoch {
             statuses.push(Status::StaleTopology.told(format!(
-                "The member's topology epoch {own} is behind the group's topology epoch {known}."
+                "The member's topology epoch {member_epoch} is behind the group's topology epoch \
+                 {group_epoch}."
             )));
         }
-        let configured = self.configure(view)?;
+        let configured = self.configure(ctx)?;
         if let (Some(owned), true) = (&owned, configured.is_ready()) {
             check_tasks(&configured, owned)?;
         }
-        self.follow(view, &configured, changed);
+        self.update_group_epoch(ctx, &configured, changed);
         if was_empty {
-            self.delay(view);
+            self.start_initial_delay(ctx);
         }
-        statuses.extend(self.aim(view, &configured));
+        statuses.extend(self.update_targets(ctx, &configured));
         self.reconcile(id, owned.as_ref());
-        self.heard_of(view, id);
+        self.renew_session(ctx, id);
         if request.shutdown_application {
             self.shutdown_by = Some(id.to_owned());
         }
-        statuses.extend(configured.problem.iter().map(|(status, why)| status.told(why)));
-        statuses.extend(self.shutdown_by.iter().map(|by| {
+        statuses.extend(configured.problem.iter().map(|(status, message)| status.told(message)));
+        statuses.extend(self.shutdown_by.iter().map(|requester| {
             Status::ShutdownApplication.told(format!(
-                "Streams group member {by} encountered a fatal error and requested a shutdown for \
-                 the entire application."
+                "Streams group member {requester} encountered a fatal error and requested a \
+                 shutdown for the entire application."
             ))
         }));
-        let mut response = self.respond(view, request, &before.current, &configured);
+        let mut response = self.respond(ctx, request, &previous.current, &configured);
         response.status = Some(statuses);
         Ok((response, configured.missing.clone()))
     }
 
-    /// The member, a new one if it joins.
-    fn known_member(
+    /// Validates and returns the existing member, or returns a new one on join.
+    fn resolve_member(
         &self,
-        view: View,
+        ctx: View,
         id: &str,
         epoch: i32,
         owned: Option<&Tasks>,
@@ -188,85 +191,87 @@ impl Hosted {
                 Ok((**member).clone())
             }
             None if epoch == 0 => {
-                let limit = view.config.max_streams_members;
+                let limit = ctx.config.max_streams_members;
                 if self.state.members.len() >= limit {
-                    let why = format!(
+                    let message = format!(
                         "The streams group has reached its maximum capacity of {limit} members."
                     );
-                    return Err(Refusal::new(ErrorCode::GroupMaxSizeReached, why));
+                    return Err(Refusal::new(ErrorCode::GroupMaxSizeReached, message));
                 }
                 Ok(Member::default())
             }
-            None => Err(unknown_member(view.group_id, id)),
+            None => Err(unknown_member(ctx.group_id, id)),
         }
     }
 
-    /// The first topology that comes is the group's; another one needs another group.
-    fn take_topology(&mut self, request: &StreamsGroupHeartbeatRequest) -> Result<(), Refusal> {
-        let Some(given) = &request.topology else { return Ok(()) };
-        let Some(given) = persisted(given) else { return invalid("A name is too long.") };
+    /// Stores the group's first topology. Topology updates are not supported.
+    fn register_topology(&mut self, request: &StreamsGroupHeartbeatRequest) -> Result<(), Refusal> {
+        let Some(requested) = &request.topology else { return Ok(()) };
+        let Some(requested) = persisted(requested) else {
+            return invalid("A name in the topology is too long.");
+        };
         match &self.state.topology {
             None => {
-                self.edit().topology = Some(Arc::new(given));
+                self.edit().topology = Some(Arc::new(requested));
                 self.configured = None;
                 Ok(())
             }
-            Some(known) if known.epoch > given.epoch || **known == given => Ok(()),
+            Some(current) if current.epoch > requested.epoch || **current == requested => Ok(()),
             Some(_) => invalid("Topology updates are not supported yet."),
         }
     }
 
-    /// A new epoch if anything has changed that targets depend on.
-    fn follow(&mut self, view: View, configured: &Configured, changed: bool) {
-        let mut head = self.state.head.clone();
-        head.metadata_hash = self.state.hash(view.topics);
+    /// Bumps the group epoch if any input to the assignment has changed.
+    fn update_group_epoch(&mut self, ctx: View, configured: &Configured, changed: bool) {
+        let mut metadata = self.state.metadata.clone();
+        metadata.metadata_hash = self.state.hash(ctx.topics);
         let epoch = self.state.topology.as_ref().map(|topology| topology.epoch);
-        head.validated_epoch = epoch.filter(|_| configured.is_ready()).unwrap_or(-1);
-        let replicas = view.topics.streams_num_standby_replicas(view.group_id);
-        head.settings = BTreeMap::from([(STANDBY_REPLICAS.to_owned(), replicas.to_string())]);
-        if changed || head != self.state.head {
+        metadata.validated_epoch = epoch.filter(|_| configured.is_ready()).unwrap_or(-1);
+        let replicas = ctx.topics.streams_num_standby_replicas(ctx.group_id);
+        metadata.settings = BTreeMap::from([(STANDBY_REPLICAS.to_owned(), replicas.to_string())]);
+        if changed || metadata != self.state.metadata {
             let state = self.edit();
-            state.head = head;
-            state.raise_epoch();
+            state.metadata = metadata;
+            state.bump_epoch();
         }
     }
 
-    /// Members that start together get their tasks together.
-    fn delay(&mut self, view: View) {
-        let delay_ms = view.topics.streams_initial_rebalance_delay_ms(view.group_id);
+    /// Starts the initial rebalance delay, so that members starting together share one assignment.
+    fn start_initial_delay(&mut self, ctx: View) {
+        let delay_ms = ctx.topics.streams_initial_rebalance_delay_ms(ctx.group_id);
         if delay_ms > 0 {
-            let until_ms = view.now_ms.saturating_add(i64::from(delay_ms));
+            let until_ms = ctx.now_ms.saturating_add(i64::from(delay_ms));
             self.delayed_until_ms.get_or_insert(until_ms);
         }
     }
 
-    /// New targets if the group's epoch is ahead of them, unless more members are waited for.
-    fn aim(
+    /// Recomputes a stale target assignment, unless the initial rebalance delay is running.
+    fn update_targets(
         &mut self,
-        view: View,
+        ctx: View,
         configured: &Configured,
     ) -> Option<headrace_wire::messages::streams_group_heartbeat::Status> {
-        if self.state.head.epoch <= self.state.target_epoch {
+        if self.state.metadata.epoch <= self.state.target_epoch {
             return None;
         }
         if self.delayed_until_ms.is_some() {
-            let why = "Assignment delayed due to the configured initial rebalance delay.";
-            return Some(Status::AssignmentDelayed.told(why));
+            let message = "Assignment delayed due to the configured initial rebalance delay.";
+            return Some(Status::AssignmentDelayed.told(message));
         }
-        self.edit().retarget(view, configured);
+        self.edit().compute_targets(ctx, configured);
         None
     }
 
-    /// The member one step nearer to its target.
+    /// Performs one reconciliation step for the member.
     fn reconcile(&mut self, id: &str, owned: Option<&Tasks>) {
         let Some(member) = self.state.members.get(id) else { return };
         let others = self.state.members.iter().filter(|(other, _)| *other != id);
         let others: Vec<&Member> = others.map(|(_, member)| &**member).collect();
-        let waits =
-            self.delayed_until_ms.is_some() && self.state.head.epoch > self.state.target_epoch;
-        let none = Arc::new(Tasks::default());
-        let target = self.state.targets.get(id).filter(|_| !waits).unwrap_or(&none);
-        let target_epoch = match waits {
+        let is_delayed =
+            self.delayed_until_ms.is_some() && self.state.metadata.epoch > self.state.target_epoch;
+        let no_tasks = Arc::new(Tasks::default());
+        let target = self.state.targets.get(id).filter(|_| !is_delayed).unwrap_or(&no_tasks);
+        let target_epoch = match is_delayed {
             true => self.state.target_epoch.max(1),
             false => self.state.target_epoch,
         };
@@ -278,9 +283,9 @@ impl Hosted {
 
     fn respond(
         &mut self,
-        view: View,
+        ctx: View,
         request: &StreamsGroupHeartbeatRequest,
-        before: &Current,
+        previous: &Current,
         configured: &Configured,
     ) -> StreamsGroupHeartbeatResponse {
         let member = Arc::clone(&self.state.members[&*request.member_id]);
@@ -288,12 +293,12 @@ impl Hosted {
         let mut response = StreamsGroupHeartbeatResponse {
             member_id: request.member_id.clone(),
             member_epoch: member.current.epoch,
-            heartbeat_interval_ms: view.topics.streams_heartbeat_interval_ms(view.group_id),
+            heartbeat_interval_ms: ctx.topics.streams_heartbeat_interval_ms(ctx.group_id),
             ..Default::default()
         };
-        if request.member_epoch == 0 || tasks != before.assigned.tasks() {
-            response.active_tasks = Some(given(&tasks.active));
-            response.standby_tasks = Some(given(&tasks.standby));
+        if request.member_epoch == 0 || tasks != previous.assigned.tasks() {
+            response.active_tasks = Some(to_response_tasks(&tasks.active));
+            response.standby_tasks = Some(to_response_tasks(&tasks.standby));
             response.warmup_tasks = Some(Vec::new());
             if member.profile.endpoint.is_some() {
                 self.endpoint_epoch = self.endpoint_epoch.wrapping_add(1);
@@ -301,19 +306,19 @@ impl Hosted {
         }
         response.endpoint_information_epoch = self.endpoint_epoch;
         if self.endpoint_epoch != request.endpoint_information_epoch {
-            response.partitions_by_user_endpoint = Some(self.state.endpoints(view, configured));
+            response.partitions_by_user_endpoint = Some(self.state.endpoints(ctx, configured));
         }
         response
     }
 
     fn leave(
         &mut self,
-        view: View,
+        ctx: View,
         request: &StreamsGroupHeartbeatRequest,
     ) -> Result<StreamsGroupHeartbeatResponse, Refusal> {
         let id: &str = &request.member_id;
         if !self.state.members.contains_key(id) {
-            return Err(unknown_member(view.group_id, id));
+            return Err(unknown_member(ctx.group_id, id));
         }
         if request.shutdown_application {
             self.shutdown_by = Some(id.to_owned());
@@ -329,22 +334,22 @@ impl Hosted {
 }
 
 impl State {
-    /// Where the state of each partition can be asked for.
-    fn endpoints(&self, view: View, configured: &Configured) -> Vec<EndpointToPartitions> {
+    /// Returns the partitions served by each interactive query endpoint.
+    fn endpoints(&self, ctx: View, configured: &Configured) -> Vec<EndpointToPartitions> {
         let Some(topology) = self.topology.as_ref().filter(|_| configured.is_ready()) else {
             return Vec::new();
         };
         let partitions = |tasks: &TaskIds| -> Vec<TopicPartition> {
             let topics = tasks.iter().flat_map(|(subtopology, partitions)| {
                 sources_of(topology, subtopology).map(move |topic| {
-                    let size = view.topics.find(topic).map_or(0, |shape| shape.partitions);
+                    let size = ctx.topics.find(topic).map_or(0, |metadata| metadata.partitions);
                     let partitions = partitions.iter().copied().filter(|p| *p < size);
                     TopicPartition { topic: topic.clone(), partitions: partitions.collect() }
                 })
             });
             topics.filter(|topic| !topic.partitions.is_empty()).collect()
         };
-        let told = self.members.values().filter_map(|member| {
+        let endpoints = self.members.values().filter_map(|member| {
             let (host, port) = member.profile.endpoint.as_ref()?;
             let tasks = member.current.assigned.tasks();
             Some(EndpointToPartitions {
@@ -356,44 +361,45 @@ impl State {
                 standby_partitions: partitions(&tasks.standby),
             })
         });
-        told.collect()
+        endpoints.collect()
     }
 }
 
 fn unknown_member(group: &str, id: &str) -> Refusal {
-    let why = format!("Member {id} is not a member of group {group}.");
-    Refusal::new(ErrorCode::UnknownMemberId, why)
+    let message = format!("Member {id} is not a member of group {group}.");
+    Refusal::new(ErrorCode::UnknownMemberId, message)
 }
 
-/// Is the epoch the member's, or the one before whose answer was lost?
+/// Accepts the current epoch, or the previous one if the response that bumped it was lost.
 fn check_epoch(current: &Current, epoch: i32, owned: Option<&Tasks>) -> Result<(), Refusal> {
-    let ours = current.epoch;
-    let than = match epoch {
+    let current_epoch = current.epoch;
+    let comparison = match epoch {
         0 => return Ok(()),
-        _ if epoch == ours => return Ok(()),
-        _ if epoch > ours => "greater",
+        _ if epoch == current_epoch => return Ok(()),
+        _ if epoch > current_epoch => "greater",
         _ => {
-            let lost = owned.is_some_and(|owned| current.assigned.covers(owned));
-            if epoch == current.previous_epoch && lost {
+            let owns_subset = owned.is_some_and(|owned| current.assigned.covers(owned));
+            if epoch == current.previous_epoch && owns_subset {
                 return Ok(());
             }
             "smaller"
         }
     };
-    let why = format!(
-        "The streams group member has a {than} member epoch ({epoch}) than the one known by the \
-         group coordinator ({ours}). The member must abandon all its tasks and rejoin."
+    let message = format!(
+        "The streams group member has a {comparison} member epoch ({epoch}) than the one known \
+         by the group coordinator ({current_epoch}). The member must abandon all its tasks and \
+         rejoin."
     );
-    Err(Refusal::new(ErrorCode::FencedMemberEpoch, why))
+    Err(Refusal::new(ErrorCode::FencedMemberEpoch, message))
 }
 
-/// Tasks that the topology has.
+/// Checks that the reported tasks exist in the topology.
 fn check_tasks(configured: &Configured, owned: &Tasks) -> Result<(), Refusal> {
-    let Some(shapes) = &configured.shapes else { return Ok(()) };
+    let Some(specs) = &configured.specs else { return Ok(()) };
     for (id, partition) in each(&owned.active).chain(each(&owned.standby)) {
-        match shapes.get(id) {
+        match specs.get(id) {
             None => return invalid(format!("Subtopology {id} does not exist in the topology.")),
-            Some(shape) if !(0..shape.tasks).contains(&partition) => {
+            Some(spec) if !(0..spec.tasks).contains(&partition) => {
                 return invalid(format!("Task {partition} of subtopology {id} does not exist."));
             }
             Some(_) => {}
@@ -402,7 +408,7 @@ fn check_tasks(configured: &Configured, owned: &Tasks) -> Result<(), Refusal> {
     Ok(())
 }
 
-fn update(profile: &mut Profile, call: &Call, request: &StreamsGroupHeartbeatRequest) {
+fn update(profile: &mut Profile, caller: &Call, request: &StreamsGroupHeartbeatRequest) {
     if let Some(rack) = &request.rack_id {
         profile.rack_id = Some(rack.to_string());
     }
@@ -415,24 +421,24 @@ fn update(profile: &mut Profile, call: &Call, request: &StreamsGroupHeartbeatReq
     if let Some(process) = &request.process_id {
         profile.process_id = process.to_string();
     }
-    if let Some(at) = &request.user_endpoint {
-        profile.endpoint = Some((at.host.to_string(), at.port));
+    if let Some(endpoint) = &request.user_endpoint {
+        profile.endpoint = Some((endpoint.host.to_string(), endpoint.port));
     }
     if let Some(tags) = &request.client_tags {
         let tags = tags.iter().map(|tag| (tag.key.to_string(), tag.value.to_string()));
         profile.tags = tags.collect();
     }
-    profile.client_id.clone_from(&call.client_id);
-    profile.client_host.clone_from(&call.client_host);
+    profile.client_id.clone_from(&caller.client_id);
+    profile.client_host.clone_from(&caller.client_host);
 }
 
-/// What the member says it has; none when it says nothing.
+/// Returns the tasks that the member reports owning, if the request includes them.
 fn owned_tasks(request: &StreamsGroupHeartbeatRequest) -> Option<Tasks> {
-    let ids = |tasks: &[Owned]| {
+    let ids = |tasks: &[RequestTaskIds]| {
         let mut ids = TaskIds::new();
-        for one in tasks {
-            let own = ids.entry(one.subtopology_id.to_string()).or_default();
-            own.extend(one.partitions.iter().copied());
+        for task in tasks {
+            let partitions = ids.entry(task.subtopology_id.to_string()).or_default();
+            partitions.extend(task.partitions.iter().copied());
         }
         ids
     };
@@ -440,43 +446,43 @@ fn owned_tasks(request: &StreamsGroupHeartbeatRequest) -> Option<Tasks> {
     Some(Tasks { active: ids(active), standby: ids(standby) })
 }
 
-fn given(tasks: &TaskIds) -> Vec<Given> {
-    let each = tasks.iter().map(|(id, partitions)| Given {
+fn to_response_tasks(tasks: &TaskIds) -> Vec<ResponseTaskIds> {
+    let entries = tasks.iter().map(|(id, partitions)| ResponseTaskIds {
         subtopology_id: id.into(),
         partitions: partitions.iter().copied().collect(),
     });
-    each.collect()
+    entries.collect()
 }
 
-/// The topology as the log holds it, in memory of its own; none when it does not fit a record.
+/// Converts the topology to an owned record value. Returns `None` if it cannot be encoded.
 fn persisted(topology: &Topology) -> Option<StreamsGroupTopologyValue> {
     let info = |topics: &[headrace_wire::messages::streams_group_heartbeat::TopicInfo]| {
-        let each = topics.iter().map(|topic| persisted::TopicInfo {
+        let infos = topics.iter().map(|topic| persisted::TopicInfo {
             name: topic.name.clone(),
             partitions: topic.partitions,
             replication_factor: topic.replication_factor,
             topic_configs: topic
                 .topic_configs
                 .iter()
-                .map(|one| persisted::TopicConfig {
-                    key: one.key.clone(),
-                    value: one.value.clone(),
+                .map(|config| persisted::TopicConfig {
+                    key: config.key.clone(),
+                    value: config.value.clone(),
                 })
                 .collect(),
         });
-        each.collect::<Vec<_>>()
+        infos.collect::<Vec<_>>()
     };
     let mut subtopologies: Vec<_> = topology
         .subtopologies
         .iter()
-        .map(|one| persisted::Subtopology {
-            subtopology_id: one.subtopology_id.clone(),
-            source_topics: one.source_topics.clone(),
+        .map(|subtopology| persisted::Subtopology {
+            subtopology_id: subtopology.subtopology_id.clone(),
+            source_topics: subtopology.source_topics.clone(),
             source_topic_regex: Vec::<Str>::new(),
-            state_changelog_topics: info(&one.state_changelog_topics),
-            repartition_sink_topics: one.repartition_sink_topics.clone(),
-            repartition_source_topics: info(&one.repartition_source_topics),
-            copartition_groups: one
+            state_changelog_topics: info(&subtopology.state_changelog_topics),
+            repartition_sink_topics: subtopology.repartition_sink_topics.clone(),
+            repartition_source_topics: info(&subtopology.repartition_source_topics),
+            copartition_groups: subtopology
                 .copartition_groups
                 .iter()
                 .map(|group| persisted::CopartitionGroup {

@@ -1,11 +1,10 @@
-//! One member of a streams group, as the log holds it.
+//! The persistent state of a streams group member.
 
 use std::collections::BTreeMap;
 
 use super::tasks::Held;
 pub(crate) use crate::consumer::member::MemberState;
 
-/// Who a member is.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Profile {
     pub(crate) rack_id: Option<String>,
@@ -13,27 +12,25 @@ pub(crate) struct Profile {
     pub(crate) client_host: String,
     pub(crate) rebalance_timeout_ms: i32,
     pub(crate) topology_epoch: i32,
-    /// Of one running application, which may have many members.
+    /// Identifies the application instance, which may have several members.
     pub(crate) process_id: String,
-    /// Where its state can be asked for.
+    /// The host and port for interactive queries.
     pub(crate) endpoint: Option<(String, u16)>,
     pub(crate) tags: BTreeMap<String, String>,
 }
 
-/// What a member has.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Current {
     pub(crate) epoch: i32,
     pub(crate) previous_epoch: i32,
     pub(crate) state: MemberState,
     pub(crate) assigned: Held,
-    /// What it was told to give up and has not confirmed yet.
+    /// Tasks whose revocation has not been acknowledged.
     pub(crate) revoking: Held,
 }
 
 impl Current {
-    /// The epoch to be in from now on; a member may still ask with the one before, since the
-    /// answer that raised it can be lost.
+    /// Advances the epoch. The previous epoch is kept because the response may be lost.
     pub(crate) fn enter(&mut self, epoch: i32) {
         if self.epoch != epoch {
             self.previous_epoch = self.epoch;
@@ -42,7 +39,6 @@ impl Current {
     }
 }
 
-/// A member of a streams group.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Member {
     pub(crate) profile: Profile,
@@ -50,13 +46,13 @@ pub(crate) struct Member {
 }
 
 impl Member {
-    /// Whether its process runs the task as a standby, be it for the last moment.
+    /// Returns whether the member owns the standby task, even if its revocation is pending.
     pub(crate) fn stands_by(&self, subtopology: &str, partition: i32) -> bool {
         let has = |held: &Held| super::tasks::has(&held.standby, subtopology, partition);
         has(&self.current.assigned) || has(&self.current.revoking)
     }
 
-    /// Whether it runs the task, be it for the last moment.
+    /// Returns whether the member owns the active task, even if its revocation is pending.
     pub(crate) fn runs(&self, subtopology: &str, partition: i32) -> bool {
         let has = |held: &Held| held.has_active(subtopology, partition);
         has(&self.current.assigned) || has(&self.current.revoking)

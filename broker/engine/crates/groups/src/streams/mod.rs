@@ -1,14 +1,14 @@
-//! Streams groups (KIP-1071): members run one application, the coordinator knows its topology,
-//! has its internal topics made, and assigns its tasks.
+//! Streams groups (KIP-1071). The coordinator stores the application's topology, requests its
+//! internal topics and assigns its tasks.
 //!
 //! ```text
-//!  member, topology, topics or settings change ─▶ group epoch + 1
-//!  group epoch > target epoch                  ─▶ new targets, target epoch follows
-//!  member's epoch < target epoch               ─▶ each heartbeat moves the member one step
+//!  members, topology, topics or settings change ─▶ bump the group epoch
+//!  group epoch > target epoch                   ─▶ compute a new target assignment
+//!  member epoch < target epoch                  ─▶ one reconciliation step per heartbeat
 //! ```
 //!
-//! As in consumer groups, [`State`] is what the log holds and nothing else; a turn changes a copy
-//! of it and writes the difference. What only this node knows is in [`Hosted`].
+//! As with consumer groups, [`StreamsState`] mirrors the log: requests modify a copy and the diff
+//! is written. Node-local state lives in [`StreamsGroup`].
 
 pub(crate) mod assignor;
 mod describe;
@@ -30,132 +30,129 @@ use crate::api::{Call, Request, Response};
 use crate::consumer::{Pending, Refusal, View};
 use crate::records::{Record, RecordError};
 use crate::topics::{hash, Topics};
-use assignor::{Candidate, Shape};
+use assignor::{MemberSpec, SubtopologySpec};
 use member::{Member, MemberState};
-use records::Head;
+use records::GroupMetadata;
 use tasks::Tasks;
 use topology::Configured;
 
-/// The name of the groups' type and of their protocol.
+/// The group type and protocol type.
 pub(crate) const STREAMS: &str = "streams";
-/// The setting that targets depend on.
+/// The only setting that affects the assignment.
 const STANDBY_REPLICAS: &str = "num.standby.replicas";
-/// The first epoch of a group: its first members are in the one before while more are waited for.
+/// A group's first epoch. Members stay at epoch 1 during the initial rebalance delay.
 const FIRST_EPOCH: i32 = 2;
 
-/// A streams group as the log holds it.
+/// The persistent state of a streams group.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct State {
-    pub(crate) head: Head,
-    /// What the application is.
+    pub(crate) metadata: GroupMetadata,
     pub(crate) topology: Option<Arc<StreamsGroupTopologyValue>>,
-    /// The group's epoch for which the targets were made.
+    /// The group epoch at which the target assignment was computed.
     pub(crate) target_epoch: i32,
-    /// When that was, Unix ms.
+    /// When the target assignment was computed (Unix time).
     pub(crate) target_ms: i64,
     pub(crate) members: BTreeMap<String, Arc<Member>>,
     pub(crate) targets: BTreeMap<String, Arc<Tasks>>,
 }
 
-/// When a member is given up, Unix ms.
+/// A member's deadlines, in Unix milliseconds.
 #[derive(Clone, Copy, Debug)]
 struct Timers {
-    /// It must be heard of before.
+    /// The deadline for the next heartbeat.
     session_ms: i64,
-    /// It must have given up what it was told to before; the epoch that it was in then.
+    /// The revocation deadline and the member epoch that it applies to.
     revoke: Option<(i64, i32)>,
 }
 
-/// A streams group at work on this node.
+/// The runtime state of a streams group on this node.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Hosted {
     pub(crate) state: Arc<State>,
-    /// Some while a change is being written: what to go back to should that fail.
+    /// The state to restore if the in-flight write fails; `None` if there is no such write.
     durable: Option<Arc<State>>,
-    /// What waits for that write, in order of arrival.
+    /// Requests queued behind the in-flight write.
     waiting: VecDeque<(Call, Request)>,
     timers: BTreeMap<String, Timers>,
-    /// The topology over the topics as they were when it was last looked at; none when they may
-    /// have changed since.
+    /// The cached configured topology. Cleared when topics may have changed.
     configured: Option<Arc<Configured>>,
-    /// A new group makes its first targets then, so that members that start together share.
+    /// The end of the initial rebalance delay.
     delayed_until_ms: Option<i64>,
-    /// Who asked that the whole application stops.
+    /// The member that requested an application shutdown.
     shutdown_by: Option<String>,
-    /// Rises when tasks of members with an endpoint move.
+    /// Bumped when the tasks of a member with an endpoint change.
     endpoint_epoch: i32,
 }
 
-/// What a turn leads to.
 pub(crate) struct Outcome {
-    /// Empty: nothing changed, and the answers can go out at once.
+    /// If empty, nothing changed and the responses can be sent immediately.
     pub(crate) records: Vec<Record>,
-    pub(crate) answers: Vec<Pending>,
+    pub(crate) responses: Vec<Pending>,
 }
 
 impl State {
-    /// The name that clients see.
+    /// Returns the state name reported to clients.
     pub(crate) fn name(&self) -> &'static str {
-        let settled = |member: &Arc<Member>| {
+        let is_reconciled = |member: &Arc<Member>| {
             member.current.state == MemberState::Stable && member.current.epoch == self.target_epoch
         };
-        let fits =
-            |topology: &Arc<StreamsGroupTopologyValue>| topology.epoch == self.head.validated_epoch;
+        let is_validated = |topology: &Arc<StreamsGroupTopologyValue>| {
+            topology.epoch == self.metadata.validated_epoch
+        };
         if self.members.is_empty() {
             "Empty"
-        } else if !self.topology.as_ref().is_some_and(fits) {
+        } else if !self.topology.as_ref().is_some_and(is_validated) {
             "NotReady"
-        } else if self.head.epoch > self.target_epoch {
+        } else if self.metadata.epoch > self.target_epoch {
             "Assigning"
-        } else if self.members.values().all(settled) {
+        } else if self.members.values().all(is_reconciled) {
             "Stable"
         } else {
             "Reconciling"
         }
     }
 
-    /// Whether the application reads the topic.
+    /// Returns whether the running application consumes the topic.
     pub(crate) fn reads(&self, topic: &str) -> bool {
-        let reads = |known: &Arc<StreamsGroupTopologyValue>| topology::reads(known, topic);
+        let reads = |topology: &Arc<StreamsGroupTopologyValue>| topology::reads(topology, topic);
         !self.members.is_empty() && self.topology.as_ref().is_some_and(reads)
     }
 
-    /// Raises the group's epoch.
-    fn raise_epoch(&mut self) {
-        self.head.epoch = match self.head.epoch {
+    fn bump_epoch(&mut self) {
+        self.metadata.epoch = match self.metadata.epoch {
             0 => FIRST_EPOCH,
             epoch => epoch.saturating_add(1),
         };
     }
 
     fn hash(&self, topics: &dyn Topics) -> i64 {
-        self.topology.as_ref().map_or(0, |known| hash(topology::required(known), topics))
+        self.topology.as_ref().map_or(0, |topology| hash(topology::required(topology), topics))
     }
 
-    /// Makes new targets; none have anything while the topology does not fit the topics.
-    fn retarget(&mut self, view: View, configured: &Configured) {
-        let none = BTreeMap::<String, Shape>::new();
-        let shapes = configured.shapes.as_ref().filter(|_| configured.is_ready()).unwrap_or(&none);
+    /// Recomputes the target assignment, which is empty until the topology is ready.
+    fn compute_targets(&mut self, ctx: View, configured: &Configured) {
+        let empty = BTreeMap::<String, SubtopologySpec>::new();
+        let specs = configured.specs.as_ref().filter(|_| configured.is_ready()).unwrap_or(&empty);
         let candidate = |(id, member): (&String, &Arc<Member>)| {
-            let before = self.targets.get(id).map(|target| (**target).clone());
+            let previous = self.targets.get(id).map(|target| (**target).clone());
             let process_id = member.profile.process_id.clone();
-            (id.clone(), Candidate { process_id, before: before.unwrap_or_default() })
+            (id.clone(), MemberSpec { process_id, previous: previous.unwrap_or_default() })
         };
         let candidates = self.members.iter().map(candidate).collect();
-        let replicas = view.topics.streams_num_standby_replicas(view.group_id);
+        let replicas = ctx.topics.streams_num_standby_replicas(ctx.group_id);
         let replicas = usize::try_from(replicas).unwrap_or(0);
-        for (id, target) in assignor::assign(&candidates, shapes, replicas) {
-            if self.targets.get(&id).is_none_or(|before| **before != target) {
+        for (id, target) in assignor::assign(&candidates, specs, replicas) {
+            if self.targets.get(&id).is_none_or(|previous| **previous != target) {
                 self.targets.insert(id, Arc::new(target));
             }
         }
-        self.target_epoch = self.head.epoch;
-        self.target_ms = view.now_ms;
+        self.target_epoch = self.metadata.epoch;
+        self.target_ms = ctx.now_ms;
     }
 }
 
 impl Hosted {
-    /// Takes one record of the log.
+    /// Replays a log record.
     pub(crate) fn load(
         &mut self,
         entry: records::Entry,
@@ -164,7 +161,6 @@ impl Hosted {
         self.edit().load(entry, value)
     }
 
-    /// What is durable.
     pub(crate) fn durable(&self) -> &State {
         self.durable.as_ref().unwrap_or(&self.state)
     }
@@ -173,20 +169,20 @@ impl Hosted {
         self.durable.is_some()
     }
 
-    /// The cluster's topics have changed: the next heartbeat looks at them.
+    /// Makes the next heartbeat recheck topic metadata.
     pub(crate) fn topics_changed(&mut self) {
         self.configured = None;
     }
 
-    pub(crate) fn wait(&mut self, call: Call, request: Request) {
-        self.waiting.push_back((call, request));
+    pub(crate) fn wait(&mut self, caller: Call, request: Request) {
+        self.waiting.push_back((caller, request));
     }
 
-    /// What waits and can be answered in one turn: up to a request that ends the group.
+    /// Dequeues requests up to the first one that is not a heartbeat.
     pub(crate) fn take_batch(&mut self) -> Vec<(Call, Request)> {
-        let stays =
+        let is_heartbeat =
             |(_, request): &&(Call, Request)| matches!(request, Request::StreamsHeartbeat(_));
-        let count = self.waiting.iter().take_while(stays).count();
+        let count = self.waiting.iter().take_while(is_heartbeat).count();
         self.waiting.drain(..count).collect()
     }
 
@@ -194,88 +190,87 @@ impl Hosted {
         self.waiting.pop_front()
     }
 
-    /// Puts a request before all others.
-    pub(crate) fn wait_first(&mut self, first: (Call, Request)) {
+    pub(crate) fn enqueue_front(&mut self, first: (Call, Request)) {
         self.waiting.push_front(first);
     }
 
-    /// Takes all that waits.
     pub(crate) fn take_waiting(&mut self) -> VecDeque<(Call, Request)> {
         std::mem::take(&mut self.waiting)
     }
 
-    /// Empties the state; the records that say so.
+    /// Clears the state and returns the tombstones to write.
     pub(crate) fn clear(&mut self, group: &str) -> Vec<Record> {
-        let before = std::mem::take(&mut self.state);
-        let records = before.changes(group, &self.state);
-        self.durable = Some(before);
+        let previous = std::mem::take(&mut self.state);
+        let records = previous.changes(group, &self.state);
+        self.durable = Some(previous);
         records
     }
 
-    /// Answers the requests and whatever has become due.
+    /// Handles expired timers, then the requests.
     pub(crate) fn turn(
         &mut self,
-        view: View,
+        ctx: View,
         requests: impl IntoIterator<Item = (Call, Request)>,
     ) -> Outcome {
-        let before = Arc::clone(&self.state);
-        self.expire(view);
-        if self.delayed_until_ms.is_some_and(|at| at <= view.now_ms) {
+        let previous = Arc::clone(&self.state);
+        self.expire(ctx);
+        if self.delayed_until_ms.is_some_and(|deadline_ms| deadline_ms <= ctx.now_ms) {
             self.delayed_until_ms = None;
-            self.make_first_targets(view);
+            self.assign_after_delay(ctx);
         }
-        let answers = requests.into_iter().map(|(call, request)| {
-            let response = self.answer(view, &call, &request);
-            Pending { token: call.token, version: call.version, request, response }
+        let responses = requests.into_iter().map(|(caller, request)| {
+            let response = self.handle(ctx, &caller, &request);
+            Pending { token: caller.token, version: caller.version, request, response }
         });
-        let answers = answers.collect();
-        let records = before.changes(view.group_id, &self.state);
+        let responses = responses.collect();
+        let records = previous.changes(ctx.group_id, &self.state);
         if !records.is_empty() {
-            self.durable = Some(before);
+            self.durable = Some(previous);
         }
-        Outcome { records, answers }
+        Outcome { records, responses }
     }
 
-    /// A refused request changes nothing.
-    fn answer(&mut self, view: View, call: &Call, request: &Request) -> Response {
-        let before = Arc::clone(&self.state);
-        let Request::StreamsHeartbeat(asked) = request else {
-            return request.refuse(call.version, ErrorCode::UnknownServerError);
+    /// Handles a request. A rejected request leaves the state unchanged.
+    fn handle(&mut self, ctx: View, caller: &Call, request: &Request) -> Response {
+        let previous = Arc::clone(&self.state);
+        let Request::StreamsHeartbeat(heartbeat) = request else {
+            return request.refuse(caller.version, ErrorCode::UnknownServerError);
         };
-        let (response, create) = self.heartbeat(view, call, asked).unwrap_or_else(|refusal| {
-            self.state = before;
-            self.configured = None;
-            (refused(refusal), Vec::new())
-        });
-        Response::StreamsHeartbeat(response, create)
+        let (response, missing_topics) =
+            self.heartbeat(ctx, caller, heartbeat).unwrap_or_else(|rejection| {
+                self.state = previous;
+                self.configured = None;
+                (refused(rejection), Vec::new())
+            });
+        Response::StreamsHeartbeat(response, missing_topics)
     }
 
-    /// The turn's records are in the log.
+    /// Marks the current state as durable after a successful write.
     pub(crate) fn settle(&mut self) {
         self.durable = None;
         self.drop_timers();
     }
 
-    /// They are not: back to what the log holds.
-    pub(crate) fn revert(&mut self, view: View) {
+    /// Restores the durable state after a failed write.
+    pub(crate) fn revert(&mut self, ctx: View) {
         if let Some(durable) = self.durable.take() {
             self.state = durable;
             self.configured = None;
         }
         self.drop_timers();
-        // Who was thrown out is back, and has to be heard of anew.
-        let known = |id: &&String| !self.timers.contains_key(*id);
-        let ids: Vec<String> = self.state.members.keys().filter(known).cloned().collect();
-        ids.iter().for_each(|id| self.heard_of(view, id));
+        // Members restored by the rollback need new timers.
+        let lacks_timers = |id: &&String| !self.timers.contains_key(*id);
+        let ids: Vec<String> = self.state.members.keys().filter(lacks_timers).cloned().collect();
+        ids.iter().for_each(|id| self.renew_session(ctx, id));
     }
 
-    /// Every member starts anew on this node.
-    pub(crate) fn start_timers(&mut self, view: View) {
+    /// Starts new timers for all members.
+    pub(crate) fn start_timers(&mut self, ctx: View) {
         let ids: Vec<String> = self.state.members.keys().cloned().collect();
-        ids.iter().for_each(|id| self.heard_of(view, id));
+        ids.iter().for_each(|id| self.renew_session(ctx, id));
     }
 
-    /// The next deadline; none while a write is under way, which is waited for first.
+    /// Returns the next deadline. Timeouts are deferred while a write is in flight.
     pub(crate) fn next_deadline_ms(&self) -> Option<i64> {
         if self.is_writing() {
             return None;
@@ -284,20 +279,20 @@ impl Hosted {
         members.chain(self.delayed_until_ms).min()
     }
 
-    /// The member is alive; time runs for what it has to give up.
-    fn heard_of(&mut self, view: View, id: &str) {
+    /// Renews the member's session and starts or cancels its revocation timer.
+    fn renew_session(&mut self, ctx: View, id: &str) {
         let Some(member) = self.state.members.get(id) else { return };
-        let timeout_ms = view.topics.streams_session_timeout_ms(view.group_id);
-        let session_ms = view.now_ms.saturating_add(i64::from(timeout_ms));
+        let timeout_ms = ctx.topics.streams_session_timeout_ms(ctx.group_id);
+        let session_ms = ctx.now_ms.saturating_add(i64::from(timeout_ms));
         let timers = Timers { session_ms, revoke: None };
         let timers = self.timers.entry(id.to_owned()).or_insert(timers);
         timers.session_ms = session_ms;
         let epoch = member.current.epoch;
         if member.current.state != MemberState::UnrevokedPartitions {
             timers.revoke = None;
-        } else if timers.revoke.is_none_or(|(_, since)| since != epoch) {
+        } else if timers.revoke.is_none_or(|(_, timer_epoch)| timer_epoch != epoch) {
             let timeout_ms = i64::from(member.profile.rebalance_timeout_ms.max(0));
-            timers.revoke = Some((view.now_ms.saturating_add(timeout_ms), epoch));
+            timers.revoke = Some((ctx.now_ms.saturating_add(timeout_ms), epoch));
         }
     }
 
@@ -306,14 +301,14 @@ impl Hosted {
         self.timers.retain(|id, _| members.contains_key(id));
     }
 
-    /// Throws out whoever is overdue.
-    fn expire(&mut self, view: View) {
-        let over = self.timers.iter().filter(|(_, timers)| timers.next_ms() <= view.now_ms);
-        let gone: Vec<String> = over.map(|(id, _)| id.clone()).collect();
-        gone.iter().for_each(|id| self.remove(id));
+    /// Removes members that have timed out.
+    fn expire(&mut self, ctx: View) {
+        let overdue = self.timers.iter().filter(|(_, timers)| timers.next_ms() <= ctx.now_ms);
+        let expired: Vec<String> = overdue.map(|(id, _)| id.clone()).collect();
+        expired.iter().for_each(|id| self.remove(id));
     }
 
-    /// Takes a member out; the others share its tasks from the next heartbeat on.
+    /// Removes a member. Its tasks are redistributed on the next heartbeat.
     fn remove(&mut self, id: &str) {
         self.timers.remove(id);
         let state = self.edit();
@@ -321,30 +316,30 @@ impl Hosted {
             return;
         }
         state.targets.remove(id);
-        state.raise_epoch();
+        state.bump_epoch();
         if self.state.members.is_empty() {
             self.shutdown_by = None;
             self.delayed_until_ms = None;
         }
     }
 
-    fn make_first_targets(&mut self, view: View) {
-        if self.state.members.is_empty() || self.state.head.epoch <= self.state.target_epoch {
+    fn assign_after_delay(&mut self, ctx: View) {
+        if self.state.members.is_empty() || self.state.metadata.epoch <= self.state.target_epoch {
             return;
         }
-        // A topology that makes no sense was refused when it came.
-        if let Ok(configured) = self.configure(view) {
-            self.edit().retarget(view, &configured);
+        // An invalid topology would have been rejected on join.
+        if let Ok(configured) = self.configure(ctx) {
+            self.edit().compute_targets(ctx, &configured);
         }
     }
 
-    /// The topology over the topics as they are.
-    fn configure(&mut self, view: View) -> Result<Arc<Configured>, Refusal> {
+    /// Resolves the topology against the current topics and caches the result.
+    fn configure(&mut self, ctx: View) -> Result<Arc<Configured>, Refusal> {
         if let Some(configured) = &self.configured {
             return Ok(Arc::clone(configured));
         }
         let configured = match &self.state.topology {
-            Some(known) => topology::configure(known, view.topics)?,
+            Some(topology) => topology::configure(topology, ctx.topics)?,
             None => Configured::default(),
         };
         let configured = Arc::new(configured);
@@ -352,7 +347,7 @@ impl Hosted {
         Ok(configured)
     }
 
-    /// The state, to be changed. The copy is made when somebody else holds the old one.
+    /// Returns the state for modification, cloning it if it is shared.
     fn edit(&mut self) -> &mut State {
         Arc::make_mut(&mut self.state)
     }
@@ -360,15 +355,14 @@ impl Hosted {
 
 impl Timers {
     fn next_ms(&self) -> i64 {
-        self.revoke.map_or(self.session_ms, |(at, _)| at.min(self.session_ms))
+        self.revoke.map_or(self.session_ms, |(deadline_ms, _)| deadline_ms.min(self.session_ms))
     }
 }
 
-/// An answer that refuses a heartbeat.
-pub(crate) fn refused(refusal: Refusal) -> StreamsGroupHeartbeatResponse {
+pub(crate) fn refused(rejection: Refusal) -> StreamsGroupHeartbeatResponse {
     StreamsGroupHeartbeatResponse {
-        error_code: refusal.code.code(),
-        error_message: Some(refusal.why.into()),
+        error_code: rejection.code.code(),
+        error_message: Some(rejection.why.into()),
         status: Some(Vec::new()),
         ..Default::default()
     }

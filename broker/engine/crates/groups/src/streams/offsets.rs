@@ -1,4 +1,4 @@
-//! Who may commit and read a streams group's offsets.
+//! Validation of offset commits and fetches for streams groups.
 
 use headrace_wire::messages::offset_fetch::OffsetFetchRequestGroup;
 use headrace_wire::messages::{OffsetCommitRequest, TxnOffsetCommitRequest};
@@ -18,7 +18,7 @@ impl State {
         request: &OffsetCommitRequest,
     ) -> Result<(), ErrorCode> {
         let epoch = request.generation_id_or_member_epoch;
-        // A tool that only stores offsets must not disturb a group with members.
+        // Commits without a member epoch (admin tools) are allowed only if the group is empty.
         if epoch < 0 && self.members.is_empty() {
             return Ok(());
         }
@@ -26,29 +26,29 @@ impl State {
         if version < EPOCH_FROM {
             return Err(ErrorCode::UnsupportedVersion);
         }
-        let places = request.topics.iter().flat_map(|topic| {
+        let topic_partitions = request.topics.iter().flat_map(|topic| {
             topic.partitions.iter().map(|partition| (&*topic.name, partition.partition_index))
         });
-        let valid = self.is_valid(&member.current, epoch, places);
+        let valid = self.is_valid(&member.current, epoch, topic_partitions);
         valid.then_some(()).ok_or(ErrorCode::StaleMemberEpoch)
     }
 
-    /// A producer that names no member is not looked at. The request has no word for a stale
-    /// epoch of its own.
+    /// Skips validation if the producer sends no member identity. TxnOffsetCommit has no error code
+    /// for a stale member epoch, so `ILLEGAL_GENERATION` is used.
     pub(crate) fn check_txn_commit(
         &self,
         request: &TxnOffsetCommitRequest,
     ) -> Result<(), ErrorCode> {
         let epoch = request.generation_id;
-        let named = !request.member_id.is_empty() || request.group_instance_id.is_some();
-        if epoch < 0 && (!named || self.members.is_empty()) {
+        let has_identity = !request.member_id.is_empty() || request.group_instance_id.is_some();
+        if epoch < 0 && (!has_identity || self.members.is_empty()) {
             return Ok(());
         }
         let member = self.members.get(&*request.member_id).ok_or(ErrorCode::UnknownMemberId)?;
-        let places = request.topics.iter().flat_map(|topic| {
+        let topic_partitions = request.topics.iter().flat_map(|topic| {
             topic.partitions.iter().map(|partition| (&*topic.name, partition.partition_index))
         });
-        let valid = self.is_valid(&member.current, epoch, places);
+        let valid = self.is_valid(&member.current, epoch, topic_partitions);
         valid.then_some(()).ok_or(ErrorCode::IllegalGeneration)
     }
 
@@ -61,23 +61,25 @@ impl State {
         (epoch == member.current.epoch).then_some(()).ok_or(ErrorCode::StaleMemberEpoch)
     }
 
-    /// In its epoch a member commits what it likes; in one that has passed only for tasks that it
-    /// has had since, so that nobody else can have had them meanwhile.
+    /// Accepts any commit with the current epoch. Accepts an older epoch only for tasks that the
+    /// member has owned continuously since then.
     fn is_valid<'n>(
         &self,
         current: &Current,
         epoch: i32,
-        mut places: impl Iterator<Item = (&'n str, i32)>,
+        mut topic_partitions: impl Iterator<Item = (&'n str, i32)>,
     ) -> bool {
-        let since = |topic: &str, partition: i32| {
+        let assignment_epoch = |topic: &str, partition: i32| {
             let id: &str = &reader(self.topology.as_ref()?, topic)?.subtopology_id;
             let held = [&current.assigned, &current.revoking];
-            let mut dated = held.iter().filter_map(|held| held.active.get(id));
-            dated.find_map(|dated| dated.get(&partition).copied())
+            let mut task_epochs = held.iter().filter_map(|held| held.active.get(id));
+            task_epochs.find_map(|task_epochs| task_epochs.get(&partition).copied())
         };
         epoch == current.epoch
             || (0..current.epoch).contains(&epoch)
-                && places
-                    .all(|(topic, partition)| since(topic, partition).is_some_and(|at| at <= epoch))
+                && topic_partitions.all(|(topic, partition)| {
+                    assignment_epoch(topic, partition)
+                        .is_some_and(|assigned_at| assigned_at <= epoch)
+                })
     }
 }

@@ -1,28 +1,27 @@
-//! From what a member has to what it shall have: give up, wait for others to give up, take.
+//! Moves a member toward its target assignment: revoke, wait for other members, then assign.
 //!
-//! A task is active at one member at any time, and a process has one copy of it: whoever was told
-//! to give it up counts as its holder until it has confirmed, or was thrown out.
+//! A task is active on at most one member, and a process hosts at most one instance of it. A member
+//! owns a revoked task until it acknowledges the revocation or is fenced.
 
 use super::member::{Member, MemberState};
 use super::tasks::{add, each, has, Held, Tasks};
 
-/// What a reconciliation looks at besides the member.
 pub(crate) struct Goal<'a> {
     pub(crate) target_epoch: i32,
     pub(crate) target: &'a Tasks,
-    /// What the member says it has; none when that has not changed.
+    /// The tasks that the member reports owning; `None` if unchanged.
     pub(crate) owned: Option<&'a Tasks>,
     /// All other members.
     pub(crate) others: &'a [&'a Member],
 }
 
 impl Goal<'_> {
-    /// Does the member still have any of these? It does unless it says otherwise.
+    /// Returns whether the member still owns any of `revoking`. Assumes so if it reports nothing.
     fn still_owns(&self, revoking: &Held) -> bool {
         self.owned.is_none_or(|owned| revoking.overlaps(owned))
     }
 
-    /// The member, one step further; as it was when there is nothing to do.
+    /// Returns the member after one reconciliation step, which may be a no-op.
     pub(crate) fn step(&self, member: &Member) -> Member {
         let current = &member.current;
         match current.state {
@@ -44,29 +43,29 @@ impl Goal<'_> {
             (next.current.assigned, next.current.revoking) = (kept, revoking);
             return next;
         }
-        let mut waits = false;
+        let mut has_unreleased = false;
         for (id, partition) in each(&self.target.active) {
             if kept.has_active(id, partition) {
                 continue;
             }
-            if self.is_free_to_run(member, id, partition) {
+            if self.can_assign_active(member, id, partition) {
                 kept.give(id, partition, self.target_epoch);
             } else {
-                waits = true;
+                has_unreleased = true;
             }
         }
         for (id, partition) in each(&self.target.standby) {
             if has(&kept.standby, id, partition) {
                 continue;
             }
-            if self.is_free_in_process(member, id, partition) {
+            if self.can_assign_standby(member, id, partition) {
                 add(&mut kept.standby, id, partition);
             } else {
-                waits = true;
+                has_unreleased = true;
             }
         }
         next.current.enter(self.target_epoch);
-        next.current.state = match waits {
+        next.current.state = match has_unreleased {
             true => MemberState::UnreleasedPartitions,
             false => MemberState::Stable,
         };
@@ -74,35 +73,35 @@ impl Goal<'_> {
         next
     }
 
-    /// What stays and what goes.
+    /// Splits an assignment into the tasks to keep and the tasks to revoke.
     fn split(&self, assigned: &Held) -> (Held, Held) {
         let (mut kept, mut revoking) = (Held::default(), Held::default());
-        for (id, dated) in &assigned.active {
-            for (&partition, &epoch) in dated {
-                let stays = has(&self.target.active, id, partition);
-                let into = if stays { &mut kept } else { &mut revoking };
-                into.give(id, partition, epoch);
+        for (id, epochs) in &assigned.active {
+            for (&partition, &epoch) in epochs {
+                let in_target = has(&self.target.active, id, partition);
+                let destination = if in_target { &mut kept } else { &mut revoking };
+                destination.give(id, partition, epoch);
             }
         }
         for (id, partition) in each(&assigned.standby) {
-            let stays = has(&self.target.standby, id, partition);
-            let into = if stays { &mut kept } else { &mut revoking };
-            add(&mut into.standby, id, partition);
+            let in_target = has(&self.target.standby, id, partition);
+            let destination = if in_target { &mut kept } else { &mut revoking };
+            add(&mut destination.standby, id, partition);
         }
         (kept, revoking)
     }
 
-    fn is_free_to_run(&self, member: &Member, id: &str, partition: i32) -> bool {
+    fn can_assign_active(&self, member: &Member, id: &str, partition: i32) -> bool {
         !self.others.iter().any(|other| {
-            let here = other.profile.process_id == member.profile.process_id;
-            other.runs(id, partition) || (here && other.stands_by(id, partition))
+            let same_process = other.profile.process_id == member.profile.process_id;
+            other.runs(id, partition) || (same_process && other.stands_by(id, partition))
         })
     }
 
-    fn is_free_in_process(&self, member: &Member, id: &str, partition: i32) -> bool {
+    fn can_assign_standby(&self, member: &Member, id: &str, partition: i32) -> bool {
         !self.others.iter().any(|other| {
-            let here = other.profile.process_id == member.profile.process_id;
-            here && (other.runs(id, partition) || other.stands_by(id, partition))
+            let same_process = other.profile.process_id == member.profile.process_id;
+            same_process && (other.runs(id, partition) || other.stands_by(id, partition))
         })
     }
 }

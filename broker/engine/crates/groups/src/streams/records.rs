@@ -1,10 +1,10 @@
-//! A streams group in `__consumer_offsets`: what changed as records, and back.
+//! Converts streams group state to and from `__consumer_offsets` records.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use headrace_wire::messages::streams_group_current_member_assignment_record::TaskIds as HeldIds;
+use headrace_wire::messages::streams_group_current_member_assignment_record::TaskIds as CurrentIds;
 use headrace_wire::messages::streams_group_member_metadata_record::{Endpoint, KeyValue};
 use headrace_wire::messages::streams_group_metadata_record::LastAssignmentConfig;
 use headrace_wire::messages::streams_group_target_assignment_member_record::TaskIds as TargetIds;
@@ -18,7 +18,7 @@ use headrace_wire::messages::{
 use headrace_wire::Str;
 
 use super::member::{Current, Member, MemberState, Profile};
-use super::tasks::{Dated, Held, TaskIds, Tasks};
+use super::tasks::{Held, TaskEpochs, TaskIds, Tasks};
 use super::State;
 use crate::record::{bytes, delete, message, put, Record, RecordError, VALUE_VERSION};
 
@@ -29,7 +29,7 @@ const TARGET: i16 = 21;
 const CURRENT: i16 = 22;
 const TOPOLOGY: i16 = 23;
 
-/// The keys of one group's records.
+/// Builds the record keys of a group.
 struct Keys<'a>(&'a str);
 
 impl Keys<'_> {
@@ -62,12 +62,12 @@ impl Keys<'_> {
 }
 
 impl State {
-    /// Nothing of it is in the log.
-    pub(crate) fn is_void(&self) -> bool {
-        self.head.epoch == 0 && self.target_epoch == 0 && self.members.is_empty()
+    /// Returns whether the log has no records for this group.
+    pub(crate) fn has_no_records(&self) -> bool {
+        self.metadata.epoch == 0 && self.target_epoch == 0 && self.members.is_empty()
     }
 
-    /// The records that lead from `self` to `next`.
+    /// Returns the records that transform `self` into `next`.
     pub(crate) fn changes(&self, group: &str, next: &State) -> Vec<Record> {
         let keys = Keys(group);
         let mut records = Vec::new();
@@ -76,23 +76,23 @@ impl State {
             records.push(delete(keys.member(id)));
         }
         for (id, member) in &next.members {
-            let before = self.members.get(id);
-            if before.is_none_or(|before| before.profile != member.profile) {
+            let previous = self.members.get(id);
+            if previous.is_none_or(|previous| previous.profile != member.profile) {
                 records.push(put(keys.member(id), &member.profile.to_value()));
             }
         }
         if let Some(topology) = next.topology.as_ref().filter(|_| self.topology != next.topology) {
             records.push(put(keys.topology(), &**topology));
         }
-        if self.head != next.head && !next.is_void() {
-            records.push(put(keys.group(), &next.head.to_value()));
+        if self.metadata != next.metadata && !next.has_no_records() {
+            records.push(put(keys.group(), &next.metadata.to_value()));
         }
         for (id, target) in &next.targets {
             if self.targets.get(id) != Some(target) {
                 records.push(put(keys.target(id), &target.to_value()));
             }
         }
-        if self.target_epoch != next.target_epoch && !next.is_void() {
+        if self.target_epoch != next.target_epoch && !next.has_no_records() {
             let value = StreamsGroupTargetAssignmentMetadataValue {
                 assignment_epoch: next.target_epoch,
                 assignment_timestamp: next.target_ms,
@@ -100,12 +100,12 @@ impl State {
             records.push(put(keys.targets(), &value));
         }
         for (id, member) in &next.members {
-            let before = self.members.get(id).map(|before| &before.current);
-            if before.unwrap_or(&Current::default()) != &member.current {
+            let previous = self.members.get(id).map(|previous| &previous.current);
+            if previous.unwrap_or(&Current::default()) != &member.current {
                 records.push(put(keys.current(id), &member.current.to_value()));
             }
         }
-        if next.is_void() && !self.is_void() {
+        if next.has_no_records() && !self.has_no_records() {
             records.extend([delete(keys.targets()), delete(keys.topology())]);
             records.push(delete(keys.group()));
         }
@@ -113,25 +113,25 @@ impl State {
     }
 }
 
-/// A group's own record: what calls for new targets when it changes.
+/// Group-level metadata. Any change requires a new target assignment.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Head {
+pub(crate) struct GroupMetadata {
     pub(crate) epoch: i32,
-    /// Of the topics that the application needs, to notice that they change.
+    /// A hash of the required topics' metadata, used to detect changes.
     pub(crate) metadata_hash: i64,
-    /// The topology that was found to fit the topics; -1 for none.
+    /// The epoch of the topology that was validated against the topics; -1 if none.
     pub(crate) validated_epoch: i32,
-    /// Settings that the targets were made with.
+    /// The settings used for the last assignment.
     pub(crate) settings: BTreeMap<String, String>,
 }
 
-impl Default for Head {
+impl Default for GroupMetadata {
     fn default() -> Self {
-        Head { epoch: 0, metadata_hash: 0, validated_epoch: -1, settings: BTreeMap::new() }
+        GroupMetadata { epoch: 0, metadata_hash: 0, validated_epoch: -1, settings: BTreeMap::new() }
     }
 }
 
-impl Head {
+impl GroupMetadata {
     fn to_value(&self) -> StreamsGroupMetadataValue {
         let config = |(key, value): (&String, &String)| LastAssignmentConfig {
             key: key.into(),
@@ -147,11 +147,13 @@ impl Head {
 
     fn from_value(value: StreamsGroupMetadataValue) -> Self {
         let settings = value.last_assignment_configs.into_iter().flatten();
-        Head {
+        GroupMetadata {
             epoch: value.epoch,
             metadata_hash: value.metadata_hash,
             validated_epoch: value.validated_topology_epoch,
-            settings: settings.map(|one| (one.key.to_string(), one.value.to_string())).collect(),
+            settings: settings
+                .map(|config| (config.key.to_string(), config.value.to_string()))
+                .collect(),
         }
     }
 }
@@ -187,7 +189,9 @@ impl Profile {
             rebalance_timeout_ms: value.rebalance_timeout_ms,
             topology_epoch: value.topology_epoch,
             process_id: value.process_id.to_string(),
-            endpoint: value.user_endpoint.map(|at| (at.host.to_string(), at.port)),
+            endpoint: value
+                .user_endpoint
+                .map(|endpoint| (endpoint.host.to_string(), endpoint.port)),
             tags: tags.map(|tag| (tag.key.to_string(), tag.value.to_string())).collect(),
         }
     }
@@ -196,11 +200,11 @@ impl Profile {
 impl Tasks {
     fn to_value(&self) -> StreamsGroupTargetAssignmentMemberValue {
         let ids = |tasks: &TaskIds| -> Vec<TargetIds> {
-            let each = tasks.iter().map(|(id, partitions)| TargetIds {
+            let entries = tasks.iter().map(|(id, partitions)| TargetIds {
                 subtopology_id: id.into(),
                 partitions: partitions.iter().copied().collect(),
             });
-            each.collect()
+            entries.collect()
         };
         StreamsGroupTargetAssignmentMemberValue {
             active_tasks: ids(&self.active),
@@ -211,11 +215,12 @@ impl Tasks {
 
     fn from_value(value: &StreamsGroupTargetAssignmentMemberValue) -> Self {
         let ids = |ids: &[TargetIds]| -> TaskIds {
-            let each = ids.iter();
-            each.map(|one| {
-                (one.subtopology_id.to_string(), one.partitions.iter().copied().collect())
-            })
-            .collect()
+            let entries = ids.iter();
+            entries
+                .map(|task| {
+                    (task.subtopology_id.to_string(), task.partitions.iter().copied().collect())
+                })
+                .collect()
         };
         Tasks { active: ids(&value.active_tasks), standby: ids(&value.standby_tasks) }
     }
@@ -227,17 +232,17 @@ impl Current {
             member_epoch: self.epoch,
             previous_member_epoch: self.previous_epoch,
             state: self.state as i8,
-            active_tasks: dated_value(&self.assigned.active),
-            standby_tasks: ids_value(&self.assigned.standby),
-            active_tasks_pending_revocation: dated_value(&self.revoking.active),
-            standby_tasks_pending_revocation: ids_value(&self.revoking.standby),
+            active_tasks: encode_task_epochs(&self.assigned.active),
+            standby_tasks: encode_task_ids(&self.assigned.standby),
+            active_tasks_pending_revocation: encode_task_epochs(&self.revoking.active),
+            standby_tasks_pending_revocation: encode_task_ids(&self.revoking.standby),
             ..Default::default()
         }
     }
 
     fn from_value(value: &StreamsGroupCurrentMemberAssignmentValue) -> Self {
-        let held = |active: &[HeldIds], standby: &[HeldIds]| Held {
-            active: dated_from(active, value.member_epoch),
+        let held = |active: &[CurrentIds], standby: &[CurrentIds]| Held {
+            active: decode_task_epochs(active, value.member_epoch),
             standby: standby
                 .iter()
                 .map(|ids| {
@@ -258,45 +263,45 @@ impl Current {
     }
 }
 
-fn dated_value(dated: &Dated) -> Vec<HeldIds> {
-    let each = dated.iter().map(|(id, partitions)| HeldIds {
+fn encode_task_epochs(task_epochs: &TaskEpochs) -> Vec<CurrentIds> {
+    let entries = task_epochs.iter().map(|(id, partitions)| CurrentIds {
         subtopology_id: id.into(),
         partitions: partitions.keys().copied().collect(),
         assignment_epochs: Some(partitions.values().copied().collect()),
     });
-    each.collect()
+    entries.collect()
 }
 
-fn ids_value(ids: &TaskIds) -> Vec<HeldIds> {
-    let each = ids.iter().map(|(id, partitions)| HeldIds {
+fn encode_task_ids(ids: &TaskIds) -> Vec<CurrentIds> {
+    let entries = ids.iter().map(|(id, partitions)| CurrentIds {
         subtopology_id: id.into(),
         partitions: partitions.iter().copied().collect(),
         assignment_epochs: None,
     });
-    each.collect()
+    entries.collect()
 }
 
-/// Records of older releases have no epochs: the member's own is then the safe one.
-fn dated_from(tasks: &[HeldIds], member_epoch: i32) -> Dated {
-    let mut dated = Dated::new();
+/// Older records have no assignment epochs; the member epoch is a safe default.
+fn decode_task_epochs(tasks: &[CurrentIds], member_epoch: i32) -> TaskEpochs {
+    let mut task_epochs = TaskEpochs::new();
     for ids in tasks {
         let epochs = ids.assignment_epochs.iter().flatten().copied();
         let epochs = epochs.chain(std::iter::repeat(member_epoch));
         let partitions = ids.partitions.iter().copied().zip(epochs).collect();
-        dated.insert(ids.subtopology_id.to_string(), partitions);
+        task_epochs.insert(ids.subtopology_id.to_string(), partitions);
     }
-    dated
+    task_epochs
 }
 
-/// What a record of a streams group is about.
+/// The parsed key of a streams group record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entry {
     pub(crate) group: String,
-    about: About,
+    record_type: RecordType,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum About {
+enum RecordType {
     Group,
     Topology,
     Member(String),
@@ -305,37 +310,37 @@ enum About {
     Current(String),
 }
 
-/// Reads the rest of a key of this kind; none when it is of another kind of group.
+/// Parses a key body. Returns `None` if `kind` is not a streams group record type.
 pub(crate) fn parse_key(kind: i16, body: &[u8]) -> Result<Option<Entry>, RecordError> {
-    let (group, about) = match kind {
-        GROUP => (message::<StreamsGroupMetadataKey>(body, 0)?.group_id, About::Group),
-        TOPOLOGY => (message::<StreamsGroupTopologyKey>(body, 0)?.group_id, About::Topology),
+    let (group, record_type) = match kind {
+        GROUP => (message::<StreamsGroupMetadataKey>(body, 0)?.group_id, RecordType::Group),
+        TOPOLOGY => (message::<StreamsGroupTopologyKey>(body, 0)?.group_id, RecordType::Topology),
         TARGETS => {
             let key = message::<StreamsGroupTargetAssignmentMetadataKey>(body, 0)?;
-            (key.group_id, About::Targets)
+            (key.group_id, RecordType::Targets)
         }
         MEMBER => {
             let key = message::<StreamsGroupMemberMetadataKey>(body, 0)?;
-            (key.group_id, About::Member(key.member_id.to_string()))
+            (key.group_id, RecordType::Member(key.member_id.to_string()))
         }
         TARGET => {
             let key = message::<StreamsGroupTargetAssignmentMemberKey>(body, 0)?;
-            (key.group_id, About::Target(key.member_id.to_string()))
+            (key.group_id, RecordType::Target(key.member_id.to_string()))
         }
         CURRENT => {
             let key = message::<StreamsGroupCurrentMemberAssignmentKey>(body, 0)?;
-            (key.group_id, About::Current(key.member_id.to_string()))
+            (key.group_id, RecordType::Current(key.member_id.to_string()))
         }
         _ => return Ok(None),
     };
-    Ok(Some(Entry { group: group.to_string(), about }))
+    Ok(Some(Entry { group: group.to_string(), record_type }))
 }
 
 impl State {
-    /// Takes one record of the log. Compaction may put a member's records in any order.
+    /// Replays a log record. After compaction, a member's records may appear in any order.
     pub(crate) fn load(&mut self, entry: Entry, value: Option<&[u8]>) -> Result<(), RecordError> {
         let Some(value) = value else {
-            self.unload(&entry);
+            self.apply_tombstone(&entry);
             return Ok(());
         };
         let (version, body) = value.split_first_chunk().ok_or(RecordError::Truncated)?;
@@ -343,29 +348,29 @@ impl State {
         if version != VALUE_VERSION {
             return Err(RecordError::Version(version));
         }
-        match entry.about {
-            About::Group => {
+        match entry.record_type {
+            RecordType::Group => {
                 let value = message::<StreamsGroupMetadataValue>(body, version)?;
-                self.head = Head::from_value(value);
+                self.metadata = GroupMetadata::from_value(value);
             }
-            About::Topology => {
+            RecordType::Topology => {
                 let value = message::<StreamsGroupTopologyValue>(body, version)?;
                 self.topology = Some(Arc::new(value));
             }
-            About::Member(id) => {
+            RecordType::Member(id) => {
                 let value = message::<StreamsGroupMemberMetadataValue>(body, version)?;
                 self.member(id).profile = Profile::from_value(value);
             }
-            About::Targets => {
+            RecordType::Targets => {
                 let value = message::<StreamsGroupTargetAssignmentMetadataValue>(body, version)?;
                 self.target_epoch = value.assignment_epoch;
                 self.target_ms = value.assignment_timestamp;
             }
-            About::Target(id) => {
+            RecordType::Target(id) => {
                 let value = message::<StreamsGroupTargetAssignmentMemberValue>(body, version)?;
                 self.targets.insert(id, Arc::new(Tasks::from_value(&value)));
             }
-            About::Current(id) => {
+            RecordType::Current(id) => {
                 let value = message::<StreamsGroupCurrentMemberAssignmentValue>(body, version)?;
                 self.member(id).current = Current::from_value(&value);
             }
@@ -373,18 +378,18 @@ impl State {
         Ok(())
     }
 
-    fn unload(&mut self, entry: &Entry) {
-        match &entry.about {
-            About::Group => self.head = Head::default(),
-            About::Topology => self.topology = None,
-            About::Member(id) => {
+    fn apply_tombstone(&mut self, entry: &Entry) {
+        match &entry.record_type {
+            RecordType::Group => self.metadata = GroupMetadata::default(),
+            RecordType::Topology => self.topology = None,
+            RecordType::Member(id) => {
                 self.members.remove(id);
             }
-            About::Targets => (self.target_epoch, self.target_ms) = (0, 0),
-            About::Target(id) => {
+            RecordType::Targets => (self.target_epoch, self.target_ms) = (0, 0),
+            RecordType::Target(id) => {
                 self.targets.remove(id);
             }
-            About::Current(id) => {
+            RecordType::Current(id) => {
                 if self.members.contains_key(id) {
                     self.member(id.clone()).current = Current::default();
                 }

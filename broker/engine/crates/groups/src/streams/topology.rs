@@ -1,5 +1,5 @@
-//! What an application reads and writes, made concrete: sizes of its internal topics, and with
-//! them the number of its tasks.
+//! Resolves a topology into partition counts for its internal topics and task counts for its
+//! subtopologies.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,24 +8,22 @@ use headrace_wire::messages::streams_group_topology_record::{Subtopology, TopicI
 use headrace_wire::messages::{streams_group_heartbeat as heartbeat, StreamsGroupTopologyValue};
 use headrace_wire::{ErrorCode, Str};
 
-use super::assignor::Shape;
+use super::assignor::SubtopologySpec;
 use crate::consumer::Refusal;
 use crate::topics::Topics;
 
-/// What is wrong with the topics, as Kafka numbers it.
+/// Heartbeat status codes. The values match Kafka's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Status {
     /// The member's topology is older than the group's.
     StaleTopology = 0,
-    /// The application reads topics that do not exist.
     MissingSourceTopics = 1,
-    /// Topics that belong together have other sizes.
+    /// Co-partitioned or internal topics have mismatched partition counts.
     IncorrectlyPartitioned = 2,
-    /// Topics of the application's own are still to be made.
     MissingInternalTopics = 3,
-    /// Somebody asked all members to stop.
+    /// A member requested that the whole application shut down.
     ShutdownApplication = 4,
-    /// More members may come.
+    /// The initial rebalance delay is running.
     AssignmentDelayed = 5,
 }
 
@@ -35,16 +33,16 @@ impl Status {
     }
 }
 
-/// A topology over the cluster's topics.
+/// A topology resolved against the cluster's topics.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Configured {
-    /// Tasks of each subtopology; none while that cannot be told.
-    pub(crate) shapes: Option<BTreeMap<String, Shape>>,
-    /// Sizes of the internal topics.
+    /// The subtopologies by ID; `None` if their task counts cannot be determined.
+    pub(crate) specs: Option<BTreeMap<String, SubtopologySpec>>,
+    /// The partition counts of internal topics.
     pub(crate) sizes: BTreeMap<String, i32>,
     /// Internal topics that do not exist yet.
     pub(crate) missing: Vec<CreatableTopic>,
-    /// Why the application cannot work now.
+    /// The reason that tasks cannot be assigned yet.
     pub(crate) problem: Option<(Status, String)>,
 }
 
@@ -58,8 +56,8 @@ impl Configured {
 type Problem = (Status, String);
 
 fn sources(subtopology: &Subtopology) -> impl Iterator<Item = &Str> {
-    let own = subtopology.repartition_source_topics.iter().map(|topic| &topic.name);
-    subtopology.source_topics.iter().chain(own)
+    let repartition = subtopology.repartition_source_topics.iter().map(|topic| &topic.name);
+    subtopology.source_topics.iter().chain(repartition)
 }
 
 fn internal(topology: &StreamsGroupTopologyValue) -> impl Iterator<Item = &TopicInfo> {
@@ -69,7 +67,7 @@ fn internal(topology: &StreamsGroupTopologyValue) -> impl Iterator<Item = &Topic
         .flat_map(|s| s.repartition_source_topics.iter().chain(&s.state_changelog_topics))
 }
 
-/// Every topic that the application needs.
+/// Returns all source and internal topics.
 pub(crate) fn required(topology: &StreamsGroupTopologyValue) -> BTreeSet<&str> {
     let external = topology.subtopologies.iter().flat_map(|s| &s.source_topics);
     external.map(|name| &**name).chain(internal(topology).map(|topic| &*topic.name)).collect()
@@ -80,7 +78,7 @@ pub(crate) fn reads(topology: &StreamsGroupTopologyValue, topic: &str) -> bool {
     topology.subtopologies.iter().any(|s| sources(s).any(|name| name == topic))
 }
 
-/// The subtopology that reads the topic.
+/// Returns the subtopology that consumes the topic.
 pub(crate) fn reader<'t>(
     topology: &'t StreamsGroupTopologyValue,
     topic: &str,
@@ -88,19 +86,19 @@ pub(crate) fn reader<'t>(
     topology.subtopologies.iter().find(|s| sources(s).any(|name| name == topic))
 }
 
-/// Topics that a subtopology's tasks read.
+/// Returns a subtopology's source and repartition source topics.
 pub(crate) fn sources_of<'t>(
     topology: &'t StreamsGroupTopologyValue,
     subtopology: &str,
 ) -> impl Iterator<Item = &'t Str> {
-    let found = topology.subtopologies.iter().find(|s| s.subtopology_id == *subtopology);
-    found.into_iter().flat_map(sources)
+    let matching = topology.subtopologies.iter().find(|s| s.subtopology_id == *subtopology);
+    matching.into_iter().flat_map(sources)
 }
 
-/// Makes the topology concrete.
+/// Resolves the topology against the cluster's topics.
 ///
 /// # Errors
-/// `STREAMS_INVALID_TOPOLOGY`: no topics in the world would make it work.
+/// `STREAMS_INVALID_TOPOLOGY` if the topology is invalid regardless of which topics exist.
 pub(crate) fn configure(
     topology: &StreamsGroupTopologyValue,
     topics: &dyn Topics,
@@ -112,54 +110,57 @@ pub(crate) fn configure(
     sizing.size_repartition_topics()?;
     let problem = sizing.copartition().err().or_else(|| {
         sizing.size_changelogs();
-        sizing.misfits()
+        sizing.find_size_mismatch()
     });
     if problem.is_some() {
         return Ok(Configured { problem, ..Configured::default() });
     }
-    let shapes = topology.subtopologies.iter().map(|s| {
+    let specs = topology.subtopologies.iter().map(|s| {
         let stateful = !s.state_changelog_topics.is_empty();
-        (s.subtopology_id.to_string(), Shape { tasks: sizing.largest_source(s), stateful })
+        (
+            s.subtopology_id.to_string(),
+            SubtopologySpec { tasks: sizing.largest_source(s), stateful },
+        )
     });
-    let shapes = Some(shapes.collect());
+    let specs = Some(specs.collect());
     let missing = sizing.missing();
     let names: Vec<&str> = missing.iter().map(|topic| &*topic.name).collect();
     let problem = (!names.is_empty()).then(|| {
-        let why = format!("Internal topics are missing: [{}]", names.join(", "));
-        (Status::MissingInternalTopics, why)
+        let message = format!("Internal topics are missing: [{}]", names.join(", "));
+        (Status::MissingInternalTopics, message)
     });
-    Ok(Configured { shapes, sizes: sizing.sizes, missing, problem })
+    Ok(Configured { specs, sizes: sizing.sizes, missing, problem })
 }
 
 fn missing_sources(topology: &StreamsGroupTopologyValue, topics: &dyn Topics) -> Option<Problem> {
-    let named = topology.subtopologies.iter().flat_map(|s| &s.source_topics);
+    let sources = topology.subtopologies.iter().flat_map(|s| &s.source_topics);
     let missing: BTreeSet<&str> =
-        named.map(|name| &**name).filter(|name| topics.find(name).is_none()).collect();
+        sources.map(|name| &**name).filter(|name| topics.find(name).is_none()).collect();
     let names: Vec<&str> = missing.into_iter().collect();
     (!names.is_empty()).then(|| {
-        let why = format!("Source topics {} are missing.", names.join(", "));
-        (Status::MissingSourceTopics, why)
+        let message = format!("Source topics {} are missing.", names.join(", "));
+        (Status::MissingSourceTopics, message)
     })
 }
 
-/// What a size that is still open means for the sizes that follow from it.
+/// How to treat an upstream topic whose partition count is still unresolved.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Unknown {
+enum OnUnresolved {
     Wait,
     Ignore,
 }
 
-/// Whether repartition topics have the size of the source topics that they are joined with.
-fn fits(fixed: &[&TopicInfo], size: i32) -> Result<(), Problem> {
+/// Checks that fixed-size repartition topics match their co-partitioned source topics.
+fn check_fixed_sizes(fixed: &[&TopicInfo], size: i32) -> Result<(), Problem> {
     let Some(other) = fixed.iter().find(|topic| topic.partitions != size) else {
         return Ok(());
     };
-    let why = format!(
+    let message = format!(
         "Number of partitions [{}] of repartition topic [{}] doesn't match number of partitions \
          [{size}] of the source topic.",
         other.partitions, other.name
     );
-    Err((Status::IncorrectlyPartitioned, why))
+    Err((Status::IncorrectlyPartitioned, message))
 }
 
 fn writes(subtopology: &Subtopology, topic: &str) -> bool {
@@ -169,111 +170,116 @@ fn writes(subtopology: &Subtopology, topic: &str) -> bool {
 struct Sizing<'a> {
     topology: &'a StreamsGroupTopologyValue,
     topics: &'a dyn Topics,
-    /// Of internal topics, as far as known.
+    /// The partition counts of the internal topics resolved so far.
     sizes: BTreeMap<String, i32>,
 }
 
 impl Sizing<'_> {
-    /// How many partitions a topic has, or shall have.
+    /// Returns a topic's computed or actual partition count.
     fn size(&self, name: &str) -> Option<i32> {
-        let there = || self.topics.find(name).map(|shape| shape.partitions);
-        self.sizes.get(name).copied().or_else(there)
+        let actual = || self.topics.find(name).map(|metadata| metadata.partitions);
+        self.sizes.get(name).copied().or_else(actual)
     }
 
     fn largest_source(&self, subtopology: &Subtopology) -> i32 {
         sources(subtopology).filter_map(|name| self.size(name)).max().unwrap_or(0)
     }
 
-    /// A repartition topic without a size of its own gets the largest one among the sources of
-    /// those who write it, which may be repartition topics themselves.
+    /// Gives each unsized repartition topic the largest partition count among its producers'
+    /// sources, which may themselves be repartition topics.
     fn size_repartition_topics(&mut self) -> Result<(), Refusal> {
-        let all = self.topology.subtopologies.iter().flat_map(|s| &s.repartition_source_topics);
-        let mut open: Vec<&str> = Vec::new();
-        for topic in all {
+        let topics = self.topology.subtopologies.iter().flat_map(|s| &s.repartition_source_topics);
+        let mut unresolved: Vec<&str> = Vec::new();
+        for topic in topics {
             match topic.partitions {
-                0 => open.push(&topic.name),
+                0 => unresolved.push(&topic.name),
                 size => {
                     self.sizes.insert(topic.name.to_string(), size);
                 }
             }
         }
-        // Upstream first, as the client numbers its subtopologies.
-        open.sort_by_key(|name| self.topology.subtopologies.iter().position(|s| writes(s, name)));
-        while !open.is_empty() {
-            let before = open.len();
-            self.size_next(&mut open, Unknown::Wait);
-            // A foreign-key join writes a topic for which it waits itself: what is known decides.
-            if open.len() == before {
-                self.size_next(&mut open, Unknown::Ignore);
+        // Resolve upstream topics first, following the client's subtopology order.
+        unresolved
+            .sort_by_key(|name| self.topology.subtopologies.iter().position(|s| writes(s, name)));
+        while !unresolved.is_empty() {
+            let unresolved_count = unresolved.len();
+            self.size_next(&mut unresolved, OnUnresolved::Wait);
+            // A foreign-key join forms a cycle; break it using the counts resolved so far.
+            if unresolved.len() == unresolved_count {
+                self.size_next(&mut unresolved, OnUnresolved::Ignore);
             }
-            if open.len() == before {
-                let why = "Failed to compute the number of partitions of all repartition topics. \
+            if unresolved.len() == unresolved_count {
+                let message =
+                    "Failed to compute the number of partitions of all repartition topics. \
                            There may be loops in the topology that cannot be resolved.";
-                return Err(Refusal::new(ErrorCode::StreamsInvalidTopology, why));
+                return Err(Refusal::new(ErrorCode::StreamsInvalidTopology, message));
             }
         }
         Ok(())
     }
 
-    /// Takes those out of `open` whose size follows from what is known; of those that need
-    /// `Unknown::Ignore` only the first, since it may make others known.
-    fn size_next(&mut self, open: &mut Vec<&str>, unknown: Unknown) {
-        let pending: BTreeSet<&str> = open.iter().copied().collect();
-        let mut at_once = if unknown == Unknown::Ignore { 1 } else { usize::MAX };
-        open.retain(|name| match self.size_by_writers(name, &pending, unknown) {
-            Some(size) if at_once > 0 => {
+    /// Resolves the topics whose partition count can be derived. With `OnUnresolved::Ignore`,
+    /// resolves only one, because that may unblock the others.
+    fn size_next(&mut self, unresolved: &mut Vec<&str>, on_unresolved: OnUnresolved) {
+        let pending: BTreeSet<&str> = unresolved.iter().copied().collect();
+        let mut budget = if on_unresolved == OnUnresolved::Ignore { 1 } else { usize::MAX };
+        unresolved.retain(|name| match self.size_by_writers(name, &pending, on_unresolved) {
+            Some(size) if budget > 0 => {
                 self.sizes.insert((*name).to_owned(), size);
-                at_once -= 1;
+                budget -= 1;
                 false
             }
             _ => true,
         });
     }
 
-    /// The size that follows from what the topic's writers read.
+    /// Derives a topic's partition count from the sources of its producers.
     fn size_by_writers(
         &self,
         name: &str,
         pending: &BTreeSet<&str>,
-        unknown: Unknown,
+        on_unresolved: OnUnresolved,
     ) -> Option<i32> {
         let subtopologies = self.topology.subtopologies.iter();
         let writers = subtopologies.filter(|s| writes(s, name));
-        let read = writers.flat_map(sources).map(|source| {
-            let open = pending.contains(&**source) && !self.sizes.contains_key(&**source);
-            if open {
+        let source_sizes = writers.flat_map(sources).map(|source| {
+            let unresolved = pending.contains(&**source) && !self.sizes.contains_key(&**source);
+            if unresolved {
                 None
             } else {
                 self.size(source)
             }
         });
-        match unknown {
-            Unknown::Wait => read.collect::<Option<Vec<i32>>>()?.into_iter().max(),
-            Unknown::Ignore => read.flatten().max(),
+        match on_unresolved {
+            OnUnresolved::Wait => source_sizes.collect::<Option<Vec<i32>>>()?.into_iter().max(),
+            OnUnresolved::Ignore => source_sizes.flatten().max(),
         }
     }
 
-    /// Topics that are joined need one size: that of the topics from outside, else the one that
-    /// the application asked for, else the largest.
+    /// Gives co-partitioned topics the same partition count. Prefers that of the external topics,
+    /// then an explicitly configured count, then the largest.
     fn copartition(&mut self) -> Result<(), Problem> {
         for subtopology in &self.topology.subtopologies {
             for group in &subtopology.copartition_groups {
-                let at = |index: &i16| usize::try_from(*index).ok();
-                let external = group.source_topics.iter().filter_map(at);
-                let external = external.filter_map(|at| subtopology.source_topics.get(at));
-                let own = group.repartition_source_topics.iter().filter_map(at);
-                let own = own.filter_map(|at| subtopology.repartition_source_topics.get(at));
-                let (fixed, open): (Vec<_>, Vec<_>) = own.partition(|topic| topic.partitions != 0);
+                let to_index = |index: &i16| usize::try_from(*index).ok();
+                let external = group.source_topics.iter().filter_map(to_index);
+                let external = external.filter_map(|index| subtopology.source_topics.get(index));
+                let repartition = group.repartition_source_topics.iter().filter_map(to_index);
+                let repartition = repartition
+                    .filter_map(|index| subtopology.repartition_source_topics.get(index));
+                let (fixed, unresolved): (Vec<_>, Vec<_>) =
+                    repartition.partition(|topic| topic.partitions != 0);
                 let size = self.common_size(external)?;
                 if let Some(size) = size {
-                    fits(&fixed, size)?;
+                    check_fixed_sizes(&fixed, size)?;
                 }
                 let size = match size {
                     None => self.common_size(fixed.iter().map(|topic| &topic.name))?,
-                    given => given,
+                    external_size => external_size,
                 };
-                let size = size.or_else(|| open.iter().filter_map(|t| self.size(&t.name)).max());
-                for topic in open {
+                let size =
+                    size.or_else(|| unresolved.iter().filter_map(|t| self.size(&t.name)).max());
+                for topic in unresolved {
                     self.sizes.extend(size.map(|size| (topic.name.to_string(), size)));
                 }
             }
@@ -290,12 +296,12 @@ impl Sizing<'_> {
         let mut distinct: Vec<i32> = sizes.values().copied().collect();
         distinct.dedup();
         if distinct.len() > 1 {
-            let told: Vec<String> = sizes.iter().map(|(name, n)| format!("{name}={n}")).collect();
-            let why = format!(
+            let counts: Vec<String> = sizes.iter().map(|(name, n)| format!("{name}={n}")).collect();
+            let message = format!(
                 "Following topics do not have the same number of partitions: [{}]",
-                told.join(", ")
+                counts.join(", ")
             );
-            return Err((Status::IncorrectlyPartitioned, why));
+            return Err((Status::IncorrectlyPartitioned, message));
         }
         Ok(distinct.first().copied())
     }
@@ -308,19 +314,19 @@ impl Sizing<'_> {
         }
     }
 
-    /// An internal topic that exists with another size.
-    fn misfits(&self) -> Option<Problem> {
-        let found = |(name, size): (&String, &i32)| {
-            let there = self.topics.find(name)?.partitions;
-            (there != *size).then(|| {
-                let why = format!(
+    /// Finds an existing internal topic with the wrong partition count.
+    fn find_size_mismatch(&self) -> Option<Problem> {
+        let mismatch = |(name, size): (&String, &i32)| {
+            let actual = self.topics.find(name)?.partitions;
+            (actual != *size).then(|| {
+                let message = format!(
                     "Existing topic {name} has different number of partitions: \
-                     expected {size}, found {there}"
+                     expected {size}, found {actual}"
                 );
-                (Status::IncorrectlyPartitioned, why)
+                (Status::IncorrectlyPartitioned, message)
             })
         };
-        self.sizes.iter().find_map(found)
+        self.sizes.iter().find_map(mismatch)
     }
 
     fn missing(&self) -> Vec<CreatableTopic> {

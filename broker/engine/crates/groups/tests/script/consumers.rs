@@ -1,4 +1,4 @@
-//! Consumer groups (KIP-848) in the scenarios: requests, answers and records.
+//! Scenario support for consumer groups (KIP-848).
 
 use std::collections::BTreeMap;
 
@@ -23,9 +23,9 @@ use headrace_wire::{Message, Str};
 use uuid::Uuid;
 
 use super::show::{code, short};
-use super::{text, Words};
+use super::{text, Args};
 
-/// A cluster's topics: name to number of partitions. A topic's id is its name.
+/// Partition counts by topic name. A topic's ID is its zero-padded name.
 #[derive(Clone, Debug, Default)]
 pub struct Cluster(pub BTreeMap<String, i32>);
 
@@ -49,14 +49,14 @@ impl Topics for Cluster {
         self.0.keys().find(|name| id_of(name) == id).map(String::as_str)
     }
 
-    fn each_name(&self, each: &mut dyn FnMut(&str)) {
-        self.0.keys().for_each(|name| each(name));
+    fn each_name(&self, visit: &mut dyn FnMut(&str)) {
+        self.0.keys().for_each(|name| visit(name));
     }
 }
 
 /// `member epoch instance rack rebalance names=t,u regex assignor owned=t:0+1,u:0`
-pub fn request(group: &str, words: &Words) -> Request {
-    let list = |key: &str| words.get(key).map(|_| words.list(key));
+pub fn request(group: &str, args: &Args) -> Request {
+    let list = |key: &str| args.get(key).map(|_| args.list(key));
     let owned = list("owned").map(|topics| {
         let topics = topics.into_iter().map(|topic| {
             let (name, partitions) = topic.split_once(':').expect("topic:partitions");
@@ -65,20 +65,20 @@ pub fn request(group: &str, words: &Words) -> Request {
         });
         topics.collect::<Vec<_>>()
     });
-    let epoch = words.number("epoch", 0);
-    let joins = epoch == 0;
+    let epoch = args.number("epoch", 0);
+    let is_joining = epoch == 0;
     Request::ConsumerHeartbeat(ConsumerGroupHeartbeatRequest {
         group_id: text(group),
-        member_id: text(words.get("member").unwrap_or_default()),
+        member_id: text(args.get("member").unwrap_or_default()),
         member_epoch: epoch,
-        instance_id: words.get("instance").map(text),
-        rack_id: words.get("rack").map(text),
-        rebalance_timeout_ms: words.number("rebalance", if joins { 60_000 } else { -1 }),
+        instance_id: args.get("instance").map(text),
+        rack_id: args.get("rack").map(text),
+        rebalance_timeout_ms: args.number("rebalance", if is_joining { 60_000 } else { -1 }),
         subscribed_topic_names: list("names")
             .map(|names| names.into_iter().map(Str::from).collect()),
-        subscribed_topic_regex: words.get("regex").map(text),
-        server_assignor: words.get("assignor").map(text),
-        topic_partitions: owned.or(joins.then(Vec::new)),
+        subscribed_topic_regex: args.get("regex").map(text),
+        server_assignor: args.get("assignor").map(text),
+        topic_partitions: owned.or(is_joining.then(Vec::new)),
     })
 }
 
@@ -98,12 +98,12 @@ pub fn assignment(word: &str) -> Bytes {
     [&[0, 1], &body[..]].concat().into()
 }
 
-/// The same the other way.
-pub fn shown_assignment(blob: &Bytes) -> String {
+/// The inverse of [`assignment`].
+pub fn format_assignment(blob: &Bytes) -> String {
     let version = blob.first_chunk().map(|version| i16::from_be_bytes(*version));
-    let known = version.filter(|version| (0..=3).contains(version));
+    let supported = version.filter(|version| (0..=3).contains(version));
     let decode = |version| ConsumerProtocolAssignment::from_bytes(blob.slice(2..), version).ok();
-    let Some(message) = known.and_then(decode) else {
+    let Some(message) = supported.and_then(decode) else {
         return String::from_utf8_lossy(blob).into_owned();
     };
     let topics = message.assigned_partitions.iter().map(|topic| {
@@ -114,34 +114,38 @@ pub fn shown_assignment(blob: &Bytes) -> String {
 }
 
 fn topics(topics: impl Iterator<Item = (Uuid, Vec<i32>)>) -> String {
-    let shown = topics.map(|(id, partitions)| {
+    let formatted = topics.map(|(id, partitions)| {
         let partitions: Vec<String> = partitions.iter().map(i32::to_string).collect();
         format!("{}:{}", name_of(id), partitions.join("+"))
     });
-    format!("[{}]", shown.collect::<Vec<_>>().join(" "))
+    format!("[{}]", formatted.collect::<Vec<_>>().join(" "))
 }
 
 pub fn heartbeat(response: &ConsumerGroupHeartbeatResponse) -> String {
     if response.error_code != 0 {
-        let why = response.error_message.as_deref().unwrap_or_default();
-        return format!("consumer {} {why}", code(response.error_code));
+        let message = response.error_message.as_deref().unwrap_or_default();
+        return format!("consumer {} {message}", code(response.error_code));
     }
     let assigned = response.assignment.as_ref().map(|assignment| {
-        let given = assignment.topic_partitions.iter();
-        format!(" {}", topics(given.map(|t| (t.topic_id, t.partitions.clone()))))
+        let entries = assignment.topic_partitions.iter();
+        format!(" {}", topics(entries.map(|t| (t.topic_id, t.partitions.clone()))))
     });
     let id = short(response.member_id.as_deref().unwrap_or_default());
     format!("consumer {id} epoch={}{}", response.member_epoch, assigned.unwrap_or_default())
 }
 
 pub fn described(group: &DescribedGroup) -> String {
-    let shown = |assignment: &Assignment| {
+    let format_partitions = |assignment: &Assignment| {
         topics(assignment.topic_partitions.iter().map(|t| (t.topic_id, t.partitions.clone())))
     };
     let members = group.members.iter().map(|member| {
-        let (now, then) = (shown(&member.assignment), shown(&member.target_assignment));
+        let (current, desired) =
+            (format_partitions(&member.assignment), format_partitions(&member.target_assignment));
         let id = short(&member.member_id);
-        format!(" {id}(type={} epoch={} {now} -> {then})", member.member_type, member.member_epoch)
+        format!(
+            " {id}(type={} epoch={} {current} -> {desired})",
+            member.member_type, member.member_epoch
+        )
     });
     let (state, assignor) = (&*group.group_state, &*group.assignor_name);
     let (epoch, target) = (group.group_epoch, group.assignment_epoch);
@@ -151,56 +155,56 @@ pub fn described(group: &DescribedGroup) -> String {
 }
 
 fn key<M: Message>(record: &Record) -> M {
-    M::from_bytes(record.key.slice(2..), 0).expect("our own key")
+    M::from_bytes(record.key.slice(2..), 0).expect("valid key")
 }
 
 fn value<M: Message>(bytes: &Bytes) -> M {
-    M::from_bytes(bytes.slice(2..), 0).expect("our own value")
+    M::from_bytes(bytes.slice(2..), 0).expect("valid value")
 }
 
-/// A consumer group's record; its key starts with its kind.
+/// Formats a consumer group record.
 pub fn record(record: &Record) -> String {
     let kind = i16::from_be_bytes([record.key[0], record.key[1]]);
-    let (what, said) = match kind {
+    let (subject, content) = match kind {
         3 => {
             let key: ConsumerGroupMetadataKey = key(record);
-            let said = record.value.as_ref().map(value::<ConsumerGroupMetadataValue>);
-            (format!("{} epoch", &*key.group_id), said.map(|v| v.epoch.to_string()))
+            let content = record.value.as_ref().map(value::<ConsumerGroupMetadataValue>);
+            (format!("{} epoch", &*key.group_id), content.map(|v| v.epoch.to_string()))
         }
         5 => {
             let key: ConsumerGroupMemberMetadataKey = key(record);
-            let said = record.value.as_ref().map(|v| member(&value(v)));
-            (format!("{} member {}", &*key.group_id, short(&key.member_id)), said)
+            let content = record.value.as_ref().map(|v| member(&value(v)));
+            (format!("{} member {}", &*key.group_id, short(&key.member_id)), content)
         }
         6 => {
             let key: ConsumerGroupTargetAssignmentMetadataKey = key(record);
-            let said = record.value.as_ref();
-            let said = said.map(value::<ConsumerGroupTargetAssignmentMetadataValue>);
-            (format!("{} target", &*key.group_id), said.map(|v| v.assignment_epoch.to_string()))
+            let content = record.value.as_ref();
+            let content = content.map(value::<ConsumerGroupTargetAssignmentMetadataValue>);
+            (format!("{} target", &*key.group_id), content.map(|v| v.assignment_epoch.to_string()))
         }
         7 => {
             let key: ConsumerGroupTargetAssignmentMemberKey = key(record);
-            let said = record.value.as_ref().map(|v| target(&value(v)));
-            (format!("{} target {}", &*key.group_id, short(&key.member_id)), said)
+            let content = record.value.as_ref().map(|v| target(&value(v)));
+            (format!("{} target {}", &*key.group_id, short(&key.member_id)), content)
         }
         8 => {
             let key: ConsumerGroupCurrentMemberAssignmentKey = key(record);
-            let said = record.value.as_ref().map(|v| current(&value(v)));
-            (format!("{} current {}", &*key.group_id, short(&key.member_id)), said)
+            let content = record.value.as_ref().map(|v| current(&value(v)));
+            (format!("{} current {}", &*key.group_id, short(&key.member_id)), content)
         }
         16 => {
             let key: ConsumerGroupRegularExpressionKey = key(record);
-            let said = record.value.as_ref().map(|v| {
+            let content = record.value.as_ref().map(|v| {
                 let value: ConsumerGroupRegularExpressionValue = value(v);
                 value.topics.join(",")
             });
-            (format!("{} regex {}", &*key.group_id, &*key.regular_expression), said)
+            (format!("{} regex {}", &*key.group_id, &*key.regular_expression), content)
         }
-        other => panic!("key version {other} is not ours"),
+        other => panic!("unexpected key version {other}"),
     };
-    match said {
-        Some(said) => format!("log {what} = {said}"),
-        None => format!("log {what} deleted"),
+    match content {
+        Some(content) => format!("log {subject} = {content}"),
+        None => format!("log {subject} deleted"),
     }
 }
 
@@ -213,8 +217,8 @@ fn member(value: &ConsumerGroupMemberMetadataValue) -> String {
 }
 
 fn target(value: &ConsumerGroupTargetAssignmentMemberValue) -> String {
-    let all: &[target_record::TopicPartition] = &value.topic_partitions;
-    topics(all.iter().map(|t| (t.topic_id, t.partitions.clone())))
+    let entries: &[target_record::TopicPartition] = &value.topic_partitions;
+    topics(entries.iter().map(|t| (t.topic_id, t.partitions.clone())))
 }
 
 fn current(value: &ConsumerGroupCurrentMemberAssignmentValue) -> String {
@@ -224,13 +228,16 @@ fn current(value: &ConsumerGroupCurrentMemberAssignmentValue) -> String {
         2 => "unreleased",
         other => panic!("state {other}"),
     };
-    let held = |held: &[current_record::TopicPartitions]| {
-        topics(held.iter().map(|t| (t.topic_id, t.partitions.clone())))
+    let format_partitions = |format_partitions: &[current_record::TopicPartitions]| {
+        topics(format_partitions.iter().map(|t| (t.topic_id, t.partitions.clone())))
     };
     let revoking = match value.partitions_pending_revocation.as_slice() {
         [] => String::new(),
-        revoking => format!(" revoking {}", held(revoking)),
+        revoking => format!(" revoking {}", format_partitions(revoking)),
     };
     let (epoch, before) = (value.member_epoch, value.previous_member_epoch);
-    format!("{epoch} (was {before}) {state} {}{revoking}", held(&value.assigned_partitions))
+    format!(
+        "{epoch} (was {before}) {state} {}{revoking}",
+        format_partitions(&value.assigned_partitions)
+    )
 }

@@ -1,4 +1,4 @@
-//! Effects as the scenarios print them.
+//! Formats effects for scenario output.
 
 use headrace_groups::records::{GroupValue, OffsetValue, Record};
 use headrace_groups::{parse_key, Key, Response};
@@ -14,19 +14,21 @@ pub fn code(raw: i16) -> &'static str {
     ErrorCode::try_from(raw).expect("a known code").name()
 }
 
-/// Long member ids as `name#join`.
+/// Abbreviates a member ID to `name#join`.
 pub fn short(id: &str) -> String {
     const UUID_CHARS: usize = 36;
-    let cut = id.len().checked_sub(UUID_CHARS + 1);
-    match cut.and_then(|at| uuid::Uuid::parse_str(&id[at + 1..]).ok().map(|uuid| (at, uuid))) {
-        Some((at, uuid)) => format!("{}#{}", &id[..at], uuid.as_u128()),
+    let separator = id.len().checked_sub(UUID_CHARS + 1);
+    match separator
+        .and_then(|index| uuid::Uuid::parse_str(&id[index + 1..]).ok().map(|uuid| (index, uuid)))
+    {
+        Some((index, uuid)) => format!("{}#{}", &id[..index], uuid.as_u128()),
         None => id.to_owned(),
     }
 }
 
-/// Every answer must also be one that its version can carry.
+/// Checks that a response can be encoded in the request's version.
 fn check(encoded: Result<bytes::Bytes, headrace_wire::EncodeError>) {
-    encoded.expect("the answer fits its version");
+    encoded.expect("response encodes");
 }
 
 fn join(response: &JoinGroupResponse) -> String {
@@ -61,12 +63,12 @@ pub fn response(response: &Response, version: i16) -> String {
         }
         Response::Sync(sync) => {
             check(sync.to_bytes(version));
-            let assignment = consumers::shown_assignment(&sync.assignment);
+            let assignment = consumers::format_assignment(&sync.assignment);
             format!("sync {} '{assignment}'", code(sync.error_code))
         }
-        Response::Heartbeat(beat) => {
-            check(beat.to_bytes(version));
-            format!("beat {}", code(beat.error_code))
+        Response::Heartbeat(heartbeat) => {
+            check(heartbeat.to_bytes(version));
+            format!("heartbeat {}", code(heartbeat.error_code))
         }
         Response::Leave(leave) => {
             check(leave.to_bytes(version));
@@ -94,14 +96,15 @@ pub fn response(response: &Response, version: i16) -> String {
 fn admin(response: &Response, version: i16) -> String {
     match response {
         Response::OffsetFetch(fetch) => {
-            let whole = OffsetFetchResponse { groups: vec![fetch.clone()], ..Default::default() };
-            check(whole.to_bytes(version));
+            let envelope =
+                OffsetFetchResponse { groups: vec![fetch.clone()], ..Default::default() };
+            check(envelope.to_bytes(version));
             let partitions = fetch.topics.iter().flat_map(|topic| {
                 topic.partitions.iter().map(|p| {
                     let metadata = p.metadata.as_deref().unwrap_or("null");
-                    let place = format!("{}-{}", &*topic.name, p.partition_index);
+                    let topic_partition = format!("{}-{}", &*topic.name, p.partition_index);
                     format!(
-                        " {place}={}@{}/{metadata}",
+                        " {topic_partition}={}@{}/{metadata}",
                         p.committed_offset, p.committed_leader_epoch
                     )
                 })
@@ -109,8 +112,8 @@ fn admin(response: &Response, version: i16) -> String {
             format!("fetch {}{}", code(fetch.error_code), partitions.collect::<String>())
         }
         Response::List(groups) => {
-            let whole = ListGroupsResponse { groups: groups.clone(), ..Default::default() };
-            check(whole.to_bytes(version));
+            let envelope = ListGroupsResponse { groups: groups.clone(), ..Default::default() };
+            check(envelope.to_bytes(version));
             let groups = groups.iter().map(|group| {
                 let (id, state) = (&*group.group_id, &*group.group_state);
                 format!(" {id}:{}:{state}:{}", &*group.protocol_type, &*group.group_type)
@@ -118,9 +121,9 @@ fn admin(response: &Response, version: i16) -> String {
             format!("list{}", groups.collect::<String>())
         }
         Response::Describe(group) => {
-            let whole =
+            let envelope =
                 DescribeGroupsResponse { groups: vec![group.clone()], ..Default::default() };
-            check(whole.to_bytes(version));
+            check(envelope.to_bytes(version));
             let members = group.members.iter().map(|member| {
                 let instance = member.group_instance_id.as_deref();
                 let instance = instance.map(|id| format!("@{id}")).unwrap_or_default();
@@ -140,9 +143,9 @@ fn admin(response: &Response, version: i16) -> String {
             )
         }
         Response::Delete(result) => {
-            let whole =
+            let envelope =
                 DeleteGroupsResponse { results: vec![result.clone()], ..Default::default() };
-            check(whole.to_bytes(version));
+            check(envelope.to_bytes(version));
             format!("delete {}:{}", &*result.group_id, code(result.error_code))
         }
         other => consumer_response(other, version),
@@ -151,35 +154,36 @@ fn admin(response: &Response, version: i16) -> String {
 
 fn consumer_response(response: &Response, version: i16) -> String {
     match response {
-        Response::ConsumerHeartbeat(beat) => {
-            check(beat.to_bytes(version));
-            consumers::heartbeat(beat)
+        Response::ConsumerHeartbeat(heartbeat) => {
+            check(heartbeat.to_bytes(version));
+            consumers::heartbeat(heartbeat)
         }
         Response::DescribeConsumers(group) => {
-            let whole =
+            let envelope =
                 ConsumerGroupDescribeResponse { groups: vec![group.clone()], ..Default::default() };
-            check(whole.to_bytes(version));
+            check(envelope.to_bytes(version));
             consumers::described(group)
         }
         Response::DeleteOffsets(deleted) => {
             check(deleted.to_bytes(version));
             let partitions = deleted.topics.iter().flat_map(|topic| {
                 topic.partitions.iter().map(|p| {
-                    let place = format!("{}-{}", &*topic.name, p.partition_index);
-                    format!(" {place}:{}", code(p.error_code))
+                    let topic_partition = format!("{}-{}", &*topic.name, p.partition_index);
+                    format!(" {topic_partition}:{}", code(p.error_code))
                 })
             });
-            format!("forget {}{}", code(deleted.error_code), partitions.collect::<String>())
+            format!("delete_offsets {}{}", code(deleted.error_code), partitions.collect::<String>())
         }
-        other => panic!("shown above: {other:?}"),
+        other => panic!("unexpected response: {other:?}"),
     }
 }
 
 pub fn record(record: &Record) -> String {
-    match (parse_key(&record.key).expect("our own key"), &record.value) {
+    match (parse_key(&record.key).expect("valid key"), &record.value) {
         (Key::Offset { group, topic, partition }, Some(value)) => {
-            let value = OffsetValue::parse(value).expect("our own value");
-            let expires = value.expire_timestamp_ms.map(|at| format!(" until {at}"));
+            let value = OffsetValue::parse(value).expect("valid value");
+            let expires =
+                value.expire_timestamp_ms.map(|expires_ms| format!(" until {expires_ms}"));
             let expires = expires.unwrap_or_default();
             format!(
                 "log {group}/{topic}-{partition} = {}/{}{expires}",
@@ -190,9 +194,9 @@ pub fn record(record: &Record) -> String {
             format!("log {group}/{topic}-{partition} deleted")
         }
         (Key::Group { group }, Some(value)) => {
-            let value = GroupValue::parse(value).expect("our own value");
+            let value = GroupValue::parse(value).expect("valid value");
             let members = value.members.iter().map(|member| {
-                let assignment = consumers::shown_assignment(&member.assignment);
+                let assignment = consumers::format_assignment(&member.assignment);
                 format!(" {}'{assignment}'", short(&member.member_id))
             });
             let leader = value.leader.as_deref().map(short).unwrap_or_default();
@@ -203,6 +207,6 @@ pub fn record(record: &Record) -> String {
         (Key::Group { group }, None) => format!("log {group} deleted"),
         (Key::Consumers(_), _) => consumers::record(record),
         (Key::Streams(entry), _) => panic!("no script has a streams group: {entry:?}"),
-        (Key::Other(version), _) => panic!("key version {version} is not ours"),
+        (Key::Other(version), _) => panic!("unexpected key version {version}"),
     }
 }

@@ -1,14 +1,13 @@
-//! EndTxn: the decision is written, answered, and then carried out.
+//! EndTxn handling: persist the decision, respond, then write the markers.
 
 use headrace_wire::ErrorCode;
 
-use super::writes::Then;
+use super::writes::Completion;
 use super::Coordinator;
 use crate::api::{Producer, Response, Token};
-use crate::state::{Metadata, State, NO_EPOCH, NO_ID, SECOND_PROTOCOL};
+use crate::state::{Metadata, State, NO_EPOCH, NO_PRODUCER_ID, TRANSACTION_V2};
 
-/// The request, without its transactional id.
-pub(super) struct Ask {
+pub(super) struct Params {
     pub producer: Producer,
     pub commit: bool,
     pub second_protocol: bool,
@@ -16,116 +15,119 @@ pub(super) struct Ask {
 }
 
 impl Coordinator {
-    /// The answer, unless it follows a write.
+    /// Returns the response, or `None` if it is deferred until a write completes.
     pub(super) fn end(
         &mut self,
         now_ms: i64,
         token: Token,
         id: &str,
-        ask: Ask,
+        params: Params,
     ) -> Option<Response> {
         let Some(txn) = self.transactions.get(id) else {
             return Some(Response::Refused(ErrorCode::InvalidProducerIdMapping));
         };
-        let now = &txn.now;
-        let outcome = match ask.second_protocol {
-            true => second(now, &ask),
-            false => first(now, &ask),
+        let metadata = &txn.metadata;
+        let outcome = match params.second_protocol {
+            true => validate_v2(metadata, &params),
+            false => validate_v1(metadata, &params),
         };
         let state = match outcome {
-            Ok(Step::Prepare(state)) => state,
-            Ok(Step::Done) => return Some(Response::Producer(now.producer_after())),
+            Ok(EndAction::Prepare(state)) => state,
+            Ok(EndAction::Done) => return Some(Response::Producer(metadata.producer_after())),
             Err(code) => return Some(Response::Refused(code)),
         };
-        let mut next = Metadata { state, update_ms: now_ms, ..now.clone() };
-        if now.state != State::Ongoing {
-            // Nothing was added: the abort only moves the epoch on.
+        let mut next = Metadata { state, update_ms: now_ms, ..metadata.clone() };
+        if metadata.state != State::Ongoing {
+            // No partitions were added, so the abort only bumps the epoch.
             next.partitions.clear();
             next.start_ms = now_ms;
         }
-        next.client_version = if ask.second_protocol { SECOND_PROTOCOL } else { 0 };
-        if ask.second_protocol {
-            if now.is_exhausted() {
-                let Some(fresh_id) = ask.fresh_id else { return Some(Response::WantsProducerId) };
+        next.client_version = if params.second_protocol { TRANSACTION_V2 } else { 0 };
+        if params.second_protocol {
+            if metadata.is_exhausted() {
+                let Some(fresh_id) = params.fresh_id else {
+                    return Some(Response::WantsProducerId);
+                };
                 next.next_producer_id = fresh_id;
             }
-            (next.epoch, next.last_epoch) = (now.epoch + 1, now.epoch);
+            (next.epoch, next.last_epoch) = (metadata.epoch + 1, metadata.epoch);
         }
-        self.write(id, Some(next), Then::End { token: Some(token) })
+        self.write(id, Some(next), Completion::End { token: Some(token) })
     }
 
-    /// Aborts an open transaction over its producer's head, under an epoch of its own.
+    /// Aborts the open transaction with a bumped epoch, which fences its producer.
     pub(super) fn fence(&mut self, now_ms: i64, id: &str) {
         let Some(txn) = self.transactions.get(id) else { return };
         let next = Metadata {
             state: State::PrepareAbort,
-            epoch: txn.now.epoch.saturating_add(1),
+            epoch: txn.metadata.epoch.saturating_add(1),
             last_epoch: NO_EPOCH,
-            next_producer_id: NO_ID,
+            next_producer_id: NO_PRODUCER_ID,
             update_ms: now_ms,
-            ..txn.now.clone()
+            ..txn.metadata.clone()
         };
-        // An open transaction was written before, so its record can be written again.
-        let _ = self.write(id, Some(next), Then::End { token: None });
+        // Cannot fail: the same partitions were encoded before.
+        let _ = self.write(id, Some(next), Completion::End { token: None });
     }
 }
 
-/// What an EndTxn comes to.
 #[derive(Debug, PartialEq, Eq)]
-enum Step {
+enum EndAction {
     Prepare(State),
-    /// It was done before.
+    /// The request is a retry of a completed EndTxn.
     Done,
 }
 
-fn prepare(commit: bool) -> Step {
-    Step::Prepare(if commit { State::PrepareCommit } else { State::PrepareAbort })
+fn prepare(commit: bool) -> EndAction {
+    EndAction::Prepare(if commit { State::PrepareCommit } else { State::PrepareAbort })
 }
 
-/// By the first protocol: the epoch stays, so asking again looks like asking once.
-fn first(now: &Metadata, ask: &Ask) -> Result<Step, ErrorCode> {
-    if ask.producer.id != now.producer_id {
+/// Transaction version 1: the epoch does not change, so a retry looks like the original request.
+fn validate_v1(metadata: &Metadata, params: &Params) -> Result<EndAction, ErrorCode> {
+    if params.producer.id != metadata.producer_id {
         return Err(ErrorCode::InvalidProducerIdMapping);
     }
-    if ask.producer.epoch != now.epoch {
+    if params.producer.epoch != metadata.epoch {
         return Err(ErrorCode::ProducerFenced);
     }
-    match (now.state, ask.commit) {
+    match (metadata.state, params.commit) {
         (State::Ongoing, commit) => Ok(prepare(commit)),
-        (State::CompleteCommit, true) | (State::CompleteAbort, false) => Ok(Step::Done),
-        // The markers are on their way: this end, or another, is looked at when they are there.
+        (State::CompleteCommit, true) | (State::CompleteAbort, false) => Ok(EndAction::Done),
+        // Markers are in flight. The request is validated when the client retries.
         (State::PrepareCommit | State::PrepareAbort, _) => Err(ErrorCode::ConcurrentTransactions),
         _ => Err(ErrorCode::InvalidTxnState),
     }
 }
 
-/// By the second protocol (KIP-890): each end moves the epoch on, so an older epoch tells that
-/// the answer was lost, and the present one that another transaction is meant.
-fn second(now: &Metadata, ask: &Ask) -> Result<Step, ErrorCode> {
-    if now.state.is_prepared() {
-        // The end before is still being carried out; whom this one is from is looked at later.
+/// Transaction version 2 (KIP-890): every EndTxn bumps the epoch, so the previous epoch indicates a
+/// retry and the current epoch a new transaction.
+fn validate_v2(metadata: &Metadata, params: &Params) -> Result<EndAction, ErrorCode> {
+    if metadata.state.is_prepared() {
+        // The previous transaction is still completing. The producer is validated on retry.
         return Err(ErrorCode::ConcurrentTransactions);
     }
-    let bumped = now.was_bumped_from(ask.producer.epoch);
-    let replaced = now.was_replaced_from(ask.producer);
-    let same = ask.producer.epoch == now.epoch;
-    if ask.producer.id != now.producer_id && !replaced {
+    let bumped = metadata.was_bumped_from(params.producer.epoch);
+    let replaced = metadata.was_replaced_from(params.producer);
+    let same_epoch = params.producer.epoch == metadata.epoch;
+    if params.producer.id != metadata.producer_id && !replaced {
         return Err(ErrorCode::InvalidProducerIdMapping);
     }
-    let valid = match now.state {
-        State::CompleteCommit | State::CompleteAbort => bumped || replaced || same,
-        _ => same,
+    let valid = match metadata.state {
+        State::CompleteCommit | State::CompleteAbort => bumped || replaced || same_epoch,
+        _ => same_epoch,
     };
     if !valid {
         return Err(ErrorCode::ProducerFenced);
     }
-    let again = bumped || replaced;
-    match (now.state, ask.commit) {
+    let is_retry = bumped || replaced;
+    match (metadata.state, params.commit) {
         (State::Ongoing, commit) => Ok(prepare(commit)),
-        (State::CompleteCommit, true) | (State::CompleteAbort, false) if again => Ok(Step::Done),
-        // A producer that sent nothing, or does not know whether it did, may abort.
+        (State::CompleteCommit, true) | (State::CompleteAbort, false) if is_retry => {
+            Ok(EndAction::Done)
+        }
+        // A producer may abort even if it sent nothing, since it may not know whether it did.
         (State::Empty, false) => Ok(prepare(false)),
-        (State::CompleteCommit | State::CompleteAbort, false) if !again => Ok(prepare(false)),
+        (State::CompleteCommit | State::CompleteAbort, false) if !is_retry => Ok(prepare(false)),
         _ => Err(ErrorCode::InvalidTxnState),
     }
 }

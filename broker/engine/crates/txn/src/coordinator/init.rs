@@ -1,53 +1,52 @@
-//! InitProducerId: a new instance takes a transactional id over (KIP-98), or one goes on after an
-//! error (KIP-360).
+//! InitProducerId handling: takeover by a new producer instance (KIP-98) and recovery from an error
+//! (KIP-360).
 
 use headrace_wire::ErrorCode;
 
-use super::writes::Then;
+use super::writes::Completion;
 use super::{Coordinator, Transaction};
 use crate::api::{Producer, Response, Token};
 use crate::state::{Metadata, Partitions, State, LAST_EPOCH, NO_EPOCH};
 
-/// The request, without its transactional id.
-pub(super) struct Ask {
+pub(super) struct Params {
     pub timeout_ms: i32,
     pub expected: Option<Producer>,
     pub fresh_id: Option<i64>,
 }
 
 impl Coordinator {
-    /// The answer, unless it follows a write.
+    /// Returns the response, or `None` if it is deferred until a write completes.
     pub(super) fn init(
         &mut self,
         now_ms: i64,
         token: Token,
         id: &str,
-        ask: Ask,
+        params: Params,
     ) -> Option<Response> {
-        if !(1..=self.config.max_timeout_ms).contains(&ask.timeout_ms) {
+        if !(1..=self.config.max_timeout_ms).contains(&params.timeout_ms) {
             return Some(Response::Refused(ErrorCode::InvalidTransactionTimeout));
         }
         if !self.transactions.contains_key(id) {
-            let Some(fresh_id) = ask.fresh_id else { return Some(Response::WantsProducerId) };
+            let Some(fresh_id) = params.fresh_id else { return Some(Response::WantsProducerId) };
             let new = Transaction::new(Metadata::new(fresh_id));
             self.transactions.insert(id.to_owned(), new);
         }
-        let now = &self.transactions.get(id)?.now;
-        if ask.expected.is_some_and(|expected| !may_be(now, expected)) {
+        let metadata = &self.transactions.get(id)?.metadata;
+        if params.expected.is_some_and(|expected| !is_valid_producer(metadata, expected)) {
             return Some(Response::Refused(ErrorCode::ProducerFenced));
         }
-        match now.state {
+        match metadata.state {
             State::PrepareCommit | State::PrepareAbort => {
                 Some(Response::Refused(ErrorCode::ConcurrentTransactions))
             }
             State::Ongoing => {
-                // Whoever has it open is fenced by the abort's epoch; the client asks again.
+                // The abort fences the old producer, and the new one retries.
                 self.fence(now_ms, id);
                 Some(Response::Refused(ErrorCode::ConcurrentTransactions))
             }
             State::Empty | State::CompleteCommit | State::CompleteAbort => {
-                match initialised(now, now_ms, &ask) {
-                    Ok(next) => self.write(id, Some(next), Then::Init { token }),
+                match next_metadata(metadata, now_ms, &params) {
+                    Ok(next) => self.write(id, Some(next), Completion::Init { token }),
                     Err(response) => Some(response),
                 }
             }
@@ -55,43 +54,43 @@ impl Coordinator {
     }
 }
 
-/// Whether a producer that believes to be `expected` can be the present one, or can have been it
-/// until its epochs were used up.
-fn may_be(now: &Metadata, expected: Producer) -> bool {
-    now.epoch == NO_EPOCH
-        || expected.id == now.producer_id
-        || (expected.id == now.previous_producer_id && expected.epoch >= LAST_EPOCH)
+/// Returns whether `expected` has the current producer ID, or the previous one with an exhausted
+/// epoch.
+fn is_valid_producer(metadata: &Metadata, expected: Producer) -> bool {
+    metadata.epoch == NO_EPOCH
+        || expected.id == metadata.producer_id
+        || (expected.id == metadata.previous_producer_id && expected.epoch >= LAST_EPOCH)
 }
 
-fn initialised(now: &Metadata, now_ms: i64, ask: &Ask) -> Result<Metadata, Response> {
-    let expected = ask.expected.map(|producer| producer.epoch);
+fn next_metadata(metadata: &Metadata, now_ms: i64, params: &Params) -> Result<Metadata, Response> {
+    let expected = params.expected.map(|producer| producer.epoch);
     let next = Metadata {
-        timeout_ms: ask.timeout_ms,
+        timeout_ms: params.timeout_ms,
         state: State::Empty,
         partitions: Partitions::new(),
         start_ms: -1,
         update_ms: now_ms,
         client_version: 0,
-        ..now.clone()
+        ..metadata.clone()
     };
-    if now.is_exhausted() && expected.is_none_or(|epoch| epoch == now.epoch) {
-        let fresh_id = ask.fresh_id.ok_or(Response::WantsProducerId)?;
+    if metadata.is_exhausted() && expected.is_none_or(|epoch| epoch == metadata.epoch) {
+        let fresh_id = params.fresh_id.ok_or(Response::WantsProducerId)?;
         return Ok(Metadata {
             producer_id: fresh_id,
-            previous_producer_id: now.producer_id,
+            previous_producer_id: metadata.producer_id,
             epoch: 0,
-            last_epoch: if expected.is_some() { now.epoch } else { NO_EPOCH },
+            last_epoch: if expected.is_some() { metadata.epoch } else { NO_EPOCH },
             ..next
         });
     }
     match expected {
-        // A new instance: nobody may refer to the epoch before.
-        None => Ok(Metadata { epoch: now.epoch + 1, last_epoch: NO_EPOCH, ..next }),
-        Some(epoch) if now.epoch == NO_EPOCH || epoch == now.epoch => {
-            Ok(Metadata { epoch: now.epoch + 1, last_epoch: now.epoch, ..next })
+        // A new instance invalidates the previous epoch.
+        None => Ok(Metadata { epoch: metadata.epoch + 1, last_epoch: NO_EPOCH, ..next }),
+        Some(epoch) if metadata.epoch == NO_EPOCH || epoch == metadata.epoch => {
+            Ok(Metadata { epoch: metadata.epoch + 1, last_epoch: metadata.epoch, ..next })
         }
-        // The answer was lost: nobody else came since, or the last epoch would not be known.
-        Some(epoch) if epoch == now.last_epoch => Ok(next),
+        // A retry after a lost response. A takeover would have cleared `last_epoch`.
+        Some(epoch) if epoch == metadata.last_epoch => Ok(next),
         Some(_) => Err(Response::Refused(ErrorCode::ProducerFenced)),
     }
 }

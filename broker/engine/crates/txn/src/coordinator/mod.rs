@@ -1,7 +1,7 @@
-//! The coordinator of one partition of `__transaction_state`.
+//! The coordinator of one `__transaction_state` partition.
 //!
-//! This file routes and keeps the writes; each request's rules are in the module of its name.
-//! A transactional id has one write under way at most: what is asked meanwhile waits for it.
+//! This file routes requests to the handler modules and tracks writes. A transactional ID has at
+//! most one write in flight, and requests queue behind it.
 
 mod end;
 mod init;
@@ -18,62 +18,68 @@ use crate::api::{
 };
 use crate::records::{decode_key, encode_key, Record};
 use crate::state::{Metadata, State};
-use writes::{Pending, Then};
+use writes::{Completion, PendingWrite};
 
-/// Longest transactional id that is accepted, in bytes: a record gives its length 16 bits.
+/// The maximum length of a transactional ID. Records store it with a 16-bit length.
 pub const MAX_ID_BYTES: usize = i16::MAX as usize;
-/// Requests that may wait for one transactional id's write.
+/// The maximum number of queued requests per transactional ID.
 const MAX_WAITING: usize = 64;
 
-/// One transactional id.
+/// The state of one transactional ID.
 #[derive(Debug)]
 struct Transaction {
-    /// What the log holds.
-    now: Metadata,
-    /// What is being written.
-    pending: Option<Pending>,
+    /// The durable state.
+    metadata: Metadata,
+    /// The in-flight write.
+    pending: Option<PendingWrite>,
     waiting: VecDeque<(Token, Request)>,
-    /// All markers are written, but their completion is not: it is tried again.
-    marked: bool,
-    /// Until when those who wait for the markers do; none while nobody does.
-    patient_until_ms: Option<i64>,
+    /// Whether the markers are written but the completion record failed and must be retried.
+    retry_completion: bool,
+    /// The deadline of requests that are waiting for markers, if any.
+    marker_deadline_ms: Option<i64>,
 }
 
 impl Transaction {
-    fn new(now: Metadata) -> Self {
+    fn new(metadata: Metadata) -> Self {
         let waiting = VecDeque::new();
-        Transaction { now, pending: None, waiting, marked: false, patient_until_ms: None }
+        Transaction {
+            metadata,
+            pending: None,
+            waiting,
+            retry_completion: false,
+            marker_deadline_ms: None,
+        }
     }
 
-    /// Whether a producer may go on as soon as the markers of its last transaction are written:
-    /// refused, it would ask again after a pause that is many times longer.
+    /// Returns whether to queue the request until the previous transaction's markers are written.
+    /// That is much faster than the client's retry backoff.
     fn waits_for_markers(&self, request: &Request) -> bool {
-        let theirs = |producer: &Producer| *producer == self.now.producer();
-        self.now.state.is_prepared()
-            && matches!(request, Request::Add { producer, .. } if theirs(producer))
+        let is_current = |producer: &Producer| *producer == self.metadata.producer();
+        self.metadata.state.is_prepared()
+            && matches!(request, Request::Add { producer, .. } if is_current(producer))
     }
 }
 
-/// The transactional ids of one partition of `__transaction_state`.
+/// Manages the transactional IDs of one `__transaction_state` partition.
 ///
-/// Every call takes the time (Unix ms) and returns what its caller must do. Each request is
-/// answered exactly once: at once, after its write, after the one before it, or in
+/// Methods take the time in Unix milliseconds and return effects for the caller to apply. Every
+/// request gets exactly one response: immediately, after its own or the preceding write, or from
 /// [`Coordinator::resign`].
 #[derive(Debug)]
 pub struct Coordinator {
     config: Config,
     transactions: BTreeMap<String, Transaction>,
-    /// Whose write it is.
+    /// The transactional ID of each in-flight write.
     writes: BTreeMap<WriteId, String>,
     next_write: WriteId,
     effects: Vec<Effect>,
-    /// When the first open transaction runs out of time, at the earliest.
+    /// A lower bound on the next timeout or retry.
     next_timeout_ms: i64,
     next_expiry_ms: i64,
 }
 
 impl Coordinator {
-    /// A coordinator without ids; [`Coordinator::load`] brings in those of the log.
+    /// Creates an empty coordinator. Use [`Coordinator::load`] to restore state from the log.
     pub fn new(config: Config, now_ms: i64) -> Self {
         Coordinator {
             config,
@@ -86,17 +92,15 @@ impl Coordinator {
         }
     }
 
-    /// Takes changed settings; they hold for what comes.
+    /// Applies new settings to subsequent requests.
     pub fn configure(&mut self, config: Config) {
         self.config = config;
     }
 
-    /// A transactional id's state; none when it is not known here.
     pub fn state(&self, transactional_id: &str) -> Option<State> {
-        self.transactions.get(transactional_id).map(|txn| txn.now.state)
+        self.transactions.get(transactional_id).map(|txn| txn.metadata.state)
     }
 
-    /// Takes one request.
     pub fn handle(&mut self, now_ms: i64, token: Token, request: Request) -> Vec<Effect> {
         self.route(now_ms, token, request);
         std::mem::take(&mut self.effects)
@@ -104,7 +108,7 @@ impl Coordinator {
 
     fn route(&mut self, now_ms: i64, token: Token, request: Request) {
         let id = request.transactional_id().unwrap_or_default();
-        let refused = match &request {
+        let error = match &request {
             Request::Describe(_) | Request::List => None,
             _ if id.is_empty() || id.len() > MAX_ID_BYTES => Some(ErrorCode::InvalidRequest),
             _ => match self.transactions.get_mut(id) {
@@ -116,17 +120,17 @@ impl Coordinator {
                 Some(txn) if txn.waits_for_markers(&request) && txn.waiting.len() < MAX_WAITING => {
                     let id = id.to_owned();
                     txn.waiting.push_back((token, request));
-                    self.be_patient(now_ms, &id);
+                    self.start_marker_wait(now_ms, &id);
                     return;
                 }
                 _ => None,
             },
         };
-        let response = match (refused, request) {
+        let response = match (error, request) {
             (Some(code), _) => Some(Response::Refused(code)),
             (None, Request::Init { transactional_id, timeout_ms, expected, fresh_id }) => {
-                let ask = init::Ask { timeout_ms, expected, fresh_id };
-                self.init(now_ms, token, &transactional_id, ask)
+                let params = init::Params { timeout_ms, expected, fresh_id };
+                self.init(now_ms, token, &transactional_id, params)
             }
             (
                 None,
@@ -134,11 +138,16 @@ impl Coordinator {
                     transactional_id,
                     producer,
                     partitions,
-                    second_protocol,
+                    second_protocol: transaction_v2,
                     groups_below,
                 },
             ) => {
-                let add = partitions::Add { producer, partitions, second_protocol, groups_below };
+                let add = partitions::Add {
+                    producer,
+                    partitions,
+                    second_protocol: transaction_v2,
+                    groups_below,
+                };
                 self.add(now_ms, vec![token], &transactional_id, add)
             }
             (None, Request::Verify { transactional_id, producer, partitions }) => {
@@ -146,10 +155,17 @@ impl Coordinator {
             }
             (
                 None,
-                Request::End { transactional_id, producer, commit, second_protocol, fresh_id },
+                Request::End {
+                    transactional_id,
+                    producer,
+                    commit,
+                    second_protocol: transaction_v2,
+                    fresh_id,
+                },
             ) => {
-                let ask = end::Ask { producer, commit, second_protocol, fresh_id };
-                self.end(now_ms, token, &transactional_id, ask)
+                let params =
+                    end::Params { producer, commit, second_protocol: transaction_v2, fresh_id };
+                self.end(now_ms, token, &transactional_id, params)
             }
             (None, Request::Describe(id)) => Some(self.describe(&id)),
             (None, Request::List) => Some(Response::List(self.list())),
@@ -164,34 +180,34 @@ impl Coordinator {
             return Response::Refused(ErrorCode::TransactionalIdNotFound);
         };
         Response::Description(Description {
-            state: txn.now.state,
-            timeout_ms: txn.now.timeout_ms,
-            start_ms: txn.now.start_ms,
-            producer: txn.now.producer(),
-            partitions: txn.now.partitions.clone(),
+            state: txn.metadata.state,
+            timeout_ms: txn.metadata.timeout_ms,
+            start_ms: txn.metadata.start_ms,
+            producer: txn.metadata.producer(),
+            partitions: txn.metadata.partitions.clone(),
         })
     }
 
     fn list(&self) -> Vec<Listed> {
         let listed = self.transactions.iter().map(|(id, txn)| Listed {
             transactional_id: id.clone(),
-            producer_id: txn.now.producer_id,
-            state: txn.now.state,
-            start_ms: txn.now.start_ms,
+            producer_id: txn.metadata.producer_id,
+            state: txn.metadata.state,
+            start_ms: txn.metadata.start_ms,
         });
         listed.collect()
     }
 
-    /// Takes one record of the log, in log order, before any request.
+    /// Replays a record. Call in log order, before handling requests.
     ///
     /// # Errors
-    /// The record is none of ours; the state is as before, loading can go on.
+    /// Fails if the record is malformed. The state is unchanged and loading can continue.
     pub fn load(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<(), DecodeError> {
         let id = decode_key(key)?;
         match value {
             Some(value) => {
-                let now = Metadata::decode(value)?;
-                self.transactions.insert(id, Transaction::new(now));
+                let metadata = Metadata::decode(value)?;
+                self.transactions.insert(id, Transaction::new(metadata));
             }
             None => {
                 self.transactions.remove(&id);
@@ -200,24 +216,25 @@ impl Coordinator {
         Ok(())
     }
 
-    /// All records are in: what was prepared is carried out, open transactions keep their time.
+    /// Finishes loading. Resends the markers of prepared transactions; open ones keep their
+    /// deadlines.
     pub fn loaded(&mut self, now_ms: i64) -> Vec<Effect> {
-        let prepared =
-            |(id, txn): (&String, &Transaction)| txn.now.state.is_prepared().then(|| id.clone());
+        let prepared = |(id, txn): (&String, &Transaction)| {
+            txn.metadata.state.is_prepared().then(|| id.clone())
+        };
         let ids: Vec<String> = self.transactions.iter().filter_map(prepared).collect();
         for id in ids {
-            self.carry_out(now_ms, &id);
+            self.write_markers(now_ms, &id);
         }
         self.schedule_timeouts();
         std::mem::take(&mut self.effects)
     }
 
-    /// This node no longer leads the partition: answers everything that waits with `code` and
-    /// forgets all ids.
+    /// Handles loss of leadership: fails all pending requests with `code` and unloads all state.
     pub fn resign(&mut self, code: ErrorCode) -> Vec<Effect> {
         self.writes.clear();
         for txn in std::mem::take(&mut self.transactions).into_values() {
-            let writing = txn.pending.into_iter().flat_map(|pending| pending.then.tokens());
+            let writing = txn.pending.into_iter().flat_map(|pending| pending.completion.tokens());
             let waiting = txn.waiting.into_iter().map(|(token, _)| token);
             for token in writing.chain(waiting) {
                 let response = Response::Refused(code);
@@ -227,8 +244,13 @@ impl Coordinator {
         std::mem::take(&mut self.effects)
     }
 
-    /// Has `next` written; `then` follows when it is durable. Returns the answer if it cannot be.
-    fn write(&mut self, id: &str, next: Option<Metadata>, then: Then) -> Option<Response> {
+    /// Starts writing `next`. Returns an error response if the record cannot be encoded.
+    fn write(
+        &mut self,
+        id: &str,
+        next: Option<Metadata>,
+        completion: Completion,
+    ) -> Option<Response> {
         let record = || -> Result<Record, headrace_wire::EncodeError> {
             let value = next.as_ref().map(Metadata::encode).transpose()?;
             Ok(Record { key: encode_key(id)?, value })
@@ -239,7 +261,7 @@ impl Coordinator {
         let write = self.next_write;
         self.next_write += 1;
         self.writes.insert(write, id.to_owned());
-        txn.pending = Some(Pending { next, then });
+        txn.pending = Some(PendingWrite { next, completion });
         self.effects.push(Effect::Append { write, record });
         None
     }

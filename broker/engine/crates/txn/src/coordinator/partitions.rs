@@ -1,14 +1,13 @@
-//! Which partitions belong to a transaction: added by its producer, or by a partition's leader on
-//! the producer's behalf, and asked for by leaders (KIP-890).
+//! Adds partitions to a transaction and verifies them for partition leaders. With KIP-890, leaders
+//! also add partitions for the producer.
 
 use headrace_wire::ErrorCode;
 
-use super::writes::Then;
+use super::writes::Completion;
 use super::Coordinator;
 use crate::api::{Effect, Producer, Request, Response, Token};
-use crate::state::{Metadata, Partitions, State, SECOND_PROTOCOL};
+use crate::state::{Metadata, Partitions, State, TRANSACTION_V2};
 
-/// What to add.
 pub(super) struct Add {
     pub producer: Producer,
     pub partitions: Partitions,
@@ -17,7 +16,7 @@ pub(super) struct Add {
 }
 
 impl Coordinator {
-    /// The answer, unless it follows a write.
+    /// Returns the response, or `None` if it is deferred until a write completes.
     pub(super) fn add(
         &mut self,
         now_ms: i64,
@@ -25,15 +24,15 @@ impl Coordinator {
         id: &str,
         add: Add,
     ) -> Option<Response> {
-        let now = match self.open_for(id, add.producer) {
-            Ok(now) => now,
+        let metadata = match self.validate_producer(id, add.producer) {
+            Ok(metadata) => metadata,
             Err(code) => return Some(Response::Refused(code)),
         };
-        let fresh = now.state != State::Ongoing;
-        if !fresh && missing(now, &add.partitions).is_empty() {
+        let is_new = metadata.state != State::Ongoing;
+        if !is_new && missing(metadata, &add.partitions).is_empty() {
             return Some(Response::Added);
         }
-        let mut partitions = if fresh { Partitions::new() } else { now.partitions.clone() };
+        let mut partitions = if is_new { Partitions::new() } else { metadata.partitions.clone() };
         for (topic, indexes) in add.partitions {
             partitions.entry(topic).or_default().extend(indexes);
         }
@@ -41,24 +40,24 @@ impl Coordinator {
             state: State::Ongoing,
             partitions,
             groups_below: add.groups_below,
-            start_ms: if fresh { now_ms } else { now.start_ms },
+            start_ms: if is_new { now_ms } else { metadata.start_ms },
             update_ms: now_ms,
-            client_version: if add.second_protocol { SECOND_PROTOCOL } else { 0 },
-            ..now.clone()
+            client_version: if add.second_protocol { TRANSACTION_V2 } else { 0 },
+            ..metadata.clone()
         };
-        self.write(id, Some(next), Then::Add { tokens })
+        self.write(id, Some(next), Completion::Add { tokens })
     }
 
-    /// Adds together what waits behind `add` of the same producer: the leaders of a transaction's
-    /// partitions ask at the same moment.
-    pub(super) fn add_with_others(&mut self, now_ms: i64, first: Token, id: &str, mut add: Add) {
+    /// Merges `add` with the same producer's queued additions into one write. The leaders of a
+    /// transaction's partitions tend to send them at the same time.
+    pub(super) fn add_batched(&mut self, now_ms: i64, first: Token, id: &str, mut add: Add) {
         let mut tokens = vec![first];
         let Some(txn) = self.transactions.get_mut(id) else { return };
-        let alike = |request: &Request| {
+        let can_merge = |request: &Request| {
             matches!(request, Request::Add { producer, second_protocol, .. }
                 if *producer == add.producer && *second_protocol == add.second_protocol)
         };
-        let count = txn.waiting.iter().take_while(|(_, request)| alike(request)).count();
+        let count = txn.waiting.iter().take_while(|(_, request)| can_merge(request)).count();
         for (token, request) in txn.waiting.drain(..count) {
             tokens.push(token);
             if let Request::Add { partitions, groups_below, .. } = request {
@@ -76,35 +75,36 @@ impl Coordinator {
         }
     }
 
-    /// Which of the partitions are no part of the producer's open transaction.
+    /// Returns the partitions that are not part of the producer's open transaction.
     pub(super) fn verify(&self, id: &str, producer: Producer, partitions: &Partitions) -> Response {
-        match self.open_for(id, producer) {
-            Ok(now) => Response::Verified { missing: missing(now, partitions) },
+        match self.validate_producer(id, producer) {
+            Ok(metadata) => Response::Verified { missing: missing(metadata, partitions) },
             Err(code) => Response::Refused(code),
         }
     }
 
-    /// The state, if this producer may add to its transaction now.
-    fn open_for(&self, id: &str, producer: Producer) -> Result<&Metadata, ErrorCode> {
-        let now = match self.transactions.get(id) {
-            Some(txn) if txn.now.producer_id == producer.id => &txn.now,
+    /// Returns the metadata if this producer can currently add partitions.
+    fn validate_producer(&self, id: &str, producer: Producer) -> Result<&Metadata, ErrorCode> {
+        let metadata = match self.transactions.get(id) {
+            Some(txn) if txn.metadata.producer_id == producer.id => &txn.metadata,
             _ => return Err(ErrorCode::InvalidProducerIdMapping),
         };
-        if now.epoch != producer.epoch {
+        if metadata.epoch != producer.epoch {
             return Err(ErrorCode::ProducerFenced);
         }
-        if now.state.is_prepared() {
+        if metadata.state.is_prepared() {
             return Err(ErrorCode::ConcurrentTransactions);
         }
-        Ok(now)
+        Ok(metadata)
     }
 }
 
-fn missing(now: &Metadata, asked: &Partitions) -> Partitions {
+fn missing(metadata: &Metadata, requested: &Partitions) -> Partitions {
     let mut missing = Partitions::new();
-    for (topic, indexes) in asked {
-        let held = now.partitions.get(topic);
-        let absent = indexes.iter().filter(|index| held.is_none_or(|held| !held.contains(index)));
+    for (topic, indexes) in requested {
+        let added = metadata.partitions.get(topic);
+        let absent =
+            indexes.iter().filter(|index| added.is_none_or(|added| !added.contains(index)));
         let absent: std::collections::BTreeSet<i32> = absent.copied().collect();
         if !absent.is_empty() {
             missing.insert(topic.clone(), absent);

@@ -1,50 +1,49 @@
-//! What waits for the log, and what happens when it has answered.
+//! In-flight writes and their completion handlers.
 
 use super::partitions::Add;
 use super::Coordinator;
 use crate::api::{Effect, Markers, Producer, Request, Response, Token, WriteError, WriteId};
-use crate::state::{Metadata, NO_EPOCH, SECOND_PROTOCOL};
+use crate::state::{Metadata, NO_EPOCH, TRANSACTION_V2};
 
-/// A write under way.
 #[derive(Debug)]
-pub(super) struct Pending {
-    /// What will count; none when the id is deleted.
+pub(super) struct PendingWrite {
+    /// The state after the write; `None` for a tombstone.
     pub next: Option<Metadata>,
-    pub then: Then,
+    pub completion: Completion,
 }
 
-/// What follows a write.
+/// The operation to finish when a write completes.
 #[derive(Clone, Debug)]
-pub(super) enum Then {
+pub(super) enum Completion {
     Init {
         token: Token,
     },
-    /// Several requests that came while another write was under way share one.
+    /// Queued requests can share one write.
     Add {
         tokens: Vec<Token>,
     },
-    /// Nobody asks when a timeout or another instance ends it.
+    /// Has no token if a timeout or a new producer instance aborted the transaction.
     End {
         token: Option<Token>,
     },
     Complete,
-    Forget,
+    Expire,
 }
 
-impl Then {
-    /// Who waits for it.
+impl Completion {
+    /// Returns the requests that are waiting for this write.
     pub fn tokens(&self) -> Vec<Token> {
         match self {
-            Then::Init { token } => vec![*token],
-            Then::Add { tokens } => tokens.clone(),
-            Then::End { token } => token.iter().copied().collect(),
-            Then::Complete | Then::Forget => Vec::new(),
+            Completion::Init { token } => vec![*token],
+            Completion::Add { tokens } => tokens.clone(),
+            Completion::End { token } => token.iter().copied().collect(),
+            Completion::Complete | Completion::Expire => Vec::new(),
         }
     }
 }
 
 impl Coordinator {
-    /// Tells the outcome of an append. Outcomes come in the order of the appends.
+    /// Reports the outcome of an append. Outcomes must be reported in append order.
     pub fn appended(
         &mut self,
         now_ms: i64,
@@ -53,17 +52,23 @@ impl Coordinator {
     ) -> Vec<Effect> {
         let Some(id) = self.writes.remove(&write) else { return Vec::new() };
         let pending = self.transactions.get_mut(&id).and_then(|txn| txn.pending.take());
-        if let Some(Pending { next, then }) = pending {
+        if let Some(PendingWrite { next, completion }) = pending {
             match outcome {
-                Ok(()) => self.written(now_ms, &id, next, then),
-                Err(error) => self.failed(now_ms, &id, then, error),
+                Ok(()) => self.on_written(now_ms, &id, next, completion),
+                Err(error) => self.on_write_failed(now_ms, &id, completion, error),
             }
-            self.go_on(now_ms, &id);
+            self.process_queue(now_ms, &id);
         }
         std::mem::take(&mut self.effects)
     }
 
-    fn written(&mut self, now_ms: i64, id: &str, next: Option<Metadata>, then: Then) {
+    fn on_written(
+        &mut self,
+        now_ms: i64,
+        id: &str,
+        next: Option<Metadata>,
+        completion: Completion,
+    ) {
         let Some(txn) = self.transactions.get_mut(id) else { return };
         let Some(next) = next else {
             let waiting = std::mem::take(&mut txn.waiting);
@@ -73,36 +78,43 @@ impl Coordinator {
             }
             return;
         };
-        txn.now = next;
-        txn.marked = false;
-        txn.patient_until_ms = None;
-        let (producer, after) = (txn.now.producer(), txn.now.producer_after());
-        match then {
-            Then::Init { token } => self.answer(Some(token), Response::Producer(producer)),
-            Then::Add { tokens } => {
-                let deadline_ms = txn.now.start_ms.saturating_add(i64::from(txn.now.timeout_ms));
+        txn.metadata = next;
+        txn.retry_completion = false;
+        txn.marker_deadline_ms = None;
+        let (producer, next_producer) = (txn.metadata.producer(), txn.metadata.producer_after());
+        match completion {
+            Completion::Init { token } => self.reply(Some(token), Response::Producer(producer)),
+            Completion::Add { tokens } => {
+                let deadline_ms =
+                    txn.metadata.start_ms.saturating_add(i64::from(txn.metadata.timeout_ms));
                 self.next_timeout_ms = self.next_timeout_ms.min(deadline_ms);
                 for token in tokens {
-                    self.answer(Some(token), Response::Added);
+                    self.reply(Some(token), Response::Added);
                 }
             }
-            Then::End { token } => {
-                self.answer(token, Response::Producer(after));
-                self.carry_out(now_ms, id);
+            Completion::End { token } => {
+                self.reply(token, Response::Producer(next_producer));
+                self.write_markers(now_ms, id);
             }
-            Then::Complete | Then::Forget => {}
+            Completion::Complete | Completion::Expire => {}
         }
     }
 
-    fn failed(&mut self, now_ms: i64, id: &str, then: Then, error: WriteError) {
-        for token in then.tokens() {
-            self.answer(Some(token), Response::Refused(error.code()));
+    fn on_write_failed(
+        &mut self,
+        now_ms: i64,
+        id: &str,
+        completion: Completion,
+        error: WriteError,
+    ) {
+        for token in completion.tokens() {
+            self.reply(Some(token), Response::Refused(error.code()));
         }
         let Some(txn) = self.transactions.get_mut(id) else { return };
-        match then {
-            Then::Complete => txn.marked = true,
-            // It was never there: who waits begins anew.
-            Then::Init { .. } if txn.now.epoch == NO_EPOCH => {
+        match completion {
+            Completion::Complete => txn.retry_completion = true,
+            // The ID was never persisted: drop it and reroute the queued requests.
+            Completion::Init { .. } if txn.metadata.epoch == NO_EPOCH => {
                 let waiting = std::mem::take(&mut txn.waiting);
                 self.transactions.remove(id);
                 for (token, request) in waiting {
@@ -112,57 +124,67 @@ impl Coordinator {
             }
             _ => {}
         }
-        self.try_again_soon(now_ms);
+        self.schedule_retry(now_ms);
     }
 
-    fn answer(&mut self, token: Option<Token>, response: Response) {
+    fn reply(&mut self, token: Option<Token>, response: Response) {
         let reply = token.map(|token| Effect::Reply { token, response });
         self.effects.extend(reply);
     }
 
-    /// Requests that waited for a write go on, up to the next write.
-    fn go_on(&mut self, now_ms: i64, id: &str) {
+    /// Processes queued requests until one starts a write.
+    fn process_queue(&mut self, now_ms: i64, id: &str) {
         while let Some(txn) = self.transactions.get_mut(id).filter(|txn| txn.pending.is_none()) {
             let Some((_, first)) = txn.waiting.front() else { return };
             if txn.waits_for_markers(first) {
-                return self.be_patient(now_ms, id);
+                return self.start_marker_wait(now_ms, id);
             }
             let Some((token, request)) = txn.waiting.pop_front() else { return };
             match request {
-                Request::Add { producer, partitions, second_protocol, groups_below, .. } => {
-                    let add = Add { producer, partitions, second_protocol, groups_below };
-                    self.add_with_others(now_ms, token, id, add);
+                Request::Add {
+                    producer,
+                    partitions,
+                    second_protocol: transaction_v2,
+                    groups_below,
+                    ..
+                } => {
+                    let add =
+                        Add { producer, partitions, second_protocol: transaction_v2, groups_below };
+                    self.add_batched(now_ms, token, id, add);
                 }
                 request => self.route(now_ms, token, request),
             }
         }
     }
 
-    /// Has the markers of a prepared transaction written.
-    pub(super) fn carry_out(&mut self, now_ms: i64, id: &str) {
-        let Some(txn) = self.transactions.get(id).filter(|txn| txn.now.state.is_prepared()) else {
+    /// Requests the markers of a prepared transaction.
+    pub(super) fn write_markers(&mut self, now_ms: i64, id: &str) {
+        let Some(txn) = self.transactions.get(id).filter(|txn| txn.metadata.state.is_prepared())
+        else {
             return;
         };
-        if txn.now.partitions.is_empty() {
+        if txn.metadata.partitions.is_empty() {
             self.complete(now_ms, id);
             return;
         }
         self.effects.push(Effect::WriteMarkers(Markers {
             transactional_id: id.to_owned(),
-            producer: txn.now.producer(),
-            commit: txn.now.state == crate::State::PrepareCommit,
-            second_protocol: txn.now.client_version >= SECOND_PROTOCOL,
-            partitions: txn.now.partitions.clone(),
-            groups_below: txn.now.groups_below,
+            producer: txn.metadata.producer(),
+            commit: txn.metadata.state == crate::State::PrepareCommit,
+            second_protocol: txn.metadata.client_version >= TRANSACTION_V2,
+            partitions: txn.metadata.partitions.clone(),
+            groups_below: txn.metadata.groups_below,
         }));
     }
 
-    /// All markers of the transaction that this producer and epoch end are in their logs.
+    /// Reports that all markers for this producer ID and epoch are durable.
     pub fn markers_written(&mut self, now_ms: i64, id: &str, producer: Producer) -> Vec<Effect> {
-        let ours = self.transactions.get(id).is_some_and(|txn| {
-            txn.now.state.is_prepared() && txn.now.producer() == producer && txn.pending.is_none()
+        let is_current = self.transactions.get(id).is_some_and(|txn| {
+            txn.metadata.state.is_prepared()
+                && txn.metadata.producer() == producer
+                && txn.pending.is_none()
         });
-        if ours {
+        if is_current {
             self.complete(now_ms, id);
         }
         std::mem::take(&mut self.effects)
@@ -170,8 +192,8 @@ impl Coordinator {
 
     pub(super) fn complete(&mut self, now_ms: i64, id: &str) {
         let Some(txn) = self.transactions.get(id) else { return };
-        let next = txn.now.complete(now_ms);
-        // What was written with partitions can be written without.
-        let _ = self.write(id, Some(next), Then::Complete);
+        let next = txn.metadata.complete(now_ms);
+        // Cannot fail: the same record was encoded before, with partitions.
+        let _ = self.write(id, Some(next), Completion::Complete);
     }
 }

@@ -1,5 +1,5 @@
-//! The transaction coordinator against tables and random schedules.
+//! Table-driven and randomized tests of the transaction coordinator.
 
+mod harness;
 mod protocol;
 mod schedules;
-mod world;

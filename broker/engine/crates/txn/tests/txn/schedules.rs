@@ -1,14 +1,12 @@
-//! Random clients, time, failing writes and fail-overs. The promises: a transaction that was
-//! answered keeps its fate, none has both kinds of markers, every partition of an ended
-//! transaction is told, and in the end none is left open.
+//! Random requests, timing, write failures and failovers. Checks that an acknowledged outcome never
+//! changes, no transaction gets both commit and abort markers, and none stays open.
 
 use std::collections::BTreeMap;
 
-use crate::world::{add, end, World, ID};
+use crate::harness::{add, end, Harness, ID};
 use headrace_txn::{Producer, Response, State, Token, WriteError};
 use proptest::prelude::*;
 
-/// One step of a schedule.
 #[derive(Clone, Debug)]
 enum Step {
     /// A new instance takes over.
@@ -17,7 +15,7 @@ enum Step {
     End(bool),
     Append,
     FailAppend,
-    /// Markers are written, or asked for again.
+    /// Completes the oldest marker write.
     Mark,
     Time(i64),
     FailOver,
@@ -36,7 +34,7 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// What the producer waits for.
+/// The producer's outstanding request.
 enum Waiting {
     Init(Token),
     Add(Token),
@@ -44,21 +42,21 @@ enum Waiting {
 }
 
 struct Client {
-    second: bool,
+    v2: bool,
     producer: Option<Producer>,
     waiting: Option<Waiting>,
 }
 
 #[derive(Default)]
-struct Fates {
-    /// By the epoch of the markers: committed or not.
+struct Outcomes {
+    /// Whether the markers were commits, by producer ID and marker epoch.
     markers: BTreeMap<(i64, i16), bool>,
-    /// What clients were told, by the same.
-    told: BTreeMap<(i64, i16), bool>,
+    /// The outcomes acknowledged to the client, with the same keys.
+    acknowledged: BTreeMap<(i64, i16), bool>,
 }
 
 impl Client {
-    fn act(&mut self, world: &mut World, step: &Step) {
+    fn act(&mut self, harness: &mut Harness, step: &Step) {
         if self.waiting.is_some() {
             return;
         }
@@ -70,36 +68,36 @@ impl Client {
                     expected: None,
                     fresh_id: Some(7),
                 };
-                Some(Waiting::Init(world.send(request)))
+                Some(Waiting::Init(harness.send(request)))
             }
             (Step::Add(index), Some(producer)) => {
-                Some(Waiting::Add(world.send(add(producer, &[*index], self.second))))
+                Some(Waiting::Add(harness.send(add(producer, &[*index], self.v2))))
             }
             (Step::End(commit), Some(producer)) => {
-                let token = world.send(end(producer, *commit, self.second));
+                let token = harness.send(end(producer, *commit, self.v2));
                 Some(Waiting::End(token, producer, *commit))
             }
             _ => None,
         };
     }
 
-    fn hear(&mut self, world: &mut World, fates: &mut Fates) {
+    fn receive(&mut self, harness: &mut Harness, outcomes: &mut Outcomes) {
         let token = match &self.waiting {
             Some(Waiting::Init(token) | Waiting::Add(token) | Waiting::End(token, ..)) => *token,
             None => return,
         };
-        let Some(answer) = world.answers.remove(&token) else { return };
-        match (self.waiting.take(), answer) {
+        let Some(response) = harness.responses.remove(&token) else { return };
+        match (self.waiting.take(), response) {
             (Some(Waiting::Init(_)), Response::Producer(producer)) => {
                 self.producer = Some(producer);
             }
-            // By the first protocol an epoch has many transactions, told apart by nothing.
-            (Some(Waiting::End(_, was, commit)), Response::Producer(now)) if self.second => {
-                fates.told.insert((was.id, was.epoch + 1), commit);
-                self.producer = Some(now);
+            // In version 1, transactions share an epoch and cannot be distinguished.
+            (Some(Waiting::End(_, previous, commit)), Response::Producer(current)) if self.v2 => {
+                outcomes.acknowledged.insert((previous.id, previous.epoch + 1), commit);
+                self.producer = Some(current);
             }
             (Some(Waiting::End(..) | Waiting::Add(_)), Response::Refused(_)) => {
-                // Whatever it was: begin anew.
+                // Reinitialize after any error.
                 self.producer = None;
             }
             _ => {}
@@ -107,11 +105,11 @@ impl Client {
     }
 }
 
-fn look(world: &World, fates: &mut Fates, second: bool) {
-    for markers in &world.markers {
+fn check_markers(harness: &Harness, outcomes: &mut Outcomes, v2: bool) {
+    for markers in &harness.markers {
         let key = (markers.producer.id, markers.producer.epoch);
-        if second {
-            let before = fates.markers.insert(key, markers.commit);
+        if v2 {
+            let before = outcomes.markers.insert(key, markers.commit);
             assert!(before.is_none_or(|b| b == markers.commit), "{key:?} has both markers");
         }
         assert!(!markers.partitions.is_empty());
@@ -122,43 +120,43 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 400, ..ProptestConfig::default() })]
 
     #[test]
-    fn no_fate_is_changed_and_nothing_stays_open(
-        second in any::<bool>(),
+    fn outcomes_are_final_and_all_transactions_complete(
+        v2 in any::<bool>(),
         steps in proptest::collection::vec(step(), 1..120),
     ) {
-        let mut world = World::new();
-        let mut client = Client { second, producer: None, waiting: None };
-        let mut fates = Fates::default();
+        let mut harness = Harness::new();
+        let mut client = Client { v2, producer: None, waiting: None };
+        let mut outcomes = Outcomes::default();
         for step in &steps {
             match step {
-                Step::Append => { world.append(Ok(())); }
-                Step::FailAppend => { world.append(Err(WriteError::NotAvailable)); }
-                Step::Mark if world.markers.is_empty() => {}
-                Step::Mark => { world.mark(); }
-                Step::Time(ms) => world.tick(world.now_ms + ms),
-                Step::FailOver => world.fail_over(),
-                other => client.act(&mut world, other),
+                Step::Append => { harness.append(Ok(())); }
+                Step::FailAppend => { harness.append(Err(WriteError::NotAvailable)); }
+                Step::Mark if harness.markers.is_empty() => {}
+                Step::Mark => { harness.complete_markers(); }
+                Step::Time(ms) => harness.tick(harness.now_ms + ms),
+                Step::FailOver => harness.fail_over(),
+                other => client.act(&mut harness, other),
             }
-            look(&world, &mut fates, second);
-            client.hear(&mut world, &mut fates);
+            check_markers(&harness, &mut outcomes, v2);
+            client.receive(&mut harness, &mut outcomes);
         }
-        // Everything goes well from here on, and nobody asks any more.
+        // Stop injecting faults and requests, and let the coordinator finish.
         for _ in 0..10 {
-            world.settle();
-            look(&world, &mut fates, second);
-            while !world.markers.is_empty() {
-                world.mark();
+            harness.flush();
+            check_markers(&harness, &mut outcomes, v2);
+            while !harness.markers.is_empty() {
+                harness.complete_markers();
             }
-            world.tick(world.now_ms + 1_000);
+            harness.tick(harness.now_ms + 1_000);
         }
-        world.settle();
-        client.hear(&mut world, &mut fates);
-        prop_assert!(client.waiting.is_none(), "a request was never answered");
+        harness.flush();
+        client.receive(&mut harness, &mut outcomes);
+        prop_assert!(client.waiting.is_none(), "a request got no response");
         let open = [State::Ongoing, State::PrepareCommit, State::PrepareAbort];
-        prop_assert!(world.coordinator.state(ID).is_none_or(|state| !open.contains(&state)));
-        for (key, commit) in &fates.told {
-            let marked = fates.markers.get(key);
-            prop_assert!(marked.is_none_or(|m| m == commit), "{key:?} was told otherwise");
+        prop_assert!(harness.coordinator.state(ID).is_none_or(|state| !open.contains(&state)));
+        for (key, commit) in &outcomes.acknowledged {
+            let marked = outcomes.markers.get(key);
+            prop_assert!(marked.is_none_or(|m| m == commit), "{key:?}: outcome changed");
         }
     }
 }

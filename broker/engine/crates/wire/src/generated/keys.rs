@@ -1,7 +1,7 @@
 // Written by generate.py from Kafka's message descriptions; do not edit.
-//! Every API key of Kafka with the versions that its newest client knows.
+//! All Kafka API keys and their version ranges.
 
-/// An API of Kafka, served here or not.
+/// A Kafka API, whether or not this broker supports it.
 #[allow(missing_docs)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 #[repr(i16)]
@@ -97,23 +97,23 @@ pub enum ApiKey {
     DeleteShareGroupOffsets = 92,
 }
 
-/// The first flexible version of an API that has none.
+/// The `first_flexible` value of an API without flexible versions.
 pub const NEVER: i16 = 32767;
 
-/// What Kafka's description says of an API.
+/// An API's metadata from Kafka's message schema.
 pub(crate) struct Row {
     pub key: ApiKey,
     pub name: &'static str,
     pub min: i16,
     pub max: i16,
-    /// Below `max` when that version is still being designed and not answered.
+    /// Lower than `max` if the latest version is unstable.
     pub stable_max: i16,
     pub first_flexible: i16,
-    /// Answered by brokers, not only by controllers.
+    /// Whether brokers serve the API, as opposed to controllers only.
     pub broker: bool,
 }
 
-/// By ascending key.
+/// Sorted by key.
 pub(crate) const ROWS: &[Row] = &[
     Row {
         key: ApiKey::Produce,

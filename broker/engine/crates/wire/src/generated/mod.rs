@@ -1,5 +1,5 @@
 // Written by generate.py from Kafka's message descriptions; do not edit.
-//! One module an API; the messages themselves are named here too.
+//! One module per API, with the top-level messages re-exported.
 
 pub mod add_offsets_to_txn;
 pub mod add_partitions_to_txn;

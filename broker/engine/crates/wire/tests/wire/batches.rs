@@ -1,4 +1,4 @@
-//! Batches built here are read back as they were, whole or in a row.
+//! Building, splitting and reading record batches.
 
 use bytes::{Bytes, BytesMut};
 use headrace_wire::batch::{BatchHeader, HEADER_BYTES};
@@ -32,45 +32,45 @@ fn build(entries: &[Entry]) -> Bytes {
 
 proptest! {
     #[test]
-    fn records_come_back(entries in entries()) {
+    fn records_round_trip(entries in entries()) {
         let batch = build(&entries);
-        let header = BatchHeader::parse(&batch).expect("sound");
-        header.verify_crc(&batch).expect("sealed");
+        let header = BatchHeader::parse(&batch).expect("valid");
+        header.verify_crc(&batch).expect("valid CRC");
         prop_assert_eq!(header.last_offset() + 1, entries.len() as i64);
         prop_assert_eq!(header.base_timestamp_ms, entries[0].0);
         prop_assert_eq!(Some(header.max_timestamp_ms), entries.iter().map(|entry| entry.0).max());
-        let records = read_all(batch).expect("sound");
+        let records = read_all(batch).expect("valid");
         prop_assert_eq!(records.len(), entries.len());
-        for (at, (record, (time, key, value, headers))) in records.iter().zip(&entries).enumerate()
+        for (i, (record, (time, key, value, headers))) in records.iter().zip(&entries).enumerate()
         {
-            prop_assert_eq!((record.offset, record.timestamp_ms), (at as i64, *time));
+            prop_assert_eq!((record.offset, record.timestamp_ms), (i as i64, *time));
             prop_assert_eq!(record.key.as_deref(), key.as_deref());
             prop_assert_eq!(record.value.as_deref(), value.as_deref());
             prop_assert_eq!(record.headers.len(), headers.len());
-            for (found, (name, value)) in record.headers.iter().zip(headers) {
-                prop_assert_eq!(&found.key[..], name.as_bytes());
-                prop_assert_eq!(found.value.as_deref(), value.as_deref());
+            for (actual, (name, value)) in record.headers.iter().zip(headers) {
+                prop_assert_eq!(&actual.key[..], name.as_bytes());
+                prop_assert_eq!(actual.value.as_deref(), value.as_deref());
             }
         }
     }
 
     #[test]
-    fn a_cut_batch_is_noticed(entries in entries(), cut in any::<prop::sample::Index>()) {
+    fn truncated_batch_is_rejected(entries in entries(), cut in any::<prop::sample::Index>()) {
         let batch = build(&entries);
         let short = batch.slice(..cut.index(batch.len()));
         prop_assert!(short.is_empty() || read_all(short).is_err());
     }
 
     #[test]
-    fn a_row_of_batches_is_cut_at_its_seams(rows in prop::collection::vec(entries(), 1..4)) {
+    fn concatenated_batches_are_split(rows in prop::collection::vec(entries(), 1..4)) {
         let parts: Vec<Bytes> = rows.iter().map(|entries| build(entries)).collect();
-        let whole = parts.iter().fold(BytesMut::new(), |mut whole, part| {
-            whole.extend_from_slice(part);
-            whole
+        let joined = parts.iter().fold(BytesMut::new(), |mut joined, part| {
+            joined.extend_from_slice(part);
+            joined
         });
-        let found: Result<Vec<_>, _> = batches(whole.freeze()).collect();
-        let found: Vec<_> = found.expect("sound").into_iter().map(|(_, batch)| batch).collect();
-        prop_assert_eq!(found, parts);
+        let split: Result<Vec<_>, _> = batches(joined.freeze()).collect();
+        let split: Vec<_> = split.expect("valid").into_iter().map(|(_, batch)| batch).collect();
+        prop_assert_eq!(split, parts);
     }
 }
 
@@ -78,12 +78,12 @@ proptest! {
 fn compaction_leaves_gaps() {
     let mut builder = BatchBuilder::new();
     builder.push_at(3, 10, None, Some(b"a"), &[]).push_at(7, 11, None, Some(b"b"), &[]);
-    let records = read_all(builder.build().expect("two records")).expect("sound");
+    let records = read_all(builder.build().expect("two records")).expect("valid");
     assert_eq!(records.iter().map(|record| record.offset).collect::<Vec<_>>(), [3, 7]);
 }
 
 #[test]
-fn a_batch_that_cannot_be_is_not_built() {
+fn builder_rejects_invalid_batches() {
     assert_eq!(BatchBuilder::new().build(), Err(BuildError::Empty));
     let mut builder = BatchBuilder::new();
     builder.push_at(5, 0, None, None, &[]).push_at(5, 0, None, None, &[]);
@@ -91,29 +91,29 @@ fn a_batch_that_cannot_be_is_not_built() {
 }
 
 #[test]
-fn stamped_time_hides_the_records_own() {
+fn log_append_time_overrides_record_timestamps() {
     let mut batch = build(&[(5, None, Some(b"v".to_vec()), vec![])]).to_vec();
     headrace_wire::batch::stamp_append_time(&mut batch, 99);
-    let records = read_all(Bytes::from(batch)).expect("sound");
+    let records = read_all(Bytes::from(batch)).expect("valid");
     assert_eq!(records[0].timestamp_ms, 99);
 }
 
 #[test]
-fn a_record_outside_its_batch_is_refused() {
+fn out_of_range_offset_is_rejected() {
     let mut batch = build(&[(5, None, None, vec![]), (6, None, None, vec![])]).to_vec();
     batch[23..27].copy_from_slice(&0i32.to_be_bytes());
     let batch = Bytes::from(batch);
-    let header = BatchHeader::parse(&batch).expect("plausible");
+    let header = BatchHeader::parse(&batch).expect("valid header");
     let results: Vec<_> = RecordIter::new(header, &batch).expect("readable").collect();
     assert!(results[0].is_ok() && results[1].is_err());
 }
 
 #[test]
-fn records_are_equal_however_they_are_cut() {
+fn equality_ignores_chunk_boundaries() {
     let batch = build(&[(5, None, Some(vec![1; 99]), vec![])]);
-    let whole = Records::from(batch.clone());
+    let joined = Records::from(batch.clone());
     let cut = Records::from(vec![batch.slice(..HEADER_BYTES), batch.slice(HEADER_BYTES..)]);
-    assert_eq!(whole, cut);
+    assert_eq!(joined, cut);
     assert_eq!((cut.len(), cut.chunks().len()), (batch.len(), 2));
     assert_eq!(cut.into_bytes(), batch);
     assert!(Records::empty().is_empty() && Records::from(Bytes::new()).is_empty());

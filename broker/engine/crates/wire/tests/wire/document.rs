@@ -1,6 +1,6 @@
-//! docs/protocol/api-versions.md says what `api::SERVED` says.
+//! Checks docs/protocol/api-versions.md against `api::SERVED`.
 //!
-//! `HEADRACE_WRITE_DOCS=1 cargo test -p headrace-wire document` writes the page anew.
+//! `HEADRACE_WRITE_DOCS=1 cargo test -p headrace-wire document` regenerates the table.
 
 use std::fmt::Write;
 use std::path::Path;
@@ -32,27 +32,27 @@ fn table() -> String {
     );
     for key in ApiKey::all() {
         let Some(kafka) = key.kafka_broker_versions() else { continue };
-        let (named, answered) = match api::find(key) {
+        let (advertised, accepted) = match api::find(key) {
             Some(entry) => (range((entry.min, entry.max)), range((entry.min_answered, entry.max))),
             None => ("-".to_owned(), "-".to_owned()),
         };
-        let (number, kafka) = (key as i16, range(kafka));
-        writeln!(out, "| {number} | {key} | {named} | {answered} | {kafka} | {} |", flexible(key))
-            .expect("a String takes everything");
+        let (id, kafka) = (key as i16, range(kafka));
+        writeln!(out, "| {id} | {key} | {advertised} | {accepted} | {kafka} | {} |", flexible(key))
+            .expect("writing to a String cannot fail");
     }
     out
 }
 
 #[test]
-fn the_page_has_the_table() {
+fn api_versions_table_is_up_to_date() {
     let path = Path::new(PAGE);
     let page = std::fs::read_to_string(path).expect("docs/protocol/api-versions.md");
-    let (before, rest) = page.split_once(START).expect("the mark before the table");
-    let (found, after) = rest.split_once(END).expect("the mark after the table");
+    let (before, rest) = page.split_once(START).expect("table start marker");
+    let (documented, after) = rest.split_once(END).expect("table end marker");
     if std::env::var_os("HEADRACE_WRITE_DOCS").is_some() {
-        let whole = format!("{before}{START}{}{END}{after}", table());
-        std::fs::write(path, whole).expect("a writable checkout");
+        let updated = format!("{before}{START}{}{END}{after}", table());
+        std::fs::write(path, updated).expect("a writable checkout");
         return;
     }
-    assert_eq!(found, table(), "run with HEADRACE_WRITE_DOCS=1 and commit the page");
+    assert_eq!(documented, table(), "run with HEADRACE_WRITE_DOCS=1 and commit the page");
 }

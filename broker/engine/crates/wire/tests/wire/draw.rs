@@ -1,4 +1,4 @@
-//! Makes values up from random bytes, so that proptest can shrink a message by shrinking bytes.
+//! Derives values from random bytes, so that proptest can shrink a message by shrinking its bytes.
 
 use bytes::Bytes;
 use headrace_wire::{Records, Str};
@@ -7,10 +7,10 @@ use uuid::Uuid;
 /// A source of values; when its bytes run out everything is zero, empty or null.
 pub struct Draw {
     bytes: Vec<u8>,
-    at: usize,
+    position: usize,
 }
 
-/// A message, or a struct in one, made up for a version.
+/// A message or nested struct that can be generated for a given version.
 pub trait Sample {
     /// Fills the fields that `version` carries; others keep their defaults.
     fn sample(draw: &mut Draw, version: i16) -> Self;
@@ -20,18 +20,18 @@ const ARRAY_MAX: u8 = 4;
 
 impl Draw {
     pub fn new(bytes: Vec<u8>) -> Self {
-        Draw { bytes, at: 0 }
+        Draw { bytes, position: 0 }
     }
 
     fn byte(&mut self) -> u8 {
-        let byte = self.bytes.get(self.at).copied().unwrap_or(0);
-        self.at += 1;
+        let byte = self.bytes.get(self.position).copied().unwrap_or(0);
+        self.position += 1;
         byte
     }
 
     fn number(&mut self) -> u64 {
         let mut out = 0;
-        // Small and huge numbers alike: as many bytes as the first one says.
+        // The first byte picks the width, so that both small and large numbers occur.
         for _ in 0..self.byte() % 9 {
             out = out << 8 | u64::from(self.byte());
         }
@@ -62,7 +62,7 @@ impl Draw {
         self.number() as i64
     }
 
-    /// Any number but not-a-number, which equals nothing, itself included.
+    /// Never returns NaN, which would break equality checks.
     pub fn f64(&mut self) -> f64 {
         Some(f64::from_bits(self.number())).filter(|n| !n.is_nan()).unwrap_or(0.5)
     }
@@ -77,7 +77,7 @@ impl Draw {
         Str::from(text)
     }
 
-    /// Now and then long enough to be attached to the frame instead of copied.
+    /// Sometimes returns enough bytes to exercise the writer's zero-copy path.
     pub fn bytes(&mut self) -> Bytes {
         let len = match self.byte() {
             len @ 0..=200 => usize::from(len),

@@ -1,6 +1,6 @@
-//! Bytes that Apache Kafka's own client library (kafka-clients 4.3.1) wrote for given messages.
+//! Golden encodings produced by kafka-clients 4.3.1.
 //!
-//! They hold the newest versions, which the other codec in `messages.rs` does not know.
+//! They cover the latest versions, which the reference codec in `messages.rs` does not support.
 
 use bytes::Bytes;
 use headrace_wire::batch::{self, BatchHeader};
@@ -17,7 +17,7 @@ fn unhex(text: &str) -> Bytes {
 fn check<M: Message>(message: M, version: i16, hex: &str) {
     let golden = unhex(hex);
     assert_eq!(message.to_bytes(version).expect("fits"), golden, "{} written", M::NAME);
-    assert_eq!(M::from_bytes(golden, version).expect("sound"), message, "{} read", M::NAME);
+    assert_eq!(M::from_bytes(golden, version).expect("valid"), message, "{} read", M::NAME);
 }
 
 fn topic_id() -> Uuid {
@@ -138,7 +138,7 @@ fn offsets() {
     check(request, 10, hex);
 
     let request = ListOffsetsRequest {
-        // The field's default in Kafka; its replicas ask with their own id.
+        // Kafka's default for this field. Followers send their own ID.
         replica_id: 0,
         timeout_ms: 1000,
         topics: vec![list_offsets::ListOffsetsTopic {
@@ -178,7 +178,7 @@ fn offsets() {
 }
 
 #[test]
-fn metadata_in_its_newest_and_its_oldest_form() {
+fn metadata_newest_and_oldest_versions() {
     let response = |cluster_id, controller_id, topic_id, leader_epoch| MetadataResponse {
         cluster_id,
         controller_id,
@@ -226,13 +226,13 @@ fn a_batch_of_two_records() {
     builder.push(1000, Some(b"k"), Some(b"v"), &[("h", Some(b"x"))]);
     builder.push(1005, None, None, &[]);
     assert_eq!(builder.size_bytes(), golden.len());
-    let mut ours = builder.build().expect("two records").to_vec();
-    batch::stamp(&mut ours, 0, -1);
-    assert_eq!(ours, golden);
+    let mut built = builder.build().expect("two records").to_vec();
+    batch::stamp(&mut built, 0, -1);
+    assert_eq!(built, golden);
 
-    let header = BatchHeader::parse(&golden).expect("sound");
+    let header = BatchHeader::parse(&golden).expect("valid");
     header.verify_crc(&golden).expect("Kafka's checksum");
-    let records = records::read_all(golden).expect("sound");
+    let records = records::read_all(golden).expect("valid");
     assert_eq!(records.len(), 2);
     assert_eq!((records[0].offset, records[0].timestamp_ms), (0, 1000));
     assert_eq!(records[0].key.as_deref(), Some(&b"k"[..]));

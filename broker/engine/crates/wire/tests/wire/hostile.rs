@@ -1,5 +1,5 @@
-//! Bytes from a stranger: decoding ends with an error, never with a panic, and never allocates
-//! more than its input justifies. Allocation is counted, not guessed.
+//! Decoding untrusted input must not panic or allocate out of proportion to its size. A counting
+//! allocator measures the peak.
 
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;
@@ -14,34 +14,34 @@ use headrace_wire::records;
 use headrace_wire::{DecodeError, Message, Reader};
 use proptest::prelude::*;
 
-struct Counting;
+struct CountingAllocator;
 
 thread_local! {
     static LIVE: Cell<usize> = const { Cell::new(0) };
     static PEAK: Cell<usize> = const { Cell::new(0) };
 }
 
-// SAFETY: every call goes on to the system's allocator unchanged; only numbers are kept beside it.
-unsafe impl GlobalAlloc for Counting {
+// SAFETY: every call is forwarded unchanged to the system allocator.
+unsafe impl GlobalAlloc for CountingAllocator {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         let live = LIVE.get() + layout.size();
         LIVE.set(live);
         PEAK.set(PEAK.get().max(live));
-        // SAFETY: the caller's promises are passed on.
+        // SAFETY: the caller upholds the `GlobalAlloc` contract.
         unsafe { System.alloc(layout) }
     }
 
-    unsafe fn dealloc(&self, at: *mut u8, layout: Layout) {
+    unsafe fn dealloc(&self, ptr: *mut u8, layout: Layout) {
         LIVE.set(LIVE.get().saturating_sub(layout.size()));
-        // SAFETY: the caller's promises are passed on.
-        unsafe { System.dealloc(at, layout) }
+        // SAFETY: the caller upholds the `GlobalAlloc` contract.
+        unsafe { System.dealloc(ptr, layout) }
     }
 }
 
 #[global_allocator]
-static ALLOCATOR: Counting = Counting;
+static ALLOCATOR: CountingAllocator = CountingAllocator;
 
-/// Runs `work` and returns how far this thread's live heap rose above where it stood.
+/// Runs `work` and returns its result and this thread's peak heap growth.
 pub fn peak_of<T>(work: impl FnOnce() -> T) -> (T, usize) {
     let before = LIVE.get();
     PEAK.set(before);
@@ -49,9 +49,9 @@ pub fn peak_of<T>(work: impl FnOnce() -> T) -> (T, usize) {
     (out, PEAK.get() - before)
 }
 
-/// In memory an array element takes at most this many times its bytes on the wire.
+/// The maximum ratio of an array element's in-memory size to its encoded size.
 const WORST_RATIO: usize = 64;
-/// What sharing a frame and an error cost.
+/// The fixed overhead of sharing a frame and building an error.
 const SLACK_BYTES: usize = 512;
 
 fn decode_within_bounds<M: Message>(data: &Bytes) {
@@ -74,17 +74,17 @@ proptest! {
     }
 
     #[test]
-    fn a_message_with_some_bytes_changed(
+    fn mutated_messages(
         seed in prop::collection::vec(any::<u8>(), 1..200),
         changes in prop::collection::vec((any::<usize>(), any::<u8>()), 1..4),
     ) {
         fn check<M: Message + Sample>(seed: &[u8], changes: &[(usize, u8)]) {
             let sample = M::sample(&mut Draw::new(seed.to_vec()), M::MAX_VERSION);
             let mut data = sample.to_bytes(M::MAX_VERSION).expect("fits").to_vec();
-            for &(at, value) in changes {
+            for &(index, value) in changes {
                 let len = data.len();
                 if len > 0 {
-                    data[at % len] = value;
+                    data[index % len] = value;
                 }
             }
             decode_within_bounds::<M>(&Bytes::from(data));
@@ -116,13 +116,13 @@ proptest! {
 }
 
 #[test]
-fn a_claimed_length_allocates_nothing() {
+fn oversized_length_does_not_allocate() {
     // Metadata v12: compact array of 2^32 - 2 topics in six bytes.
     let data = Bytes::from_static(&[0xff, 0xff, 0xff, 0xff, 0x0f, 0x00]);
     let (out, peak) = peak_of(|| MetadataRequest::from_bytes(data, 12));
     assert!(matches!(out, Err(DecodeError::Truncated { .. })), "{out:?}");
     assert!(peak < SLACK_BYTES, "{peak} bytes");
-    // The same without the compact form, for a string, and for bytes.
+    // Likewise for a non-compact array, a string and a bytes field.
     let data = Bytes::from_static(&[0x7f, 0xff, 0xff, 0xff]);
     let (out, peak) = peak_of(|| MetadataRequest::from_bytes(data, 1));
     assert!(matches!(out, Err(DecodeError::Truncated { .. })), "{out:?}");
@@ -150,7 +150,7 @@ fn many_small_elements_stay_within_the_budget() {
 }
 
 #[test]
-fn variable_length_integers_end() {
+fn overlong_varints_are_rejected() {
     for bytes in [&[0x80; 16][..], &[0xff; 16], &[0xff, 0xff, 0xff, 0xff, 0x7f]] {
         let data = Bytes::copy_from_slice(bytes);
         assert_eq!(Reader::new(data.clone()).uvarint(), Err(DecodeError::Varint));
@@ -166,7 +166,7 @@ fn a_tagged_field_must_fill_its_length() {
     data.extend([0; 9]);
     let out = ApiVersionsResponse::from_bytes(Bytes::from(data), 3);
     assert_eq!(out, Err(DecodeError::TaggedField { tag: 1, left: 1 }));
-    // An unknown tag is passed over.
+    // An unknown tag is skipped.
     let data = Bytes::from_static(&[0, 0, 1, 0, 0, 0, 0, 1, 77, 2, 0xaa, 0xbb]);
     assert_eq!(ApiVersionsResponse::from_bytes(data, 3), Ok(ApiVersionsResponse::default()));
 }

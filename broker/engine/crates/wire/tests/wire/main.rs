@@ -1,4 +1,4 @@
-//! Tests over all messages at once; one program, so that the samples compile once.
+//! All wire tests share one binary so that the generated samples compile only once.
 
 mod batches;
 mod compressed;

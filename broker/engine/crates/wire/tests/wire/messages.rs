@@ -1,70 +1,69 @@
-//! Every message in every version: there and back, and against an independent codec.
+//! Round-trips every message in every version and compares it with an independent codec.
 
 use crate::draw::{Draw, Sample};
 use crate::samples::{for_each_api, for_each_message};
 use bytes::{Bytes, BytesMut};
 use headrace_wire::messages::*;
 use headrace_wire::{Message, Request};
-use kafka_protocol::messages as other;
+use kafka_protocol::messages as reference;
 use proptest::prelude::*;
 
-/// Encodes a made-up message, decodes it and compares.
-fn there_and_back<M: Message + Sample>(seed: &[u8]) -> Result<(), TestCaseError> {
+/// Round-trips a sample message and checks that every truncation is rejected.
+fn round_trip<M: Message + Sample>(seed: &[u8]) -> Result<(), TestCaseError> {
     for version in M::MIN_VERSION..=M::MAX_VERSION {
         let message = M::sample(&mut Draw::new(seed.to_vec()), version);
         let data = message.to_bytes(version).expect("a sample fits its version");
-        let back = M::from_bytes(data.clone(), version)
+        let decoded = M::from_bytes(data.clone(), version)
             .map_err(|error| TestCaseError::fail(format!("{} v{version}: {error}", M::NAME)))?;
-        prop_assert_eq!(&back, &message, "{} v{}", M::NAME, version);
+        prop_assert_eq!(&decoded, &message, "{} v{}", M::NAME, version);
         for cut in 0..data.len() {
-            let cut_short = M::from_bytes(data.slice(..cut), version);
-            prop_assert!(cut_short.is_err(), "{} v{} cut at {}", M::NAME, version, cut);
+            let truncated = M::from_bytes(data.slice(..cut), version);
+            prop_assert!(truncated.is_err(), "{} v{} cut at {}", M::NAME, version, cut);
         }
     }
     Ok(())
 }
 
-/// The highest version of an API that the other codec really has. Of three APIs it names one more
-/// and then refuses it; `golden.rs` holds version 10 of the offset APIs.
-fn other_max(key: other::ApiKey) -> i16 {
+/// Returns the highest version that the reference codec can decode. For three APIs, it declares one
+/// more than it supports. `golden.rs` covers version 10 of the offset APIs.
+fn reference_max(key: reference::ApiKey) -> i16 {
     match key {
-        other::ApiKey::OffsetCommit | other::ApiKey::OffsetFetch => 9,
-        other::ApiKey::InitProducerId => 5,
+        reference::ApiKey::OffsetCommit | reference::ApiKey::OffsetFetch => 9,
+        reference::ApiKey::InitProducerId => 5,
         key => key.valid_versions().max,
     }
 }
 
-/// What the other codec makes of our bytes must be the same bytes again. It knows fewer versions,
-/// and not every API.
-fn same_as_other<R: Request + Sample>(seed: &[u8]) -> Result<(), TestCaseError>
+/// Checks that the reference codec re-encodes our bytes identically, for the versions it supports.
+fn matches_reference<R: Request + Sample>(seed: &[u8]) -> Result<(), TestCaseError>
 where
     R::Response: Sample,
 {
-    let Ok(key) = other::ApiKey::try_from(R::KEY as i16) else {
+    let Ok(key) = reference::ApiKey::try_from(R::KEY as i16) else {
         return Ok(());
     };
     let lowest = R::MIN_VERSION.max(key.valid_versions().min);
-    for version in lowest..=R::MAX_VERSION.min(other_max(key)) {
+    for version in lowest..=R::MAX_VERSION.min(reference_max(key)) {
         let message = R::sample(&mut Draw::new(seed.to_vec()), version);
-        let ours = message.to_bytes(version).expect("a sample fits its version");
-        let mut left = ours.clone();
-        let kind = other::RequestKind::decode(key, &mut left, version)
+        let encoded = message.to_bytes(version).expect("a sample fits its version");
+        let mut remaining = encoded.clone();
+        let kind = reference::RequestKind::decode(key, &mut remaining, version)
             .map_err(|error| TestCaseError::fail(format!("{} v{version}: {error}", R::NAME)))?;
-        prop_assert_eq!(left.len(), 0, "{} v{}", R::NAME, version);
-        let mut theirs = BytesMut::new();
-        kind.encode(&mut theirs, version).expect("what it read it can write");
-        prop_assert_eq!(&ours, &theirs.freeze(), "{} v{}", R::NAME, version);
+        prop_assert_eq!(remaining.len(), 0, "{} v{}", R::NAME, version);
+        let mut reencoded = BytesMut::new();
+        kind.encode(&mut reencoded, version).expect("reference codec re-encodes");
+        prop_assert_eq!(&encoded, &reencoded.freeze(), "{} v{}", R::NAME, version);
 
         let message = R::Response::sample(&mut Draw::new(seed.to_vec()), version);
-        let ours = message.to_bytes(version).expect("a sample fits its version");
-        let mut left = ours.clone();
+        let encoded = message.to_bytes(version).expect("a sample fits its version");
+        let mut remaining = encoded.clone();
         let name = <R::Response as Message>::NAME;
-        let kind = other::ResponseKind::decode(key, &mut left, version)
+        let kind = reference::ResponseKind::decode(key, &mut remaining, version)
             .map_err(|error| TestCaseError::fail(format!("{name} v{version}: {error}")))?;
-        prop_assert_eq!(left.len(), 0, "{} v{}", name, version);
-        let mut theirs = BytesMut::new();
-        kind.encode(&mut theirs, version).expect("what it read it can write");
-        prop_assert_eq!(&ours, &theirs.freeze(), "{} v{}", name, version);
+        prop_assert_eq!(remaining.len(), 0, "{} v{}", name, version);
+        let mut reencoded = BytesMut::new();
+        kind.encode(&mut reencoded, version).expect("reference codec re-encodes");
+        prop_assert_eq!(&encoded, &reencoded.freeze(), "{} v{}", name, version);
     }
     Ok(())
 }
@@ -77,29 +76,29 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 48, ..ProptestConfig::default() })]
 
     #[test]
-    fn every_message_comes_back(seed in seeds()) {
-        macro_rules! check { ($message:ident) => { there_and_back::<$message>(&seed)?; }; }
+    fn every_message_round_trips(seed in seeds()) {
+        macro_rules! check { ($message:ident) => { round_trip::<$message>(&seed)?; }; }
         for_each_message!(check);
     }
 
     #[test]
-    fn another_codec_agrees(seed in seeds()) {
+    fn encoding_matches_reference_codec(seed in seeds()) {
         macro_rules! check {
-            ($request:ident, $response:ident) => { same_as_other::<$request>(&seed)?; };
+            ($request:ident, $response:ident) => { matches_reference::<$request>(&seed)?; };
         }
         for_each_api!(check);
     }
 }
 
 #[test]
-fn a_default_message_fits_every_version() {
+fn default_message_encodes_in_every_version() {
     fn check<M: Message>() {
         for version in M::MIN_VERSION..=M::MAX_VERSION {
             let data = match M::default().to_bytes(version) {
                 Ok(data) => data,
                 Err(error) => panic!("{} v{version}: {error}", M::NAME),
             };
-            M::from_bytes(data, version).expect("what we wrote");
+            M::from_bytes(data, version).expect("default message decodes");
         }
     }
     macro_rules! check {
@@ -111,7 +110,7 @@ fn a_default_message_fits_every_version() {
 }
 
 #[test]
-fn other_versions_are_refused_both_ways() {
+fn unsupported_versions_are_rejected() {
     fn check<M: Message>() {
         for version in [M::MIN_VERSION - 1, M::MAX_VERSION + 1, i16::MIN, i16::MAX] {
             assert!(M::default().to_bytes(version).is_err(), "{} v{version}", M::NAME);
@@ -144,14 +143,14 @@ fn requests_and_responses_have_the_same_versions() {
 
 #[test]
 fn every_served_api_has_messages() {
-    let mut coded = Vec::new();
+    let mut generated = Vec::new();
     macro_rules! check {
         ($request:ident, $response:ident) => {
-            coded.push(<$request as Request>::KEY);
+            generated.push(<$request as Request>::KEY);
         };
     }
     for_each_api!(check);
     for entry in headrace_wire::api::SERVED {
-        assert!(coded.contains(&entry.key), "{}", entry.key);
+        assert!(generated.contains(&entry.key), "{}", entry.key);
     }
 }

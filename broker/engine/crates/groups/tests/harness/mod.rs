@@ -1,4 +1,4 @@
-//! A coordinator, its log, its cluster's topics and the time, for groups whose members heartbeat.
+//! A coordinator with a simulated log, topics and clock, for consumer and streams group tests.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,15 +16,15 @@ pub struct Cluster {
     pub topics: BTreeMap<String, TopicShape>,
     pub standbys: i32,
     pub delay_ms: i32,
-    made: u128,
+    last_id: u128,
 }
 
 impl Cluster {
-    /// Makes a topic, with an id that none had before; one of the same name is gone.
+    /// Creates a topic with a new ID, replacing any topic with the same name.
     pub fn create(&mut self, name: &str, partitions: i32) {
-        self.made += 1;
-        let shape = TopicShape { id: Uuid::from_u128(self.made), partitions };
-        self.topics.insert(name.to_owned(), shape);
+        self.last_id += 1;
+        let topic = TopicShape { id: Uuid::from_u128(self.last_id), partitions };
+        self.topics.insert(name.to_owned(), topic);
     }
 }
 
@@ -34,12 +34,12 @@ impl Topics for Cluster {
     }
 
     fn name(&self, id: Uuid) -> Option<&str> {
-        let found = self.topics.iter().find(|(_, shape)| shape.id == id);
-        found.map(|(name, _)| name.as_str())
+        let entry = self.topics.iter().find(|(_, topic)| topic.id == id);
+        entry.map(|(name, _)| name.as_str())
     }
 
-    fn each_name(&self, each: &mut dyn FnMut(&str)) {
-        self.topics.keys().for_each(|name| each(name));
+    fn each_name(&self, visit: &mut dyn FnMut(&str)) {
+        self.topics.keys().for_each(|name| visit(name));
     }
 
     fn streams_num_standby_replicas(&self, _group: &str) -> i32 {
@@ -51,11 +51,11 @@ impl Topics for Cluster {
     }
 }
 
-pub struct World {
+pub struct Harness {
     pub coordinator: Coordinator,
     pub cluster: Cluster,
     pub now_ms: i64,
-    /// What becomes of writes.
+    /// The outcome of subsequent writes.
     pub outcome: Result<(), WriteError>,
     /// The topic filter of the next requests.
     pub topic_filter: Option<Arc<dyn TopicFilter>>,
@@ -63,16 +63,16 @@ pub struct World {
     config: Config,
 }
 
-impl World {
-    pub fn new(config: Config, topics: &[(&str, i32)]) -> World {
+impl Harness {
+    pub fn new(config: Config, topics: &[(&str, i32)]) -> Harness {
         let mut cluster = Cluster::default();
         topics.iter().for_each(|(name, partitions)| cluster.create(name, *partitions));
         let coordinator = Coordinator::new(config.clone(), 0);
         let (log, outcome) = (Vec::new(), Ok(()));
-        let mut world =
-            World { coordinator, cluster, now_ms: 0, outcome, topic_filter: None, log, config };
-        world.topics_changed();
-        world
+        let mut harness =
+            Harness { coordinator, cluster, now_ms: 0, outcome, topic_filter: None, log, config };
+        harness.topics_changed();
+        harness
     }
 
     fn config(&self) -> Config {
@@ -84,40 +84,40 @@ impl World {
         self.coordinator.configure(config);
     }
 
-    /// Another node takes over, from the log alone.
+    /// Replaces the coordinator with one loaded from the log.
     pub fn fail_over(&mut self) {
         self.coordinator = Coordinator::new(self.config(), self.now_ms);
         for (key, value) in &self.log {
-            self.coordinator.load(key, value.as_deref()).expect("our own record");
+            self.coordinator.load(key, value.as_deref()).expect("valid record");
         }
         let effects = self.coordinator.loaded(self.now_ms);
-        self.follow(effects);
+        self.apply(effects);
     }
 
-    /// Carries out what the coordinator wants; the last answer.
-    fn follow(&mut self, mut effects: Vec<Effect>) -> Option<Response> {
-        let mut answer = None;
+    /// Applies effects and returns the last response.
+    fn apply(&mut self, mut effects: Vec<Effect>) -> Option<Response> {
+        let mut last_response = None;
         while !effects.is_empty() {
             let mut next = Vec::new();
             for effect in effects {
                 match effect {
-                    Effect::Reply { response, .. } => answer = Some(response),
+                    Effect::Reply { response, .. } => last_response = Some(response),
                     Effect::Append { write, records } => {
                         if self.outcome.is_ok() {
                             self.log.extend(records.into_iter().map(|r| (r.key, r.value)));
                         }
                         next.extend(self.coordinator.appended(self.now_ms, write, self.outcome));
                     }
-                    other => panic!("no transaction was asked for: {other:?}"),
+                    other => panic!("unexpected transactional effect: {other:?}"),
                 }
             }
             effects = next;
         }
-        answer
+        last_response
     }
 
-    pub fn ask(&mut self, version: i16, request: Request) -> Response {
-        let call = Call {
+    pub fn send(&mut self, version: i16, request: Request) -> Response {
+        let caller = Call {
             token: 1,
             version,
             client_id: "client".to_owned(),
@@ -125,21 +125,21 @@ impl World {
             uuid: Uuid::nil(),
             topic_filter: self.topic_filter.clone(),
         };
-        let effects = self.coordinator.handle(self.now_ms, call, request);
-        self.follow(effects).expect("an answer")
+        let effects = self.coordinator.handle(self.now_ms, caller, request);
+        self.apply(effects).expect("a response")
     }
 
     pub fn sleep(&mut self, ms: i64) {
         self.now_ms += ms;
         let effects = self.coordinator.tick(self.now_ms);
-        self.follow(effects);
+        self.apply(effects);
     }
 }
 
-/// A small generator: the same seed gives the same run.
-pub struct Dice(pub u64);
+/// A minimal deterministic random number generator.
+pub struct Rng(pub u64);
 
-impl Dice {
+impl Rng {
     pub fn below(&mut self, limit: usize) -> usize {
         self.0 =
             self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);

@@ -1,4 +1,4 @@
-//! Answers that are made of error codes.
+//! Builders for responses that carry only error codes.
 
 use headrace_wire::messages::delete_groups::DeletableGroupResult;
 use headrace_wire::messages::leave_group::{MemberIdentity, MemberResponse};
@@ -18,7 +18,7 @@ use headrace_wire::messages::{
 };
 use headrace_wire::{ErrorCode, Str};
 
-/// A refused JoinGroup. Versions below 7 have no null protocol name.
+/// Builds a JoinGroup error response. The protocol name is not nullable before version 7.
 pub(crate) fn join_error(member_id: &str, version: i16, code: ErrorCode) -> JoinGroupResponse {
     JoinGroupResponse {
         error_code: code.code(),
@@ -45,17 +45,17 @@ pub(crate) fn delete_result(group: &str, code: ErrorCode) -> DeletableGroupResul
     DeletableGroupResult { group_id: group.into(), error_code: code.code() }
 }
 
-/// Every partition of the request with the same code.
+/// Builds a response with the same error code for every partition.
 pub(crate) fn commit_error(request: &OffsetCommitRequest, code: ErrorCode) -> OffsetCommitResponse {
     commit_response(request, |_| code)
 }
 
-/// The answer to a commit, `code` for the nth partition of the request counted over all topics.
+/// Builds an OffsetCommit response. `code` receives the partition's position across all topics.
 pub(crate) fn commit_response(
     request: &OffsetCommitRequest,
     mut code: impl FnMut(usize) -> ErrorCode,
 ) -> OffsetCommitResponse {
-    let mut at = 0;
+    let mut position = 0;
     let topics = request.topics.iter().map(|topic| OffsetCommitResponseTopic {
         name: topic.name.clone(),
         topic_id: topic.topic_id,
@@ -63,10 +63,10 @@ pub(crate) fn commit_response(
             .partitions
             .iter()
             .map(|partition| {
-                at += 1;
+                position += 1;
                 OffsetCommitResponsePartition {
                     partition_index: partition.partition_index,
-                    error_code: code(at - 1).code(),
+                    error_code: code(position - 1).code(),
                 }
             })
             .collect(),
@@ -78,7 +78,7 @@ pub(crate) fn offset_delete_error(code: ErrorCode) -> OffsetDeleteResponse {
     OffsetDeleteResponse { error_code: code.code(), ..Default::default() }
 }
 
-/// The answer to a deletion of offsets, with a code for each partition counted over all topics.
+/// Builds an OffsetDelete response from one code per partition, in request order.
 pub(crate) fn offset_delete_response(
     request: &OffsetDeleteRequest,
     codes: &[ErrorCode],
@@ -95,10 +95,9 @@ pub(crate) fn offset_delete_response(
     OffsetDeleteResponse { topics: topics.collect(), ..Default::default() }
 }
 
-/// From this version on a request names several members and the answer each one's outcome.
+/// The first LeaveGroup version that supports multiple members.
 const BATCHED_FROM: i16 = 3;
 
-/// Who leaves.
 pub(crate) fn leaving(version: i16, request: &LeaveGroupRequest) -> Vec<MemberIdentity> {
     if version >= BATCHED_FROM {
         return request.members.clone();
@@ -106,7 +105,7 @@ pub(crate) fn leaving(version: i16, request: &LeaveGroupRequest) -> Vec<MemberId
     vec![MemberIdentity { member_id: request.member_id.clone(), ..Default::default() }]
 }
 
-/// The answer, with a code for each who leaves.
+/// Builds a LeaveGroup response from one code per member.
 pub(crate) fn leave_response(
     version: i16,
     leaving: &[MemberIdentity],
@@ -123,22 +122,22 @@ pub(crate) fn leave_response(
     LeaveGroupResponse { members: members.collect(), ..Default::default() }
 }
 
-/// The answer to a transaction's commit, `code` for the nth partition counted over all topics.
+/// Builds a TxnOffsetCommit response. `code` receives the partition's position across all topics.
 pub(crate) fn txn_commit_response(
     request: &TxnOffsetCommitRequest,
     mut code: impl FnMut(usize) -> ErrorCode,
 ) -> TxnOffsetCommitResponse {
-    let mut at = 0;
+    let mut position = 0;
     let topics = request.topics.iter().map(|topic| TxnOffsetCommitResponseTopic {
         name: topic.name.clone(),
         partitions: topic
             .partitions
             .iter()
             .map(|partition| {
-                at += 1;
+                position += 1;
                 TxnOffsetCommitResponsePartition {
                     partition_index: partition.partition_index,
-                    error_code: code(at - 1).code(),
+                    error_code: code(position - 1).code(),
                 }
             })
             .collect(),
