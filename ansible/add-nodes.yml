@@ -1,6 +1,6 @@
 ---
-# Brings the inventory's hosts that have no running broker into the cluster. Those that have one are
-# only asked for that: nothing on them changes.
+# Adds every inventory host without a running broker to the cluster. Hosts that already run a broker
+# are not modified.
 
 - name: Find the new hosts
   hosts: headrace
@@ -8,20 +8,20 @@
   gather_facts: false
   tags: [always]
   tasks:
-    - name: See whether a broker runs
-      ansible.builtin.command: # noqa: command-instead-of-module - the module cannot only ask
+    - name: Check whether the broker is running
+      ansible.builtin.command: # noqa: command-instead-of-module - read-only query
         cmd: systemctl is-active headrace.service
       register: __headrace_add_state
       changed_when: false
       failed_when: false
       check_mode: false
 
-    - name: Put them into a group of their own
+    - name: Group hosts into new and existing
       ansible.builtin.group_by:
         key: headrace_{{ 'old' if __headrace_add_state.rc == 0 else 'new' }}
       changed_when: false
 
-- name: Check the new hosts
+- name: Run preflight checks on the new hosts
   hosts: headrace_new
   become: true
   any_errors_fatal: true
@@ -29,7 +29,7 @@
     - role: headrace_preflight
       tags: [preflight]
 
-- name: Install, configure, tune and start them
+- name: Install, configure, tune and start the new nodes
   hosts: headrace_new
   become: true
   gather_facts: false

@@ -1,10 +1,10 @@
 ---
-# Saves what a cluster is set to: nodes' configuration, properties, topics, users' rules, quotas,
-# schemas, and how far groups have read. Records are not in it.
+# Backs up node and cluster configuration, topic definitions, ACLs, quotas, schemas and committed
+# offsets. Records are not included.
 #
 #   ansible-playbook ansible/backup.yml -i inventories/production -e headrace_backup_folder=/srv/backup
 
-- name: Save what the cluster is set to
+- name: Back up cluster metadata
   hosts: headrace
   become: true
   gather_facts: false
@@ -12,7 +12,7 @@
   vars:
     headrace_backup_folder: headrace-backup
   tasks:
-    - name: Ask the cluster
+    - name: Export cluster metadata
       ansible.builtin.command:
         argv: [headrace, cluster, backup, "-"]
       register: __headrace_backup
@@ -20,7 +20,7 @@
       check_mode: false
       run_once: true
 
-    - name: Write it here
+    - name: Write the backup on the control node
       ansible.builtin.copy:
         content: "{{ __headrace_backup.stdout }}\n"
         dest: "{{ headrace_backup_folder }}/cluster.yaml"

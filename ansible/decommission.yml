@@ -1,42 +1,41 @@
 ---
-# Takes hosts out of the cluster for good. Their replicas are copied to the others first, while clients
-# go on; then their brokers are stopped. The data folders stay. A host that is gone already is taken out
-# in the same way.
+# Permanently removes nodes from the cluster without downtime: reassigns their replicas, then stops
+# their brokers. Data directories are kept. Also works for unreachable hosts.
 #
 #   ansible-playbook ansible/decommission.yml -i inventories/production --limit stream-c2
 #
-# Afterwards take the host out of the inventory.
+# Afterward, remove the hosts from the inventory.
 
-- name: Take nodes out of the cluster
+- name: Decommission nodes
   hosts: headrace
   become: true
   gather_facts: false
   serial: 1
   any_errors_fatal: true
   vars:
-    __headrace_decommission_staying: "{{ groups['headrace'] | difference(ansible_play_hosts_all) }}"
+    __headrace_decommission_remaining: "{{ groups['headrace'] | difference(ansible_play_hosts_all) }}"
   tasks:
-    - name: Ask which hosts are meant
+    - name: Require --limit
       ansible.builtin.assert:
-        that: __headrace_decommission_staying | length > 0
-        fail_msg: name the hosts that shall leave with --limit
+        that: __headrace_decommission_remaining | length > 0
+        fail_msg: select the hosts to decommission with --limit
         quiet: true
 
-    - name: Have the cluster do without this node
+    - name: Start decommissioning the node
       ansible.builtin.command:
         argv: [headrace, cluster, decommission, "{{ headrace_advertised_address }}", --no-wait]
-      delegate_to: "{{ __headrace_decommission_staying | first }}"
-      register: __headrace_decommission_begun
+      delegate_to: "{{ __headrace_decommission_remaining | first }}"
+      register: __headrace_decommission_result
       changed_when: true
-      # Run again after it had left.
+      # On a rerun the node may already be gone. The error text depends on the broker version.
       failed_when: >-
-        __headrace_decommission_begun.rc != 0
-        and 'is no node of this cluster' not in __headrace_decommission_begun.stderr
+        __headrace_decommission_result.rc != 0
+        and __headrace_decommission_result.stderr is not search('is (no node|not a member) of this cluster')
 
-    - name: Wait until it has left (`headrace cluster moves --watch` shows how far it is)
+    - name: Wait until the node is removed (see `headrace cluster reassignments --watch`)
       ansible.builtin.command:
         argv: [headrace, cluster, info, --format=json]
-      delegate_to: "{{ __headrace_decommission_staying | first }}"
+      delegate_to: "{{ __headrace_decommission_remaining | first }}"
       register: __headrace_decommission_info
       until: >-
         __headrace_decommission_info.rc == 0 and headrace_advertised_address not in
@@ -46,7 +45,7 @@
       delay: 5
       changed_when: false
 
-    - name: Stop its broker
+    - name: Stop and disable the broker
       ansible.builtin.systemd_service:
         name: headrace.service
         state: stopped

@@ -1,17 +1,17 @@
 ---
-# Deletes a cluster for good: the broker, its data, its configuration and its settings of the kernel. The
-# machines stay; `make down` or `pulumi destroy` takes those that they have made.
+# Permanently deletes a cluster's package, data and configuration, and reverts kernel tuning. The
+# machines remain; remove provisioned ones with `make down` or `pulumi destroy`.
 #
 #   ansible-playbook ansible/destroy.yml -e headrace_remove_confirm=CLUSTER_NAME
 
-- name: Give the hosts their own kernel settings back
+- name: Restore the original kernel settings
   hosts: headrace
   become: true
   gather_facts: false
   any_errors_fatal: true
   tasks:
-    - name: Undo what the tuner has set
-      # Where the program is gone, an earlier run has done it.
+    - name: Revert the tuner's changes
+      # If the CLI is missing, an earlier run already reverted them.
       ansible.builtin.shell:
         cmd: command -v headrace >/dev/null || exit 0; headrace tune undo
       register: __headrace_destroy_undo

@@ -1,17 +1,17 @@
 ---
-# Watches the cluster: node_exporter on every broker's host, Prometheus and Alertmanager on the hosts of
-# the group headrace_monitoring.
+# Installs node_exporter on every broker host, and Prometheus and Alertmanager on the hosts in the
+# headrace_monitoring group.
 
-- name: Let the brokers' hosts be measured
+- name: Export host metrics from the brokers
   hosts: headrace
   become: true
   tasks:
-    - name: Measure the host
+    - name: Set up node_exporter
       ansible.builtin.include_role:
         name: headrace_monitoring
         tasks_from: node
 
-- name: Watch them
+- name: Set up Prometheus and Alertmanager
   hosts: headrace_monitoring
   become: true
   roles:

@@ -1,5 +1,5 @@
 ---
-# Takes Headrace off the hosts. The data stays unless headrace_remove_data is true.
+# Uninstalls Headrace. Data is kept unless headrace_remove_data is true.
 #
 #   ansible-playbook ansible/remove.yml -e headrace_remove_confirm=CLUSTER_NAME
 
@@ -12,22 +12,22 @@
     headrace_remove_confirm: ""
     headrace_remove_data: false
   tasks:
-    - name: Ask for the cluster's name
+    - name: Require the cluster name as confirmation
       ansible.builtin.assert:
         that: headrace_remove_confirm == headrace_cluster_name
         fail_msg: >-
-          This removes Headrace from every host of {{ headrace_cluster_name }}: say
-          -e headrace_remove_confirm={{ headrace_cluster_name }} if that is meant
+          This removes Headrace from every host of {{ headrace_cluster_name }}. To confirm, pass -e
+          headrace_remove_confirm={{ headrace_cluster_name }}
         quiet: true
 
-    - name: See which package manager has it
+    - name: Detect the package manager
       ansible.builtin.command:
         cmd: which dpkg
       register: __headrace_remove_dpkg
       changed_when: false
       failed_when: false
 
-    - name: Remove the package, and with headrace_remove_data its data there
+    - name: Remove the deb package (purge it if headrace_remove_data is set)
       ansible.builtin.apt:
         name: headrace
         state: absent
@@ -35,27 +35,27 @@
         lock_timeout: 300
       when: __headrace_remove_dpkg.rc == 0
 
-    - name: Remove the package of other systems
+    - name: Remove the rpm package
       ansible.builtin.package:
         name: headrace
         state: absent
       when: __headrace_remove_dpkg.rc != 0
 
-    - name: Delete the data on other disks
-      # Purging crosses no mount. A data folder that is a mount point stays, with nothing in it.
+    - name: Delete the data directory
+      # A purge skips mounted disks. If the data directory is a mount point, it is only emptied.
       ansible.builtin.file:
         path: "{{ item }}"
         state: absent
-      register: __headrace_remove_folder
+      register: __headrace_remove_result
       failed_when: >-
-        __headrace_remove_folder is failed and 'resource busy' not in __headrace_remove_folder.msg
+        __headrace_remove_result is failed and 'resource busy' not in __headrace_remove_result.msg
       when: headrace_remove_data | bool
-      # Where the data lies follows from the disk unless it is said (see headrace_configure).
+      # The default location depends on headrace_data_mount (see headrace_configure).
       loop: >-
         {{ [headrace_data_directory] if headrace_data_directory is defined
            else ['/var/lib/headrace/data', headrace_data_mount | default('/var/lib', true) ~ '/headrace'] }}
 
-    - name: Remove the installed package's record
+    - name: Remove the package cache
       ansible.builtin.file:
         path: /var/cache/headrace-install
         state: absent

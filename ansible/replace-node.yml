@@ -1,24 +1,23 @@
 ---
-# Puts a host in the place of one that is lost for good. The cluster copies what the lost one had from
-# the nodes that are left, while clients go on.
+# Replaces a permanently lost node without downtime. Its replicas are rebuilt from the remaining
+# nodes. If the empty replacement host has the same address:
 #
 #   ansible-playbook ansible/replace-node.yml -i inventories/production --limit stream-b1
 #
-# That is for a machine that comes back empty under its old address. For one with another address, name
-# it in the inventory instead of the lost one, and say that one's address:
+# If it has a new address, swap the hosts in the inventory and pass the lost node's address:
 #
 #   … --limit stream-b2 -e headrace_replaced=10.0.0.12
 
-- name: Bring the host into the cluster
+- name: Add the replacement host to the cluster
   ansible.builtin.import_playbook: add-nodes.yml
 
-- name: Take the lost node out
+- name: Remove the lost node
   hosts: headrace_new:&headrace
   become: true
   gather_facts: false
   any_errors_fatal: true
   tasks:
-    - name: Have the cluster do without it
+    - name: Reassign the lost node's replicas to its replacement
       ansible.builtin.command:
         argv: >-
           {{ ['headrace', 'cluster', 'replace', headrace_replaced, headrace_advertised_address,
@@ -27,7 +26,7 @@
       run_once: true
       when: headrace_replaced is defined
 
-    - name: Wait until the cluster is whole (`headrace cluster moves --watch` shows how far it is)
+    - name: Wait until the cluster is healthy (see `headrace cluster reassignments --watch`)
       ansible.builtin.command:
         argv: [headrace, cluster, health, --format=json]
       register: __headrace_replace_health

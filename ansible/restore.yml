@@ -1,10 +1,10 @@
 ---
-# Brings a cluster to what backup.yml has saved of this or another one. Nothing is deleted; users that the
-# inventory does not have need new passwords.
+# Restores the output of backup.yml to the same or another cluster. Nothing is deleted. Users that
+# are not defined in the inventory need new passwords.
 #
 #   ansible-playbook ansible/restore.yml -i inventories/production -e headrace_backup_folder=/srv/backup
 
-- name: Bring the cluster to what was saved
+- name: Restore cluster metadata
   hosts: headrace
   become: true
   gather_facts: false
@@ -12,7 +12,7 @@
   vars:
     headrace_backup_folder: headrace-backup
   tasks:
-    - name: Restore it
+    - name: Import the backup
       ansible.builtin.command:
         argv: [headrace, cluster, restore, "-"]
         stdin: "{{ lookup('ansible.builtin.file', headrace_backup_folder ~ '/cluster.yaml') }}"

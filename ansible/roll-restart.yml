@@ -4,14 +4,14 @@
 # Before and after each node the cluster must be healthy and every replica in sync. The first
 # failure stops the run; the nodes after it are not touched. Limit it to some nodes with --limit.
 
-- name: Check the cluster and plan the order
+- name: Plan the rolling restart
   hosts: headrace
   become: true
   gather_facts: false
   any_errors_fatal: true
   tags: [always]
   tasks:
-    - name: Check the whole cluster and put its nodes in order
+    - name: Check the cluster and determine the restart order
       ansible.builtin.include_role:
         name: headrace_roll
         tasks_from: cluster
@@ -27,13 +27,13 @@
       headrace_roll_force: true
       tags: [roll]
 
-- name: Let others restart nodes again
+- name: Finish the rolling restart
   hosts: headrace
   become: true
   gather_facts: false
   tags: [always]
   tasks:
-    - name: Give the permission back
+    - name: Release the restart permit
       ansible.builtin.include_role:
         name: headrace_roll
         tasks_from: done

@@ -1,7 +1,6 @@
 ---
-# Brings a cluster to another release while clients go on. The first node is watched for a while
-# before the second one's turn; a node that does not come up with the new package gets its former
-# one back, and the run ends. Run it again to go on.
+# Upgrades a cluster one node at a time, observing the first node as a canary. If a node fails to
+# start, it is rolled back to its previous package and the run stops. Rerun to resume.
 #
 #   ansible-playbook ansible/roll-upgrade.yml -e headrace_package_file=dist/headrace_0.3.0_amd64.deb
 

@@ -1,6 +1,6 @@
 ---
-# Gives every node a new certificate, signed here. Nodes read them while they serve: nothing is
-# restarted. Certificates that end soon are renewed by site.yml as well.
+# Issues a new certificate for every node. Brokers reload certificates without a restart. site.yml
+# also renews certificates that are close to expiry.
 
 - name: Renew the nodes' certificates
   hosts: headrace

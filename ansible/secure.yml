@@ -1,12 +1,12 @@
 ---
-# Takes a running cluster that is open to one that is secured, without an outage: three rolls, each
-# of which leaves nodes that understand each other. Set headrace_security to true first.
+# Enables TLS, authentication and ACLs on a running cluster without downtime. This takes three
+# rolling restarts, so that peers always share a protocol. Set headrace_security to true first.
 
-- name: Understand TLS between the nodes, and open the port with logins
+- name: Accept TLS between nodes and add the SASL_SSL listener
   ansible.builtin.import_playbook: site.yml
 
-- name: Talk by TLS
+- name: Prefer TLS between nodes
   ansible.builtin.import_playbook: site.yml
 
-- name: Refuse plain text between the nodes
+- name: Require TLS between nodes
   ansible.builtin.import_playbook: site.yml

@@ -1,10 +1,9 @@
 ---
-# From bare hosts to a running cluster, and from any state back to the wanted one.
+# Installs a cluster on fresh hosts, or converges an existing cluster to the inventory.
 #
-# On a live cluster nothing is restarted here except through the roll at the end: one node at a
-# time, and only nodes whose package or configuration differs from what they run.
+# Running brokers are restarted one at a time, and only if their package or configuration changed.
 
-- name: Check the hosts
+- name: Run preflight checks
   hosts: headrace
   become: true
   any_errors_fatal: true
@@ -30,7 +29,7 @@
     - role: headrace_tune
       tags: [tune]
 
-- name: Form the cluster
+- name: Bootstrap the cluster
   hosts: headrace
   become: true
   gather_facts: false
@@ -39,14 +38,14 @@
     - role: headrace_bootstrap
       tags: [bootstrap]
 
-- name: Check the cluster and put its nodes in order
+- name: Plan the rolling restart
   hosts: headrace
   become: true
   gather_facts: false
   any_errors_fatal: true
   tags: [roll]
   tasks:
-    - name: Check the whole cluster, and let the controller's leader come last
+    - name: Check the cluster and determine the restart order
       ansible.builtin.include_role:
         name: headrace_roll
         tasks_from: cluster
@@ -54,7 +53,7 @@
           tags: [roll]
       when: not ansible_check_mode
 
-    - name: Put them in order on hosts that may have no cluster yet
+    - name: Determine the restart order without querying the cluster (check mode)
       ansible.builtin.include_role:
         name: headrace_roll
         tasks_from: order
@@ -62,7 +61,7 @@
           tags: [roll]
       when: ansible_check_mode
 
-- name: Restart what needs it, one node at a time
+- name: Restart changed nodes one at a time
   hosts: headrace_roll_order
   become: true
   gather_facts: false
@@ -72,13 +71,13 @@
     - role: headrace_roll
       tags: [roll]
 
-- name: Let others restart nodes again
+- name: Finish the rolling restart
   hosts: headrace
   become: true
   gather_facts: false
   tags: [roll]
   tasks:
-    - name: Give the permission back
+    - name: Release the restart permit
       ansible.builtin.include_role:
         name: headrace_roll
         tasks_from: done
@@ -86,7 +85,7 @@
           tags: [roll]
       when: not ansible_check_mode
 
-- name: Let the right ones in
+- name: Configure users, ACLs and quotas
   hosts: headrace
   become: true
   gather_facts: false
@@ -96,7 +95,7 @@
       tags: [access]
       when: headrace_security | default(false) | bool
 
-- name: Set what holds for all nodes
+- name: Apply cluster configuration and topics
   hosts: headrace
   become: true
   gather_facts: false

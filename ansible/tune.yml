@@ -1,5 +1,5 @@
 ---
-# Tunes the hosts again, for example after a kernel upgrade or a new disk. Restarts nothing.
+# Reapplies host tuning, for example after a kernel upgrade or disk change. Brokers keep running.
 
 - name: Tune the hosts
   hosts: headrace

@@ -1,7 +1,7 @@
-# Three brokers in three zones of one AWS region. Copy this file to name a stack of your own.
-# `ssh_public_key` must be your own; CIDRs say who may reach which port. Machines get the newest image of
-# the family `image` when they are made, and keep it. Nodes and disks are protected: list a node under
-# `retired` before you take it out.
+# Three brokers in three availability zones. Copy this file for your own stack, then set
+# `ssh_public_key` and the CIDRs that may connect. New instances get the latest AMI of the `image`
+# family and keep it. Instances and volumes are protected from deletion: list a node under `retired`
+# before you remove it.
 config:
   aws:region: eu-central-1
   headrace:target: aws

@@ -1,5 +1,5 @@
-# Three Linux hosts on this machine. Beside the ports with TLS and logins, those without stay open:
-# only this machine reaches them. The local stack holds no secrets: its passphrase is empty.
+# Three Linux hosts on this machine. The unauthenticated ports stay open alongside the secured ones,
+# because only this machine can reach them. The stack has no secrets and an empty passphrase.
 config:
   headrace:target: local
   headrace:name: hr

@@ -1,13 +1,13 @@
-"""Reads the stack's settings, composes the machines, exports what an inventory needs."""
+"""Create the stack's hosts and export the outputs needed for an Ansible inventory."""
 
 import pulumi
 
 from headrace_infra import compose, config
 
 try:
-    made = compose.machines(config.read(), pulumi.get_stack())
+    exports = compose.machines(config.read(), pulumi.get_stack())
 except config.ConfigError as error:
-    # Which Pulumi reports without a traceback.
+    # Pulumi reports RunError without a traceback.
     raise pulumi.RunError(str(error)) from None
-for name, value in made.items():
+for name, value in exports.items():
     pulumi.export(name, value)

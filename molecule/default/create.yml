@@ -7,7 +7,7 @@
     project: "{{ lookup('ansible.builtin.env', 'MOLECULE_PROJECT_DIRECTORY') }}"
     package: "{{ lookup('ansible.builtin.env', 'HEADRACE_PACKAGE') }}"
   tasks:
-    - name: Make the hosts and their inventory
+    - name: Create the hosts and their inventory
       ansible.builtin.command:
         argv: >-
           {{ [ansible_playbook_python, '-m', 'headrace_infra.up', '--stack=molecule', '--machines-only']

@@ -1,5 +1,5 @@
 ---
-# The ansible-native form: hosts and inventory are our own, molecule runs the steps in order.
+# Ansible-native scenario: our playbooks manage the hosts and the inventory.
 prerun: false
 dependency:
   name: galaxy
@@ -30,11 +30,11 @@ scenario:
   test_sequence:
     - destroy
     - create
-    # On bare hosts: what would the first run do?
+    # Check mode must work on fresh hosts.
     - check
     - converge
     - idempotence
-    # On a running cluster: nothing.
+    # Check mode must work on a running cluster.
     - check
     - side_effect
     - verify

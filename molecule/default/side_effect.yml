@@ -1,3 +1,3 @@
 ---
-- name: Restart every broker in turn
+- name: Perform a rolling restart
   ansible.builtin.import_playbook: ../../ansible/roll-restart.yml

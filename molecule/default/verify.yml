@@ -1,12 +1,12 @@
 ---
-- name: Verify
+- name: Run the smoke test
   hosts: localhost
   connection: local
   gather_facts: false
   vars:
     project: "{{ lookup('ansible.builtin.env', 'MOLECULE_PROJECT_DIRECTORY') }}"
   tasks:
-    - name: Look at every host from the outside
+    - name: Run the testinfra checks on every host
       ansible.builtin.command:
         argv:
           - "{{ ansible_playbook_python }}"

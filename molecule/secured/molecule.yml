@@ -1,5 +1,5 @@
 ---
-# The ansible-native form: hosts and inventory are our own, molecule runs the steps in order.
+# Ansible-native scenario: our playbooks manage the hosts and the inventory.
 prerun: false
 dependency:
   name: galaxy
@@ -30,7 +30,7 @@ scenario:
   test_sequence:
     - destroy
     - create
-    # An open cluster, as one of 0.1.0 is after its upgrade.
+    # Start unsecured, like a cluster upgraded from 0.1.0.
     - converge
     - side_effect
     - verify

@@ -1,1 +1,1 @@
-"""Machines for a Headrace cluster: on this machine or on AWS, with one output schema."""
+"""Provision hosts for a Headrace cluster, locally or on AWS."""

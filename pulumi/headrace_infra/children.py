@@ -1,21 +1,21 @@
-"""Runs the programs that do the work: pulumi and ansible-playbook."""
+"""Run pulumi and ansible-playbook as child processes."""
 
 import subprocess
 import sys
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
-# The exit status of a program that Ctrl-C has ended, as a shell has it.
+# Conventional shell exit status after SIGINT.
 INTERRUPTED = 130
 
 
 def run(
     command: Sequence[str], environment: Mapping[str, str], seconds: float, cwd: Path | None = None
 ) -> int:
-    """Runs a command with its output on standard error, and returns its exit status.
+    """Run a command with its output on stderr and return its exit status.
 
-    Ctrl-C at a terminal reaches it as well, and it is left to end in its own way: Pulumi would keep
-    its stack locked if it were killed. Raises subprocess.TimeoutExpired, KeyboardInterrupt.
+    The child also receives Ctrl-C and is allowed to exit cleanly, because killing Pulumi leaves the
+    stack locked. Raises subprocess.TimeoutExpired or KeyboardInterrupt.
     """
     with subprocess.Popen(command, cwd=cwd, env=environment, stdout=sys.stderr) as child:
         try:

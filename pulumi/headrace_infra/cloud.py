@@ -1,4 +1,4 @@
-"""The hosts of a stack on AWS, put together from network, security, access, storage and nodes."""
+"""The AWS target, composed of the network, security, IAM, storage and node components."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass
@@ -22,17 +22,17 @@ from headrace_infra.nodes import Machine, Nodes, NodesArgs
 from headrace_infra.security import Security, SecurityArgs
 from headrace_infra.storage import Storage, StorageArgs
 
-# Debian's images have this user; on others cloud-init makes it.
+# Debian images include this user. On other images, cloud-init creates it.
 _USER = "admin"
-# Whose images, and how they are called.
+# AMI owner and name pattern for each image family.
 IMAGES = {
     "debian-12": ("136693071363", "debian-12-amd64-*"),
     "debian-13": ("136693071363", "debian-13-amd64-*"),
     "ubuntu-24.04": ("099720109477", "ubuntu/images/hvm-ssd-gp3/ubuntu-noble-24.04-amd64-server-*"),
     "amazon-linux-2023": ("137112412989", "al2023-ami-2023.*-x86_64"),
 }
-# Ubuntu and Amazon Linux have it.
-_AGENT = (
+# Installs the SSM agent, which Ubuntu and Amazon Linux already include.
+_INSTALL_SSM_AGENT = (
     "command -v amazon-ssm-agent || systemctl cat snap.amazon-ssm-agent.amazon-ssm-agent || "
     "{ curl -fsSL --retry 5 -o /run/agent.deb https://s3.amazonaws.com/ec2-downloads-windows/"
     "SSMAgent/latest/debian_$(dpkg --print-architecture)/amazon-ssm-agent.deb && "
@@ -42,7 +42,7 @@ _AGENT = (
 
 @dataclass(frozen=True)
 class AwsHostsArgs:
-    """The stack's settings, whose `aws` and `region` are there."""
+    """Stack settings, with the optional `aws` and `region` resolved."""
 
     settings: Settings
     aws: AwsSettings
@@ -50,16 +50,16 @@ class AwsHostsArgs:
 
 
 class AwsHosts(ComponentResource):
-    """Brokers in the zones that the nodes name, one encrypted data disk each, no way in but SSM."""
+    """Broker instances with encrypted data volumes and SSH access through SSM only."""
 
     def __init__(self, name: str, args: AwsHostsArgs, opts: ResourceOptions | None = None) -> None:
         if args.aws.instance_store:
-            own = {
+            instance_types = {
                 node.instance_type or args.aws.instance_type
                 for node in args.settings.nodes.values()
             }
-            for instance_type in sorted(own):
-                _need_disks(instance_type)
+            for instance_type in sorted(instance_types):
+                _require_instance_store(instance_type)
         super().__init__("headrace:infra:AwsHosts", name, {}, opts)
         self._settings = args.settings
         self._aws = args.aws
@@ -81,14 +81,16 @@ class AwsHosts(ComponentResource):
         access = Access(name, AccessArgs(tags), child)
         hosts = {node: args.settings.host_name(node) for node in args.settings.nodes}
         retired = frozenset(hosts[node] for node in args.aws.retired)
-        places = {hosts[n]: f"{args.region}{s.zone}" for n, s in args.settings.nodes.items()}
-        lasting = {} if args.aws.instance_store else places
-        storage = Storage(name, StorageArgs(lasting, args.aws.data_volume, retired, tags), child)
+        zones = {hosts[n]: f"{args.region}{s.zone}" for n, s in args.settings.nodes.items()}
+        volume_zones = {} if args.aws.instance_store else zones
+        storage = Storage(
+            name, StorageArgs(volume_zones, args.aws.data_volume, retired, tags), child
+        )
         machines = {
             hosts[node]: Machine(
-                zone=places[hosts[node]],
+                zone=zones[hosts[node]],
                 subnet_id=subnets[settings.zone],
-                volume_id=storage.volumes[hosts[node]].id if lasting else None,
+                volume_id=storage.volumes[hosts[node]].id if volume_zones else None,
                 is_retired=hosts[node] in retired,
                 is_replaced=node == args.aws.replace,
                 ami=settings.ami or args.aws.ami or self._newest_image(),
@@ -110,33 +112,35 @@ class AwsHosts(ComponentResource):
         )
         self._volumes = storage.volumes
         if args.aws.dns is not None:
-            addresses = {host: made.private_ip for host, made in self.nodes.instances.items()}
+            addresses = {
+                host: instance.private_ip for host, instance in self.nodes.instances.items()
+            }
             Names(name, NamesArgs(args.aws.dns, addresses), child)
         self.register_outputs({"hosts": list(machines)})
 
     def _network(
         self, name: str, tags: dict[str, str]
     ) -> tuple[Input[str], Mapping[str, Input[str]]]:
-        """The VPC and its brokers' subnets, by zone: the user's own, or new ones."""
+        """Return the VPC ID and subnet IDs by zone, creating them unless configured."""
         if self._aws.network is not None:
             return self._aws.network.vpc_id, self._aws.network.subnets
         zones = tuple(sorted({node.zone for node in self._settings.nodes.values()}))
         args = NetworkArgs(self._region, self._aws.vpc_cidr, zones, tags)
-        made = Network(name, args, ResourceOptions(parent=self))
-        return made.vpc.id, {zone: subnet.id for zone, subnet in made.subnets.items()}
+        network = Network(name, args, ResourceOptions(parent=self))
+        return network.vpc.id, {zone: subnet.id for zone, subnet in network.subnets.items()}
 
     def _newest_image(self) -> Output[str]:
         owner, pattern = IMAGES[self._aws.image]
-        found = aws.ec2.get_ami_output(
+        ami = aws.ec2.get_ami_output(
             most_recent=True,
             owners=[owner],
             filters=[aws.ec2.GetAmiFilterArgs(name="name", values=[pattern])],
             opts=InvokeOutputOptions(parent=self),
         )
-        return found.id
+        return ami.id
 
     def exports(self) -> dict[str, Any]:
-        """The stack's outputs (see `headrace_infra.outputs.Outputs`)."""
+        """Return the stack outputs (see `headrace_infra.outputs.Outputs`)."""
         names = [self._settings.host_name(node) for node in self._settings.nodes]
         instances = self.nodes.instances
         port = self._settings.client_ports()[0]
@@ -173,19 +177,19 @@ class AwsHosts(ComponentResource):
         }
 
 
-def _need_disks(instance_type: str) -> None:
-    """Raises ConfigError for machines without disks of their own, before anything is planned."""
+def _require_instance_store(instance_type: str) -> None:
+    """Raise ConfigError if the instance type has no instance store."""
     if not aws.ec2.get_instance_type(instance_type=instance_type).instance_storage_supported:
         raise ConfigError(
-            f"headrace:aws.instance_store: {instance_type} has no disks of its own; take a type "
-            "that has, such as i4i.xlarge or m7gd.large"
+            f"headrace:aws.instance_store: {instance_type} has no instance store; choose a type "
+            "such as i4i.xlarge or m7gd.large"
         )
 
 
 def user_data(ssh_public_key: str) -> str:
-    """cloud-init's part: who may log in, with which key, and the agent of Session Manager.
+    """Return cloud-init user data that sets up the SSH user and the SSM agent.
 
-    Debian's images lack that one, and there is no other way in. Nothing secret is in here.
+    Debian images lack the agent, which is the only access path. The result contains no secrets.
     """
     return (
         "#cloud-config\n"
@@ -197,5 +201,5 @@ def user_data(ssh_public_key: str) -> str:
         "    sudo: ALL=(ALL) NOPASSWD:ALL\n"
         f"    ssh_authorized_keys: ['{ssh_public_key}']\n"
         "runcmd:\n"
-        f"  - [sh, -c, '{_AGENT}']\n"
+        f"  - [sh, -c, '{_INSTALL_SSM_AGENT}']\n"
     )

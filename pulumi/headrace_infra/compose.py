@@ -1,4 +1,4 @@
-"""Chooses the components for a stack's target; all answer the same exports."""
+"""Select the component for a stack's target. All targets have the same outputs."""
 
 from typing import Any
 
@@ -6,9 +6,9 @@ from headrace_infra.config import ConfigError, Settings
 
 
 def machines(settings: Settings, stack: str) -> dict[str, Any]:
-    """Makes the machines that `settings` ask for and returns the stack's exports."""
+    """Create the configured hosts and return the stack outputs."""
     if settings.target == "local":
-        # Imported here, since each target needs packages that the other does without.
+        # Import lazily, because each target has its own dependencies.
         from headrace_infra.local.hosts import LocalHosts, LocalHostsArgs  # noqa: PLC0415
 
         return LocalHosts(settings.name, LocalHostsArgs(settings, stack)).exports()

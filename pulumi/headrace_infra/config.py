@@ -1,7 +1,6 @@
-"""A stack's settings: read from Pulumi's configuration, checked before anything is made.
+"""Read and validate stack settings before any resource is created.
 
-An unknown key is an error that names the nearest known one, because a misspelt setting that is
-ignored shows itself only in production.
+Unknown keys are errors, because an ignored typo might go unnoticed until production.
 """
 
 import difflib
@@ -20,14 +19,14 @@ PROJECT = "headrace"
 
 _ZONE = re.compile(r"^[a-h]$")
 AMI = r"^ami-[0-9a-f]{8,17}$"
-# What AWS allows for a VPC and its subnets.
+# Prefix lengths that AWS allows for VPCs and subnets.
 _VPC_PREFIXES = range(16, 29)
 
 Cidr = Annotated[IPv4Network, Field(description="an IPv4 network in CIDR form")]
 
 
 class ConfigError(ValueError):
-    """The stack's settings are wrong; the text names each key and what to do about it."""
+    """Invalid stack settings. The message lists each offending key."""
 
 
 class _Strict(BaseModel):
@@ -35,12 +34,12 @@ class _Strict(BaseModel):
 
 
 class NodeSettings(_Strict):
-    """One broker. `zone` is also its rack; `host_number` is its place in the local subnet."""
+    """One broker. `zone` is also its rack; `host_number` selects its local subnet address."""
 
     zone: str = Field(pattern=r"^[a-z0-9]+$")
     host_number: int | None = Field(default=None, ge=2, le=254)
-    # On AWS, where this one differs from the others: they change one after the other. An image is
-    # for a new machine, or for the one that `replace` names.
+    # Per-node AWS overrides, for changing one instance at a time. The AMI applies only to a new
+    # instance or to the node named by `replace`.
     instance_type: str | None = None
     ami: str | None = Field(default=None, pattern=AMI)
 
@@ -62,9 +61,8 @@ class DataVolume(_Strict):
     kms_key_id: str | None = None
 
     @model_validator(mode="after")
-    def _throughput_needs_iops(self) -> Self:
-        # AWS: at most 0.25 MiB/s for each provisioned I/O operation a second, and 500 of those for
-        # each GiB.
+    def _check_gp3_limits(self) -> Self:
+        # gp3 limits: 500 IOPS per GiB, and 0.25 MiB/s per provisioned IOPS.
         if self.iops > self.size_gib * 500:
             raise ValueError(f"iops {self.iops} needs at least {-(-self.iops // 500)} size_gib")
         if self.throughput_mib > self.iops // 4:
@@ -76,24 +74,24 @@ class DataVolume(_Strict):
 
 
 class OwnNetwork(_Strict):
-    """A VPC that exists, with a private subnet for each zone that has nodes."""
+    """An existing VPC with a private subnet for each zone that has nodes."""
 
     vpc_id: str = Field(pattern=r"^vpc-[0-9a-f]+$")
     subnets: dict[str, Annotated[str, Field(pattern=r"^subnet-[0-9a-f]+$")]]
 
 
 class Dns(_Strict):
-    """A private zone of Route 53: each node gets a name in it, and `bootstrap` names them all."""
+    """A Route 53 private zone for per-node records and a bootstrap record."""
 
     zone_id: str = Field(pattern=r"^Z[A-Z0-9]+$")
     domain: str = Field(pattern=r"^[a-z0-9.-]+\.[a-z]+$")
 
 
 class AwsSettings(_Strict):
-    """Machines on AWS. `retired` lists the nodes whose protection is lifted for removal.
+    """AWS settings. `retired` lists nodes whose deletion protection is disabled.
 
-    `image` is a family: a new machine gets its newest image, and keeps it until `replace` names its
-    node: then `pulumi up` makes the machine anew if there is a newer one. Its disk stays.
+    A new instance gets the latest AMI of the `image` family and keeps it. If `replace` names the
+    node and a newer AMI exists, `pulumi up` recreates the instance and keeps its data volume.
     """
 
     vpc_cidr: Cidr = IPv4Network("10.40.0.0/16")
@@ -102,8 +100,7 @@ class AwsSettings(_Strict):
     tags: dict[str, str] = {}
     security_group_ids: tuple[str, ...] = ()
     image: Literal["debian-12", "debian-13", "ubuntu-24.04", "amazon-linux-2023"] = "debian-12"
-    # A machine that is replaced gets its private address back; one that exists would be replaced by
-    # turning this on.
+    # Preserve private IPs across replacement. Enabling this replaces existing instances.
     keep_addresses: bool = False
     ami: str | None = Field(default=None, pattern=AMI)
     instance_type: str = "m7i.large"
@@ -111,37 +108,36 @@ class AwsSettings(_Strict):
     client_cidrs: tuple[Cidr, ...] = ()
     operator_cidrs: tuple[Cidr, ...] = ()
     data_volume: DataVolume = DataVolume()
-    # The machines' own NVMe disks instead of a volume: faster, and empty after each stop.
+    # Use local NVMe disks instead of EBS. They are faster but lose their data on every stop.
     instance_store: bool = False
     retired: tuple[str, ...] = ()
     replace: str | None = None
 
     @model_validator(mode="after")
-    def _one_kind_of_disk(self) -> Self:
+    def _check_storage(self) -> Self:
         if self.instance_store and "data_volume" in self.model_fields_set:
-            raise ValueError(
-                "data_volume is of no use beside instance_store: leave one of them out"
-            )
+            raise ValueError("data_volume and instance_store are mutually exclusive")
         return self
 
     @model_validator(mode="after")
-    def _network_fits(self) -> Self:
-        # A zone's subnets are a sixteenth and a 256th of the VPC.
+    def _check_vpc_size(self) -> Self:
+        # Each zone uses 1/16 of the VPC for its private subnet and 1/256 for its public one.
         if self.network is None and self.vpc_cidr.prefixlen not in range(16, 21):
             raise ValueError(
-                f"vpc_cidr {self.vpc_cidr} is a /{self.vpc_cidr.prefixlen}: a /16 to /20 has room "
-                f"for subnets that AWS takes (/{_VPC_PREFIXES[0]} to /{_VPC_PREFIXES[-1]})"
+                f"vpc_cidr {self.vpc_cidr} is a /{self.vpc_cidr.prefixlen}; use a /16 to /20 so "
+                f"that its subnets fit the AWS limits (/{_VPC_PREFIXES[0]} to "
+                f"/{_VPC_PREFIXES[-1]})"
             )
         return self
 
 
 class Settings(_Strict):
-    """Everything a stack may say under `headrace:`."""
+    """The `headrace:` namespace of a stack's configuration."""
 
     target: Literal["local", "aws"]
     name: str = "hr"
     nodes: dict[str, NodeSettings] = Field(min_length=1)
-    # TLS, logins and access rules; and whether the ports without them stay beside those with them.
+    # `security` enables TLS, authentication and ACLs; `open_ports` keeps unauthenticated ports.
     security: bool = False
     open_ports: bool = True
     local: LocalSettings = LocalSettings()
@@ -149,74 +145,79 @@ class Settings(_Strict):
     region: str | None = Field(default=None, exclude=True)
 
     @model_validator(mode="after")
-    def _names(self) -> Self:
+    def _check_names(self) -> Self:
         for name in (self.name, *self.nodes):
             if not names.is_host_name(name):
-                raise ValueError(f"{name!r} is no host name: {names.RULE}")
+                raise ValueError(f"{name!r} is not a valid host name: {names.RULE}")
         return self
 
     @model_validator(mode="after")
-    def _some_port(self) -> Self:
+    def _check_listeners(self) -> Self:
         if not (self.security or self.open_ports):
-            raise ValueError("open_ports is false: that needs security, else there is no port")
+            raise ValueError("open_ports: false requires security: true")
         return self
 
     @model_validator(mode="after")
-    def _local_addresses(self) -> Self:
+    def _check_local_addresses(self) -> Self:
         if self.target != "local":
             return self
-        taken: dict[int, str] = {}
+        owners: dict[int, str] = {}
         for name, node in self.nodes.items():
             if node.host_number is None:
                 raise ValueError(
-                    f"nodes.{name}.host_number is missing: the host's place in {self.local.subnet}"
+                    f"nodes.{name}.host_number is missing; it selects the host's address in "
+                    f"{self.local.subnet}"
                 )
-            if node.host_number in taken:
-                raise ValueError(f"nodes.{name}.host_number is that of {taken[node.host_number]}")
+            if node.host_number in owners:
+                raise ValueError(f"nodes.{name}.host_number is used by {owners[node.host_number]}")
             if node.host_number >= self.local.subnet.num_addresses - 1:
                 raise ValueError(f"nodes.{name}.host_number is outside {self.local.subnet}")
-            taken[node.host_number] = name
+            owners[node.host_number] = name
         return self
 
     @model_validator(mode="after")
-    def _aws_complete(self) -> Self:
+    def _check_aws(self) -> Self:
         if self.target != "aws":
             return self
         if self.aws is None:
-            raise ValueError("aws is missing: the target is aws")
+            raise ValueError("aws is missing; it is required when target is aws")
         if self.region is None:
             raise ValueError("aws:region is missing")
         for name, node in self.nodes.items():
             if not _ZONE.match(node.zone):
-                raise ValueError(f"nodes.{name}.zone is {node.zone!r}: on AWS a letter from a to h")
+                raise ValueError(
+                    f"nodes.{name}.zone is {node.zone!r}; expected a letter from a to h"
+                )
         if self.aws.network is not None:
-            lacking = {node.zone for node in self.nodes.values()} - set(self.aws.network.subnets)
-            if lacking:
-                raise ValueError(f"aws.network.subnets lacks zone {', '.join(sorted(lacking))}")
+            missing = {node.zone for node in self.nodes.values()} - set(self.aws.network.subnets)
+            if missing:
+                raise ValueError(
+                    f"aws.network.subnets is missing zone {', '.join(sorted(missing))}"
+                )
         unknown = sorted(set(self.aws.retired) - set(self.nodes))
         if unknown:
-            raise ValueError(f"aws.retired names {', '.join(unknown)}, which nodes does not have")
+            raise ValueError(f"aws.retired lists unknown nodes: {', '.join(unknown)}")
         if self.aws.replace is not None and self.aws.replace not in self.nodes:
-            raise ValueError(f"aws.replace names {self.aws.replace}, which nodes does not have")
+            raise ValueError(f"aws.replace refers to unknown node {self.aws.replace}")
         return self
 
     def client_ports(self) -> list[int]:
-        """The ports of the Kafka API."""
+        """Return the Kafka listener ports."""
         return outputs.client_ports(secured=self.security, open_ports=self.open_ports)
 
     def host_name(self, node: str) -> str:
-        """The host name of a node, stable for its life: `hr-a1`."""
+        """Return a node's stable host name, such as `hr-a1`."""
         return f"{self.name}-{node}"
 
 
 def read() -> Settings:
-    """The settings of the running Pulumi program. Raises ConfigError."""
+    """Read the settings of the running Pulumi program. Raises ConfigError."""
     values = {**pulumi_config.get_config_env(), **pulumi_config.CONFIG.get()}
     return parse(values)
 
 
 def parse(values: Mapping[str, str]) -> Settings:
-    """Settings from Pulumi's flat `project:key` strings. Raises ConfigError."""
+    """Parse Pulumi's flat `project:key` strings. Raises ConfigError."""
     prefix = f"{PROJECT}:"
     raw: dict[str, Any] = {
         key.removeprefix(prefix): _decode(value)
@@ -224,37 +225,37 @@ def parse(values: Mapping[str, str]) -> Settings:
         if key.startswith(prefix)
     }
     if "region" in raw:
-        raise ConfigError("headrace:region is not a setting: say aws:region")
+        raise ConfigError("headrace:region is not a setting; use aws:region")
     raw["region"] = values.get("aws:region")
     try:
         return Settings.model_validate(raw)
     except ValidationError as error:
-        raise ConfigError("\n".join(_explain(error))) from None
+        raise ConfigError("\n".join(_format_errors(error))) from None
 
 
 def _decode(value: str) -> Any:
-    """Pulumi hands objects and numbers over as JSON text and plain strings as they are."""
+    """Decode objects and lists, which Pulumi passes as JSON text."""
     if value[:1] in "{[":
         return json.loads(value)
     return value
 
 
-def _explain(error: ValidationError) -> Iterable[str]:
+def _format_errors(error: ValidationError) -> Iterable[str]:
     for problem in error.errors():
         path = [str(part) for part in problem["loc"]]
-        where = ".".join(path) or "settings"
+        location = ".".join(path) or "settings"
         if problem["type"] == "extra_forbidden":
-            yield f"{PROJECT}:{where}: there is no such setting{_nearest(path)}"
+            yield f"{PROJECT}:{location}: unknown setting{_suggestion(path)}"
         else:
-            yield f"{PROJECT}:{where}: {problem['msg'].removeprefix('Value error, ')}"
+            yield f"{PROJECT}:{location}: {problem['msg'].removeprefix('Value error, ')}"
 
 
-def _nearest(path: list[str]) -> str:
-    known = _known_keys(path[:-1])
-    close = difflib.get_close_matches(path[-1], known, n=1, cutoff=0.5)
-    if close:
-        return f"; did you mean {close[0]}?"
-    return f"; known here: {', '.join(known)}" if known else ""
+def _suggestion(path: list[str]) -> str:
+    keys = _known_keys(path[:-1])
+    matches = difflib.get_close_matches(path[-1], keys, n=1, cutoff=0.5)
+    if matches:
+        return f"; did you mean {matches[0]}?"
+    return f"; valid keys: {', '.join(keys)}" if keys else ""
 
 
 def _known_keys(parents: list[str]) -> list[str]:

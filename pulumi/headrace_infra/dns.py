@@ -1,4 +1,4 @@
-"""The brokers' names on AWS: they stay when an address changes."""
+"""Stable Route 53 names for the brokers."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass
@@ -13,14 +13,14 @@ _TTL_SECONDS = 30
 
 @dataclass(frozen=True)
 class NamesArgs:
-    """`addresses` by host name."""
+    """The hosted zone, and IP addresses by host name."""
 
     zone: Dns
     addresses: Mapping[str, Input[str]]
 
 
 class Names(ComponentResource):
-    """A record for each host, and `bootstrap` for all of them."""
+    """An A record per host, plus a bootstrap record that lists all hosts."""
 
     def __init__(self, name: str, args: NamesArgs, opts: ResourceOptions | None = None) -> None:
         super().__init__("headrace:infra:Names", name, {}, opts)

@@ -1,8 +1,6 @@
-"""Removes what `headrace_infra.up` made: machines, their state, and the files that describe them.
+"""Delete the hosts, stack state and inventory created by `headrace_infra.up`.
 
-    python -m headrace_infra.down
-
-Caches stay: the engine and the archive of the base image.
+The cached Pulumi engine and base image are kept.
 """
 
 import argparse
@@ -20,23 +18,19 @@ _LOG = logging.getLogger("headrace_infra.down")
 
 
 def down(stack: str, directory: Path) -> None:
-    """Removes a stack; nothing to do if there is none.
-
-    Hosts whose state is gone are known by their labels.
-    """
+    """Destroy a stack if it exists, including labeled resources missing from its state."""
     engine.Engine(stack).destroy()
     for kind, name in leftovers.remove(stack):
-        _LOG.info("removed %s %s, which the stack's state did not have", kind, name)
+        _LOG.info("removed orphaned %s %s", kind, name)
     inventory.remove(directory)
     shutil.rmtree(paths.stack_directory(stack), ignore_errors=True)
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
-    """The command line; returns the exit status."""
     logging.basicConfig(level=logging.INFO, format="%(name)s: %(message)s")
     parser = argparse.ArgumentParser(prog="headrace_infra.down", description=__doc__)
     stacks.add_option(parser)
-    parser.add_argument("--inventory", type=Path, help="folder; default: inventories/STACK")
+    parser.add_argument("--inventory", type=Path, help="directory; default: inventories/STACK")
     options = parser.parse_args(arguments)
     try:
         down(options.stack, options.inventory or stacks.inventory_directory(options.stack))

@@ -1,4 +1,4 @@
-"""Drives the Pulumi engine for one stack of this project, as a person would by hand."""
+"""Wrapper around the Pulumi CLI."""
 
 import json
 import os
@@ -10,23 +10,23 @@ from pathlib import Path
 from headrace_infra import children, outputs, paths, stacks
 
 _ENSURE = paths.PROJECT_DIRECTORY / "engine" / "ensure"
-# A cold build of the engine takes five minutes on two idle cores; machines are busy and slow.
+# A cold engine build takes five minutes on two idle cores, and much longer under load.
 _ENSURE_SECONDS = 3600
 _STACK_SECONDS = 3600
 
 
 class EngineError(RuntimeError):
-    """Pulumi failed; what it printed is already on standard error."""
+    """Pulumi failed. Its output has already been written to stderr."""
 
 
 def environment() -> dict[str, str]:
-    """The environment in which `pulumi` works (see pulumi/engine/README.md). Raises EngineError."""
+    """Return the environment for `pulumi` (see pulumi/engine/README.md). Raises EngineError."""
     base = dict(os.environ)
-    # The plugins run the first python3 on PATH: make it the one that has the packages.
+    # Plugins use the first python3 on PATH, which must have the Pulumi SDK installed.
     base["PATH"] = f"{Path(sys.executable).parent}{os.pathsep}{base.get('PATH', os.defpath)}"
-    # Providers are loaded by name, wherever the engine starts them.
+    # Dynamic providers must be importable from any working directory.
     base["PYTHONPATH"] = str(paths.PROJECT_DIRECTORY)
-    done = subprocess.run(
+    process = subprocess.run(
         [str(_ENSURE)],
         env=base,
         stdout=subprocess.PIPE,
@@ -34,16 +34,16 @@ def environment() -> dict[str, str]:
         timeout=_ENSURE_SECONDS,
         check=False,
     )
-    if done.returncode != 0:
-        raise EngineError("no Pulumi engine")
-    for line in done.stdout.splitlines():
+    if process.returncode != 0:
+        raise EngineError("could not find or build the Pulumi engine")
+    for line in process.stdout.splitlines():
         key, value = line.removeprefix("export ").split("=", 1)
         base[key] = "".join(shlex.split(value))
     return base
 
 
 class Engine:
-    """One stack; `project` is the folder with its `Pulumi.yaml` (see stacks.py)."""
+    """Pulumi operations on one stack. `project` is the directory with its `Pulumi.yaml`."""
 
     def __init__(self, stack: str, project: Path | None = None) -> None:
         self.stack = stack
@@ -51,29 +51,28 @@ class Engine:
         self._environment = environment()
 
     def up(self) -> None:
-        """Makes the stack if need be, then creates, repairs and changes what differs."""
+        """Create the stack if needed, then refresh and update its resources."""
         if not self.exists():
             self._run("stack", "init", self.stack, stack=False)
         self._run("up", "--yes", "--skip-preview", "--refresh", "--suppress-outputs")
 
     def expect_no_changes(self) -> None:
-        """Raises EngineError if a refresh or the program would change anything."""
+        """Raise EngineError if a refresh or an update would change anything."""
         self._run("preview", "--refresh", "--expect-no-changes", "--suppress-outputs")
 
     def destroy(self) -> None:
-        """Removes everything the stack made, and the stack; its settings file stays."""
+        """Delete the stack and its resources, but keep its configuration file."""
         if not self.exists():
             return
         self._run("destroy", "--yes", "--skip-preview", "--suppress-outputs")
         self._run("stack", "rm", "--yes", "--preserve-config")
 
     def exists(self) -> bool:
-        """Whether the backend knows the stack."""
-        listed = json.loads(self._capture("stack", "ls", "--json"))
-        return any(entry["name"].split("/")[-1] == self.stack for entry in listed)
+        entries = json.loads(self._capture("stack", "ls", "--json"))
+        return any(entry["name"].split("/")[-1] == self.stack for entry in entries)
 
     def outputs(self) -> outputs.Outputs:
-        """The stack's outputs, checked."""
+        """Return the validated stack outputs."""
         text = self._capture("stack", "output", "--json", "--stack", self.stack)
         return outputs.parse(json.loads(text))
 
@@ -85,11 +84,11 @@ class Engine:
         if status != 0:
             raise EngineError(
                 f"pulumi {arguments[0]} --stack {self.stack} failed with status {status}; to run"
-                f' pulumi by hand: eval "$({_ENSURE})"; cd {self._project}'
+                f' pulumi manually: eval "$({_ENSURE})"; cd {self._project}'
             )
 
     def _capture(self, *arguments: str) -> str:
-        done = subprocess.run(
+        process = subprocess.run(
             ["pulumi", *arguments, "--non-interactive"],
             cwd=self._project,
             env=self._environment,
@@ -98,8 +97,8 @@ class Engine:
             timeout=_STACK_SECONDS,
             check=False,
         )
-        if done.returncode != 0:
+        if process.returncode != 0:
             raise EngineError(
-                f"pulumi {' '.join(arguments[:2])} failed with status {done.returncode}"
+                f"pulumi {' '.join(arguments[:2])} failed with status {process.returncode}"
             )
-        return done.stdout
+        return process.stdout

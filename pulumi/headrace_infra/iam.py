@@ -1,4 +1,4 @@
-"""What a broker may ask of AWS: to be reached by a session of Systems Manager, and nothing else."""
+"""IAM role for the brokers, limited to Session Manager access."""
 
 import json
 from dataclasses import dataclass
@@ -6,7 +6,7 @@ from dataclasses import dataclass
 import pulumi_aws as aws
 from pulumi import ComponentResource, ResourceOptions
 
-# Session Manager's needs, without the parameters and inventory that the managed policy adds:
+# The minimum for Session Manager. The AWS managed policy grants more:
 # https://docs.aws.amazon.com/systems-manager/latest/userguide/getting-started-create-iam-instance-profile.html
 _SESSION_ACTIONS = (
     "ssm:UpdateInstanceInformation",
@@ -19,8 +19,6 @@ _SESSION_ACTIONS = (
 
 @dataclass(frozen=True)
 class AccessArgs:
-    """Tags for every resource."""
-
     tags: dict[str, str]
 
 

@@ -1,4 +1,4 @@
-"""Writes an Ansible inventory, and the file that tells programs where the cluster is, from outputs.
+"""Generate an Ansible inventory and cluster.json from stack outputs.
 
 python -m headrace_infra.inventory --stack local --directory inventories/local
 """
@@ -18,169 +18,167 @@ import yaml
 from headrace_infra import engine, outputs, stacks
 from headrace_infra.outputs import Node, Outputs
 
-# udev names an EBS disk after its volume, whatever the kernel calls it after this boot.
+# The udev link contains the EBS volume ID and, unlike the device name, is stable across boots.
 _EBS_LINK = "/dev/disk/by-id/nvme-Amazon_Elastic_Block_Store_"
 _INSTANCE_STORE = "/dev/disk/by-id/nvme-Amazon_EC2_NVMe_Instance_Storage_*"
-# What the playbooks keep here of a secured cluster: its authority, and the superuser's login.
+# Inventory subdirectory for the CA and the superuser's credentials.
 PRIVATE = "private"
 _HEADER = "# Written by headrace_infra.inventory from the outputs of a Pulumi stack: do not edit.\n"
 
 
 class _Dumper(yaml.SafeDumper):
-    """Indents lists below their key, as the linters of this repository ask for."""
+    """A dumper that indents lists under their key, as yamllint requires."""
 
     def increase_indent(self, flow: bool = False, indentless: bool = False) -> None:  # noqa: ARG002
         super().increase_indent(flow, False)
 
 
-def hosts(found: Outputs, ssh_config: Path, package: Path | None = None) -> dict[str, Any]:
-    """The inventory: one group of brokers, their seeds, and one group for each rack."""
+def hosts(stack: Outputs, ssh_config: Path, package: Path | None = None) -> dict[str, Any]:
+    """Build the inventory, with groups for all brokers, the seeds and each rack."""
     racks: dict[str, dict[str, Any]] = {}
-    for node in found.nodes:
+    for node in stack.nodes:
         racks.setdefault(f"rack_{node.rack}", {"hosts": {}})["hosts"][node.name] = {}
     group_vars: dict[str, Any] = {
-        "headrace_cluster_name": found.cluster,
-        "headrace_seeds": list(found.seeds),
-        "headrace_node_properties": _node_properties(found),
+        "headrace_cluster_name": stack.cluster,
+        "headrace_seeds": list(stack.seeds),
+        "headrace_node_properties": _node_properties(stack),
     }
-    if found.secured:
-        group_vars |= {"headrace_security": True, "headrace_open_ports": found.open_ports}
-    if found.target == "aws":
+    if stack.secured:
+        group_vars |= {"headrace_security": True, "headrace_open_ports": stack.open_ports}
+    if stack.target == "aws":
         # Until the disk is mounted, data would land on the root disk.
         group_vars["headrace_data_mount"] = "/var/lib/headrace"
     if package is not None:
         group_vars["headrace_package_file"] = str(package.resolve())
     return {
         "all": {
-            "vars": _connection(found, ssh_config),
+            "vars": _connection(stack, ssh_config),
             "children": {
                 "headrace": {
-                    "hosts": {node.name: _host(found, node) for node in found.nodes},
+                    "hosts": {node.name: _host(stack, node) for node in stack.nodes},
                     "vars": group_vars,
                 },
-                "headrace_seeds": {"hosts": {name: {} for name in found.seeds}},
+                "headrace_seeds": {"hosts": {name: {} for name in stack.seeds}},
                 **racks,
             },
         }
     }
 
 
-def _node_properties(found: Outputs) -> dict[str, Any]:
-    """Replication as far as the machines allow: three copies, two of which must have a record."""
-    copies = min(len(found.nodes), 3)
-    return {"default_replication_factor": copies, "min_insync_replicas": max(1, copies - 1)}
+def _node_properties(stack: Outputs) -> dict[str, Any]:
+    """Return replication factor 3 and min ISR 2, or less on smaller clusters."""
+    replicas = min(len(stack.nodes), 3)
+    return {"default_replication_factor": replicas, "min_insync_replicas": max(1, replicas - 1)}
 
 
-def _host(found: Outputs, node: Node) -> dict[str, Any]:
-    facts: dict[str, Any] = {
+def _host(stack: Outputs, node: Node) -> dict[str, Any]:
+    host_vars: dict[str, Any] = {
         "ansible_host": node.ssh_host,
         "headrace_rack": node.rack,
         "headrace_advertised_address": node.address,
         "headrace_volume_ids": list(node.volume_ids),
     }
-    if found.target == "aws" and node.volume_ids:
-        facts["headrace_data_device"] = _EBS_LINK + node.volume_ids[0].replace("-", "")
-    elif found.target == "aws":
-        facts["headrace_data_devices"] = [_INSTANCE_STORE]
-    return facts
+    if stack.target == "aws" and node.volume_ids:
+        host_vars["headrace_data_device"] = _EBS_LINK + node.volume_ids[0].replace("-", "")
+    elif stack.target == "aws":
+        host_vars["headrace_data_devices"] = [_INSTANCE_STORE]
+    return host_vars
 
 
-def _connection(found: Outputs, ssh_config: Path) -> dict[str, Any]:
-    """How Ansible gets in: as a person does, by the same file."""
+def _connection(stack: Outputs, ssh_config: Path) -> dict[str, Any]:
+    """Return connection variables that point Ansible at the generated SSH configuration."""
     connection: dict[str, Any] = {
-        "ansible_user": found.access.user,
+        "ansible_user": stack.access.user,
         "ansible_ssh_common_args": f"-F {shlex.quote(str(ssh_config))}",
     }
-    if found.access.private_key_file is not None:
-        connection["ansible_ssh_private_key_file"] = found.access.private_key_file
+    if stack.access.private_key_file is not None:
+        connection["ansible_ssh_private_key_file"] = stack.access.private_key_file
     return connection
 
 
-def ssh_config_text(found: Outputs, known_hosts: Path) -> str:
-    """The file for `ssh -F`, by which a host is reached by its name.
-
-    Where the hosts' keys are known, no other key is accepted.
-    """
-    checking = "yes" if all(node.host_key for node in found.nodes) else "accept-new"
+def ssh_config_text(stack: Outputs, known_hosts: Path) -> str:
+    """Render a configuration for `ssh -F`, with strict checking if the host keys are known."""
+    checking = "yes" if all(node.host_key for node in stack.nodes) else "accept-new"
     common = [
-        f"User {found.access.user}",
+        f"User {stack.access.user}",
         f"UserKnownHostsFile {_ssh_path(known_hosts)}",
         f"StrictHostKeyChecking {checking}",
     ]
-    if found.access.private_key_file is not None:
+    if stack.access.private_key_file is not None:
         common += [
-            f"IdentityFile {_ssh_path(found.access.private_key_file)}",
+            f"IdentityFile {_ssh_path(stack.access.private_key_file)}",
             "IdentitiesOnly yes",
         ]
-    if found.access.method == "ssm":
+    if stack.access.method == "ssm":
         common.append(
             "ProxyCommand aws ssm start-session --target %h --document-name AWS-StartSSHSession"
-            f" --parameters portNumber=%p --region {found.access.region}"
+            f" --parameters portNumber=%p --region {stack.access.region}"
         )
-    # By its address too, for that is what Ansible asks for.
+    # Match the address as well, because Ansible connects by address.
     blocks = [
         [f"Host {node.name} {node.ssh_host}", f"HostName {node.ssh_host}", *common]
-        for node in found.nodes
+        for node in stack.nodes
     ]
     return "".join("\n    ".join(block) + "\n" for block in blocks)
 
 
 def _ssh_path(path: Path | str) -> str:
-    """A path in ssh's words: blanks need quotes, and a percent sign would begin a token."""
+    """Quote a path for ssh_config, escaping the `%` token prefix."""
     return '"' + str(path).replace("%", "%%") + '"'
 
 
-def known_hosts_text(found: Outputs) -> str:
-    """The `known_hosts` file of the hosts whose keys are known."""
-    lines = [f"{node.ssh_host} {node.host_key}\n" for node in found.nodes if node.host_key]
+def known_hosts_text(stack: Outputs) -> str:
+    lines = [f"{node.ssh_host} {node.host_key}\n" for node in stack.nodes if node.host_key]
     return "".join(lines)
 
 
-def write(found: Outputs, directory: Path, package: Path | None = None) -> Path:
-    """Writes hosts.yml, ssh_config and known_hosts into a folder; returns the path of hosts.yml.
+def write(stack: Outputs, directory: Path, package: Path | None = None) -> Path:
+    """Write hosts.yml, ssh_config and known_hosts, and return the path of hosts.yml.
 
-    `package` is the .deb that the playbooks install; without it an operator names it.
+    `package` is the .deb to install. Without it, the operator must set the package variables.
     """
     directory.mkdir(parents=True, exist_ok=True)
-    found = _with_its_seeds(found, directory / "hosts.yml")
+    stack = _with_existing_seeds(stack, directory / "hosts.yml")
     known_hosts = directory.resolve() / "known_hosts"
-    if any(node.host_key for node in found.nodes):
-        _replace(known_hosts, known_hosts_text(found))
+    if any(node.host_key for node in stack.nodes):
+        _write_atomically(known_hosts, known_hosts_text(stack))
     ssh_config = directory.resolve() / "ssh_config"
-    _replace(ssh_config, _HEADER + ssh_config_text(found, known_hosts))
-    document = hosts(found, ssh_config, package)
+    _write_atomically(ssh_config, _HEADER + ssh_config_text(stack, known_hosts))
+    document = hosts(stack, ssh_config, package)
     text = yaml.dump(document, Dumper=_Dumper, sort_keys=False, explicit_start=True, width=96)
-    _replace(directory / "hosts.yml", _HEADER + text)
+    _write_atomically(directory / "hosts.yml", _HEADER + text)
     return directory / "hosts.yml"
 
 
-def _with_its_seeds(found: Outputs, written: Path) -> Outputs:
-    """A cluster keeps its seeds when it grows: another list would restart every broker."""
-    if not written.exists():
-        return found
-    known = yaml.safe_load(written.read_text("utf-8"))["all"]["children"]["headrace"]["vars"]
-    seeds = tuple(known["headrace_seeds"])
-    names = {node.name for node in found.nodes}
-    return found.model_copy(update={"seeds": seeds}) if names.issuperset(seeds) else found
+def _with_existing_seeds(stack: Outputs, hosts_file: Path) -> Outputs:
+    """Keep the existing seed list if possible, because changing it restarts every broker."""
+    if not hosts_file.exists():
+        return stack
+    group_vars = yaml.safe_load(hosts_file.read_text("utf-8"))["all"]["children"]["headrace"][
+        "vars"
+    ]
+    seeds = tuple(group_vars["headrace_seeds"])
+    names = {node.name for node in stack.nodes}
+    return stack.model_copy(update={"seeds": seeds}) if names.issuperset(seeds) else stack
 
 
-def client_files(found: Outputs, directory: Path) -> dict[str, str]:
-    """The files that the playbook writes with a superuser's login, by the names of `dev up`."""
+def client_files(stack: Outputs, directory: Path) -> dict[str, str]:
+    """Return the superuser's client configuration paths, keyed as in `headrace dev up`."""
     names = {"client": "client.properties", "client_java": "client-java.properties"}
-    place = directory.resolve() / PRIVATE
-    return {key: str(place / name) for key, name in names.items()} if found.secured else {}
+    private = directory.resolve() / PRIVATE
+    return {key: str(private / name) for key, name in names.items()} if stack.secured else {}
 
 
-def cluster(found: Outputs, node_ids: dict[str, int], directory: Path) -> dict[str, Any]:
-    """What programs are told of a running cluster: the shape of `headrace dev up --format json`.
+def cluster(stack: Outputs, node_ids: dict[str, int], directory: Path) -> dict[str, Any]:
+    """Describe the cluster in the format of `headrace dev up --format json`.
 
-    `node_ids` maps host names to the ids that the cluster gave. A service that is missing is null.
+    `node_ids` maps host names to node IDs. Unavailable services are null.
     """
-    missing = sorted({node.name for node in found.nodes} - set(node_ids))
+    missing = sorted({node.name for node in stack.nodes} - set(node_ids))
     if missing:
         raise ValueError(f"no node id for {', '.join(missing)}")
-    port = outputs.client_ports(secured=found.secured, open_ports=found.open_ports)[0]
-    scheme = "" if found.open_ports else "https://"
+    port = outputs.client_ports(secured=stack.secured, open_ports=stack.open_ports)[0]
+    scheme = "" if stack.open_ports else "https://"
     nodes = [
         {
             "id": node_ids[node.name],
@@ -190,25 +188,25 @@ def cluster(found: Outputs, node_ids: dict[str, int], directory: Path) -> dict[s
             "admin": f"{scheme}{node.address}:{outputs.ADMIN_PORT}",
             "registry": f"{scheme or 'http://'}{node.address}:{outputs.REGISTRY_PORT}",
             "proxy": f"{scheme or 'http://'}{node.address}:{outputs.PROXY_PORT}",
-            # Without logins it answers on the host itself only.
-            "console": f"https://{node.address}:{outputs.CONSOLE_PORT}" if found.secured else None,
+            # Without authentication, the console listens on localhost only.
+            "console": f"https://{node.address}:{outputs.CONSOLE_PORT}" if stack.secured else None,
             "pid": None,
             "dir": "/var/lib/headrace/data",
         }
-        for node in found.nodes
+        for node in stack.nodes
     ]
-    return {"bootstrap": found.bootstrap, "nodes": nodes, **client_files(found, directory)}
+    return {"bootstrap": stack.bootstrap, "nodes": nodes, **client_files(stack, directory)}
 
 
-def write_cluster(found: Outputs, node_ids: dict[str, int], directory: Path) -> Path:
-    """Writes cluster.json into an inventory's folder; returns its path."""
+def write_cluster(stack: Outputs, node_ids: dict[str, int], directory: Path) -> Path:
+    """Write cluster.json to the inventory directory and return its path."""
     path = directory / "cluster.json"
-    _replace(path, json.dumps(cluster(found, node_ids, directory), indent=2) + "\n")
+    _write_atomically(path, json.dumps(cluster(stack, node_ids, directory), indent=2) + "\n")
     return path
 
 
 def remove(directory: Path) -> None:
-    """Removes the files written here, and nothing else."""
+    """Delete the generated files and credentials, leaving any other files."""
     for name in ("hosts.yml", "ssh_config", "known_hosts", "known_hosts.old", "cluster.json"):
         (directory / name).unlink(missing_ok=True)
     shutil.rmtree(directory / PRIVATE, ignore_errors=True)
@@ -216,23 +214,21 @@ def remove(directory: Path) -> None:
         directory.rmdir()
 
 
-def _replace(path: Path, text: str) -> None:
-    """Writes a whole file or nothing."""
-    unfinished = path.with_name(f".{path.name}.{os.getpid()}")
-    unfinished.write_text(text, encoding="utf-8")
-    unfinished.replace(path)
+def _write_atomically(path: Path, text: str) -> None:
+    temporary = path.with_name(f".{path.name}.{os.getpid()}")
+    temporary.write_text(text, encoding="utf-8")
+    temporary.replace(path)
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
-    """The command line; returns the exit status."""
     parser = argparse.ArgumentParser(prog="headrace_infra.inventory", description=__doc__)
     stacks.add_option(parser)
     parser.add_argument("--directory", type=Path, help="default: inventories/STACK")
-    parser.add_argument("--package", type=Path, help="the .deb that the playbooks shall install")
-    chosen = parser.parse_args(arguments)
-    directory = chosen.directory or stacks.inventory_directory(chosen.stack)
-    stack = engine.Engine(chosen.stack)
-    path = write(stack.outputs(), directory, chosen.package)
+    parser.add_argument("--package", type=Path, help="the .deb to install")
+    options = parser.parse_args(arguments)
+    directory = options.directory or stacks.inventory_directory(options.stack)
+    stack = engine.Engine(options.stack)
+    path = write(stack.outputs(), directory, options.package)
     sys.stdout.write(f"{path}\n")
     return 0
 

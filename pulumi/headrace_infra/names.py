@@ -1,13 +1,12 @@
-"""What may be a host's name, and so a part of one: a cluster's, a node's, a local stack's."""
+"""Validation of cluster, node and stack names, which become part of host names."""
 
 import re
 
-RULE = "small letters, digits and inner dashes, at most 20"
+RULE = "use at most 20 lowercase letters, digits and inner hyphens"
 
 _NAME = re.compile(r"[a-z][a-z0-9]*(-[a-z0-9]+)*")
 _MAX_CHARS = 20
 
 
 def is_host_name(text: str) -> bool:
-    """Whether `text` follows RULE."""
     return len(text) <= _MAX_CHARS and _NAME.fullmatch(text) is not None

@@ -1,4 +1,4 @@
-"""The brokers' network on AWS: private subnets, one a zone; a way out, none in."""
+"""AWS network: one private subnet per zone, with outbound-only internet access."""
 
 from dataclasses import dataclass
 from ipaddress import IPv4Network
@@ -7,7 +7,7 @@ import pulumi_aws as aws
 from pulumi import ComponentResource, ResourceOptions
 
 _ENDPOINT_SERVICES = ("ssm", "ssmmessages", "ec2messages")
-# A /16 has sixteen slices for zones; the last is cut again, for the public subnets of the NAT.
+# The VPC is split into 16 blocks. The last one is subdivided into public subnets for NAT.
 _PRIVATE_BITS = 4
 _PUBLIC_BITS = 8
 
@@ -23,23 +23,23 @@ class NetworkArgs:
 
 
 def zone_index(zone: str) -> int:
-    """A zone's place in the address plan: it depends on its letter only, never on the others."""
+    """Return the zone's address block index, which is stable when other zones change."""
     return ord(zone) - ord("a")
 
 
 def private_cidr(vpc: IPv4Network, zone: str) -> str:
-    """The broker subnet of a zone."""
+    """Return the CIDR of a zone's broker subnet."""
     return str(list(vpc.subnets(_PRIVATE_BITS))[zone_index(zone)])
 
 
 def public_cidr(vpc: IPv4Network, zone: str) -> str:
-    """The small subnet of a zone's NAT gateway, in the last private slice, which no zone has."""
+    """Return the CIDR of a zone's NAT subnet, taken from the reserved last block."""
     last = list(vpc.subnets(_PRIVATE_BITS))[-1]
     return str(list(last.subnets(_PUBLIC_BITS - _PRIVATE_BITS))[zone_index(zone)])
 
 
 class Network(ComponentResource):
-    """A VPC with a private subnet a zone, a NAT gateway a zone, and endpoints for S3 and SSM."""
+    """A VPC with a private subnet and a NAT gateway per zone, and endpoints for S3 and SSM."""
 
     def __init__(self, name: str, args: NetworkArgs, opts: ResourceOptions | None = None) -> None:
         super().__init__("headrace:infra:Network", name, {}, opts)
@@ -95,7 +95,7 @@ class Network(ComponentResource):
         return table
 
     def _nat(self, zone: str) -> aws.ec2.NatGateway:
-        """A zone's own way out: the loss of another zone must not cut it off."""
+        """Create a NAT gateway in this zone, so that it survives an outage of another zone."""
         subnet = self._subnet(zone, "public", public_cidr(self._args.cidr, zone))
         route = aws.ec2.RouteTableRouteArgs(cidr_block="0.0.0.0/0", gateway_id=self._gateway.id)
         self._route(zone, "public", subnet, route)
@@ -117,7 +117,7 @@ class Network(ComponentResource):
         self._tables[zone] = self._route(zone, "private", subnet, route)
 
     def _endpoints(self) -> None:
-        """S3 without the NAT's price, and SSM even when the NAT is down."""
+        """Create endpoints that avoid NAT charges for S3 and keep SSM up if NAT fails."""
         aws.ec2.VpcEndpoint(
             f"{self._name}-s3",
             vpc_id=self.vpc.id,

@@ -1,4 +1,4 @@
-"""The brokers' machines on AWS: named by zone, one by one, never counted."""
+"""EC2 instances for the brokers, identified by stable names rather than a count."""
 
 from dataclasses import dataclass
 from typing import Any
@@ -14,11 +14,11 @@ _ROOT_GIB = 20
 
 @dataclass(frozen=True)
 class Machine:
-    """One broker's place."""
+    """Placement and settings of one instance."""
 
     zone: str
     subnet_id: Input[str]
-    # None: the machine has disks of its own.
+    # None when using instance store.
     volume_id: Input[str] | None
     is_retired: bool
     is_replaced: bool
@@ -39,7 +39,7 @@ class NodesArgs:
 
 
 class Nodes(ComponentResource):
-    """One machine a host, each with its data disk attached, if it has one."""
+    """One EC2 instance per host, with its data volume attached."""
 
     def __init__(self, name: str, args: NodesArgs, opts: ResourceOptions | None = None) -> None:
         super().__init__("headrace:infra:Nodes", name, {}, opts)
@@ -51,8 +51,8 @@ class Nodes(ComponentResource):
             opts=ResourceOptions(parent=self),
         )
         replaced = [host for host, machine in args.machines.items() if machine.is_replaced]
-        stop = stops.one_at_a_time(replaced[0] if replaced else None)
-        self._hooks = ResourceHookBinding(before_update=[stop])
+        stop_guard = stops.one_at_a_time(replaced[0] if replaced else None)
+        self._hooks = ResourceHookBinding(before_update=[stop_guard])
         self.instances: dict[str, aws.ec2.Instance] = {}
         for host, machine in args.machines.items():
             instance = self._instance(host, machine)
@@ -64,16 +64,16 @@ class Nodes(ComponentResource):
                 device_name=DATA_DEVICE,
                 instance_id=instance.id,
                 volume_id=machine.volume_id,
-                # A disk is taken from a stopped machine only, never from under a broker.
+                # Never detach a volume from a running broker.
                 stop_instance_before_detaching=True,
-                # It has room in one machine at a time.
+                # A volume can be attached to only one instance.
                 opts=ResourceOptions(parent=self, delete_before_replace=True),
             )
         self.register_outputs({"instances": list(self.instances)})
 
     def _instance(self, host: str, machine: Machine) -> aws.ec2.Instance:
         args = self._args
-        kept = not machine.is_retired
+        protected = not machine.is_retired
         return aws.ec2.Instance(
             host,
             ami=machine.ami,
@@ -81,9 +81,9 @@ class Nodes(ComponentResource):
             availability_zone=machine.zone,
             placement_group=self._group.id,
             iam_instance_profile=args.profile,
-            **self._place(host, machine),
-            disable_api_termination=kept,
-            # By this program only, which has a protection of its own.
+            **self._network_args(host, machine),
+            disable_api_termination=protected,
+            # Lets Pulumi override termination protection; `protect` guards it instead.
             force_destroy=True,
             ebs_optimized=True,
             monitoring=True,
@@ -99,20 +99,19 @@ class Nodes(ComponentResource):
                 tags={**args.tags, "Name": f"{host}-root"},
             ),
             tags={**args.tags, "Name": host, "headrace:rack": machine.zone},
-            # A newer image or other user data reaches the one machine that may be replaced, never
-            # all of them at once.
+            # Apply AMI and user data changes only to the instance selected for replacement.
             opts=ResourceOptions(
                 parent=self,
-                protect=kept and not machine.is_replaced,
+                protect=protected and not machine.is_replaced,
                 ignore_changes=[] if machine.is_replaced else ["ami", "userData"],
                 hooks=self._hooks,
-                # Its disk and its address have room in one machine at a time.
+                # The old instance must release its volume and address first.
                 delete_before_replace=True,
             ),
         )
 
-    def _place(self, host: str, machine: Machine) -> dict[str, Any]:
-        """The machine's place in the network: its own, or that of an interface that outlives it."""
+    def _network_args(self, host: str, machine: Machine) -> dict[str, Any]:
+        """Return network arguments, using a separate interface if the address must persist."""
         args = self._args
         if not args.keep_addresses:
             return {
@@ -128,7 +127,7 @@ class Nodes(ComponentResource):
             tags={**args.tags, "Name": f"{host}-address"},
             opts=ResourceOptions(parent=self),
         )
-        first = aws.ec2.InstanceNetworkInterfaceArgs(
+        primary = aws.ec2.InstanceNetworkInterfaceArgs(
             network_interface_id=interface.id, device_index=0
         )
-        return {"network_interfaces": [first]}
+        return {"network_interfaces": [primary]}

@@ -1,4 +1,4 @@
-"""What a stack exports: one schema for every target, read by the inventory writer and the tests."""
+"""Schema of the stack outputs, shared by all targets."""
 
 from collections.abc import Mapping
 from typing import Any, Literal
@@ -14,7 +14,7 @@ PROXY_PORT = 8082
 CONSOLE_PORT = 8080
 SSH_PORT = 22
 
-# A cluster's voters are its first seeds: an odd number, five at most.
+# The seeds are the initial controller voters: an odd number, at most five.
 MAX_SEEDS = 5
 
 
@@ -23,7 +23,7 @@ class _Output(BaseModel):
 
 
 class Node(_Output):
-    """One host. `address` is its address in the cluster's network, `ssh_host` what ssh is given."""
+    """One host. `address` is its cluster network IP, and `ssh_host` is the SSH destination."""
 
     name: str
     rack: str
@@ -35,7 +35,7 @@ class Node(_Output):
 
 
 class Access(_Output):
-    """How ssh gets in: directly, or through a session of AWS Systems Manager (`ssm`)."""
+    """SSH access, either direct or through AWS Session Manager (`ssm`)."""
 
     method: Literal["direct", "ssm"]
     user: str
@@ -65,12 +65,12 @@ class Outputs(_Output):
 
 
 def client_ports(*, secured: bool, open_ports: bool) -> list[int]:
-    """The ports of the Kafka API, first the one that `bootstrap` names."""
+    """Return the Kafka listener ports. The first is used for `bootstrap`."""
     return [*([KAFKA_PORT] if open_ports else []), *([SECURE_PORT] if secured else [])]
 
 
 def seeds(names: list[str]) -> list[str]:
-    """The seeds among a cluster's node names: as many as possible, but an odd number up to five."""
+    """Select the first 1, 3 or 5 nodes as seeds."""
     count = min(len(names), MAX_SEEDS)
     if count > 1 and count % 2 == 0:
         count -= 1
@@ -78,5 +78,5 @@ def seeds(names: list[str]) -> list[str]:
 
 
 def parse(exported: Mapping[str, Any]) -> Outputs:
-    """Checks what `pulumi stack output --json` printed. Raises pydantic.ValidationError."""
+    """Validate the result of `pulumi stack output --json`. Raises pydantic.ValidationError."""
     return Outputs.model_validate(dict(exported))

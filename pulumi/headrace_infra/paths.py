@@ -1,4 +1,4 @@
-"""Where things are: this checkout, and what outlives it: a cache, and the state of stacks."""
+"""Locations of the checkout, the build cache and stack state."""
 
 import os
 from pathlib import Path
@@ -8,26 +8,23 @@ PROJECT_DIRECTORY = CHECKOUT / "pulumi"
 
 
 def cache() -> Path:
-    """The cache folder: the base image's archive, the engine. All of it can be deleted.
-
-    The same that the Makefile and `pulumi/engine/ensure` use.
-    """
-    if given := os.environ.get("HEADRACE_CACHE"):
-        return Path(given)
+    """Return the disposable cache directory shared with the Makefile and `engine/ensure`."""
+    if override := os.environ.get("HEADRACE_CACHE"):
+        return Path(override)
     base = os.environ.get("XDG_CACHE_HOME") or str(Path.home() / ".cache")
     return Path(base) / "headrace"
 
 
 def state() -> Path:
-    """What stacks need to be found again, for all checkouts of this user."""
-    if given := os.environ.get("HEADRACE_STATE"):
-        return Path(given)
+    """Return the stack state directory, shared by all of the user's checkouts."""
+    if override := os.environ.get("HEADRACE_STATE"):
+        return Path(override)
     base = os.environ.get("XDG_STATE_HOME") or str(Path.home() / ".local" / "state")
     return Path(base) / "headrace"
 
 
 def stack_directory(stack: str) -> Path:
-    """A local stack's own files (its ssh key); removed with the stack."""
-    # Release 0.1.0 kept them in the cache; the stack's hosts know the key that lies there.
-    former = cache() / "stacks" / stack
-    return former if former.exists() else state() / "stacks" / stack
+    """Return the directory of a local stack's SSH key, which is deleted with the stack."""
+    # Stacks created by release 0.1.0 have their key in the cache.
+    legacy = cache() / "stacks" / stack
+    return legacy if legacy.exists() else state() / "stacks" / stack

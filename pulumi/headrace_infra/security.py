@@ -1,7 +1,6 @@
-"""Who may reach a broker: one security group, every rule a resource of its own.
+"""The brokers' security group, with each rule as a separate resource.
 
-There is no rule for ssh: operators come through sessions of AWS Systems Manager. DNS and NTP of the
-VPC itself need no rule.
+There is no SSH rule, because operators use Session Manager. VPC DNS and NTP need no rule.
 """
 
 from dataclasses import dataclass
@@ -20,13 +19,13 @@ from headrace_infra.outputs import (
     SECURE_PORT,
 )
 
-# In the names of resources, which stay.
+# Used in resource names, so these must not change.
 KAFKA_NAMES = {KAFKA_PORT: "kafka", SECURE_PORT: "kafka-secure"}
 
 
 @dataclass(frozen=True)
 class SecurityArgs:
-    """Clients reach all ports but that between brokers and the admin port, operators that one."""
+    """Clients can reach Kafka, the registry and the proxy; operators, the admin API and console."""
 
     vpc_id: Input[str]
     client_cidrs: tuple[IPv4Network, ...]
@@ -49,25 +48,25 @@ class Security(ComponentResource):
             tags={**args.tags, "Name": f"{name}-brokers"},
             opts=ResourceOptions(parent=self),
         )
-        for_clients = [(KAFKA_NAMES[port], port) for port in args.client_ports]
-        for_clients += [("registry", REGISTRY_PORT), ("proxy", PROXY_PORT)]
-        for what, port in (("rpc", RPC_PORT), *for_clients, ("admin", ADMIN_PORT)):
-            self._between_brokers(what, port)
+        client_services = [(KAFKA_NAMES[port], port) for port in args.client_ports]
+        client_services += [("registry", REGISTRY_PORT), ("proxy", PROXY_PORT)]
+        for service, port in (("rpc", RPC_PORT), *client_services, ("admin", ADMIN_PORT)):
+            self._allow_peers(service, port)
         for cidr in args.client_cidrs:
-            for what, port in for_clients:
-                self._from(cidr, what, port)
+            for service, port in client_services:
+                self._allow_ingress(cidr, service, port)
         for cidr in args.operator_cidrs:
-            self._from(cidr, "admin", ADMIN_PORT)
-            self._from(cidr, "console", CONSOLE_PORT)
-        for what, port in (("http", 80), ("https", 443)):
-            self._out(what, port)
+            self._allow_ingress(cidr, "admin", ADMIN_PORT)
+            self._allow_ingress(cidr, "console", CONSOLE_PORT)
+        for service, port in (("http", 80), ("https", 443)):
+            self._allow_egress(service, port)
         self.register_outputs({"group_id": self.group.id})
 
-    def _between_brokers(self, what: str, port: int) -> None:
+    def _allow_peers(self, service: str, port: int) -> None:
         aws.vpc.SecurityGroupIngressRule(
-            f"{self._name}-{what}-from-brokers",
+            f"{self._name}-{service}-from-brokers",
             security_group_id=self.group.id,
-            description=f"{what} from the other brokers",
+            description=f"{service} from the other brokers",
             ip_protocol="tcp",
             from_port=port,
             to_port=port,
@@ -76,9 +75,9 @@ class Security(ComponentResource):
             opts=ResourceOptions(parent=self),
         )
         aws.vpc.SecurityGroupEgressRule(
-            f"{self._name}-{what}-to-brokers",
+            f"{self._name}-{service}-to-brokers",
             security_group_id=self.group.id,
-            description=f"{what} to the other brokers",
+            description=f"{service} to the other brokers",
             ip_protocol="tcp",
             from_port=port,
             to_port=port,
@@ -87,12 +86,12 @@ class Security(ComponentResource):
             opts=ResourceOptions(parent=self),
         )
 
-    def _from(self, cidr: IPv4Network, what: str, port: int) -> None:
-        place = str(cidr).replace("/", "-").replace(".", "-")
+    def _allow_ingress(self, cidr: IPv4Network, service: str, port: int) -> None:
+        suffix = str(cidr).replace("/", "-").replace(".", "-")
         aws.vpc.SecurityGroupIngressRule(
-            f"{self._name}-{what}-from-{place}",
+            f"{self._name}-{service}-from-{suffix}",
             security_group_id=self.group.id,
-            description=f"{what} from {cidr}",
+            description=f"{service} from {cidr}",
             ip_protocol="tcp",
             from_port=port,
             to_port=port,
@@ -101,11 +100,11 @@ class Security(ComponentResource):
             opts=ResourceOptions(parent=self),
         )
 
-    def _out(self, what: str, port: int) -> None:
+    def _allow_egress(self, service: str, port: int) -> None:
         aws.vpc.SecurityGroupEgressRule(
-            f"{self._name}-{what}-out",
+            f"{self._name}-{service}-out",
             security_group_id=self.group.id,
-            description=f"{what} to package repositories and AWS",
+            description=f"{service} to package repositories and AWS",
             ip_protocol="tcp",
             from_port=port,
             to_port=port,

@@ -1,7 +1,6 @@
-"""Which settings a stack has: its own file in the project, or ones derived from its name.
+"""Locate or derive a stack's configuration.
 
-A stack without a file is a second local cluster beside the first (a test's, an experiment's): the
-same hosts under the stack's name, in a network of its own.
+A stack without a configuration file is a copy of `local` with its own host names and subnet.
 """
 
 import argparse
@@ -16,32 +15,34 @@ from headrace_infra import names, paths
 
 DEFAULT_STACK = "local"
 
-_VARIABLE = "HEADRACE_STACK"
+_STACK_ENV = "HEADRACE_STACK"
 # Networks for derived stacks; the first belongs to the stack `local`.
 _NETWORKS = list(IPv4Network("10.233.64.0/18").subnets(new_prefix=24))[1:]
 
 
-def chosen() -> str:
-    """The stack that HEADRACE_STACK names, else `local`."""
-    return os.environ.get(_VARIABLE) or DEFAULT_STACK
+def selected() -> str:
+    """Return the value of HEADRACE_STACK, or `local`."""
+    return os.environ.get(_STACK_ENV) or DEFAULT_STACK
 
 
 def add_option(parser: argparse.ArgumentParser) -> None:
-    """Adds `--stack`, whose value is fit to name folders and hosts."""
+    """Add a `--stack` option that is validated for use in paths and host names."""
     parser.add_argument(
-        "--stack", type=_checked, default=chosen(), help=f"default: {_VARIABLE}, {DEFAULT_STACK}"
+        "--stack",
+        type=_validate_name,
+        default=selected(),
+        help=f"default: {_STACK_ENV}, {DEFAULT_STACK}",
     )
 
 
 def inventory_directory(stack: str) -> Path:
-    """Where a stack's inventory lies."""
     return paths.CHECKOUT / "inventories" / stack
 
 
 def project_directory(stack: str) -> Path:
-    """The folder to run pulumi in: the project's own, or one derived for this stack.
+    """Return the directory to run pulumi in, generating one for a derived stack.
 
-    A derived folder has the same project name and program, and the stack's settings.
+    A generated directory refers to the same project and program.
     """
     if (paths.PROJECT_DIRECTORY / f"Pulumi.{stack}.yaml").exists():
         return paths.PROJECT_DIRECTORY
@@ -56,20 +57,20 @@ def project_directory(stack: str) -> Path:
 
 
 def network_of(stack: str) -> IPv4Network:
-    """The network of a stack without a file, from its name."""
+    """Derive a subnet from the stack name."""
     return _NETWORKS[zlib.crc32(stack.encode()) % len(_NETWORKS)]
 
 
-def _checked(name: str) -> str:
+def _validate_name(name: str) -> str:
     if not names.is_host_name(name):
-        raise argparse.ArgumentTypeError(f"{name!r} cannot name a stack: {names.RULE}")
+        raise argparse.ArgumentTypeError(f"{name!r} is not a valid stack name: {names.RULE}")
     return name
 
 
 def _derive(stack: str) -> str:
     template = paths.PROJECT_DIRECTORY / f"Pulumi.{DEFAULT_STACK}.yaml"
     document = yaml.safe_load(template.read_text("utf-8"))
-    # The salt belongs to one stack; pulumi makes another.
+    # Pulumi generates a new salt for each stack.
     document.pop("encryptionsalt", None)
     config = document["config"]
     config["headrace:name"] = stack

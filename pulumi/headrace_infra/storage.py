@@ -1,4 +1,4 @@
-"""The brokers' data disks on AWS: they outlive the machines."""
+"""EBS data volumes, which outlive their instances."""
 
 from dataclasses import dataclass
 
@@ -19,13 +19,13 @@ class StorageArgs:
 
 
 class Storage(ComponentResource):
-    """One encrypted gp3 volume a host, protected, and kept even if the stack forgets it."""
+    """One encrypted gp3 volume per host, protected and retained on deletion."""
 
     def __init__(self, name: str, args: StorageArgs, opts: ResourceOptions | None = None) -> None:
         super().__init__("headrace:infra:Storage", name, {}, opts)
         self.volumes: dict[str, aws.ebs.Volume] = {}
         for host, zone in args.zones.items():
-            kept = host not in args.retired
+            protected = host not in args.retired
             self.volumes[host] = aws.ebs.Volume(
                 f"{host}-data",
                 availability_zone=zone,
@@ -36,6 +36,6 @@ class Storage(ComponentResource):
                 encrypted=True,
                 kms_key_id=args.volume.kms_key_id,
                 tags={**args.tags, "Name": f"{host}-data", "headrace:host": host},
-                opts=ResourceOptions(parent=self, protect=kept, retain_on_delete=kept),
+                opts=ResourceOptions(parent=self, protect=protected, retain_on_delete=protected),
             )
         self.register_outputs({"volumes": list(self.volumes)})

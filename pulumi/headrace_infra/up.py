@@ -1,4 +1,4 @@
-"""From nothing to a running cluster: machines, inventory, the site playbook, cluster.json.
+"""Create the hosts and their inventory, run site.yml, and write cluster.json.
 
 python -m headrace_infra.up --package dist/headrace_0.3.0_amd64.deb
 """
@@ -26,43 +26,43 @@ _LOG = logging.getLogger("headrace_infra.up")
 
 
 class StepError(RuntimeError):
-    """A step failed; the text says which and what to do."""
+    """A provisioning step failed."""
 
 
 def up(stack: str, directory: Path, package: Path | None, *, machines_only: bool) -> Path:
-    """Everything `make up` does, or only the machines and their inventory.
+    """Provision a cluster and return the path of cluster.json.
 
-    Returns the last file written: cluster.json, or hosts.yml.
+    With `machines_only`, stop after writing the inventory and return the path of hosts.yml.
     """
-    machines = engine.Engine(stack)
-    if not machines.exists() and (orphans := leftovers.find(stack)):
-        names = ", ".join(name for kind, name in orphans if kind == "container") or "what it made"
-        raise StepError(f"{names}: of stack {stack}, whose state is gone; make down removes them")
-    machines.up()
-    found = machines.outputs()
-    hosts = inventory.write(found, directory, package)
+    pulumi = engine.Engine(stack)
+    if not pulumi.exists() and (orphans := leftovers.find(stack)):
+        names = ", ".join(name for kind, name in orphans if kind == "container") or "resources"
+        raise StepError(f"found {names} but no state for stack {stack}; run make down to clean up")
+    pulumi.up()
+    stack_outputs = pulumi.outputs()
+    hosts = inventory.write(stack_outputs, directory, package)
     if machines_only:
         return hosts
     playbook("site.yml", hosts)
-    return inventory.write_cluster(found, node_ids(found, directory), directory)
+    return inventory.write_cluster(stack_outputs, node_ids(stack_outputs, directory), directory)
 
 
-def find_package(given: Path | None) -> Path:
-    """The .deb to install: the one given, else the newest under dist/. Raises StepError."""
-    if given is not None:
-        if not given.is_file():
-            raise StepError(f"{given}: there is no such package")
-        return given.resolve()
-    built = sorted(
+def find_package(package: Path | None) -> Path:
+    """Return the specified .deb, or the newest one in dist/. Raises StepError."""
+    if package is not None:
+        if not package.is_file():
+            raise StepError(f"package not found: {package}")
+        return package.resolve()
+    packages = sorted(
         (paths.CHECKOUT / "dist").glob("headrace_*.deb"), key=lambda path: path.stat().st_mtime
     )
-    if not built:
-        raise StepError("dist/ has no headrace_*.deb: run make deb, or say --package FILE")
-    return built[-1]
+    if not packages:
+        raise StepError("no headrace_*.deb in dist/; run make deb, or pass --package FILE")
+    return packages[-1]
 
 
 def playbook(name: str, hosts: Path) -> None:
-    """Runs one of our playbooks on an inventory. Raises StepError."""
+    """Run a playbook from ansible/ against an inventory. Raises StepError."""
     program = Path(sys.executable).with_name("ansible-playbook")
     status = children.run(
         [str(program), "--inventory", str(hosts), str(paths.CHECKOUT / "ansible" / name)],
@@ -73,42 +73,41 @@ def playbook(name: str, hosts: Path) -> None:
         raise StepError(f"ansible-playbook {name} failed with status {status}")
 
 
-def node_ids(found: Outputs, directory: Path) -> dict[str, int]:
-    """Asks the cluster which id each host has, by the address it advertises. Raises StepError."""
-    url = f"{found.nodes[0].address}:{outputs.ADMIN_PORT}/v1/brokers"
-    request, trusted = urllib.request.Request(f"http://{url}"), None
-    if not found.open_ports:
-        request, trusted = _with_login(
-            url, Path(inventory.client_files(found, directory)["client"])
+def node_ids(stack: Outputs, directory: Path) -> dict[str, int]:
+    """Query the node ID of each host, matching by advertised address. Raises StepError."""
+    url = f"{stack.nodes[0].address}:{outputs.ADMIN_PORT}/v1/brokers"
+    request, tls_context = urllib.request.Request(f"http://{url}"), None
+    if not stack.open_ports:
+        request, tls_context = _authenticated_request(
+            url, Path(inventory.client_files(stack, directory)["client"])
         )
-    answering = urllib.request.urlopen(  # noqa: S310 - the scheme is one of two
-        request, timeout=_HTTP_SECONDS, context=trusted
+    connection = urllib.request.urlopen(  # noqa: S310 - always http or https
+        request, timeout=_HTTP_SECONDS, context=tls_context
     )
-    with answering as answer:
-        brokers = json.load(answer)
-    by_address = {str(each["internal_rpc_address"]): int(each["node_id"]) for each in brokers}
-    missing = [node.name for node in found.nodes if node.address not in by_address]
+    with connection as response:
+        brokers = json.load(response)
+    by_address = {str(broker["internal_rpc_address"]): int(broker["node_id"]) for broker in brokers}
+    missing = [node.name for node in stack.nodes if node.address not in by_address]
     if missing:
         raise StepError(f"{url} does not list {', '.join(missing)}")
-    return {node.name: by_address[node.address] for node in found.nodes}
+    return {node.name: by_address[node.address] for node in stack.nodes}
 
 
-def _with_login(url: str, client: Path) -> tuple[urllib.request.Request, ssl.SSLContext]:
-    """The request as the superuser sends it, whose login is in `client`."""
+def _authenticated_request(url: str, client: Path) -> tuple[urllib.request.Request, ssl.SSLContext]:
+    """Build a request and a TLS context from the credentials in `client`."""
     lines = client.read_text(encoding="utf-8").splitlines()
-    known = dict(line.split("=", 1) for line in lines if "=" in line)
-    login = f"{known['sasl.username']}:{known['sasl.password']}".encode()
-    headers = {"authorization": f"Basic {base64.b64encode(login).decode()}"}
-    trusted = ssl.create_default_context(cafile=known["ssl.ca.location"])
-    return urllib.request.Request(f"https://{url}", headers=headers), trusted
+    properties = dict(line.split("=", 1) for line in lines if "=" in line)
+    credentials = f"{properties['sasl.username']}:{properties['sasl.password']}".encode()
+    headers = {"authorization": f"Basic {base64.b64encode(credentials).decode()}"}
+    tls_context = ssl.create_default_context(cafile=properties["ssl.ca.location"])
+    return urllib.request.Request(f"https://{url}", headers=headers), tls_context
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
-    """The command line; returns the exit status."""
     logging.basicConfig(level=logging.INFO, format="%(name)s: %(message)s")
     parser = argparse.ArgumentParser(prog="headrace_infra.up", description=__doc__)
     stacks.add_option(parser)
-    parser.add_argument("--inventory", type=Path, help="folder; default: inventories/STACK")
+    parser.add_argument("--inventory", type=Path, help="directory; default: inventories/STACK")
     parser.add_argument("--package", type=Path, help="the .deb; default: the newest in dist/")
     parser.add_argument(
         "--machines-only", action="store_true", help="stop after writing the inventory"
@@ -116,21 +115,21 @@ def main(arguments: Sequence[str] | None = None) -> int:
     options = parser.parse_args(arguments)
     directory = options.inventory or stacks.inventory_directory(options.stack)
     try:
-        bare = options.machines_only and options.package is None
-        package = None if bare else find_package(options.package)
-        written = up(options.stack, directory, package, machines_only=options.machines_only)
+        skip_package = options.machines_only and options.package is None
+        package = None if skip_package else find_package(options.package)
+        output_file = up(options.stack, directory, package, machines_only=options.machines_only)
     except (engine.EngineError, StepError, OSError, subprocess.TimeoutExpired) as error:
         _LOG.error("%s", error)
         return 1
     except KeyboardInterrupt:
-        _LOG.error("interrupted: make up goes on from here, make down removes what there is")
+        _LOG.error("interrupted; run make up to resume, or make down to clean up")
         return children.INTERRUPTED
-    _LOG.info("wrote %s", written)
+    _LOG.info("wrote %s", output_file)
     if not options.machines_only:
-        sys.stdout.write(written.read_text(encoding="utf-8"))
-        name = json.loads(written.read_text(encoding="utf-8"))["nodes"][0]["host"]
+        sys.stdout.write(output_file.read_text(encoding="utf-8"))
+        name = json.loads(output_file.read_text(encoding="utf-8"))["nodes"][0]["host"]
         config = os.path.relpath(directory / "ssh_config")
-        _LOG.info("go on with: ssh -F %s %s sudo headrace cluster health", config, name)
+        _LOG.info("check the cluster with: ssh -F %s %s sudo headrace cluster health", config, name)
     return 0
 
 

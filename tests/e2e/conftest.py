@@ -1,4 +1,4 @@
-"""The cluster that `make up` makes, for the tests of the main job."""
+"""The `make up` cluster shared by the end-to-end tests."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ HEALTH_TIMEOUT_SECONDS = 180
 
 @dataclass
 class Hosts:
-    """What `make up` wrote down, and ways to ask the cluster."""
+    """The contents of cluster.json, with helpers to query and operate the cluster."""
 
     cluster: dict[str, Any]
 
@@ -36,49 +36,53 @@ class Hosts:
         return [node["host"] for node in self.cluster["nodes"]]
 
     def play(self, playbook: str, *options: str) -> Played:
-        """Runs one of our playbooks on the hosts."""
         return play(playbook, ROOT / "inventories/e2e/hosts.yml", *options)
 
     def run(self, host: str, command: str) -> str:
-        """What a shell command printed on a host; it must succeed."""
+        """Run a shell command on a host and return its output."""
         return podman.exec_in(host, ["sh", "-c", command])
 
     def shell(self, command: str) -> str:
-        """What a command of README printed here; it must succeed."""
-        own = command.replace("inventories/local/", "inventories/e2e/")
-        own = own.replace(" hr-a1 ", f" {self.names[0]} ")
-        done = subprocess.run(
-            ["bash", "-c", own], check=False, cwd=ROOT, capture_output=True, text=True, timeout=120
+        """Run a README command locally, adapted to the e2e stack, and return its output."""
+        adapted = command.replace("inventories/local/", "inventories/e2e/")
+        adapted = adapted.replace(" hr-a1 ", f" {self.names[0]} ")
+        process = subprocess.run(
+            ["bash", "-c", adapted],
+            check=False,
+            cwd=ROOT,
+            capture_output=True,
+            text=True,
+            timeout=120,
         )
-        assert done.returncode == 0, f"{own}: {done.stdout}{done.stderr}"
-        return done.stdout
+        assert process.returncode == 0, f"{adapted}: {process.stdout}{process.stderr}"
+        return process.stdout
 
     def exists(self, host: str, path: str) -> bool:
         return self.run(host, f"if test -e {path}; then echo yes; fi") != ""
 
     def processes(self, host: str) -> list[str]:
-        """The processes of the package's user, which outlives the package."""
+        """Return the PIDs of the service user, which still exists after package removal."""
         user = self.run(host, "id --user headrace").strip()
-        # 1 says that there are none; with anything else it could not tell.
+        # pgrep exits with 1 if nothing matches. Any other failure is an error.
         return self.run(host, f"pgrep --uid {user} || test $? = 1").split()
 
     def started(self) -> dict[int, str]:
-        """When each node's process began."""
+        """Return each node's process start time."""
         return {node["node_id"]: node["started_at"] for node in self.admin("/v1/brokers")}
 
     def node(self, node_id: int) -> dict[str, Any]:
         return next(node for node in self.cluster["nodes"] if node["id"] == node_id)
 
     def admin(self, path: str) -> Any:
-        """The first answer of a node that is up."""
+        """GET a path from the first node that responds successfully."""
         for node in self.cluster["nodes"]:
             try:
-                answer = httpx.get(f"http://{node['admin']}{path}", timeout=5)
+                response = httpx.get(f"http://{node['admin']}{path}", timeout=5)
             except httpx.TransportError:
                 continue
-            if answer.status_code == 200:
-                return answer.json()
-        raise AssertionError(f"no node answers GET {path}")
+            if response.status_code == 200:
+                return response.json()
+        raise AssertionError(f"GET {path} failed on all nodes")
 
     def wait_healthy(self) -> dict[str, Any]:
         deadline = time.monotonic() + HEALTH_TIMEOUT_SECONDS
@@ -90,14 +94,14 @@ class Hosts:
             time.sleep(1)
 
     def busiest_node(self, topic: str) -> int:
-        """The id of the node that leads most partitions of a topic."""
+        """Return the ID of the node that leads the most partitions of a topic."""
         partitions = [p for p in self.admin("/v1/partitions") if p["topic"] == topic]
         leaders = [p["leader_id"] for p in partitions]
         return max(set(leaders), key=leaders.count)
 
 
 def make(target: str) -> None:
-    done = subprocess.run(
+    process = subprocess.run(
         ["make", "--no-print-directory", target],
         check=False,
         cwd=ROOT,
@@ -106,7 +110,9 @@ def make(target: str) -> None:
         text=True,
         timeout=UP_TIMEOUT_SECONDS,
     )
-    assert done.returncode == 0, f"make {target}:\n{done.stdout[-4000:]}\n{done.stderr[-4000:]}"
+    assert process.returncode == 0, (
+        f"make {target}:\n{process.stdout[-4000:]}\n{process.stderr[-4000:]}"
+    )
 
 
 @pytest.fixture(scope="session")

@@ -1,6 +1,6 @@
-"""Three hosts become five and three again, and one is lost for good, while clients write.
+"""Scaling from three nodes to five and back, and replacing a lost node, under load.
 
-On the hosts of test_main_job.py, after test_operations.py.
+Runs after test_operations.py, on the same hosts.
 """
 
 from __future__ import annotations
@@ -21,17 +21,17 @@ pytestmark = [pytest.mark.hosts, pytest.mark.timeout(2400)]
 STACK, TOPIC, RATE = "e2e", "always-written", 200
 ROOT = Path(__file__).parents[2]
 INVENTORY = ROOT / "inventories" / STACK
-NEW = {"d1": {"zone": "a", "host_number": 14}, "e1": {"zone": "b", "host_number": 15}}
+EXTRA_NODES = {"d1": {"zone": "a", "host_number": 14}, "e1": {"zone": "b", "host_number": 15}}
 
 
-def machines(nodes: dict | None = None) -> list[str]:
-    """Makes the stack's machines; `nodes` come on top of its three. Returns all names."""
+def provision(nodes: dict | None = None) -> list[str]:
+    """Provision the three base hosts plus `nodes`, and return all host names."""
     file = stacks.project_directory(STACK) / f"Pulumi.{STACK}.yaml"
     settings = yaml.safe_load(file.read_text())
-    known = settings["config"]["headrace:nodes"]
+    current = settings["config"]["headrace:nodes"]
     if nodes is not None:
-        first = {name: known[name] for name in ("a1", "b1", "c1")}
-        settings["config"]["headrace:nodes"] = first | nodes
+        base = {name: current[name] for name in ("a1", "b1", "c1")}
+        settings["config"]["headrace:nodes"] = base | nodes
         file.write_text(yaml.safe_dump(settings))
     up.up(STACK, INVENTORY, up.find_package(None), machines_only=True)
     return list(
@@ -42,13 +42,13 @@ def machines(nodes: dict | None = None) -> list[str]:
 
 
 @contextmanager
-def measured(load, what: str):
-    """Prints how long acknowledgements take meanwhile."""
+def report_latency(load, label: str):
+    """Print the p99 produce latency during the block."""
     begin = len(load.latencies)
     yield
-    seen = load.latencies[begin:]
-    p99 = statistics.quantiles(seen, n=100)[98]
-    sys.stdout.write(f"{what}: p99 {1000 * p99:.0f} ms over {len(seen)} records\n")
+    latencies = load.latencies[begin:]
+    p99 = statistics.quantiles(latencies, n=100)[98]
+    sys.stdout.write(f"{label}: p99 {1000 * p99:.0f} ms over {len(latencies)} records\n")
 
 
 def members(hosts) -> set[str]:
@@ -60,7 +60,7 @@ def load(hosts):
     if TOPIC not in [topic["name"] for topic in hosts.admin("/v1/topics")]:
         steadyload.make_topic(hosts.bootstrap, TOPIC, 12)
     with steadyload.SteadyLoad(hosts.bootstrap, TOPIC, rate=RATE) as steady:
-        with measured(steady, "at rest"):
+        with report_latency(steady, "steady state"):
             steady.wait_for(5 * RATE)
         yield steady
     steady.check()
@@ -68,9 +68,9 @@ def load(hosts):
 
 def test_new_hosts_join_and_nothing_else_changes(hosts, load):
     started = hosts.started()
-    names = machines(NEW)
+    names = provision(EXTRA_NODES)
     assert len(names) == 5
-    with measured(load, "two nodes join"):
+    with report_latency(load, "two nodes join"):
         hosts.play("add-nodes.yml").must_pass()
         hosts.wait_healthy()
     now = hosts.started()
@@ -78,33 +78,33 @@ def test_new_hosts_join_and_nothing_else_changes(hosts, load):
     assert len(now) == 5
 
 
-def test_nodes_leave_one_after_the_other(hosts, load):
-    with measured(load, "two nodes leave"):
-        new = ",".join(name for name in machines() if name.endswith(("-d1", "-e1")))
+def test_nodes_are_decommissioned_one_at_a_time(hosts, load):
+    with report_latency(load, "two nodes leave"):
+        new = ",".join(name for name in provision() if name.endswith(("-d1", "-e1")))
         hosts.play("decommission.yml", f"--limit={new}").must_pass()
     assert len(members(hosts)) == 3
     hosts.wait_healthy()
-    machines({})
+    provision({})
 
 
-def test_an_empty_machine_takes_a_lost_one_s_place(hosts, load):
+def test_empty_host_replaces_a_lost_node(hosts, load):
     lost = hosts.names[2]
     before = {node["node_id"] for node in hosts.admin("/v1/brokers")}
     podman.run("rm", "--force", "--time=0", lost)
     podman.run("volume", "rm", f"{lost}-data")
-    with measured(load, "a host is lost and replaced"):
-        machines()
+    with report_latency(load, "a host is lost and replaced"):
+        provision()
         hosts.play("replace-node.yml", f"--limit={lost}").must_pass()
         hosts.wait_healthy()
     after = {node["node_id"] for node in hosts.admin("/v1/brokers")}
     assert len(after) == 3
-    assert len(after - before) == 1, "its data is lost: it is another node"
+    assert len(after - before) == 1, "the replacement must get a new node ID"
 
 
 def test_certificates_are_renewed_while_nodes_serve(hosts, load):
     show = "openssl x509 -noout -serial -in /etc/headrace/tls/node.crt"
     serials, started = [hosts.run(name, show) for name in hosts.names], hosts.started()
-    with measured(load, "certificates are renewed"):
+    with report_latency(load, "certificates are renewed"):
         hosts.play("rotate-certificates.yml").must_pass()
         load.wait_for(5 * RATE)
     assert not set(serials) & {hosts.run(name, show) for name in hosts.names}

@@ -1,7 +1,4 @@
-"""An open cluster becomes a secured one while clients use it.
-
-The tests run in the order of this file.
-"""
+"""Securing a running cluster under load. The tests run in file order."""
 
 from __future__ import annotations
 
@@ -24,10 +21,10 @@ CLOSED = "headrace_open_ports=false"
 
 
 def client(**changes: str) -> dict[str, str]:
-    """What the playbook wrote for librdkafka, but for `changes`."""
+    """Return the generated librdkafka configuration with `changes` applied."""
     lines = (PRIVATE / "client.properties").read_text().splitlines()
-    found = dict(line.split("=", 1) for line in lines if not line.startswith("#"))
-    return found | {key.replace("_", "."): value for key, value in changes.items()}
+    properties = dict(line.split("=", 1) for line in lines if not line.startswith("#"))
+    return properties | {key.replace("_", "."): value for key, value in changes.items()}
 
 
 def setting(hosts, key: str) -> set[str]:
@@ -35,25 +32,25 @@ def setting(hosts, key: str) -> set[str]:
 
 
 def serials(hosts) -> list[str]:
-    """Of the certificates that clients are shown now."""
-    shown = []
+    """Return the serial numbers of the certificates that the brokers present."""
+    numbers = []
     for node in hosts.cluster["nodes"]:
         address = node["kafka"].rpartition(":")[0]
         command = f"openssl s_client -connect {address}:9093 </dev/null 2>/dev/null"
         command += " | openssl x509 -noout -serial"
-        shown.append(subprocess.check_output(["bash", "-c", command], text=True, timeout=30))
-    return shown
+        numbers.append(subprocess.check_output(["bash", "-c", command], text=True, timeout=30))
+    return numbers
 
 
-def test_a_secured_cluster_is_not_opened_in_one_step(hosts):
+def test_tls_cannot_be_disabled_in_one_step(hosts):
     hosts.play("site.yml").must_pass()
-    done = hosts.play("site.yml", OPEN).must_fail()
-    assert "rpc_tls is required and would become off" in done.said
+    run = hosts.play("site.yml", OPEN).must_fail()
+    assert "rpc_tls is required and would become off" in run.said
 
 
-def test_an_open_cluster_is_secured_and_fails_no_produce(hosts):
-    gone = "--extra-vars=headrace_remove_confirm=e2e headrace_remove_data=true"
-    hosts.play("remove.yml", gone).must_pass()
+def test_securing_a_cluster_causes_no_produce_errors(hosts):
+    removal = "--extra-vars=headrace_remove_confirm=e2e headrace_remove_data=true"
+    hosts.play("remove.yml", removal).must_pass()
     hosts.play("site.yml", OPEN).must_pass()
     hosts.wait_healthy()
     assert setting(hosts, "rpc_tls") == {"off"}
@@ -68,13 +65,13 @@ def test_an_open_cluster_is_secured_and_fails_no_produce(hosts):
     assert hosts.play("site.yml").must_pass().changed == dict.fromkeys(hosts.names, 0)
 
 
-def test_the_superuser_s_files_work_here_and_on_the_nodes(hosts):
-    found = AdminClient(client()).list_topics(timeout=30).topics
-    assert TOPIC in found
+def test_superuser_credentials_work_locally_and_on_the_nodes(hosts):
+    topics = AdminClient(client()).list_topics(timeout=30).topics
+    assert TOPIC in topics
     with pytest.raises(KafkaException):
         AdminClient(client(sasl_password="wrong")).list_topics(timeout=5)
-    listed = json.loads(hosts.run(hosts.names[0], "headrace topic list --format json"))
-    assert TOPIC in json.dumps(listed)
+    listing = json.loads(hosts.run(hosts.names[0], "headrace topic list --format json"))
+    assert TOPIC in json.dumps(listing)
     assert oct((PRIVATE / "client.properties").stat().st_mode & 0o777) == "0o600"
 
 
@@ -87,7 +84,7 @@ def test_certificates_are_renewed_without_a_restart(hosts):
     hosts.play("site.yml", "--tags=preflight,tls", f"--extra-vars={names}").must_pass()
     deadline = time.monotonic() + 60
     while set(serials(hosts)) & set(before):
-        assert time.monotonic() < deadline, "the old certificates are still shown"
+        assert time.monotonic() < deadline, "the old certificates are still in use"
         time.sleep(1)
     producer.produce(TOPIC, b"after")
     assert producer.flush(60) == 0
@@ -95,27 +92,27 @@ def test_certificates_are_renewed_without_a_restart(hosts):
     hosts.wait_healthy()
 
 
-def test_a_user_comes_and_goes_with_the_inventory(hosts):
+def test_users_are_created_and_deleted_from_the_inventory(hosts):
     ann = {"ann": {"password": "ann's: word", "rules": [f"write topic:{TOPIC}"]}}
-    given = f"--extra-vars={json.dumps({'headrace_users': ann})}"
-    done = hosts.play("site.yml", "--tags=access", given, "-vvv", "--diff").must_pass()
-    assert "ann's: word" not in done.text
-    said: list[str] = []
+    creation = f"--extra-vars={json.dumps({'headrace_users': ann})}"
+    run = hosts.play("site.yml", "--tags=access", creation, "-vvv", "--diff").must_pass()
+    assert "ann's: word" not in run.text
+    errors: list[str] = []
     conf = client(sasl_username="ann", sasl_password="ann's: word")
-    producer = Producer({**conf, "error_cb": lambda error: said.append(str(error))})
+    producer = Producer({**conf, "error_cb": lambda error: errors.append(str(error))})
     producer.produce(TOPIC, b"hers")
     assert producer.flush(60) == 0
-    gone = f"--extra-vars={json.dumps({'headrace_absent_users': ['ann']})}"
-    hosts.play("site.yml", "--tags=access", gone).must_pass()
+    removal = f"--extra-vars={json.dumps({'headrace_absent_users': ['ann']})}"
+    hosts.play("site.yml", "--tags=access", removal).must_pass()
     producer.produce(TOPIC, b"too late")
     deadline = time.monotonic() + 60
-    while not any("Authentication failed" in one for one in said):
-        assert time.monotonic() < deadline, said
+    while not any("Authentication failed" in message for message in errors):
+        assert time.monotonic() < deadline, errors
         producer.poll(0.2)
     producer.purge()
 
 
-def test_the_open_ports_are_closed_at_last(hosts):
+def test_unauthenticated_ports_can_be_closed(hosts):
     hosts.play("site.yml", f"--extra-vars={CLOSED}").must_pass()
     for node in hosts.cluster["nodes"]:
         host = node["host"]
@@ -124,5 +121,5 @@ def test_the_open_ports_are_closed_at_last(hosts):
         assert ":9092 " not in ports
         assert "healthy" in hosts.run(host, "headrace cluster health")
         assert TOPIC in hosts.run(host, "headrace topic list")
-    again = hosts.play("site.yml", f"--extra-vars={CLOSED}").must_pass()
-    assert again.changed == dict.fromkeys(hosts.names, 0)
+    rerun = hosts.play("site.yml", f"--extra-vars={CLOSED}").must_pass()
+    assert rerun.changed == dict.fromkeys(hosts.names, 0)

@@ -1,4 +1,4 @@
-"""A cluster that release 0.1.0 and its own playbooks have made, taken to this one under load."""
+"""Upgrading a cluster installed by release 0.1.0, under load."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ INVENTORY = ROOT / "inventories" / STACK
 
 @pytest.fixture(scope="module")
 def addresses(tmp_path_factory) -> list[str]:
-    """Three hosts that run the released package, installed as its manual says."""
+    """Install the released package on three hosts, using that release's playbooks."""
     package, source = released_package(), tmp_path_factory.mktemp("released") / "source"
     subprocess.run(["git", "clone", "--quiet", ROOT, source], check=True)
     subprocess.run(["git", "checkout", "--quiet", COMMIT], check=True, cwd=source)
@@ -39,34 +39,34 @@ def addresses(tmp_path_factory) -> list[str]:
             cwd=source,
             env={**os.environ, "ANSIBLE_CONFIG": str(source / "ansible/ansible.cfg")},
         )
-        found = yaml.safe_load(hosts.read_text())["all"]["children"]["headrace"]["hosts"]
-        yield [host["headrace_advertised_address"] for host in found.values()]
+        host_vars = yaml.safe_load(hosts.read_text())["all"]["children"]["headrace"]["hosts"]
+        yield [host["headrace_advertised_address"] for host in host_vars.values()]
     finally:
         down.down(STACK, INVENTORY)
 
 
-def ask(address: str, path: str):
+def admin_get(address: str, path: str):
     return httpx.get(f"http://{address}:9644{path}", timeout=10).json()
 
 
 def test_a_cluster_of_the_released_version_is_upgraded_under_load(addresses):
     first = addresses[0]
-    assert ask(first, "/v1/cluster/info")["feature_level"] == 1
+    assert admin_get(first, "/v1/cluster/info")["feature_level"] == 1
     bootstrap = ",".join(f"{address}:9092" for address in addresses)
     make_topic(bootstrap, "kept", 12)
-    given = [
+    options = [
         f"--extra-vars=headrace_package_file={newest_package()}",
         "--extra-vars=headrace_security=false headrace_upgrade_bake_seconds=10",
     ]
     with SteadyLoad(bootstrap, "kept", rate=RATE) as load:
         load.wait_for(5 * RATE)
-        play("roll-upgrade.yml", INVENTORY / "hosts.yml", *given).must_pass()
+        play("roll-upgrade.yml", INVENTORY / "hosts.yml", *options).must_pass()
         load.wait_for(5 * RATE)
     load.check()
-    until = time.monotonic() + SECONDS
-    while ask(first, "/v1/cluster/info")["feature_level"] == 1:
-        assert time.monotonic() < until, "the new level is not in force"
+    deadline = time.monotonic() + SECONDS
+    while admin_get(first, "/v1/cluster/info")["feature_level"] == 1:
+        assert time.monotonic() < deadline, "the feature level was not raised"
         time.sleep(1)
-    assert ask(first, "/v1/moves")["balancer"] is True
-    again = play("site.yml", INVENTORY / "hosts.yml", *given).must_pass()
-    assert set(again.changed.values()) == {0}
+    assert admin_get(first, "/v1/moves")["balancer"] is True
+    rerun = play("site.yml", INVENTORY / "hosts.yml", *options).must_pass()
+    assert set(rerun.changed.values()) == {0}

@@ -1,9 +1,8 @@
-"""Stands in for Pulumi's AWS provider, whose plugin can't be had from a package registry.
+"""Test double for Pulumi's AWS provider plugin, which no package registry distributes.
 
-The real engine starts it and it asks AWS, which is moto's server here. What differs from the real
-plugin: it knows the resources of this project only, which of their changes replace them is its own
-table (from the provider's documentation), and a refresh looks at machines, disks and rules only.
-moto has no placement groups: they are remembered, not made.
+The real engine starts it, and it calls a moto server. It supports only this project's resources,
+takes its replacement rules from the provider's documentation, and refreshes only instances, volumes
+and security group rules. Placement groups exist only in state, because moto lacks them.
 """
 
 # ruff: noqa: N802 - gRPC names the methods
@@ -32,14 +31,14 @@ EC2, IAM = boto3.client("ec2"), boto3.client("iam")
 
 
 @dataclass(frozen=True)
-class Kind:
-    """`create` answers with the id and what AWS adds; other changes than `in_place` replace."""
+class Handlers:
+    """Operations on a resource type. Changing an input not in `in_place` forces replacement."""
 
     create: Callable[[str, dict], tuple[str, dict]]
     delete: Callable[[str, dict], object]
     in_place: tuple[str, ...] = ("tags",)
     update: Callable[[str, dict, dict], object] = lambda _id, _old, _new: None
-    # What is there now, in the words of the inputs; None if it is gone.
+    # Returns the live values, keyed like the inputs, or None if the resource is gone.
     read: Callable[[str, dict], dict | None] = lambda _id, _state: {}
 
 
@@ -47,10 +46,10 @@ def unique(name: str) -> str:
     return f"{name}-{uuid.uuid4().hex[:7]}"
 
 
-def internet_gateway(_name: str, asked: dict) -> tuple[str, dict]:
-    made = EC2.create_internet_gateway()["InternetGateway"]["InternetGatewayId"]
-    EC2.attach_internet_gateway(InternetGatewayId=made, VpcId=asked["vpcId"])
-    return made, {}
+def internet_gateway(_name: str, inputs: dict) -> tuple[str, dict]:
+    gateway_id = EC2.create_internet_gateway()["InternetGateway"]["InternetGatewayId"]
+    EC2.attach_internet_gateway(InternetGatewayId=gateway_id, VpcId=inputs["vpcId"])
+    return gateway_id, {}
 
 
 def drop_internet_gateway(id_: str, state: dict) -> None:
@@ -58,87 +57,89 @@ def drop_internet_gateway(id_: str, state: dict) -> None:
     EC2.delete_internet_gateway(InternetGatewayId=id_)
 
 
-def subnet(_name: str, asked: dict) -> tuple[str, dict]:
-    made = EC2.create_subnet(
-        VpcId=asked["vpcId"],
-        AvailabilityZone=asked["availabilityZone"],
-        CidrBlock=asked["cidrBlock"],
+def subnet(_name: str, inputs: dict) -> tuple[str, dict]:
+    created = EC2.create_subnet(
+        VpcId=inputs["vpcId"],
+        AvailabilityZone=inputs["availabilityZone"],
+        CidrBlock=inputs["cidrBlock"],
     )
-    return made["Subnet"]["SubnetId"], {}
+    return created["Subnet"]["SubnetId"], {}
 
 
-def route_table(_name: str, asked: dict) -> tuple[str, dict]:
-    made = EC2.create_route_table(VpcId=asked["vpcId"])["RouteTable"]["RouteTableId"]
-    for route in asked["routes"]:
-        through = {"GatewayId": route.get("gatewayId"), "NatGatewayId": route.get("natGatewayId")}
+def route_table(_name: str, inputs: dict) -> tuple[str, dict]:
+    table_id = EC2.create_route_table(VpcId=inputs["vpcId"])["RouteTable"]["RouteTableId"]
+    for route in inputs["routes"]:
+        targets = {"GatewayId": route.get("gatewayId"), "NatGatewayId": route.get("natGatewayId")}
         EC2.create_route(
-            RouteTableId=made,
+            RouteTableId=table_id,
             DestinationCidrBlock=route["cidrBlock"],
-            **{key: value for key, value in through.items() if value},
+            **{key: value for key, value in targets.items() if value},
         )
-    return made, {}
+    return table_id, {}
 
 
-def endpoint(_name: str, asked: dict) -> tuple[str, dict]:
+def endpoint(_name: str, inputs: dict) -> tuple[str, dict]:
     lists = {
-        "RouteTableIds": asked.get("routeTableIds"),
-        "SubnetIds": asked.get("subnetIds"),
-        "SecurityGroupIds": asked.get("securityGroupIds"),
+        "RouteTableIds": inputs.get("routeTableIds"),
+        "SubnetIds": inputs.get("subnetIds"),
+        "SecurityGroupIds": inputs.get("securityGroupIds"),
     }
-    made = EC2.create_vpc_endpoint(
-        VpcId=asked["vpcId"],
-        ServiceName=asked["serviceName"],
-        VpcEndpointType=asked["vpcEndpointType"],
+    created = EC2.create_vpc_endpoint(
+        VpcId=inputs["vpcId"],
+        ServiceName=inputs["serviceName"],
+        VpcEndpointType=inputs["vpcEndpointType"],
         **{key: value for key, value in lists.items() if value},
     )
-    return made["VpcEndpoint"]["VpcEndpointId"], {}
+    return created["VpcEndpoint"]["VpcEndpointId"], {}
 
 
-def rule(direction: str) -> Kind:
-    def permission(asked: dict) -> list[dict]:
-        found = {
-            "IpProtocol": asked["ipProtocol"],
-            "FromPort": asked["fromPort"],
-            "ToPort": asked["toPort"],
+def rule(direction: str) -> Handlers:
+    def permission(inputs: dict) -> list[dict]:
+        ports = {
+            "IpProtocol": inputs["ipProtocol"],
+            "FromPort": inputs["fromPort"],
+            "ToPort": inputs["toPort"],
         }
-        if "cidrIpv4" in asked:
-            return [{**found, "IpRanges": [{"CidrIp": asked["cidrIpv4"]}]}]
-        return [{**found, "UserIdGroupPairs": [{"GroupId": asked["referencedSecurityGroupId"]}]}]
+        if "cidrIpv4" in inputs:
+            return [{**ports, "IpRanges": [{"CidrIp": inputs["cidrIpv4"]}]}]
+        return [{**ports, "UserIdGroupPairs": [{"GroupId": inputs["referencedSecurityGroupId"]}]}]
 
-    def create(_name: str, asked: dict) -> tuple[str, dict]:
+    def create(_name: str, inputs: dict) -> tuple[str, dict]:
         authorize = getattr(EC2, f"authorize_security_group_{direction}")
-        done = authorize(GroupId=asked["securityGroupId"], IpPermissions=permission(asked))
-        return done["SecurityGroupRules"][0]["SecurityGroupRuleId"], {}
+        response = authorize(GroupId=inputs["securityGroupId"], IpPermissions=permission(inputs))
+        return response["SecurityGroupRules"][0]["SecurityGroupRuleId"], {}
 
     def read(id_: str, state: dict) -> dict | None:
-        of_group = [{"Name": "group-id", "Values": [state["securityGroupId"]]}]
-        there = EC2.describe_security_group_rules(Filters=of_group)["SecurityGroupRules"]
-        return {} if id_ in {each["SecurityGroupRuleId"] for each in there} else None
+        filters = [{"Name": "group-id", "Values": [state["securityGroupId"]]}]
+        rules = EC2.describe_security_group_rules(Filters=filters)["SecurityGroupRules"]
+        return {} if id_ in {entry["SecurityGroupRuleId"] for entry in rules} else None
 
     def delete(_id: str, state: dict) -> None:
         revoke = getattr(EC2, f"revoke_security_group_{direction}")
         revoke(GroupId=state["securityGroupId"], IpPermissions=permission(state))
 
-    return Kind(create, delete, ("tags", "description"), read=read)
+    return Handlers(create, delete, ("tags", "description"), read=read)
 
 
-def role(name: str, asked: dict) -> tuple[str, dict]:
-    called = unique(name)
-    IAM.create_role(RoleName=called, AssumeRolePolicyDocument=asked["assumeRolePolicy"])
-    return called, {"name": called}
+def role(name: str, inputs: dict) -> tuple[str, dict]:
+    physical_name = unique(name)
+    IAM.create_role(RoleName=physical_name, AssumeRolePolicyDocument=inputs["assumeRolePolicy"])
+    return physical_name, {"name": physical_name}
 
 
-def role_policy(name: str, asked: dict) -> tuple[str, dict]:
-    called = unique(name)
-    IAM.put_role_policy(RoleName=asked["role"], PolicyName=called, PolicyDocument=asked["policy"])
-    return called, {"name": called}
+def role_policy(name: str, inputs: dict) -> tuple[str, dict]:
+    physical_name = unique(name)
+    IAM.put_role_policy(
+        RoleName=inputs["role"], PolicyName=physical_name, PolicyDocument=inputs["policy"]
+    )
+    return physical_name, {"name": physical_name}
 
 
-def profile(name: str, asked: dict) -> tuple[str, dict]:
-    called = unique(name)
-    IAM.create_instance_profile(InstanceProfileName=called)
-    IAM.add_role_to_instance_profile(InstanceProfileName=called, RoleName=asked["role"])
-    return called, {"name": called}
+def profile(name: str, inputs: dict) -> tuple[str, dict]:
+    physical_name = unique(name)
+    IAM.create_instance_profile(InstanceProfileName=physical_name)
+    IAM.add_role_to_instance_profile(InstanceProfileName=physical_name, RoleName=inputs["role"])
+    return physical_name, {"name": physical_name}
 
 
 def drop_profile(id_: str, state: dict) -> None:
@@ -146,29 +147,29 @@ def drop_profile(id_: str, state: dict) -> None:
     IAM.delete_instance_profile(InstanceProfileName=id_)
 
 
-def volume(_name: str, asked: dict) -> tuple[str, dict]:
-    made = EC2.create_volume(
-        AvailabilityZone=asked["availabilityZone"],
-        VolumeType=asked["type"],
-        Size=asked["size"],
-        Iops=asked["iops"],
-        Throughput=asked["throughput"],
-        Encrypted=asked["encrypted"],
+def volume(_name: str, inputs: dict) -> tuple[str, dict]:
+    created = EC2.create_volume(
+        AvailabilityZone=inputs["availabilityZone"],
+        VolumeType=inputs["type"],
+        Size=inputs["size"],
+        Iops=inputs["iops"],
+        Throughput=inputs["throughput"],
+        Encrypted=inputs["encrypted"],
     )
-    return made["VolumeId"], {}
+    return created["VolumeId"], {}
 
 
 def read_volume(id_: str, _state: dict) -> dict | None:
     try:
-        (found,) = EC2.describe_volumes(VolumeIds=[id_])["Volumes"]
+        (live,) = EC2.describe_volumes(VolumeIds=[id_])["Volumes"]
     except ClientError:
         return None
-    return {"size": found["Size"]}
+    return {"size": live["Size"]}
 
 
-def attachment(name: str, asked: dict) -> tuple[str, dict]:
+def attachment(name: str, inputs: dict) -> tuple[str, dict]:
     EC2.attach_volume(
-        Device=asked["deviceName"], InstanceId=asked["instanceId"], VolumeId=asked["volumeId"]
+        Device=inputs["deviceName"], InstanceId=inputs["instanceId"], VolumeId=inputs["volumeId"]
     )
     return unique(name), {}
 
@@ -179,41 +180,44 @@ def drop_attachment(_id: str, state: dict) -> None:
     EC2.detach_volume(VolumeId=state["volumeId"], InstanceId=state["instanceId"])
 
 
-def interface(_name: str, asked: dict) -> tuple[str, dict]:
-    made = EC2.create_network_interface(SubnetId=asked["subnetId"], Groups=asked["securityGroups"])[
-        "NetworkInterface"
-    ]
-    return made["NetworkInterfaceId"], {"privateIp": made["PrivateIpAddress"]}
+def interface(_name: str, inputs: dict) -> tuple[str, dict]:
+    created = EC2.create_network_interface(
+        SubnetId=inputs["subnetId"], Groups=inputs["securityGroups"]
+    )["NetworkInterface"]
+    return created["NetworkInterfaceId"], {"privateIp": created["PrivateIpAddress"]}
 
 
-def instance(_name: str, asked: dict) -> tuple[str, dict]:
-    if "networkInterfaces" in asked:
-        (first,) = asked["networkInterfaces"]
-        place = {
+def instance(_name: str, inputs: dict) -> tuple[str, dict]:
+    if "networkInterfaces" in inputs:
+        (first,) = inputs["networkInterfaces"]
+        network = {
             "NetworkInterfaces": [
                 {"NetworkInterfaceId": first["networkInterfaceId"], "DeviceIndex": 0}
             ]
         }
     else:
-        place = {"SubnetId": asked["subnetId"], "SecurityGroupIds": asked["vpcSecurityGroupIds"]}
-    made = EC2.run_instances(
-        ImageId=asked["ami"],
-        InstanceType=asked["instanceType"],
-        Placement={"AvailabilityZone": asked["availabilityZone"]},
-        DisableApiTermination=asked["disableApiTermination"],
-        UserData=asked["userData"],
+        network = {
+            "SubnetId": inputs["subnetId"],
+            "SecurityGroupIds": inputs["vpcSecurityGroupIds"],
+        }
+    created = EC2.run_instances(
+        ImageId=inputs["ami"],
+        InstanceType=inputs["instanceType"],
+        Placement={"AvailabilityZone": inputs["availabilityZone"]},
+        DisableApiTermination=inputs["disableApiTermination"],
+        UserData=inputs["userData"],
         MinCount=1,
         MaxCount=1,
-        **place,
+        **network,
     )["Instances"][0]
-    return made["InstanceId"], {"privateIp": made["PrivateIpAddress"]}
+    return created["InstanceId"], {"privateIp": created["PrivateIpAddress"]}
 
 
 def read_instance(id_: str, _state: dict) -> dict | None:
-    found = EC2.describe_instances(InstanceIds=[id_])["Reservations"][0]["Instances"][0]
-    if found["State"]["Name"] == "terminated":
+    live = EC2.describe_instances(InstanceIds=[id_])["Reservations"][0]["Instances"][0]
+    if live["State"]["Name"] == "terminated":
         return None
-    return {"instanceType": found["InstanceType"]}
+    return {"instanceType": live["InstanceType"]}
 
 
 def change_instance(id_: str, old: dict, new: dict) -> None:
@@ -221,8 +225,8 @@ def change_instance(id_: str, old: dict, new: dict) -> None:
     EC2.modify_instance_attribute(InstanceId=id_, DisableApiTermination=protected)
     if old["instanceType"] != new["instanceType"]:
         EC2.stop_instances(InstanceIds=[id_])
-        wanted = {"Value": new["instanceType"]}
-        EC2.modify_instance_attribute(InstanceId=id_, InstanceType=wanted)
+        instance_type = {"Value": new["instanceType"]}
+        EC2.modify_instance_attribute(InstanceId=id_, InstanceType=instance_type)
         EC2.start_instances(InstanceIds=[id_])
 
 
@@ -232,45 +236,45 @@ def drop_instance(id_: str, state: dict) -> None:
     EC2.terminate_instances(InstanceIds=[id_])
 
 
-KINDS = {
-    "aws:ec2/vpc:Vpc": Kind(
-        lambda _, asked: (EC2.create_vpc(CidrBlock=asked["cidrBlock"])["Vpc"]["VpcId"], {}),
+HANDLERS = {
+    "aws:ec2/vpc:Vpc": Handlers(
+        lambda _, inputs: (EC2.create_vpc(CidrBlock=inputs["cidrBlock"])["Vpc"]["VpcId"], {}),
         lambda id_, _: EC2.delete_vpc(VpcId=id_),
     ),
-    "aws:ec2/internetGateway:InternetGateway": Kind(internet_gateway, drop_internet_gateway),
-    "aws:ec2/subnet:Subnet": Kind(subnet, lambda id_, _: EC2.delete_subnet(SubnetId=id_)),
-    "aws:ec2/routeTable:RouteTable": Kind(
+    "aws:ec2/internetGateway:InternetGateway": Handlers(internet_gateway, drop_internet_gateway),
+    "aws:ec2/subnet:Subnet": Handlers(subnet, lambda id_, _: EC2.delete_subnet(SubnetId=id_)),
+    "aws:ec2/routeTable:RouteTable": Handlers(
         route_table, lambda id_, _: EC2.delete_route_table(RouteTableId=id_)
     ),
-    "aws:ec2/routeTableAssociation:RouteTableAssociation": Kind(
-        lambda _, asked: (
+    "aws:ec2/routeTableAssociation:RouteTableAssociation": Handlers(
+        lambda _, inputs: (
             EC2.associate_route_table(
-                SubnetId=asked["subnetId"], RouteTableId=asked["routeTableId"]
+                SubnetId=inputs["subnetId"], RouteTableId=inputs["routeTableId"]
             )["AssociationId"],
             {},
         ),
         lambda id_, _: EC2.disassociate_route_table(AssociationId=id_),
     ),
-    "aws:ec2/eip:Eip": Kind(
+    "aws:ec2/eip:Eip": Handlers(
         lambda _, __: (EC2.allocate_address(Domain="vpc")["AllocationId"], {}),
         lambda id_, _: EC2.release_address(AllocationId=id_),
     ),
-    "aws:ec2/natGateway:NatGateway": Kind(
-        lambda _, asked: (
-            EC2.create_nat_gateway(AllocationId=asked["allocationId"], SubnetId=asked["subnetId"])[
-                "NatGateway"
-            ]["NatGatewayId"],
+    "aws:ec2/natGateway:NatGateway": Handlers(
+        lambda _, inputs: (
+            EC2.create_nat_gateway(
+                AllocationId=inputs["allocationId"], SubnetId=inputs["subnetId"]
+            )["NatGateway"]["NatGatewayId"],
             {},
         ),
         lambda id_, _: EC2.delete_nat_gateway(NatGatewayId=id_),
     ),
-    "aws:ec2/vpcEndpoint:VpcEndpoint": Kind(
+    "aws:ec2/vpcEndpoint:VpcEndpoint": Handlers(
         endpoint, lambda id_, _: EC2.delete_vpc_endpoints(VpcEndpointIds=[id_])
     ),
-    "aws:ec2/securityGroup:SecurityGroup": Kind(
-        lambda name, asked: (
+    "aws:ec2/securityGroup:SecurityGroup": Handlers(
+        lambda name, inputs: (
             EC2.create_security_group(
-                GroupName=unique(name), Description=asked["description"], VpcId=asked["vpcId"]
+                GroupName=unique(name), Description=inputs["description"], VpcId=inputs["vpcId"]
             )["GroupId"],
             {},
         ),
@@ -278,30 +282,30 @@ KINDS = {
     ),
     "aws:vpc/securityGroupIngressRule:SecurityGroupIngressRule": rule("ingress"),
     "aws:vpc/securityGroupEgressRule:SecurityGroupEgressRule": rule("egress"),
-    "aws:iam/role:Role": Kind(role, lambda id_, _: IAM.delete_role(RoleName=id_)),
-    "aws:iam/rolePolicy:RolePolicy": Kind(
+    "aws:iam/role:Role": Handlers(role, lambda id_, _: IAM.delete_role(RoleName=id_)),
+    "aws:iam/rolePolicy:RolePolicy": Handlers(
         role_policy,
         lambda id_, state: IAM.delete_role_policy(RoleName=state["role"], PolicyName=id_),
         ("policy",),
     ),
-    "aws:iam/instanceProfile:InstanceProfile": Kind(profile, drop_profile),
-    "aws:ebs/volume:Volume": Kind(
+    "aws:iam/instanceProfile:InstanceProfile": Handlers(profile, drop_profile),
+    "aws:ebs/volume:Volume": Handlers(
         volume,
         lambda id_, _: EC2.delete_volume(VolumeId=id_),
         ("tags", "size", "iops", "throughput", "type"),
         lambda id_, _, new: EC2.modify_volume(VolumeId=id_, Size=new["size"]),
         read_volume,
     ),
-    "aws:ec2/volumeAttachment:VolumeAttachment": Kind(
+    "aws:ec2/volumeAttachment:VolumeAttachment": Handlers(
         attachment, drop_attachment, ("stopInstanceBeforeDetaching",)
     ),
-    "aws:ec2/placementGroup:PlacementGroup": Kind(
+    "aws:ec2/placementGroup:PlacementGroup": Handlers(
         lambda name, _: (unique(name), {}), lambda _, __: None
     ),
-    "aws:ec2/networkInterface:NetworkInterface": Kind(
+    "aws:ec2/networkInterface:NetworkInterface": Handlers(
         interface, lambda id_, _: EC2.delete_network_interface(NetworkInterfaceId=id_)
     ),
-    "aws:ec2/instance:Instance": Kind(
+    "aws:ec2/instance:Instance": Handlers(
         instance,
         drop_instance,
         (
@@ -314,18 +318,18 @@ KINDS = {
 }  # fmt: skip
 
 
-def plain(value: object) -> object:
-    """A message's numbers are floats, AWS wants integers."""
+def restore_integers(value: object) -> object:
+    """Convert protobuf's whole-number floats to the integers that AWS expects."""
     if isinstance(value, dict):
-        return {key: plain(part) for key, part in value.items()}
+        return {key: restore_integers(part) for key, part in value.items()}
     if isinstance(value, list):
-        return [plain(part) for part in value]
+        return [restore_integers(part) for part in value]
     return int(value) if isinstance(value, float) and value.is_integer() else value
 
 
 def unpack(message: struct_pb2.Struct) -> dict:
-    found = plain(json_format.MessageToDict(message))
-    return {key: value for key, value in found.items() if not key.startswith("__")}
+    fields = restore_integers(json_format.MessageToDict(message))
+    return {key: value for key, value in fields.items() if not key.startswith("__")}
 
 
 def pack(values: dict) -> struct_pb2.Struct:
@@ -340,7 +344,7 @@ def type_and_name(urn: str) -> tuple[str, str]:
 
 
 class Provider(provider_pb2_grpc.ResourceProviderServicer):
-    """Methods are named by the protocol, pulumi/proto/provider.proto."""
+    """Implementation of pulumi/proto/provider.proto."""
 
     def CheckConfig(self, request, _context):
         return provider_pb2.CheckResponse(inputs=request.news)
@@ -364,48 +368,48 @@ class Provider(provider_pb2_grpc.ResourceProviderServicer):
         return provider_pb2.CheckResponse(inputs=request.news)
 
     def Diff(self, request, _context):
-        kind = KINDS[type_and_name(request.urn)[0]]
+        handlers = HANDLERS[type_and_name(request.urn)[0]]
         old, new = unpack(request.old_inputs), unpack(request.news)
         changed = sorted(key for key in old.keys() | new.keys() if old.get(key) != new.get(key))
-        replaces = [key for key in changed if key not in kind.in_place]
-        some = (
+        replaces = [key for key in changed if key not in handlers.in_place]
+        changes = (
             provider_pb2.DiffResponse.DIFF_SOME if changed else provider_pb2.DiffResponse.DIFF_NONE
         )
-        return provider_pb2.DiffResponse(changes=some, diffs=changed, replaces=replaces)
+        return provider_pb2.DiffResponse(changes=changes, diffs=changed, replaces=replaces)
 
     def Create(self, request, _context):
         type_, name = type_and_name(request.urn)
-        asked = unpack(request.properties)
+        inputs = unpack(request.properties)
         if request.preview:
-            return provider_pb2.CreateResponse(properties=pack(asked))
-        id_, added = KINDS[type_].create(name, asked)
-        self._tag(id_, asked)
-        return provider_pb2.CreateResponse(id=id_, properties=pack({**asked, **added}))
+            return provider_pb2.CreateResponse(properties=pack(inputs))
+        id_, added = HANDLERS[type_].create(name, inputs)
+        self._tag(id_, inputs)
+        return provider_pb2.CreateResponse(id=id_, properties=pack({**inputs, **added}))
 
     def Read(self, request, _context):
         state, inputs = unpack(request.properties), unpack(request.inputs)
-        found = KINDS[type_and_name(request.urn)[0]].read(request.id, state)
-        if found is None:
+        live = HANDLERS[type_and_name(request.urn)[0]].read(request.id, state)
+        if live is None:
             return provider_pb2.ReadResponse()
         return provider_pb2.ReadResponse(
-            id=request.id, properties=pack({**state, **found}), inputs=pack({**inputs, **found})
+            id=request.id, properties=pack({**state, **live}), inputs=pack({**inputs, **live})
         )
 
     def Update(self, request, _context):
         old, new = unpack(request.olds), unpack(request.news)
         if not request.preview:
-            KINDS[type_and_name(request.urn)[0]].update(request.id, old, new)
+            HANDLERS[type_and_name(request.urn)[0]].update(request.id, old, new)
             self._tag(request.id, new)
         return provider_pb2.UpdateResponse(properties=pack({**old, **new}))
 
     def Delete(self, request, _context):
-        KINDS[type_and_name(request.urn)[0]].delete(request.id, unpack(request.properties))
+        HANDLERS[type_and_name(request.urn)[0]].delete(request.id, unpack(request.properties))
         return empty_pb2.Empty()
 
-    def _tag(self, id_: str, asked: dict) -> None:
+    def _tag(self, id_: str, inputs: dict) -> None:
         in_ec2 = id_.startswith(("vpc-", "subnet-", "i-", "vol-", "sg-"))
-        if in_ec2 and asked.get("tags"):
-            tags = [{"Key": key, "Value": value} for key, value in asked["tags"].items()]
+        if in_ec2 and inputs.get("tags"):
+            tags = [{"Key": key, "Value": value} for key, value in inputs["tags"].items()]
             EC2.create_tags(Resources=[id_], Tags=tags)
 
 

@@ -1,4 +1,4 @@
-"""Makes the infrastructure's package importable wherever pytest is started."""
+"""Make headrace_infra and the test helpers importable from any working directory."""
 
 from __future__ import annotations
 
@@ -6,8 +6,8 @@ import sys
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
-for folder in (ROOT / "pulumi", ROOT / "tests/infra"):
-    sys.path.insert(0, str(folder))
+for directory in (ROOT / "pulumi", ROOT / "tests/infra"):
+    sys.path.insert(0, str(directory))
 
-# host/ needs hosts to look at: molecule's scenario and the host suite name them.
+# The tests in host/ need a running cluster, passed with --hosts.
 collect_ignore = ["host"] if not any(arg.startswith("--hosts") for arg in sys.argv) else []

@@ -1,4 +1,4 @@
-"""What a local stack of three hosts exports."""
+"""Sample outputs of a local three-host stack."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Runs the project's program against Pulumi's mocks and records what it asked for."""
+"""Run the Pulumi program against mocks and record the resources that it registers."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from pulumi.runtime.sync_await import _sync_await
 
 from headrace_infra import compose, config
 
-# The SDK deprecates modules of its own while it loads them; that is nothing of ours.
+# The SDK emits deprecation warnings for its own modules on import.
 with warnings.catch_warnings():
     warnings.simplefilter("ignore", DeprecationWarning)
     import pulumi_aws
@@ -22,8 +22,8 @@ with warnings.catch_warnings():
 
 
 @dataclass(frozen=True)
-class Asked:
-    """One resource: its type, its name, its inputs (camelCase), and the options it came with."""
+class Resource:
+    """A registered resource with its camelCase inputs and its options."""
 
     type: str
     name: str
@@ -38,13 +38,13 @@ class Asked:
 class Recorded:
     """All resources of a run, and the program's exports."""
 
-    resources: list[Asked] = field(default_factory=list)
+    resources: list[Resource] = field(default_factory=list)
     exports: dict[str, Any] = field(default_factory=dict)
 
-    def of(self, type_: str) -> dict[str, Asked]:
-        """The resources of a type, in the order of their names: Pulumi asks for them in any."""
-        found = {asked.name: asked for asked in self.resources if asked.type == type_}
-        return dict(sorted(found.items()))
+    def of(self, type_: str) -> dict[str, Resource]:
+        """Return the resources of a type sorted by name, because registration order varies."""
+        by_name = {resource.name: resource for resource in self.resources if resource.type == type_}
+        return dict(sorted(by_name.items()))
 
 
 class _Mocks(pulumi_mocks.Mocks):
@@ -60,7 +60,7 @@ class _Mocks(pulumi_mocks.Mocks):
             return {"id": f"newest of {pattern}", **args.args}
         if args.token == "aws:ec2/getInstanceType:getInstanceType":
             return {"instanceStorageSupported": args.args["instanceType"].startswith("i")}
-        raise AssertionError(f"the program asks the cloud: {args.token}")
+        raise AssertionError(f"unexpected provider call: {args.token}")
 
 
 class _Monitor(pulumi_mocks.MockMonitor):
@@ -71,24 +71,23 @@ class _Monitor(pulumi_mocks.MockMonitor):
         self._recorded = recorded
 
     def RegisterResource(self, request: Any) -> Any:  # noqa: N802 - named by the protocol
-        answer = super().RegisterResource(request)
+        response = super().RegisterResource(request)
         if request.type != "pulumi:pulumi:Stack":
             self._recorded.resources.append(
-                Asked(
+                Resource(
                     type=request.type,
                     name=request.name,
-                    inputs=self.resources[answer.urn].state,
+                    inputs=self.resources[response.urn].state,
                     parent=request.parent,
                     protect=request.protect,
                     retain_on_delete=request.retainOnDelete,
                     ignore_changes=tuple(request.ignoreChanges),
                 )
             )
-        return answer
+        return response
 
 
 def run(settings: config.Settings, stack: str = "test") -> Recorded:
-    """Runs the program for these settings."""
     recorded = Recorded()
     pulumi.runtime.set_mocks(_Mocks(), "headrace", stack, monitor=_Monitor(recorded))
 

@@ -1,4 +1,4 @@
-"""The cluster's own authority, as the role headrace_tls runs it on the machine with Ansible."""
+"""The certificate authority script of the headrace_tls role."""
 
 from __future__ import annotations
 
@@ -18,20 +18,20 @@ NAMES = ["10.0.0.1", "fd00::1", "hr-a1"]
 
 def run(*arguments: str, text: str = "") -> str:
     command = [sys.executable, str(SCRIPT), *arguments]
-    done = subprocess.run(command, input=text, capture_output=True, text=True, check=False)
-    assert done.returncode == 0, done.stderr
-    return done.stdout
+    process = subprocess.run(command, input=text, capture_output=True, text=True, check=False)
+    assert process.returncode == 0, process.stderr
+    return process.stdout
 
 
 def request() -> str:
-    """As a node makes one; what it says of itself does not count."""
+    """Return a signing request with an empty subject, which the CA ignores."""
     builder = x509.CertificateSigningRequestBuilder().subject_name(x509.Name([]))
-    made = builder.sign(ec.generate_private_key(ec.SECP256R1()), hashes.SHA256())
-    return made.public_bytes(serialization.Encoding.PEM).decode()
+    csr = builder.sign(ec.generate_private_key(ec.SECP256R1()), hashes.SHA256())
+    return csr.public_bytes(serialization.Encoding.PEM).decode()
 
 
 @pytest.fixture
-def asked(tmp_path) -> dict:
+def params(tmp_path) -> dict:
     run("make", str(tmp_path / "authority"), "stream")
     files = {name: (tmp_path / "authority" / name) for name in ("ca.crt", "ca.key")}
     assert {path.stat().st_mode & 0o777 for path in files.values()} == {0o600}
@@ -46,17 +46,17 @@ def asked(tmp_path) -> dict:
     }
 
 
-def signed(asked: dict, **changes: object) -> str:
-    return json.loads(run("sign", text=json.dumps({**asked, **changes})))["certificate"]
+def signed(params: dict, **changes: object) -> str:
+    return json.loads(run("sign", text=json.dumps({**params, **changes})))["certificate"]
 
 
-def test_a_certificate_holds_before_openssl(asked, tmp_path):
-    (tmp_path / "node.crt").write_text(signed(asked))
-    (tmp_path / "ca.crt").write_text(asked["ca"])
+def test_openssl_verifies_the_certificate(params, tmp_path):
+    (tmp_path / "node.crt").write_text(signed(params))
+    (tmp_path / "ca.crt").write_text(params["ca"])
     for purpose in ("sslserver", "sslclient"):
-        asking = f"-x509_strict -verify_ip 10.0.0.1 -purpose {purpose} -CAfile ca.crt node.crt"
+        options = f"-x509_strict -verify_ip 10.0.0.1 -purpose {purpose} -CAfile ca.crt node.crt"
         subprocess.run(
-            ["openssl", "verify", *asking.split()],
+            ["openssl", "verify", *options.split()],
             cwd=tmp_path,
             check=True,
             capture_output=True,
@@ -73,10 +73,10 @@ def test_a_certificate_holds_before_openssl(asked, tmp_path):
     assert "URI:urn:headrace:cluster:stream" in text
 
 
-def test_it_stays_until_something_is_wrong_with_it(asked, tmp_path):
-    present = signed(asked)
-    assert signed(asked, present=present) == present
-    assert signed(asked, present=present.replace("\n", "\r\n")).split() == present.split()
+def test_certificate_is_reissued_only_when_needed(params, tmp_path):
+    present = signed(params)
+    assert signed(params, present=present) == present
+    assert signed(params, present=present.replace("\n", "\r\n")).split() == present.split()
     run("make", str(tmp_path / "other"), "stream")
     other = {
         "ca": (tmp_path / "other/ca.crt").read_text(),
@@ -89,12 +89,12 @@ def test_it_stays_until_something_is_wrong_with_it(asked, tmp_path):
         {"present": "no certificate"},
         other,
     ):
-        assert signed(asked, **{"present": present, **changed}) != present, changed
-    # its time is nearly over from the beginning
-    old = signed(asked, days=0)
-    assert signed(asked, present=old) != old
+        assert signed(params, **{"present": present, **changed}) != present, changed
+    # A zero-day certificate is immediately due for renewal.
+    old = signed(params, days=0)
+    assert signed(params, present=old) != old
 
 
-def test_an_authority_is_made_once(asked, tmp_path):
+def test_existing_ca_is_not_overwritten(params, tmp_path):
     run("make", str(tmp_path / "authority"), "stream")
-    assert (tmp_path / "authority/ca.crt").read_text() == asked["ca"]
+    assert (tmp_path / "authority/ca.crt").read_text() == params["ca"]

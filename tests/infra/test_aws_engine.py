@@ -1,7 +1,4 @@
-"""The aws stack through the real engine: made, drifted, resized, replaced, grown, removed.
-
-AWS is moto's server on this machine; between it and the engine stands awsdouble.py.
-"""
+"""Lifecycle of the AWS stack, using the real Pulumi engine, awsdouble.py and a local moto."""
 
 from __future__ import annotations
 
@@ -19,18 +16,18 @@ from headrace_infra import engine, inventory, outputs, paths
 
 REGION, NAME = "eu-central-1", "test"
 NODES = {"a1": {"zone": "a"}, "b1": {"zone": "b"}, "c1": {"zone": "c"}}
-MORE = {"a2": {"zone": "a"}, "b2": {"zone": "b"}}
+EXTRA_NODES = {"a2": {"zone": "a"}, "b2": {"zone": "b"}}
 pytestmark = [pytest.mark.hosts, pytest.mark.timeout(900)]
 
 
 class Stack:
-    """A project's folder; `change` writes its settings as a person would."""
+    """A temporary Pulumi project. `change` rewrites its stack configuration."""
 
-    def __init__(self, folder: Path, image: str) -> None:
-        self._folder = folder
+    def __init__(self, directory: Path, image: str) -> None:
+        self._directory = directory
         project = yaml.safe_load((paths.PROJECT_DIRECTORY / "Pulumi.yaml").read_text())
         project["main"] = str(paths.PROJECT_DIRECTORY)
-        (folder / "Pulumi.yaml").write_text(yaml.safe_dump(project))
+        (directory / "Pulumi.yaml").write_text(yaml.safe_dump(project))
         self._aws = {"ssh_public_key": "ssh-ed25519 AAAAC3Nz", "ami": image, "keep_addresses": True}
         self.change(NODES)
         self.pulumi("stack", "init", NAME)
@@ -42,12 +39,12 @@ class Stack:
             "headrace:nodes": nodes,
             "headrace:aws": {**self._aws, **aws},
         }
-        (self._folder / f"Pulumi.{NAME}.yaml").write_text(yaml.safe_dump({"config": config}))
+        (self._directory / f"Pulumi.{NAME}.yaml").write_text(yaml.safe_dump({"config": config}))
 
     def pulumi(self, *arguments: str) -> str:
-        done = self.run(*arguments)
-        assert done.returncode == 0, done.stdout[-6000:] + done.stderr[-2000:]
-        return done.stdout
+        process = self.run(*arguments)
+        assert process.returncode == 0, process.stdout[-6000:] + process.stderr[-2000:]
+        return process.stdout
 
     def run(self, *arguments: str) -> subprocess.CompletedProcess[str]:
         command = ["pulumi", *arguments, "--non-interactive"]
@@ -55,7 +52,7 @@ class Stack:
             command += ["--stack", NAME]
         return subprocess.run(
             command,
-            cwd=self._folder,
+            cwd=self._directory,
             env=engine.environment(),
             check=False,
             capture_output=True,
@@ -63,10 +60,10 @@ class Stack:
             timeout=300,
         )
 
-    def refused(self, *arguments: str) -> str:
-        done = self.run(*arguments)
-        assert done.returncode != 0
-        return " ".join((done.stdout + done.stderr).split())
+    def must_fail(self, *arguments: str) -> str:
+        process = self.run(*arguments)
+        assert process.returncode != 0
+        return " ".join((process.stdout + process.stderr).split())
 
 
 @pytest.fixture(scope="module")
@@ -74,15 +71,15 @@ def ec2(tmp_path_factory):
     server = ThreadedMotoServer(ip_address="127.0.0.1", port=0, verbose=False)
     server.start()
     host, port = server.get_host_and_port()
-    folder = tmp_path_factory.mktemp("aws")
-    plugin = folder / "pulumi-resource-aws"
+    directory = tmp_path_factory.mktemp("aws")
+    plugin = directory / "pulumi-resource-aws"
     double = Path(__file__).with_name("awsdouble.py")
     plugin.write_text(f'#!/bin/sh\nexec "{sys.executable}" -u "{double}" "$@"\n')
     plugin.chmod(0o755)
     with pytest.MonkeyPatch.context() as patch:
-        patch.setenv("PATH", str(folder), prepend=":")
-        patch.setenv("PULUMI_BACKEND_URL", f"file://{folder}")
-        patch.setenv("PULUMI_HOME", str(folder / "home"))
+        patch.setenv("PATH", str(directory), prepend=":")
+        patch.setenv("PULUMI_BACKEND_URL", f"file://{directory}")
+        patch.setenv("PULUMI_HOME", str(directory / "home"))
         patch.setenv("PULUMI_CONFIG_PASSPHRASE", "")
         patch.setenv("AWS_ENDPOINT_URL", f"http://{host}:{port}")
         patch.setenv("AWS_ACCESS_KEY_ID", "test")
@@ -99,13 +96,13 @@ def images(ec2) -> list[str]:
 
 @pytest.fixture(scope="module")
 def stack(ec2, images, tmp_path_factory) -> Stack:  # noqa: ARG001 - the server must run
-    made = Stack(tmp_path_factory.mktemp("project"), images[0])
-    made.pulumi("up", "--yes")
-    return made
+    project = Stack(tmp_path_factory.mktemp("project"), images[0])
+    project.pulumi("up", "--yes")
+    return project
 
 
 def machines(ec2) -> dict[str, dict]:
-    there = [
+    instances = [
         instance
         for reservation in ec2.describe_instances()["Reservations"]
         for instance in reservation["Instances"]
@@ -113,7 +110,7 @@ def machines(ec2) -> dict[str, dict]:
     ]
     return {
         tag["Value"]: instance
-        for instance in there
+        for instance in instances
         for tag in instance["Tags"]
         if tag["Key"] == "Name"
     }
@@ -136,7 +133,7 @@ def types(ec2) -> dict[str, str]:
     return {name: machine["InstanceType"] for name, machine in machines(ec2).items()}
 
 
-def test_three_machines_are_made_and_a_second_run_changes_nothing(stack, ec2):
+def test_up_creates_three_instances_and_is_idempotent(stack, ec2):
     assert sorted(machines(ec2)) == ["hr-a1", "hr-b1", "hr-c1"]
     assert {disk["Attachments"][0]["InstanceId"] for disk in disks(ec2).values()} == set(
         ids(ec2).values()
@@ -144,10 +141,12 @@ def test_three_machines_are_made_and_a_second_run_changes_nothing(stack, ec2):
     stack.pulumi("preview", "--refresh", "--expect-no-changes")
 
 
-def test_ansible_takes_the_inventory_of_its_outputs(stack, ec2, tmp_path):
-    found = outputs.parse(json.loads(stack.pulumi("stack", "output", "--json", "--stack", NAME)))
-    inventory.write(found, tmp_path)
-    listed = subprocess.run(
+def test_outputs_produce_a_valid_inventory(stack, ec2, tmp_path):
+    stack_outputs = outputs.parse(
+        json.loads(stack.pulumi("stack", "output", "--json", "--stack", NAME))
+    )
+    inventory.write(stack_outputs, tmp_path)
+    listing = subprocess.run(
         [
             Path(sys.executable).with_name("ansible-inventory"),
             "-i",
@@ -158,12 +157,12 @@ def test_ansible_takes_the_inventory_of_its_outputs(stack, ec2, tmp_path):
         capture_output=True,
         text=True,
     )
-    hosts = json.loads(listed.stdout)["_meta"]["hostvars"]
+    hosts = json.loads(listing.stdout)["_meta"]["hostvars"]
     addresses = {name: machine["PrivateIpAddress"] for name, machine in machines(ec2).items()}
     assert {name: host["headrace_advertised_address"] for name, host in hosts.items()} == addresses
 
 
-def test_what_somebody_changed_by_hand_is_put_right(stack, ec2):
+def test_refresh_repairs_drift(stack, ec2):
     changed = ids(ec2)["hr-b1"]
     ec2.stop_instances(InstanceIds=[changed])
     ec2.modify_instance_attribute(InstanceId=changed, InstanceType={"Value": "m5.large"})
@@ -181,9 +180,9 @@ def test_what_somebody_changed_by_hand_is_put_right(stack, ec2):
 def test_machines_are_resized_one_at_a_time(stack, ec2):
     before = ids(ec2)
     stack.change(NODES, instance_type="m7i.2xlarge")
-    said = stack.refused("preview")
-    assert "would stop hr-" in said
-    assert "instance_type" in said
+    output = stack.must_fail("preview")
+    assert "would stop hr-" in output
+    assert "instance_type" in output
     assert set(types(ec2).values()) == {"m7i.large"}
     stack.change({**NODES, "a1": {"zone": "a", "instance_type": "m7i.2xlarge"}})
     stack.pulumi("up", "--yes")
@@ -193,8 +192,8 @@ def test_machines_are_resized_one_at_a_time(stack, ec2):
     stack.pulumi("up", "--yes")
 
 
-def test_a_newer_image_reaches_the_machine_that_may_be_replaced(stack, ec2, images):
-    before, kept = machines(ec2), disks(ec2)
+def test_new_ami_applies_only_to_the_replaced_instance(stack, ec2, images):
+    before, volumes = machines(ec2), disks(ec2)
     stack.change(NODES, ami=images[1])
     stack.pulumi("preview", "--expect-no-changes")
     stack.change(NODES, ami=images[1], replace="b1")
@@ -209,21 +208,21 @@ def test_a_newer_image_reaches_the_machine_that_may_be_replaced(stack, ec2, imag
     assert after["hr-b1"]["InstanceId"] != before["hr-b1"]["InstanceId"]
     assert after["hr-b1"]["PrivateIpAddress"] == before["hr-b1"]["PrivateIpAddress"]
     disk = disks(ec2)["hr-b1"]
-    assert disk["VolumeId"] == kept["hr-b1"]["VolumeId"]
+    assert disk["VolumeId"] == volumes["hr-b1"]["VolumeId"]
     assert disk["Attachments"][0]["InstanceId"] == after["hr-b1"]["InstanceId"]
 
 
-def test_three_become_five_and_three_again(stack, ec2):
+def test_cluster_scales_out_and_in(stack, ec2):
     before = ids(ec2)
-    stack.change({**NODES, **MORE})
+    stack.change({**NODES, **EXTRA_NODES})
     stack.pulumi("up", "--yes")
     grown = ids(ec2)
     assert len(grown) == 5
     assert before.items() <= grown.items()
     stack.change(NODES)
-    assert "protected" in stack.refused("up", "--yes")
+    assert "protected" in stack.must_fail("up", "--yes")
     assert ids(ec2) == grown
-    stack.change({**NODES, **MORE}, retired=list(MORE))
+    stack.change({**NODES, **EXTRA_NODES}, retired=list(EXTRA_NODES))
     stack.pulumi("up", "--yes")
     stack.change(NODES)
     stack.pulumi("up", "--yes")
@@ -232,7 +231,7 @@ def test_three_become_five_and_three_again(stack, ec2):
 
 
 def test_a_cluster_is_destroyed_only_after_it_was_retired(stack, ec2):
-    assert "protected" in stack.refused("destroy", "--yes")
+    assert "protected" in stack.must_fail("destroy", "--yes")
     assert len(machines(ec2)) == 3
     stack.change(NODES, retired=list(NODES))
     stack.pulumi("up", "--yes")

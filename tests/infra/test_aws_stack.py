@@ -1,4 +1,4 @@
-"""The aws stack against Pulumi's mocks: what it would make, and how that is protected."""
+"""Resources and safeguards of the AWS stack, checked against Pulumi mocks."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ import subprocess
 from ipaddress import IPv4Network
 
 import pytest
-import recording  # first: it loads the SDK without its warnings
+import recording  # import first: it suppresses the SDK's import warnings
 import yaml
 
 from headrace_infra import config, network, outputs
@@ -37,123 +37,123 @@ def settings(
 
 
 @pytest.fixture(scope="module")
-def made() -> recording.Recorded:
+def stack() -> recording.Recorded:
     return recording.run(settings())
 
 
-def test_three_nodes_named_by_zone(made):
-    found = made.of(INSTANCE)
-    assert sorted(found) == ["hr-a1", "hr-b1", "hr-c1"]
-    for name, instance in found.items():
+def test_three_nodes_named_by_zone(stack):
+    instances = stack.of(INSTANCE)
+    assert sorted(instances) == ["hr-a1", "hr-b1", "hr-c1"]
+    for name, instance in instances.items():
         assert instance.inputs["availabilityZone"] == f"eu-central-1{name[-2]}"
         assert instance.inputs["subnetId"] == f"hr-private-{name[-2]}-id"
         assert instance.inputs["tags"]["Name"] == name
 
 
-def test_every_resource_is_tagged_with_its_cluster(made):
-    asked = [each for each in made.resources if each.type in TAGGED]
-    assert {each.type for each in asked} == TAGGED
-    assert all(each.inputs["tags"]["headrace:cluster"] == "hr" for each in asked)
+def test_every_resource_is_tagged_with_its_cluster(stack):
+    tagged = [resource for resource in stack.resources if resource.type in TAGGED]
+    assert {resource.type for resource in tagged} == TAGGED
+    assert all(resource.inputs["tags"]["headrace:cluster"] == "hr" for resource in tagged)
 
 
-def test_only_imdsv2_is_served(made):
-    for instance in made.of(INSTANCE).values():
+def test_only_imdsv2_is_served(stack):
+    for instance in stack.of(INSTANCE).values():
         options = instance.inputs["metadataOptions"]
         assert options["httpTokens"] == "required"
         assert options["httpPutResponseHopLimit"] == 1
 
 
-def test_every_disk_is_encrypted(made):
-    assert len(made.of(VOLUME)) == 3
-    assert all(volume.inputs["encrypted"] is True for volume in made.of(VOLUME).values())
-    for instance in made.of(INSTANCE).values():
+def test_every_disk_is_encrypted(stack):
+    assert len(stack.of(VOLUME)) == 3
+    assert all(volume.inputs["encrypted"] is True for volume in stack.of(VOLUME).values())
+    for instance in stack.of(INSTANCE).values():
         assert instance.inputs["rootBlockDevice"]["encrypted"] is True
 
 
-def test_data_disks_are_gp3_in_their_host_s_zone_and_attached(made):
-    attachments = made.of("aws:ec2/volumeAttachment:VolumeAttachment")
-    for name, volume in made.of(VOLUME).items():
+def test_gp3_data_volumes_are_attached_in_the_same_zone(stack):
+    attachments = stack.of("aws:ec2/volumeAttachment:VolumeAttachment")
+    for name, volume in stack.of(VOLUME).items():
         host = name.removesuffix("-data")
         assert volume.inputs["type"] == "gp3"
         assert volume.inputs["iops"] == 3000
         assert volume.inputs["throughput"] == 125
-        instance = made.of(INSTANCE)[host]
+        instance = stack.of(INSTANCE)[host]
         assert volume.inputs["availabilityZone"] == instance.inputs["availabilityZone"]
         assert attachments[name].inputs["instanceId"] == f"{host}-id"
         assert attachments[name].inputs["volumeId"] == f"{name}-id"
 
 
-def test_nothing_can_be_lost_by_mistake(made):
-    for volume in made.of(VOLUME).values():
+def test_instances_and_volumes_are_protected(stack):
+    for volume in stack.of(VOLUME).values():
         assert volume.protect
         assert volume.retain_on_delete
-    for instance in made.of(INSTANCE).values():
+    for instance in stack.of(INSTANCE).values():
         assert instance.protect
         assert instance.inputs["disableApiTermination"] is True
         assert set(instance.ignore_changes) == {"ami", "userData"}
 
 
 def test_retiring_a_node_lifts_the_protection_of_that_node_only():
-    made = recording.run(settings(retired=["b1"]))
-    protected = {name: asked.protect for name, asked in made.of(INSTANCE).items()}
+    stack = recording.run(settings(retired=["b1"]))
+    protected = {name: resource.protect for name, resource in stack.of(INSTANCE).items()}
     assert protected == {"hr-a1": True, "hr-b1": False, "hr-c1": True}
-    kept = {name: asked.retain_on_delete for name, asked in made.of(VOLUME).items()}
-    assert kept == {"hr-a1-data": True, "hr-b1-data": False, "hr-c1-data": True}
-    assert made.of(INSTANCE)["hr-b1"].inputs["disableApiTermination"] is False
+    retained = {name: resource.retain_on_delete for name, resource in stack.of(VOLUME).items()}
+    assert retained == {"hr-a1-data": True, "hr-b1-data": False, "hr-c1-data": True}
+    assert stack.of(INSTANCE)["hr-b1"].inputs["disableApiTermination"] is False
 
 
-def test_nothing_listens_to_the_internet(made):
-    assert made.of(INGRESS)
-    for rule in made.of(INGRESS).values():
+def test_nothing_is_exposed_to_the_internet(stack):
+    assert stack.of(INGRESS)
+    for rule in stack.of(INGRESS).values():
         assert not (rule.inputs["fromPort"] <= 22 <= rule.inputs["toPort"])
         assert rule.inputs["ipProtocol"] != "-1"
         assert rule.inputs.get("cidrIpv4") != "0.0.0.0/0"
         assert "cidrIpv6" not in rule.inputs
-    for instance in made.of(INSTANCE).values():
+    for instance in stack.of(INSTANCE).values():
         assert instance.inputs["associatePublicIpAddress"] is False
-    assert all(not subnet.inputs["mapPublicIpOnLaunch"] for subnet in made.of(SUBNET).values())
-    groups = made.of("aws:ec2/securityGroup:SecurityGroup").values()
+    assert all(not subnet.inputs["mapPublicIpOnLaunch"] for subnet in stack.of(SUBNET).values())
+    groups = stack.of("aws:ec2/securityGroup:SecurityGroup").values()
     assert all("ingress" not in group.inputs and "egress" not in group.inputs for group in groups)
 
 
-def test_clients_and_operators_reach_their_ports_only(made):
+def test_clients_and_operators_reach_their_ports_only(stack):
     by_cidr = {
         (rule.inputs["cidrIpv4"], rule.inputs["fromPort"])
-        for rule in made.of(INGRESS).values()
+        for rule in stack.of(INGRESS).values()
         if "cidrIpv4" in rule.inputs and rule.inputs["fromPort"] != 443
     }
     clients = {("10.50.0.0/16", port) for port in (9092, 8081, 8082)}
     assert by_cidr == {*clients, ("10.60.0.0/24", 9644), ("10.60.0.0/24", 8080)}
     from_brokers = {
         rule.inputs["fromPort"]
-        for rule in made.of(INGRESS).values()
+        for rule in stack.of(INGRESS).values()
         if "referencedSecurityGroupId" in rule.inputs
     }
     assert from_brokers == {9092, 33145, 9644, 8081, 8082}
 
 
 @pytest.mark.parametrize(("open_ports", "ports"), [(True, {9092, 9093}), (False, {9093})])
-def test_clients_of_a_secured_cluster_reach_the_ports_it_has(open_ports, ports):
-    found = recording.run(settings(security={"security": True, "open_ports": open_ports}))
+def test_secured_cluster_allows_only_its_enabled_ports(open_ports, ports):
+    stack = recording.run(settings(security={"security": True, "open_ports": open_ports}))
     from_clients = {
         rule.inputs["fromPort"]
-        for rule in found.of(INGRESS).values()
+        for rule in stack.of(INGRESS).values()
         if rule.inputs.get("cidrIpv4") == "10.50.0.0/16"
     }
     assert from_clients == {*ports, 8081, 8082}
 
 
-def test_brokers_reach_each_other_and_the_web_only(made):
+def test_internet_egress_is_limited_to_http_and_https(stack):
     anywhere = {
         rule.inputs["fromPort"]
-        for rule in made.of(EGRESS).values()
+        for rule in stack.of(EGRESS).values()
         if rule.inputs.get("cidrIpv4") == "0.0.0.0/0"
     }
     assert anywhere == {80, 443}
 
 
-def test_the_role_may_open_sessions_and_nothing_else(made):
-    (policy,) = made.of("aws:iam/rolePolicy:RolePolicy").values()
+def test_iam_role_allows_only_session_manager(stack):
+    (policy,) = stack.of("aws:iam/rolePolicy:RolePolicy").values()
     actions = {
         action
         for statement in json.loads(policy.inputs["policy"])["Statement"]
@@ -164,28 +164,28 @@ def test_the_role_may_open_sessions_and_nothing_else(made):
     assert not any("*" in action for action in actions)
 
 
-def test_user_data_holds_the_public_key_and_no_secret(made):
-    for instance in made.of(INSTANCE).values():
+def test_user_data_holds_the_public_key_and_no_secret(stack):
+    for instance in stack.of(INSTANCE).values():
         assert "ssh-ed25519 AAAAC3Nz" in instance.inputs["userData"]
         assert "PRIVATE" not in instance.inputs["userData"]
         assert "password" not in instance.inputs["userData"].lower()
 
 
-def test_each_zone_has_its_own_subnet_and_way_out(made):
-    private = {n: s.inputs["cidrBlock"] for n, s in made.of(SUBNET).items() if "private" in n}
+def test_each_zone_has_its_own_subnet_and_nat_gateway(stack):
+    private = {n: s.inputs["cidrBlock"] for n, s in stack.of(SUBNET).items() if "private" in n}
     assert private == {
         "hr-private-a": "10.40.0.0/20",
         "hr-private-b": "10.40.16.0/20",
         "hr-private-c": "10.40.32.0/20",
     }
-    assert len(made.of("aws:ec2/natGateway:NatGateway")) == 3
+    assert len(stack.of("aws:ec2/natGateway:NatGateway")) == 3
 
 
-def test_taking_a_zone_out_renumbers_nothing(made):
+def test_removing_a_zone_does_not_renumber_the_others(stack):
     fewer = recording.run(settings({"a1": {"zone": "a"}, "c1": {"zone": "c"}}))
     for type_ in (SUBNET, INSTANCE, VOLUME):
-        for name, asked in fewer.of(type_).items():
-            assert asked.inputs == made.of(type_)[name].inputs
+        for name, resource in fewer.of(type_).items():
+            assert resource.inputs == stack.of(type_)[name].inputs
 
 
 def test_no_two_subnets_overlap():
@@ -196,60 +196,60 @@ def test_no_two_subnets_overlap():
     assert not any(a.overlaps(b) for i, a in enumerate(blocks) for b in blocks[i + 1 :])
 
 
-def test_every_child_has_a_component_above_it(made):
-    assert all(each.parent for each in made.resources)
+def test_every_resource_has_a_parent_component(stack):
+    assert all(resource.parent for resource in stack.resources)
     assert all(
-        ":headrace:infra:" in each.parent or each.parent.endswith("headrace-test")
-        for each in made.resources
-        if each.type.startswith("aws:")
+        ":headrace:infra:" in resource.parent or resource.parent.endswith("headrace-test")
+        for resource in stack.resources
+        if resource.type.startswith("aws:")
     )
 
 
-def test_outputs_have_the_schema_of_every_target(made):
-    found = outputs.parse(made.exports)
-    assert found.target == "aws"
-    assert [node.rack for node in found.nodes] == ["a", "b", "c"]
-    assert found.nodes[1].ssh_host == "hr-b1-id"
-    assert found.nodes[1].volume_ids == ("hr-b1-data-id",)
-    assert found.bootstrap == "10.40.0.10:9092,10.40.0.11:9092,10.40.0.12:9092"
-    assert found.seeds == ("hr-a1", "hr-b1", "hr-c1")
-    assert found.access.method == "ssm"
+def test_outputs_match_the_shared_schema(stack):
+    exported = outputs.parse(stack.exports)
+    assert exported.target == "aws"
+    assert [node.rack for node in exported.nodes] == ["a", "b", "c"]
+    assert exported.nodes[1].ssh_host == "hr-b1-id"
+    assert exported.nodes[1].volume_ids == ("hr-b1-data-id",)
+    assert exported.bootstrap == "10.40.0.10:9092,10.40.0.11:9092,10.40.0.12:9092"
+    assert exported.seeds == ("hr-a1", "hr-b1", "hr-c1")
+    assert exported.access.method == "ssm"
 
 
 def test_a_new_machine_gets_the_newest_image_of_its_family():
-    made = recording.run(settings(ami=None, image="debian-13"))
-    images = {instance.inputs["ami"] for instance in made.of(INSTANCE).values()}
+    stack = recording.run(settings(ami=None, image="debian-13"))
+    images = {instance.inputs["ami"] for instance in stack.of(INSTANCE).values()}
     assert images == {"newest of debian-13-amd64-*"}
 
 
 def test_one_machine_can_be_changed_before_the_others():
     nodes = {**NODES, "b1": {"zone": "b", "instance_type": "m7i.2xlarge", "ami": "ami-12345678"}}
-    made = recording.run(settings(nodes))
-    types = {name: asked.inputs["instanceType"] for name, asked in made.of(INSTANCE).items()}
+    stack = recording.run(settings(nodes))
+    types = {name: resource.inputs["instanceType"] for name, resource in stack.of(INSTANCE).items()}
     assert types == {"hr-a1": "m7i.large", "hr-b1": "m7i.2xlarge", "hr-c1": "m7i.large"}
-    assert made.of(INSTANCE)["hr-b1"].inputs["ami"] == "ami-12345678"
-    assert [node["instance_type"] for node in made.exports["nodes"]] == list(types.values())
+    assert stack.of(INSTANCE)["hr-b1"].inputs["ami"] == "ami-12345678"
+    assert [node["instance_type"] for node in stack.exports["nodes"]] == list(types.values())
 
 
-def test_machines_may_keep_their_data_on_disks_of_their_own():
-    made = recording.run(settings(instance_store=True, instance_type="i4i.xlarge"))
-    assert not made.of(VOLUME)
-    assert [node["volume_ids"] for node in made.exports["nodes"]] == [[]] * 3
-    with pytest.raises(Exception, match="large has no disks of its own"):
+def test_instance_store_replaces_ebs_volumes():
+    stack = recording.run(settings(instance_store=True, instance_type="i4i.xlarge"))
+    assert not stack.of(VOLUME)
+    assert [node["volume_ids"] for node in stack.exports["nodes"]] == [[]] * 3
+    with pytest.raises(Exception, match="large has no instance store"):
         recording.run(settings(instance_store=True))
 
 
 def test_an_address_outlives_its_machine():
-    made = recording.run(settings(keep_addresses=True))
-    for name, instance in made.of(INSTANCE).items():
+    stack = recording.run(settings(keep_addresses=True))
+    for name, instance in stack.of(INSTANCE).items():
         assert "subnetId" not in instance.inputs
         (first,) = instance.inputs["networkInterfaces"]
         assert first["networkInterfaceId"] == f"{name}-address-id"
 
 
-def test_brokers_live_in_a_network_that_exists():
+def test_existing_vpc_can_be_used():
     subnets = {zone: f"subnet-{zone}" for zone in "abc"}
-    made = recording.run(
+    stack = recording.run(
         settings(
             network={"vpc_id": "vpc-12", "subnets": subnets},
             dns={"zone_id": "Z1", "domain": "stream.example.com"},
@@ -257,36 +257,36 @@ def test_brokers_live_in_a_network_that_exists():
             security_group_ids=["sg-12"],
         )
     )
-    assert not made.of("aws:ec2/vpc:Vpc")
-    assert not made.of(SUBNET)
-    for name, instance in made.of(INSTANCE).items():
+    assert not stack.of("aws:ec2/vpc:Vpc")
+    assert not stack.of(SUBNET)
+    for name, instance in stack.of(INSTANCE).items():
         assert instance.inputs["subnetId"] == f"subnet-{name[-2]}"
         assert instance.inputs["vpcSecurityGroupIds"][1] == "sg-12"
         assert instance.inputs["tags"]["owner"] == "ann"
-    names = {r.inputs["name"]: r.inputs["records"] for r in made.of(RECORD).values()}
+    names = {r.inputs["name"]: r.inputs["records"] for r in stack.of(RECORD).values()}
     assert len(names["hr-bootstrap.stream.example.com"]) == 3
     assert names["hr-a1.stream.example.com"] == ["10.40.0.10"]
 
 
 @pytest.mark.parametrize(
-    ("changes", "said"),
+    ("changes", "message"),
     [
         ({"vpc_cidr": "10.0.0.0/24"}, "vpc_cidr 10.0.0.0/24 is a /24"),
         ({"data_volume": {"size_gib": 70_000}}, "65536"),
         ({"data_volume": {"size_gib": 20, "iops": 20_000}}, "needs at least 40 size_gib"),
-        ({"network": {"vpc_id": "vpc-1", "subnets": {"a": "subnet-1"}}}, "lacks zone b, c"),
-        ({"data_volume": {"size_gib": 99}, "instance_store": True}, "data_volume is of no use"),
+        ({"network": {"vpc_id": "vpc-1", "subnets": {"a": "subnet-1"}}}, "missing zone b, c"),
+        ({"data_volume": {"size_gib": 99}, "instance_store": True}, "mutually exclusive"),
     ],
 )
-def test_what_aws_would_refuse_is_said_before(changes, said):
-    with pytest.raises(ValueError, match=said):
+def test_invalid_aws_settings_are_rejected_early(changes, message):
+    with pytest.raises(ValueError, match=message):
         settings(**changes)
 
 
-def test_hosts_get_the_agent_of_session_manager(made):
-    for instance in made.of(INSTANCE).values():
-        told = yaml.safe_load(instance.inputs["userData"])
-        ((shell, option, command),) = told["runcmd"]
+def test_user_data_installs_the_ssm_agent(stack):
+    for instance in stack.of(INSTANCE).values():
+        user_data = yaml.safe_load(instance.inputs["userData"])
+        ((shell, option, command),) = user_data["runcmd"]
         assert (shell, option) == ("sh", "-c")
         assert "amazon-ssm-agent" in command
         assert subprocess.run(["sh", "-n", "-c", command], check=True).returncode == 0

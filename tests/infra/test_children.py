@@ -1,4 +1,4 @@
-"""What `make up` does with pulumi and ansible-playbook when it is interrupted or they hang."""
+"""Interruption and timeout handling for the child processes of `make up`."""
 
 from __future__ import annotations
 
@@ -12,18 +12,18 @@ import pytest
 
 from headrace_infra import children, paths
 
-# Gives back what it holds, which takes longer than Python by itself leaves a child after Ctrl-C.
+# Its cleanup takes longer than the grace period that subprocess allows after Ctrl-C.
 CHILD = """
     import sys, time
     try:
-        print("works", flush=True)
+        print("started", flush=True)
         time.sleep(60)
     except KeyboardInterrupt:
         time.sleep(1)
-        print("ended in its own way", flush=True)
+        print("cleaned up", flush=True)
         sys.exit(3)
 """
-# Sees to the signal itself: whoever starts the tests may ignore it.
+# Installs the SIGINT handler explicitly, because the test runner may ignore the signal.
 PARENT = """
     import os, signal, sys
     from headrace_infra import children
@@ -35,7 +35,7 @@ PARENT = """
 """
 
 
-def test_ctrl_c_lets_the_child_end_in_its_own_way():
+def test_ctrl_c_lets_the_child_clean_up():
     parent = subprocess.Popen(
         [sys.executable, "-c", textwrap.dedent(PARENT), textwrap.dedent(CHILD)],
         env={**os.environ, "PYTHONPATH": str(paths.PROJECT_DIRECTORY)},
@@ -44,17 +44,17 @@ def test_ctrl_c_lets_the_child_end_in_its_own_way():
         start_new_session=True,
     )
     with parent:
-        assert parent.stderr.readline() == "works\n"
+        assert parent.stderr.readline() == "started\n"
         os.killpg(parent.pid, signal.SIGINT)
-        said = parent.communicate(timeout=30)[1]
-    assert said == "ended in its own way\n"
+        stderr = parent.communicate(timeout=30)[1]
+    assert stderr == "cleaned up\n"
     assert parent.returncode == children.INTERRUPTED
 
 
-def test_a_child_that_takes_too_long_is_ended():
+def test_child_is_terminated_on_timeout():
     with pytest.raises(subprocess.TimeoutExpired):
         children.run(["sleep", "60"], os.environ, 0.1)
 
 
-def test_the_status_is_the_child_s():
+def test_exit_status_is_returned():
     assert children.run(["sh", "-c", "exit 7"], os.environ, 10) == 7

@@ -1,4 +1,4 @@
-"""A stack's settings: what is taken, what is refused, and what the refusal says."""
+"""Validation of stack settings."""
 
 from __future__ import annotations
 
@@ -17,11 +17,11 @@ AWS = {"ami": "ami-0123456789abcdef0", "ssh_public_key": "ssh-ed25519 AAAAC3Nz"}
 
 
 def values(**changes: object) -> dict[str, str]:
-    """Pulumi's flat strings: objects as JSON."""
-    plain = {"target": "local", "name": "hr", "nodes": NODES, **changes}
+    """Return settings as Pulumi passes them: flat strings, with objects as JSON."""
+    settings = {"target": "local", "name": "hr", "nodes": NODES, **changes}
     return {
         f"headrace:{key}": value if isinstance(value, str) else json.dumps(value)
-        for key, value in plain.items()
+        for key, value in settings.items()
     }
 
 
@@ -33,71 +33,71 @@ def from_file(stack: str) -> config.Settings:
 
 
 @pytest.mark.parametrize("stack", ["local", "aws"])
-def test_the_project_s_own_stacks_are_valid(stack):
+def test_bundled_stacks_are_valid(stack):
     settings = from_file(stack)
     assert settings.target == stack
     assert [settings.host_name(node) for node in settings.nodes] == ["hr-a1", "hr-b1", "hr-c1"]
 
 
 @pytest.mark.parametrize(
-    ("changes", "says"),
+    ("changes", "message"),
     [
-        ({"nodse": "x"}, "headrace:nodse: there is no such setting; did you mean nodes?"),
+        ({"nodse": "x"}, "headrace:nodse: unknown setting; did you mean nodes?"),
         ({"nodes": {"a1": {"zone": "a", "host_numbr": 3}}}, "did you mean host_number?"),
         ({"local": {"subnett": "10.0.0.0/24"}}, "did you mean subnet?"),
         ({"local": {"subnet": "10.0.0.0/33"}}, "headrace:local.subnet"),
         ({"target": "azure"}, "headrace:target"),
-        ({"name": "HR"}, "'HR' is no host name"),
-        ({"name": "a" * 21}, "is no host name"),
+        ({"name": "HR"}, "'HR' is not a valid host name"),
+        ({"name": "a" * 21}, "is not a valid host name"),
         ({"nodes": {}}, "headrace:nodes"),
         ({"nodes": {"a1": {"zone": "a"}}}, "nodes.a1.host_number is missing"),
         (
             {"nodes": {**NODES, "c1": {"zone": "c", "host_number": 11}}},
-            "nodes.c1.host_number is that of a1",
+            "nodes.c1.host_number is used by a1",
         ),
         (
             {"local": {"subnet": "10.0.0.0/29"}},
             "nodes.a1.host_number is outside 10.0.0.0/29",
         ),
-        ({"region": "eu-central-1"}, "say aws:region"),
+        ({"region": "eu-central-1"}, "use aws:region"),
         ({"target": "aws"}, "aws is missing"),
-        ({"open_ports": "false"}, "open_ports is false: that needs security"),
+        ({"open_ports": "false"}, "open_ports: false requires security"),
     ],
 )
-def test_a_wrong_setting_is_named(changes, says):
-    with pytest.raises(config.ConfigError, match=re.escape(says)):
+def test_invalid_setting_is_reported(changes, message):
+    with pytest.raises(config.ConfigError, match=re.escape(message)):
         config.parse(values(**changes))
 
 
 @pytest.mark.parametrize(
-    ("changes", "says"),
+    ("changes", "message"),
     [
-        ({"retired": ["c9"]}, "aws.retired names c9"),
+        ({"retired": ["c9"]}, "aws.retired lists unknown nodes: c9"),
         ({"ami": "debian"}, "headrace:aws.ami"),
         ({"ssh_public_key": "PRIVATE"}, "headrace:aws.ssh_public_key"),
         ({"data_volume": {"throughput_mib": 1000}}, "needs at least 4000 iops"),
-        ({"data_volume": {"size": 3}}, "headrace:aws.data_volume.size: there is no such setting"),
+        ({"data_volume": {"size": 3}}, "headrace:aws.data_volume.size: unknown setting"),
     ],
 )
-def test_a_wrong_aws_setting_is_named(changes, says):
-    wrong = {**values(target="aws", aws={**AWS, **changes}), "aws:region": "eu-central-1"}
-    with pytest.raises(config.ConfigError, match=re.escape(says)):
-        config.parse(wrong)
+def test_invalid_aws_setting_is_reported(changes, message):
+    invalid = {**values(target="aws", aws={**AWS, **changes}), "aws:region": "eu-central-1"}
+    with pytest.raises(config.ConfigError, match=re.escape(message)):
+        config.parse(invalid)
 
 
 def test_aws_needs_a_region_and_a_letter_for_a_zone():
     with pytest.raises(config.ConfigError, match="aws:region is missing"):
         config.parse(values(target="aws", aws=AWS))
     nodes = {"a1": {"zone": "1"}}
-    wrong = {**values(target="aws", aws=AWS, nodes=nodes), "aws:region": "eu-central-1"}
+    invalid = {**values(target="aws", aws=AWS, nodes=nodes), "aws:region": "eu-central-1"}
     with pytest.raises(config.ConfigError, match=r"nodes\.a1\.zone is '1'"):
-        config.parse(wrong)
+        config.parse(invalid)
 
 
-def test_every_mistake_is_listed_at_once():
-    with pytest.raises(config.ConfigError) as refused:
+def test_all_errors_are_reported_at_once():
+    with pytest.raises(config.ConfigError) as raised:
         config.parse(values(target="nowhere", nmae="x", local={"subnet": "here"}))
-    assert len(str(refused.value).splitlines()) == 3
+    assert len(str(raised.value).splitlines()) == 3
 
 
 def test_a_stack_without_a_file_gets_its_own_names_and_network(monkeypatch, tmp_path):
@@ -119,15 +119,15 @@ def test_a_stack_with_a_file_uses_it():
 
 def test_the_stack_comes_from_the_environment(monkeypatch):
     monkeypatch.delenv("HEADRACE_STACK", raising=False)
-    assert stacks.chosen() == "local"
+    assert stacks.selected() == "local"
     monkeypatch.setenv("HEADRACE_STACK", "e2e")
-    assert stacks.chosen() == "e2e"
+    assert stacks.selected() == "e2e"
 
 
 @pytest.mark.parametrize("name", ["../images", "a b", "Local", "-x", "x/y", "a" * 21])
 @pytest.mark.parametrize("program", [up, down, inventory])
-def test_a_stack_s_name_must_be_fit_for_folders_and_hosts(program, name, monkeypatch, capsys):
+def test_invalid_stack_name_is_rejected(program, name, monkeypatch, capsys):
     monkeypatch.setenv("HEADRACE_STACK", name)
     with pytest.raises(SystemExit):
         program.main([])
-    assert f"{name!r} cannot name a stack" in capsys.readouterr().err
+    assert f"{name!r} is not a valid stack name" in capsys.readouterr().err

@@ -1,4 +1,4 @@
-"""A real `pulumi up` of local hosts: made, unchanged, repaired, removed without a trace."""
+"""Creation, drift repair and teardown of local hosts with the real Pulumi engine."""
 
 from __future__ import annotations
 
@@ -31,53 +31,53 @@ def stack(tmp_path_factory):
 
 
 @pytest.fixture(scope="module")
-def found(stack) -> outputs.Outputs:
+def exports(stack) -> outputs.Outputs:
     return stack.outputs()
 
 
-def ssh(directory: Path, found: outputs.Outputs, number: int, command: str) -> str:
-    """Runs a command on a host as an operator would, with the keys pinned."""
-    inventory.write(found, directory)
-    done = subprocess.run(
+def ssh(directory: Path, exports: outputs.Outputs, number: int, command: str) -> str:
+    """Run a command over SSH with pinned host keys."""
+    inventory.write(exports, directory)
+    process = subprocess.run(
         [
             "ssh", "-F", str(directory / "ssh_config"), "-o", "BatchMode=yes",
-            "-o", "ConnectTimeout=20", found.nodes[number].name, command,
+            "-o", "ConnectTimeout=20", exports.nodes[number].name, command,
         ],
         check=False, capture_output=True, text=True, timeout=120,
     )  # fmt: skip
-    assert done.returncode == 0, f"{command}: {done.stderr}"
-    return done.stdout.strip()
+    assert process.returncode == 0, f"{command}: {process.stderr}"
+    return process.stdout.strip()
 
 
-def test_outputs_name_the_hosts_with_their_racks(found):
-    assert [node.name for node in found.nodes] == NAMES
-    assert [node.rack for node in found.nodes] == ["a", "b", "c"]
-    assert found.target == "local"
-    assert found.network.cidr == str(stacks.network_of(STACK))
+def test_outputs_name_the_hosts_with_their_racks(exports):
+    assert [node.name for node in exports.nodes] == NAMES
+    assert [node.rack for node in exports.nodes] == ["a", "b", "c"]
+    assert exports.target == "local"
+    assert exports.network.cidr == str(stacks.network_of(STACK))
 
 
-def test_each_host_runs_systemd_and_lets_its_key_in(found, tmp_path):
+def test_hosts_run_systemd_and_accept_the_ssh_key(exports, tmp_path):
     for number, name in enumerate(NAMES):
-        assert ssh(tmp_path, found, number, "hostname") == name
-        assert ssh(tmp_path, found, number, "sudo id -u") == "0"
-        assert ssh(tmp_path, found, number, "systemctl is-system-running") == "running"
+        assert ssh(tmp_path, exports, number, "hostname") == name
+        assert ssh(tmp_path, exports, number, "sudo id -u") == "0"
+        assert ssh(tmp_path, exports, number, "systemctl is-system-running") == "running"
 
 
-def test_hosts_reach_each_other_by_address_and_have_their_own_keys(found, tmp_path):
-    other = found.nodes[1].address
+def test_hosts_reach_each_other_by_address_and_have_their_own_keys(exports, tmp_path):
+    other = exports.nodes[1].address
     command = f"python3 -c 'import socket; print(socket.create_connection((\"{other}\", 22), 10))'"
-    assert other in ssh(tmp_path, found, 0, command)
-    assert len({node.host_key for node in found.nodes}) == 3
-    identities = {ssh(tmp_path, found, number, "cat /etc/machine-id") for number in range(3)}
+    assert other in ssh(tmp_path, exports, 0, command)
+    assert len({node.host_key for node in exports.nodes}) == 3
+    identities = {ssh(tmp_path, exports, number, "cat /etc/machine-id") for number in range(3)}
     assert len(identities) == 3
 
 
 def test_hosts_without_a_state_are_found_by_their_labels(monkeypatch, tmp_path):
     lost = "infralost"
     inventory_directory = tmp_path / "inventory"
-    made = engine.Engine(lost)
-    made.up()
-    # As when somebody has cleaned up.
+    lost_stack = engine.Engine(lost)
+    lost_stack.up()
+    # Simulate lost state.
     monkeypatch.setenv("HEADRACE_STATE", str(tmp_path / "state"))
     with pytest.raises(up.StepError, match=r"infralost-a1.*make down"):
         up.up(lost, inventory_directory, None, machines_only=True)
@@ -85,51 +85,51 @@ def test_hosts_without_a_state_are_found_by_their_labels(monkeypatch, tmp_path):
     assert leftovers.find(lost) == []
 
 
-def test_the_private_key_is_its_owner_s_alone_and_not_in_the_checkout(found):
-    key = Path(str(found.access.private_key_file))
+def test_private_key_has_mode_0600_and_is_outside_the_checkout(exports):
+    key = Path(str(exports.access.private_key_file))
     assert stat.S_IMODE(key.stat().st_mode) == 0o600
     assert not key.is_relative_to(paths.CHECKOUT)
 
 
 @pytest.mark.usefixtures("stack")
-def test_the_state_holds_no_private_key(found):
-    exported = subprocess.run(
+def test_the_state_holds_no_private_key(exports):
+    state = subprocess.run(
         ["pulumi", "stack", "export", "--stack", STACK],
         check=True, capture_output=True, text=True, timeout=120,
         cwd=paths.PROJECT_DIRECTORY, env=engine.environment(),
     ).stdout  # fmt: skip
-    secret = Path(str(found.access.private_key_file)).read_text().splitlines()[1]
-    assert json.loads(exported)["deployment"]["resources"]
-    assert secret not in exported
+    secret = Path(str(exports.access.private_key_file)).read_text().splitlines()[1]
+    assert json.loads(state)["deployment"]["resources"]
+    assert secret not in state
 
 
 def test_a_second_run_changes_nothing(stack):
     stack.expect_no_changes()
 
 
-def test_a_host_that_was_stopped_is_started_again_with_its_disk(stack, found, tmp_path):
-    ssh(tmp_path, found, 0, "echo kept | sudo tee /var/lib/headrace/mark")
+def test_a_host_that_was_stopped_is_started_again_with_its_disk(stack, exports, tmp_path):
+    ssh(tmp_path, exports, 0, "echo kept | sudo tee /var/lib/headrace/mark")
     podman.run("kill", NAMES[0])
     with pytest.raises(engine.EngineError):
         stack.expect_no_changes()
     stack.up()
-    assert stack.outputs() == found
-    assert ssh(tmp_path, found, 0, "cat /var/lib/headrace/mark") == "kept"
+    assert stack.outputs() == exports
+    assert ssh(tmp_path, exports, 0, "cat /var/lib/headrace/mark") == "kept"
 
 
-def test_a_host_that_is_gone_is_made_again_and_finds_its_disk(stack, found, tmp_path):
-    ssh(tmp_path, found, 1, "echo kept | sudo tee /var/lib/headrace/mark")
+def test_deleted_host_is_recreated_with_its_disk(stack, exports, tmp_path):
+    ssh(tmp_path, exports, 1, "echo kept | sudo tee /var/lib/headrace/mark")
     podman.run("rm", "--force", NAMES[1])
     stack.up()
-    again = stack.outputs()
-    assert again.nodes[1].address == found.nodes[1].address
-    assert ssh(tmp_path, again, 1, "cat /var/lib/headrace/mark") == "kept"
+    recreated = stack.outputs()
+    assert recreated.nodes[1].address == exports.nodes[1].address
+    assert ssh(tmp_path, recreated, 1, "cat /var/lib/headrace/mark") == "kept"
     stack.expect_no_changes()
 
 
-def test_destroy_leaves_nothing_but_somebody_else_s(stack):
-    stranger = "infratest-stranger"
-    podman.run("volume", "create", stranger)
+def test_destroy_removes_only_stack_resources(stack):
+    unrelated = "infratest-unrelated"
+    podman.run("volume", "create", unrelated)
     key = Path(str(stack.outputs().access.private_key_file))
     try:
         stack.destroy()
@@ -138,12 +138,12 @@ def test_destroy_leaves_nothing_but_somebody_else_s(stack):
         assert podman.inspect("network", STACK) is None
         assert not key.exists()
         assert not stack.exists()
-        assert podman.inspect("volume", stranger) is not None
+        assert podman.inspect("volume", unrelated) is not None
     finally:
-        podman.run("volume", "rm", stranger)
+        podman.run("volume", "rm", unrelated)
 
 
-def test_a_stranger_s_container_stops_the_run_and_survives_it(stack):
+def test_container_name_clash_fails_without_deleting_the_container(stack):
     podman.run("create", "--name", NAMES[0], image.ensure(image.Recipe()), "/bin/true")
     try:
         with pytest.raises(engine.EngineError):

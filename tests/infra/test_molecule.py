@@ -28,7 +28,7 @@ def test_a_scenario_passes(scenario):
         "NO_COLOR": "1",
     }
     environment.pop("ANSIBLE_CONFIG", None)
-    done = subprocess.run(
+    process = subprocess.run(
         [str(program), "test", "--scenario-name", scenario],
         cwd=ROOT,
         env=environment,
@@ -38,6 +38,6 @@ def test_a_scenario_passes(scenario):
         timeout=SCENARIO_SECONDS,
         check=False,
     )
-    assert done.returncode == 0, done.stdout[-8000:]
+    assert process.returncode == 0, process.stdout[-8000:]
     assert not [name for name in podman.run("ps", "-a", "--format", "{{.Names}}").split()
                 if name.startswith("molecule-")]  # fmt: skip

@@ -1,8 +1,7 @@
-"""`site.yml` and `tune.yml` on one host that has a data disk and may tune its own network.
+"""`site.yml` and `tune.yml` on a single host with loop devices as data disks.
 
-The tests run in the order of this file: bare, installed, tuned again, rebooted. The disks are loop
-devices of this machine. Of /proc/sys the host may write what belongs to its own network, as a host
-with a kernel of its own may; everything else there is this machine's, and must stay as it is.
+The tests run in file order. The container may write only the sysctls of its network namespace. All
+other kernel settings belong to the test machine and must not change.
 """
 
 from __future__ import annotations
@@ -23,17 +22,17 @@ NAME = "headrace-test-one"
 ADDRESS = "10.88.233.11"
 DISK_BYTES = 2 << 30
 FOREIGN_DISK_BYTES = 64 << 20
-# Outside /var/lib/headrace, where systemd makes the broker's folder.
+# Deliberately outside /var/lib/headrace, which systemd creates for the broker.
 MOUNT, DATA = "/data", "/data/headrace"
 SOMAXCONN = "/proc/sys/net/core/somaxconn"
 SYN_BACKLOG = "/proc/sys/net/ipv4/tcp_max_syn_backlog"
 REPORT = "/run/headrace-tuner/report.json"
 # Settings of this machine that a container must not change.
-MACHINE = (
+MACHINE_SETTINGS = (
     SOMAXCONN, SYN_BACKLOG, "/proc/sys/vm/swappiness", "/proc/sys/fs/aio-max-nr",
     "/proc/sys/fs/file-max", "/sys/kernel/mm/transparent_hugepage/enabled",
 )  # fmt: skip
-# Lifts the read-only mount that a container has over its own network's settings, at every boot.
+# Remounts the container's network sysctls read-write at every boot.
 UNIT = """
 [Unit]
 DefaultDependencies=no
@@ -46,15 +45,15 @@ ExecStart=mount -o remount,bind,rw /proc/sys/net
 [Install]
 WantedBy=sysinit.target
 """
-# A disk that is gone: mounting it fails.
+# A mount unit whose device does not exist.
 LOST_DISK = """
 [Mount]
 What=/srv/no-such-disk
 Where=/lost
 Type=ext4
 """
-# Where ssh and sudo leave traces on any host they visit.
-VISITED = ("/var/log/", "/var/lib/sudo/")
+# Any SSH and sudo session writes here.
+SESSION_PATHS = ("/var/log/", "/var/lib/sudo/")
 
 
 @contextmanager
@@ -74,16 +73,16 @@ def signatures(device: str) -> list[str]:
     return subprocess.run(command, check=True, capture_output=True, text=True).stdout.split()
 
 
-def of_machine() -> dict[str, str]:
-    return {file: Path(file).read_text() for file in MACHINE}
+def machine_settings() -> dict[str, str]:
+    return {file: Path(file).read_text() for file in MACHINE_SETTINGS}
 
 
 @pytest.fixture(scope="module")
 def disks(tmp_path_factory):
-    """An empty disk, and one that holds somebody's file system."""
-    folder = tmp_path_factory.mktemp("disks")
-    empty = loop_device(folder / "empty", DISK_BYTES)
-    foreign = loop_device(folder / "foreign", FOREIGN_DISK_BYTES)
+    """Provide an empty disk and one with an existing file system."""
+    directory = tmp_path_factory.mktemp("disks")
+    empty = loop_device(directory / "empty", DISK_BYTES)
+    foreign = loop_device(directory / "foreign", FOREIGN_DISK_BYTES)
     with empty as empty_disk, foreign as foreign_disk:
         subprocess.run(["mkfs.ext4", "-q", foreign_disk], check=True)
         yield empty_disk, foreign_disk
@@ -91,7 +90,7 @@ def disks(tmp_path_factory):
 
 @pytest.fixture(scope="module")
 def host(disks):
-    before = of_machine()
+    before = machine_settings()
     options = [f"--device={disk}" for disk in disks]
     options += ["--cap-add=SYS_ADMIN", "--sysctl=net.core.somaxconn=128"]
     with single_host(NAME, *options, address=ADDRESS) as fresh:
@@ -99,7 +98,7 @@ def host(disks):
         fresh.run("sh", "-c", f"echo '{UNIT}' > /etc/systemd/system/{unit}")
         fresh.run("systemctl", "enable", "--now", unit)
         yield fresh
-    assert of_machine() == before
+    assert machine_settings() == before
 
 
 @pytest.fixture(scope="module")
@@ -114,43 +113,43 @@ def inventory(host, disks, tmp_path_factory):
     )
 
 
-def left_behind(host) -> set[str]:
-    """Paths that differ from the image, without folders of such and what any visit leaves."""
+def changed_paths(host) -> set[str]:
+    """Return paths that differ from the image, except parent directories and session files."""
     accounts = host.run("getent", "passwd", "root", image.USER).splitlines()
     homes = [account.split(":")[5] for account in accounts]
-    visited = (*VISITED, *(f"{home}/" for home in homes))
-    listed = podman.run("diff", host.name).splitlines()
-    paths = {line.split(maxsplit=1)[1] for line in listed}
-    folders = {str(above) for path in paths for above in Path(path).parents}
-    return {path for path in paths - folders if not path.startswith(visited)}
+    ignored = (*SESSION_PATHS, *(f"{home}/" for home in homes))
+    diff = podman.run("diff", host.name).splitlines()
+    paths = {line.split(maxsplit=1)[1] for line in diff}
+    directories = {str(parent) for path in paths for parent in Path(path).parents}
+    return {path for path in paths - directories if not path.startswith(ignored)}
 
 
 def tuners(host) -> dict[str, dict]:
-    return {each["name"]: each for each in json.loads(host.run("cat", REPORT))["tuners"]}
+    return {tuner["name"]: tuner for tuner in json.loads(host.run("cat", REPORT))["tuners"]}
 
 
 def backlogs(host) -> list[int]:
     return [int(host.run("cat", file)) for file in (SOMAXCONN, SYN_BACKLOG)]
 
 
-def test_check_mode_leaves_a_bare_host_as_it_was(host, disks, inventory):
-    before = left_behind(host)
+def test_check_mode_does_not_modify_a_fresh_host(host, disks, inventory):
+    before = changed_paths(host)
     play("site.yml", inventory, "--check", "--diff").must_pass()
-    assert left_behind(host) == before
+    assert changed_paths(host) == before
     assert signatures(disks[0]) == []
 
 
-def test_a_disk_that_holds_something_is_refused_and_left_alone(host, disks, inventory):
+def test_unsafe_storage_configuration_is_rejected(host, disks, inventory):
     options = ("--tags=storage", f"--extra-vars=headrace_data_device={disks[1]}")
-    done = play("site.yml", inventory, *options).must_fail()
-    assert f"{disks[1]} is not empty: it holds ext4" in done.said
+    run = play("site.yml", inventory, *options).must_fail()
+    assert f"{disks[1]} is not empty: it holds ext4" in run.said
     assert signatures(disks[1]) == ["ext4"]
     hiding = "--extra-vars=headrace_data_mount=/home"
-    done = play("site.yml", inventory, "--tags=storage", hiding).must_fail()
-    assert "/home holds data on another disk" in done.said
+    run = play("site.yml", inventory, "--tags=storage", hiding).must_fail()
+    assert "/home holds data on another disk" in run.said
     missing = "--extra-vars=headrace_data_device=/dev/none"
-    done = play("site.yml", inventory, "--tags=storage", missing).must_fail()
-    assert "/dev/none (headrace_data_device) is no block device" in done.said
+    run = play("site.yml", inventory, "--tags=storage", missing).must_fail()
+    assert "/dev/none (headrace_data_device) is not a block device" in run.said
     assert host.ask("findmnt", "--mountpoint", MOUNT) != 0
 
 
@@ -164,15 +163,15 @@ def test_site_installs_a_node_with_its_data_on_the_disk(host, disks, inventory):
     assert host.run("stat", "-c", "%U %a", DATA).split() == ["headrace", "750"]
 
 
-def test_the_tuner_reads_back_what_it_set_and_names_what_it_could_not(host):
+def test_tuner_reports_applied_and_unsupported_settings(host):
     assert backlogs(host) == [4096, 4096]
-    found = tuners(host)
-    items = {item["target"]: item for each in found.values() for item in each["items"]}
+    report = tuners(host)
+    items = {item["target"]: item for tuner in report.values() for item in tuner["items"]}
     for file in (SOMAXCONN, SYN_BACKLOG):
         assert (items[file]["state"], items[file]["current"]) == ("tuned", "4096")
         assert items[file]["changed"] is True
     swappiness = items["/proc/sys/vm/swappiness"]
-    if swappiness["state"] != "tuned":  # this machine may have been tuned itself
+    if swappiness["state"] != "tuned":  # the test machine may already be tuned
         assert swappiness["state"] == "unsupported"
         assert "belongs to its host" in swappiness["reason"]
     for item in items.values():
@@ -186,7 +185,7 @@ def test_a_second_run_changes_nothing(inventory):
     assert play("site.yml", inventory).must_pass().changed == {NAME: 0}
 
 
-def test_tune_alone_sets_again_what_was_lost_and_restarts_nothing(host, inventory):
+def test_tune_playbook_repairs_drift_without_a_restart(host, inventory):
     started = host.run("systemctl", "show", "-p", "ActiveEnterTimestamp", "headrace.service")
     host.run("sysctl", "-w", "net.core.somaxconn=128")
     assert play("tune.yml", inventory, "--check").must_pass().changed == {NAME: 1}
@@ -194,17 +193,17 @@ def test_tune_alone_sets_again_what_was_lost_and_restarts_nothing(host, inventor
     assert play("tune.yml", inventory).must_pass().changed == {NAME: 1}
     assert backlogs(host)[0] == 4096
     assert play("tune.yml", inventory).must_pass().changed == {NAME: 0}
-    again = host.run("systemctl", "show", "-p", "ActiveEnterTimestamp", "headrace.service")
-    assert again == started
+    started_after = host.run("systemctl", "show", "-p", "ActiveEnterTimestamp", "headrace.service")
+    assert started_after == started
 
 
-def test_a_setting_that_fails_is_named_and_may_be_accepted_by_name(host, inventory):
+def test_failed_tuner_is_reported_and_can_be_accepted(host, inventory):
     drop_in = "/etc/systemd/system/headrace.service.d"
     host.run("mkdir", drop_in)
     host.run("sh", "-c", f"printf '[Service]\\nLimitNOFILE=1024\\n' > {drop_in}/low.conf")
     try:
-        done = play("tune.yml", inventory).must_fail()
-        assert "not tuned: file_limits;" in done.said
+        run = play("tune.yml", inventory).must_fail()
+        assert "not tuned: file_limits;" in run.said
         accepted = '--extra-vars={"headrace_accept_untuned": ["file_limits"]}'
         play("tune.yml", inventory, accepted).must_pass()
     finally:
@@ -212,33 +211,33 @@ def test_a_setting_that_fails_is_named_and_may_be_accepted_by_name(host, invento
     play("tune.yml", inventory).must_pass()
 
 
-def test_after_a_reboot_the_node_is_back_with_disk_settings_and_data(host, disks, inventory):
-    to_broker = f"--format json --brokers {ADDRESS}:9092"
-    produce = f"echo kept | headrace topic produce headrace-verify {to_broker}"
-    place = json.loads(host.run("sh", "-c", produce))
+def test_mount_tuning_and_data_survive_a_reboot(host, disks, inventory):
+    options = f"--format json --brokers {ADDRESS}:9092"
+    produce = f"echo kept | headrace topic produce headrace-verify {options}"
+    position = json.loads(host.run("sh", "-c", produce))
     host.reboot()
     host.run("systemctl", "is-active", "headrace-tuner.service", "headrace.service")
     source = host.run("findmnt", "-no", "SOURCE", "--mountpoint", MOUNT)
     assert source.strip() == disks[0]
     assert backlogs(host) == [4096, 4096]
     assert play("site.yml", inventory).must_pass().changed == {NAME: 0}
-    where = f"--partition {place['partition']} --offset {place['offset']} --num 1"
-    consume = f"timeout 60 headrace topic consume headrace-verify {where} {to_broker}"
+    selection = f"--partition {position['partition']} --offset {position['offset']} --num 1"
+    consume = f"timeout 60 headrace topic consume headrace-verify {selection} {options}"
     assert json.loads(host.run("sh", "-c", consume))["value"] == "kept"
 
 
-def test_no_data_folder_is_made_below_the_mount_point_of_a_missing_disk(host, inventory):
+def test_data_directory_is_not_created_if_its_disk_is_missing(host, inventory):
     unit = "/etc/systemd/system/lost.mount"
     host.run("sh", "-c", f"mkdir /lost; echo '{LOST_DISK}' > {unit}; systemctl daemon-reload")
     options = ("--tags=configure", "--extra-vars=headrace_data_directory=/lost/headrace")
-    done = play("site.yml", inventory, *options).must_fail()
-    assert "headrace may not make it: if its disk is mounted" in done.said
+    run = play("site.yml", inventory, *options).must_fail()
+    assert "headrace may not make it: if its disk is mounted" in run.said
     assert host.run("ls", "-A", "/lost") == ""
 
 
 def test_removing_with_the_data_empties_the_disk_and_leaves_it_mounted(host, inventory):
     options = (f"headrace_remove_confirm={NAME}", "headrace_remove_data=true")
-    play("remove.yml", inventory, *(f"--extra-vars={each}" for each in options)).must_pass()
+    play("remove.yml", inventory, *(f"--extra-vars={option}" for option in options)).must_pass()
     assert host.ask("findmnt", "--mountpoint", MOUNT) == 0
     assert host.run("ls", "-A", MOUNT) == ""
     assert host.ask("test", "-e", "/var/lib/headrace") == 1

@@ -1,4 +1,4 @@
-"""What a stack exports, and which of its hosts are seeds."""
+"""The stack output schema and seed selection."""
 
 from __future__ import annotations
 
@@ -9,9 +9,9 @@ from pydantic import ValidationError
 from headrace_infra import outputs
 
 
-def test_the_schema_takes_what_a_stack_exports():
-    found = outputs.parse(EXPORTED)
-    assert [node.name for node in found.nodes] == ["hr-a1", "hr-b1", "hr-c1"]
+def test_valid_outputs_are_parsed():
+    parsed = outputs.parse(EXPORTED)
+    assert [node.name for node in parsed.nodes] == ["hr-a1", "hr-b1", "hr-c1"]
 
 
 @pytest.mark.parametrize("missing", sorted(EXPORTED))
@@ -20,7 +20,7 @@ def test_no_output_may_be_missing(missing):
         outputs.parse({k: v for k, v in EXPORTED.items() if k != missing})
 
 
-def test_an_unknown_output_is_refused():
+def test_unknown_output_is_rejected():
     with pytest.raises(ValidationError, match="extra"):
         outputs.parse({**EXPORTED, "extra": 1})
 

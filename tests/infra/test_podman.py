@@ -1,4 +1,4 @@
-"""How podman is called: the runtime, the limits, and whose things it may touch."""
+"""Runtime selection, resource limits and ownership checks of the podman wrapper."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ def test_cgroup_v1_needs_runc(tmp_path, monkeypatch):
         (False, podman.resource.RLIM_INFINITY, 1_048_576, 32_768),
     ],
 )
-def test_limits_are_what_may_be_handed_on(monkeypatch, may_raise, hard, files, processes):
+def test_ulimits_respect_the_hard_limits(monkeypatch, may_raise, hard, files, processes):
     monkeypatch.setattr(podman, "_has_capability", lambda _: may_raise)
     monkeypatch.setattr(podman.resource, "getrlimit", lambda _: (hard, hard))
     assert podman.limit_options() == [
@@ -41,11 +41,11 @@ def test_limits_are_what_may_be_handed_on(monkeypatch, may_raise, hard, files, p
     ]
 
 
-def test_a_hardware_address_is_a_local_unicast_one_of_its_ip_address():
+def test_mac_address_is_derived_from_the_ip_address():
     assert podman.mac_address("10.233.64.11") == "02:48:0a:e9:40:0b"
 
 
-def found(kind: str, label: str | None) -> str:
+def inspect_output(kind: str, label: str | None) -> str:
     labels = {podman.OWNER_LABEL: label} if label else {}
     if kind == "container":
         return json.dumps([{"Config": {"Labels": labels}}])
@@ -53,31 +53,31 @@ def found(kind: str, label: str | None) -> str:
 
 
 @pytest.mark.parametrize("kind", ["container", "network", "volume"])
-def test_a_stranger_s_object_is_refused(monkeypatch, kind):
+def test_resource_with_another_owner_is_rejected(monkeypatch, kind):
     for label in (None, "headrace/other"):
-        monkeypatch.setattr(podman, "run", lambda *_, _l=label, **__: found(kind, _l))
-        with pytest.raises(podman.PodmanError, match="is not ours"):
-            podman.refuse_foreign(kind, "hr-a1", "headrace/local")
-    monkeypatch.setattr(podman, "run", lambda *_, **__: found(kind, "headrace/local"))
-    assert podman.refuse_foreign(kind, "hr-a1", "headrace/local")
+        monkeypatch.setattr(podman, "run", lambda *_, _l=label, **__: inspect_output(kind, _l))
+        with pytest.raises(podman.PodmanError, match="does not belong to this stack"):
+            podman.check_ownership(kind, "hr-a1", "headrace/local")
+    monkeypatch.setattr(podman, "run", lambda *_, **__: inspect_output(kind, "headrace/local"))
+    assert podman.check_ownership(kind, "hr-a1", "headrace/local")
     monkeypatch.setattr(podman, "run", lambda *_, **__: "")
-    assert not podman.refuse_foreign(kind, "hr-a1", "headrace/local")
+    assert not podman.check_ownership(kind, "hr-a1", "headrace/local")
 
 
-def test_a_stranger_s_container_is_never_removed(monkeypatch):
-    called: list[tuple[str, ...]] = []
+def test_container_with_another_owner_is_never_removed(monkeypatch):
+    calls: list[tuple[str, ...]] = []
 
     def run(*arguments: str, **_: object) -> str:
-        called.append(arguments)
-        return found("container", "somebody")
+        calls.append(arguments)
+        return inspect_output("container", "headrace/other")
 
     monkeypatch.setattr(podman, "run", run)
-    with pytest.raises(podman.PodmanError, match="is not ours"):
+    with pytest.raises(podman.PodmanError, match="does not belong to this stack"):
         podman.remove_container("hr-a1", "headrace/local")
-    assert all(arguments[0] != "rm" for arguments in called)
+    assert all(arguments[0] != "rm" for arguments in calls)
 
 
-def test_podman_missing_says_what_to_install(monkeypatch):
+def test_missing_podman_gives_an_install_hint(monkeypatch):
     def missing(*_: object, **__: object) -> None:
         raise FileNotFoundError
 
@@ -86,7 +86,7 @@ def test_podman_missing_says_what_to_install(monkeypatch):
         podman.run("ps")
 
 
-def test_headrace_cache_moves_archive_and_state(monkeypatch, tmp_path):
+def test_environment_overrides_cache_and_state_directories(monkeypatch, tmp_path):
     monkeypatch.setenv("HEADRACE_CACHE", str(tmp_path))
     assert image.Recipe().archive.is_relative_to(tmp_path)
     monkeypatch.setenv("HEADRACE_STATE", str(tmp_path / "state"))
@@ -95,7 +95,7 @@ def test_headrace_cache_moves_archive_and_state(monkeypatch, tmp_path):
     assert paths.stack_directory("old") == tmp_path / "stacks" / "old"
 
 
-def test_a_changed_recipe_is_another_image():
+def test_image_digest_depends_on_the_recipe():
     assert image.Recipe().digest == image.Recipe().digest
     assert image.Recipe().digest != image.Recipe(mirror="http://mirror.example/debian").digest
     assert image.Recipe().digest in image.Recipe().reference

@@ -1,7 +1,4 @@
-"""The tuner and data disks on a machine whose kernel and disks are its own.
-
-The tests run in the order of this file.
-"""
+"""The tuner and the storage role in a virtual machine. The tests run in file order."""
 
 from __future__ import annotations
 
@@ -21,13 +18,13 @@ REPORT = "/run/report.json"
 
 @pytest.fixture(scope="module")
 def machine(tmp_path_factory):
-    folder = tmp_path_factory.mktemp("machine")
-    with virtual_machine(folder, newest_package(), ("mdadm", "xfsprogs"), DISKS) as booted:
+    directory = tmp_path_factory.mktemp("machine")
+    with virtual_machine(directory, newest_package(), ("mdadm", "xfsprogs"), DISKS) as booted:
         yield booted
 
 
 def tune(machine, *arguments: str) -> dict[str, dict]:
-    """The tuners' report, by name."""
+    """Run the tuner and return its report, keyed by tuner name."""
     command = " ".join(("headrace tune", *arguments, "--report", REPORT))
     machine.run(f"{command} >/dev/null || test $? = 1")
     tuners = json.loads(machine.run(f"cat {REPORT}"))["tuners"]
@@ -38,25 +35,25 @@ def changed(report: dict[str, dict]) -> list[str]:
     return [i["target"] for tuner in report.values() for i in tuner["items"] if i["changed"]]
 
 
-def test_all_that_the_kernel_has_is_tuned_and_read_back(machine):
-    found = tune(machine, "all")
-    states = {name: tuner["state"] for name, tuner in found.items()}
-    assert "failed" not in states.values(), found
-    assert "not tuned" not in states.values(), found
+def test_all_supported_settings_are_tuned(machine):
+    report = tune(machine, "all")
+    states = {name: tuner["state"] for name, tuner in report.items()}
+    assert "failed" not in states.values(), report
+    assert "not tuned" not in states.values(), report
     for name in ("swappiness", "transparent_hugepages", "dirty_pages", "disk_scheduler",
                  "disk_reads", "network", "packet_steering", "interrupt_affinity"):  # fmt: skip
-        assert states[name] == "tuned", found[name]
-    assert "/proc/sys/vm/swappiness" in changed(found)
+        assert states[name] == "tuned", report[name]
+    assert "/proc/sys/vm/swappiness" in changed(report)
     assert machine.run("cat /proc/sys/vm/swappiness").strip() == "1"
     assert changed(tune(machine, "all")) == []
 
 
-def test_undo_puts_the_kernel_s_own_values_back(machine):
+def test_undo_restores_the_original_values(machine):
     machine.run("headrace tune undo")
     assert machine.run("cat /proc/sys/vm/swappiness").strip() == "60"
 
 
-def test_several_disks_become_one_that_is_there_after_a_reboot(machine):
+def test_raid_array_survives_a_reboot(machine):
     hosts = machine.write_inventory(
         "several", headrace_data_devices=[f"{BY_ID}one", f"{BY_ID}t*"], headrace_data_mount="/fast"
     )

@@ -1,4 +1,4 @@
-"""The roles: their interface, what they may not do, and what their files look like rendered."""
+"""Role interfaces, conventions and rendered configuration."""
 
 from __future__ import annotations
 
@@ -31,22 +31,22 @@ def load(path: Path) -> Any:
 
 
 def tasks(path: Path) -> list[dict[str, Any]]:
-    """All tasks of a file, those in blocks too."""
-    found = []
-    waiting = list(load(path) or [])
-    while waiting:
-        task = waiting.pop()
-        found.append(task)
+    """Return all tasks in a file, including those nested in blocks."""
+    all_tasks = []
+    pending = list(load(path) or [])
+    while pending:
+        task = pending.pop()
+        all_tasks.append(task)
         for key in ("block", "rescue", "always"):
-            waiting += task.get(key, [])
-    return found
+            pending += task.get(key, [])
+    return all_tasks
 
 
 def specs(role: Path) -> dict[str, Any]:
     return load(role / "meta/argument_specs.yml")["argument_specs"]
 
 
-def squeezed(value: Any) -> Any:
+def normalize(value: Any) -> Any:
     return " ".join(value.split()) if isinstance(value, str) else value
 
 
@@ -55,8 +55,8 @@ def test_argument_specs_mirror_the_defaults(role):
     defaults = load(role / "defaults/main.yml") or {}
     for entry, spec in specs(role).items():
         options = spec["options"]
-        given = {k: squeezed(v["default"]) for k, v in options.items() if "default" in v}
-        assert given == {k: squeezed(v) for k, v in defaults.items()}, entry
+        declared = {k: normalize(v["default"]) for k, v in options.items() if "default" in v}
+        assert declared == {k: normalize(v) for k, v in defaults.items()}, entry
         assert all(v.get("required") for v in options.values() if "default" not in v), entry
         assert all(v["description"] and v["type"] for v in options.values()), entry
 
@@ -69,13 +69,13 @@ def test_variables_are_named_after_their_role(role):
             assert name.startswith(prefix)
 
 
-def test_every_entry_point_that_is_used_is_described():
+def test_every_used_entry_point_has_an_argument_spec():
     used = set()
     for path in [*TASK_FILES, *PLAYBOOKS]:
-        found = tasks(path) if path in TASK_FILES else [
+        all_tasks = tasks(path) if path in TASK_FILES else [
             task for play in load(path) for task in play.get("tasks", [])
         ]  # fmt: skip
-        for task in found:
+        for task in all_tasks:
             included = task.get("ansible.builtin.include_role")
             if included:
                 used.add((included["name"], included.get("tasks_from", "main")))
@@ -92,7 +92,7 @@ def test_only_modules_of_ansible_core_are_used(path):
 
 
 @pytest.mark.parametrize("path", TASK_FILES, ids=lambda p: str(p.relative_to(ROOT / "roles")))
-def test_every_wait_has_a_bound_and_every_command_says_when_it_changes(path):
+def test_waits_have_retries_and_commands_have_changed_when(path):
     for task in tasks(path):
         if "until" in task:
             assert "retries" in task, task["name"]
@@ -107,10 +107,10 @@ def test_no_handler_restarts_a_broker():
         for task in tasks(path):
             unit = task.get("ansible.builtin.systemd_service", {})
             if unit.get("name") == "headrace.service":
-                assert unit.get("state", "as it is") in {"started", "stopped", "as it is"}
+                assert unit.get("state", "unchanged") in {"started", "stopped", "unchanged"}
                 allowed = {"headrace_bootstrap", "headrace_roll"}
                 if "never became ready" in task["name"]:
-                    # it serves nobody
+                    # Safe to stop, because it has no clients.
                     assert unit["state"] == "stopped"
                     allowed |= {"headrace_install", "headrace_configure"}
                 assert path.parent.parent.name in allowed, task["name"]
@@ -154,11 +154,11 @@ all:
 
 
 def play(tmp_path: Path, document: list[dict[str, Any]], *options: str) -> tuple[int, str]:
-    """Runs a playbook on stand-ins for hosts that are all this machine."""
+    """Run a playbook against inventory hosts that all use the local connection."""
     (tmp_path / "hosts.yml").write_text(HOSTS)
     (tmp_path / "play.yml").write_text(yaml.safe_dump(document))
     program = Path(sys.executable).with_name("ansible-playbook")
-    done = subprocess.run(
+    process = subprocess.run(
         [str(program), "-i", str(tmp_path / "hosts.yml"), str(tmp_path / "play.yml"), *options],
         check=False, capture_output=True, text=True, timeout=240,
         env={
@@ -167,11 +167,11 @@ def play(tmp_path: Path, document: list[dict[str, Any]], *options: str) -> tuple
             "ANSIBLE_NOCOLOR": "1",
         },
     )  # fmt: skip
-    return done.returncode, done.stdout + done.stderr
+    return process.returncode, process.stdout + process.stderr
 
 
 def rendered(tmp_path: Path, **variables: Any) -> dict[str, Any]:
-    """The configuration of host b, checked by the product itself."""
+    """Render host b's configuration and validate it with `headrace config lint`."""
     role = ROOT / "roles/headrace_configure"
     target = tmp_path / "headrace.yaml"
     document = [
@@ -194,16 +194,16 @@ def rendered(tmp_path: Path, **variables: Any) -> dict[str, Any]:
     ]
     code, text = play(tmp_path, document)
     assert code == 0, text
-    done = subprocess.run(
+    process = subprocess.run(
         [sys.executable, "-m", "headrace", "config", "lint", "--config", str(target)],
         check=False, capture_output=True, text=True, timeout=120,
         env={**os.environ, "PYTHONPATH": str(ROOT / "broker")},
     )  # fmt: skip
-    assert done.returncode == 0, done.stderr
+    assert process.returncode == 0, process.stderr
     return load(target)
 
 
-def test_the_rendered_configuration_is_a_production_node_s(tmp_path):
+def test_rendered_configuration_is_in_production_mode(tmp_path):
     document = rendered(tmp_path)
     assert set(document) == {"headrace"}
     node = document["headrace"]
@@ -221,7 +221,7 @@ def test_the_rendered_configuration_is_a_production_node_s(tmp_path):
     assert node["console"] == {"address": "127.0.0.1", "port": 8080}
 
 
-def test_inventory_properties_win_over_the_template(tmp_path):
+def test_inventory_properties_override_the_template(tmp_path):
     document = rendered(
         tmp_path,
         headrace_kafka_port=19092,
@@ -249,18 +249,18 @@ def test_inventory_properties_win_over_the_template(tmp_path):
 @pytest.mark.parametrize(
     ("port", "service"), [(8081, "schema_registry"), (8082, "http_proxy"), (8080, "console")]
 )
-def test_a_port_that_another_listener_had_first_stays_its(tmp_path, port, service):
+def test_kafka_port_takes_precedence_over_http_services(tmp_path, port, service):
     assert rendered(tmp_path, headrace_kafka_port=port)["headrace"][service] is None
 
 
-def test_a_registry_on_the_proxy_s_port_keeps_it(tmp_path):
+def test_registry_port_takes_precedence_over_the_proxy(tmp_path):
     node = rendered(tmp_path, headrace_registry_port=8082)["headrace"]
     assert (node["schema_registry"]["port"], node["http_proxy"]) == (8082, None)
 
 
-def test_a_secured_node_has_one_port_more_and_then_no_open_one(tmp_path):
+def test_secured_node_keeps_plaintext_only_with_open_ports(tmp_path):
     node = rendered(tmp_path, headrace_security=True, headrace_open_ports=True)["headrace"]
-    assert [(one["name"], one["port"]) for one in node["kafka_api"]] == [
+    assert [(listener["name"], listener["port"]) for listener in node["kafka_api"]] == [
         ("internal", 9092),
         ("secure", 9093),
     ]
@@ -269,8 +269,8 @@ def test_a_secured_node_has_one_port_more_and_then_no_open_one(tmp_path):
     assert node["console"] == {"address": "10.9.0.2", "port": 8080, "tls": True, "login": True}
     assert node["rpc_tls"] == "required"
     node = rendered(tmp_path, headrace_security=True)["headrace"]
-    assert [one["port"] for one in node["kafka_api"]] == [9093]
-    assert [one["port"] for one in node["advertised_kafka_api"]] == [9093]
+    assert [listener["port"] for listener in node["kafka_api"]] == [9093]
+    assert [listener["port"] for listener in node["advertised_kafka_api"]] == [9093]
     assert node["admin"] == {"address": "10.9.0.2", "port": 9644, "tls": True, "login": True}
     assert node["schema_registry"] == {**node["admin"], "port": 8081}
     assert node["http_proxy"] == {**node["admin"], "port": 8082}
@@ -326,7 +326,7 @@ def test_a_lost_host_only_stops_port_detection_if_no_other_is_configured(tmp_pat
 
 def test_tasks_that_handle_secrets_do_not_print_them():
     secret = re.compile(
-        r"_word\b|_password\b|_receivers\b|ca\.key|access_wanted|monitoring_user\b|install_through"
+        r"_password\b|_receivers\b|ca\.key|access_desired|monitoring_user\b|install_proxy_env"
     )
     checked = 0
     for path in TASK_FILES:
@@ -359,18 +359,18 @@ def test_preflight_names_every_problem_with_its_variable(tmp_path):
     ]
     code, text = play(tmp_path, document)
     assert code != 0
-    said = " ".join(text.split())
+    output = " ".join(text.split())
     for part in (
-        "headrace_preflight_min_memory_mib asks for 99999999",
-        "headrace_preflight_min_free_bytes asks for",
+        "headrace_preflight_min_memory_mib is 99999999",
+        "headrace_preflight_min_free_bytes is",
         "headrace_data_mount /not/mounted is not a mount point",
         "headrace_package_file: /none.deb does not exist",
         "headrace_admin_port are 9092, 70000, 9644: they must differ",
-        "headrace_seeds names nowhere",
-        "headrace_seeds has 2 names",
-        "headrace_advertised_address 10.9.0.1 is none of this host's addresses",
+        "headrace_seeds lists nowhere",
+        "headrace_seeds has 2 hosts",
+        "headrace_advertised_address 10.9.0.1 is not an address of this host",
     ):
-        assert part in said, said
+        assert part in output, output
 
 
 def test_a_missing_required_variable_stops_the_play_before_its_first_task(tmp_path):
@@ -378,4 +378,4 @@ def test_a_missing_required_variable_stops_the_play_before_its_first_task(tmp_pa
     code, text = play(tmp_path, document)
     assert code != 0
     assert "missing required arguments: headrace_rack" in " ".join(text.split())
-    assert "See whether the package is there" not in text
+    assert "Get the package and service state" not in text

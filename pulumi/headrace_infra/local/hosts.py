@@ -1,4 +1,4 @@
-"""The local hosts as one component: image, network, ssh key; a disk and a host for each node."""
+"""The local target: an image, a network, an SSH key, and a host and volume per node."""
 
 from dataclasses import dataclass
 from typing import Any
@@ -19,7 +19,7 @@ class Image(Resource, module="headrace", name="Image"):
 
 
 class Network(Resource, module="headrace", name="Network"):
-    """The hosts' bridge."""
+    """The bridge network shared by the hosts."""
 
     name: Output[str]
     subnet: Output[str]
@@ -32,7 +32,7 @@ class Volume(Resource, module="headrace", name="Volume"):
 
 
 class SshKey(Resource, module="headrace", name="SshKey"):
-    """The key that lets Ansible in."""
+    """The SSH key pair that Ansible connects with."""
 
     public_key: Output[str]
     path: Output[str]
@@ -48,7 +48,7 @@ class Host(Resource, module="headrace", name="Host"):
 
 @dataclass(frozen=True)
 class LocalHostsArgs:
-    """`stack` names the owner in every label and the folder of the ssh key."""
+    """Stack settings. `stack` determines the owner label and the SSH key directory."""
 
     settings: Settings
     stack: str
@@ -110,7 +110,7 @@ class LocalHosts(ComponentResource):
         return Host(providers.HostProvider(), host_name, props, ResourceOptions(parent=self))
 
     def exports(self) -> dict[str, Any]:
-        """The stack's outputs (see `headrace_infra.outputs.Outputs`)."""
+        """Return the stack outputs (see `headrace_infra.outputs.Outputs`)."""
         nodes = [self._node(node) for node in self._settings.nodes]
         names = [self._settings.host_name(node) for node in self._settings.nodes]
         port = self._settings.client_ports()[0]

@@ -1,7 +1,6 @@
-"""The base image of the local hosts: Debian with systemd and sshd, as a cloud image would be.
+"""Base image for local hosts: Debian with systemd and sshd, similar to a cloud image.
 
-It is built from Debian's packages by mmdebstrap, kept as an archive in the cache, and named after a
-digest of its recipe, so that a changed recipe makes a new image and an unchanged one makes nothing.
+mmdebstrap builds it. The archive is cached under a digest of the recipe.
 """
 
 import fcntl
@@ -33,8 +32,8 @@ _PACKAGES = (
     "systemd-sysv",
     "udev",
 )
-# Host keys and the machine id belong to one host, so the image has none; apt's timers would
-# hold its lock and two cores at a moment of their own choosing.
+# Host keys and the machine ID must be unique, so they are generated at boot. The apt timers are
+# masked because they take the apt lock and CPU at unpredictable times.
 _HOST_KEYS_UNIT = (
     "[Service]\\nExecStartPre=\\nExecStartPre=/usr/bin/ssh-keygen -A\\n"
     "ExecStartPre=/usr/sbin/sshd -t\\n"
@@ -56,7 +55,7 @@ _HOOKS = (
 
 @dataclass(frozen=True)
 class Recipe:
-    """What the image is made of. `mirror` is a Debian mirror; None means mmdebstrap's default."""
+    """Image build inputs. A `mirror` of None selects mmdebstrap's default."""
 
     suite: str = "bookworm"
     mirror: str | None = None
@@ -69,32 +68,31 @@ class Recipe:
 
     @property
     def reference(self) -> str:
-        """The image's name for podman."""
+        """The podman image reference."""
         return f"{_REPOSITORY}:{self.digest}"
 
     @property
     def archive(self) -> Path:
-        """The file system's archive in the cache."""
+        """Path of the cached root file system archive."""
         return paths.cache() / "images" / f"headrace-host-{self.digest}.tar"
 
 
 def let_in(container: str, public_key: str) -> None:
-    """Makes an ssh key the one that logs in to a host as USER. Raises PodmanError."""
-    own = f"-o {USER} -g {USER}"
+    """Install the only authorized SSH key of USER. Raises PodmanError."""
+    ownership = f"-o {USER} -g {USER}"
     script = (
-        f"install -d -m 0700 {own} ~{USER}/.ssh"
-        f" && install -m 0600 {own} /dev/stdin ~{USER}/.ssh/authorized_keys"
+        f"install -d -m 0700 {ownership} ~{USER}/.ssh"
+        f" && install -m 0600 {ownership} /dev/stdin ~{USER}/.ssh/authorized_keys"
     )
     podman.exec_in(container, ["sh", "-c", script], stdin=f"{public_key}\n")
 
 
 def exists(recipe: Recipe) -> bool:
-    """Whether podman has the image."""
     return podman.inspect("image", recipe.reference) is not None
 
 
 def ensure(recipe: Recipe) -> str:
-    """Builds and imports what is missing; returns the image's name. Raises PodmanError."""
+    """Build and import the image if needed, and return its reference. Raises PodmanError."""
     recipe.archive.parent.mkdir(parents=True, exist_ok=True)
     with recipe.archive.with_suffix(".lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
@@ -107,7 +105,7 @@ def ensure(recipe: Recipe) -> str:
 
 
 def remove(recipe: Recipe) -> None:
-    """Removes the image from podman unless a container uses it; the archive stays cached."""
+    """Remove the image from podman unless a container uses it; the archive stays cached."""
     if exists(recipe):
         podman.run("image", "rm", recipe.reference, check=False)
 
@@ -115,7 +113,7 @@ def remove(recipe: Recipe) -> None:
 def _build(recipe: Recipe) -> None:
     if shutil.which("mmdebstrap") is None:
         raise podman.PodmanError("mmdebstrap is not installed: apt install mmdebstrap")
-    unfinished = recipe.archive.with_name(f".unfinished-{os.getpid()}.tar")
+    temporary = recipe.archive.with_name(f".unfinished-{os.getpid()}.tar")
     command = [
         "mmdebstrap",
         "--variant=minbase",
@@ -123,16 +121,16 @@ def _build(recipe: Recipe) -> None:
         f"--include={','.join(_PACKAGES)}",
     ]
     command += [f"--customize-hook={hook}" for hook in _HOOKS]
-    command += [recipe.suite, str(unfinished)]
+    command += [recipe.suite, str(temporary)]
     if recipe.mirror is not None:
         command.append(recipe.mirror)
     try:
-        done = subprocess.run(
+        process = subprocess.run(
             command, capture_output=True, text=True, timeout=_BUILD_SECONDS, check=False
         )
-        if done.returncode != 0:
-            tail = "\n".join(done.stderr.splitlines()[-8:])
-            raise podman.PodmanError(f"mmdebstrap failed with status {done.returncode}: {tail}")
-        unfinished.rename(recipe.archive)
+        if process.returncode != 0:
+            tail = "\n".join(process.stderr.splitlines()[-8:])
+            raise podman.PodmanError(f"mmdebstrap failed with status {process.returncode}: {tail}")
+        temporary.rename(recipe.archive)
     finally:
-        unfinished.unlink(missing_ok=True)
+        temporary.unlink(missing_ok=True)

@@ -1,4 +1,4 @@
-"""What a local stack has made and its state does not know any more, by its labels."""
+"""Find a stack's podman resources by label, for cleanup after its state was lost."""
 
 import shutil
 
@@ -7,8 +7,8 @@ import yaml
 from headrace_infra import paths
 from headrace_infra.local import podman
 
-# In the order in which they can go.
-_LISTS = {
+# In deletion order.
+_LIST_COMMANDS = {
     "container": ("ps", "--all", "--format={{.Names}}"),
     "volume": ("volume", "ls", "--format={{.Name}}"),
     "network": ("network", "ls", "--format={{.Name}}"),
@@ -16,26 +16,26 @@ _LISTS = {
 
 
 def find(stack: str) -> list[tuple[str, str]]:
-    """Kind and name of each; none where podman is not installed."""
+    """Return the kind and name of each resource, or nothing if podman is not installed."""
     if shutil.which("podman") is None:
         return []
     label = f"--filter=label={podman.OWNER_LABEL}={_owner(stack)}"
     return [
         (kind, name)
-        for kind, command in _LISTS.items()
+        for kind, command in _LIST_COMMANDS.items()
         for name in podman.run(*command, label).split()
     ]
 
 
 def remove(stack: str) -> list[tuple[str, str]]:
-    """Removes them, and returns what there was."""
-    found = find(stack)
-    for kind, name in found:
+    """Delete the stack's resources and return their kinds and names."""
+    resources = find(stack)
+    for kind, name in resources:
         if kind == "container":
             podman.remove_container(name, _owner(stack))
         else:
             podman.run(kind, "rm", name)
-    return found
+    return resources
 
 
 def _owner(stack: str) -> str:

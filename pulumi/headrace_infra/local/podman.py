@@ -1,7 +1,7 @@
-"""A thin, typed layer over the podman command.
+"""Typed wrapper around the podman CLI.
 
-Everything made here carries a label with its owner, and nothing without that label is changed or
-removed: a user's own containers, networks and volumes are safe from a name clash.
+Resources are labeled with their stack, and only labeled resources are modified. A name clash
+therefore never affects the user's own containers, networks or volumes.
 """
 
 import json
@@ -18,9 +18,9 @@ from typing import Any
 OWNER_LABEL = "headrace.stack"
 
 _CAP_SYS_RESOURCE = 24
-_WANTED_FILES = 1_048_576
-_WANTED_PROCESSES = 1_048_576
-# podman hands no more processes than this on to a container when it may not raise the limit.
+_MAX_FILES = 1_048_576
+_MAX_PROCESSES = 1_048_576
+# podman's process limit for containers when it lacks CAP_SYS_RESOURCE.
 _PROCESSES_WITHOUT_CAPABILITY = 32_768
 _COMMAND_SECONDS = 300
 _BOOT_SECONDS = 240
@@ -29,13 +29,13 @@ _STOP_SECONDS = 30
 
 
 class PodmanError(RuntimeError):
-    """podman refused, is missing, or a host did not come up; the text says which and why."""
+    """podman is missing, a command failed, or a host did not boot."""
 
 
 def run(*arguments: str, stdin: str | None = None, check: bool = True) -> str:
-    """Runs `podman ARGUMENTS` and returns its standard output. Raises PodmanError."""
+    """Run `podman ARGUMENTS` and return its stdout. Raises PodmanError."""
     try:
-        done = subprocess.run(
+        process = subprocess.run(
             ["podman", *arguments],
             input=stdin,
             capture_output=True,
@@ -48,51 +48,50 @@ def run(*arguments: str, stdin: str | None = None, check: bool = True) -> str:
             "podman is not installed: apt install podman runc netavark aardvark-dns"
         ) from None
     except subprocess.TimeoutExpired:
-        raise PodmanError(f"podman {arguments[0]} took more than {_COMMAND_SECONDS} s") from None
-    if check and done.returncode != 0:
-        raise PodmanError(f"podman {' '.join(arguments[:3])}: {done.stderr.strip()}")
-    return done.stdout
+        raise PodmanError(f"podman {arguments[0]} timed out after {_COMMAND_SECONDS} s") from None
+    if check and process.returncode != 0:
+        raise PodmanError(f"podman {' '.join(arguments[:3])}: {process.stderr.strip()}")
+    return process.stdout
 
 
 def inspect(kind: str, name: str) -> dict[str, Any] | None:
-    """What podman knows of a container, image, network or volume; None where there is none."""
+    """Inspect a container, image, network or volume. Return None if it does not exist."""
     if kind == "container":
         text = run("container", "inspect", name, check=False)
     else:
         text = run(kind, "inspect", name, check=False)
-    found = json.loads(text) if text.strip() else []
-    return dict(found[0]) if found else None
+    matches = json.loads(text) if text.strip() else []
+    return dict(matches[0]) if matches else None
 
 
 def owner(kind: str, name: str) -> str | None:
-    """The owner in an object's label; None where there is no such object or no label."""
-    found = inspect(kind, name)
-    if found is None:
+    """Return the owner label, or None if the resource or the label does not exist."""
+    details = inspect(kind, name)
+    if details is None:
         return None
-    labels = found.get("Config", {}).get("Labels") if kind in ("container", "image") else None
-    labels = labels or found.get("Labels") or found.get("labels") or {}
+    labels = details.get("Config", {}).get("Labels") if kind in ("container", "image") else None
+    labels = labels or details.get("Labels") or details.get("labels") or {}
     value = labels.get(OWNER_LABEL)
     return str(value) if value is not None else None
 
 
-def refuse_foreign(kind: str, name: str, wanted: str) -> bool:
-    """Whether the object exists and is ours. Raises PodmanError if it is somebody else's."""
+def check_ownership(kind: str, name: str, expected_owner: str) -> bool:
+    """Return whether the resource exists. Raise PodmanError if it has a different owner."""
     if inspect(kind, name) is None:
         return False
-    found = owner(kind, name)
-    if found != wanted:
+    actual = owner(kind, name)
+    if actual != expected_owner:
         raise PodmanError(
-            f"{kind} {name} exists and is not ours (label {OWNER_LABEL} is "
-            f"{found!r}, not {wanted!r}): remove it or choose another headrace:name"
+            f"{kind} {name} does not belong to this stack (label {OWNER_LABEL} is {actual!r}, not "
+            f"{expected_owner!r}); remove it or choose another headrace:name"
         )
     return True
 
 
 def runtime_options(cgroup_root: Path = Path("/sys/fs/cgroup")) -> list[str]:
-    """The global options that choose an OCI runtime able to boot systemd here.
+    """Return the options that select an OCI runtime able to boot systemd.
 
-    With cgroup v2 podman's own choice is right. With v1 or the hybrid layout crun refuses, so runc
-    is required.
+    The default works with cgroup v2. crun fails on v1 and hybrid hierarchies, which need runc.
     """
     if (cgroup_root / "cgroup.controllers").exists():
         return []
@@ -104,24 +103,23 @@ def runtime_options(cgroup_root: Path = Path("/sys/fs/cgroup")) -> list[str]:
 
 
 def limit_options() -> list[str]:
-    """`--ulimit` options no higher than this process may hand on.
+    """Return `--ulimit` options that this process is allowed to set.
 
-    podman asks for a million open files by default and fails where the hard limit is lower and the
-    capability to raise it is missing.
+    By default podman requests a million open files, and fails if it cannot raise the hard limit.
     """
     may_raise = _has_capability(_CAP_SYS_RESOURCE)
-    files = _WANTED_FILES if may_raise else _hard_limit(resource.RLIMIT_NOFILE, _WANTED_FILES)
+    files = _MAX_FILES if may_raise else _hard_limit(resource.RLIMIT_NOFILE, _MAX_FILES)
     processes = (
-        _WANTED_PROCESSES
+        _MAX_PROCESSES
         if may_raise
         else _hard_limit(resource.RLIMIT_NPROC, _PROCESSES_WITHOUT_CAPABILITY)
     )
     return [f"--ulimit=nofile={files}:{files}", f"--ulimit=nproc={processes}:{processes}"]
 
 
-def _hard_limit(kind: int, at_most: int) -> int:
+def _hard_limit(kind: int, maximum: int) -> int:
     hard = resource.getrlimit(kind)[1]
-    return at_most if hard == resource.RLIM_INFINITY else min(hard, at_most)
+    return maximum if hard == resource.RLIM_INFINITY else min(hard, maximum)
 
 
 def _has_capability(number: int) -> bool:
@@ -132,22 +130,21 @@ def _has_capability(number: int) -> bool:
 
 
 def mac_address(address: str) -> str:
-    """A host's hardware address, from its IPv4 address.
+    """Derive a stable MAC address from an IPv4 address.
 
-    A host that is started again must have the one it had: its neighbours remember it, and would
-    talk to nobody for up to a minute.
+    If it changed on restart, stale ARP entries would cut the host off for up to a minute.
     """
     return ":".join(f"{octet:02x}" for octet in (0x02, 0x48, *IPv4Address(address).packed))
 
 
 def require_root() -> None:
-    """Raises PodmanError unless root: containers without it have no address to reach them at."""
+    """Raise PodmanError unless run as root. Rootless containers have no routable address."""
     if os.geteuid() != 0:
         raise PodmanError("the local stack needs root: run it with sudo -E")
 
 
 def wait_for_systemd(container: str) -> None:
-    """Waits until systemd has booted in a container. Raises PodmanError with what has failed."""
+    """Wait until systemd has booted in a container. Raises PodmanError on timeout."""
     deadline = time.monotonic() + _BOOT_SECONDS
     state = ""
     while time.monotonic() < deadline:
@@ -157,17 +154,17 @@ def wait_for_systemd(container: str) -> None:
         time.sleep(_POLL_SECONDS)
     logs = run("logs", "--tail", "20", container, check=False)
     raise PodmanError(
-        f"{container}: systemd is {state or 'silent'} after {_BOOT_SECONDS} s: {logs}"
+        f"{container}: systemd is {state or 'unresponsive'} after {_BOOT_SECONDS} s: {logs}"
     )
 
 
-def remove_container(name: str, wanted_owner: str) -> None:
-    """Stops and removes one of our containers; nothing to do if it is gone."""
-    if refuse_foreign("container", name, wanted_owner):
+def remove_container(name: str, expected_owner: str) -> None:
+    """Stop and remove a container of this stack, if it exists."""
+    if check_ownership("container", name, expected_owner):
         run("rm", "--force", "--time", str(_STOP_SECONDS), "--ignore", name)
 
 
 def exec_in(container: str, command: Sequence[str], stdin: str | None = None) -> str:
-    """Runs a command in a container and returns its standard output."""
+    """Run a command in a container and return its stdout."""
     options = ["--interactive"] if stdin is not None else []
     return run("exec", *options, container, *command, stdin=stdin)

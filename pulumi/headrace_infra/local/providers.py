@@ -1,8 +1,8 @@
-"""Dynamic providers of the local hosts' resources, around podman and ssh-keygen.
+"""Dynamic providers that wrap podman and ssh-keygen.
 
-Pulumi pickles a provider into its state by the name of its class, so these classes hold no data,
-and a stack made by an old version of this file is still removed by a new one. Every `read` answers
-an empty id for what is gone, so that `pulumi up --refresh` makes it again.
+Pulumi pickles providers into the stack state by class name. They must stay stateless so that new
+code can destroy old stacks. `read` returns an empty ID for a missing resource, which makes `pulumi
+up --refresh` recreate it.
 """
 
 import subprocess
@@ -26,7 +26,7 @@ _DATA_DIRECTORY = "/var/lib/headrace"
 
 
 class _Provider(ResourceProvider):
-    """Shared parts: a plain comparison of inputs, and no secret in the pickled class."""
+    """Base provider that diffs inputs and is serialized without encryption."""
 
     serialize_as_secret_always = False
     replace_on: ClassVar[tuple[str, ...]] = ()
@@ -34,7 +34,7 @@ class _Provider(ResourceProvider):
 
     @override
     def diff(self, _id: str, _olds: dict[str, Any], _news: dict[str, Any]) -> DiffResult:
-        """Names what changed; what cannot be changed in place is removed first, then made anew."""
+        """Compare inputs. Replacement deletes the old resource before creating the new one."""
         replaces = [key for key in self.replace_on if _olds.get(key) != _news.get(key)]
         updates = [key for key in self.update_on if _olds.get(key) != _news.get(key)]
         return DiffResult(
@@ -68,14 +68,14 @@ class ImageProvider(_Provider):
 
 
 class NetworkProvider(_Provider):
-    """The hosts' own bridge. Inputs: name, subnet, owner."""
+    """The bridge network. Inputs: name, subnet, owner."""
 
     replace_on = ("name", "subnet")
 
     @override
     def create(self, props: dict[str, Any]) -> CreateResult:
         name = str(props["name"])
-        if not podman.refuse_foreign("network", name, str(props["owner"])):
+        if not podman.check_ownership("network", name, str(props["owner"])):
             podman.run(
                 "network",
                 "create",
@@ -89,14 +89,14 @@ class NetworkProvider(_Provider):
 
     @override
     def read(self, id_: str, props: dict[str, Any]) -> ReadResult:
-        found = podman.inspect("network", id_)
-        if found is None:
+        network = podman.inspect("network", id_)
+        if network is None:
             return ReadResult("", props)
-        return ReadResult(id_, {**props, "subnet": found["subnets"][0]["subnet"]})
+        return ReadResult(id_, {**props, "subnet": network["subnets"][0]["subnet"]})
 
     @override
     def delete(self, _id: str, _props: dict[str, Any]) -> None:
-        if podman.refuse_foreign("network", _id, str(_props["owner"])):
+        if podman.check_ownership("network", _id, str(_props["owner"])):
             podman.run("network", "rm", _id)
 
 
@@ -108,7 +108,7 @@ class VolumeProvider(_Provider):
     @override
     def create(self, props: dict[str, Any]) -> CreateResult:
         name = str(props["name"])
-        if not podman.refuse_foreign("volume", name, str(props["owner"])):
+        if not podman.check_ownership("volume", name, str(props["owner"])):
             podman.run(
                 "volume", "create", "--label", f"{podman.OWNER_LABEL}={props['owner']}", name
             )
@@ -120,7 +120,7 @@ class VolumeProvider(_Provider):
 
     @override
     def delete(self, _id: str, _props: dict[str, Any]) -> None:
-        if podman.refuse_foreign("volume", _id, str(_props["owner"])):
+        if podman.check_ownership("volume", _id, str(_props["owner"])):
             podman.run("volume", "rm", _id)
 
 
@@ -176,7 +176,7 @@ class HostProvider(_Provider):
     @override
     def create(self, props: dict[str, Any]) -> CreateResult:
         name = str(props["name"])
-        # A host of ours that state does not know is what an interrupted run left behind.
+        # Remove any container left over from an interrupted run.
         podman.remove_container(name, str(props["owner"]))
         try:
             self._start(name, props)
@@ -215,10 +215,10 @@ class HostProvider(_Provider):
 
     @override
     def read(self, id_: str, props: dict[str, Any]) -> ReadResult:
-        found = podman.inspect("container", id_)
-        if found is None:
+        container = podman.inspect("container", id_)
+        if container is None:
             return ReadResult("", props)
-        return ReadResult(id_, {**props, "running": bool(found["State"]["Running"])})
+        return ReadResult(id_, {**props, "running": bool(container["State"]["Running"])})
 
     @override
     def update(self, _id: str, _olds: dict[str, Any], _news: dict[str, Any]) -> UpdateResult:
@@ -231,7 +231,7 @@ class HostProvider(_Provider):
 
     @staticmethod
     def _prepare(name: str, props: Mapping[str, Any]) -> dict[str, Any]:
-        """Waits for the boot, lets the key in, and reads the host's own key."""
+        """Wait for the host to boot, authorize the SSH key, and read the host key."""
         podman.wait_for_systemd(name)
         image.let_in(name, str(props["authorized_key"]))
         host_key = " ".join(podman.exec_in(name, ["cat", _HOST_KEY]).split()[:2])

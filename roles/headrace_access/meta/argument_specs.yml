@@ -1,71 +1,72 @@
 ---
 argument_specs:
   main:
-    short_description: Brings users, access rules and quotas to what the inventory says
+    short_description: Applies the users, ACLs and quotas defined in the inventory
     description:
-      - Writes files for clients, too, with the superuser's login, here and for root on each node.
+      - Also writes client configuration files with the superuser's credentials, on the control node
+        and for root on each broker host.
     options:
       headrace_access_superuser:
         type: str
         default: "{{ headrace_superuser | default('admin') }}"
-        description: Name of the user that may do everything.
+        description: Name of the superuser.
       headrace_access_password:
         type: str
         no_log: true
         default: "{{ headrace_superuser_password | default('') }}"
-        description: Its password; without one, a password is made and kept in the directory below.
+        description: >-
+          Superuser password. If empty, one is generated and stored in headrace_access_directory.
       headrace_access_superusers:
         type: list
         elements: str
         default: "{{ headrace_superusers | default([]) }}"
-        description: Others that may do everything, for example User:CN=ops,O=Acme.
+        description: Additional superuser principals, for example User:CN=ops,O=Acme.
       headrace_access_users:
         type: dict
         no_log: true
         default: "{{ headrace_users | default({}) }}"
         description: >-
-          Users by name, each with a password and rules such as `read topic:orders`; the rules are
-          all that the user has.
+          Users by name, each with a `password` and `rules` (ACLs such as `read topic:orders`). A
+          listed user's other ACLs are removed.
       headrace_access_roles:
         type: dict
         default: "{{ headrace_roles | default({}) }}"
         description: >-
-          Roles by name, each with its members (users, or group:NAME as tokens name groups) and
-          rules; these are all that the role has.
+          Roles by name, each with `members` (users, or group:NAME for a token's group claim) and
+          `rules`. A listed role's other members and ACLs are removed.
       headrace_access_absent_users:
         type: list
         elements: str
         default: "{{ headrace_absent_users | default([]) }}"
-        description: Users to delete, with their rules; roles as role:NAME.
+        description: Users to delete along with their ACLs. Use role:NAME to delete a role.
       headrace_access_quotas:
         type: dict
         default: "{{ headrace_quotas | default({}) }}"
-        description: >-
-          Limits by whose they are, for example user:ann with producer_byte_rate 10MiB.
+        description: Quotas by entity, for example user:ann with producer_byte_rate 10MiB.
       headrace_access_authorization:
         type: str
         choices: ["off", "report", "on"]
         default: "on"
-        description: Whether access rules decide.
+        description: ACL enforcement mode.
       headrace_access_audit:
         type: bool
         default: "{{ headrace_audit | default(true) }}"
-        description: Whether logins, changes and refusals are written to the topic __audit_log.
+        description: >-
+          Whether to record authentications, changes and denials in the __audit_log topic.
       headrace_access_open_ports:
         type: bool
         default: "{{ headrace_open_ports | default(headrace_ports_open | default(false)) }}"
         description: >-
-          Whether the ports without a login are still there. Who comes that way may do everything,
-          as before.
+          Whether unauthenticated ports remain open. If true, anonymous clients are superusers.
       headrace_access_directory:
         type: path
         default: "{{ headrace_private_directory | default(inventory_dir ~ '/private') }}"
-        description: Where files for clients are written, here.
+        description: Directory on the control node for client configuration files.
       headrace_access_secure_port:
         type: int
         default: "{{ headrace_secure_port | default(9093) }}"
-        description: Port of the Kafka API with TLS and logins.
+        description: Port of the SASL_SSL Kafka listener.
       headrace_access_group:
         type: str
         default: headrace
-        description: The cluster's inventory group.
+        description: Inventory group that contains all brokers.

@@ -3,7 +3,7 @@ galaxy_info:
   role_name: access
   namespace: headrace
   author: Headrace maintainers
-  description: Brings users, access rules and quotas to what the inventory says
+  description: Applies the users, ACLs and quotas defined in the inventory
   license: Apache-2.0
   min_ansible_version: "2.16"
   platforms:

@@ -1,5 +1,5 @@
 ---
-- name: See whether the package is there
+- name: Check whether Headrace is installed
   ansible.builtin.stat:
     path: /usr/bin/headrace
   register: __headrace_access_program
@@ -11,13 +11,13 @@
     headrace_ports_group: "{{ headrace_access_group }}"
   when: headrace_open_ports is not defined
 
-- name: Bring users, rules and quotas to what the inventory says
-  # It comes by standard input: a command line can be read by others.
+- name: Apply users, ACLs and quotas
+  # Pass secrets on stdin, because command lines are visible to other users.
   ansible.builtin.command:
     argv: >-
       {{ ['headrace', 'security', 'apply', '-', '--format=json']
          + (['--dry-run'] if ansible_check_mode else []) }}
-    stdin: "{{ __headrace_access_wanted | to_json(ensure_ascii=false) }}"
+    stdin: "{{ __headrace_access_desired | to_json(ensure_ascii=false) }}"
   register: __headrace_access_applied
   changed_when: >-
     __headrace_access_applied.rc == 0
@@ -28,7 +28,7 @@
   run_once: true
   when: __headrace_access_program.stat.exists
 
-- name: Say what has changed, or what stands in the way
+- name: Report changes or errors
   ansible.builtin.assert:
     that: __headrace_access_applied.rc == 0
     success_msg: "{{ (__headrace_access_applied.stdout | from_json).changes }}"
@@ -36,7 +36,7 @@
   run_once: true
   when: __headrace_access_program.stat.exists
 
-- name: Write how the superuser logs in, for commands of root on the node
+- name: Write superuser credentials for root on the node
   ansible.builtin.template:
     src: client.properties.j2
     dest: /etc/headrace/client.properties
@@ -44,17 +44,17 @@
     group: root
     mode: "0600"
   vars:
-    __headrace_access_trusted: /etc/headrace/tls/ca.crt
+    __headrace_access_ca_file: /etc/headrace/tls/ca.crt
   no_log: true
   when: __headrace_access_program.stat.exists
 
-- name: Write how the superuser logs in, for clients here
+- name: Write superuser credentials on the control node
   ansible.builtin.template:
     src: "{{ item }}.j2"
     dest: "{{ headrace_access_directory }}/{{ item }}"
     mode: "0600"
   vars:
-    __headrace_access_trusted: "{{ headrace_access_directory }}/ca.crt"
+    __headrace_access_ca_file: "{{ headrace_access_directory }}/ca.crt"
   loop: [client.properties, client-java.properties]
   delegate_to: localhost
   become: false

@@ -1,12 +1,12 @@
 ---
-# Who does not log in, where a port lets such clients in.
+# Principal of unauthenticated clients.
 __headrace_access_anonymous: User:ANONYMOUS
-__headrace_access_word: >-
+__headrace_access_password: >-
   {{ headrace_access_password
      or lookup('ansible.builtin.password',
                headrace_access_directory ~ '/' ~ headrace_access_superuser ~ '.password',
                length=32, chars=['ascii_letters', 'digits']) }}
-__headrace_access_wanted:
+__headrace_access_desired:
   authorization: "{{ headrace_access_authorization }}"
   audit: "{{ 'on' if headrace_access_audit | bool else 'off' }}"
   superusers: >-
@@ -14,7 +14,7 @@ __headrace_access_wanted:
        + ([__headrace_access_anonymous] if headrace_access_open_ports | bool else []) }}
   users: >-
     {{ headrace_access_users
-       | combine({headrace_access_superuser: {'password': __headrace_access_word}}) }}
+       | combine({headrace_access_superuser: {'password': __headrace_access_password}}) }}
   roles: "{{ headrace_access_roles }}"
   absent: "{{ headrace_access_absent_users }}"
   quotas: "{{ headrace_access_quotas }}"

@@ -1,10 +1,10 @@
 ---
 argument_specs:
   main:
-    short_description: Starts brokers that are down and waits for one cluster
+    short_description: Starts stopped brokers and waits until they form a cluster
     description:
-      - All seeds are started together, because none of them begins a cluster alone. The other nodes
-        follow when the seeds answer. A broker that runs is left alone.
+      - Seed nodes start together, because no seed can bootstrap the cluster alone. Other nodes
+        start once the seeds are ready. Running brokers are not affected.
     options:
       headrace_seeds:
         type: list
@@ -14,13 +14,13 @@ argument_specs:
       headrace_advertised_address:
         type: str
         required: true
-        description: The address that clients and the other nodes use.
+        description: Address advertised to clients and peers.
       headrace_bootstrap_admin_url:
         type: str
         default: >-
           http://{{ '[' ~ headrace_advertised_address ~ ']' if ':' in headrace_advertised_address
              else headrace_advertised_address }}:{{ headrace_admin_port | default(9644) }}
-        description: The host's admin API.
+        description: URL of the node's admin API.
       headrace_bootstrap_admin_socket:
         type: str
         default: >-
@@ -30,8 +30,9 @@ argument_specs:
                            in ['', '/var/lib/headrace', '/var/lib/headrace/data']
                         else headrace_data_mount ~ '/headrace')) ~ '/admin.sock'
              if headrace_security | default(false) | bool else omit }}
-        description: The broker's own door, which needs no login; used on secured clusters.
+        description: >-
+          Unix socket of the admin API. Used on secured clusters because it needs no credentials.
       headrace_bootstrap_timeout_seconds:
         type: int
         default: 300
-        description: How long a broker may take to be ready.
+        description: How long to wait for a broker to become ready.

@@ -3,7 +3,7 @@ galaxy_info:
   role_name: bootstrap
   namespace: headrace
   author: Headrace maintainers
-  description: Starts the brokers and waits for one cluster
+  description: Starts stopped brokers and waits until they form a cluster
   license: Apache-2.0
   min_ansible_version: "2.16"
   platforms:

@@ -1,14 +1,14 @@
 ---
-- name: See whether the package is there
+- name: Check whether Headrace is installed
   ansible.builtin.stat:
     path: /usr/bin/headrace
   register: __headrace_bootstrap_program
 
-- name: Start the seeds, then the others
+- name: Start the brokers
   when: __headrace_bootstrap_program.stat.exists
   block:
-    - name: Start the seeds together
-      # Without waiting: a seed is ready only when the others have answered it.
+    - name: Start the seed nodes
+      # Do not block: a seed becomes ready only after it has reached the other seeds.
       ansible.builtin.systemd_service:
         name: headrace.service
         enabled: true
@@ -36,20 +36,20 @@
         - inventory_hostname not in headrace_seeds
         - not ansible_check_mode
 
-- name: Ask for the cluster's id
+- name: Get the cluster ID
   ansible.builtin.uri:
     url: "{{ headrace_bootstrap_admin_url }}/v1/cluster/uuid"
     unix_socket: "{{ headrace_bootstrap_admin_socket }}"
   register: __headrace_bootstrap_uuid
   when: not ansible_check_mode
 
-- name: Refuse two clusters
+- name: Verify that all nodes belong to the same cluster
   ansible.builtin.assert:
     that: __headrace_bootstrap_uuids | length == 1
     fail_msg: >-
-      the hosts are in {{ __headrace_bootstrap_uuids | length }} clusters
-      ({{ __headrace_bootstrap_uuids | join(', ') }}): one of them has the data of another cluster
-      in its data directory
+      the hosts belong to {{ __headrace_bootstrap_uuids | length }} different clusters
+      ({{ __headrace_bootstrap_uuids | join(', ') }}); check for a data directory left over from
+      another cluster
     quiet: true
   when: not ansible_check_mode
   vars:

@@ -1,5 +1,5 @@
 ---
-- name: Ask whether the broker is ready
+- name: Wait until the broker is ready
   ansible.builtin.uri:
     url: "{{ headrace_bootstrap_admin_url }}/v1/status/ready"
     unix_socket: "{{ headrace_bootstrap_admin_socket }}"
@@ -10,18 +10,18 @@
   delay: 2
   failed_when: false
 
-- name: Read what the broker said
+- name: Read the broker log
   ansible.builtin.command:
     cmd: journalctl --unit=headrace.service --lines=20 --no-pager --output=cat
   register: __headrace_bootstrap_log
   changed_when: false
   when: __headrace_bootstrap_ready.status != 200
 
-- name: Name a broker that did not come up
+- name: Fail if the broker is not ready
   ansible.builtin.assert:
     that: __headrace_bootstrap_ready.status == 200
     fail_msg: >-
       the broker is not ready after {{ headrace_bootstrap_timeout_seconds }} s
-      (headrace_bootstrap_timeout_seconds); its last words:
+      (headrace_bootstrap_timeout_seconds); last log lines:
       {{ __headrace_bootstrap_log.stdout | default('') }}
     quiet: true

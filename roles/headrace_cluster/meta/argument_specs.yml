@@ -1,19 +1,19 @@
 ---
 argument_specs:
   main:
-    short_description: Brings the cluster's properties and topics to what the inventory says
+    short_description: Applies the cluster configuration and topics defined in the inventory
     description:
-      - Restarts nothing and deletes nothing. What the inventory leaves out stays as it is.
+      - Never restarts brokers or deletes topics. Settings that are not listed keep their values.
     options:
       headrace_cluster_wanted:
         type: dict
         default: "{{ headrace_cluster_properties | default({}) }}"
         description: >-
-          Properties of the whole cluster, for example log.retention.ms with 7d; the names are those
-          of `headrace_node_properties` or Apache Kafka's.
+          Cluster-wide settings, for example `log.retention.ms: 7d`. Accepts Apache Kafka's names or
+          the names used in `headrace_node_properties`.
       headrace_cluster_topics:
         type: dict
         default: "{{ headrace_topics | default({}) }}"
         description: >-
-          Topics by name, each with partitions, replicas and config. A topic is made if it is not
-          there, and gets partitions that it lacks.
+          Topics by name, each with `partitions`, `replicas` and `config`. Missing topics and
+          partitions are created.

@@ -1,10 +1,10 @@
 ---
-- name: See whether the package is there
+- name: Check whether Headrace is installed
   ansible.builtin.stat:
     path: /usr/bin/headrace
   register: __headrace_cluster_program
 
-- name: Bring properties and topics to what the inventory says
+- name: Apply cluster configuration and topics
   ansible.builtin.command:
     argv: >-
       {{ ['headrace', 'cluster', 'apply', '-', '--format=json']
@@ -21,7 +21,7 @@
   run_once: true
   when: __headrace_cluster_needed | bool
 
-- name: Say what has changed, or what stands in the way
+- name: Report changes or errors
   ansible.builtin.assert:
     that: __headrace_cluster_applied.rc == 0
     success_msg: "{{ (__headrace_cluster_applied.stdout | from_json).changes }}"

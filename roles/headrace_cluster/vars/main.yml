@@ -1,5 +1,5 @@
 ---
-# An inventory that names neither asks the cluster nothing.
+# Skip the role if the inventory defines neither cluster settings nor topics.
 __headrace_cluster_needed: >-
   {{ __headrace_cluster_program.stat.exists
      and headrace_cluster_wanted | length + headrace_cluster_topics | length > 0 }}

@@ -1,9 +1,10 @@
 ---
 argument_specs:
   main:
-    short_description: Writes the configuration of a node beside the live one and lints it
+    short_description: Stages and validates the node configuration
     description:
-      - The file takes effect at once where no broker runs, and with the roll where one does.
+      - The file is applied immediately if the broker is stopped, otherwise during the rolling
+        restart.
     options: &options
       headrace_seeds:
         type: list
@@ -17,19 +18,19 @@ argument_specs:
       headrace_advertised_address:
         type: str
         required: true
-        description: The address that clients and the other nodes use.
+        description: Address advertised to clients and peers.
       headrace_configure_file:
         type: path
         default: /etc/headrace/headrace.yaml
-        description: The file that the broker reads.
+        description: Path of the active configuration file.
       headrace_configure_staged_file:
         type: path
         default: /etc/headrace/staged.yaml
-        description: Where the wanted file waits until it has been linted and may take effect.
+        description: Path of the validated configuration file that is waiting to be applied.
       headrace_configure_package_directory:
         type: path
         default: /var/cache/headrace-install
-        description: Where headrace_install says which package is installed and which should run.
+        description: Directory in which headrace_install records the installed and target packages.
       headrace_configure_data_directory:
         type: path
         default: >-
@@ -38,15 +39,15 @@ argument_specs:
                        if headrace_data_mount | default('', true)
                           in ['', '/var/lib/headrace', '/var/lib/headrace/data']
                        else headrace_data_mount ~ '/headrace') }}
-        description: Where the broker keeps its data.
+        description: The broker's data directory.
       headrace_configure_listen_address:
         type: str
         default: "{{ headrace_advertised_address }}"
-        description: Where the Kafka and RPC ports listen.
+        description: Bind address of the Kafka and RPC listeners.
       headrace_configure_admin_address:
         type: str
         default: "{{ headrace_advertised_address }}"
-        description: Where the admin API listens.
+        description: Bind address of the admin API.
       headrace_configure_kafka_port:
         type: int
         default: "{{ headrace_kafka_port | default(9092) }}"
@@ -55,31 +56,30 @@ argument_specs:
         type: bool
         default: "{{ headrace_security | default(false) }}"
         description: >-
-          Whether there is a Kafka port with TLS and logins, and TLS between the nodes. Of a running
-          cluster each run takes the nodes one step further, so that they go on talking.
+          Whether to enable the SASL_SSL listener and TLS between nodes. On a running cluster, each
+          run advances rpc_tls by one step so that peers stay connected.
       headrace_configure_open_ports:
         type: bool
         default: "{{ headrace_open_ports | default(headrace_ports_open | default(false)) }}"
         description: >-
-          Of a secured node, whether the Kafka port without TLS and logins stays beside the other,
-          and the admin API asks for no login. By default a new cluster is closed and an existing one
-          keeps its ports.
+          Whether a secured node keeps its plaintext Kafka listener and unauthenticated HTTP APIs.
+          By default a new cluster has neither, and an existing cluster keeps its current ports.
       headrace_configure_secure_port:
         type: int
         default: "{{ headrace_secure_port | default(9093) }}"
-        description: Port of the Kafka API with TLS and logins.
+        description: Port of the SASL_SSL Kafka listener.
       headrace_configure_tls_directory:
         type: path
         default: /etc/headrace/tls
-        description: Where the node's certificate and key are.
+        description: Directory of the node's certificate and key.
       headrace_configure_group:
         type: str
         default: headrace
-        description: The cluster's inventory group.
+        description: Inventory group that contains all brokers.
       headrace_configure_rpc_port:
         type: int
         default: "{{ headrace_rpc_port | default(33145) }}"
-        description: Port of the RPC between nodes, the same on all of them.
+        description: Internal RPC port. Must be the same on all nodes.
       headrace_configure_admin_port:
         type: int
         default: "{{ headrace_admin_port | default(9644) }}"
@@ -88,27 +88,29 @@ argument_specs:
         type: int
         default: "{{ headrace_registry_port | default(8081) }}"
         description: >-
-          Port of the schema registry; 0: none. A broker whose port another program has starts
-          without it.
+          Schema registry port, or 0 to disable it. If the port is in use, the broker starts without
+          the registry.
       headrace_configure_proxy_port:
         type: int
         default: "{{ headrace_proxy_port | default(8082) }}"
         description: >-
-          Port of the HTTP proxy; 0: none. A broker whose port another program has starts without
-          it.
+          HTTP proxy port, or 0 to disable it. If the port is in use, the broker starts without the
+          proxy.
       headrace_configure_console_port:
         type: int
         default: "{{ headrace_console_port | default(8080) }}"
         description: >-
-          Port of the web console; 0: none. Without headrace_security only the host itself reaches it.
+          Web console port, or 0 to disable it. Binds to localhost unless headrace_security is set.
       headrace_configure_properties:
         type: dict
         default: "{{ headrace_node_properties | default({}) }}"
-        description: More keys under `headrace:`; they win over the template's.
+        description: >-
+          Extra settings for the `headrace:` section; they override the template. Cluster-wide
+          settings are only initialized from here. Change them with headrace_cluster_properties.
       headrace_configure_tuners:
         type: dict
         default: "{{ headrace_tuners | default({}) }}"
-        description: Keys under `tuner:`, for example tune_network.
+        description: Settings for the `tuner:` section, for example tune_network.
   apply:
-    short_description: Puts the staged file in the live one's place
+    short_description: Activates the staged configuration
     options: *options

@@ -1,5 +1,5 @@
 ---
-- name: Put the staged configuration in the live one's place
+- name: Activate the staged configuration
   ansible.builtin.copy:
     src: "{{ headrace_configure_staged_file }}"
     dest: "{{ headrace_configure_file }}"

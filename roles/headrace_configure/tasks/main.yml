@@ -1,5 +1,5 @@
 ---
-- name: See whether the package is there and a broker runs
+- name: Get the package and service state
   ansible.builtin.shell:
     cmd: |
       test -x /usr/bin/headrace && echo installed || echo bare
@@ -9,24 +9,24 @@
   changed_when: false
   check_mode: false
 
-- name: Look for data of a release that put none on headrace_data_mount
+- name: Check for existing data in the default directory
   ansible.builtin.stat:
     path: /var/lib/headrace/data/identity.json
-  register: __headrace_configure_former
+  register: __headrace_configure_default_identity
   check_mode: false
 
-- name: Leave the data where it is
-  ansible.builtin.set_fact: # noqa: var-naming[no-role-prefix] - the roles after this one go by it
+- name: Keep using the existing data directory
+  ansible.builtin.set_fact: # noqa: var-naming[no-role-prefix] - later roles read it
     headrace_configure_data_directory: /var/lib/headrace/data
     headrace_data_directory: /var/lib/headrace/data
   when:
-    - __headrace_configure_former.stat.exists
+    - __headrace_configure_default_identity.stat.exists
     - headrace_data_directory is not defined
 
-- name: Make the data folder
-  # The broker's user may not, outside /var/lib/headrace. The disks above are mounted first: the folder
-  # must not lie hidden below one, and the lint that follows tells when one is missing.
-  # systemd-tmpfiles follows no link that the broker's user has laid.
+- name: Create the data directory
+  # The broker user cannot create directories outside /var/lib/headrace. RequiresMountsFor mounts
+  # the disk first so that it cannot hide the directory; `config lint` reports a missing disk.
+  # systemd-tmpfiles does not follow symlinks planted by the broker user.
   ansible.builtin.command:
     argv:
       - systemd-run
@@ -39,8 +39,8 @@
       - "-"
     stdin: d "{{ headrace_configure_data_directory }}" 0750 headrace headrace -
     creates: "{{ headrace_configure_data_directory }}"
-  register: __headrace_configure_folder
-  changed_when: "' exists' not in __headrace_configure_folder.msg"
+  register: __headrace_configure_mkdir
+  changed_when: "' exists' not in __headrace_configure_mkdir.msg"
   when: __headrace_configure_state.stdout_lines[0] == 'installed'
 
 - name: Detect the open ports of an existing cluster
@@ -52,52 +52,52 @@
     - headrace_configure_security | bool
     - headrace_open_ports is not defined
 
-- name: Choose how the nodes talk to each other
+- name: Determine the TLS mode between nodes
   ansible.builtin.include_tasks: rpc_tls.yml
   when: __headrace_configure_state.stdout_lines[0] == 'installed'
 
-- name: Choose what judges the configuration
-  ansible.builtin.include_tasks: program.yml
+- name: Select the binary that validates the configuration
+  ansible.builtin.include_tasks: validator.yml
   when: __headrace_configure_state.stdout_lines[0] == 'installed'
 
-- name: Write the wanted configuration beside the live one
+- name: Stage and validate the configuration
   ansible.builtin.template:
     src: headrace.yaml.j2
     dest: "{{ headrace_configure_staged_file }}"
     owner: root
     group: headrace
     mode: "0640"
-    # What the program refuses never lies ready for a restart.
+    # Never stage a file that the broker would reject at its next restart.
     validate: "{{ __headrace_configure_program }} config lint --config %s"
-  # Only a bare host in check mode has no folder, no group and no program yet.
+  # In check mode, a fresh host has no configuration directory, group or binary yet.
   when: __headrace_configure_state.stdout_lines[0] == 'installed'
 
-- name: Remove what was unpacked
+- name: Remove the unpacked package
   ansible.builtin.file:
     path: "{{ headrace_configure_package_directory }}/unpacked"
     state: absent
   changed_when: false
 
-- name: Compare it with the file of a broker that never became ready
+- name: Check for configuration changes on a broker that never became ready
   ansible.builtin.command:
     argv: [cmp, --silent, "{{ headrace_configure_staged_file }}", "{{ headrace_configure_file }}"]
-  register: __headrace_configure_same
+  register: __headrace_configure_cmp
   changed_when: false
   failed_when: false
   when:
     - __headrace_configure_state.stdout_lines[0] == 'installed'
     - __headrace_configure_state.stdout_lines[1] == 'activating'
 
-- name: Stop a broker that never became ready, where it is to get another file
-  # That of the first attempt may be what keeps it from serving.
+- name: Stop a broker that never became ready to replace its configuration
+  # The current configuration may be the reason that it is stuck.
   ansible.builtin.systemd_service:
     name: headrace.service
     state: stopped
-  when: __headrace_configure_same.rc | default(0) != 0
+  when: __headrace_configure_cmp.rc | default(0) != 0
 
-- name: Let it take effect where no broker runs
+- name: Apply the configuration if the broker is stopped
   ansible.builtin.include_tasks: apply.yml
   when:
     - __headrace_configure_state.stdout_lines[0] == 'installed'
     - __headrace_configure_state.stdout_lines[1] in ['inactive', 'failed']
-      or __headrace_configure_same.rc | default(0) != 0
+      or __headrace_configure_cmp.rc | default(0) != 0

@@ -1,51 +1,51 @@
 ---
-# Sets __headrace_configure_rpc_tls. A cluster that does not run yet begins with the last step.
+# Sets __headrace_configure_rpc_tls. A new cluster starts directly with `required`.
 
-- name: Ask how the running nodes talk
-  # A version that knows no TLS between nodes answers nothing.
+- name: Read the current rpc_tls mode
+  # Versions without rpc_tls print nothing.
   ansible.builtin.command:
     argv: [headrace, config, get, headrace.rpc_tls, --config, "{{ headrace_configure_file }}"]
-  register: __headrace_configure_talks
+  register: __headrace_configure_current_mode
   changed_when: false
   failed_when: false
   check_mode: false
   when: __headrace_configure_state.stdout_lines[1] not in ['inactive', 'failed']
 
-- name: Take the step after the least of them
+- name: Advance rpc_tls one step beyond the lowest mode in the cluster
   ansible.builtin.set_fact:
     __headrace_configure_rpc_tls: >-
-      {{ __headrace_configure_next if __headrace_configure_is_whole
-         else __headrace_configure_talks.stdout | default('preferred') or 'accepted' }}
+      {{ __headrace_configure_next if __headrace_configure_targets_all
+         else __headrace_configure_current_mode.stdout | default('preferred') or 'accepted' }}
   vars:
-    # A run that is limited to some hosts does not know how the others talk: those that run stay as
-    # they are, and a new one calls by TLS and understands both.
-    __headrace_configure_is_whole: >-
+    # With --limit the other nodes' modes are unknown. Running nodes then keep their mode, and new
+    # nodes use `preferred`, which connects with TLS and also accepts plaintext.
+    __headrace_configure_targets_all: >-
       {{ groups[headrace_configure_group] | difference(ansible_play_hosts) | length == 0 }}
-    __headrace_configure_talking: >-
-      {{ ansible_play_hosts | map('extract', hostvars, '__headrace_configure_talks')
+    __headrace_configure_current_modes: >-
+      {{ ansible_play_hosts | map('extract', hostvars, '__headrace_configure_current_mode')
          | selectattr('stdout', 'defined') | map(attribute='stdout')
          | map('default', 'off', true) | list }}
-    __headrace_configure_least: >-
-      {{ __headrace_configure_steps | select('in', __headrace_configure_talking)
+    __headrace_configure_lowest_mode: >-
+      {{ __headrace_configure_steps | select('in', __headrace_configure_current_modes)
          | first | default('required') }}
     __headrace_configure_next: >-
       {{ (__headrace_configure_steps + ['required'])[
-           __headrace_configure_steps.index(__headrace_configure_least) + 1] }}
+           __headrace_configure_steps.index(__headrace_configure_lowest_mode) + 1] }}
   when: headrace_configure_security | bool
 
-- name: Refuse a step that would part this node from the others
+- name: Verify that the new rpc_tls mode is compatible with peers
   ansible.builtin.assert:
     that: (__headrace_configure_from | int - __headrace_configure_to | int) | abs <= 1
     fail_msg: >-
       rpc_tls is {{ __headrace_configure_steps[__headrace_configure_from | int] }} and would become
-      {{ __headrace_configure_steps[__headrace_configure_to | int] }}: nodes of the two do not
-      understand each other. Go by {{ __headrace_configure_steps | join(', ') }}, one roll a step
-      (headrace_security, or rpc_tls in headrace_node_properties)
+      {{ __headrace_configure_steps[__headrace_configure_to | int] }}, but nodes in these modes
+      cannot communicate. Step through {{ __headrace_configure_steps | join(', ') }} with one
+      rolling restart each (set headrace_security, or rpc_tls in headrace_node_properties)
     quiet: true
-  when: __headrace_configure_talks.stdout is defined
+  when: __headrace_configure_current_mode.stdout is defined
   vars:
     __headrace_configure_from: >-
-      {{ __headrace_configure_steps.index(__headrace_configure_talks.stdout or 'off') }}
+      {{ __headrace_configure_steps.index(__headrace_configure_current_mode.stdout or 'off') }}
     __headrace_configure_to: >-
       {{ __headrace_configure_steps.index(
            __headrace_configure_content.headrace.rpc_tls | default('off')) }}

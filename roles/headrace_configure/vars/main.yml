@@ -24,24 +24,25 @@ __headrace_configure_node:
   schema_registry: >-
     {{ {'address': headrace_configure_listen_address,
         'port': headrace_configure_registry_port | int}
-       if headrace_configure_registry_port | int not in __headrace_configure_taken else none }}
+       if headrace_configure_registry_port | int not in __headrace_configure_reserved_ports else none }}
   http_proxy: >-
     {{ {'address': headrace_configure_listen_address,
         'port': headrace_configure_proxy_port | int}
        if headrace_configure_proxy_port | int
-          not in __headrace_configure_taken + [headrace_configure_registry_port | int] else none }}
-  # Whoever reaches it could do everything, as long as nobody logs in.
+          not in __headrace_configure_reserved_ports + [headrace_configure_registry_port | int] else none }}
+  # Bind to localhost: without authentication, every console user has full access.
   console: >-
     {{ {'address': '127.0.0.1', 'port': headrace_configure_console_port | int}
        if headrace_configure_console_port | int
-          not in __headrace_configure_taken + [headrace_configure_registry_port | int,
+          not in __headrace_configure_reserved_ports + [headrace_configure_registry_port | int,
                                                headrace_configure_proxy_port | int] else none }}
   developer_mode: false
-# Registry, proxy and console came later than these: who has put one of them there keeps it.
-__headrace_configure_taken: >-
+# Kafka, RPC and admin ports take precedence over the registry, proxy and console, so that
+# inventories that predate those services keep working.
+__headrace_configure_reserved_ports: >-
   {{ [0] + [headrace_configure_kafka_port, headrace_configure_secure_port,
             headrace_configure_rpc_port, headrace_configure_admin_port] | map('int') | list }}
-# What a secured node has besides.
+# Overrides for a secured node.
 __headrace_configure_secured:
   tls:
     certificate: "{{ headrace_configure_tls_directory }}/node.crt"
@@ -73,7 +74,7 @@ __headrace_configure_secured:
            | combine({'address': headrace_configure_listen_address, 'tls': true, 'login': true}) }}
 __headrace_configure_open: >-
   {{ __headrace_configure_node.kafka_api if headrace_configure_open_ports | bool else [] }}
-# A running cluster's steps: neighbours understand each other.
+# Migration order of rpc_tls. Adjacent modes are compatible.
 __headrace_configure_steps: ["off", accepted, preferred, required]
 __headrace_configure_seeds: >-
   [{% for seed in headrace_seeds %}

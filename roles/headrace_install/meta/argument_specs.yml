@@ -1,39 +1,39 @@
 ---
 argument_specs:
   main:
-    short_description: Brings the exact package onto the host
+    short_description: Installs the Headrace package at an exact version
     description:
-      - Installs where no broker runs. Where one runs the package is only copied; the roll installs
-        it between stop and start, so that a running broker never loses its files.
+      - If the broker is running, the package is only staged. The rolling restart installs it while
+        the broker is stopped, so that files are never replaced under a running process.
     options: &options
       headrace_install_package_file:
         type: path
         default: "{{ headrace_package_file | default('', true) }}"
-        description: The .deb or .rpm, on the machine that runs Ansible.
+        description: Path of the .deb or .rpm on the control node.
       headrace_install_package_repository:
         type: str
         default: "{{ headrace_package_repository | default('', true) }}"
-        description: Instead of a file, the address of a repository that `make repo` wrote.
+        description: URL of a repository built by `make repo`, as an alternative to a package file.
       headrace_install_package_version:
         type: str
         default: "{{ headrace_package_version | default('', true) }}"
-        description: The version to take from the repository.
+        description: Version to install from the repository.
       headrace_install_package_key:
         type: str
         default: "{{ headrace_package_key | default('', true) }}"
-        description: The repository's public key, a file on the machine that runs Ansible.
+        description: Path of the repository's public key on the control node.
       headrace_install_package_proxy:
         type: str
         default: "{{ headrace_package_proxy | default('', true) }}"
-        description: The proxy through which the hosts reach the repository.
+        description: HTTP proxy for repository access.
       headrace_install_directory:
         type: path
         default: /var/cache/headrace-install
-        description: Where packages are kept on the host, with a record of the one installed.
+        description: Directory on the host that caches packages and records which one is installed.
       headrace_install_lock_timeout_seconds:
         type: int
         default: 300
-        description: How long to wait for another apt to finish.
+        description: How long to wait for the apt lock.
   apply:
-    short_description: Installs the package that main has copied
+    short_description: Installs the staged package
     options: *options

@@ -1,15 +1,15 @@
 ---
-# Installs the package that main.yml has laid ready. Starts nothing: the package's scripts do not.
+# Installs the package staged by main.yml. The package scripts do not start the broker.
 
-- name: Read which package should run
+- name: Read the target package name
   ansible.builtin.command:
     cmd: cat {{ headrace_install_directory }}/wanted
-  register: __headrace_install_ready
+  register: __headrace_install_staged
   changed_when: false
 
 - name: Install the package
-  # It needs nothing that a host with systemd lacks, and so no repository. The modules take a package
-  # of the installed version for the installed one, whatever its content.
+  # Any systemd host satisfies the dependencies, so no repository is needed. Ansible's package
+  # modules would skip a different build of the installed version.
   ansible.builtin.command: # noqa: command-instead-of-module
     argv: >-
       {{ __headrace_install_deb if __headrace_install_file is search('[.]deb$')
@@ -19,7 +19,7 @@
   changed_when: true
   vars:
     __headrace_install_file: >-
-      {{ headrace_install_directory }}/{{ __headrace_install_ready.stdout.split(' ', 1)[1] }}
+      {{ headrace_install_directory }}/{{ __headrace_install_staged.stdout.split(' ', 1)[1] }}
     __headrace_install_deb:
       - apt-get
       - install

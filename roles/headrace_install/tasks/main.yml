@@ -1,10 +1,10 @@
 ---
-- name: Compare the installed package with the wanted one
+- name: Compare the installed package with the target package
   ansible.builtin.include_tasks: plan.yml
 
-- name: See whether a broker runs
-  # One that has waited for other nodes since its start is active for systemd.
-  ansible.builtin.shell: # noqa: command-instead-of-module - the module cannot only ask
+- name: Check whether the broker is running
+  # systemd reports a broker as active even while it is still waiting for its peers.
+  ansible.builtin.shell: # noqa: command-instead-of-module - read-only query
     cmd: |
       if [ -e /run/headrace/waiting ]; then echo activating
       else systemctl show --property=ActiveState --value headrace.service; fi
@@ -12,17 +12,17 @@
   changed_when: false
   check_mode: false
 
-- name: Make the folder for packages
+- name: Create the package cache directory
   ansible.builtin.file:
     path: "{{ headrace_install_directory }}"
     state: directory
     owner: root
     group: root
     mode: "0755"
-  register: __headrace_install_folder
+  register: __headrace_install_cache_dir
 
-- name: Keep the package that is installed
-  # To go back to, should the new one not start. A copy may have the same name.
+- name: Save the installed package for rollback
+  # Use a subdirectory, because the new package may have the same file name.
   ansible.builtin.shell:
     cmd: |
       test -e installed || exit 0
@@ -37,8 +37,8 @@
       cp installed former/
       echo kept
     chdir: "{{ headrace_install_directory }}"
-  register: __headrace_install_kept
-  changed_when: "'kept' in __headrace_install_kept.stdout"
+  register: __headrace_install_backup
+  changed_when: "'kept' in __headrace_install_backup.stdout"
   when:
     - __headrace_install_needed | bool
     - not ansible_check_mode
@@ -46,7 +46,7 @@
 - name: Copy the package
   ansible.builtin.copy:
     src: >-
-      {{ __headrace_install_fetched ~ '/' ~ __headrace_install_name
+      {{ __headrace_install_download_dir ~ '/' ~ __headrace_install_name
          if __headrace_install_from_repository | bool else headrace_install_package_file }}
     dest: "{{ headrace_install_directory }}/{{ __headrace_install_name }}"
     remote_src: "{{ __headrace_install_from_repository | bool }}"
@@ -56,40 +56,40 @@
   register: __headrace_install_copy
   when:
     - __headrace_install_needed | bool
-    # In check mode the folder is not made, and there is nothing to compare with.
-    - not (ansible_check_mode and __headrace_install_folder is changed)
+    # Check mode does not create the directory, so there is nothing to compare.
+    - not (ansible_check_mode and __headrace_install_cache_dir is changed)
     - __headrace_install_source.stat.exists
 
-- name: Look at the copy
+- name: Compute the checksum of the copied package
   ansible.builtin.stat:
     path: "{{ headrace_install_directory }}/{{ __headrace_install_name }}"
     checksum_algorithm: sha256
   register: __headrace_install_copied
   when: __headrace_install_copy is not skipped
 
-- name: Refuse a package that changed on the way
+- name: Verify the package checksum
   ansible.builtin.assert:
     that: __headrace_install_copied.stat.checksum == __headrace_install_checksum
     fail_msg: >-
-      {{ __headrace_install_name }} changed while it was copied: is it being built? Run the
-      playbook again when it is done
+      {{ __headrace_install_name }} changed during the copy; if it is being built, wait for the
+      build and rerun the playbook
     quiet: true
   when:
     - __headrace_install_copy is not skipped
     - not ansible_check_mode
 
-- name: Say which package should run
-  # Installing it, now or in the roll, follows this file: what lies here has arrived whole.
+- name: Record the target package
+  # apply.yml installs the package named here, so write this only after verifying the copy.
   ansible.builtin.copy:
-    content: "{{ __headrace_install_wanted }}\n"
+    content: "{{ __headrace_install_target }}\n"
     dest: "{{ headrace_install_directory }}/wanted"
     owner: root
     group: root
     mode: "0644"
-  when: not (ansible_check_mode and __headrace_install_folder is changed)
+  when: not (ansible_check_mode and __headrace_install_cache_dir is changed)
 
-- name: Stop a broker that never became ready, where it is to get another package
-  # That of the first attempt may be what keeps it from serving.
+- name: Stop a broker that never became ready to replace its package
+  # The current package may be the reason that it is stuck.
   ansible.builtin.systemd_service:
     name: headrace.service
     state: stopped
@@ -97,7 +97,7 @@
     - __headrace_install_needed | bool
     - __headrace_install_service.stdout == 'activating'
 
-- name: Install where no broker runs
+- name: Install the package if the broker is stopped
   ansible.builtin.include_tasks: apply.yml
   when:
     - __headrace_install_needed | bool

@@ -1,20 +1,20 @@
 ---
-# Sets __headrace_install_needed and __headrace_install_wanted: checksum and name of the package.
+# Sets __headrace_install_needed, and __headrace_install_target (package checksum and name).
 
-- name: Fetch it from the repository
+- name: Download the package from the repository
   ansible.builtin.include_tasks: repository.yml
   when:
     - __headrace_install_from_repository | bool
     - not ansible_check_mode
 
-- name: Look at what was fetched
+- name: Compute the checksum of the downloaded package
   ansible.builtin.stat:
-    path: "{{ __headrace_install_fetched }}/{{ __headrace_install_name }}"
+    path: "{{ __headrace_install_download_dir }}/{{ __headrace_install_name }}"
     checksum_algorithm: sha256
-  register: __headrace_install_sent
+  register: __headrace_install_download
   when: __headrace_install_from_repository | bool
 
-- name: Look at the package here
+- name: Compute the checksum of the local package
   ansible.builtin.stat:
     path: "{{ headrace_install_package_file }}"
     checksum_algorithm: sha256
@@ -25,14 +25,14 @@
   check_mode: false
   when: not __headrace_install_from_repository | bool
 
-- name: Refuse a missing package
+- name: Verify that the package file exists
   ansible.builtin.assert:
     that: __headrace_install_local.stat.exists
     fail_msg: "headrace_package_file: {{ headrace_install_package_file }} does not exist"
     quiet: true
   when: not __headrace_install_from_repository | bool
 
-- name: Ask whether it is installed
+- name: Query the package status
   ansible.builtin.shell: # noqa: command-instead-of-module
     cmd: |
       if command -v dpkg-query >/dev/null; then
@@ -51,11 +51,11 @@
   failed_when: false
   check_mode: false
 
-- name: Compare
+- name: Determine whether installation is needed
   ansible.builtin.set_fact:
-    __headrace_install_wanted: >-
+    __headrace_install_target: >-
       {{ __headrace_install_checksum }} {{ __headrace_install_name }}
-    # The version alone does not tell two builds of one version apart, so the checksum decides.
+    # Compare checksums, because two builds can have the same version.
     __headrace_install_needed: >-
       {{ __headrace_install_status.stdout | default('', true) != 'installed'
          or __headrace_install_record.stdout | default('', true)

@@ -1,11 +1,10 @@
 ---
-# Fetches the wanted version from a repository, checked against its key, into a folder of its own. The host
-# gets no entry in its list of repositories: whatever upgrades its packages would else take the
-# broker's files away beside the roll.
+# Downloads the target version and verifies its signature. The repository is not added to the host's
+# sources, because a system upgrade would then replace the files of a running broker.
 
-- name: Make the folder for what the repository sends
+- name: Create the download directory
   ansible.builtin.file:
-    path: "{{ __headrace_install_fetched }}"
+    path: "{{ __headrace_install_download_dir }}"
     state: directory
     owner: root
     group: root
@@ -14,12 +13,12 @@
 - name: Copy the repository's key
   ansible.builtin.copy:
     src: "{{ headrace_install_package_key }}"
-    dest: "{{ __headrace_install_fetched }}/key.asc"
+    dest: "{{ __headrace_install_download_dir }}/key.asc"
     owner: root
     group: root
     mode: "0644"
 
-- name: Fetch the package with apt
+- name: Download the deb package
   ansible.builtin.shell: # noqa: command-instead-of-module - the module can only install
     cmd: |
       set -e
@@ -37,15 +36,15 @@
       apt update
       apt download {{ ('headrace=' ~ headrace_install_package_version) | quote }}
       echo fetched
-    chdir: "{{ __headrace_install_fetched }}"
-  environment: "{{ __headrace_install_through }}"
+    chdir: "{{ __headrace_install_download_dir }}"
+  environment: "{{ __headrace_install_proxy_env }}"
   register: __headrace_install_apt
   no_log: "{{ __headrace_install_has_credentials | bool }}"
   changed_when: "'fetched' in __headrace_install_apt.stdout"
   when: __headrace_install_name is search('[.]deb$')
 
-- name: Fetch the package of other systems
-  # dnf fetches no package by itself where its plugins are missing, as on small images.
+- name: Download the rpm package
+  # `dnf download` needs a plugin that minimal images lack.
   ansible.builtin.shell: # noqa: command-instead-of-module
     cmd: |
       set -e
@@ -58,8 +57,8 @@
       rpmkeys --dbpath "$PWD/keys" --define '_pkgverify_level all' --checksig new.rpm
       mv new.rpm {{ __headrace_install_name | quote }}
       echo fetched
-    chdir: "{{ __headrace_install_fetched }}"
-  environment: "{{ __headrace_install_through }}"
+    chdir: "{{ __headrace_install_download_dir }}"
+  environment: "{{ __headrace_install_proxy_env }}"
   register: __headrace_install_rpm
   no_log: "{{ __headrace_install_has_credentials | bool }}"
   changed_when: "'fetched' in __headrace_install_rpm.stdout"

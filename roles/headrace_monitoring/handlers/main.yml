@@ -1,5 +1,5 @@
 ---
-- name: Have Prometheus read its files
+- name: Reload Prometheus
   ansible.builtin.systemd_service:
     name: prometheus
     state: reloaded

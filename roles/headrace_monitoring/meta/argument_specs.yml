@@ -1,38 +1,40 @@
 ---
 argument_specs:
   main:
-    short_description: Watches a cluster with Prometheus and Alertmanager
+    short_description: Sets up Prometheus and Alertmanager to monitor a cluster
     description:
-      - Installs both from the distribution's packages, with alert rules, and a dashboard where there is
-        Grafana.
+      - Installs the distribution's packages and the alert rules, plus a dashboard if Grafana is
+        present.
     options: &options
       headrace_monitoring_group:
         type: str
         default: headrace
-        description: The group of all brokers.
+        description: Inventory group that contains all brokers.
       headrace_monitoring_listen_address:
         type: str
         default: 127.0.0.1
-        description: Where Prometheus and Alertmanager listen; neither asks for a login.
+        description: Bind address of Prometheus and Alertmanager. Neither requires authentication.
       headrace_monitoring_retention:
         type: str
         default: 30d
-        description: How long measurements are kept.
+        description: How long Prometheus retains metrics.
       headrace_monitoring_username:
         type: str
         default: prometheus
-        description: The user as which Prometheus logs in, where the brokers ask for it; made for it.
+        description: User created for Prometheus when the brokers require authentication.
       headrace_monitoring_password:
         type: str
         no_log: true
         default: ""
-        description: That user's password; without one it is made, and kept beside the inventory.
+        description: >-
+          Password of the Prometheus user. If empty, one is generated and stored in the inventory's
+          private directory.
       headrace_monitoring_receivers:
         type: list
         elements: dict
         no_log: true
         default: []
-        description: Alertmanager's receivers, of which the first gets all alerts.
+        description: Alertmanager receivers. All alerts are routed to the first one.
   node:
-    short_description: Lets Prometheus see a broker's host, by node_exporter
+    short_description: Installs node_exporter on a broker host
     options: *options

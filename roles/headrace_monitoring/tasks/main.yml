@@ -1,6 +1,6 @@
 ---
-- name: Say where they listen
-  # Before they are installed, which starts them: a broker on this host may have their usual port.
+- name: Configure the Prometheus and Alertmanager listen addresses
+  # Do this first: installation starts the services, and a local broker may use their default port.
   ansible.builtin.copy:
     content: "ARGS=\"{{ item.arguments }}\"\n"
     dest: /etc/default/{{ item.service }}
@@ -26,7 +26,7 @@
   vars:
     __headrace_monitoring_packages: [prometheus, prometheus-alertmanager]
 
-- name: Bring alert rules
+- name: Install the alert rules
   ansible.builtin.copy:
     src: alerts.yml
     dest: /etc/prometheus/headrace-alerts.yml
@@ -34,7 +34,7 @@
     group: root
     mode: "0644"
     validate: promtool check rules %s
-  notify: Have Prometheus read its files
+  notify: Reload Prometheus
 
 - name: Detect the open ports of an existing cluster
   ansible.builtin.import_role:
@@ -45,22 +45,22 @@
     - __headrace_monitoring_cluster.headrace_security | default(false) | bool
     - __headrace_monitoring_cluster.headrace_open_ports is not defined
 
-- name: Let Prometheus in where the brokers ask who calls
-  ansible.builtin.include_tasks: login.yml
-  when: __headrace_monitoring_logs_in | bool
+- name: Set up Prometheus credentials for a secured cluster
+  ansible.builtin.include_tasks: credentials.yml
+  when: __headrace_monitoring_needs_auth | bool
 
-- name: Say what is watched
+- name: Configure scrape targets
   ansible.builtin.template:
     src: prometheus.yml.j2
     dest: /etc/prometheus/prometheus.yml
     owner: root
     group: prometheus
     mode: "0640"
-  # A login may be in it.
+  # The file may contain a password.
   diff: false
-  notify: Have Prometheus read its files
+  notify: Reload Prometheus
 
-- name: Say who hears of alerts
+- name: Configure alert receivers
   ansible.builtin.template:
     src: alertmanager.yml.j2
     dest: /etc/prometheus/alertmanager.yml
@@ -71,26 +71,26 @@
   diff: false
   notify: Restart Alertmanager
 
-- name: Look for Grafana
+- name: Check whether Grafana is installed
   ansible.builtin.stat:
     path: /etc/grafana/provisioning/dashboards
   register: __headrace_monitoring_grafana
 
-- name: Bring the dashboard
+- name: Install the Grafana dashboard
   ansible.builtin.copy:
     src: "{{ item.file }}"
-    dest: "{{ item.place }}"
+    dest: "{{ item.dest }}"
     owner: root
     group: grafana
     mode: "0640"
   loop:
-    - {file: dashboard.json, place: /etc/grafana/provisioning/dashboards/headrace.json}
-    - {file: grafana.yml, place: /etc/grafana/provisioning/dashboards/headrace.yml}
+    - {file: dashboard.json, dest: /etc/grafana/provisioning/dashboards/headrace.json}
+    - {file: grafana.yml, dest: /etc/grafana/provisioning/dashboards/headrace.yml}
   loop_control:
     label: "{{ item.file }}"
   when: __headrace_monitoring_grafana.stat.exists
 
-- name: Start them
+- name: Start Prometheus and Alertmanager
   ansible.builtin.systemd_service:
     name: "{{ item }}"
     state: started

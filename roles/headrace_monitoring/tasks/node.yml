@@ -1,5 +1,5 @@
 ---
-- name: Install what measures the host
+- name: Install node_exporter
   ansible.builtin.include_tasks: packages.yml
   vars:
     __headrace_monitoring_packages:

@@ -1,5 +1,5 @@
 ---
-- name: See whether the host has them
+- name: Check whether the monitoring packages are installed
   ansible.builtin.command: # noqa: command-instead-of-module
     argv: "{{ ['dpkg-query', '--show'] + __headrace_monitoring_packages }}"
   register: __headrace_monitoring_installed
@@ -7,7 +7,7 @@
   failed_when: false
   check_mode: false
 
-- name: Fetch the package lists of a fresh host
+- name: Update the apt cache
   ansible.builtin.apt:
     update_cache: true
     lock_timeout: 300
@@ -16,7 +16,7 @@
     - __headrace_monitoring_installed.rc != 0
     - ansible_facts['pkg_mgr'] == 'apt'
 
-- name: Install them
+- name: Install the monitoring packages
   ansible.builtin.package:
     name: "{{ __headrace_monitoring_packages }}"
     state: present

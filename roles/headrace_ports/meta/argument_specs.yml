@@ -8,8 +8,8 @@ argument_specs:
       headrace_ports_group:
         type: str
         default: headrace
-        description: The group of all brokers.
+        description: Inventory group that contains all brokers.
       headrace_ports_config_file:
         type: path
         default: "{{ headrace_configure_file | default('/etc/headrace/headrace.yaml') }}"
-        description: The configuration file that the brokers run with.
+        description: Path of the active configuration file.

@@ -1,9 +1,9 @@
 ---
 argument_specs:
   main:
-    short_description: Checks the host and the inventory before anything changes
+    short_description: Validates the host and the inventory before making changes
     description:
-      - Reports every problem of a host in one run, one line each, with the variable to fix.
+      - Reports all problems on a host in one run, each with the variable to fix.
     options:
       headrace_seeds:
         type: list
@@ -17,19 +17,19 @@ argument_specs:
       headrace_advertised_address:
         type: str
         required: true
-        description: The address that clients and the other nodes use.
+        description: Address advertised to clients and peers.
       headrace_preflight_group:
         type: str
         default: headrace
-        description: The group of all brokers.
+        description: Inventory group that contains all brokers.
       headrace_preflight_package_file:
         type: str
         default: "{{ headrace_package_file | default('', true) }}"
-        description: The package to install, on the machine that runs Ansible.
+        description: Path of the .deb or .rpm on the control node.
       headrace_preflight_package_repository:
         type: str
         default: "{{ headrace_package_repository | default('', true) }}"
-        description: The repository that has it, instead of a file.
+        description: URL of the package repository, as an alternative to a package file.
       headrace_preflight_data_directory:
         type: str
         default: >-
@@ -38,15 +38,16 @@ argument_specs:
                        if headrace_data_mount | default('', true)
                           in ['', '/var/lib/headrace', '/var/lib/headrace/data']
                        else headrace_data_mount ~ '/headrace') }}
-        description: Where the broker keeps its data.
+        description: The broker's data directory.
       headrace_preflight_mount:
         type: str
         default: "{{ headrace_data_mount | default('') }}"
-        description: A folder that must be a mount point; empty where data may lie on the root disk.
+        description: >-
+          Directory that must be a mount point. Leave empty to allow data on the root disk.
       headrace_preflight_device:
         type: str
         default: "{{ headrace_data_device | default(headrace_data_devices | default([]) | join(' '), true) }}"
-        description: The data disk or disks, where headrace_storage is to mount it.
+        description: Data disks that headrace_storage will mount, if any.
       headrace_preflight_ports:
         type: list
         elements: int
@@ -54,19 +55,19 @@ argument_specs:
           - "{{ headrace_kafka_port | default(9092) }}"
           - "{{ headrace_rpc_port | default(33145) }}"
           - "{{ headrace_admin_port | default(9644) }}"
-        description: Ports that must be free or in the hands of Headrace.
+        description: Ports that must be free or in use by Headrace.
       headrace_preflight_min_memory_mib:
         type: int
         default: 1024
-        description: Least memory of the host, in MiB.
+        description: Minimum host memory, in MiB.
       headrace_preflight_min_free_bytes:
         type: int
         default: 2147483648
-        description: Least free space where the data will lie, in bytes.
+        description: Minimum free space for the data directory, in bytes.
       headrace_preflight_max_clock_skew_seconds:
         type: int
         default: 10
-        description: How far the host's clock may be from that of the machine that runs Ansible.
+        description: Maximum clock skew between the host and the control node.
       headrace_preflight_address_is_local:
         type: bool
         default: true

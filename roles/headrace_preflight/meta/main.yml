@@ -3,7 +3,7 @@ galaxy_info:
   role_name: preflight
   namespace: headrace
   author: Headrace maintainers
-  description: Checks the host and the inventory before anything changes
+  description: Validates the host and the inventory before making changes
   license: Apache-2.0
   min_ansible_version: "2.16"
   platforms:

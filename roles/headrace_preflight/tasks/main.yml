@@ -6,8 +6,8 @@
   changed_when: false
   check_mode: false
 
-- name: Ask for the broker's user
-  # In a container root may not see whose process holds a socket, but its user it may.
+- name: Get the UID of the broker user
+  # In a container, root can see a socket's UID but not always its process.
   ansible.builtin.command:
     cmd: id --user headrace
   register: __headrace_preflight_user
@@ -15,7 +15,7 @@
   failed_when: false
   check_mode: false
 
-- name: Measure the free space where the data will lie
+- name: Measure free space for the data directory
   ansible.builtin.shell:
     cmd: |
       path={{ headrace_preflight_data_directory | quote }}
@@ -25,7 +25,7 @@
   changed_when: false
   check_mode: false
 
-- name: Ask for the C library's version
+- name: Get the glibc version
   ansible.builtin.command:
     cmd: getconf GNU_LIBC_VERSION
   register: __headrace_preflight_libc
@@ -33,7 +33,7 @@
   failed_when: false
   check_mode: false
 
-- name: Ask whether firewalld keeps others out
+- name: List the ports open in firewalld
   ansible.builtin.command:
     cmd: firewall-cmd --list-ports
   register: __headrace_preflight_firewall
@@ -48,7 +48,7 @@
   changed_when: false
   check_mode: false
 
-- name: Look at the package here, or at the key of the repository that has it
+- name: Check for the package file or repository key on the control node
   ansible.builtin.stat:
     path: "{{ item }}"
   register: __headrace_preflight_files
@@ -59,12 +59,12 @@
     {{ [headrace_preflight_package_file if headrace_preflight_package_repository == ''
         else headrace_package_key | default('', true)] | select | list }}
 
-- name: Compare the clock with ours
+- name: Compute clock skew against the control node
   ansible.builtin.set_fact:
     __headrace_preflight_skew_seconds: >-
       {{ (__headrace_preflight_clock.stdout | int) - (now(utc=true).timestamp() | int) }}
 
-- name: Check this host
+- name: Verify host requirements
   ansible.builtin.assert:
     that: item.ok | bool
     fail_msg: "{{ item.message }}"

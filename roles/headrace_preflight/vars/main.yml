@@ -1,5 +1,5 @@
 ---
-__headrace_preflight_foreign: >-
+__headrace_preflight_port_conflicts: >-
   {{ __headrace_preflight_sockets.stdout_lines
      | reject('search', ' uid:' ~ __headrace_preflight_user.stdout | default('none', true) ~ ' ')
      | map('split') | map(attribute=3) | map('regex_replace', '^.*:', '') | map('int')
@@ -22,43 +22,43 @@ __headrace_preflight_checks:
   - name: operating system
     ok: "{{ __headrace_preflight_libc_version is version('2.34', '>=') }}"
     message: >-
-      the package needs glibc 2.34 or newer, as Debian 12, Ubuntu 22.04, RHEL 9 and Amazon Linux 2023
-      have it; this host ({{ ansible_facts['distribution'] }}
-      {{ ansible_facts['distribution_version'] }}) has {{ __headrace_preflight_libc_version }}
+      glibc 2.34 or newer is required (Debian 12, Ubuntu 22.04, RHEL 9, Amazon Linux 2023); this
+      host ({{ ansible_facts['distribution'] }} {{ ansible_facts['distribution_version'] }}) has
+      {{ __headrace_preflight_libc_version }}
   - name: package format
     ok: >-
       {{ headrace_preflight_package_file == ''
          or headrace_preflight_package_file is search(
               '[.]deb$' if ansible_facts['os_family'] == 'Debian' else '[.]rpm$') }}
     message: >-
-      headrace_package_file: {{ headrace_preflight_package_file | basename }} is no package for
-      {{ ansible_facts['distribution'] }}: set it for this host
+      headrace_package_file: {{ headrace_preflight_package_file | basename }} has the wrong format
+      for {{ ansible_facts['distribution'] }}; override the variable for this host
   - name: firewall
     # Without firewalld, or while it is stopped, there is nothing to open.
     ok: >-
       {{ __headrace_preflight_firewall.rc | default(1) != 0
          or __headrace_preflight_closed | length == 0 }}
     message: >-
-      firewalld keeps other hosts from port {{ __headrace_preflight_closed | join(', ') }}: open them,
+      firewalld blocks port {{ __headrace_preflight_closed | join(', ') }}; allow access
       with firewall-cmd --permanent
       {{ __headrace_preflight_closed | map('regex_replace', '^(.*)$', '--add-port=\\1/tcp')
          | join(' ') }} and firewall-cmd --reload
   - name: architecture
     ok: "{{ ansible_facts['architecture'] in ['x86_64', 'aarch64'] }}"
-    message: "there is no package for {{ ansible_facts['architecture'] }}"
+    message: "unsupported architecture {{ ansible_facts['architecture'] }}"
   - name: systemd
     ok: "{{ ansible_facts['service_mgr'] == 'systemd' }}"
-    message: "systemd is needed, this host uses {{ ansible_facts['service_mgr'] }}"
+    message: "systemd is required, but this host uses {{ ansible_facts['service_mgr'] }}"
   - name: memory
     ok: "{{ ansible_facts['memtotal_mb'] | int >= headrace_preflight_min_memory_mib | int }}"
     message: >-
-      {{ ansible_facts['memtotal_mb'] }} MiB of memory, headrace_preflight_min_memory_mib asks for
+      {{ ansible_facts['memtotal_mb'] }} MiB of memory, but headrace_preflight_min_memory_mib is
       {{ headrace_preflight_min_memory_mib }}
   - name: free space
     ok: "{{ __headrace_preflight_free_bytes | int >= headrace_preflight_min_free_bytes | int }}"
     message: >-
       {{ __headrace_preflight_free_bytes }} bytes free for
-      {{ headrace_preflight_data_directory }}, headrace_preflight_min_free_bytes asks for
+      {{ headrace_preflight_data_directory }}, but headrace_preflight_min_free_bytes is
       {{ headrace_preflight_min_free_bytes }}
   - name: data disk
     ok: >-
@@ -66,68 +66,67 @@ __headrace_preflight_checks:
          or headrace_preflight_mount in ansible_facts['mounts'] | map(attribute='mount') }}
     message: >-
       headrace_data_mount {{ headrace_preflight_mount }} is not a mount point: mount the data disk
-      ({{ headrace_volume_ids | default([]) | join(', ') }}) there, or name it in
+      ({{ headrace_volume_ids | default([]) | join(', ') }}) there, or set
       headrace_data_device
   - name: package
     ok: "{{ __headrace_preflight_files.results | rejectattr('stat.exists') | length == 0 }}"
     message: >-
       headrace_package_{{ 'file' if headrace_preflight_package_repository == '' else 'key' }}:
       {{ __headrace_preflight_files.results | map(attribute='item') | join }} does not exist
-  - name: where the package comes from
+  - name: package source
     ok: "{{ (headrace_preflight_package_file == '') != (headrace_preflight_package_repository == '') }}"
     message: >-
       set headrace_package_file, or headrace_package_repository with headrace_package_version and
       headrace_package_key, but not both
-  - name: what to take from the repository
+  - name: repository settings
     ok: >-
       {{ headrace_preflight_package_repository == ''
          or (headrace_package_version | default('', true) is match('^[0-9][0-9A-Za-z.+~]*$')
              and headrace_package_key | default('', true) != '') }}
     message: >-
-      headrace_package_repository needs headrace_package_version, as in 0.3.0, and headrace_package_key, the
-      file of the repository's public key (headrace.asc there)
+      headrace_package_repository requires headrace_package_version (for example 0.3.0) and
+      headrace_package_key (a local copy of the repository's headrace.asc)
   - name: port numbers
     ok: >-
       {{ headrace_preflight_ports | map('int') | select('in', range(1, 65536)) | unique | length
          == headrace_preflight_ports | length }}
     message: >-
       headrace_kafka_port, headrace_rpc_port, headrace_admin_port are
-      {{ headrace_preflight_ports | join(', ') }}: they must differ and lie from 1 to 65535
+      {{ headrace_preflight_ports | join(', ') }}: they must differ and be between 1 and 65535
   - name: ports
-    ok: "{{ __headrace_preflight_foreign | length == 0 }}"
+    ok: "{{ __headrace_preflight_port_conflicts | length == 0 }}"
     message: >-
-      another program listens on port {{ __headrace_preflight_foreign | join(', ') }}: stop it, or
+      another process is listening on port {{ __headrace_preflight_port_conflicts | join(', ') }}: stop it, or
       set headrace_kafka_port, headrace_rpc_port, headrace_admin_port
   - name: clock
     ok: >-
       {{ __headrace_preflight_skew_seconds | int | abs
          <= headrace_preflight_max_clock_skew_seconds | int }}
     message: >-
-      the clock is {{ __headrace_preflight_skew_seconds }} s away from ours: set up time
-      synchronisation (headrace_preflight_max_clock_skew_seconds is
+      the clock differs from the control node's by {{ __headrace_preflight_skew_seconds }} s; set up
+      time synchronization (headrace_preflight_max_clock_skew_seconds is
       {{ headrace_preflight_max_clock_skew_seconds }})
   - name: advertised address
     ok: >-
       {{ not (headrace_preflight_address_is_local | bool)
          or headrace_advertised_address in __headrace_preflight_local }}
     message: >-
-      headrace_advertised_address {{ headrace_advertised_address }} is none of this host's addresses
+      headrace_advertised_address {{ headrace_advertised_address }} is not an address of this host
       ({{ __headrace_preflight_local | join(', ') }}); behind NAT set
       headrace_preflight_address_is_local to false
-  - name: addresses differ
+  - name: unique addresses
     ok: >-
       {{ __headrace_preflight_addresses | unique | length
          == __headrace_preflight_members | length }}
     message: >-
-      headrace_advertised_address is missing or repeated in group {{ headrace_preflight_group }}:
+      headrace_advertised_address is missing or duplicated in group {{ headrace_preflight_group }}:
       {{ __headrace_preflight_addresses | join(', ') }}
   - name: seeds are members
     ok: "{{ headrace_seeds | difference(__headrace_preflight_members) | length == 0 }}"
     message: >-
-      headrace_seeds names {{ headrace_seeds | difference(__headrace_preflight_members)
-      | join(', ') }}, which group {{ headrace_preflight_group }} does not have
+      headrace_seeds lists
+      {{ headrace_seeds | difference(__headrace_preflight_members) | join(', ') }}, not found in
+      group {{ headrace_preflight_group }}
   - name: odd number of seeds
     ok: "{{ headrace_seeds | unique | length in [1, 3, 5] }}"
-    message: >-
-      headrace_seeds has {{ headrace_seeds | unique | length }} names; one, three or five can hold
-      a majority
+    message: headrace_seeds has {{ headrace_seeds | unique | length }} hosts; use 1, 3 or 5

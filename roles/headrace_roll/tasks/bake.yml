@@ -1,11 +1,11 @@
 ---
-- name: Let it work
+- name: Wait for the canary bake time
   ansible.builtin.wait_for:
     timeout: "{{ headrace_roll_bake_seconds | int }}"
   delegate_to: localhost
   become: false
 
-- name: Read what it complained of meanwhile
+- name: Read errors from the canary's log
   ansible.builtin.command:
     argv:
       - journalctl
@@ -18,14 +18,14 @@
   register: __headrace_roll_errors
   changed_when: false
 
-- name: Stop before the second node if it did
+- name: Abort the upgrade if the canary logged errors
   ansible.builtin.assert:
     that: __headrace_roll_errors.stdout | length == 0
     fail_msg: >-
-      {{ inventory_hostname }} runs the new package and has logged errors:
-      {{ __headrace_roll_errors.stdout_lines[:5] | join('; ') }}. The nodes after it were not touched:
-      run the playbook again to go on, or with the former package to go back
+      {{ inventory_hostname }} logged errors after its upgrade:
+      {{ __headrace_roll_errors.stdout_lines[:5] | join('; ') }}. The remaining nodes were not
+      touched. Rerun the playbook to continue, or run it with the previous package to roll back
     quiet: true
 
-- name: Check the cluster's health
+- name: Check cluster health
   ansible.builtin.include_tasks: health.yml

@@ -1,14 +1,14 @@
 ---
-- name: Start a broker that an earlier roll has left stopped
-  # Whoever ran it is gone. What keeps a broker from starting is told by its own time-out.
+- name: Start any broker left stopped by an interrupted run
+  # A broker that cannot start fails this task when the timeout expires.
   ansible.builtin.shell: # noqa: command-instead-of-module
     cmd: |
       test -e {{ headrace_roll_mark | quote }} || exit 0
       systemctl is-active --quiet headrace.service && exit 0
       timeout {{ headrace_roll_ready_timeout_seconds }} systemctl start headrace.service
       echo started
-  register: __headrace_roll_left
-  changed_when: "'started' in __headrace_roll_left.stdout"
+  register: __headrace_roll_recovery
+  changed_when: "'started' in __headrace_roll_recovery.stdout"
 
 - name: List the cluster's nodes
   ansible.builtin.uri:
@@ -18,21 +18,21 @@
   register: __headrace_roll_brokers
   check_mode: false
 
-- name: Compare them with the inventory
+- name: Verify that cluster membership matches the inventory
   ansible.builtin.assert:
-    that: __headrace_roll_found | symmetric_difference(__headrace_roll_wanted) | length == 0
+    that: __headrace_roll_actual | symmetric_difference(__headrace_roll_expected) | length == 0
     fail_msg: >-
-      the cluster has {{ __headrace_roll_found | sort | join(', ') }}, group
-      {{ headrace_roll_group }} has {{ __headrace_roll_wanted | sort | join(', ') }}
+      the cluster has {{ __headrace_roll_actual | sort | join(', ') }}, but inventory group
+      {{ headrace_roll_group }} has {{ __headrace_roll_expected | sort | join(', ') }}
     quiet: true
   vars:
-    __headrace_roll_found: >-
+    __headrace_roll_actual: >-
       {{ __headrace_roll_brokers.json | map(attribute='internal_rpc_address') | list }}
-    __headrace_roll_wanted: >-
+    __headrace_roll_expected: >-
       {{ groups[headrace_roll_group] | map('extract', hostvars, 'headrace_advertised_address')
          | list }}
 
-- name: Ask for the cluster's id
+- name: Get the cluster ID
   ansible.builtin.uri:
     url: "{{ headrace_roll_admin_url }}/v1/cluster/uuid"
     unix_socket: "{{ headrace_roll_admin_socket }}"
@@ -40,20 +40,20 @@
   register: __headrace_roll_uuid
   check_mode: false
 
-- name: Refuse two clusters
+- name: Verify that all nodes belong to the same cluster
   ansible.builtin.assert:
     that: __headrace_roll_uuids | length == 1
-    fail_msg: "the hosts are in {{ __headrace_roll_uuids | length }} clusters"
+    fail_msg: the hosts belong to {{ __headrace_roll_uuids | length }} different clusters
     quiet: true
   vars:
     __headrace_roll_uuids: >-
       {{ ansible_play_hosts | map('extract', hostvars, '__headrace_roll_uuid')
          | map(attribute='json.cluster_uuid') | unique | list }}
 
-- name: Check the cluster's health
+- name: Check cluster health
   ansible.builtin.include_tasks: health.yml
 
-- name: Find the host that leads the controller
+- name: Find the controller leader
   ansible.builtin.set_fact:
     __headrace_roll_last: >-
       {{ dict(groups[headrace_roll_group]
@@ -67,11 +67,11 @@
          | selectattr('node_id', 'equalto', __headrace_roll_health.json.controller_id)
          | map(attribute='internal_rpc_address') | list }}
 
-- name: Become the one who restarts nodes
+- name: Acquire the restart permit
   ansible.builtin.include_tasks:
     file: permit.yml
     apply:
       run_once: true
 
-- name: Order the hosts
+- name: Determine the restart order
   ansible.builtin.include_tasks: order.yml

@@ -1,10 +1,10 @@
 ---
-- name: Give the permission to restart nodes back
+- name: Release the restart permit
   ansible.builtin.uri:
     url: "{{ headrace_roll_admin_url }}/v1/restart_permit?holder={{ __headrace_roll_holder | urlencode }}"
     unix_socket: "{{ headrace_roll_admin_socket }}"
     method: DELETE
-    # Somebody else may have it since this one ran out.
+    # 409: the permit expired and another operator now holds it.
     status_code: [204, 409]
   changed_when: false
   run_once: true

@@ -6,7 +6,7 @@
     timeout: 10
   register: __headrace_roll_brokers
 
-- name: Find this node's id
+- name: Look up the node ID
   ansible.builtin.set_fact:
     __headrace_roll_node_url: "{{ headrace_roll_admin_url }}/v1/brokers/{{ __headrace_roll_id }}"
   vars:
@@ -15,7 +15,7 @@
          | selectattr('internal_rpc_address', 'equalto', headrace_advertised_address)
          | map(attribute='node_id') | first }}
 
-- name: Ask what a restart would cost
+- name: Wait until the node is safe to restart
   ansible.builtin.uri:
     url: "{{ __headrace_roll_node_url }}/restart_probe?limit=100000"
     unix_socket: "{{ headrace_roll_admin_socket }}"
@@ -26,23 +26,23 @@
   delay: 2
   failed_when: false
 
-- name: Refuse to make a partition unavailable
+- name: Fail if the restart would make partitions unavailable
   ansible.builtin.assert:
     that:
       - __headrace_roll_probe.status == 200
       - __headrace_roll_at_risk | length == 0
     fail_msg: >-
       stopping this node would make {{ __headrace_roll_at_risk | length }} partitions unavailable:
-      {{ __headrace_roll_at_risk[:20] | join(', ') }}. Give them more replicas, or accept their
-      topics by name in headrace_roll_accept_unavailable_topics.
+      {{ __headrace_roll_at_risk[:20] | join(', ') }}. Increase their replication factor, or list
+      the topics in headrace_roll_accept_unavailable_topics.
       {{ __headrace_roll_probe.msg | default('') }}
     quiet: true
 
-- name: Note that maintenance mode begins
+- name: Record that the node is entering maintenance mode
   ansible.builtin.set_fact:
     __headrace_roll_step: "in maintenance mode"
 
-- name: Leave a mark, so that a later run ends what this one may not
+- name: Create the restart marker file
   ansible.builtin.copy:
     content: "{{ inventory_hostname }}\n"
     dest: "{{ headrace_roll_mark }}"
@@ -50,7 +50,7 @@
     group: root
     mode: "0644"
 
-- name: Ask whether this node may stop now, which begins its maintenance mode
+- name: Enter maintenance mode under the restart permit
   ansible.builtin.uri:
     url: "{{ headrace_roll_admin_url }}/v1/restart_permit"
     unix_socket: "{{ headrace_roll_admin_socket }}"
@@ -61,14 +61,14 @@
       node_id: "{{ __headrace_roll_node_url | regex_replace('^.*/', '') | int }}"
       seconds: "{{ __headrace_roll_permit_seconds | int }}"
       accepted_topics: "{{ headrace_roll_accept_unavailable_topics }}"
-  register: __headrace_roll_may_stop
-  until: __headrace_roll_may_stop.status == 200
+  register: __headrace_roll_node_permit
+  until: __headrace_roll_node_permit.status == 200
   retries: "{{ (headrace_roll_health_timeout_seconds | int / 2) | int }}"
   delay: 2
   changed_when: true
   when: __headrace_roll_holder | default('') | length > 0
 
-- name: Begin maintenance mode in a cluster of an older release
+- name: Enter maintenance mode on a cluster without restart permits
   ansible.builtin.uri:
     url: "{{ __headrace_roll_node_url }}/maintenance"
     unix_socket: "{{ headrace_roll_admin_socket }}"
@@ -77,7 +77,7 @@
   changed_when: true
   when: __headrace_roll_holder | default('') | length == 0
 
-- name: Wait until the node leads nothing that another could lead
+- name: Wait until partition leadership is drained
   ansible.builtin.uri:
     url: "{{ __headrace_roll_node_url }}/restart_probe"
     unix_socket: "{{ headrace_roll_admin_socket }}"

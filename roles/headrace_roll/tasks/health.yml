@@ -1,5 +1,5 @@
 ---
-- name: Wait until the cluster is healthy and every replica in sync
+- name: Wait until the cluster is healthy and all replicas are in sync
   ansible.builtin.uri:
     url: "{{ headrace_roll_admin_url }}/v1/cluster/health_overview"
     unix_socket: "{{ headrace_roll_admin_socket }}"
@@ -11,7 +11,7 @@
   failed_when: false
   check_mode: false
 
-- name: Name what is not healthy
+- name: Fail if the cluster is unhealthy
   ansible.builtin.assert:
     that: __headrace_roll_is_healthy | bool
     fail_msg: >-
@@ -19,7 +19,7 @@
       (headrace_roll_health_timeout_seconds): {{ __headrace_roll_health_text }}
     quiet: true
 
-- name: Let it stay so for a while
+- name: Verify that the cluster stays healthy
   ansible.builtin.uri:
     url: "{{ headrace_roll_admin_url }}/v1/cluster/health_overview"
     unix_socket: "{{ headrace_roll_admin_socket }}"
@@ -28,7 +28,7 @@
   loop: "{{ range(headrace_roll_samples | int) | list }}"
   loop_control:
     pause: "{{ headrace_roll_settle_seconds }}"
-  # Leadership is still going back to the node: a new leader needs a moment to hear of its followers.
+  # Retry while leadership moves back: a new leader needs a moment to hear from its followers.
   until: >-
     __headrace_roll_sample.status == 200
     and __headrace_roll_sample.json.is_healthy | default(false) | bool

@@ -1,8 +1,8 @@
 ---
-- name: Find out whether this node needs a restart
-  ansible.builtin.include_tasks: need.yml
+- name: Check whether the node needs a restart
+  ansible.builtin.include_tasks: check_restart.yml
 
-- name: Say what is going to happen
+- name: Report the reasons for the restart
   ansible.builtin.debug:
     msg: "restart of {{ inventory_hostname }}: {{ __headrace_roll_reasons | join(', ') }}"
   when:
@@ -16,7 +16,7 @@
     - __headrace_roll_reasons | length > 0
     - not ansible_check_mode
 
-- name: Watch the first node with another package for a while
+- name: Observe the first upgraded node as a canary
   ansible.builtin.include_tasks: bake.yml
   when:
     - __headrace_roll_active | bool

@@ -1,17 +1,17 @@
 ---
-- name: Begin
+- name: Initialize the restart state
   ansible.builtin.set_fact:
     __headrace_roll_step: "before maintenance mode"
 
 - name: Drain, restart and undrain
   block:
-    - name: Check the cluster's health before
+    - name: Check cluster health before the restart
       ansible.builtin.include_tasks: health.yml
 
-    - name: Take the node out
+    - name: Drain the node
       ansible.builtin.include_tasks: drain.yml
 
-    - name: Note that the node is going down
+    - name: Record that the broker is stopping
       ansible.builtin.set_fact:
         __headrace_roll_step: "stopped"
 
@@ -20,13 +20,13 @@
         name: headrace.service
         state: stopped
 
-    - name: Install the wanted package
+    - name: Install the staged package
       ansible.builtin.include_role:
         name: headrace_install
         tasks_from: apply
       when: __headrace_roll_package_differs | bool
 
-    - name: Keep the configuration that it ran with
+    - name: Save the current configuration for rollback
       ansible.builtin.copy:
         src: "{{ headrace_roll_config_file }}"
         dest: "{{ headrace_roll_former_file }}"
@@ -36,7 +36,7 @@
         mode: "0640"
       changed_when: false
 
-    - name: Put the wanted configuration in place
+    - name: Activate the staged configuration
       ansible.builtin.copy:
         src: "{{ headrace_roll_staged_file }}"
         dest: "{{ headrace_roll_config_file }}"
@@ -46,14 +46,14 @@
         mode: "0640"
       when: __headrace_roll_config_differs | bool
 
-    - name: Have systemd read its unit again
+    - name: Reload the systemd unit
       ansible.builtin.systemd_service:
         name: headrace.service
         daemon_reload: true
         enabled: true
 
     - name: Start the broker
-      # By ourselves, for a time-out: systemd waits for one that cannot join as long as that tries.
+      # Use timeout(1): systemd keeps waiting for as long as the broker tries to join the cluster.
       ansible.builtin.command: # noqa: command-instead-of-module
         argv:
           - timeout
@@ -63,44 +63,44 @@
           - headrace.service
       changed_when: true
 
-    - name: Bring the node back
+    - name: Return the node to service
       ansible.builtin.include_tasks: undrain.yml
   rescue:
-    - name: End maintenance mode where the broker was not touched
+    - name: Exit maintenance mode if the broker was not stopped
       ansible.builtin.uri:
         url: "{{ __headrace_roll_node_url }}/maintenance"
         unix_socket: "{{ headrace_roll_admin_socket }}"
         method: DELETE
         status_code: [200, 204]
-      register: __headrace_roll_undone
+      register: __headrace_roll_maintenance_exit
       failed_when: false
       when: __headrace_roll_step == 'in maintenance mode'
 
-    - name: Take the mark away where maintenance mode has ended
+    - name: Remove the restart marker file if the node left maintenance mode
       ansible.builtin.file:
         path: "{{ headrace_roll_mark }}"
         state: absent
       when:
         - __headrace_roll_step == 'in maintenance mode'
-        - __headrace_roll_undone.status | default(0) in [200, 204]
+        - __headrace_roll_maintenance_exit.status | default(0) in [200, 204]
 
-    - name: Go back to what the node ran before
-      ansible.builtin.include_tasks: back.yml
+    - name: Roll back the node
+      ansible.builtin.include_tasks: rollback.yml
       when:
         - __headrace_roll_step == 'stopped'
         - headrace_roll_fall_back | bool
         - __headrace_roll_package_differs | bool or __headrace_roll_config_differs | bool
 
-    - name: Stop the whole run here
+    - name: Abort the rolling restart
       ansible.builtin.fail:
         msg: >-
           {{ inventory_hostname }}: "{{ ansible_failed_task.name }}" failed
           ({{ ansible_failed_result.msg | default('no message') }}). {{ __headrace_roll_advice }}
-          The nodes after it were not touched. Run the playbook again when the cause is gone.
+          The remaining nodes were not touched. Fix the cause and rerun the playbook.
       vars:
         __headrace_roll_advice: >-
           {{ {'before maintenance mode': 'The node was not touched.',
-              'in maintenance mode': 'Maintenance mode was ended; the broker was not restarted.',
-              'back': 'The node serves again, with its former package and configuration.',
-              'stopped': 'The node was left as it is, in maintenance mode: see journalctl -u headrace
-              on it; site.yml starts it again.'}[__headrace_roll_step] }}
+              'in maintenance mode': 'The node left maintenance mode; the broker was not restarted.',
+              'rolled back': 'The node was rolled back to its previous package and configuration.',
+              'stopped': 'The node is still in maintenance mode. Check journalctl -u headrace
+              on the host; site.yml starts the broker again.'}[__headrace_roll_step] }}

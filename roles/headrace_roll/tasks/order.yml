@@ -1,14 +1,14 @@
 ---
-# Fills the group headrace_roll_order. A node that a broken-off roll left in maintenance mode comes
-# first, since the cluster lets no second one into it; the controller's leader, if known, last.
+# Populates the headrace_roll_order group. An interrupted node goes first, because only one node can
+# be in maintenance mode at a time. The controller leader, if known, goes last.
 
-- name: Look for the mark of a roll that broke off
+- name: Check for the marker file of an interrupted restart
   ansible.builtin.stat:
     path: "{{ headrace_roll_mark }}"
-  register: __headrace_roll_broken_off
+  register: __headrace_roll_marker
   check_mode: false
 
-- name: Put the hosts in order
+- name: Add the hosts to the restart group in order
   ansible.builtin.add_host:
     name: "{{ item }}"
     groups: [headrace_roll_order]
@@ -22,7 +22,7 @@
     __headrace_roll_first: >-
       {{ ansible_play_hosts
          | zip(ansible_play_hosts
-               | map('extract', hostvars, ['__headrace_roll_broken_off', 'stat', 'exists']))
+               | map('extract', hostvars, ['__headrace_roll_marker', 'stat', 'exists']))
          | selectattr(1) | map(attribute=0) | list }}
     __headrace_roll_end: >-
       {{ ansible_play_hosts | intersect(__headrace_roll_last | default([]))

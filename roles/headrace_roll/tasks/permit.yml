@@ -1,9 +1,9 @@
 ---
-# Sets __headrace_roll_holder, which is empty where the cluster knows no permissions: nodes of release
-# 0.1.0 are among its own. The run is known by its process group, so that one that is gone blocks
-# nobody.
+# Sets __headrace_roll_holder, which is empty if the cluster still has 0.1.0 nodes and therefore no
+# restart permits. The holder name includes the process group, so that a later run can detect and
+# release a stale permit.
 
-- name: Give this run a name
+- name: Build the permit holder name
   ansible.builtin.shell:
     cmd: set -- $(id -un) $(uname -n) $(ps -o pgid= -p $$); echo "$1@$2, run $3"
   register: __headrace_roll_run
@@ -12,17 +12,17 @@
   changed_when: false
   check_mode: false
 
-- name: Ask who restarts nodes now
+- name: Get the current restart permit
   ansible.builtin.uri:
     url: "{{ headrace_roll_admin_url }}/v1/restart_permit"
     unix_socket: "{{ headrace_roll_admin_socket }}"
     status_code: [200, 404, 405]
   register: __headrace_roll_permit
 
-- name: See whether that run is one of this machine's, and still there
+- name: Check whether a permit holder on this control node is still running
   ansible.builtin.command:
     argv: [pgrep, --pgroup, "{{ __headrace_roll_permit.json.holder | regex_replace('^.*run ', '') }}"]
-  register: __headrace_roll_other
+  register: __headrace_roll_holder_process
   delegate_to: localhost
   become: false
   changed_when: false
@@ -31,7 +31,7 @@
     (__headrace_roll_permit.json | default({}, true)).holder | default('')
     is match((__headrace_roll_run.stdout | regex_replace('run .*$', 'run ')) | regex_escape)
 
-- name: End the permission of a run that is gone
+- name: Release the stale restart permit
   ansible.builtin.uri:
     url: >-
       {{ headrace_roll_admin_url }}/v1/restart_permit?holder={{ __headrace_roll_permit.json.holder
@@ -40,9 +40,9 @@
     method: DELETE
     status_code: 204
   changed_when: true
-  when: __headrace_roll_other.rc | default(0) != 0
+  when: __headrace_roll_holder_process.rc | default(0) != 0
 
-- name: Ask for the permission to restart nodes
+- name: Request the restart permit
   ansible.builtin.uri:
     url: "{{ headrace_roll_admin_url }}/v1/restart_permit"
     unix_socket: "{{ headrace_roll_admin_socket }}"
@@ -52,24 +52,24 @@
       holder: "{{ __headrace_roll_run.stdout }}"
       seconds: "{{ __headrace_roll_permit_seconds | int }}"
     status_code: [200, 409]
-  register: __headrace_roll_asked
+  register: __headrace_roll_acquire
   changed_when: false
   when: __headrace_roll_permit.status == 200
 
-- name: Refuse a second run
+- name: Fail if another rolling restart is in progress
   ansible.builtin.assert:
-    that: __headrace_roll_is_early or __headrace_roll_asked.status == 200
-    fail_msg: "{{ __headrace_roll_asked.json.message | default('') }}"
+    that: __headrace_roll_no_permits or __headrace_roll_acquire.status == 200
+    fail_msg: "{{ __headrace_roll_acquire.json.message | default('') }}"
     quiet: true
-  when: __headrace_roll_asked is not skipped
-  vars: &early
-    # The cluster gets permissions with its next feature level.
-    __headrace_roll_is_early: >-
-      {{ 'once all nodes run' in __headrace_roll_asked.json.message | default('') }}
+  when: __headrace_roll_acquire is not skipped
+  vars: &permit_support
+    # Restart permits require a higher feature level than the cluster has.
+    __headrace_roll_no_permits: >-
+      {{ 'once all nodes run' in __headrace_roll_acquire.json.message | default('') }}
 
-- name: Remember it for all hosts
+- name: Record the permit holder for all hosts
   ansible.builtin.set_fact:
     __headrace_roll_holder: >-
-      {{ '' if __headrace_roll_asked is skipped or __headrace_roll_is_early
+      {{ '' if __headrace_roll_acquire is skipped or __headrace_roll_no_permits
          else __headrace_roll_run.stdout }}
-  vars: *early
+  vars: *permit_support

@@ -9,7 +9,7 @@
   retries: "{{ (headrace_roll_ready_timeout_seconds | int / 2) | int }}"
   delay: 2
 
-- name: Wait until all its replicas are in sync
+- name: Wait until the node's replicas are in sync
   ansible.builtin.uri:
     url: "{{ __headrace_roll_node_url }}/restart_probe"
     unix_socket: "{{ headrace_roll_admin_socket }}"
@@ -21,7 +21,7 @@
   retries: "{{ (headrace_roll_health_timeout_seconds | int / 2) | int }}"
   delay: 2
 
-- name: End maintenance mode
+- name: Exit maintenance mode
   ansible.builtin.uri:
     url: "{{ __headrace_roll_node_url }}/maintenance"
     unix_socket: "{{ headrace_roll_admin_socket }}"
@@ -29,10 +29,10 @@
     status_code: [200, 204]
   changed_when: true
 
-- name: Take the mark away
+- name: Remove the restart marker file
   ansible.builtin.file:
     path: "{{ headrace_roll_mark }}"
     state: absent
 
-- name: Check the cluster's health after
+- name: Check cluster health after the restart
   ansible.builtin.include_tasks: health.yml

@@ -1,5 +1,5 @@
 ---
-# A node counts as healthy when it sees every node, every partition led and every replica in sync.
+# Healthy means that no node is down and no partition is leaderless or under-replicated.
 __headrace_roll_is_healthy: >-
   {{ __headrace_roll_health.status | default(0) == 200
      and __headrace_roll_health.json.is_healthy | default(false) | bool
@@ -8,26 +8,26 @@ __headrace_roll_is_healthy: >-
      and __headrace_roll_health.json.under_replicated_count | default(0) | int == 0 }}
 __headrace_roll_health_text: >-
   {{ (__headrace_roll_health.json | default({'unhealthy_reasons':
-      [__headrace_roll_health.msg | default('no answer')]})) | to_json }}
-# Longer than one node may take; a run that is gone gives it back sooner.
+      [__headrace_roll_health.msg | default('no response')]})) | to_json }}
+# Permit lifetime: longer than the slowest possible restart of one node.
 __headrace_roll_permit_seconds: >-
   {{ 2 * headrace_roll_health_timeout_seconds | int + headrace_roll_drain_timeout_seconds | int
      + headrace_roll_ready_timeout_seconds | int + headrace_roll_bake_seconds | int + 60 }}
-# Partitions that would suffer from a stop, without the topics that may.
+# Partitions that stopping this node would make unavailable, excluding accepted topics.
 __headrace_roll_at_risk: >-
   {{ (__headrace_roll_probe.json.risks.values() | flatten | unique
       | reject('match', '^kafka/(' ~ (headrace_roll_accept_unavailable_topics
                                 | map('regex_escape') | join('|')) ~ ')/[0-9]+$') | list)
-     if __headrace_roll_probe.status | default(0) == 200 else ['unknown: no answer'] }}
-# Those of accepted topics: their leadership may have nowhere to go.
+     if __headrace_roll_probe.status | default(0) == 200 else ['unknown: no response'] }}
+# Partitions of accepted topics, which may have no other replica to take over leadership.
 __headrace_roll_accepted_count: >-
   {{ (__headrace_roll_probe.json.risks.values() | flatten | unique
       | difference(__headrace_roll_at_risk) | length)
      if __headrace_roll_probe.status | default(0) == 200 else 0 }}
-# What need.yml has found: the unit's state, since when it runs (seconds), and its files.
+# Results of the restart check: unit state, start time in seconds, and file status.
 __headrace_roll_facts: >-
   {{ dict(__headrace_roll_service.stdout_lines | map('split', '=', 1)) }}
-__headrace_roll_since: >-
+__headrace_roll_started_at: >-
   {{ (__headrace_roll_facts.ActiveEnterTimestamp | default('', true)
       | regex_replace('[^0-9]', '') or '0') | float }}
 __headrace_roll_live: "{{ __headrace_roll_files.results[0].stat }}"
@@ -36,8 +36,8 @@ __headrace_roll_package: "{{ __headrace_roll_files.results[2].stat }}"
 __headrace_roll_config_is_stale: >-
   {{ __headrace_roll_staged.exists
      and __headrace_roll_staged.checksum != __headrace_roll_live.checksum | default('') }}
-__headrace_roll_package_waits: >-
+__headrace_roll_package_pending: >-
   {{ __headrace_roll_files.results[3].stat.exists
      and __headrace_roll_files.results[3].stat.checksum
          != __headrace_roll_package.checksum | default('') }}
-__headrace_roll_marked: "{{ __headrace_roll_files.results[4].stat.exists }}"
+__headrace_roll_interrupted: "{{ __headrace_roll_files.results[4].stat.exists }}"

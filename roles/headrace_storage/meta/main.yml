@@ -3,7 +3,7 @@ galaxy_info:
   role_name: storage
   namespace: headrace
   author: Headrace maintainers
-  description: Makes a file system on an empty data disk and mounts it
+  description: Formats an empty data disk and mounts it
   license: Apache-2.0
   min_ansible_version: "2.16"
   platforms:

@@ -1,39 +1,39 @@
 ---
-- name: Make one of several disks
-  ansible.builtin.include_tasks: several.yml
+- name: Combine multiple data disks
+  ansible.builtin.include_tasks: raid.yml
   when: headrace_storage_devices | length > 0
 
 - name: Prepare the data disk
   when: __headrace_storage_disk | length > 0
   block:
-    - name: See what is mounted
+    - name: Inspect the mount point and the device
       ansible.builtin.shell:
         cmd: |
           findmnt --noheadings --output SOURCE --mountpoint {{ headrace_storage_mount | quote }} ||
             echo
           test -b {{ __headrace_storage_disk | quote }} &&
             realpath {{ __headrace_storage_disk | quote }} || echo
-      register: __headrace_storage_now
+      register: __headrace_storage_state
       changed_when: false
       check_mode: false
 
-    - name: Refuse a device that is not there, and a place that is taken
+    - name: Verify that the device exists and the mount point is available
       ansible.builtin.assert:
         that:
-          - __headrace_storage_real != ''
-          - __headrace_storage_source in ['', __headrace_storage_real]
+          - __headrace_storage_realpath != ''
+          - __headrace_storage_source in ['', __headrace_storage_realpath]
         fail_msg: >-
-          {{ __headrace_storage_disk ~ ' (headrace_data_device) is no block device of this host'
-             if __headrace_storage_real == ''
+          {{ __headrace_storage_disk ~ ' (headrace_data_device) is not a block device on this host'
+             if __headrace_storage_realpath == ''
              else headrace_storage_mount ~ ' is mounted from ' ~ __headrace_storage_source
                   ~ ', not from ' ~ __headrace_storage_disk ~ ' (headrace_data_device)' }}
         quiet: true
 
-    - name: Mount it where it is not
+    - name: Mount the data disk
       ansible.builtin.include_tasks: mount.yml
       when: not (__headrace_storage_is_mounted | bool)
 
-    - name: Let the file system fill a disk that has grown
+    - name: Grow the file system to the size of the disk
       ansible.builtin.shell:
         cmd: |
           case $(findmnt --noheadings --output FSTYPE --mountpoint "$MOUNT") in

@@ -1,8 +1,8 @@
-"""The authority that signs a cluster's certificates, on the machine that runs Ansible.
+"""Certificate authority for a cluster. Runs on the Ansible control node.
 
-authority.py make DIRECTORY CLUSTER    ca.crt and ca.key, if there are none
-authority.py sign                      reads and answers JSON: see `sign`
-authority.py client DIRECTORY NAME     reads a request (PKCS #10), prints a client certificate
+authority.py make DIRECTORY CLUSTER    create ca.crt and ca.key if they do not exist
+authority.py sign                      issue a node certificate (JSON on stdin and stdout)
+authority.py client DIRECTORY NAME     read a PKCS #10 request and print a client certificate
 """
 
 import argparse
@@ -19,20 +19,20 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
-AUTHORITY_DAYS = 3650
+CA_DAYS = 3650
 CLIENT_DAYS = 365
 # `sign` puts the cluster's URI into every certificate, including those that were issued to clients.
 # A node whose certificate has this URI requires it of its peers.
 NODE_URI = "urn:headrace:node"
-# A common name has room for no more.
-NAME_CHARS = 64
-# Clocks of other machines may be behind.
+# X.509 limit on the length of a common name.
+MAX_NAME_LENGTH = 64
+# Backdate certificates to tolerate clock skew.
 SKEW = dt.timedelta(hours=1)
 
 
-def make(folder: Path, cluster: str) -> None:
-    """Writes an authority's certificate and key, unless there is one."""
-    if (folder / "ca.crt").exists():
+def create_ca(directory: Path, cluster: str) -> None:
+    """Create the CA certificate and key unless the certificate exists."""
+    if (directory / "ca.crt").exists():
         return
     key = ec.generate_private_key(ec.SECP256R1())
     name = _name(f"{cluster} authority")
@@ -42,99 +42,106 @@ def make(folder: Path, cluster: str) -> None:
         False,
     )  # fmt: skip
     certificate = (
-        _draft(name, name, key.public_key(), AUTHORITY_DAYS)
+        _builder(name, name, key.public_key(), CA_DAYS)
         .add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
         .add_extension(x509.KeyUsage(**usage, key_cert_sign=True, crl_sign=True), critical=True)
         .add_extension(x509.SubjectKeyIdentifier.from_public_key(key.public_key()), critical=False)
         .sign(key, hashes.SHA256())
     )
-    folder.mkdir(mode=0o700, parents=True, exist_ok=True)
+    directory.mkdir(mode=0o700, parents=True, exist_ok=True)
     text = key.private_bytes(
         serialization.Encoding.PEM,
         serialization.PrivateFormat.PKCS8,
         serialization.NoEncryption(),
     )
-    _write(folder / "ca.key", text)
-    # last: a folder with a certificate is finished
-    _write(folder / "ca.crt", certificate.public_bytes(serialization.Encoding.PEM))
+    _write(directory / "ca.key", text)
+    # Written last, because its presence marks the CA as complete.
+    _write(directory / "ca.crt", certificate.public_bytes(serialization.Encoding.PEM))
 
 
-def sign(asked: dict[str, Any]) -> dict[str, Any]:
-    """A node's certificate: the present one, or another where that is due.
+def sign(params: dict[str, Any]) -> dict[str, Any]:
+    """Return the node's current certificate, or a new one if it needs renewal.
 
-    Of the node's request only the key counts; who it is, the inventory says.
+    Only the public key is taken from the signing request. The names come from the inventory.
     """
-    authorities = x509.load_pem_x509_certificates(asked["ca"].encode())
-    key: Any = serialization.load_pem_private_key(asked["ca_key"].encode(), password=None)
-    public = x509.load_pem_x509_csr(asked["request"].encode()).public_key()
+    ca_chain = x509.load_pem_x509_certificates(params["ca"].encode())
+    key: Any = serialization.load_pem_private_key(params["ca_key"].encode(), password=None)
+    public_key = x509.load_pem_x509_csr(params["request"].encode()).public_key()
     names = x509.SubjectAlternativeName(
         [
-            *(_alternative(name) for name in dict.fromkeys(asked["names"])),
-            x509.UniformResourceIdentifier(f"urn:headrace:cluster:{asked['cluster']}"),
-            *([x509.UniformResourceIdentifier(NODE_URI)] if asked.get("node") else []),
+            *(_alt_name(name) for name in dict.fromkeys(params["names"])),
+            x509.UniformResourceIdentifier(f"urn:headrace:cluster:{params['cluster']}"),
+            *([x509.UniformResourceIdentifier(NODE_URI)] if params.get("node") else []),
         ]
     )
-    signer = authorities[0]
-    if not asked.get("renew") and _is_good(asked["present"], signer, public, names):
-        return {"certificate": asked["present"].rstrip() + "\n", "ca": asked["ca"].rstrip() + "\n"}
+    signer = ca_chain[0]
+    if not params.get("renew") and _is_reusable(params["present"], signer, public_key, names):
+        return {
+            "certificate": params["present"].rstrip() + "\n",
+            "ca": params["ca"].rstrip() + "\n",
+        }
     purposes = [ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH]
-    draft = _draft(_name(asked["names"][0]), signer.subject, public, asked["days"])
-    chain = _issue(draft.add_extension(names, critical=False), purposes, authorities, key)
-    return {"certificate": chain, "ca": asked["ca"].rstrip() + "\n"}
+    builder = _builder(_name(params["names"][0]), signer.subject, public_key, params["days"])
+    chain = _issue(builder.add_extension(names, critical=False), purposes, ca_chain, key)
+    return {"certificate": chain, "ca": params["ca"].rstrip() + "\n"}
 
 
-def sign_client(folder: Path, name: str, request: bytes, days: int) -> str:
+def sign_client(directory: Path, name: str, request: bytes, days: int) -> str:
     """Return a certificate for `CN=name` that is valid for neither a server nor a node."""
-    authorities = x509.load_pem_x509_certificates((folder / "ca.crt").read_bytes())
-    key = serialization.load_pem_private_key((folder / "ca.key").read_bytes(), password=None)
-    public = x509.load_pem_x509_csr(request).public_key()
-    draft = _draft(_name(name), authorities[0].subject, public, days)
-    return _issue(draft, [ExtendedKeyUsageOID.CLIENT_AUTH], authorities, key)
+    ca_chain = x509.load_pem_x509_certificates((directory / "ca.crt").read_bytes())
+    key = serialization.load_pem_private_key((directory / "ca.key").read_bytes(), password=None)
+    public_key = x509.load_pem_x509_csr(request).public_key()
+    builder = _builder(_name(name), ca_chain[0].subject, public_key, days)
+    return _issue(builder, [ExtendedKeyUsageOID.CLIENT_AUTH], ca_chain, key)
 
 
 def _issue(
-    draft: x509.CertificateBuilder,
+    builder: x509.CertificateBuilder,
     purposes: list[x509.ObjectIdentifier],
-    authorities: list[x509.Certificate],
+    ca_chain: list[x509.Certificate],
     key: Any,
 ) -> str:
     """Sign a leaf certificate and return it with its intermediates, in PEM."""
-    issuing: Any = authorities[0].public_key()
-    identifier = x509.AuthorityKeyIdentifier.from_issuer_public_key(issuing)
+    issuer_key: Any = ca_chain[0].public_key()
+    identifier = x509.AuthorityKeyIdentifier.from_issuer_public_key(issuer_key)
     certificate = (
-        draft.add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
+        builder.add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
         .add_extension(x509.ExtendedKeyUsage(purposes), critical=False)
         .add_extension(identifier, critical=False)
         .sign(key, hashes.SHA256())
     )
-    between = [each for each in authorities if each.subject != each.issuer]
-    chain = [each.public_bytes(serialization.Encoding.PEM) for each in (certificate, *between)]
+    intermediates = [cert for cert in ca_chain if cert.subject != cert.issuer]
+    chain = [
+        cert.public_bytes(serialization.Encoding.PEM) for cert in (certificate, *intermediates)
+    ]
     return b"".join(chain).decode()
 
 
-def _is_good(
-    present: str, signer: x509.Certificate, public: Any, names: x509.SubjectAlternativeName
+def _is_reusable(
+    current_pem: str, signer: x509.Certificate, public_key: Any, names: x509.SubjectAlternativeName
 ) -> bool:
-    """Whether a certificate says what it should, with a third of its time left."""
+    """Check the issuer, key and names, and that a third of the lifetime remains."""
     try:
-        found = x509.load_pem_x509_certificates(present.encode())[0]
-        found.verify_directly_issued_by(signer)
-        told = found.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
-    except Exception:  # noqa: BLE001 - whatever is wrong with it, another one helps
+        certificate = x509.load_pem_x509_certificates(current_pem.encode())[0]
+        certificate.verify_directly_issued_by(signer)
+        current_names = certificate.extensions.get_extension_for_class(
+            x509.SubjectAlternativeName
+        ).value
+    except Exception:  # noqa: BLE001 - reissue on any parsing or verification error
         return False
-    begin, end = found.not_valid_before_utc, found.not_valid_after_utc
+    begin, end = certificate.not_valid_before_utc, certificate.not_valid_after_utc
     is_fresh = end - _now() > (end - begin) / 3
-    return is_fresh and found.public_key() == public and told == names
+    return is_fresh and certificate.public_key() == public_key and current_names == names
 
 
-def _draft(
-    subject: x509.Name, issuer: x509.Name, public: Any, days: int
+def _builder(
+    subject: x509.Name, issuer: x509.Name, public_key: Any, days: int
 ) -> x509.CertificateBuilder:
     return (
         x509.CertificateBuilder()
         .subject_name(subject)
         .issuer_name(issuer)
-        .public_key(public)
+        .public_key(public_key)
         .serial_number(x509.random_serial_number())
         .not_valid_before(_now() - SKEW)
         .not_valid_after(_now() + dt.timedelta(days=days))
@@ -146,10 +153,10 @@ def _now() -> dt.datetime:
 
 
 def _name(text: str) -> x509.Name:
-    return x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, text[:NAME_CHARS])])
+    return x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, text[:MAX_NAME_LENGTH])])
 
 
-def _alternative(name: str) -> x509.GeneralName:
+def _alt_name(name: str) -> x509.GeneralName:
     try:
         return x509.IPAddress(ipaddress.ip_address(name))
     except ValueError:
@@ -157,33 +164,32 @@ def _alternative(name: str) -> x509.GeneralName:
 
 
 def _write(path: Path, content: bytes) -> None:
-    """Writes a whole file that only its owner reads, or nothing."""
-    unfinished = path.with_name(f".{path.name}.{os.getpid()}")
-    with os.fdopen(os.open(unfinished, os.O_WRONLY | os.O_CREAT, 0o600), "wb") as stream:
+    """Write a file atomically with mode 0600."""
+    temporary = path.with_name(f".{path.name}.{os.getpid()}")
+    with os.fdopen(os.open(temporary, os.O_WRONLY | os.O_CREAT, 0o600), "wb") as stream:
         stream.write(content)
-    unfinished.replace(path)
+    temporary.replace(path)
 
 
 def main() -> None:
-    """The command line."""
     parser = argparse.ArgumentParser(description=__doc__)
     commands = parser.add_subparsers(dest="command", required=True)
-    making = commands.add_parser("make")
-    making.add_argument("folder", type=Path)
-    making.add_argument("cluster")
+    make_parser = commands.add_parser("make")
+    make_parser.add_argument("directory", type=Path)
+    make_parser.add_argument("cluster")
     commands.add_parser("sign")
     client = commands.add_parser("client")
-    client.add_argument("folder", type=Path)
+    client.add_argument("directory", type=Path)
     client.add_argument("name")
     client.add_argument("--days", type=int, default=CLIENT_DAYS)
-    chosen = parser.parse_args()
-    if chosen.command == "make":
-        make(chosen.folder, chosen.cluster)
-    elif chosen.command == "client":
-        if len(chosen.name) > NAME_CHARS:
-            parser.error(f"a name has at most {NAME_CHARS} characters")
+    args = parser.parse_args()
+    if args.command == "make":
+        create_ca(args.directory, args.cluster)
+    elif args.command == "client":
+        if len(args.name) > MAX_NAME_LENGTH:
+            parser.error(f"the name must not exceed {MAX_NAME_LENGTH} characters")
         request = sys.stdin.buffer.read()
-        sys.stdout.write(sign_client(chosen.folder, chosen.name, request, chosen.days))
+        sys.stdout.write(sign_client(args.directory, args.name, request, args.days))
     else:
         json.dump(sign(json.load(sys.stdin)), sys.stdout)
 

@@ -3,7 +3,7 @@ galaxy_info:
   role_name: tls
   namespace: headrace
   author: Headrace maintainers
-  description: Gives nodes their certificates
+  description: Issues node certificates signed by the cluster's CA
   license: Apache-2.0
   min_ansible_version: "2.16"
   platforms:

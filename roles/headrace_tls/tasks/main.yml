@@ -1,31 +1,31 @@
 ---
-- name: See whether the package is there
+- name: Check whether Headrace is installed
   ansible.builtin.stat:
     path: /usr/bin/headrace
   register: __headrace_tls_program
 
-- name: Give the node its certificate
-  # Check mode has nothing to show: what is asked for needs the key that would be made.
+- name: Issue the node certificate
+  # Skipped in check mode, because the signing request needs a key that may not exist yet.
   when:
     - __headrace_tls_program.stat.exists
     - not ansible_check_mode
   block:
-    - name: See whether the installed program knows certificates
+    - name: Check whether the installed version supports TLS
       ansible.builtin.command:
         cmd: headrace security request --help
-      register: __headrace_tls_known
+      register: __headrace_tls_support
       changed_when: false
       failed_when: false
 
-    - name: Refuse to secure a version that cannot be
+    - name: Fail if the installed version does not support TLS
       ansible.builtin.assert:
-        that: __headrace_tls_known.rc == 0
+        that: __headrace_tls_support.rc == 0
         fail_msg: >-
-          the version that runs here knows no certificates: run site.yml once with
-          headrace_security false, which upgrades it, and then again
+          the installed version does not support TLS; upgrade first by running site.yml with
+          headrace_security=false, then enable security
         quiet: true
 
-    - name: Make the folder for certificate and key
+    - name: Create the TLS directory
       ansible.builtin.file:
         path: "{{ headrace_tls_directory }}"
         state: directory
@@ -33,7 +33,7 @@
         group: headrace
         mode: "0750"
 
-    - name: Make the node's key, if it has none
+    - name: Create a signing request, generating the node key if needed
       ansible.builtin.command:
         argv: >-
           {{ ['headrace', 'security', 'request', '--key', headrace_tls_directory ~ '/node.key',
@@ -41,21 +41,21 @@
       register: __headrace_tls_request
       changed_when: false
 
-    - name: Let the broker read it
+    - name: Make the key readable by the broker
       ansible.builtin.file:
         path: "{{ headrace_tls_directory }}/node.key"
         owner: root
         group: headrace
         mode: "0640"
 
-    - name: Look at the certificate that the node has
+    - name: Read the current certificate
       ansible.builtin.command:
         cmd: cat {{ (headrace_tls_directory ~ '/node.crt') | quote }}
-      register: __headrace_tls_present
+      register: __headrace_tls_current
       changed_when: false
       failed_when: false
 
-    - name: Make the cluster's authority here, if it has none
+    - name: Create the cluster CA on the control node
       ansible.builtin.command:
         argv:
           - "{{ ansible_playbook_python }}"
@@ -64,13 +64,13 @@
           - "{{ headrace_tls_authority_directory }}"
           - "{{ headrace_cluster_name }}"
         creates: "{{ headrace_tls_authority_directory }}/ca.crt"
-      register: __headrace_tls_authority
-      changed_when: "' exists' not in __headrace_tls_authority.msg"
+      register: __headrace_tls_ca
+      changed_when: "' exists' not in __headrace_tls_ca.msg"
       delegate_to: localhost
       become: false
       run_once: true
 
-    - name: Sign the certificate here, if it is due
+    - name: Sign a new certificate if needed
       ansible.builtin.command:
         argv:
           - "{{ ansible_playbook_python }}"
@@ -81,7 +81,7 @@
               'ca_key': lookup('ansible.builtin.file',
                                headrace_tls_authority_directory ~ '/ca.key'),
               'request': (__headrace_tls_request.stdout | from_json).request,
-              'present': __headrace_tls_present.stdout,
+              'present': __headrace_tls_current.stdout,
               'names': headrace_tls_names,
               'cluster': headrace_cluster_name,
               'node': true,
@@ -91,11 +91,11 @@
       changed_when: false
       delegate_to: localhost
       become: false
-      # The authority's key is in there.
+      # stdin contains the CA key.
       no_log: true
 
-    - name: Put the certificate and its authority in place
-      # The broker takes them up within seconds, once certificate and key fit together.
+    - name: Install the node and CA certificates
+      # The broker reloads them within seconds, once the certificate matches the key.
       ansible.builtin.copy:
         content: "{{ item.content }}"
         dest: "{{ headrace_tls_directory }}/{{ item.name }}"

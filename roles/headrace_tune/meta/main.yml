@@ -3,7 +3,7 @@ galaxy_info:
   role_name: tune
   namespace: headrace
   author: Headrace maintainers
-  description: Tunes the host with the tuner of the package
+  description: Runs the tuner service and checks its report
   license: Apache-2.0
   min_ansible_version: "2.16"
   platforms:

@@ -1,5 +1,5 @@
 ---
-- name: See whether the package is there
+- name: Check whether Headrace is installed
   ansible.builtin.stat:
     path: /usr/bin/headrace
   register: __headrace_tune_program

@@ -1,26 +1,27 @@
 ---
 argument_specs:
   main:
-    short_description: Verifies a running cluster from the outside
+    short_description: Runs a smoke test against the cluster
     description:
-      - Asks each node for the cluster's health, then produces a record through it with acks=all and
-        reads it back.
+      - Checks cluster health on each node, then produces a record with acks=all and consumes it.
     options:
       headrace_seeds:
         type: list
         elements: str
         required: true
-        description: Inventory names of the seeds; up to three replicas of the probe topic.
+        description: >-
+          Inventory names of the seeds. Their count, up to 3, is the probe topic's replication
+          factor.
       headrace_advertised_address:
         type: str
         required: true
-        description: The address that clients and the other nodes use.
+        description: Address advertised to clients and peers.
       headrace_verify_admin_url:
         type: str
         default: >-
           http://{{ '[' ~ headrace_advertised_address ~ ']' if ':' in headrace_advertised_address
              else headrace_advertised_address }}:{{ headrace_admin_port | default(9644) }}
-        description: The host's admin API.
+        description: URL of the node's admin API.
       headrace_verify_admin_socket:
         type: str
         default: >-
@@ -30,7 +31,8 @@ argument_specs:
                            in ['', '/var/lib/headrace', '/var/lib/headrace/data']
                         else headrace_data_mount ~ '/headrace')) ~ '/admin.sock'
              if headrace_security | default(false) | bool else omit }}
-        description: The broker's own door, which needs no login; used on secured clusters.
+        description: >-
+          Unix socket of the admin API. Used on secured clusters because it needs no credentials.
       headrace_verify_brokers:
         type: str
         default: >-
@@ -40,12 +42,13 @@ argument_specs:
       headrace_verify_topic:
         type: str
         default: headrace-verify
-        description: The probe topic; made if it is missing.
+        description: Name of the probe topic. Created if missing.
       headrace_verify_retention_ms:
         type: int
         default: 3600000
-        description: How long the probe topic keeps its records.
+        description: Retention time of the probe topic.
       headrace_verify_timeout_seconds:
         type: int
         default: 120
-        description: How long the cluster may take to be healthy, and a record to come back.
+        description: >-
+          Timeout for the health check, and for producing and consuming the probe record.

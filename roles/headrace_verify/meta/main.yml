@@ -3,7 +3,7 @@ galaxy_info:
   role_name: verify
   namespace: headrace
   author: Headrace maintainers
-  description: Verifies a running cluster from the outside
+  description: Runs a smoke test against the cluster
   license: Apache-2.0
   min_ansible_version: "2.16"
   platforms:

@@ -1,18 +1,18 @@
 ---
-- name: See whether a broker should run here
+- name: Check whether Headrace is installed
   ansible.builtin.stat:
     path: /usr/bin/headrace
   register: __headrace_verify_program
 
-- name: Verify
+- name: Run the smoke test
   when:
     - __headrace_verify_program.stat.exists
     - not ansible_check_mode
   vars:
-    # The offset tells one run's record from another's; the text tells one node's from another's.
+    # The offset identifies the run, and the text identifies the node.
     __headrace_verify_text: "verified through {{ inventory_hostname }}"
   block:
-    - name: Ask for the cluster's health
+    - name: Wait until the cluster is healthy
       ansible.builtin.uri:
         url: "{{ headrace_verify_admin_url }}/v1/cluster/health_overview"
         unix_socket: "{{ headrace_verify_admin_socket }}"
@@ -25,7 +25,7 @@
       delay: 2
       failed_when: false
 
-    - name: Name what is not healthy
+    - name: Fail if the cluster is unhealthy
       ansible.builtin.assert:
         that: >-
           __headrace_verify_health.status == 200
@@ -35,7 +35,7 @@
           {{ __headrace_verify_health.json | default(__headrace_verify_health.msg) | to_json }}
         quiet: true
 
-    - name: Make the probe topic
+    - name: Create the probe topic
       ansible.builtin.command:
         argv:
           - headrace
@@ -68,7 +68,7 @@
       register: __headrace_verify_produced
       changed_when: false
 
-    - name: Read it back
+    - name: Consume the record
       ansible.builtin.command:
         argv:
           - timeout
@@ -77,17 +77,17 @@
           - topic
           - consume
           - "{{ headrace_verify_topic }}"
-          - --partition={{ __headrace_verify_place.partition }}
-          - --offset={{ __headrace_verify_place.offset }}
+          - --partition={{ __headrace_verify_position.partition }}
+          - --offset={{ __headrace_verify_position.offset }}
           - --num=1
           - --brokers={{ headrace_verify_brokers }}
           - --format=json
       register: __headrace_verify_consumed
       changed_when: false
       vars:
-        __headrace_verify_place: "{{ __headrace_verify_produced.stdout | from_json }}"
+        __headrace_verify_position: "{{ __headrace_verify_produced.stdout | from_json }}"
 
-    - name: Compare
+    - name: Verify that the consumed record matches
       ansible.builtin.assert:
         that: (__headrace_verify_consumed.stdout | from_json).value == __headrace_verify_text
         fail_msg: >-

@@ -1,4 +1,4 @@
-"""What the inventory says of the host under test."""
+"""Fixtures for the host under test."""
 
 from __future__ import annotations
 
@@ -9,25 +9,24 @@ import pytest
 
 
 @pytest.fixture
-def wanted(host) -> dict[str, Any]:
-    """The host's inventory variables."""
+def host_vars(host) -> dict[str, Any]:
     return host.ansible.get_variables()
 
 
 @pytest.fixture
-def address(wanted) -> str:
-    return wanted["headrace_advertised_address"]
+def address(host_vars) -> str:
+    return host_vars["headrace_advertised_address"]
 
 
 @pytest.fixture
 def cli(host):
-    """Runs `headrace ARGUMENTS --format json` on the host; returns what it printed."""
+    """Return a function that runs the CLI on the host and parses its JSON output."""
 
     def run(arguments: str, stdin: str | None = None) -> Any:
         feed = f"printf '%s\\n' '{stdin}' | " if stdin is not None else ""
-        # The limit is the clients' business; this one only keeps a hung command from hanging us.
-        done = host.run(f"{feed}timeout 120 headrace {arguments} --format json")
-        assert done.rc == 0, f"headrace {arguments}: {done.stderr}{done.stdout}"
-        return json.loads(done.stdout)
+        # This timeout only guards against a hung command.
+        process = host.run(f"{feed}timeout 120 headrace {arguments} --format json")
+        assert process.rc == 0, f"headrace {arguments}: {process.stderr}{process.stdout}"
+        return json.loads(process.stdout)
 
     return run

@@ -1,4 +1,4 @@
-"""Package, user, units, ports, configuration, tuning, health, and a record there and back."""
+"""Checks of an installed node: package, user, units, ports, configuration, tuning and health."""
 
 from __future__ import annotations
 
@@ -14,14 +14,14 @@ TOPIC = "headrace-verify"
 pytestmark = pytest.mark.timeout(600)
 
 
-def test_the_wanted_package_is_installed(host, wanted):
+def test_configured_package_is_installed(host, host_vars):
     package = host.package("headrace")
     assert package.is_installed
-    name = Path(wanted["headrace_package_file"]).name
+    name = Path(host_vars["headrace_package_file"]).name
     assert name.startswith(f"headrace_{package.version}_")
 
 
-def test_the_program_says_its_version(host, cli):
+def test_cli_version_matches_the_package(host, cli):
     assert host.package("headrace").version.startswith(cli("version")["version"])
 
 
@@ -35,7 +35,7 @@ def test_the_user_cannot_log_in(host):
 
 @pytest.fixture
 def ports(cli):
-    """Clients have 9093, 9092 where anybody may come in, or both."""
+    """Return the expected ports. Kafka listens on 9092, 9093 or both."""
     kafka = {listener["port"] for listener in cli("config print")["headrace"]["kafka_api"]}
     assert kafka
     assert kafka <= {9092, 9093}
@@ -43,7 +43,7 @@ def ports(cli):
 
 
 @pytest.mark.parametrize("unit", ["headrace", "headrace-tuner"])
-def test_units_run_now_and_at_every_boot(host, unit):
+def test_units_are_running_and_enabled(host, unit):
     service = host.service(unit)
     assert service.is_enabled
     assert service.is_running
@@ -63,7 +63,7 @@ def test_ports_listen_on_the_advertised_address_only(host, address, ports):
         assert not host.socket(f"tcp://127.0.0.1:{port}").is_listening
 
 
-def test_the_console_listens_where_its_logins_are_safe(host, cli, address):
+def test_console_is_exposed_only_with_tls_and_authentication(host, cli, address):
     node = cli("config print")["headrace"]
     console = node["console"]
     assert console["address"] == (address if console["login"] else "127.0.0.1")
@@ -74,8 +74,8 @@ def test_the_console_listens_where_its_logins_are_safe(host, cli, address):
 def test_the_broker_listens_on_no_other_port(host, ports):
     uid = host.user("headrace").uid
     lines = host.check_output("ss --listening --tcp --numeric --no-header --extended").splitlines()
-    ours = [line for line in lines if f" uid:{uid} " in f"{line} "]
-    assert {int(line.split()[3].rsplit(":", 1)[1]) for line in ours} == {*ports, 8080}
+    broker_sockets = [line for line in lines if f" uid:{uid} " in f"{line} "]
+    assert {int(line.split()[3].rsplit(":", 1)[1]) for line in broker_sockets} == {*ports, 8080}
 
 
 def test_the_configuration_is_readable_by_the_broker_only(host):
@@ -83,13 +83,13 @@ def test_the_configuration_is_readable_by_the_broker_only(host):
     assert (file.user, file.group, file.mode) == ("root", "headrace", 0o640)
 
 
-def test_the_configuration_is_that_of_a_production_cluster(cli, wanted, address):
+def test_configuration_is_in_production_mode(cli, host_vars, address):
     assert cli("config lint")["valid"] is True
     settings = cli("config print")["headrace"]
     assert settings["developer_mode"] is False
     assert settings["empty_seed_starts_cluster"] is False
-    assert settings["rack"] == wanted["headrace_rack"]
-    assert len(settings["seed_servers"]) == len(wanted["headrace_seeds"])
+    assert settings["rack"] == host_vars["headrace_rack"]
+    assert len(settings["seed_servers"]) == len(host_vars["headrace_seeds"])
     assert settings["advertised_rpc_api"]["address"] == address
     assert settings["advertised_kafka_api"][0]["address"] == address
 
@@ -101,7 +101,7 @@ def test_data_belongs_to_the_broker(host):
     assert host.file("/var/lib/headrace/data").is_directory
 
 
-def test_the_tuner_did_what_this_host_allows(host):
+def test_all_supported_settings_are_tuned(host):
     report = json.loads(host.file(REPORT).content_string)
     assert report["ok"] is True
     assert report["mode"] == "production"
@@ -110,46 +110,46 @@ def test_the_tuner_did_what_this_host_allows(host):
     assert {"file_limits", "network", "swappiness"} <= set(states)
 
 
-def test_kernel_settings_are_what_the_report_says(host):
+def test_kernel_settings_match_the_tuner_report(host):
     report = json.loads(host.file(REPORT).content_string)
     items = [item for tuner in report["tuners"] for item in tuner["items"]]
-    read = [item for item in items if str(item["target"]).startswith("/proc/sys/")]
-    assert read
-    for item in read:
-        now = host.run(f"cat {item['target']}")
-        if now.rc == 0 and item["state"] == "tuned":
-            assert now.stdout.split() == str(item["current"]).split(), item
+    sysctls = [item for item in items if str(item["target"]).startswith("/proc/sys/")]
+    assert sysctls
+    for item in sysctls:
+        actual = host.run(f"cat {item['target']}")
+        if actual.rc == 0 and item["state"] == "tuned":
+            assert actual.stdout.split() == str(item["current"]).split(), item
 
 
-def test_the_cluster_is_healthy_and_complete(cli, wanted):
+def test_the_cluster_is_healthy_and_complete(cli, host_vars):
     health = cli("cluster health")
     assert health["is_healthy"] is True
     assert health["nodes_down"] == []
     assert health["under_replicated_count"] == 0
     assert health["nodes_in_maintenance"] == []
-    assert len(health["all_nodes"]) == len(wanted["groups"]["headrace"])
+    assert len(health["all_nodes"]) == len(host_vars["groups"]["headrace"])
 
 
-def test_the_node_is_known_by_its_rack_and_address(cli, wanted, address):
+def test_node_registers_its_rack_and_address(cli, host_vars, address):
     nodes = cli("cluster info")["nodes"]
-    (own,) = [node for node in nodes if node["internal_rpc_address"] == address]
-    assert own["is_alive"] is True
-    assert own["rack"] == wanted["headrace_rack"]
+    (local_node,) = [node for node in nodes if node["internal_rpc_address"] == address]
+    assert local_node["is_alive"] is True
+    assert local_node["rack"] == host_vars["headrace_rack"]
 
 
-def test_a_record_comes_back(cli, host):
+def test_produced_record_can_be_consumed(cli, host):
     text = f"seen from {host.check_output('hostname')} at {host.check_output('date +%s%N')}"
-    place = cli(f"topic produce {TOPIC} --acks all --timeout 60", stdin=text)
-    read = cli(
-        f"topic consume {TOPIC} --partition {place['partition']} --offset {place['offset']} --num 1"
+    ack = cli(f"topic produce {TOPIC} --acks all --timeout 60", stdin=text)
+    record = cli(
+        f"topic consume {TOPIC} --partition {ack['partition']} --offset {ack['offset']} --num 1"
     )
-    assert read["value"] == text
-    assert read["offset"] == place["offset"]
+    assert record["value"] == text
+    assert record["offset"] == ack["offset"]
 
 
-def test_topics_have_three_replicas_in_different_racks(cli, wanted):
+def test_topics_have_three_replicas_in_different_racks(cli, host_vars):
     racks = {node["node_id"]: node["rack"] for node in cli("cluster info")["nodes"]}
     for partition in cli(f"topic describe {TOPIC}")["partitions"]:
         assert len({racks[node] for node in partition["replicas"]}) == len(set(racks.values()))
         assert sorted(partition["in_sync"]) == sorted(partition["replicas"])
-    assert len(racks) == len(wanted["groups"]["headrace"])
+    assert len(racks) == len(host_vars["groups"]["headrace"])

@@ -1,20 +1,21 @@
 ---
-# How Ansible gets in: an unprivileged user with sudo.
+# SSH user: unprivileged, with sudo access.
 ansible_user: admin
 
 headrace_cluster_name: stream
 headrace_package_file: "{{ inventory_dir }}/../../dist/headrace_0.3.0_amd64.deb"
 
-# The seeds by inventory name. The list stays as it is when nodes are added.
+# Inventory names of the seed nodes. Do not change this list when you add nodes.
 headrace_seeds: [stream-a1, stream-b1, stream-c1]
 
-# TLS, logins and access rules on every port. A cluster that clients use already keeps its open
-# ports until they have moved.
+# Require TLS, authentication and ACLs on every port. When securing an existing cluster, keep
+# headrace_open_ports true until all clients have migrated.
 headrace_security: true
 headrace_open_ports: false
 
-# More keys of /etc/headrace/headrace.yaml, under `headrace:`.
+# Extra settings for the `headrace:` section of /etc/headrace/headrace.yaml.
 headrace_node_properties:
+  # Initial values only. Change cluster-wide settings later with headrace_cluster_properties.
   default_replication_factor: 3
   min_insync_replicas: 2
   # Metrics contain topic and group names. monitoring.yml creates a user for Prometheus.

@@ -1,6 +1,6 @@
-"""The main job on three systemd hosts: made by Pulumi, installed by Ansible, used by clients.
+"""Installation, failover and rolling restart on three systemd hosts.
 
-The tests run in the order of this file and share the hosts of one `make up`.
+The tests run in file order and share the hosts of one `make up`.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from headrace_infra.local import podman
 pytestmark = [pytest.mark.hosts, pytest.mark.timeout(2400)]
 ROOT = Path(__file__).parents[2]
 FLIGHTS = 336_776
-# Records a second while nodes are restarted: the load must last longer than that.
+# Records per second during the rolling restart.
 ROLL_RATE = 200
 
 
@@ -26,14 +26,13 @@ def test_three_hosts_form_one_healthy_cluster(hosts):
     assert len(hosts.cluster["nodes"]) == 3
 
 
-def test_the_commands_of_the_readme_work(hosts):
-    """By the file that `make up` wrote for ssh, as a newcomer would."""
+def test_readme_commands_work(hosts):
     text = (ROOT / "README.md").read_text()
     commands = [line[2:] for line in text.splitlines() if line.startswith("$ ssh -F inventories/")]
-    printed = [hosts.shell(each.replace("flights", "readme")) for each in commands]
-    assert len(printed) == 2
-    assert "readme" in printed[0]
-    assert "healthy" in printed[1]
+    outputs = [hosts.shell(command.replace("flights", "readme")) for command in commands]
+    assert len(outputs) == 2
+    assert "readme" in outputs[0]
+    assert "healthy" in outputs[1]
 
 
 def test_flights_survive_the_loss_of_the_busiest_host(hosts):
@@ -41,13 +40,13 @@ def test_flights_survive_the_loss_of_the_busiest_host(hosts):
     hosts.wait_healthy()
     killed: list[str] = []
 
-    def kill_the_busiest() -> None:
+    def kill_busiest_host() -> None:
         node = hosts.node(hosts.busiest_node("flights"))
         podman.run("kill", node["host"])
         killed.append(node["host"])
 
     sent = flights.produce(
-        hosts.bootstrap, "flights", flights.records(), after={100_000: kill_the_busiest}
+        hosts.bootstrap, "flights", flights.records(), after={100_000: kill_busiest_host}
     )
     assert killed
     assert sent.count == FLIGHTS
@@ -57,7 +56,7 @@ def test_flights_survive_the_loss_of_the_busiest_host(hosts):
     assert reader.seen.count == FLIGHTS
     assert len(reader.places) == FLIGHTS
     assert reader.seen.result() == sent.result()
-    assert len(reader.members) == flights.GROUP_SIZE, "every member of the group took a part"
+    assert len(reader.members) == flights.GROUP_SIZE, "a group member consumed no records"
 
     podman.run(*podman.runtime_options(), "start", killed[0])
     health = hosts.wait_healthy()
@@ -70,12 +69,12 @@ def test_a_second_run_changes_nothing(hosts):
 
 def test_check_mode_finds_nothing_to_do_on_a_live_cluster(hosts):
     started = hosts.started()
-    done = hosts.play("site.yml", "--check").must_pass()
-    assert done.changed == dict.fromkeys(hosts.names, 0)
+    run = hosts.play("site.yml", "--check").must_pass()
+    assert run.changed == dict.fromkeys(hosts.names, 0)
     assert hosts.started() == started
 
 
-def test_a_rolling_restart_under_load_fails_no_produce(hosts):
+def test_rolling_restart_causes_no_produce_errors(hosts):
     steadyload.make_topic(hosts.bootstrap, "rolled", 6)
     hosts.wait_healthy()
     started = hosts.started()
@@ -84,6 +83,6 @@ def test_a_rolling_restart_under_load_fails_no_produce(hosts):
         hosts.play("roll-restart.yml").must_pass()
         load.wait_for(ROLL_RATE)
     hosts.wait_healthy()
-    again = hosts.started()
-    assert all(again[node] != started[node] for node in started), "every node was restarted"
+    restarted = hosts.started()
+    assert all(restarted[node] != started[node] for node in started), "a node was not restarted"
     load.check()

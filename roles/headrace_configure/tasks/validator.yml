@@ -1,8 +1,8 @@
 ---
-# Sets __headrace_configure_program: what judges the wanted configuration. Where another package waits
-# for the roll, that is its own program, unpacked: the installed one may not know all of its settings.
+# Sets __headrace_configure_program, the command that validates the configuration. If an upgrade is
+# pending, use the new package, because the installed version may not know every setting.
 
-- name: Unpack a package that is not installed yet
+- name: Unpack the pending package
   ansible.builtin.shell:
     cmd: |
       set -eo pipefail
@@ -14,7 +14,7 @@
         *.deb) dpkg-deb --extract "$file" unpacked ;;
         *) rpm2archive - <"$file" | tar --extract --gzip --directory unpacked ;;
       esac
-      # Release 0.1.0 used the Python of the distribution, and can't be run from here.
+      # Release 0.1.0 depends on the system Python and cannot run unpacked.
       test ! -x unpacked/opt/headrace/python/bin/python3 || echo unpacked
     executable: /bin/bash
     chdir: "{{ headrace_configure_package_directory }}"
@@ -22,7 +22,7 @@
   register: __headrace_configure_unpacked
   changed_when: false
 
-- name: Choose the program
+- name: Set the validation command
   ansible.builtin.set_fact:
     __headrace_configure_program: >-
       {{ headrace_configure_package_directory ~ '/unpacked/opt/headrace/python/bin/python3 -I -m headrace'

@@ -1,8 +1,9 @@
 ---
-# Sets __headrace_roll_active and __headrace_roll_reasons, from what is, not from what has changed.
+# Sets __headrace_roll_active and __headrace_roll_reasons from the node's state, regardless of which
+# tasks reported a change.
 
-- name: Ask since when the broker runs
-  ansible.builtin.command: # noqa: command-instead-of-module - the module cannot only ask
+- name: Get the broker's state and start time
+  ansible.builtin.command: # noqa: command-instead-of-module - read-only query
     cmd: >-
       systemctl show --timestamp=unix --property=ActiveState --property=ActiveEnterTimestamp
       headrace.service
@@ -10,7 +11,7 @@
   changed_when: false
   check_mode: false
 
-- name: Look at the files it runs from
+- name: Inspect the configuration, package and marker files
   ansible.builtin.stat:
     path: "{{ item }}"
     checksum_algorithm: sha256
@@ -28,17 +29,17 @@
 - name: Decide whether a restart is needed
   ansible.builtin.set_fact:
     __headrace_roll_active: "{{ __headrace_roll_facts.ActiveState == 'active' }}"
-    __headrace_roll_package_differs: "{{ __headrace_roll_package_waits | bool }}"
+    __headrace_roll_package_differs: "{{ __headrace_roll_package_pending | bool }}"
     __headrace_roll_config_differs: "{{ __headrace_roll_config_is_stale | bool }}"
     __headrace_roll_reasons: >-
-      {{ (['the package differs'] if __headrace_roll_package_waits | bool else [])
+      {{ (['the package differs'] if __headrace_roll_package_pending | bool else [])
          + (['the configuration differs'] if __headrace_roll_config_is_stale | bool else [])
          + (['the configuration is newer than the process']
-            if __headrace_roll_live.exists and __headrace_roll_live.mtime > __headrace_roll_since
+            if __headrace_roll_live.exists and __headrace_roll_live.mtime > __headrace_roll_started_at
             else [])
          + (['the package is newer than the process']
             if __headrace_roll_package.exists
-               and __headrace_roll_package.mtime > __headrace_roll_since
+               and __headrace_roll_package.mtime > __headrace_roll_started_at
             else [])
-         + (['an earlier roll broke off here'] if __headrace_roll_marked | bool else [])
-         + (['asked for'] if headrace_roll_force | bool else []) }}
+         + (['an earlier restart was interrupted'] if __headrace_roll_interrupted | bool else [])
+         + (['restart requested'] if headrace_roll_force | bool else []) }}

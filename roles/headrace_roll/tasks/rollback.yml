@@ -1,8 +1,8 @@
 ---
-# The new package or configuration did not come up: the node gets those that it had. What fails here
-# leaves it stopped, which node.yml says.
+# Rolls back a node that failed to start. If the rollback also fails, the broker stays stopped and
+# node.yml reports it.
 
-- name: Put the former ones in place and start the broker
+- name: Restore the previous package and configuration and start the broker
   ansible.builtin.shell:
     cmd: |
       set -e
@@ -20,16 +20,16 @@
       fi
       systemctl daemon-reload
       timeout {{ headrace_roll_ready_timeout_seconds | int }} systemctl start headrace.service
-  register: __headrace_roll_back
+  register: __headrace_roll_rollback
   changed_when: true
   failed_when: false
   when: __headrace_roll_step == 'stopped'
 
-- name: Bring the node back
+- name: Return the node to service
   ansible.builtin.include_tasks: undrain.yml
-  when: __headrace_roll_back.rc == 0
+  when: __headrace_roll_rollback.rc == 0
 
-- name: Note that it serves again
+- name: Record that the rollback succeeded
   ansible.builtin.set_fact:
-    __headrace_roll_step: back
-  when: __headrace_roll_back.rc == 0
+    __headrace_roll_step: rolled back
+  when: __headrace_roll_rollback.rc == 0

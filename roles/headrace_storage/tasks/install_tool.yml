@@ -1,7 +1,7 @@
 ---
-# Installs the package of a program that the host lacks.
+# Installs __headrace_storage_package if __headrace_storage_program is missing.
 
-- name: See whether the host has the program
+- name: Check for {{ __headrace_storage_program }}
   ansible.builtin.command:
     cmd: which {{ __headrace_storage_program }}
   register: __headrace_storage_which
@@ -9,7 +9,7 @@
   failed_when: false
   check_mode: false
 
-- name: Fetch the package lists of a fresh host
+- name: Update the apt cache
   ansible.builtin.apt:
     update_cache: true
     lock_timeout: 300
@@ -18,7 +18,7 @@
     - __headrace_storage_which.rc != 0
     - ansible_facts['pkg_mgr'] | default('') == 'apt'
 
-- name: Install the program
+- name: Install {{ __headrace_storage_package }}
   ansible.builtin.package:
     name: "{{ __headrace_storage_package }}"
     state: present

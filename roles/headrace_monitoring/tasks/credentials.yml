@@ -1,5 +1,5 @@
 ---
-- name: Make its user
+- name: Create the Prometheus user
   ansible.builtin.command:
     argv: >-
       {{ ['headrace', 'security', 'apply', '-', '--format=json']
@@ -12,7 +12,7 @@
   run_once: true
   delegate_to: "{{ __headrace_monitoring_broker }}"
 
-- name: Bring the authority of the brokers' certificates
+- name: Install the cluster's CA certificate
   ansible.builtin.copy:
     src: "{{ __headrace_monitoring_directory }}/ca.crt"
     dest: /etc/prometheus/headrace-ca.crt
