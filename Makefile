@@ -1,85 +1,95 @@
-# The one door to everything here: `make help` lists it.
+# Entry point for building, testing and packaging. Run `make help` for the targets.
 SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := help
 
-# Caches live outside the checkout, so that a fresh clone builds on what the last one compiled.
+# Caches live outside the checkout, so that a fresh clone reuses earlier builds.
 export HEADRACE_CACHE ?= $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/headrace
 export CARGO_TARGET_DIR ?= $(HEADRACE_CACHE)/target
 export CARGO_TERM_QUIET ?= true
 export UV_CACHE_DIR ?= $(HEADRACE_CACHE)/uv
 export MYPY_CACHE_DIR ?= $(HEADRACE_CACHE)/mypy
 export PYTHONPATH := $(CURDIR)/broker:$(CURDIR)/pulumi
-# Once, however many makes call each other: the engine's Python binding is compiled anew for another PATH.
-OWN_PATH := $(HEADRACE_CACHE)/venv/bin:$(HOME)/.cargo/bin:
-export PATH := $(OWN_PATH)$(subst $(OWN_PATH),,$(PATH))
+# Keep PATH identical in recursive makes: a different PATH recompiles the Python binding.
+TOOL_PATH := $(HEADRACE_CACHE)/venv/bin:$(HOME)/.cargo/bin:
+export PATH := $(TOOL_PATH)$(subst $(TOOL_PATH),,$(PATH))
 PY := $(HEADRACE_CACHE)/venv/bin/python
 ENGINE := broker/engine
 VERSION := $(shell sed -n 's/^version = "\(.*\)"/\1/p' $(ENGINE)/Cargo.toml | head -1)
 DEB := dist/headrace_$(VERSION)_$(shell dpkg --print-architecture 2>/dev/null || echo amd64).deb
 IMAGE := dist/headrace-$(VERSION)-image.tar
 RPM := dist/headrace-$(VERSION)-1.$(shell uname -m).rpm
-# What ends up in the package: when none of it has changed, the package is not built again.
+# The packages are rebuilt only when one of these files changes.
 PACKAGED := $(shell git ls-files -co --exclude-standard broker packaging requirements/runtime.txt \
-	pyproject.toml CHANGELOG.md LICENSE README.md 2>/dev/null)
-# What compiles leaves the cores to what waits for them, such as nodes under test.
+	docs mkdocs.yml pyproject.toml CHANGELOG.md LICENSE README.md 2>/dev/null)
+# Compile at low priority so that nodes under test are not starved of CPU.
 CARGO := nice cargo
-# One selection of packages for all that is compiled: Cargo derives from it which features the crates
-# of others get, and compiles everything again for another set.
-AS_TESTED := --workspace --bench instructions
-say = @printf '\n== %s\n' "$(1)"
+# Always select the same packages: Cargo resolves dependency features from the selection, and a
+# different selection triggers a full rebuild.
+CARGO_SELECTION := --workspace --bench instructions
+heading = @printf '\n== %s\n' "$(1)"
 
-##@ The main job
+##@ Local cluster
 .PHONY: up down
-up: ## three Linux hosts by Pulumi, installed, tuned and bootstrapped by Ansible
+up: ## create three Linux hosts with Pulumi and install a cluster on them with Ansible
 	@tools/setup hosts
-	@# Where Pulumi has to be compiled, that goes on beside the broker.
-	@# Not $$(MAKE), which would be run by `make -n` as well.
+	@# Build the Pulumi engine, if needed, in parallel with the package.
+	@# Plain `make`, because `make -n` would execute a line that uses the MAKE variable.
 	@pulumi/engine/ensure >/dev/null & make --no-print-directory deb && wait
 	@$(PY) -m headrace_infra.up --package $(DEB)
 
 down: ## remove the hosts of `make up`, their network and their state
+	@tools/setup infra
 	@$(PY) -m headrace_infra.down
 
-##@ Work on the code
-.PHONY: setup build dev fmt lock clean
-setup: ## install what building needs (says what)
+##@ Development
+.PHONY: setup build dev docs fmt lock clean
+setup: ## install the build dependencies
 	@tools/setup build
 
-build: setup ## compile the engine and put it beside the Python package
-	$(call say,engine)
-	cd $(ENGINE) && $(CARGO) build --release --locked $(AS_TESTED) --lib
+build: setup ## compile the engine into the Python package
+	$(call heading,engine)
+	cd $(ENGINE) && $(CARGO) build --release --locked $(CARGO_SELECTION) --lib
 	@cmp -s $(CARGO_TARGET_DIR)/release/lib_engine.so broker/headrace/_engine.abi3.so || \
 		install -m 0755 $(CARGO_TARGET_DIR)/release/lib_engine.so broker/headrace/_engine.abi3.so
 
-dev: build ## a three-node cluster of plain processes in ./build/dev (end it with: headrace dev down)
+dev: build ## start three local broker processes in build/dev (stop with: headrace dev down)
 	$(PY) -m headrace dev up --nodes 3 --dir build/dev
+
+docs: ## build the documentation site that the console serves, and check its links
+	@tools/setup docs
+	$(call heading,docs)
+	mkdocs build --strict --site-dir broker/headrace/console/manual
 
 fmt: setup ## format Rust and Python
 	cd $(ENGINE) && cargo fmt --all
 	ruff format . && ruff check --fix --exit-zero -q .
 
-lock: setup ## compile the requirements files from pyproject.toml, with hashes
-	uv pip compile -q --python-version 3.11 --generate-hashes --no-emit-index-url --no-header \
-		--no-emit-find-links pyproject.toml -o requirements/runtime.txt
-	uv pip compile -q --python-version 3.11 --generate-hashes --no-emit-index-url --no-header \
-		--no-emit-find-links --extra infra --extra test pyproject.toml -o requirements/dev.txt
+# The build, infra and docs files use the versions in dev.txt, so they can share one environment.
+LOCK := uv pip compile -q --python-version 3.11 --generate-hashes --no-emit-index-url --no-header \
+	--no-emit-find-links pyproject.toml
+LOCK_SUBSET := $(LOCK) --no-annotate --constraint requirements/dev.txt
+lock: setup ## regenerate the hash-locked requirements files from pyproject.toml
+	$(LOCK) --all-extras -o requirements/dev.txt
+	$(LOCK) -o requirements/runtime.txt
+	for extra in build infra docs; do $(LOCK_SUBSET) --extra $$extra -o requirements/$$extra.txt; done
 
-clean: ## delete what builds left in the checkout (not the caches)
-	rm -rf build dist broker/headrace/_engine*.so .mypy_cache .ruff_cache .pytest_cache
+clean: ## delete build output from the checkout (keeps the shared cache)
+	rm -rf build dist broker/headrace/_engine*.so broker/headrace/console/manual \
+		.mypy_cache .ruff_cache .pytest_cache
 
-##@ Check it
+##@ Tests and benchmarks
 .PHONY: test test-long test-tools tidy test-rust test-python test-hosts test-kube compat sim flames
 .PHONY: bench bench-proxy bench-console bench-transforms
-# The nodes of test-python wait most of the time: the compiler works meanwhile.
-test: build test-tools ## what must hold before a change lands (see also test-hosts)
+# test-python is mostly idle, so the Rust checks run in parallel with it.
+test: build test-tools docs ## run the checks required before merging (see also test-hosts)
 	@$(MAKE) --no-print-directory -j2 --output-sync=line test-python tidy test-rust
 
 test-tools: setup
 	@tools/setup test
 
-tidy: build test-tools ## formatters, linters, types, and the rules of the house
-	$(call say,tidy)
+tidy: build test-tools ## check formatting, lints, types and repository conventions
+	$(call heading,tidy)
 	cd $(ENGINE) && cargo fmt --all --check
 	cargo fmt --check --manifest-path tests/clients/rdkafka/Cargo.toml
 	cargo fmt --check --manifest-path bench/load/Cargo.toml
@@ -96,107 +106,109 @@ tidy: build test-tools ## formatters, linters, types, and the rules of the house
 	CARGO_TARGET_DIR=$(HEADRACE_CACHE)/rdkafka $(CARGO) clippy --release --locked \
 		--manifest-path bench/load/Cargo.toml -- -D warnings
 
-test-rust: build test-tools ## cargo tests, the simulation's everyday seeds, instructions of fixed workloads
-	$(call say,cargo test)
+test-rust: build test-tools ## run cargo tests, the default simulation seeds and instruction counts
+	$(call heading,cargo test)
 	cd $(ENGINE) && $(CARGO) test --release --locked --workspace
-	$(call say,instructions)
+	$(call heading,instructions)
 	$(PY) bench/instructions.py
 
-test-python: build test-tools ## unit, HTTP, client and cluster tests on loopback processes
-	$(call say,pytest)
+test-python: build test-tools ## run unit, HTTP, client and cluster tests on loopback processes
+	$(call heading,pytest)
 	$(PY) -m pytest tests/infra -m 'not long and not hosts'
-	@# By itself: what drives the browser keeps an event loop running.
+	@# Run separately, because Playwright keeps an event loop running.
 	$(PY) -m pytest tests/console -m 'not long'
 	$(PY) -m pytest tests $(addprefix --ignore tests/,infra console tidy package e2e kube) \
 		-m 'not long' -n 3 --maxschedchunk 1
 
-test-hosts: deb rpm ## packages, Pulumi, Ansible and the main job, on real hosts (podman, root)
+test-hosts: deb rpm ## test packages, Pulumi and Ansible on systemd hosts (needs podman and root)
+	@tools/setup extras
 	@tools/setup hosts
 	@tools/setup repo
-	$(call say,pytest: hosts)
+	$(call heading,pytest: hosts)
 	$(PY) -m pytest tests/package tests/infra tests/e2e -m 'not long'
 
-test-kube: build ## the chart on a real Kubernetes of five hosts, made here (root, 20 minutes)
+test-kube: build ## test the Helm chart on a local five-node Kubernetes cluster (root, 20 minutes)
 	@tools/setup kube
 	@packaging/image/build dist/headrace-image-here.tar $$(dpkg --print-architecture)
-	$(call say,pytest: kube)
+	$(call heading,pytest: kube)
 	$(PY) -m pytest tests/kube
-	@# Once more on hosts that have no IPv4.
-	HEADRACE_KUBE_IPV6=1 $(PY) -m pytest tests/kube -k 'without_a_value or deleted_pods'
+	@# Repeat two tests on IPv6-only hosts.
+	HEADRACE_KUBE_IPV6=1 $(PY) -m pytest tests/kube -k 'default_values or deleted_pods'
 
-test-long: build ## longer fault tests, and random tests from a new seed, many more (about an hour)
+test-long: build ## run long fault tests and randomized tests with a fresh seed (about an hour)
 	@tools/setup test
 	@export PROPTEST_RNG_SEED=$${PROPTEST_RNG_SEED:-$$(od -An -N4 -tu4 /dev/urandom | tr -d ' ')}; \
-	again="PROPTEST_RNG_SEED=$$PROPTEST_RNG_SEED make test-long"; \
-	printf '\n== %s\n' "$$again"; \
+	rerun="PROPTEST_RNG_SEED=$$PROPTEST_RNG_SEED make test-long"; \
+	printf '\n== %s\n' "$$rerun"; \
 	{ $(PY) -m pytest tests -m 'long or random' && cd $(ENGINE) && \
 		HEADRACE_SIM_SEEDS=2000 PROPTEST_CASES=2000 cargo test --release --locked --workspace; } || \
-	{ printf '\nTo repeat it: %s\n' "$$again" >&2; exit 1; }
+	{ printf '\nTo reproduce: %s\n' "$$rerun" >&2; exit 1; }
 
-compat: build ## test suites of other projects' clients, fetched and run against our nodes (long)
+compat: build ## download third-party client test suites and run them rerunst Headrace (slow)
 	@tools/setup test
 	$(PY) tests/clients/compat/run.py --oracle
 
-sim: setup ## the deterministic simulation; HEADRACE_SIM_SEEDS=N for more seeds
+sim: setup ## run the deterministic simulation; HEADRACE_SIM_SEEDS=N for more seeds
 	cd $(ENGINE) && $(CARGO) test --release --locked --workspace --test seeds
 
-bench: build ## the same load on Headrace and on Apache Kafka in one run; prints ratios
+bench: build ## compare Headrace with Apache Kafka under the same load
 	@tools/setup test
 	$(PY) bench/run.py $(BENCH)
 
-bench-proxy: build ## the HTTP proxy beside a native client, as ratios
+bench-proxy: build ## compare the HTTP proxy with a native client
 	@tools/setup bench
 	$(PY) bench/proxy.py $(BENCH)
 
-bench-transforms: build ## data transforms beside a consumer and a producer on Apache Kafka, as ratios
+bench-transforms: build ## compare data transforms with a consume-produce loop on Apache Kafka
 	@tools/setup test
 	$(PY) bench/functions.py $(BENCH)
 
-bench-console: build ## the web console over 100,000 partitions, beside an empty cluster
+bench-console: build ## compare console latency at 100,000 partitions with an empty cluster
+	@tools/setup extras
 	$(PY) bench/console.py $(BENCH)
 
-flames: build ## where a node's CPU time goes under a load, as a flame graph (perf); FLAMES=--help
+flames: build ## record a CPU flame graph of a node under load (needs perf); FLAMES=--help
 	@tools/setup test
 	$(PY) bench/flames.py $(FLAMES)
 
 ##@ Packages
 .PHONY: deb rpm repo airgap image chart
-deb: $(DEB) ## dist/headrace_VERSION_ARCH.deb, linted
-rpm: $(RPM) ## dist/headrace-VERSION-1.ARCH.rpm, linted
+deb: $(DEB) ## build and lint dist/headrace_VERSION_ARCH.deb
+rpm: $(RPM) ## build and lint dist/headrace-VERSION-1.ARCH.rpm
 
 $(DEB): build/stage.done
-	$(call say,deb)
+	$(call heading,deb)
 	@packaging/deb/build build/stage
 
 $(RPM): build/stage.done
-	$(call say,rpm)
+	$(call heading,rpm)
 	@packaging/rpm/build build/stage
 
-repo: deb rpm ## dist/repo: signed apt and yum repositories, and the script that adds them to a host
+repo: deb rpm ## build signed apt and yum repositories and their setup script in dist/repo
 	@tools/setup repo
 	@packaging/repo/build dist/repo $(URL)
 
-airgap: deb rpm ## dist/headrace-airgap-….tar.gz: an installation without the internet, Ansible included
+airgap: deb rpm ## build dist/headrace-airgap-VERSION-ARCH.tar.gz, an offline installer with Ansible
 	@packaging/airgap/build
 
-image: setup ## dist/headrace-VERSION-image.tar: a container image for amd64 and arm64, as an OCI archive
+image: setup ## build dist/headrace-VERSION-image.tar, an OCI image for amd64 and arm64
 	@tools/setup image
 	@packaging/image/build $(IMAGE)
 	@ls -sh $(IMAGE)
 
-chart: setup ## dist/headrace-VERSION.tgz: the Helm chart
+chart: setup ## package the Helm chart as dist/headrace-VERSION.tgz
 	@tools/setup chart
 	@mkdir -p dist
 	@$$(tools/go-programs tools/helm)/helm package packaging/chart/headrace -d dist
 
-# The stamp lies beside the staging folder: what is in there ends up on hosts.
+# Keep the stamp file outside the staging directory, whose entire content is packaged.
 build/stage.done: $(PACKAGED)
 	@tools/setup package
-	$(call say,stage)
+	$(call heading,stage)
 	@rm -rf build/stage && mkdir -p build && packaging/stage build/stage.new
 	@mv build/stage.new build/stage && touch $@
 
 .PHONY: help
-help: ## this list
+help: ## list the targets
 	@awk 'BEGIN {FS = ":.*## "} /^##@/ {printf "\n%s\n", substr($$0, 5)} \
 		/^[a-zA-Z_-]+:.*## / {printf "  make %-12s %s\n", $$1, $$2}' $(MAKEFILE_LIST)

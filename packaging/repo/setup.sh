@@ -3,7 +3,7 @@
 #
 #   curl -fsSLO @URL@/setup.sh && sudo sh setup.sh [--dry-run]
 #
-# It says what it does. It installs nothing: that is up to apt or dnf.
+# It does not install the package. Run apt or dnf afterward.
 set -eu
 
 url=${HEADRACE_REPOSITORY:-@URL@}
@@ -14,22 +14,22 @@ case ${1:-} in
 --dry-run) dry=yes ;;
 '') ;;
 *)
-    sed -n '2,6p' "$0"
+    sed -n '2,/^set /s/^#//p' "$0"
     exit 2
     ;;
 esac
 
-say() { echo "headrace: $*"; }
+log() { echo "headrace: $*"; }
 fail() {
-    say "$*" >&2
+    log "$*" >&2
     exit 1
 }
-put() { # a file's place; its content comes by standard input
+put() { # PATH: write stdin to the file
     if [ "$dry" ]; then
-        say "would write $1:"
+        log "would write $1:"
         sed 's/^/    /'
     else
-        say "writing $1"
+        log "writing $1"
         mkdir -p "$(dirname "$1")"
         cat >"$1"
         chmod 0644 "$1"
@@ -37,13 +37,13 @@ put() { # a file's place; its content comes by standard input
 }
 
 [ "$dry" ] || [ "$(id -u)" = 0 ] || fail "run this as root, or with --dry-run to see what it does"
-command -v curl >/dev/null || fail "curl is needed"
+command -v curl >/dev/null || fail "curl is required"
 key=$(mktemp)
 trap 'rm -f "$key"' EXIT
-curl -fsSL "$url/headrace.asc" -o "$key" || fail "$url/headrace.asc cannot be fetched"
+curl -fsSL "$url/headrace.asc" -o "$key" || fail "cannot download $url/headrace.asc"
 echo "$checksum  $key" | sha256sum --check --status ||
-    fail "the key at $url is not the one that this script knows ($fingerprint): nothing was changed"
-say "the repository's key is $fingerprint"
+    fail "the key at $url does not match the expected key ($fingerprint); nothing was changed"
+log "the repository's key is $fingerprint"
 
 if command -v apt-get >/dev/null; then
     put /etc/apt/keyrings/headrace.asc <"$key"
@@ -67,6 +67,6 @@ gpgkey=file:///etc/pki/rpm-gpg/RPM-GPG-KEY-headrace
 END
     next="dnf install headrace"
 else
-    fail "this host has neither apt nor dnf: install the package by hand"
+    fail "this host has neither apt nor dnf: install the package manually"
 fi
-say "go on with: $next"
+log "next, run: $next"

@@ -1,8 +1,8 @@
-# The files come from the staging folder that both package formats share (packaging/stage).
+# The files come from the staging directory that both package formats share (packaging/stage).
 %global debug_package %{nil}
 %global __os_install_post %{nil}
 %global _build_id_links none
-# The environment below /opt is private: it neither offers nor asks for system libraries.
+# Libraries in /opt are private, so exclude them from automatic Provides and Requires.
 %global __requires_exclude_from ^/opt/headrace/.*$
 %global __provides_exclude_from ^/opt/headrace/.*$
 
@@ -19,11 +19,11 @@ Requires:       systemd
 Requires(pre):  systemd
 
 %description
-Headrace is a replicated event streaming broker that unmodified Kafka clients
-speak to. One process a node holds the Kafka listener, Raft-replicated topics
-and the admin API; one command line configures it, tunes the host and looks
-into the cluster. An acknowledged record is on disk at a majority of its
-replicas. Installing the package starts nothing.
+Headrace is a replicated event streaming broker that works with unmodified
+Kafka clients. A single process per node serves the Kafka API, Raft-replicated
+topics and the admin API. The command line configures nodes, tunes hosts and
+manages the cluster. Records are acknowledged once a majority of replicas has
+written them to disk. The broker does not start automatically.
 
 %install
 mkdir -p %{buildroot}
@@ -35,14 +35,14 @@ rm -rf %{buildroot}/lib
 %post
 systemd-sysusers headrace.conf
 install -d -o headrace -g headrace -m 0750 /var/lib/headrace
-# What is written here later is the group's as well (2): the broker must be able to read it.
+# setgid: new files inherit the group, so that the broker can read them.
 install -d -o root -g headrace -m 2750 /etc/headrace
 chgrp headrace /etc/headrace/headrace.yaml
 chmod 0640 /etc/headrace/headrace.yaml
 if [ -d /run/systemd/system ]; then systemctl daemon-reload || :; fi
 
 %preun
-# A removal (not an upgrade) ends the broker before its files go.
+# On removal, but not on upgrade, stop the broker before its files are deleted.
 if [ "$1" = 0 ] && [ -d /run/systemd/system ]; then
     systemctl stop headrace.service headrace-tuner.service || :
     systemctl disable --quiet headrace.service headrace-tuner.service || :
@@ -53,6 +53,7 @@ if [ -d /run/systemd/system ]; then systemctl daemon-reload || :; fi
 
 %files
 %doc /usr/share/doc/headrace/CHANGELOG.md
+%doc /usr/share/doc/headrace/html
 %doc /usr/share/doc/headrace/parts.cdx.json
 %license /usr/share/doc/headrace/LICENSE
 /opt/headrace

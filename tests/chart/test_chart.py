@@ -1,4 +1,4 @@
-"""The Helm chart without a cluster: what it renders, and what it refuses."""
+"""Rendering and validation of the Helm chart, without a cluster."""
 
 from __future__ import annotations
 
@@ -20,39 +20,39 @@ ROOT = Path(__file__).parents[2]
 CHART = ROOT / "packaging" / "chart" / "headrace"
 PLAIN = ()
 TLS = ("--set", "tls.secretName=certificate")
-OUTSIDE = ("--set", "external.enabled=true")
+EXTERNAL = ("--set", "external.enabled=true")
 ALL = (
-    *("--set", "tls.issuerRef.name=ca", *OUTSIDE, "--set", "monitoring=true,replicas=5"),
+    *("--set", "tls.issuerRef.name=ca", *EXTERNAL, "--set", "monitoring=true,replicas=5"),
     *("--set", "tls.openPort=false,storage.className=fast,image.pullSecrets[0].name=key"),
 )
-# What we support: docs/operate/kubernetes.md.
+# Supported Kubernetes versions (docs/operate/kubernetes.md).
 OLDEST, NEWEST = "1.32.0", "1.37.3"
-# Kinds that operators bring along.
-OTHERS = {"cert-manager.io", "monitoring.coreos.com"}
+# API groups of third-party custom resources.
+CRD_GROUPS = {"cert-manager.io", "monitoring.coreos.com"}
 MATRIX = {
     "plain": PLAIN,
     "one": ("--set", "replicas=1"),
     "tls": TLS,
-    "balancers": OUTSIDE,
-    "ports": (*OUTSIDE, "--set", "external.type=NodePort,external.port=30094"),
+    "balancers": EXTERNAL,
+    "ports": (*EXTERNAL, "--set", "external.type=NodePort,external.port=30094"),
     "all": ALL,
 }
 
 
 @pytest.fixture(scope="module")
 def helm():
-    """Runs Helm; `helm(…)` gives the exit status, and what it printed."""
-    found = subprocess.run(
+    """Return a function that runs Helm and returns its exit status and output."""
+    build = subprocess.run(
         [ROOT / "tools" / "go-programs", ROOT / "tools" / "helm"],
         check=True,
         capture_output=True,
         text=True,
     )
-    program = Path(found.stdout.strip()) / "helm"
+    program = Path(build.stdout.strip()) / "helm"
 
     def run(*arguments: str) -> tuple[int, str]:
-        done = subprocess.run([program, *arguments], check=False, capture_output=True, text=True)
-        return done.returncode, done.stdout + done.stderr * bool(done.returncode)
+        process = subprocess.run([program, *arguments], check=False, capture_output=True, text=True)
+        return process.returncode, process.stdout + process.stderr * bool(process.returncode)
 
     return run
 
@@ -61,7 +61,7 @@ def render(helm, *settings: str, version: str = NEWEST) -> list[dict]:
     command = ("template", "headrace", str(CHART), "-n", "data", "--kube-version", version)
     status, text = helm(*command, *settings)
     assert status == 0, text
-    return [one for one in yaml.safe_load_all(text) if one]
+    return [manifest for manifest in yaml.safe_load_all(text) if manifest]
 
 
 def config(objects: list[dict]) -> str:
@@ -72,29 +72,29 @@ def stateful_set(objects: list[dict]) -> dict:
     return next(o for o in objects if o["kind"] == "StatefulSet")["spec"]
 
 
-def test_the_chart_is_of_this_version():
+def test_chart_version_matches_the_product():
     chart = yaml.safe_load((CHART / "Chart.yaml").read_text())
     assert chart["version"] == chart["appVersion"] == __version__
 
 
-def test_the_schema_is_the_products():
-    made = subprocess.run(
+def test_values_schema_is_up_to_date():
+    generated = subprocess.run(
         [sys.executable, ROOT / "packaging" / "chart" / "schema"],
         check=True,
         capture_output=True,
         text=True,
     )
     shipped = (CHART / "values.schema.json").read_text()
-    assert made.stdout == shipped, "packaging/chart/schema > …/values.schema.json makes it anew"
+    assert generated.stdout == shipped, "regenerate values.schema.json with packaging/chart/schema"
 
 
 @pytest.mark.parametrize("settings", MATRIX.values(), ids=MATRIX)
-def test_each_way_to_install_is_sound(helm, settings, monkeypatch):
-    status, said = helm("lint", "--strict", str(CHART), *settings)
-    assert status == 0, said
+def test_values_render_a_valid_configuration(helm, settings, monkeypatch):
+    status, output = helm("lint", "--strict", str(CHART), *settings)
+    assert status == 0, output
     objects = render(helm, *settings, version=OLDEST)
-    assert objects == render(helm, *settings), "another version of Kubernetes, another text"
-    names = [(one["kind"], one["metadata"]["name"]) for one in objects]
+    assert objects == render(helm, *settings), "output depends on the Kubernetes version"
+    names = [(manifest["kind"], manifest["metadata"]["name"]) for manifest in objects]
     assert len(set(names)) == len(names)
     assert not [kind for kind, _ in names if "Cluster" in kind or "Definition" in kind]
     for name, value in {"POD_NAME": "headrace-0", "HOST_IP": "10.0.0.1", "ZONE": ""}.items():
@@ -102,23 +102,23 @@ def test_each_way_to_install_is_sound(helm, settings, monkeypatch):
     node = check(parse(config(objects), Path("headrace.yaml"))).headrace
     assert str(node.rpc_advertised()) == "headrace-0.headrace-nodes.data.svc.cluster.local:33145"
     assert all(port.login for port in (node.admin, node.http_proxy)) == (node.tls is not None)
-    # What is outside is the node's own, or its host's.
-    if "external" in (told := {one.name: one for one in node.kafka_advertised()}):
+    # The external listener advertises the load balancer name or the host IP.
+    if "external" in (listeners := {entry.name: entry for entry in node.kafka_advertised()}):
         expected = {"headrace-0.kafka.example.com:9094", "10.0.0.1:30094"}
-        assert f"{told['external'].address}:{told['external'].port}" in expected
+        assert f"{listeners['external'].address}:{listeners['external'].port}" in expected
 
 
 @pytest.mark.parametrize("version", [OLDEST, NEWEST])
-def test_kubernetes_knows_every_field(helm, version):
+def test_manifests_match_the_kubernetes_schema(helm, version):
     for settings in MATRIX.values():
-        for thing in render(helm, *settings, version=version):
-            if thing["apiVersion"].split("/")[0] not in OTHERS:
-                assert not problems(thing, f"v{version}"), thing
-    wrong = {"apiVersion": "v1", "kind": "Service", "spec": {"port": []}}
-    assert "'port' was unexpected" in problems(wrong, f"v{version}")[0]
+        for manifest in render(helm, *settings, version=version):
+            if manifest["apiVersion"].split("/")[0] not in CRD_GROUPS:
+                assert not problems(manifest, f"v{version}"), manifest
+    invalid = {"apiVersion": "v1", "kind": "Service", "spec": {"port": []}}
+    assert "'port' was unexpected" in problems(invalid, f"v{version}")[0]
 
 
-def test_only_what_needs_a_restart_restarts(helm):
+def test_only_node_configuration_changes_restart_pods(helm):
     def template(*settings: str) -> dict:
         return stateful_set(render(helm, *settings))["template"]
 
@@ -127,8 +127,7 @@ def test_only_what_needs_a_restart_restarts(helm):
     assert template() != template("--set", "config.log_level=debug")
 
 
-def test_what_may_never_change_is_as_it_was(helm):
-    """Kubernetes refuses an upgrade that changes these of a StatefulSet."""
+def test_immutable_statefulset_fields_are_unchanged(helm):
     spec = stateful_set(render(helm))
     labels = {"app.kubernetes.io/instance": "headrace", "app.kubernetes.io/name": "headrace"}
     claim = {
@@ -160,20 +159,20 @@ def test_pods_are_restricted(helm):
         }
 
 
-def test_a_pod_template_is_merged_over_ours(helm):
-    given = json.dumps({"spec": {"priorityClassName": "high"}})
-    pod = stateful_set(render(helm, "--set-json", f"podTemplate={given}"))["template"]["spec"]
+def test_pod_template_overrides_are_merged(helm):
+    overrides = json.dumps({"spec": {"priorityClassName": "high"}})
+    pod = stateful_set(render(helm, "--set-json", f"podTemplate={overrides}"))["template"]["spec"]
     assert pod["priorityClassName"] == "high"
     assert pod["terminationGracePeriodSeconds"] == 330
 
 
-def test_sizes_are_those_of_kubernetes():
+def test_kubernetes_quantities_are_parsed():
     sizes = {"50Gi": 50 * 2**30, "1.5Ti": 3 * 2**39, "20G": 20 * 10**9, "5k": 5_000, "4096": 4096}
     assert {text: size(text) for text in sizes} == sizes
 
 
 @pytest.mark.parametrize(
-    ("setting", "named"),
+    ("setting", "expected"),
     [
         ("replicas=2", "/replicas"),
         ("replicsa=3", "replicsa"),
@@ -187,13 +186,13 @@ def test_sizes_are_those_of_kubernetes():
         ("tls.secret=certificate", "secret"),
     ],
 )
-def test_a_mistake_ends_the_install(helm, setting, named):
-    status, said = helm("template", "headrace", str(CHART), "--set", setting)
+def test_invalid_value_fails_the_install(helm, setting, expected):
+    status, output = helm("template", "headrace", str(CHART), "--set", setting)
     assert status != 0
-    assert named in said
+    assert expected in output
 
 
-def test_the_requested_certificate_is_marked_for_this_release(helm):
+def test_certificate_has_the_cluster_uri(helm):
     def uris(*settings: str) -> list[str] | None:
         objects = render(helm, *ALL, *settings)
         return next(o for o in objects if o["kind"] == "Certificate")["spec"].get("uris")

@@ -1,4 +1,4 @@
-"""One Kubernetes cluster for the suite, and Headrace in it, as the chart installs it."""
+"""A Kubernetes cluster and a Helm release shared by the suite."""
 
 from __future__ import annotations
 
@@ -23,36 +23,34 @@ IMAGE = ROOT / "dist" / "headrace-image-here.tar"
 
 
 class Release:
-    """`helm install headrace`, and what people do with it."""
+    """A Helm release, with helpers to operate it."""
 
     def __init__(self, cluster: KubeCluster, name: str) -> None:
-        """Installs nothing yet."""
         self.cluster, self.name = cluster, name
         self._helm = programs("tools/helm") / "helm"
         self._disks = itertools.count()
 
     def helm(self, *arguments: str, timeout: float = 600) -> str:
-        """As somebody who owns the namespace, and has no rights in the whole cluster."""
+        """Run Helm as a namespace admin without cluster-wide permissions."""
         env = {**os.environ, "KUBECONFIG": str(self.cluster.tenant)}
         return run(self._helm, *arguments, env=env, timeout=timeout)
 
     def upgrade(self, *settings: str, options: tuple[str, ...] = ("--timeout", "9m")) -> str:
-        """Installs it, or changes it; the settings count from then on."""
+        """Install or upgrade the release with the given `--set` values."""
         values = [word for setting in settings for word in ("--set", setting)]
         return self.helm("upgrade", "--install", self.name, str(CHART), *options, *values)
 
     def disks(self, count: int, size: str = "50Gi") -> None:
-        """Empty volumes that anybody may claim."""
+        """Create empty, unclaimed persistent volumes."""
         for _ in range(count):
             self.cluster.disk(f"{self.name}-{next(self._disks)}", size)
 
     def pods(self) -> dict[str, Any]:
-        """By name."""
-        found = self.cluster.get("pods", "-l", f"app.kubernetes.io/instance={self.name}")
-        return {pod["metadata"]["name"]: pod for pod in found}
+        pods = self.cluster.get("pods", "-l", f"app.kubernetes.io/instance={self.name}")
+        return {pod["metadata"]["name"]: pod for pod in pods}
 
     def wait(self, replicas: int = 3) -> None:
-        """Until so many pods are there, of the newest revision, and all have caught up."""
+        """Wait until exactly `replicas` pods are up to date and ready."""
 
         def is_done() -> bool:
             pods = self.pods().values()
@@ -70,17 +68,17 @@ class Release:
         eventually(is_done, f"{replicas} nodes that have caught up", 2 * SECONDS)
 
     def headrace(self, *command: str, **options: Any) -> str:
-        """A command in a node's container."""
+        """Run the CLI in the first pod."""
         inside = ("exec", f"{self.name}-0", "--", "headrace", *command)
         return self.cluster.kubectl(*inside, **options)
 
     def health(self) -> dict[str, Any]:
-        """What the cluster says of itself. The command fails where that is bad."""
+        """Return the health report. The CLI exits with 3 if the cluster is unhealthy."""
         return json.loads(self.headrace("cluster", "health", "--format", "json", expected=(0, 3)))
 
     @contextmanager
     def load(self, topic: str, rate: int = 200) -> Iterator[None]:
-        """Produces with acks=all from inside the network; nothing may fail, nothing be lost."""
+        """Produce with acks=all from the pod network, and assert no errors or data loss."""
         env = {**os.environ, "PYTHONPATH": f"{ROOT}/broker:{ROOT}/tests/fixtures"}
         program = ROOT / "tests" / "fixtures" / "kubeload.py"
         bootstrap = f"{self.name}.default.svc.cluster.local:9092"
@@ -91,14 +89,14 @@ class Release:
             assert load.stdout is not None
             assert load.stdout.readline() == "begun\n"
             yield
-            said, _ = load.communicate(timeout=SECONDS)
-            assert load.returncode == 0, said
-            sys.stdout.write(f"{topic}: {said}")
+            output, _ = load.communicate(timeout=SECONDS)
+            assert load.returncode == 0, output
+            sys.stdout.write(f"{topic}: {output}")
 
 
 @pytest.fixture(scope="session")
 def kube() -> Iterator[KubeCluster]:
-    """Five hosts that have the image."""
+    """Start five Kubernetes nodes with the image preloaded."""
     with KubeCluster(5) as cluster:
         cluster.load_image(IMAGE)
         yield cluster
@@ -106,9 +104,9 @@ def kube() -> Iterator[KubeCluster]:
 
 @pytest.fixture(scope="session")
 def release(kube) -> Release:
-    """Installed without a value."""
-    found = Release(kube, "headrace")
-    found.disks(8)
-    found.upgrade()
-    found.wait()
-    return found
+    """Install the chart with default values."""
+    installed = Release(kube, "headrace")
+    installed.disks(8)
+    installed.upgrade()
+    installed.wait()
+    return installed

@@ -17,7 +17,7 @@ SECONDS = 60
 
 @pytest.fixture
 def start():
-    """Starts the node on its volume, as this user; takes all away afterwards."""
+    """Return a function that starts the container as a given user."""
     run("podman", "load", "-i", ROOT / "dist" / "headrace-image-here.tar")
 
     def node(user: str) -> None:
@@ -35,19 +35,21 @@ def headrace(*command: str) -> str:
 
 
 def is_up() -> bool:
-    done = subprocess.run(["podman", "exec", NAME, "headrace", "cluster", "health"], check=False)
-    return done.returncode == 0
+    process = subprocess.run(["podman", "exec", NAME, "headrace", "cluster", "health"], check=False)
+    return process.returncode == 0
 
 
-def test_a_container_with_a_volume_is_a_node(start):
-    # A user without a name, as OpenShift has them.
+def test_container_keeps_records_on_its_volume(start):
+    # An arbitrary UID, as OpenShift assigns.
     start("1234567:0")
     eventually(is_up, "a node", SECONDS)
     headrace("topic", "create", "orders")
-    written = ["podman", "exec", "-i", NAME, "headrace", "topic", "produce", "orders"]
-    subprocess.run(written, check=True, input="a record\n", text=True)
-    assert run("podman", "exec", NAME, "/bin/sh", expected=(126, 127)) == "", "there is a shell"
+    produce = ["podman", "exec", "-i", NAME, "headrace", "topic", "produce", "orders"]
+    subprocess.run(produce, check=True, input="a record\n", text=True)
+    assert run("podman", "exec", NAME, "/bin/sh", expected=(126, 127)) == "", (
+        "the image has a shell"
+    )
     run("podman", "rm", "-f", NAME)
     start("1234567:0")
-    eventually(is_up, "the node again", SECONDS)
+    eventually(is_up, "the restarted node", SECONDS)
     assert headrace("topic", "consume", "orders", "--until-end") == "a record\n"

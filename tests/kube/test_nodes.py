@@ -1,4 +1,4 @@
-"""Nodes come, go and are lost on Kubernetes, while a client produces with acks=all."""
+"""Restarts, scaling and failures on Kubernetes while a client produces with acks=all."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ OUT_OF_SERVICE = "node.kubernetes.io/out-of-service"
 
 @pytest.fixture
 def topic(release, request) -> str:
-    """Twelve partitions with as many copies as the chart's defaults give."""
+    """Create a topic with 12 partitions and the chart's default replication factor."""
     name = request.node.name[5:50]
     release.headrace("topic", "create", name, "--partitions", "12")
     return name
@@ -26,7 +26,7 @@ def uids(release) -> dict[str, str]:
     return {name: pod["metadata"]["uid"] for name, pod in release.pods().items()}
 
 
-def test_three_nodes_and_three_copies_without_a_value(release, topic):
+def test_default_values_give_three_nodes_and_three_replicas(release, topic):
     health = release.health()
     assert (health["is_healthy"], len(health["all_nodes"])) == (True, 3)
     assert "3" in release.headrace("topic", "describe", topic).split()
@@ -38,22 +38,22 @@ def test_three_nodes_and_three_copies_without_a_value(release, topic):
     assert uids(release) == before
 
 
-def test_deleted_pods_go_one_after_the_other(release, topic):
+def test_deleted_pods_stop_one_at_a_time(release, topic):
     with release.load(topic), Watch(release.cluster) as watch:
-        with ThreadPoolExecutor(2) as people:
+        with ThreadPoolExecutor(2) as executor:
             for pod in ("headrace-1", "headrace-2"):
-                people.submit(release.cluster.kubectl, "delete", "pod", pod)
+                executor.submit(release.cluster.kubectl, "delete", "pod", pod)
         release.wait()
         release.cluster.kubectl("delete", "pod", "headrace-0", "--force", "--grace-period=0")
         release.wait()
     assert watch.fewest_ready() == 2
 
 
-def test_a_roll_and_a_drain_at_once(release, topic):
+def test_rolling_update_during_a_host_drain(release, topic):
     with release.load(topic), Watch(release.cluster) as watch:
         host = release.pods()["headrace-0"]["spec"]["nodeName"]
-        with ThreadPoolExecutor(1) as person:
-            drained = person.submit(
+        with ThreadPoolExecutor(1) as executor:
+            drained = executor.submit(
                 release.cluster.kubectl,
                 *("drain", host, "--ignore-daemonsets", "--delete-emptydir-data", "--timeout=170s"),
             )
@@ -66,7 +66,7 @@ def test_a_roll_and_a_drain_at_once(release, topic):
     assert watch.fewest_ready() == 2
 
 
-def test_nodes_are_added_emptied_and_added_again(release, topic):
+def test_cluster_scales_out_and_in_repeatedly(release, topic):
     with release.load(topic), Watch(release.cluster) as watch:
         for nodes in (5, 3, 5, 3):
             release.disks(2 if nodes == 5 else 0)
@@ -77,8 +77,8 @@ def test_nodes_are_added_emptied_and_added_again(release, topic):
     assert watch.fewest_ready() >= 2
 
 
-def test_one_node_becomes_three_of_the_same_cluster(release):
-    # The hosts have no room for both.
+def test_single_node_scales_to_three(release):
+    # The hosts lack the capacity for two releases.
     release.cluster.kubectl("scale", "statefulset", "headrace", "--replicas=0")
     eventually(lambda: not release.pods(), "no pod", SECONDS)
     grown = type(release)(release.cluster, "grown")
@@ -105,22 +105,22 @@ def test_all_pods_die_at_once(release):
     eventually(lambda: release.health()["is_healthy"], "a healthy cluster", SECONDS)
 
 
-def test_it_is_taken_away_and_installed_again_with_its_data(release, topic):
+def test_reinstall_keeps_the_data(release, topic):
     with release.load(topic):
         pass
     cluster = release.headrace("cluster", "info").splitlines()[0]
-    begun = time.monotonic()
+    started = time.monotonic()
     release.helm("uninstall", release.name, "--wait", "--timeout", "4m")
     eventually(lambda: not release.pods(), "no pod", SECONDS)
-    # Not the grace period of those who wait for each other.
-    assert time.monotonic() - begun < 120
+    # Pods must not wait for each other until the grace period expires.
+    assert time.monotonic() - started < 120
     release.upgrade()
     release.wait()
     assert release.headrace("cluster", "info").splitlines()[0] == cluster
     assert release.headrace("topic", "consume", topic, "--num", "1")
 
 
-def test_a_lost_disk_is_filled_from_the_others(release, topic):
+def test_lost_volume_is_rebuilt_from_peers(release, topic):
     with release.load(topic):
         release.disks(1)
         release.cluster.kubectl("delete", "pvc", "data-headrace-1", "--wait=false")
@@ -130,17 +130,19 @@ def test_a_lost_disk_is_filled_from_the_others(release, topic):
         assert len(release.health()["all_nodes"]) == 3
 
 
-def test_swapped_volumes_bring_their_nodes_along(release, topic):
+def test_node_identity_follows_the_volume(release, topic):
     with release.load(topic):
         pass
     cluster = release.cluster
     cluster.kubectl("scale", "statefulset", "headrace", "--replicas=0")
     eventually(lambda: not release.pods(), "no pod", SECONDS)
-    volumes = {one["metadata"]["name"]: one["spec"]["volumeName"] for one in cluster.get("pvc")}
+    volumes = {
+        claim["metadata"]["name"]: claim["spec"]["volumeName"] for claim in cluster.get("pvc")
+    }
     first, second = (cluster.folder / "disks" / volumes[f"data-headrace-{n}"] for n in (0, 1))
-    first.rename(aside := first.with_name("aside"))
+    first.rename(temporary := first.with_name("aside"))
     second.rename(first)
-    aside.rename(second)
+    temporary.rename(second)
     release.upgrade()
     release.wait()
     eventually(lambda: release.health()["is_healthy"], "a healthy cluster", SECONDS)
@@ -148,16 +150,16 @@ def test_swapped_volumes_bring_their_nodes_along(release, topic):
     assert release.headrace("topic", "consume", topic, "--num", "1")
 
 
-def test_a_host_dies_and_its_node_moves_to_another(release, topic):
+def test_pod_is_rescheduled_after_a_host_failure(release, topic):
     cluster = release.cluster
     host = release.pods()["headrace-1"]["spec"]["nodeName"]
-    # The client's own host is the first.
+    # Avoid the first host, which runs the client.
     pod = "headrace-1" if host != cluster.hosts[0] else "headrace-2"
     host = release.pods()[pod]["spec"]["nodeName"]
     with release.load(topic):
         cluster.stop_host(host)
-        eventually(lambda: not is_ready(release.pods()[pod]), "the loss is seen", SECONDS)
-        # What the manual says, once the host is surely off.
+        eventually(lambda: not is_ready(release.pods()[pod]), "the pod to become unready", SECONDS)
+        # The documented procedure for a host that is confirmed to be down.
         cluster.kubectl("taint", "node", host, f"{OUT_OF_SERVICE}=nodeshutdown:NoExecute")
         release.wait()
         assert release.pods()[pod]["spec"]["nodeName"] != host
@@ -166,21 +168,21 @@ def test_a_host_dies_and_its_node_moves_to_another(release, topic):
         cluster.kubectl("taint", "node", host, f"{OUT_OF_SERVICE}-")
 
 
-def test_what_cannot_start_stops_at_the_first_pod_and_rolls_back(release, topic):
+def test_bad_upgrade_stops_at_the_first_pod_and_rolls_back(release, topic):
     with release.load(topic), Watch(release.cluster) as watch:
         before = uids(release)
-        # What prepares the upgrade has the same image, so that nothing else happens.
+        # The pre-upgrade job uses the same image, so it fails before any pod is replaced.
         with pytest.raises(AssertionError, match="pre-upgrade hooks failed"):
             release.upgrade("image.tag=none", options=("--timeout", "20s"))
-        # Sound by itself; a node refuses it beside its other settings.
-        wrong = "config.message_max_bytes=150000000"
+        # Passes the schema, but conflicts with another setting.
+        conflicting = "config.message_max_bytes=150000000"
         with pytest.raises(AssertionError, match="pre-upgrade hooks failed"):
-            release.upgrade(wrong)
-        why = release.cluster.kubectl("logs", "job/headrace-prepare")
-        assert "must not exceed kafka_request_max_bytes" in why
+            release.upgrade(conflicting)
+        job_log = release.cluster.kubectl("logs", "job/headrace-prepare")
+        assert "must not exceed kafka_request_max_bytes" in job_log
         assert uids(release) == before
         release.upgrade()
-        release.upgrade(wrong, options=("--no-hooks",))
+        release.upgrade(conflicting, options=("--no-hooks",))
         eventually(lambda: uids(release) != before, "the first pod", SECONDS)
         time.sleep(20)
         assert sum(map(is_ready, release.pods().values())) == 2
@@ -189,10 +191,10 @@ def test_what_cannot_start_stops_at_the_first_pod_and_rolls_back(release, topic)
     assert watch.fewest_ready() == 2
 
 
-def test_volumes_are_asked_to_grow_around_running_pods(release):
-    """The storage here cannot grow: this goes as far as Kubernetes' own part of it.
+def test_volume_claims_expand_without_restarting_pods(release):
+    """Check only the claims, because the test storage cannot expand.
 
-    It is the last one, as nothing shrinks again.
+    This test must run last: claims cannot shrink again.
     """
     before = uids(release)
     release.upgrade("storage.size=60Gi")
@@ -204,7 +206,7 @@ def test_volumes_are_asked_to_grow_around_running_pods(release):
             "volumeClaimTemplates"
         ]
         claims = [release.cluster.get("pvc", f"data-{pod}") for pod in before]
-        return {one["spec"]["resources"]["requests"]["storage"] for one in (template, *claims)}
+        return {claim["spec"]["resources"]["requests"]["storage"] for claim in (template, *claims)}
 
     assert sizes() == {"60Gi"}
     with pytest.raises(AssertionError, match="pre-upgrade hooks failed"):

@@ -1,4 +1,4 @@
-"""A host without any network installs a cluster of itself from the archive alone."""
+"""Installation from the offline archive on a host without a network."""
 
 from __future__ import annotations
 
@@ -18,15 +18,15 @@ NAME, ADDRESS = "headrace-test-airgap", "10.9.8.7"
 
 @pytest.fixture(scope="module")
 def archive() -> Path:
-    done = subprocess.run(
+    process = subprocess.run(
         ["packaging/airgap/build"], check=True, cwd=ROOT, capture_output=True, text=True
     )
-    return ROOT / done.stdout.removeprefix("wrote ").strip()
+    return ROOT / process.stdout.removeprefix("wrote ").strip()
 
 
 def test_a_cluster_is_installed_without_any_network(archive, tmp_path):
     inventory = tmp_path / "hosts.yml"
-    facts = {
+    host_vars = {
         "ansible_connection": "local",
         "headrace_advertised_address": ADDRESS,
         "headrace_cluster_name": "alone",
@@ -36,7 +36,7 @@ def test_a_cluster_is_installed_without_any_network(archive, tmp_path):
         "headrace_package_file": "{{ inventory_dir }}/../../dist/"
         + next((ROOT / "dist").glob("headrace_*.deb")).name,
     }
-    inventory.write_text(yaml.safe_dump({"headrace": {"hosts": {NAME: facts}}}))
+    inventory.write_text(yaml.safe_dump({"headrace": {"hosts": {NAME: host_vars}}}))
     with single_host(NAME, "--cap-add=NET_ADMIN") as host:
         host.run("ip", "address", "add", f"{ADDRESS}/32", "dev", "lo")
         assert host.run("ip", "route") == ""
@@ -45,10 +45,8 @@ def test_a_cluster_is_installed_without_any_network(archive, tmp_path):
         host.run("mkdir", "-p", "/srv/inventories/mine")
         podman.run("cp", str(inventory), f"{NAME}:/srv/inventories/mine/hosts.yml")
         command = "cd /srv && ./ansible-playbook ansible/site.yml -i inventories/mine"
-        # What went wrong stands at the end.
-        play = (
-            f"({command}) >/srv/said 2>&1 || {{ tail -50 /srv/said >&2; exit 1; }}; cat /srv/said"
-        )
+        # Ansible prints the failure at the end of its output.
+        play = f"({command}) >/srv/log 2>&1 || {{ tail -50 /srv/log >&2; exit 1; }}; cat /srv/log"
         host.run("sh", "-c", play)
         assert "changed=0" in host.run("sh", "-c", play)
         listening = host.run("ss", "--listening", "--tcp", "--numeric")

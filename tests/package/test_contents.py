@@ -1,4 +1,4 @@
-"""What both packages hold: the same files from one staging folder, and no trace of the build."""
+"""Contents and dependencies of the deb and the rpm."""
 
 from __future__ import annotations
 
@@ -12,14 +12,12 @@ from singlehost import newest_package
 
 ROOT = Path(__file__).parents[2]
 RPM = "headrace-*.rpm"
-WANTED = (
+REQUIRED = (
     "/usr/bin/headrace",
     "/opt/headrace/bin/headrace",
     "/usr/share/man/man1/headrace.1.gz",
     "/usr/lib/sysusers.d/headrace.conf",
 )
-# Where the formats differ by convention.
-BY_FORMAT = ("/lib/systemd/system", "/usr/share/doc", "/usr/share/lintian")
 
 
 def output(*command: str) -> str:
@@ -27,36 +25,50 @@ def output(*command: str) -> str:
 
 
 def deb_files() -> set[str]:
-    listed = output("dpkg-deb", "-c", str(newest_package())).splitlines()
-    return {line.split()[5].removeprefix(".") for line in listed if not line.endswith("/")}
+    lines = output("dpkg-deb", "-c", str(newest_package())).splitlines()
+    return {line.split()[5].removeprefix(".") for line in lines if not line.endswith("/")}
 
 
 def rpm_files() -> set[str]:
     return set(output("rpm", "-qlp", str(newest_package(RPM))).splitlines())
 
 
-def of_product(files: set[str]) -> set[str]:
+def product_files(files: set[str]) -> set[str]:
     return {f for f in files if f.startswith("/opt/") and "__pycache__" not in f}
 
 
 @pytest.mark.parametrize("files", [deb_files, rpm_files])
-def test_the_package_holds_what_users_look_for(files):
-    found = files()
-    for path in WANTED:
-        assert path in found
+def test_package_contains_the_required_files(files):
+    paths = files()
+    for path in REQUIRED:
+        assert path in paths
     for unit in ("headrace.service", "headrace-tuner.service"):
-        assert any(f.endswith(f"systemd/system/{unit}") for f in found)
-    assert any(f.endswith("headrace/_engine.abi3.so") for f in found)
+        assert any(f.endswith(f"systemd/system/{unit}") for f in paths)
+    assert any(f.endswith("headrace/_engine.abi3.so") for f in paths)
 
 
 @pytest.mark.parametrize("files", [deb_files, rpm_files])
-def test_the_package_writes_to_its_own_places_only(files):
+def test_package_contains_the_documentation_site(files):
+    paths = files()
+    assert "/usr/share/doc/headrace/html" in paths
+    assert any(path.endswith("/headrace/console/manual/index.html") for path in paths)
+    assert (ROOT / "build/stage/usr/share/doc/headrace/html/index.html").is_file()
+
+
+@pytest.mark.parametrize("files", [deb_files, rpm_files])
+def test_package_omits_unused_files(files):
+    unused = re.compile(r"site-packages/(rich|pygments|markdown_it|mdurl)|/lunr/|\.(js|css)\.map$")
+    assert [path for path in files() if unused.search(path)] == []
+
+
+@pytest.mark.parametrize("files", [deb_files, rpm_files])
+def test_package_installs_only_under_expected_prefixes(files):
     allowed = ("/opt/headrace", "/etc/headrace", "/var/lib/headrace", "/usr/", "/lib/systemd/")
     assert [path for path in files() if not path.startswith(allowed)] == []
 
 
 def test_only_the_rpm_holds_the_configuration():
-    # dpkg would ask about it at an upgrade; rpm never does, and keeps an edited one (noreplace).
+    # dpkg would prompt on upgrades, whereas rpm silently keeps an edited file (noreplace).
     query = "[%{FILEFLAGS:fflags} %{FILENAMES}\n]"
     flagged = output("rpm", "-qp", "--qf", query, str(newest_package(RPM))).splitlines()
     assert "cn /etc/headrace/headrace.yaml" in flagged
@@ -64,20 +76,20 @@ def test_only_the_rpm_holds_the_configuration():
 
 
 def test_both_formats_hold_the_same_product():
-    # rpm lists folders too.
-    assert of_product(deb_files()) <= of_product(rpm_files())
+    # rpm also lists directories.
+    assert product_files(deb_files()) <= product_files(rpm_files())
 
 
-def test_nothing_names_the_folder_that_it_was_built_in():
+def test_no_file_contains_the_build_path():
     stage = ROOT / "build/stage"
-    assert stage.is_dir(), "no staging folder: make deb"
+    assert stage.is_dir(), "the staging directory is missing; run make deb"
     command = ["grep", "-rIl", "--exclude-dir=__pycache__", str(ROOT), str(stage)]
-    found = subprocess.run(command, check=False, capture_output=True, text=True)
-    assert found.stdout == ""
+    grep = subprocess.run(command, check=False, capture_output=True, text=True)
+    assert grep.stdout == ""
 
 
-def test_no_file_needs_a_newer_libc_than_the_oldest_system_has():
-    """2.34: RHEL 9, Amazon Linux 2023, Ubuntu 22.04 and Debian 12 have it."""
+def test_no_binary_needs_glibc_newer_than_2_34():
+    """RHEL 9 and Amazon Linux 2023 have the oldest supported glibc."""
     home = ROOT / "build/stage/opt/headrace"
     programs = [home / "python/bin/python3.13", *home.rglob("*.so*")]
     assert len(programs) > 50
@@ -87,7 +99,7 @@ def test_no_file_needs_a_newer_libc_than_the_oldest_system_has():
         assert newest_needed <= (2, 34), program
 
 
-def test_neither_package_asks_for_the_distribution_s_python():
+def test_packages_do_not_depend_on_system_python():
     depends = output("dpkg-deb", "--field", str(newest_package()), "Depends")
     requires = output("rpm", "-qp", "--requires", str(newest_package(RPM)))
     assert "python" not in depends + requires
@@ -95,7 +107,7 @@ def test_neither_package_asks_for_the_distribution_s_python():
     assert "glibc >= 2.34" in requires
 
 
-def test_the_list_of_parts_names_python_its_libraries_and_the_engine_s():
+def test_sbom_lists_python_packages_and_crates():
     parts = json.loads((ROOT / "build/stage/usr/share/doc/headrace/parts.cdx.json").read_text())
-    found = {part["purl"].split("@")[0] for part in parts["components"]}
-    assert {"pkg:deb/debian/python3.13", "pkg:pypi/fastapi", "pkg:cargo/tokio"} <= found
+    purls = {part["purl"].split("@")[0] for part in parts["components"]}
+    assert {"pkg:deb/debian/python3.13", "pkg:pypi/fastapi", "pkg:cargo/tokio"} <= purls

@@ -1,4 +1,4 @@
-"""The .deb on a fresh Debian host that boots systemd: installed, removed, purged, by hand."""
+"""Manual installation, removal and purge of the deb on a fresh systemd host."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from headrace_infra.local import podman
 pytestmark = [pytest.mark.hosts, pytest.mark.timeout(900)]
 NAME = "headrace-test-package"
 CONFIG = "/etc/headrace/headrace.yaml"
-# As 0.1.0 had it: a conffile, about which dpkg asks when both it and the package's own changed.
+# Mimics 0.1.0, which shipped a conffile. dpkg prompts if both the user and a package change one.
 RELEASED = f"""
 mkdir -p /srv/old/DEBIAN /srv/old/etc/headrace
 echo {CONFIG} > /srv/old/DEBIAN/conffiles
@@ -30,7 +30,7 @@ dpkg-deb --build /srv/old /srv/old.deb
 
 @pytest.fixture(scope="module")
 def host():
-    # Without this right systemd leaves most of the unit's sandbox out.
+    # Without this capability, systemd skips most of the unit's sandboxing.
     with single_host(NAME, "--cap-add=SYS_ADMIN") as fresh:
         podman.run("cp", str(newest_package()), f"{NAME}:/srv/headrace.deb")
         yield fresh
@@ -73,14 +73,14 @@ def test_the_unit_starts_serves_and_stops(host):
     broker = ("-b", "127.0.0.1:9092")
     host.run("headrace", "topic", "create", "first", "-p", "1", "-r", "1", *broker)
     assert "first" in host.run("headrace", "topic", "list", *broker)
-    shown = host.run("systemctl", "show", "headrace.service", "-p", "User", "-p", "NRestarts")
-    assert "User=headrace" in shown
-    assert "NRestarts=0" in shown
+    properties = host.run("systemctl", "show", "headrace.service", "-p", "User", "-p", "NRestarts")
+    assert "User=headrace" in properties
+    assert "NRestarts=0" in properties
     host.run("systemctl", "stop", "headrace.service")
     assert host.ask("systemctl", "is-failed", "headrace.service") != 0
 
 
-def test_the_unit_lets_data_transforms_lock_themselves_up(host):
+def test_data_transforms_are_sandboxed_under_the_unit(host):
     host.run("headrace", "config", "set", "headrace.data_transforms_enabled", "true")
     host.run("systemctl", "start", "headrace.service")
     host.run("headrace", "topic", "create", "orders", "orders-clean", "paths", "-p1", "-r1")
@@ -89,16 +89,16 @@ def test_the_unit_lets_data_transforms_lock_themselves_up(host):
     )
     order = '{"state": "paid", "card": "4111 1111 1111 1234"}'
     host.run("sh", "-c", f"echo '{order}' | headrace topic produce orders")
-    read = host.run("headrace", "topic", "consume", "orders-clean", "-n", "1")
-    assert read.strip() == '{"state":"paid","card":"****1234"}'
-    # Its process is the node's child and user, and may yet not read what the node may.
+    consumed = host.run("headrace", "topic", "consume", "orders-clean", "-n", "1")
+    assert consumed.strip() == '{"state":"paid","card":"****1234"}'
+    # The transform runs as the broker's user but must not be able to read the broker's files.
     code = "def transform(r): return r.replace(value=open(r.text()).read())"
     host.run(
         "sh", "-c", f"echo '{code}' > /srv/peek.py; echo {CONFIG} | headrace topic produce paths"
     )
     deploy = "headrace transform deploy /srv/peek.py -i paths -o orders-clean --from-offset +0"
-    said = host.run("sh", "-c", f"! {deploy} 2>&1")
-    assert "paths/0 is stopped at offset 0: PermissionError" in said
+    output = host.run("sh", "-c", f"! {deploy} 2>&1")
+    assert "paths/0 is stopped at offset 0: PermissionError" in output
     host.run("systemctl", "stop", "headrace.service")
 
 
@@ -108,62 +108,62 @@ def test_an_edited_configuration_survives_a_reinstallation(host):
     assert host.run("cat", CONFIG) == before
 
 
-def set_data_directory(host, folder: str) -> None:
-    host.run("headrace", "config", "set", "headrace.data_directory", folder)
+def set_data_directory(host, directory: str) -> None:
+    host.run("headrace", "config", "set", "headrace.data_directory", directory)
 
 
-def told(host) -> tuple[str, str]:
-    """What `headrace config lint` says, and the log of a start that must fail."""
+def startup_errors(host) -> tuple[str, str]:
+    """Return the `config lint` errors and the log of a failed start."""
     lint = host.run("sh", "-c", "! headrace config lint 2>&1")
     assert host.ask("systemctl", "start", "headrace.service") != 0
-    # Otherwise systemd starts it again, and soon no more.
+    # Stop automatic restarts before they hit the start limit.
     host.run("systemctl", "stop", "headrace.service")
     host.ask("systemctl", "reset-failed", "headrace.service")
     return lint, host.run("journalctl", "--unit=headrace.service", "--lines=10", "--output=cat")
 
 
-@pytest.mark.parametrize("folder", ["/disk", "/data/new/headrace"])
-def test_the_data_may_lie_on_any_disk(host, folder):
+@pytest.mark.parametrize("directory", ["/disk", "/data/new/headrace"])
+def test_data_directory_can_be_on_any_disk(host, directory):
     host.run("mkdir", "-p", "/disk/lost+found")
-    set_data_directory(host, folder)
-    for text in told(host):
+    set_data_directory(host, directory)
+    for text in startup_errors(host):
         command = re.search(r"if its disk is mounted, run `(.+?)`", text).group(1)
-        assert command.endswith(folder)
+        assert command.endswith(directory)
     host.run("sh", "-c", command)
     host.run("headrace", "config", "lint")
     host.run("systemctl", "start", "headrace.service")
-    assert host.ask("test", "-f", f"{folder}/identity.json") == 0
+    assert host.ask("test", "-f", f"{directory}/identity.json") == 0
     host.run("systemctl", "stop", "headrace.service")
 
 
-def test_lint_and_log_tell_what_the_sandbox_takes_away(host):
+def test_lint_and_log_explain_paths_blocked_by_the_sandbox(host):
     set_data_directory(host, "/run/user/headrace")
-    for text in told(host):
+    for text in startup_errors(host):
         assert "can keep nothing below /run/user: choose another folder" in text
         assert "change ProtectHome= with `systemctl edit headrace.service`" in text
 
 
-def test_removing_keeps_the_data_and_purging_asks_nothing(host):
+def test_remove_keeps_the_data_and_purge_deletes_it(host):
     host.run("apt-get", "remove", "-y", "headrace")
     assert host.ask("test", "-d", "/var/lib/headrace/data") == 0
     assert host.ask("test", "-f", CONFIG) == 0
     assert host.ask("test", "-e", "/opt/headrace/bin/headrace") == 1
     host.run("env", "DEBIAN_FRONTEND=noninteractive", "dpkg", "--purge", "headrace")
-    for gone in ("/var/lib/headrace", "/etc/headrace"):
-        assert host.ask("test", "-e", gone) == 1
+    for path in ("/var/lib/headrace", "/etc/headrace"):
+        assert host.ask("test", "-e", path) == 1
 
 
-def test_an_upgrade_from_a_release_asks_nothing_and_keeps_the_edited_configuration(host):
+def test_upgrade_keeps_edited_configuration_without_prompting(host):
     host.run("sh", "-c", RELEASED)
     host.run("dpkg", "--install", "/srv/old.deb")
     host.run("sh", "-c", f"echo '# edited' >> {CONFIG}")
-    # No standard input: a question would end it.
+    # There is no stdin, so a prompt would fail the command.
     host.run("dpkg", "--install", "/srv/headrace.deb")
     assert host.run("cat", CONFIG) == "# as released\n# edited\n"
     assert host.run("ls", "-A", "/etc/headrace").split() == ["headrace.yaml"]
 
 
-def test_purging_leaves_what_is_mounted_below_the_data(host):
+def test_purge_skips_mounts_under_the_data_directory(host):
     host.run(
         "sh",
         "-ec",
@@ -173,17 +173,17 @@ def test_purging_leaves_what_is_mounted_below_the_data(host):
         mount --bind /srv/bound 'bound [1]'
         touch data/gone/file data/disk/stays 'bound [1]/stays'""",
     )
-    said = host.run("dpkg", "--purge", "headrace")
-    assert "/var/lib/headrace stays, with what is mounted there" in said
-    left = host.run("find", "/var/lib/headrace", "-type", "f").splitlines()
-    assert sorted(left) == [
+    output = host.run("dpkg", "--purge", "headrace")
+    assert "keeping /var/lib/headrace because it contains a mounted file system" in output
+    remaining = host.run("find", "/var/lib/headrace", "-type", "f").splitlines()
+    assert sorted(remaining) == [
         "/var/lib/headrace/bound [1]/stays",
         "/var/lib/headrace/data/disk/stays",
     ]
     assert host.ask("test", "-e", "/var/lib/headrace/data/gone") == 1
 
 
-def test_purging_leaves_a_disk_that_is_mounted_at_the_data_folder(host):
+def test_purge_skips_a_mounted_data_directory(host):
     host.run("dpkg", "--install", "/srv/headrace.deb")
     host.run("sh", "-ec", "mount -t tmpfs none /var/lib/headrace; touch /var/lib/headrace/stays")
     host.run("dpkg", "--purge", "headrace")

@@ -1,4 +1,4 @@
-"""The same packages on systems that have another Python, or none."""
+"""The packages on systems with a different Python version or no Python."""
 
 from __future__ import annotations
 
@@ -8,13 +8,13 @@ from singlehost import newest_package, single_host
 from headrace_infra.local import podman
 
 pytestmark = [pytest.mark.hosts, pytest.mark.timeout(900)]
-ALONE = "--self 127.0.0.1 --ips 127.0.0.1"
+SINGLE_NODE = "--self 127.0.0.1 --ips 127.0.0.1"
 
 
-def serves(host) -> None:
-    """A node starts from the package, and takes a record."""
+def smoke_test(host) -> None:
+    """Start the broker, then produce and consume a record."""
     host.run("headrace", "mode", "production")
-    host.run("headrace", "config", "bootstrap", *ALONE.split())
+    host.run("headrace", "config", "bootstrap", *SINGLE_NODE.split())
     host.run("systemctl", "start", "headrace.service")
     broker = ("--brokers", "127.0.0.1:9092")
     host.run("headrace", "topic", "create", "first", "-p", "1", "-r", "1", *broker)
@@ -26,19 +26,19 @@ def test_debian_13():
     with single_host("headrace-test-trixie", "--cap-add=SYS_ADMIN", suite="trixie") as host:
         podman.run("cp", str(newest_package()), "headrace-test-trixie:/srv/headrace.deb")
         host.run("apt-get", "install", "-y", "/srv/headrace.deb")
-        serves(host)
+        smoke_test(host)
 
 
 def test_the_rpm_works_without_any_python():
-    """On Debian's files with rpm: no Red Hat system can be had here."""
+    """Use rpm on Debian as a stand-in for a Red Hat system."""
     name = "headrace-test-rpm"
     with single_host(name, "--cap-add=SYS_ADMIN", address="10.88.0.78") as host:
         host.run("apt-get", "update")
         host.run("apt-get", "install", "-y", "--no-install-recommends", "rpm")
         podman.run("cp", str(newest_package("headrace-*.rpm")), f"{name}:/srv/headrace.rpm")
         host.run("sh", "-c", "rm -f /usr/bin/python3*")
-        # rpm knows nothing of what dpkg has installed.
+        # The rpm database does not list dependencies installed by dpkg.
         host.run("rpm", "--install", "--nodeps", "/srv/headrace.rpm")
-        serves(host)
+        smoke_test(host)
         host.run("rpm", "--erase", "headrace")
         assert host.ask("test", "-d", "/var/lib/headrace/data") == 0

@@ -18,27 +18,27 @@ ROOT = Path(__file__).parents[2]
 PROXY = r'Port 3128\nLogFile "/srv/proxy.log"\nLogLevel Connect\nMaxClients 20\n'
 
 
-class Quiet(SimpleHTTPRequestHandler):
+class QuietHandler(SimpleHTTPRequestHandler):
     def log_message(self, *_) -> None:
         pass
 
 
 @pytest.fixture(scope="module")
 def repository(tmp_path_factory) -> str:
-    """The repositories, served to hosts of podman's own network."""
-    folder = tmp_path_factory.mktemp("repository")
+    """Serve the repositories on the podman network and yield a client host."""
+    directory = tmp_path_factory.mktemp("repository")
     with single_host("headrace-test-repository", address="10.88.0.77") as host:
         gateway = host.run("sh", "-c", "ip route show default | cut -d ' ' -f 3").strip()
-        server = ThreadingHTTPServer((gateway, 0), partial(Quiet, directory=folder))
+        server = ThreadingHTTPServer((gateway, 0), partial(QuietHandler, directory=directory))
         threading.Thread(target=server.serve_forever, daemon=True).start()
         url = f"http://{gateway}:{server.server_port}"
         subprocess.run(
-            ["packaging/repo/build", folder, url], check=True, cwd=ROOT, env={**os.environ}
+            ["packaging/repo/build", directory, url], check=True, cwd=ROOT, env={**os.environ}
         )
         host.run("apt-get", "update")
         host.run("apt-get", "install", "-y", "--no-install-recommends", "curl")
         host.url = url
-        host.key = folder / "headrace.asc"
+        host.key = directory / "headrace.asc"
         yield host
         server.shutdown()
         server.server_close()
@@ -47,27 +47,27 @@ def repository(tmp_path_factory) -> str:
 def test_a_host_gets_headrace_from_the_repository(repository):
     host = repository
     fetch = f"curl -fsSLO {host.url}/setup.sh"
-    told = host.run("sh", "-c", f"{fetch} && sh setup.sh --dry-run")
-    assert "would write /etc/apt/sources.list.d/headrace.sources" in told
+    output = host.run("sh", "-c", f"{fetch} && sh setup.sh --dry-run")
+    assert "would write /etc/apt/sources.list.d/headrace.sources" in output
     assert host.ask("test", "-e", "/etc/apt/sources.list.d/headrace.sources") != 0
-    told = host.run("sh", "-c", "sh setup.sh")
-    assert "apt-get install headrace" in told
+    output = host.run("sh", "-c", "sh setup.sh")
+    assert "apt-get install headrace" in output
     host.run("apt-get", "update")
     host.run("apt-get", "install", "-y", "headrace")
     assert "headrace" in host.run("headrace", "version")
 
 
-def test_another_key_is_refused(repository):
+def test_unexpected_signing_key_is_rejected(repository):
     host = repository
     host.run("sh", "-c", "sed 's/^checksum=.*/checksum=00/' setup.sh > other.sh")
-    assert host.ask("sh", "-c", "sh other.sh 2> said") == 1
-    assert "nothing was changed" in host.run("cat", "said")
+    assert host.ask("sh", "-c", "sh other.sh 2> errors") == 1
+    assert "nothing was changed" in host.run("cat", "errors")
 
 
-def test_dnf_takes_the_rpm_from_the_repository(repository, tmp_path):
-    """In a root of Debian's dnf: no Red Hat system can be had here."""
+def test_dnf_finds_the_rpm_in_the_repository(repository, tmp_path):
+    """Use Debian's dnf as a stand-in for a Red Hat system."""
     root = tmp_path / "root"
-    listed = subprocess.run(
+    requirements = subprocess.run(
         [
             "dnf", f"--installroot={root}", "--releasever=9", "--setopt=gpgcheck=0",
             f"--repofrompath=headrace,{repository.url}/yum", "--repo=headrace", "--quiet",
@@ -75,13 +75,13 @@ def test_dnf_takes_the_rpm_from_the_repository(repository, tmp_path):
         ],
         check=True, capture_output=True, text=True,
     ).stdout  # fmt: skip
-    assert "glibc >= 2.34" in listed
-    assert "python" not in listed
+    assert "glibc >= 2.34" in requirements
+    assert "python" not in requirements
 
 
 @pytest.fixture(scope="module")
 def site(repository, tmp_path_factory):
-    """A bare host, and an inventory that has it served by the repository through a real proxy."""
+    """Provide a fresh host whose inventory uses the repository through a proxy."""
     repository.run("apt-get", "install", "-y", "--no-install-recommends", "tinyproxy")
     repository.run("sh", "-c", f"printf '{PROXY}' >/srv/proxy.conf")
     repository.run("tinyproxy", "-c", "/srv/proxy.conf")
@@ -102,14 +102,14 @@ def test_site_takes_the_package_from_a_repository_through_a_proxy(repository, si
     play("site.yml", site.inventory).must_pass()
     site.run("headrace", "cluster", "health")
     assert "headrace_" in repository.run("cat", "/srv/proxy.log")
-    # An upgrade of the host's own packages leaves the broker alone.
+    # The repository is not an apt source, so system upgrades cannot touch the broker.
     assert site.ask("grep", "--recursive", repository.url, "/etc/apt") == 1
     assert play("site.yml", site.inventory).must_pass().changed == {site.name: 0}
 
 
 def test_a_version_that_the_repository_lacks_changes_nothing(site):
     before = site.run("headrace", "version")
-    asked = play("site.yml", site.inventory, "-e", "headrace_package_version=99.0").must_fail()
-    assert "99.0" in asked.said, asked.text
-    assert "was not found" in asked.said, asked.text
+    run = play("site.yml", site.inventory, "-e", "headrace_package_version=99.0").must_fail()
+    assert "99.0" in run.said, run.text
+    assert "was not found" in run.said, run.text
     assert site.run("headrace", "version") == before

@@ -1,71 +1,75 @@
-# Everything has a default: `helm install headrace ./headrace` makes three nodes with three copies of
-# each partition. docs/operate/kubernetes.md says more.
+# The defaults deploy three nodes with replication factor 3. Set image.repository to the registry
+# that you pushed the image to. See docs/operate/kubernetes.md.
 
-# Nodes: 1, or 3 and more.
+# Number of nodes: 1, or at least 3.
 replicas: 3
 
-# Processors that each node asks for. A node keeps its data in as many parts, for as long as it lives.
+# CPU request per node. Also sets the shard count, which is fixed at a node's first start.
 cpu: 2
 
-# Memory that each node asks for, and the most that it gets.
+# Memory request and limit per node.
 memory: 2Gi
 
 storage:
-  # May grow later on, where the storage class allows it.
+  # Can be increased later if the storage class supports volume expansion.
   size: 50Gi
-  # Empty: the cluster's default. It must be a block volume with XFS or ext4, never a network file system.
+  # Empty selects the default class. Requires block storage with XFS or ext4, not a network file
+  # system.
   className: ""
 
 image:
   repository: headrace
-  # Empty: the chart's version.
+  # Defaults to the chart's appVersion.
   tag: ""
-  # sha256:… counts more than the tag.
+  # A sha256:… digest takes precedence over the tag.
   digest: ""
   pullPolicy: IfNotPresent
-  # [{name: my-registry}]
+  # Example: [{name: my-registry}]
   pullSecrets: []
 
-# Properties of the nodes, as in headrace.yaml: docs/operate/configuration.md. Wrong ones are refused here.
+# Node settings as in headrace.yaml (docs/operate/configuration.md), validated at install time.
+# Cluster-wide settings such as retention are only initialized from here. Change them later with
+# `headrace cluster apply`.
 config: {}
 
-# For clients outside this Kubernetes cluster.
+# Access for clients outside the Kubernetes cluster.
 external:
   enabled: false
-  # LoadBalancer: one for each node. NodePort: one port on each host, with one node a host at most.
+  # LoadBalancer creates one Service per node. NodePort allows at most one node per host.
   type: LoadBalancer
-  # How clients outside reach the balancer of one node. With NodePort they use its host's own address.
+  # DNS name of each node's load balancer. NodePort advertises the host IP instead.
   host: "{pod}.kafka.example.com"
   port: 9094
-  # Of the Services: {external-dns.alpha.kubernetes.io/hostname: "{pod}.kafka.example.com"}
+  # Service annotations.
+  # Example: {external-dns.alpha.kubernetes.io/hostname: "{pod}.kafka.example.com"}
   annotations: {}
 
-# With a certificate, port 9093 and all HTTP ports have TLS and logins.
+# Providing a certificate enables TLS and authentication on port 9093 and all HTTP ports.
 tls:
   # A Secret with tls.crt, tls.key and ca.crt.
   secretName: ""
-  # Or: cert-manager makes it. {name: my-issuer, kind: Issuer}
-  # Anyone who can request certificates from this issuer can request a node's.
+  # Alternatively, a cert-manager issuer. Example: {name: my-issuer, kind: Issuer}
+  # Anyone with access to this issuer can obtain a node certificate.
   issuerRef: {}
   # Request the URI that marks a node certificate. Disable it for an issuer that rejects URIs.
   markNodes: true
-  # A running cluster gets there in three upgrades: accepted, preferred, required.
+  # TLS between nodes. Migrate a running cluster in three upgrades: accepted, preferred, required.
   betweenNodes: required
-  # Whether port 9092 stays open, without a login. Its clients are User:ANONYMOUS, and need ACLs.
+  # Keep the unauthenticated port 9092. Its clients act as User:ANONYMOUS and need ACLs.
   openPort: true
 
 networkPolicy:
   enabled: true
-  # Who may reach ports 9092 to 9094, 8081 and 8082: peers as in a NetworkPolicy. Empty: everybody.
+  # NetworkPolicy peers allowed to reach ports 9092-9094, 8081 and 8082. Empty allows all.
   clients: []
-  # Who may read the metrics, besides the nodes.
+  # NetworkPolicy peers allowed to reach the admin port, which serves metrics.
   monitoring: []
 
-# For the Prometheus operator: a PodMonitor, alert rules, and a dashboard that Grafana's sidecar finds.
+# Create a PodMonitor and alert rules for the Prometheus Operator, and a Grafana dashboard.
 monitoring: false
 
-# What a StatefulSet's pod template has, merged over ours: {spec: {priorityClassName: high}}
+# Overrides for the pod template. Example: {spec: {priorityClassName: high}}
 podTemplate: {}
 
-# The domain of this Kubernetes cluster's names.
+# DNS domain of the Kubernetes cluster.
 clusterDomain: cluster.local

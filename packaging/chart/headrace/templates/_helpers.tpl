@@ -16,7 +16,7 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
 {{- end }}
 {{- end }}
 
-{{/* Peers find each other by these names, also while they are not ready. */}}
+{{/* Domain of the headless Service, which also resolves pods that are not ready. */}}
 {{- define "headrace.domain" -}}
 {{ .Release.Name }}-nodes.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}
 {{- end }}
@@ -25,54 +25,54 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
 {{- if .Values.tls.secretName }}{{ .Values.tls.secretName }}{{ else if .Values.tls.issuerRef }}{{ .Release.Name }}-tls{{ end }}
 {{- end }}
 
-{{/* The address of a node for clients outside. */}}
+{{/* Address advertised to external clients. */}}
 {{- define "headrace.externalHost" -}}
 {{- if eq .Values.external.type "LoadBalancer" }}
 {{- .Values.external.host | replace "{pod}" "${env:POD_NAME}" }}
 {{- else }}${env:HOST_IP}{{ end }}
 {{- end }}
 
-{{/* One file for all nodes: what differs stands in environment variables. */}}
+{{/* All nodes share one file. Per-node values come from environment variables. */}}
 {{- define "headrace.config" -}}
 {{- $name := printf "${env:POD_NAME}.%s" (include "headrace.domain" .) }}
 {{- $tls := include "headrace.tlsSecret" . }}
-{{- $several := ge (int .Values.replicas) 3 }}
+{{- $replicated := ge (int .Values.replicas) 3 }}
 {{- $http := dict "tls" (ne $tls "") "login" (ne $tls "") }}
 {{- $listen := list }}
-{{- $told := list }}
+{{- $advertised := list }}
 {{- if or (not $tls) .Values.tls.openPort }}
 {{- $listen = append $listen (dict "name" "internal" "address" "any" "port" 9092) }}
-{{- $told = append $told (dict "name" "internal" "address" $name "port" 9092) }}
+{{- $advertised = append $advertised (dict "name" "internal" "address" $name "port" 9092) }}
 {{- end }}
 {{- if $tls }}
 {{- $listen = append $listen (dict "name" "secure" "address" "any" "port" 9093 "security_protocol" "SASL_SSL") }}
-{{- $told = append $told (dict "name" "secure" "address" $name "port" 9093) }}
+{{- $advertised = append $advertised (dict "name" "secure" "address" $name "port" 9093) }}
 {{- end }}
 {{- if .Values.external.enabled }}
 {{- $listen = append $listen (dict "name" "external" "address" "any" "port" 9094 "security_protocol" (ternary "SASL_SSL" "PLAINTEXT" (ne $tls ""))) }}
-{{- $told = append $told (dict "name" "external" "address" (include "headrace.externalHost" .) "port" .Values.external.port) }}
+{{- $advertised = append $advertised (dict "name" "external" "address" (include "headrace.externalHost" .) "port" .Values.external.port) }}
 {{- end }}
 {{- $seeds := list }}
-{{- range $i := until (ternary 3 1 $several) }}
+{{- range $i := until (ternary 3 1 $replicated) }}
 {{- $seeds = append $seeds (dict "host" (printf "%s-%d.%s" $.Release.Name $i (include "headrace.domain" $)) "port" 33145) }}
 {{- end }}
-{{- /* Without logins the console shows records to its own host alone: `kubectl port-forward` comes from there. */}}
+{{- /* Without authentication, bind the console to localhost. `kubectl port-forward` still works. */}}
 {{- $config := dict
     "data_directory" "/var/lib/headrace/data"
     "rack" "${env:ZONE}"
     "shards" (int .Values.cpu)
     "seed_servers" $seeds
-    "empty_seed_starts_cluster" (not $several)
+    "empty_seed_starts_cluster" (not $replicated)
     "rpc_server" (dict "address" "any" "port" 33145)
     "advertised_rpc_api" (dict "address" $name "port" 33145)
     "kafka_api" $listen
-    "advertised_kafka_api" $told
+    "advertised_kafka_api" $advertised
     "admin" (merge (dict "address" "any" "port" 9644) $http)
     "schema_registry" (merge (dict "address" "any" "port" 8081) $http)
     "http_proxy" (merge (dict "address" "any" "port" 8082) $http)
     "console" (merge (dict "address" (ternary "any" "127.0.0.1" (ne $tls "")) "port" 8080) $http)
-    "default_replication_factor" (ternary 3 1 $several)
-    "min_insync_replicas" (ternary 2 1 $several)
+    "default_replication_factor" (ternary 3 1 $replicated)
+    "min_insync_replicas" (ternary 2 1 $replicated)
     "developer_mode" true
 }}
 {{- if $tls }}

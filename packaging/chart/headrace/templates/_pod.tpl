@@ -1,8 +1,8 @@
-{{/* What the configuration file names. */}}
+{{/* Environment variables referenced by the configuration file. */}}
 {{- define "headrace.env" -}}
 - {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
 - {name: HOST_IP, valueFrom: {fieldRef: {fieldPath: status.hostIP}}}
-# Kubernetes 1.35 and newer tell a pod its zone; before that it is empty.
+# Kubernetes 1.35 and newer set the zone label on pods. On older versions ZONE is empty.
 - {name: ZONE, valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}}
 {{- end }}
 
@@ -11,10 +11,10 @@
 metadata:
   labels: {{- include "headrace.selector" . | nindent 4 }}
   annotations:
-    # What a node reads only when it starts.
+    # Nodes read their configuration at startup, so a change must restart the pods.
     headrace/config: {{ include "headrace.config" . | sha256sum | trunc 16 | quote }}
 spec:
-  # Room for the question whether this node may stop, and for handing over what it leads.
+  # Allows time to obtain the restart permit and transfer partition leadership.
   terminationGracePeriodSeconds: 330
   automountServiceAccountToken: false
   enableServiceLinks: false
@@ -29,7 +29,7 @@ spec:
     fsGroupChangePolicy: OnRootMismatch
     seccompProfile: {type: RuntimeDefault}
   topologySpreadConstraints:
-    # One on each host, where there are as many hosts as nodes.
+    # One pod per host if there are enough hosts.
     - topologyKey: kubernetes.io/hostname
       maxSkew: 1
       whenUnsatisfiable: DoNotSchedule
@@ -86,7 +86,7 @@ spec:
         httpGet: *live
         timeoutSeconds: 5
         failureThreshold: 6
-      # The next node's turn comes when this one has caught up.
+      # A rolling update proceeds only after this node has caught up.
       readinessProbe:
         httpGet: {path: /v1/status/caught_up, port: admin, scheme: {{ ternary "HTTPS" "HTTP" (ne $tls "") }}}
         periodSeconds: 5
@@ -103,7 +103,7 @@ spec:
       projected:
         sources:
           - configMap: {name: {{ .Release.Name }}-config}
-          # How commands in the pods log in, once there is a user: client.properties, password.
+          # Optional CLI credentials: client.properties and password.
           - secret: {name: {{ .Release.Name }}-admin, optional: true}
     - name: tmp
       emptyDir: {sizeLimit: 256Mi}

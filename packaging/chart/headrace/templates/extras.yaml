@@ -8,8 +8,8 @@ spec:
   secretName: {{ .Release.Name }}-tls
   issuerRef: {{- toYaml .Values.tls.issuerRef | nindent 4 }}
   usages: [digital signature, key encipherment, server auth, client auth]
-  {{- /* Nodes of 0.2 refuse a peer whose mark differs from theirs, and pods receive a new
-         certificate at different times. The upgrade after the one from 0.2 adds the mark. */}}
+  {{- /* Version 0.2 rejects peers whose cluster URI differs, and pods receive a renewed
+         certificate at different times. Add the URI only once 0.2 is no longer running. */}}
   {{- $live := lookup "apps/v1" "StatefulSet" .Release.Namespace .Release.Name }}
   {{- $version := dig "metadata" "labels" "app.kubernetes.io/version" "" $live }}
   {{- if and (dig "markNodes" true .Values.tls) (not (hasPrefix "0.2." $version)) }}
@@ -42,7 +42,7 @@ spec:
   podMetricsEndpoints:
     - port: admin
       path: /metrics
-      # The names by which the alerts and the dashboard know them.
+      # Labels that the alert rules and the dashboard expect.
       relabelings:
         - {targetLabel: job, replacement: headrace}
         - {sourceLabels: [__meta_kubernetes_pod_name], targetLabel: host}

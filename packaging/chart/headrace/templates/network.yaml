@@ -9,7 +9,7 @@ spec:
     matchLabels: {{- include "headrace.selector" . | nindent 6 }}
   policyTypes: [Ingress]
   ingress:
-    # The nodes among themselves, and what prepares upgrades.
+    # Peers and the pre-upgrade job can reach every port.
     - from:
         - podSelector:
             matchLabels: {{- include "headrace.selector" . | nindent 14 }}

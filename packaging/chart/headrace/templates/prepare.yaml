@@ -1,4 +1,4 @@
-{{- /* Before an upgrade: data leaves the nodes that are to go, and volumes grow. Harmless at any time. */ -}}
+{{- /* Idempotent pre-upgrade hook: decommissions nodes before a scale-down and expands volumes. */ -}}
 {{- $tls := include "headrace.tlsSecret" . }}
 {{- $name := printf "%s-prepare" .Release.Name }}
 {{- $hook := dict "helm.sh/hook" "pre-upgrade" "helm.sh/hook-delete-policy" "before-hook-creation,hook-succeeded" }}
@@ -43,14 +43,14 @@ metadata:
   annotations: {{- toYaml $hook | nindent 4 }}
 spec:
   backoffLimit: 2
-  # A refusal stays one: its reason is in the log.
+  # Do not retry a rejected upgrade. The job's log gives the reason.
   podFailurePolicy:
     rules:
       - action: FailJob
         onExitCodes: {containerName: prepare, operator: In, values: [2, 3]}
   template:
     metadata:
-      # None of the nodes' own: no Service may lead here.
+      # Omit the brokers' labels so that no Service selects this pod.
       labels: {headrace/prepares: {{ .Release.Name }}}
     spec:
       restartPolicy: Never

@@ -1,4 +1,4 @@
-# Each node by its name. Nodes that are not ready have one as well: that is how they find each other.
+# Headless Service for per-pod DNS. It includes unready pods so that peers can find each other.
 apiVersion: v1
 kind: Service
 metadata:
@@ -14,7 +14,7 @@ spec:
     - {name: rpc, port: 33145}
     - {name: admin, port: 9644}
 ---
-# Where clients start from: any node that is ready.
+# Bootstrap Service for clients. Routes to any ready node.
 apiVersion: v1
 kind: Service
 metadata:
@@ -33,7 +33,7 @@ spec:
 {{- with .Values.external }}
 {{- if and .enabled (eq .type "NodePort") }}
 ---
-# With one node a host and the policy `Local`, a host's port leads to the node on that host.
+# With one broker per host and the `Local` policy, each host's port reaches its own broker.
 apiVersion: v1
 kind: Service
 metadata:

@@ -6,14 +6,14 @@ metadata:
 spec:
   replicas: {{ .Values.replicas }}
   serviceName: {{ .Release.Name }}-nodes
-  # A first start needs all seeds at once. That one node at a time stops is the nodes' own affair.
+  # Bootstrap needs all seeds at once. The restart permit ensures that nodes stop one at a time.
   podManagementPolicy: Parallel
   minReadySeconds: 10
   persistentVolumeClaimRetentionPolicy: {whenDeleted: Retain, whenScaled: Retain}
   selector:
     matchLabels: {{- include "headrace.selector" . | nindent 6 }}
   template: {{- mergeOverwrite (include "headrace.pod" . | fromYaml) (deepCopy .Values.podTemplate) | toYaml | nindent 4 }}
-  # Nothing here may ever change: Kubernetes refuses it.
+  # Kubernetes treats these templates as immutable, so changing them breaks upgrades.
   volumeClaimTemplates:
     - metadata:
         name: data
