@@ -1,4 +1,4 @@
-//! What every handler gets: the node, the session, and how to answer.
+//! The context passed to every handler, and the mapping of cluster errors to Kafka error codes.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -28,14 +28,14 @@ use crate::peers::Peers;
 use crate::producer_ids::ProducerIds;
 use crate::quotas::{Limit, Quotas, Used};
 use crate::session::Session;
-use crate::share::Shares;
+use crate::share::ShareService;
 use crate::telemetry::Telemetry;
 
-/// One node's Kafka server: what all connections share.
+/// State shared by all Kafka connections of a node.
 pub(crate) struct Broker {
     pub node: Node,
     pub coordinators: Coordinators,
-    pub shares: Arc<Shares>,
+    pub shares: Arc<ShareService>,
     pub transactions: Transactions,
     pub peers: Peers,
     pub config: ServerConfig,
@@ -44,13 +44,12 @@ pub(crate) struct Broker {
     pub schema_checks: SchemaChecks,
     pub telemetry: Telemetry,
     pub fetch_sessions: FetchSessions,
-    /// Memory of fetched records on their way out.
+    /// Memory for fetched records waiting to be sent.
     pub answers: Answers,
     pub disk: Arc<DiskReads>,
     pub users: Users,
-    /// Whose tokens count, too.
+    /// Validates OAUTHBEARER tokens.
     pub tokens: Tokens,
-    /// Whom certificates stand for.
     pub names: Names,
     pub login_throttle: LoginThrottle,
     pub http_logins: HttpLogins,
@@ -62,56 +61,55 @@ pub(crate) struct Broker {
 }
 
 impl Broker {
-    /// Counts a login that failed, and leaves a line now and then.
-    pub fn refuse_login(&self, who: Actor<'_>, why: &str) {
+    /// Records a failed authentication in the metrics, the audit log and the rate-limited node log.
+    pub fn refuse_login(&self, actor: Actor<'_>, reason: &str) {
         self.metrics.login_refused();
-        self.access.audit.login(who, Some(why));
-        let Actor { host, door: listener, .. } = who;
-        if let Some(more) = self.refused_logins.allow() {
-            tracing::info!(%host, listener, more, "login refused: {why}");
+        self.access.audit.login(actor, Some(reason));
+        let Actor { host, door: listener, .. } = actor;
+        if let Some(suppressed) = self.refused_logins.allow() {
+            tracing::info!(%host, listener, suppressed, "authentication failed: {reason}");
         }
     }
 }
 
-/// One request's surroundings.
 #[derive(Clone)]
-pub(crate) struct Context {
+pub(crate) struct RequestContext {
     pub broker: Arc<Broker>,
     pub session: Arc<Session>,
     pub api: ApiKey,
     pub version: i16,
     pub correlation_id: i32,
     pub client_id: Option<Str>,
-    /// Bytes of the request.
+    /// Request size in bytes.
     pub size: usize,
     pub arrived: Instant,
 }
 
-/// A refusal in words, for the responses that carry a message.
-pub(crate) struct Refusal {
+/// An error code with an optional message, for responses that have a message field.
+pub(crate) struct ApiError {
     pub code: ErrorCode,
     pub message: Option<String>,
 }
 
-impl Refusal {
+impl ApiError {
     pub fn new(code: ErrorCode, message: impl Into<String>) -> Self {
-        Refusal { code, message: Some(message.into()) }
+        ApiError { code, message: Some(message.into()) }
     }
 
-    /// The message field: our words, or the code's own text.
+    /// Returns the message, or the error code's default text.
     pub fn text(&self) -> Option<Str> {
-        let own = self.message.as_deref().unwrap_or_else(|| self.code.text());
-        Some(Str::from(own))
+        let message = self.message.as_deref().unwrap_or_else(|| self.code.text());
+        Some(Str::from(message))
     }
 }
 
-impl From<ErrorCode> for Refusal {
+impl From<ErrorCode> for ApiError {
     fn from(code: ErrorCode) -> Self {
-        Refusal { code, message: None }
+        ApiError { code, message: None }
     }
 }
 
-impl Context {
+impl RequestContext {
     pub fn node(&self) -> &Node {
         &self.broker.node
     }
@@ -120,14 +118,17 @@ impl Context {
         self.broker.node.image()
     }
 
-    /// Shorthand of [`Session::authorize`].
+    /// Shorthand for [`Session::authorize`].
     pub fn authorize(&self, op: Operation, resource: Resource<'_>) -> Result<(), ErrorCode> {
         self.session.authorize(self.api, op, resource)
     }
 
-    /// Shorthand of [`Session::authorize_one_of`].
-    pub fn authorize_one_of(&self, rights: &[(Operation, Resource<'_>)]) -> Result<(), ErrorCode> {
-        self.session.authorize_one_of(self.api, rights)
+    /// Shorthand for [`Session::authorize_one_of`].
+    pub fn authorize_one_of(
+        &self,
+        permissions: &[(Operation, Resource<'_>)],
+    ) -> Result<(), ErrorCode> {
+        self.session.authorize_one_of(self.api, permissions)
     }
 
     /// Requires a permission on all of these topics, and reports each one that lacks it.
@@ -143,23 +144,23 @@ impl Context {
         allowed
     }
 
-    /// Shorthand of [`Session::audit`].
+    /// Shorthand for [`Session::audit`].
     pub fn audit(&self, op: Operation, target: Target, outcome: ErrorCode) {
         self.session.audit(self.api, op, target, outcome, None);
     }
 
-    /// Shorthand of [`Session::may`].
+    /// Shorthand for [`Session::is_allowed`].
     pub fn may(&self, op: Operation, resource: Resource<'_>) -> bool {
         self.session.may(op, resource)
     }
 
-    /// Runs what may wait for the disk, off the threads that serve sockets.
+    /// Runs a blocking disk read off the network threads.
     pub async fn on_disk<T: Send + 'static>(&self, read: impl FnOnce() -> T + Send + 'static) -> T {
         self.broker.disk.run(self.session.peer.address.ip(), read).await
     }
 
-    /// Reads a replica's committed batches, see [`PartitionHandle::read_replica`]: from memory at
-    /// once, else when it is this client's turn at the disk.
+    /// Reads a replica's committed batches; see [`PartitionHandle::read_replica`]. Cached data is
+    /// returned immediately, while disk reads go through the fair queue.
     pub async fn read(
         &self,
         handle: &PartitionHandle,
@@ -174,7 +175,7 @@ impl Context {
         self.on_disk(move || handle.read_replica(offset, max_bytes, isolation)).await
     }
 
-    /// The number that a response carries; errors are counted.
+    /// Returns the wire value of `error` and counts it in the metrics.
     pub fn code(&self, error: ErrorCode) -> i16 {
         if error != ErrorCode::None {
             self.broker.metrics.error(self.api, error);
@@ -183,20 +184,20 @@ impl Context {
         error.code()
     }
 
-    /// Counts an error that a coordinator has put into a response.
-    pub fn count(&self, code: i16) {
+    /// Counts an error code in a coordinator's response.
+    pub fn count_error(&self, code: i16) {
         if code != ErrorCode::None.code() {
             let error = ErrorCode::try_from(code).unwrap_or(ErrorCode::UnknownServerError);
             self.code(error);
         }
     }
 
-    /// The listener's name, by which addresses are given out.
+    /// Returns the listener name, which selects the advertised addresses.
     pub fn listener(&self) -> &str {
         &self.session.peer.listener
     }
 
-    /// Who asks, in the coordinator's terms.
+    /// Returns the client's identity for the group coordinator.
     pub fn caller(&self) -> Caller {
         Caller {
             api_version: self.version,
@@ -206,94 +207,94 @@ impl Context {
         }
     }
 
-    /// User and client id, by which quotas are given.
+    /// Returns the user name and client ID that quotas are keyed by.
     fn who(&self) -> (&str, &str) {
         (self.session.principal().name(), self.client_id.as_deref().unwrap_or_default())
     }
 
-    /// The quota that the client has.
-    pub fn limit(&self, used: Used) -> Option<Limit> {
+    /// Returns the client's quota of this type, if any.
+    pub fn limit(&self, quota_type: Used) -> Option<Limit> {
         if self.session.is_node() {
             return None;
         }
-        self.session.limit(&self.image(), used, self.who().1)
+        self.session.limit(&self.image(), quota_type, self.who().1)
     }
 
-    /// Counts what the request has used. Returns the pause in milliseconds that the response tells;
-    /// the connection is not read from meanwhile.
-    pub fn spend(&self, used: Used, amount: f64) -> i32 {
-        let Some(limit) = self.limit(used) else { return 0 };
+    /// Records quota usage and returns `throttle_time_ms`. The connection is muted for that time.
+    pub fn spend(&self, quota_type: Used, amount: f64) -> i32 {
+        let Some(limit) = self.limit(quota_type) else { return 0 };
         let now = Instant::now();
-        self.pause(self.broker.quotas.spend((used, limit), self.who(), amount, now))
+        self.pause(self.broker.quotas.spend((quota_type, limit), self.who(), amount, now))
     }
 
-    /// The most that a quota lets the client have in one answer.
-    pub fn burst(&self, used: Used) -> usize {
-        self.limit(used).map_or(usize::MAX, |limit| limit.burst() as usize)
+    /// Returns the largest response that the client's quota allows.
+    pub fn burst(&self, quota_type: Used) -> usize {
+        self.limit(quota_type).map_or(usize::MAX, |limit| limit.burst() as usize)
     }
 
-    /// Takes the client's turn to make or delete `partitions`.
+    /// Charges the creation or deletion of `partitions` to the controller mutation quota.
     ///
     /// # Errors
-    /// It has made too many lately, and its version of the request can be told so.
-    pub fn mutate(&self, partitions: usize, told_from: i16) -> Result<(), ErrorCode> {
+    /// `THROTTLING_QUOTA_EXCEEDED` if the quota is exhausted and the request version is at least
+    /// `strict_since`.
+    pub fn mutate(&self, partitions: usize, strict_since: i16) -> Result<(), ErrorCode> {
         let Some(limit) = self.limit(Used::Mutations) else { return Ok(()) };
-        let pause = self.broker.quotas.mutate(limit, self.who(), partitions as f64, Instant::now());
-        match pause.is_zero() || self.version < told_from {
+        let delay = self.broker.quotas.mutate(limit, self.who(), partitions as f64, Instant::now());
+        match delay.is_zero() || self.version < strict_since {
             true => Ok(()),
             false => Err(ErrorCode::ThrottlingQuotaExceeded),
         }
     }
 
-    /// The pause that changes of partitions have brought, as [`Self::spend`] returns it.
+    /// Applies the controller mutation throttle and returns `throttle_time_ms`.
     pub fn pause_for_mutations(&self) -> i32 {
         let Some(limit) = self.limit(Used::Mutations) else { return 0 };
         self.pause(self.broker.quotas.mutate(limit, self.who(), 0.0, Instant::now()))
     }
 
-    fn pause(&self, pause: Duration) -> i32 {
-        if !pause.is_zero() {
-            self.session.pause(pause);
-            self.broker.metrics.throttled(pause);
+    fn pause(&self, delay: Duration) -> i32 {
+        if !delay.is_zero() {
+            self.session.pause(delay);
+            self.broker.metrics.throttled(delay);
         }
-        i32::try_from(pause.as_millis()).unwrap_or(i32::MAX)
+        i32::try_from(delay.as_millis()).unwrap_or(i32::MAX)
     }
 
-    /// A node that clients of this listener can reach, as far as this one can tell.
+    /// Returns the node if it appears reachable for clients of this listener.
     pub fn reachable<'i>(&self, image: &'i Image, node: NodeId) -> Option<&'i NodeInfo> {
         let info = image.node(node)?;
         (self.node().is_known(node) && info.listener(self.listener()).is_some()).then_some(&**info)
     }
 
-    /// The partition's leader if it is alive as far as this node knows.
+    /// Returns the partition's leader if it is alive as far as this node knows.
     pub fn live_leader(&self, group: u64) -> Option<LeaderInfo> {
         self.node().leader(group).filter(|info| self.node().is_alive(info.leader))
     }
 
-    /// The newest epoch that is known of a partition's leaders, alive or not: a client that was
-    /// told of a later one takes an answer for outdated. -1: none is.
+    /// Returns the latest known leader epoch, even if that leader is down, or -1. Clients discard
+    /// metadata with an older epoch than they have already seen.
     pub fn last_epoch(&self, group: u64) -> i32 {
         self.node().leader(group).map_or(-1, |info| info.epoch)
     }
 
-    /// What is known of sizes, for settings of the largest batch.
+    /// Returns the limits used to validate maximum batch size settings.
     pub fn sizes<'i>(&self, image: &'i Image) -> Sizes<'i> {
         Sizes { image, request_max_bytes: self.broker.config.socket_request_max_bytes }
     }
 
-    /// Nodes that new replicas should not be placed on.
+    /// Returns the nodes that new replicas should not be placed on.
     pub fn dead_nodes(&self, image: &Image) -> Vec<NodeId> {
         image.nodes().map(|n| n.id).filter(|&id| !self.node().is_alive(id)).collect()
     }
 
-    /// Memory for an answer with records, at most `most` bytes: waits until there is some.
-    pub async fn room(&self, most: usize) -> Share {
-        let most = most.min(self.session.peer.pace.bytes());
-        self.broker.answers.take(self.session.user(), most).await
+    /// Reserves up to `max_bytes` of response memory, waiting until some is available.
+    pub async fn room(&self, max_bytes: usize) -> Share {
+        let max_bytes = max_bytes.min(self.session.peer.pace.bytes());
+        self.broker.answers.take(self.session.user(), max_bytes).await
     }
 
-    /// A response as bytes; `share` is given back when they are written.
-    pub fn reply<M: Message>(&self, response: &M, share: Share) -> Reply {
+    /// Encodes a response. `lease` is released once it has been written to the socket.
+    pub fn reply<M: Message>(&self, response: &M, lease: Share) -> Reply {
         let frame = || -> Result<_, EncodeError> {
             let mut out = Writer::new();
             let header = ResponseHeader { correlation_id: self.correlation_id };
@@ -303,19 +304,20 @@ impl Context {
         };
         self.broker.metrics.answered(self.api, self.arrived.elapsed());
         match frame() {
-            Ok(chunks) => Reply::Send(chunks, share),
+            Ok(chunks) => Reply::Send(chunks, lease),
             Err(error) => {
-                // our own mistake: the client sees a closed connection, we see this line
+                // This is a server bug. The client only sees the connection close, so log the
+                // cause.
                 let (api, version) = (self.api.name(), self.version);
-                tracing::error!(api, version, %error, "response cannot be encoded");
-                Reply::Close(format!("no answer to {api} v{version}"))
+                tracing::error!(api, version, %error, "failed to encode response");
+                Reply::Close(format!("failed to encode {api} v{version} response"))
             }
         }
     }
 }
 
-/// What a client is told about a partition's failure.
-pub(crate) fn partition_refusal(error: PartitionError) -> Refusal {
+/// Maps a partition error to a Kafka error.
+pub(crate) fn partition_refusal(error: PartitionError) -> ApiError {
     use PartitionError as E;
     match error {
         E::NotLeader { .. } | E::ShuttingDown => ErrorCode::NotLeaderOrFollower.into(),
@@ -328,42 +330,45 @@ pub(crate) fn partition_refusal(error: PartitionError) -> Refusal {
         E::UnknownProducer => ErrorCode::UnknownProducerId.into(),
         E::InvalidTransaction => ErrorCode::InvalidTxnState.into(),
         E::CoordinatorFenced => ErrorCode::TransactionCoordinatorFenced.into(),
-        // It was asked for and came too late: another attempt asks again.
+        // The verification is stale. A retry verifies the transaction again.
         E::Unverified { .. } => {
-            let why = "the partition could not be verified to be part of the transaction";
-            Refusal::new(ErrorCode::NotEnoughReplicas, why)
+            let reason = "the partition could not be verified to be part of the transaction";
+            ApiError::new(ErrorCode::NotEnoughReplicas, reason)
         }
         E::FencedEpoch => ErrorCode::FencedLeaderEpoch.into(),
-        // only nodes ask for it
+        // Only internal conditional appends return this.
         E::EndMoved => ErrorCode::OffsetOutOfRange.into(),
         E::UnknownEpoch => ErrorCode::UnknownLeaderEpoch.into(),
-        E::BatchTooLarge { .. } => Refusal::new(ErrorCode::MessageTooLarge, error.to_string()),
-        E::InvalidBatch(why) => Refusal::new(ErrorCode::InvalidRecord, why),
-        E::Fenced(why) | E::Storage(why) => Refusal::new(ErrorCode::KafkaStorageError, why),
-        E::DiskFull => Refusal::new(ErrorCode::KafkaStorageError, error.to_string()),
-        E::Overloaded => {
-            Refusal::new(ErrorCode::RequestTimedOut, "too many writes wait for this partition")
+        E::BatchTooLarge { .. } => ApiError::new(ErrorCode::MessageTooLarge, error.to_string()),
+        E::InvalidBatch(reason) => ApiError::new(ErrorCode::InvalidRecord, reason),
+        E::Fenced(reason) | E::Storage(reason) => {
+            ApiError::new(ErrorCode::KafkaStorageError, reason)
         }
+        E::DiskFull => ApiError::new(ErrorCode::KafkaStorageError, error.to_string()),
+        E::Overloaded => ApiError::new(
+            ErrorCode::RequestTimedOut,
+            "too many writes are queued for this partition",
+        ),
     }
 }
 
-/// The wire's name for a code of the controller.
+/// Converts a controller error code to the wire type.
 pub(crate) fn code_of(code: controller::ErrorCode) -> ErrorCode {
     ErrorCode::try_from(code.0).unwrap_or(ErrorCode::UnknownServerError)
 }
 
-/// What a client is told when the controller did not do it.
-pub(crate) fn controller_refusal(error: ControllerError) -> Refusal {
+/// Maps a controller error to a Kafka error.
+pub(crate) fn controller_refusal(error: ControllerError) -> ApiError {
     match error {
-        ControllerError::Refused(error) => Refusal::new(code_of(error.code), error.message),
+        ControllerError::Refused(error) => ApiError::new(code_of(error.code), error.message),
         ControllerError::NoLeader => {
-            Refusal::new(ErrorCode::NotController, "the cluster has no controller at the moment")
+            ApiError::new(ErrorCode::NotController, "the cluster has no active controller")
         }
         ControllerError::ShuttingDown => {
-            Refusal::new(ErrorCode::NotController, "this node is shutting down")
+            ApiError::new(ErrorCode::NotController, "this node is shutting down")
         }
         ControllerError::TimedOut => {
-            Refusal::new(ErrorCode::RequestTimedOut, "the controller did not answer in time")
+            ApiError::new(ErrorCode::RequestTimedOut, "timed out waiting for the controller")
         }
     }
 }

@@ -1,8 +1,7 @@
-//! Reads that may wait for the disk: on threads of their own, a few at a time.
+//! Runs disk reads on blocking threads with bounded concurrency.
 //!
-//! The threads that serve sockets never wait for a disk. Who wants to read waits for a turn here
-//! instead; turns go round the clients' hosts, so that one that reads much history with many
-//! connections holds up another by one read, not by all of its own.
+//! Network threads never block on the disk. Permits are granted round-robin by client address, so a
+//! client that reads a backlog over many connections delays another client by only one read.
 
 use std::collections::{HashMap, VecDeque};
 use std::net::IpAddr;
@@ -12,139 +11,139 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::{oneshot, Semaphore};
 use tokio::task::{JoinError, JoinHandle};
 
-/// Clients' reads at a time: a disk does several sooner than one after another, and more would take
-/// the processors from the partitions' owners.
-const CLIENTS_MAX: usize = 8;
-/// Steps of coordinators that load, at a time. Apart, as groups stand still until they are done.
-const LOADS_MAX: usize = 4;
+/// Parallel reads improve disk throughput, but more than this would take CPU from the shards.
+const MAX_CLIENT_READS: usize = 8;
+/// Coordinator loads have their own limit, because groups are unavailable until they finish.
+const MAX_COORDINATOR_LOADS: usize = 4;
 
-/// All of one node's reads for its Kafka API.
+/// Schedules the disk reads of a node's Kafka API.
 pub(crate) struct DiskReads {
-    clients: Arc<Line>,
+    clients: Arc<FairSemaphore>,
     loads: Arc<Semaphore>,
 }
 
 impl Default for DiskReads {
     fn default() -> Self {
         DiskReads {
-            clients: Arc::new(Line::new(CLIENTS_MAX)),
-            loads: Arc::new(Semaphore::new(LOADS_MAX)),
+            clients: Arc::new(FairSemaphore::new(MAX_CLIENT_READS)),
+            loads: Arc::new(Semaphore::new(MAX_COORDINATOR_LOADS)),
         }
     }
 }
 
 impl DiskReads {
-    /// Runs `read` for a client when it is its turn.
+    /// Runs `read` once the client gets a permit.
     pub async fn run<T: Send + 'static>(
         &self,
         client: IpAddr,
         read: impl FnOnce() -> T + Send + 'static,
     ) -> T {
-        match blocking(Line::turn(&self.clients, client).await, read).await {
+        match blocking(FairSemaphore::acquire(&self.clients, client).await, read).await {
             Ok(read) => read,
             Err(error) if error.is_panic() => resume_unwind(error.into_panic()),
-            // The runtime ends, and with it whoever waits here.
+            // The runtime is shutting down and will drop this task.
             Err(_) => std::future::pending().await,
         }
     }
 
-    /// Runs a step of a coordinator's start.
+    /// Runs one step of a coordinator load.
     ///
     /// # Errors
-    /// When it panicked.
+    /// Fails if the step panics.
     pub async fn load<T: Send + 'static>(
         &self,
         step: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, JoinError> {
-        let turn = Arc::clone(&self.loads).acquire_owned().await;
-        blocking(turn.expect("it is never closed"), step).await
+        let permit = Arc::clone(&self.loads).acquire_owned().await;
+        blocking(permit.expect("the semaphore is never closed"), step).await
     }
 }
 
-/// The turn lasts as long as the read, also when nobody waits for it any more.
+/// Holds the permit until the read finishes, even if the caller is canceled.
 fn blocking<T: Send + 'static>(
-    turn: impl Send + 'static,
+    permit: impl Send + 'static,
     read: impl FnOnce() -> T + Send + 'static,
 ) -> JoinHandle<T> {
     tokio::task::spawn_blocking(move || {
-        let _turn = turn;
+        let _permit = permit;
         read()
     })
 }
 
-/// A bounded number of turns, and those who wait for one.
-struct Line(Mutex<Waiting>);
+/// A semaphore that serves waiting hosts round-robin.
+struct FairSemaphore(Mutex<Waiters>);
 
-struct Waiting {
+struct Waiters {
     free: usize,
-    /// Whose turn is next: each host that waits, once.
+    /// Waiting hosts in service order, without duplicates.
     order: VecDeque<IpAddr>,
-    clients: HashMap<IpAddr, VecDeque<oneshot::Sender<Turn>>>,
+    clients: HashMap<IpAddr, VecDeque<oneshot::Sender<Permit>>>,
 }
 
-/// May read; the next one may when this is dropped.
-struct Turn(Option<Arc<Line>>);
+/// Passed to the next waiter on drop.
+struct Permit(Option<Arc<FairSemaphore>>);
 
-impl Drop for Turn {
+impl Drop for Permit {
     fn drop(&mut self) {
-        if let Some(line) = self.0.take() {
-            line.pass_on();
+        if let Some(semaphore) = self.0.take() {
+            semaphore.release();
         }
     }
 }
 
-impl Line {
-    fn new(turns: usize) -> Line {
+impl FairSemaphore {
+    fn new(permits: usize) -> FairSemaphore {
         let (order, clients) = (VecDeque::new(), HashMap::new());
-        Line(Mutex::new(Waiting { free: turns, order, clients }))
+        FairSemaphore(Mutex::new(Waiters { free: permits, order, clients }))
     }
 
-    fn waiting(&self) -> MutexGuard<'_, Waiting> {
+    fn waiting(&self) -> MutexGuard<'_, Waiters> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    async fn turn(line: &Arc<Line>, client: IpAddr) -> Turn {
-        let turn = {
-            let mut waiting = line.waiting();
+    async fn acquire(semaphore: &Arc<FairSemaphore>, client: IpAddr) -> Permit {
+        let permit = {
+            let mut waiting = semaphore.waiting();
             if waiting.free > 0 {
                 waiting.free -= 1;
-                return Turn(Some(Arc::clone(line)));
+                return Permit(Some(Arc::clone(semaphore)));
             }
-            let (sender, turn) = oneshot::channel();
-            let Waiting { order, clients, .. } = &mut *waiting;
-            let own = clients.entry(client).or_default();
-            if own.is_empty() {
+            let (sender, permit) = oneshot::channel();
+            let Waiters { order, clients, .. } = &mut *waiting;
+            let queue = clients.entry(client).or_default();
+            if queue.is_empty() {
                 order.push_back(client);
             }
-            own.push_back(sender);
-            turn
+            queue.push_back(sender);
+            permit
         };
-        turn.await.expect("everybody in the line gets a turn")
+        permit.await.expect("every waiter eventually gets a permit")
     }
 
-    fn pass_on(self: Arc<Line>) {
+    fn release(self: Arc<FairSemaphore>) {
         let mut waiting = self.waiting();
         while let Some(next) = waiting.next() {
-            match next.send(Turn(Some(Arc::clone(&self)))) {
+            match next.send(Permit(Some(Arc::clone(&self)))) {
                 Ok(()) => return,
-                // It waits no more. Its turn must not be passed on from here again.
-                Err(mut turn) => drop(turn.0.take()),
+                // The waiter is gone. Disarm the permit so that dropping it does not re-enter this
+                // method.
+                Err(mut permit) => drop(permit.0.take()),
             }
         }
         waiting.free += 1;
     }
 }
 
-impl Waiting {
-    fn next(&mut self) -> Option<oneshot::Sender<Turn>> {
+impl Waiters {
+    fn next(&mut self) -> Option<oneshot::Sender<Permit>> {
         while let Some(client) = self.order.pop_front() {
-            let Some(own) = self.clients.get_mut(&client) else { continue };
-            // Who waits no more leaves the turn to the next of its host.
-            while own.front().is_some_and(oneshot::Sender::is_closed) {
-                own.pop_front();
+            let Some(queue) = self.clients.get_mut(&client) else { continue };
+            // Skip canceled waiters without costing the host its position.
+            while queue.front().is_some_and(oneshot::Sender::is_closed) {
+                queue.pop_front();
             }
-            let next = own.pop_front();
-            if own.is_empty() {
+            let next = queue.pop_front();
+            if queue.is_empty() {
                 self.clients.remove(&client);
             } else {
                 self.order.push_back(client);
@@ -165,45 +164,46 @@ mod tests {
 
     use super::*;
 
-    type Pending = Pin<Box<dyn Future<Output = Turn>>>;
+    type Pending = Pin<Box<dyn Future<Output = Permit>>>;
 
     fn host(number: u8) -> IpAddr {
         IpAddr::from([192, 0, 2, number])
     }
 
-    fn poll(turn: &mut Pending) -> Option<Turn> {
-        match turn.as_mut().poll(&mut Context::from_waker(Waker::noop())) {
-            Poll::Ready(turn) => Some(turn),
+    fn poll(permit: &mut Pending) -> Option<Permit> {
+        match permit.as_mut().poll(&mut Context::from_waker(Waker::noop())) {
+            Poll::Ready(permit) => Some(permit),
             Poll::Pending => None,
         }
     }
 
-    fn ask(line: &Arc<Line>, client: u8) -> Pending {
-        let line = Arc::clone(line);
-        Box::pin(async move { Line::turn(&line, host(client)).await })
+    fn acquire(semaphore: &Arc<FairSemaphore>, client: u8) -> Pending {
+        let semaphore = Arc::clone(semaphore);
+        Box::pin(async move { FairSemaphore::acquire(&semaphore, host(client)).await })
     }
 
     #[test]
-    fn turns_go_round_the_clients() {
-        let line = Arc::new(Line::new(1));
-        let mut first = poll(&mut ask(&line, 1));
-        assert!(first.is_some(), "nobody else reads");
-        // One host waits with four reads before another comes with two.
+    fn permits_are_granted_round_robin() {
+        let semaphore = Arc::new(FairSemaphore::new(1));
+        let mut first = poll(&mut acquire(&semaphore, 1));
+        assert!(first.is_some(), "the permit is free");
+        // One host queues four reads, then another queues two.
         let mut waiting: Vec<(u8, Pending)> =
-            [1, 1, 1, 1, 2, 2].map(|client| (client, ask(&line, client))).into();
-        assert!(waiting.iter_mut().all(|(_, turn)| poll(turn).is_none()));
-        // Who goes away is passed over.
+            [1, 1, 1, 1, 2, 2].map(|client| (client, acquire(&semaphore, client))).into();
+        assert!(waiting.iter_mut().all(|(_, permit)| poll(permit).is_none()));
+        // A canceled waiter is skipped.
         drop(waiting.remove(1));
         let mut served = Vec::new();
         while !waiting.is_empty() {
             drop(first.take());
-            let ready = (0..waiting.len()).find_map(|at| Some((at, poll(&mut waiting[at].1)?)));
-            let (at, turn) = ready.expect("the turn went to somebody");
-            served.push(waiting.remove(at).0);
-            first = Some(turn);
+            let ready =
+                (0..waiting.len()).find_map(|index| Some((index, poll(&mut waiting[index].1)?)));
+            let (index, permit) = ready.expect("a waiter received the permit");
+            served.push(waiting.remove(index).0);
+            first = Some(permit);
         }
         assert_eq!(served, [1, 2, 1, 2, 1]);
         drop(first);
-        assert_eq!(line.waiting().free, 1);
+        assert_eq!(semaphore.waiting().free, 1);
     }
 }

@@ -1,4 +1,4 @@
-//! Events as records of a topic: they wait in a queue that is bounded, and are written together.
+//! Buffers events in a bounded queue and writes them to a topic in batches.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
@@ -10,82 +10,81 @@ use tokio::sync::{mpsc, Mutex};
 use crate::context::Broker;
 use crate::coordinator::topic::{ensure, leader_of};
 
-const QUEUE_EVENTS: usize = 2_000;
-/// More go into the next batch.
+const QUEUE_CAPACITY: usize = 2_000;
+/// A batch is closed once it reaches this size.
 const BATCH_BYTES: usize = 512 << 10;
-/// At most one batch is written in this time.
-const GATHERED: Duration = Duration::from_millis(500);
-/// How often a batch is tried while its partition has no leader.
-const ATTEMPTS: u32 = 10;
-const PAUSE: Duration = Duration::from_secs(2);
+/// How long events accumulate before a batch is written.
+const LINGER: Duration = Duration::from_millis(500);
+/// Write attempts per batch, enough to outlast a leader election.
+const MAX_ATTEMPTS: u32 = 10;
+const RETRY_BACKOFF: Duration = Duration::from_secs(2);
 
-/// One event, as it is written.
 pub(crate) struct Event {
     pub time_ms: i64,
     pub key: Option<String>,
     pub json: String,
 }
 
-/// Where events are put. Cheap to clone.
+/// The sending side of the queue. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct Queue {
     queue: mpsc::Sender<Event>,
-    missed: Arc<AtomicU64>,
+    dropped: Arc<AtomicU64>,
 }
 
-/// What waits to be written.
+/// The receiving side of the queue.
 pub(crate) struct Events {
     topic: &'static str,
     queue: mpsc::Receiver<Event>,
-    missed: Arc<AtomicU64>,
+    dropped: Arc<AtomicU64>,
 }
 
-/// A queue for events of a topic, which is created with the first one.
+/// Creates an event queue. The topic is created when the first event is written.
 pub(crate) fn queue(topic: &'static str) -> (Queue, Events) {
-    let (queue, waiting) = mpsc::channel(QUEUE_EVENTS);
-    let missed = Arc::new(AtomicU64::new(0));
-    let events = Events { topic, queue: waiting, missed: Arc::clone(&missed) };
-    (Queue { queue, missed }, events)
+    let (queue, receiver) = mpsc::channel(QUEUE_CAPACITY);
+    let dropped = Arc::new(AtomicU64::new(0));
+    let events = Events { topic, queue: receiver, dropped: Arc::clone(&dropped) };
+    (Queue { queue, dropped }, events)
 }
 
 impl Queue {
-    /// Takes an event while more than `kept_free` places are free; else it is counted as missing.
-    pub fn put(&self, kept_free: usize, event: impl FnOnce() -> Event) {
-        if self.queue.capacity() <= kept_free || self.queue.try_send(event()).is_err() {
-            self.missed.fetch_add(1, Ordering::Relaxed);
+    /// Enqueues an event if more than `reserved` slots are free; otherwise counts it as dropped.
+    pub fn put(&self, reserved: usize, event: impl FnOnce() -> Event) {
+        if self.queue.capacity() <= reserved || self.queue.try_send(event()).is_err() {
+            self.dropped.fetch_add(1, Ordering::Relaxed);
         }
     }
 }
 
 impl Events {
-    /// Writes events until the server is gone.
+    /// Writes events until the server shuts down.
     pub async fn write(mut self, broker: Weak<Broker>) {
         let (topic, creating) = (self.topic, Mutex::default());
         while let Some(first) = self.queue.recv().await {
-            tokio::time::sleep(GATHERED).await;
-            let (mut bytes, mut all) = (0, vec![first]);
+            tokio::time::sleep(LINGER).await;
+            let (mut bytes, mut batch) = (0, vec![first]);
             while let Some(event) =
                 (bytes < BATCH_BYTES).then(|| self.queue.try_recv().ok()).flatten()
             {
                 bytes += event.json.len();
-                all.push(event);
+                batch.push(event);
             }
-            for attempt in 1..=ATTEMPTS {
+            for attempt in 1..=MAX_ATTEMPTS {
                 let Some(broker) = broker.upgrade() else { return };
-                let written = write_all(&broker, &creating, topic, &all).await;
+                let written = write_all(&broker, &creating, topic, &batch).await;
                 drop(broker);
                 match written {
                     Ok(()) => break,
-                    Err(why) if attempt == ATTEMPTS => {
-                        self.missed.fetch_add(all.len() as u64, Ordering::Relaxed);
-                        tracing::warn!(topic, why, "events cannot be written");
+                    Err(reason) if attempt == MAX_ATTEMPTS => {
+                        self.dropped.fetch_add(batch.len() as u64, Ordering::Relaxed);
+                        tracing::warn!(topic, reason, "failed to write events");
                     }
-                    Err(_) => tokio::time::sleep(PAUSE).await,
+                    Err(_) => tokio::time::sleep(RETRY_BACKOFF).await,
                 }
             }
-            let missed = self.missed.swap(0, Ordering::Relaxed);
-            if missed > 0 {
-                tracing::warn!(topic, missed, "events are missing: there were too many at once");
+            let dropped = self.dropped.swap(0, Ordering::Relaxed);
+            if dropped > 0 {
+                tracing::warn!(topic, dropped, "events dropped: queue full or write failed");
             }
         }
     }
@@ -106,8 +105,8 @@ async fn write_all(
         batch.push(event.time_ms, key, Some(event.json.as_bytes()), &[]);
     }
     let records = batch.build().map_err(|error| error.to_string())?;
-    let answer = broker.peers.write(leader, topic, records).await;
-    match answer.map_err(|error| error.to_string())?.error_code {
+    let response = broker.peers.write(leader, topic, records).await;
+    match response.map_err(|error| error.to_string())?.error_code {
         0 => Ok(()),
         code => Err(format!("error {code}")),
     }

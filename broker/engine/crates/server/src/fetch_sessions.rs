@@ -1,9 +1,8 @@
-//! Fetch sessions (KIP-227): what a consumer fetches is remembered, so that it names changes only
-//! and hears of changes only.
+//! Incremental fetch sessions (KIP-227): requests and responses list only changed partitions.
 //!
-//! A node has a bounded number of slots. When all are taken, a session that was not used for two
-//! minutes gives way; else one older than two minutes gives way to a larger one; else there is no
-//! session, and the client fetches in full.
+//! When all slots are taken, a session that has been idle for two minutes is evicted. Failing that,
+//! a session older than two minutes is evicted for a larger one. Otherwise the client gets no
+//! session and sends full fetches.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -14,15 +13,15 @@ use headrace_wire::messages::{FetchRequest, FetchResponse};
 use headrace_wire::{ErrorCode, Records, Str};
 use uuid::Uuid;
 
-/// Between two sessions' claims to a slot, Kafka's `min.incremental.fetch.session.eviction.ms`.
+/// Kafka's `min.incremental.fetch.session.eviction.ms`.
 const EVICTION_MS: i64 = 120_000;
-/// Partitions of one session; larger ones fetch in full.
+/// Clients with more partitions must send full fetches.
 const MAX_PARTITIONS: usize = 10_000;
-/// A session that the client wants to begin, and one that it has given up.
-const NEW: i32 = 0;
-const NONE: i32 = -1;
+/// The session epochs that create and close a session.
+const INITIAL_EPOCH: i32 = 0;
+const FINAL_EPOCH: i32 = -1;
 
-/// A partition as requests and responses name it.
+/// Identifies a partition by topic name or ID, depending on the request version.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Key {
     topic: Str,
@@ -36,10 +35,10 @@ impl Key {
     }
 }
 
-struct Part {
+struct CachedPartition {
     key: Key,
-    ask: FetchPartition,
-    /// What the client was told last; -1: nothing.
+    params: FetchPartition,
+    /// The last value sent to the client, or -1.
     high_watermark: i64,
     log_start: i64,
 }
@@ -47,85 +46,92 @@ struct Part {
 #[derive(Default)]
 struct Session {
     by_id: bool,
-    /// The epoch that the next request must name.
+    /// The epoch expected in the next request.
     epoch: i32,
     created_ms: i64,
     used_ms: i64,
     next: u64,
-    /// In the order in which they are served: who got records goes to the end.
-    parts: BTreeMap<u64, Part>,
-    places: HashMap<Key, u64>,
+    /// In fetch order. A partition that returned records moves to the end.
+    partitions: BTreeMap<u64, CachedPartition>,
+    positions: HashMap<Key, u64>,
 }
 
 impl Session {
-    fn put(&mut self, key: Key, ask: FetchPartition) {
-        if let Some(part) = self.places.get(&key).and_then(|place| self.parts.get_mut(place)) {
-            part.ask = ask;
+    fn put(&mut self, key: Key, params: FetchPartition) {
+        if let Some(cached) =
+            self.positions.get(&key).and_then(|position| self.partitions.get_mut(position))
+        {
+            cached.params = params;
             return;
         }
-        let part = Part { key: key.clone(), ask, high_watermark: -1, log_start: -1 };
-        self.places.insert(key, self.next);
-        self.parts.insert(self.next, part);
+        let cached =
+            CachedPartition { key: key.clone(), params, high_watermark: -1, log_start: -1 };
+        self.positions.insert(key, self.next);
+        self.partitions.insert(self.next, cached);
         self.next += 1;
     }
 
     fn forget(&mut self, key: &Key) {
-        if let Some(place) = self.places.remove(key) {
-            self.parts.remove(&place);
+        if let Some(position) = self.positions.remove(key) {
+            self.partitions.remove(&position);
         }
     }
 
     fn topics(&self) -> Vec<FetchTopic> {
         let mut topics: Vec<FetchTopic> = Vec::new();
-        for Part { key, ask, .. } in self.parts.values() {
+        for CachedPartition { key, params, .. } in self.partitions.values() {
             let same =
                 |last: &&mut FetchTopic| last.topic == key.topic && last.topic_id == key.topic_id;
             match topics.last_mut().filter(same) {
-                Some(last) => last.partitions.push(ask.clone()),
+                Some(last) => last.partitions.push(params.clone()),
                 None => topics.push(FetchTopic {
                     topic: key.topic.clone(),
                     topic_id: key.topic_id,
-                    partitions: vec![ask.clone()],
+                    partitions: vec![params.clone()],
                 }),
             }
         }
         topics
     }
 
-    /// Notes what the client will know, and whether it does not know it yet.
-    fn tell(&mut self, key: &Key, data: &PartitionData) -> bool {
-        let Some(&place) = self.places.get(key) else { return true };
-        let Some(part) = self.parts.get_mut(&place) else { return true };
+    /// Updates the cached state and returns whether the response must include the partition.
+    fn update_partition(&mut self, key: &Key, data: &PartitionData) -> bool {
+        let Some(&position) = self.positions.get(key) else { return true };
+        let Some(cached) = self.partitions.get_mut(&position) else { return true };
         let records = data.records.as_ref().is_some_and(|records| !Records::is_empty(records));
         let failed = data.error_code != 0;
-        let news = records
+        let changed = records
             || failed
-            || data.high_watermark != part.high_watermark
-            || data.log_start_offset != part.log_start
+            || data.high_watermark != cached.high_watermark
+            || data.log_start_offset != cached.log_start
             || data.diverging_epoch.end_offset >= 0
             || data.preferred_read_replica >= 0;
-        // after an error the next answer is news in any case
-        part.high_watermark = if failed { -1 } else { data.high_watermark };
-        part.log_start = data.log_start_offset;
+        // Always include the partition in the response that follows an error.
+        cached.high_watermark = if failed { -1 } else { data.high_watermark };
+        cached.log_start = data.log_start_offset;
         if records {
-            if let Some(part) = self.parts.remove(&place) {
-                self.places.insert(part.key.clone(), self.next);
-                self.parts.insert(self.next, part);
+            if let Some(cached) = self.partitions.remove(&position) {
+                self.positions.insert(cached.key.clone(), self.next);
+                self.partitions.insert(self.next, cached);
                 self.next += 1;
             }
         }
-        news
+        changed
     }
 }
 
-/// What one request is to a session.
+/// How a request relates to a fetch session.
 pub(crate) enum Turn {
-    /// There is none.
     Alone,
-    /// It begins one with these partitions.
-    Begin { by_id: bool, topics: Vec<FetchTopic> },
-    /// It goes on with one, in this epoch.
-    GoOn { id: i32, next_epoch: i32 },
+    /// A full fetch that creates a session.
+    Begin {
+        by_id: bool,
+        topics: Vec<FetchTopic>,
+    },
+    GoOn {
+        id: i32,
+        next_epoch: i32,
+    },
 }
 
 /// All sessions of a node.
@@ -143,7 +149,7 @@ impl FetchSessions {
         self.sessions.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// What the request asks for in all, and what it is to its session.
+    /// Returns the full list of partitions to fetch and the request's session context.
     pub fn begin(
         &self,
         request: &mut FetchRequest,
@@ -152,14 +158,14 @@ impl FetchSessions {
     ) -> Result<(Vec<FetchTopic>, Turn), ErrorCode> {
         let id = request.session_id;
         let topics = std::mem::take(&mut request.topics);
-        if matches!(request.session_epoch, NEW | NONE) {
-            // whatever it had before is over
+        if matches!(request.session_epoch, INITIAL_EPOCH | FINAL_EPOCH) {
+            // A full fetch closes the client's previous session.
             self.lock().remove(&id);
-            let turn = match request.session_epoch {
-                NEW => Turn::Begin { by_id, topics: topics.clone() },
+            let context = match request.session_epoch {
+                INITIAL_EPOCH => Turn::Begin { by_id, topics: topics.clone() },
                 _ => Turn::Alone,
             };
-            return Ok((topics, turn));
+            return Ok((topics, context));
         }
         let mut sessions = self.lock();
         let session = sessions.get_mut(&id).ok_or(ErrorCode::FetchSessionIdNotFound)?;
@@ -170,8 +176,8 @@ impl FetchSessions {
             return Err(ErrorCode::FetchSessionTopicIdError);
         }
         for topic in topics {
-            for ask in topic.partitions {
-                session.put(Key::new(&topic.topic, topic.topic_id, ask.partition), ask);
+            for params in topic.partitions {
+                session.put(Key::new(&topic.topic, topic.topic_id, params.partition), params);
             }
         }
         for topic in &request.forgotten_topics_data {
@@ -179,11 +185,11 @@ impl FetchSessions {
                 session.forget(&Key::new(&topic.topic, topic.topic_id, partition));
             }
         }
-        if session.parts.is_empty() {
+        if session.partitions.is_empty() {
             sessions.remove(&id);
             return Ok((Vec::new(), Turn::Alone));
         }
-        if session.parts.len() > MAX_PARTITIONS {
+        if session.partitions.len() > MAX_PARTITIONS {
             sessions.remove(&id);
             return Err(ErrorCode::FetchSessionIdNotFound);
         }
@@ -192,9 +198,15 @@ impl FetchSessions {
         Ok((session.topics(), Turn::GoOn { id, next_epoch: session.epoch }))
     }
 
-    /// Leaves out of an answer what its client knows, and begins the session that was asked for.
-    pub fn end(&self, turn: Turn, response: &mut FetchResponse, random: &dyn Random, now_ms: i64) {
-        match turn {
+    /// Removes unchanged partitions from an incremental response, or creates the new session.
+    pub fn end(
+        &self,
+        context: Turn,
+        response: &mut FetchResponse,
+        random: &dyn Random,
+        now_ms: i64,
+    ) {
+        match context {
             Turn::Alone => {}
             Turn::Begin { by_id, topics } => {
                 let mut session = Session {
@@ -205,32 +217,33 @@ impl FetchSessions {
                     ..Session::default()
                 };
                 for topic in topics {
-                    for ask in topic.partitions {
-                        session.put(Key::new(&topic.topic, topic.topic_id, ask.partition), ask);
+                    for params in topic.partitions {
+                        session
+                            .put(Key::new(&topic.topic, topic.topic_id, params.partition), params);
                     }
                 }
-                tell(&mut session, response, false);
-                response.session_id = self.keep(session, random, now_ms);
+                update_session(&mut session, response, false);
+                response.session_id = self.insert(session, random, now_ms);
             }
             Turn::GoOn { id, next_epoch } => {
                 let mut sessions = self.lock();
                 let session = sessions.get_mut(&id).filter(|s| s.epoch == next_epoch);
                 if let Some(session) = session {
-                    tell(session, response, true);
+                    update_session(session, response, true);
                 }
                 response.session_id = id;
             }
         }
     }
 
-    /// The id of the session, 0 if there is no slot for it.
-    fn keep(&self, session: Session, random: &dyn Random, now_ms: i64) -> i32 {
-        if session.parts.is_empty() || session.parts.len() > MAX_PARTITIONS {
+    /// Stores a session and returns its ID, or 0 if no slot is available.
+    fn insert(&self, session: Session, random: &dyn Random, now_ms: i64) -> i32 {
+        if session.partitions.is_empty() || session.partitions.len() > MAX_PARTITIONS {
             return 0;
         }
         let mut sessions = self.lock();
         if sessions.len() >= self.slots {
-            let Some(id) = evictable(&sessions, session.parts.len(), now_ms) else { return 0 };
+            let Some(id) = evictable(&sessions, session.partitions.len(), now_ms) else { return 0 };
             sessions.remove(&id);
         }
         loop {
@@ -243,26 +256,27 @@ impl FetchSessions {
     }
 }
 
-fn tell(session: &mut Session, response: &mut FetchResponse, changes_only: bool) {
+fn update_session(session: &mut Session, response: &mut FetchResponse, changes_only: bool) {
     for topic in &mut response.responses {
         let (name, id) = (topic.topic.clone(), topic.topic_id);
         topic.partitions.retain(|data| {
-            let news = session.tell(&Key::new(&name, id, data.partition_index), data);
-            news || !changes_only
+            let changed =
+                session.update_partition(&Key::new(&name, id, data.partition_index), data);
+            changed || !changes_only
         });
     }
     response.responses.retain(|topic| !topic.partitions.is_empty());
 }
 
-/// Who gives way to a session of `size` partitions.
+/// Selects the session to evict for a new one with `size` partitions.
 fn evictable(sessions: &HashMap<i32, Session>, size: usize, now_ms: i64) -> Option<i32> {
     let (&id, oldest) = sessions.iter().min_by_key(|(&id, s)| (s.used_ms, id))?;
     if now_ms - oldest.used_ms > EVICTION_MS {
         return Some(id);
     }
-    let settled = sessions.iter().filter(|(_, s)| now_ms - s.created_ms > EVICTION_MS);
-    let (&id, smallest) = settled.min_by_key(|(&id, s)| (s.parts.len(), id))?;
-    (smallest.parts.len() < size).then_some(id)
+    let old_enough = sessions.iter().filter(|(_, s)| now_ms - s.created_ms > EVICTION_MS);
+    let (&id, smallest) = old_enough.min_by_key(|(&id, s)| (s.partitions.len(), id))?;
+    (smallest.partitions.len() < size).then_some(id)
 }
 
 #[cfg(test)]
@@ -272,9 +286,9 @@ mod tests {
 
     use super::*;
 
-    fn asks(partitions: &[i32]) -> Vec<FetchTopic> {
-        let ask = |&partition: &i32| FetchPartition { partition, ..Default::default() };
-        let partitions: Vec<FetchPartition> = partitions.iter().map(ask).collect();
+    fn fetch_topics(partitions: &[i32]) -> Vec<FetchTopic> {
+        let params = |&partition: &i32| FetchPartition { partition, ..Default::default() };
+        let partitions: Vec<FetchPartition> = partitions.iter().map(params).collect();
         match partitions.is_empty() {
             true => Vec::new(),
             false => {
@@ -284,11 +298,16 @@ mod tests {
     }
 
     fn request(session_id: i32, session_epoch: i32, partitions: &[i32]) -> FetchRequest {
-        FetchRequest { session_id, session_epoch, topics: asks(partitions), ..Default::default() }
+        FetchRequest {
+            session_id,
+            session_epoch,
+            topics: fetch_topics(partitions),
+            ..Default::default()
+        }
     }
 
-    /// An answer with these partitions: index, high watermark, error, bytes of records.
-    fn answer(partitions: &[(i32, i64, i16, usize)]) -> FetchResponse {
+    /// Builds a response from (partition, high watermark, error code, record bytes) tuples.
+    fn fetch_response(partitions: &[(i32, i64, i16, usize)]) -> FetchResponse {
         let data =
             |&(partition_index, high_watermark, error_code, bytes): &(i32, i64, i16, usize)| {
                 PartitionData {
@@ -309,87 +328,95 @@ mod tests {
         topics.iter().flat_map(|t| &t.partitions).map(|p| p.partition).collect()
     }
 
-    fn told(response: &FetchResponse) -> Vec<i32> {
+    fn returned(response: &FetchResponse) -> Vec<i32> {
         let partitions = response.responses.iter().flat_map(|t| &t.partitions);
         partitions.map(|p| p.partition_index).collect()
     }
 
-    /// Begins a session over `partitions` and returns its id.
-    fn begun(sessions: &FetchSessions, partitions: &[i32], now_ms: i64) -> i32 {
-        let mut first = request(0, NEW, partitions);
-        let (asked, turn) = sessions.begin(&mut first, false, now_ms).expect("a full fetch");
-        assert_eq!(indexes(&asked), partitions);
+    /// Creates a session for `partitions` and returns its ID.
+    fn create_session(sessions: &FetchSessions, partitions: &[i32], now_ms: i64) -> i32 {
+        let mut first = request(0, INITIAL_EPOCH, partitions);
+        let (requested, context) = sessions.begin(&mut first, false, now_ms).expect("a full fetch");
+        assert_eq!(indexes(&requested), partitions);
         let all: Vec<_> = partitions.iter().map(|&p| (p, 5, 0, 0)).collect();
-        let mut response = answer(&all);
-        sessions.end(turn, &mut response, &SimRandom::new(now_ms.unsigned_abs()), now_ms);
-        assert_eq!(told(&response), partitions, "the first answer is whole");
+        let mut response = fetch_response(&all);
+        sessions.end(context, &mut response, &SimRandom::new(now_ms.unsigned_abs()), now_ms);
+        assert_eq!(returned(&response), partitions, "the first response is complete");
         response.session_id
     }
 
     #[test]
-    fn only_changes_are_asked_and_told() {
+    fn incremental_fetches_carry_only_changes() {
         let sessions = FetchSessions::new(10);
-        let id = begun(&sessions, &[0, 1, 2], 0);
+        let id = create_session(&sessions, &[0, 1, 2], 0);
         assert_ne!(id, 0);
-        let go_on = |epoch, add: &[i32], forget: &[i32], data: &[(i32, i64, i16, usize)]| {
+        let incremental = |epoch, add: &[i32], forget: &[i32], data: &[(i32, i64, i16, usize)]| {
             let mut request = request(id, epoch, add);
             request.forgotten_topics_data = vec![ForgottenTopic {
                 topic: Str::from("t"),
                 partitions: forget.to_vec(),
                 ..Default::default()
             }];
-            let (asked, turn) = sessions.begin(&mut request, false, 0).expect("a session");
-            let mut response = answer(data);
-            sessions.end(turn, &mut response, &SimRandom::new(1), 0);
+            let (requested, context) = sessions.begin(&mut request, false, 0).expect("a session");
+            let mut response = fetch_response(data);
+            sessions.end(context, &mut response, &SimRandom::new(1), 0);
             assert_eq!(response.session_id, id);
-            (indexes(&asked), told(&response))
+            (indexes(&requested), returned(&response))
         };
         let quiet = [(0, 5, 0, 0), (1, 5, 0, 0), (2, 5, 0, 0)];
-        assert_eq!(go_on(1, &[], &[], &quiet), (vec![0, 1, 2], vec![]));
-        let some = [(0, 6, 0, 9), (1, 5, 0, 0), (2, 5, 0, 0)];
-        assert_eq!(go_on(2, &[], &[], &some), (vec![0, 1, 2], vec![0]));
+        assert_eq!(incremental(1, &[], &[], &quiet), (vec![0, 1, 2], vec![]));
+        let with_records = [(0, 6, 0, 9), (1, 5, 0, 0), (2, 5, 0, 0)];
+        assert_eq!(incremental(2, &[], &[], &with_records), (vec![0, 1, 2], vec![0]));
         let error = [(1, -1, 6, 0), (2, 5, 0, 0), (0, 6, 0, 0)];
-        assert_eq!(go_on(3, &[], &[], &error), (vec![1, 2, 0], vec![1]), "0 had its turn");
-        let well = [(1, 5, 0, 0), (2, 5, 0, 0), (3, 5, 0, 0)];
-        assert_eq!(go_on(4, &[3], &[0], &well), (vec![1, 2, 3], vec![1, 3]));
+        assert_eq!(
+            incremental(3, &[], &[], &error),
+            (vec![1, 2, 0], vec![1]),
+            "0 moved to the end"
+        );
+        let recovered = [(1, 5, 0, 0), (2, 5, 0, 0), (3, 5, 0, 0)];
+        assert_eq!(incremental(4, &[3], &[0], &recovered), (vec![1, 2, 3], vec![1, 3]));
     }
 
     #[test]
-    fn ids_epochs_and_kinds_of_names_must_fit() {
+    fn mismatched_id_epoch_or_topic_format_is_rejected() {
         let sessions = FetchSessions::new(10);
-        let id = begun(&sessions, &[0], 0);
-        let refused = |request: &mut FetchRequest, by_id| {
-            sessions.begin(request, by_id, 0).err().expect("is refused")
+        let id = create_session(&sessions, &[0], 0);
+        let rejected = |request: &mut FetchRequest, by_id| {
+            sessions.begin(request, by_id, 0).err().expect("request is rejected")
         };
-        let unknown = refused(&mut request(id ^ 1, 1, &[]), false);
+        let unknown = rejected(&mut request(id ^ 1, 1, &[]), false);
         assert_eq!(unknown, ErrorCode::FetchSessionIdNotFound);
-        assert_eq!(refused(&mut request(0, 1, &[]), false), ErrorCode::FetchSessionIdNotFound);
-        let late = refused(&mut request(id, 2, &[]), false);
+        assert_eq!(rejected(&mut request(0, 1, &[]), false), ErrorCode::FetchSessionIdNotFound);
+        let late = rejected(&mut request(id, 2, &[]), false);
         assert_eq!(late, ErrorCode::InvalidFetchSessionEpoch);
-        let named = refused(&mut request(id, 1, &[]), true);
+        let named = rejected(&mut request(id, 1, &[]), true);
         assert_eq!(named, ErrorCode::FetchSessionTopicIdError);
-        assert!(sessions.begin(&mut request(id, NONE, &[0]), false, 0).is_ok());
-        let over = refused(&mut request(id, 1, &[]), false);
-        assert_eq!(over, ErrorCode::FetchSessionIdNotFound, "the client gave it up");
+        assert!(sessions.begin(&mut request(id, FINAL_EPOCH, &[0]), false, 0).is_ok());
+        let closed = rejected(&mut request(id, 1, &[]), false);
+        assert_eq!(closed, ErrorCode::FetchSessionIdNotFound, "the client closed it");
     }
 
     #[test]
-    fn slots_are_bounded_and_go_to_who_uses_them() {
+    fn full_cache_evicts_idle_or_smaller_sessions() {
         let sessions = FetchSessions::new(2);
-        let (a, b) = (begun(&sessions, &[0], 0), begun(&sessions, &[0, 1], 1));
-        assert_eq!(begun(&sessions, &[0, 1, 2], 2), 0, "both are young");
+        let (a, b) = (create_session(&sessions, &[0], 0), create_session(&sessions, &[0, 1], 1));
+        assert_eq!(
+            create_session(&sessions, &[0, 1, 2], 2),
+            0,
+            "both sessions are too new to evict"
+        );
         let use_at = |id, epoch, now_ms| {
             sessions.begin(&mut request(id, epoch, &[]), false, now_ms).map(|_| ())
         };
         let later = EVICTION_MS + 10;
         assert_eq!(use_at(a, 1, later), Ok(()));
         assert_eq!(use_at(b, 1, later), Ok(()));
-        assert_eq!(begun(&sessions, &[7], later), 0, "no larger than any");
-        let c = begun(&sessions, &[7, 8], later);
+        assert_eq!(create_session(&sessions, &[7], later), 0, "no larger than any");
+        let c = create_session(&sessions, &[7, 8], later);
         assert_ne!(c, 0, "larger than the first");
         assert_eq!(use_at(a, 2, later), Err(ErrorCode::FetchSessionIdNotFound));
         assert_eq!(use_at(c, 1, 3 * later), Ok(()));
-        assert_ne!(begun(&sessions, &[7], 3 * later), 0, "the other was silent for long");
+        assert_ne!(create_session(&sessions, &[7], 3 * later), 0, "the idle session is evicted");
         assert_eq!(use_at(b, 2, 3 * later), Err(ErrorCode::FetchSessionIdNotFound));
     }
 }

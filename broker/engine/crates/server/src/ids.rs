@@ -1,4 +1,4 @@
-//! How Kafka shows ids.
+//! Kafka's text format for UUIDs.
 
 use uuid::Uuid;
 
@@ -6,10 +6,10 @@ use uuid::Uuid;
 pub(crate) fn base64(uuid: Uuid) -> String {
     const DIGITS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
     // 128 bits and 4 zero bits make 22 digits of 6 bits
-    let digits = (0..22).map(|at| {
-        let bits = match at {
+    let digits = (0..22).map(|index| {
+        let bits = match index {
             21 => uuid.as_u128() << 4,
-            _ => uuid.as_u128() >> (122 - 6 * at),
+            _ => uuid.as_u128() >> (122 - 6 * index),
         };
         char::from(DIGITS[(bits & 0x3f) as usize])
     });

@@ -1,8 +1,8 @@
 //! The Kafka listener: sockets, frames, dispatch and the API handlers.
 //!
-//! A frame walks one way: [`net`] reads it and bounds its memory, `dispatch` finds the handler
-//! and decodes, `handlers` ask the cluster or the coordinators, `net` writes the answers in
-//! order. The README tells the rules.
+//! [`net`] reads a frame within a memory budget, `dispatch` decodes it, a handler calls the cluster
+//! or a coordinator, and `net` writes the responses in request order. See the README for the
+//! invariants.
 
 pub mod access;
 mod audit;

@@ -1,4 +1,4 @@
-//! What the listener counts, in Prometheus' terms.
+//! Prometheus metrics of the Kafka listeners.
 
 use std::sync::atomic::AtomicU64;
 use std::sync::Arc;
@@ -16,12 +16,12 @@ use prometheus_client::registry::Registry;
 use crate::net::Usage;
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
-struct Api {
+struct ApiLabels {
     api: &'static str,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
-struct ApiError {
+struct ErrorLabels {
     api: &'static str,
     error: &'static str,
 }
@@ -36,31 +36,31 @@ struct UserName {
     user: String,
 }
 
-/// 0.1 ms, doubled up to 52 s.
+/// Buckets double from 0.1 ms to 52 s.
 fn latency() -> Histogram {
     Histogram::new(exponential_buckets(0.0001, 2.0, 20))
 }
 
-/// Counters of all connections; clones share them.
+/// Metrics across all connections. Clones share the same values.
 #[derive(Clone, Debug)]
 pub struct Metrics(Arc<Inner>);
 
 #[derive(Debug)]
 struct Inner {
     registry: Registry,
-    requests: Family<Api, Counter>,
-    errors: Family<ApiError, Counter>,
-    seconds: Family<Api, Histogram, fn() -> Histogram>,
+    requests: Family<ApiLabels, Counter>,
+    errors: Family<ErrorLabels, Counter>,
+    seconds: Family<ApiLabels, Histogram, fn() -> Histogram>,
     connections: Family<ListenerName, Gauge>,
     accepted: Family<ListenerName, Counter>,
     read_bytes: Counter,
     written_bytes: Counter,
-    refused: Counter,
-    refused_logins: Counter,
+    rejected_requests: Counter,
+    auth_failures: Counter,
     throttled: Counter<f64, AtomicU64>,
     certificates: Family<ListenerName, Gauge>,
     telemetry_bytes: Counter,
-    answer_bytes: Family<UserName, Gauge>,
+    response_bytes: Family<UserName, Gauge>,
     waiting_fetches: Family<UserName, Gauge>,
 }
 
@@ -71,7 +71,6 @@ impl Default for Metrics {
 }
 
 impl Metrics {
-    /// All at zero.
     pub fn new() -> Self {
         let mut registry = Registry::with_prefix("headrace_kafka");
         let inner = Inner {
@@ -82,20 +81,20 @@ impl Metrics {
             accepted: Family::default(),
             read_bytes: Counter::default(),
             written_bytes: Counter::default(),
-            refused: Counter::default(),
-            refused_logins: Counter::default(),
+            rejected_requests: Counter::default(),
+            auth_failures: Counter::default(),
             throttled: Counter::default(),
             certificates: Family::default(),
             telemetry_bytes: Counter::default(),
-            answer_bytes: Family::default(),
+            response_bytes: Family::default(),
             waiting_fetches: Family::default(),
             registry: Registry::default(),
         };
-        registry.register("requests", "Requests answered, by API", inner.requests.clone());
-        registry.register("errors", "Error codes answered, by API", inner.errors.clone());
+        registry.register("requests", "Requests handled, by API", inner.requests.clone());
+        registry.register("errors", "Error codes returned, by API", inner.errors.clone());
         registry.register(
             "request_latency_seconds",
-            "From a request's last byte to its answer, by API; long polls wait on purpose",
+            "Time from receiving a request to its response, by API, including long-poll waits",
             inner.seconds.clone(),
         );
         registry.register("connections", "Open connections", inner.connections.clone());
@@ -104,80 +103,80 @@ impl Metrics {
         registry.register("written_bytes", "Response bytes sent", inner.written_bytes.clone());
         registry.register(
             "refused_requests",
-            "Requests that ended their connection: malformed, unknown, or of another version",
-            inner.refused.clone(),
+            "Malformed, unsupported or unauthenticated requests that closed their connection",
+            inner.rejected_requests.clone(),
         );
         registry.register(
             "refused_logins",
-            "Logins with an unknown user or a wrong password",
-            inner.refused_logins.clone(),
+            "Failed authentication attempts",
+            inner.auth_failures.clone(),
         );
         registry.register(
             "throttled_seconds",
-            "How long clients had to pause, as they used more than their quota",
+            "Time that clients were throttled for exceeding a quota",
             inner.throttled.clone(),
         );
         registry.register(
             "certificate_expiry_timestamp_seconds",
-            "When the first certificate of a listener's chain ends",
+            "Earliest expiry time in a listener's certificate chain",
             inner.certificates.clone(),
         );
         registry.register(
             "client_telemetry_bytes",
-            "Metrics that clients pushed (KIP-714), compressed",
+            "Compressed bytes of client metrics received (KIP-714)",
             inner.telemetry_bytes.clone(),
         );
         registry.register(
             "answer_bytes",
-            "Memory of fetched records on their way out, by user or, without one, address",
-            inner.answer_bytes.clone(),
+            "Memory held by unsent fetch responses, by user or, if anonymous, by address",
+            inner.response_bytes.clone(),
         );
         registry.register(
             "waiting_fetches",
-            "Fetches that wait for such memory, likewise",
+            "Fetches waiting for response memory, by user or, if anonymous, by address",
             inner.waiting_fetches.clone(),
         );
         Metrics(Arc::new(Inner { registry, ..inner }))
     }
 
-    /// Prometheus text without the final `# EOF`.
+    /// Returns Prometheus text without the final `# EOF`.
     pub fn text(&self) -> String {
         let mut out = String::new();
-        // writing to a String cannot fail
+        // Writing to a String cannot fail.
         let _ = encode(&mut out, &self.0.registry);
         out.truncate(out.trim_end_matches("# EOF\n").len());
         out
     }
 
-    /// Shows what the answers hold now.
+    /// Updates the response memory gauges.
     pub(crate) fn answers(&self, usage: &[Usage]) {
-        self.0.answer_bytes.clear();
+        self.0.response_bytes.clear();
         self.0.waiting_fetches.clear();
         let number = |count| i64::try_from(count).unwrap_or(i64::MAX);
         for Usage { user, bytes, waiting } in usage {
             let label = UserName { user: user.to_string() };
-            self.0.answer_bytes.get_or_create(&label).set(number(*bytes));
+            self.0.response_bytes.get_or_create(&label).set(number(*bytes));
             self.0.waiting_fetches.get_or_create(&label).set(number(*waiting));
         }
     }
 
-    pub(crate) fn answered(&self, api: ApiKey, took: Duration) {
-        let label = Api { api: api.name() };
+    pub(crate) fn answered(&self, api: ApiKey, elapsed: Duration) {
+        let label = ApiLabels { api: api.name() };
         self.0.requests.get_or_create(&label).inc();
-        self.0.seconds.get_or_create(&label).observe(took.as_secs_f64());
+        self.0.seconds.get_or_create(&label).observe(elapsed.as_secs_f64());
     }
 
     pub(crate) fn error(&self, api: ApiKey, error: ErrorCode) {
-        let label = ApiError { api: api.name(), error: error.name() };
+        let label = ErrorLabels { api: api.name(), error: error.name() };
         self.0.errors.get_or_create(&label).inc();
     }
 
     pub(crate) fn refused(&self) {
-        self.0.refused.inc();
+        self.0.rejected_requests.inc();
     }
 
     pub(crate) fn login_refused(&self) {
-        self.0.refused_logins.inc();
+        self.0.auth_failures.inc();
     }
 
     pub(crate) fn throttled(&self, pause: Duration) {
@@ -214,7 +213,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn text_names_apis_and_errors() {
+    fn output_has_api_and_error_labels() {
         let metrics = Metrics::new();
         metrics.answered(ApiKey::Produce, Duration::from_millis(3));
         metrics.error(ApiKey::Produce, ErrorCode::NotLeaderOrFollower);

@@ -1,6 +1,5 @@
-//! Kafka's requests between nodes: a coordinator has markers written by partitions' leaders, a
-//! leader asks a transaction's coordinator. They travel over the internal RPC, and the other side
-//! answers them as it answers clients.
+//! Kafka requests between nodes, such as transaction markers and verifications. They travel over
+//! the internal RPC and are served by the same handlers as client requests.
 
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
@@ -17,35 +16,33 @@ use tokio::task::JoinSet;
 
 use crate::behalf::User;
 
-/// How long another node may take.
 const TIMEOUT: Duration = Duration::from_secs(15);
 /// How long a batch may take to be committed.
 const WRITE_TIMEOUT_MS: i32 = 10_000;
-/// The last version of Produce that names topics.
+/// The last Produce version that identifies topics by name.
 const PRODUCE_VERSION: i16 = 12;
-/// Bytes of a frame that tell its length; between nodes the RPC does that.
+/// The length prefix, which is omitted between nodes because the RPC has its own framing.
 const LENGTH_BYTES: usize = 4;
 
-/// Answers a request's bytes (header and body, without the length).
+/// Handles a request frame (header and body, without the length prefix).
 pub(crate) trait AnswersNodes: Send + Sync {
     fn answer(self: Arc<Self>, frame: Bytes) -> BoxFuture<Result<Bytes, String>>;
 }
 
-/// Why there is no answer.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum AskError {
     #[error("the request cannot be encoded: {0}")]
     Encode(#[from] EncodeError),
-    #[error("the answer makes no sense: {0}")]
+    #[error("invalid response: {0}")]
     Decode(#[from] DecodeError),
-    /// It was not carried out.
-    #[error("not reached: {0}")]
+    /// The request was definitely not executed.
+    #[error("node unreachable: {0}")]
     NotSent(String),
-    #[error("no answer: {0}")]
+    #[error("no response: {0}")]
     Silent(String),
 }
 
-/// All nodes, this one included, as somebody to ask. Cheap to clone.
+/// A client for any node in the cluster, including this one. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct Peers {
     node: Node,
@@ -57,29 +54,29 @@ impl Peers {
         Peers { node, local: Arc::default() }
     }
 
-    /// Who answers on this node, for itself and for the others; set once. Other nodes' questions
-    /// are answered on `runtime`, not on the threads that bring them: those carry Raft.
+    /// Registers the local request handler; call once. Peer requests run on `runtime`, so that they
+    /// do not delay the RPC threads that carry Raft traffic.
     pub fn serve(&self, service: &Arc<dyn AnswersNodes>, runtime: Handle) {
         if self.local.set(Arc::downgrade(service)).is_err() {
-            tracing::error!("requests of other nodes have a service already");
+            tracing::error!("a peer request handler is already registered");
             return;
         }
         let local = Arc::clone(&self.local);
         self.node.on_forward(Box::new(move |frame| {
-            // Dropped with the future, the task ends when nobody waits for it any more.
+            // Dropping the future drops the `JoinSet`, which aborts the task.
             let mut task = JoinSet::new();
-            task.spawn_on(answer(&local, frame), &runtime);
+            task.spawn_on(handle_locally(&local, frame), &runtime);
             Box::pin(async move {
-                let ended = Err("the answer was given up".to_owned());
-                task.join_next().await.and_then(Result::ok).unwrap_or(ended)
+                let aborted = Err("the request was aborted".to_owned());
+                task.join_next().await.and_then(Result::ok).unwrap_or(aborted)
             })
         }));
     }
 
-    /// Asks `node`.
+    /// Sends a request to `node`.
     ///
     /// # Errors
-    /// [`AskError`]; the request may have been carried out all the same.
+    /// The request may have been executed despite a decode error or a missing response.
     pub async fn ask<Q: Request>(
         &self,
         node: NodeId,
@@ -89,10 +86,10 @@ impl Peers {
         self.ask_for(None, node, version, request, TIMEOUT).await
     }
 
-    /// Asks `node` as a user, or as this node.
+    /// Sends a request to `node` as `user`, or as this node.
     ///
     /// # Errors
-    /// As [`Self::ask`].
+    /// See [`Self::send`].
     pub async fn ask_for<Q: Request>(
         &self,
         user: Option<&User>,
@@ -114,26 +111,26 @@ impl Peers {
         header.encode(&mut out, api::request_header_version(Q::KEY, version))?;
         request.encode(&mut out, version)?;
         let frame = out.into_bytes();
-        let answer = if self.node.node_id() == Some(node) {
-            answer(&self.local, frame).await.map_err(AskError::Silent)?
+        let response = if self.node.node_id() == Some(node) {
+            handle_locally(&self.local, frame).await.map_err(AskError::Silent)?
         } else {
-            let answer = self.node.forward(node, frame, timeout).await;
-            answer.map_err(|error| match error {
-                ForwardError::NotSent(why) => AskError::NotSent(why),
-                ForwardError::Unknown(why) => AskError::Silent(why),
+            let response = self.node.forward(node, frame, timeout).await;
+            response.map_err(|error| match error {
+                ForwardError::NotSent(reason) => AskError::NotSent(reason),
+                ForwardError::Unknown(reason) => AskError::Silent(reason),
             })?
         };
-        let mut body = Reader::new(answer);
+        let mut body = Reader::new(response);
         ResponseHeader::decode(&mut body, api::response_header_version(Q::KEY, version))?;
         Ok(Q::Response::decode(&mut body, version)?)
     }
 }
 
 impl Peers {
-    /// Has the leader of a topic's only partition write a batch, and waits until it is committed.
+    /// Produces a batch to a single-partition topic and waits for the commit.
     ///
     /// # Errors
-    /// As [`Self::ask`]; the leader's own refusal is in what it answers.
+    /// See [`Self::send`]. Errors from the leader are returned in the response.
     pub async fn write(
         &self,
         leader: NodeId,
@@ -152,14 +149,16 @@ impl Peers {
             timeout_ms: WRITE_TIMEOUT_MS,
             topic_data: vec![topic],
         };
-        let answer = self.ask(leader, PRODUCE_VERSION, &request).await?;
+        let response = self.ask(leader, PRODUCE_VERSION, &request).await?;
         let mut partitions =
-            answer.responses.into_iter().flat_map(|topic| topic.partition_responses);
-        partitions.next().ok_or_else(|| AskError::Silent("it says nothing of the topic".to_owned()))
+            response.responses.into_iter().flat_map(|topic| topic.partition_responses);
+        partitions
+            .next()
+            .ok_or_else(|| AskError::Silent("the topic is missing from the reply".to_owned()))
     }
 }
 
-fn answer(
+fn handle_locally(
     local: &OnceLock<Weak<dyn AnswersNodes>>,
     frame: Bytes,
 ) -> BoxFuture<Result<Bytes, String>> {
@@ -169,8 +168,8 @@ fn answer(
     }
 }
 
-/// A response as clients get it, in one piece and without its length.
+/// Joins a response's chunks and strips the length prefix.
 pub(crate) fn without_length(chunks: Vec<Bytes>) -> Bytes {
-    let mut whole = Bytes::from(chunks.concat());
-    whole.split_off(LENGTH_BYTES.min(whole.len()))
+    let mut frame = Bytes::from(chunks.concat());
+    frame.split_off(LENGTH_BYTES.min(frame.len()))
 }

@@ -1,6 +1,6 @@
-//! Producer ids, handed out one by one from blocks that the controller allocates.
+//! Assigns producer IDs from blocks allocated by the controller.
 //!
-//! A block that a node holds when it stops is lost: ids need only be unique, not dense.
+//! The rest of a block is lost on restart. IDs only need to be unique, not contiguous.
 
 use std::ops::Range;
 
@@ -8,15 +8,15 @@ use headrace_cluster::controller::{ControllerCommand, ControllerReply};
 use headrace_cluster::{ControllerError, Node};
 use tokio::sync::Mutex;
 
-/// This node's present block.
+/// This node's current block.
 #[derive(Debug, Default)]
 pub(crate) struct ProducerIds {
-    /// Held across the controller's answer, so that one caller fetches a block for all.
+    /// Locked during the controller request, so that only one caller fetches the next block.
     block: Mutex<Range<i64>>,
 }
 
 impl ProducerIds {
-    /// An id that no other producer has or will have.
+    /// Returns a cluster-wide unique ID.
     pub async fn next(&self, node: &Node) -> Result<i64, ControllerError> {
         let mut block = self.block.lock().await;
         if let Some(id) = block.next() {
@@ -30,10 +30,7 @@ impl ProducerIds {
                 Ok(first)
             }
             other => {
-                tracing::error!(
-                    ?other,
-                    "the controller answered a request for producer ids with something else"
-                );
+                tracing::error!(?other, "unexpected controller response to AllocateProducerIds");
                 Err(ControllerError::TimedOut)
             }
         }

@@ -58,7 +58,7 @@ impl Retries {
 mod tests {
     use super::*;
 
-    /// How often a connection is muted during 100 requests.
+    /// Returns how often a connection is muted during 100 requests.
     fn mutes(fails: bool, interval_ms: u64, body: impl Fn(u8) -> u8) -> usize {
         let (retries, start) = (Retries::default(), Instant::now());
         let request = |number: u8| {

@@ -1,4 +1,4 @@
-//! What the schema registry needs of a node: its log, and the questions of producers.
+//! The engine's interface for the schema registry: its log and schema validation lookups.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use crate::shared_log::SharedLog;
 
 /// The schema registry's side of the engine.
 pub struct Schemas {
-    /// All schemas.
+    /// The `_schemas` topic.
     pub log: SharedLog,
     broker: Arc<Broker>,
 }
@@ -20,17 +20,16 @@ impl Schemas {
         Schemas { log: SharedLog::new(broker, SCHEMAS), broker: Arc::clone(broker) }
     }
 
-    /// A producer's schema that must be looked up, as soon as there is one.
+    /// Waits for the next schema that a produce request needs looked up.
     pub async fn question(&self) -> SchemaQuestion {
         self.broker.schema_checks.question().await
     }
 
-    /// Takes the answer.
-    pub fn answer(&self, question: SchemaQuestion, verdict: Verdict) {
-        self.broker.schema_checks.answer(question, verdict);
+    pub fn answer(&self, lookup: SchemaQuestion, verdict: Verdict) {
+        self.broker.schema_checks.answer(lookup, verdict);
     }
 
-    /// Schemas were deleted, so that older answers may be wrong.
+    /// Invalidates cached lookups after schemas have been deleted.
     pub fn forget_answers(&self) {
         self.broker.schema_checks.forget();
     }

@@ -1,4 +1,4 @@
-//! [`Server`]: the Kafka API of one node, from start to shutdown.
+//! Startup and shutdown of a node's Kafka server.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -25,14 +25,14 @@ use crate::peers::{AnswersNodes, Peers};
 use crate::producer_ids::ProducerIds;
 use crate::quotas::Quotas;
 use crate::schemas::Schemas;
-use crate::share::Shares;
+use crate::share::ShareService;
 use crate::telemetry::Telemetry;
 use crate::transforms::Transforms;
 
-/// Refused logins leave a line this often at most.
-const LOG_PERIOD: Duration = Duration::from_secs(10);
+/// Minimum interval between log lines about failed authentications.
+const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
-/// What everything that runs beside requests works with. Cheap to clone.
+/// Dependencies shared by the background services. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct Around {
     pub node: Node,
@@ -41,10 +41,10 @@ pub(crate) struct Around {
     pub runtime: Handle,
 }
 
-/// Why the Kafka server cannot start. The texts are for the person who started it.
+/// A startup failure. The messages are shown to the operator.
 #[derive(Debug, thiserror::Error)]
 pub enum ServerError {
-    /// A setting makes no sense; the text names it.
+    /// A setting is invalid; the message names it.
     #[error("kafka: {0}")]
     Config(String),
     /// A listener cannot be opened.
@@ -53,7 +53,7 @@ pub enum ServerError {
 }
 
 impl ServerError {
-    /// The setting in the node's file that the error is about.
+    /// Returns the configuration key that the error refers to.
     pub fn setting(&self) -> &'static str {
         match self {
             ServerError::Config(_) => "kafka",
@@ -66,8 +66,8 @@ impl ServerError {
 pub struct Server {
     listeners: Listeners,
     broker: Arc<Broker>,
-    /// Whoever answers other nodes lives as long as the server.
-    _answers: Arc<dyn AnswersNodes>,
+    /// Keeps the handler alive, since [`Peers`] holds only a weak reference.
+    _peer_handler: Arc<dyn AnswersNodes>,
     schemas: Arc<Schemas>,
     deputy: Deputy,
     transforms: Transforms,
@@ -75,11 +75,11 @@ pub struct Server {
 }
 
 impl Server {
-    /// Opens all listeners, or none, and starts the group coordinators. The node may still be on
-    /// its way: the first requests wait a little for it.
+    /// Binds all listeners and starts the coordinators. Connections are accepted once the node is
+    /// ready.
     ///
     /// # Errors
-    /// [`ServerError`].
+    /// Fails if the configuration is invalid or any listener cannot be opened.
     pub fn start(
         config: ServerConfig,
         node: Node,
@@ -87,7 +87,8 @@ impl Server {
         runtime: Handle,
     ) -> Result<Server, ServerError> {
         config.validate().map_err(ServerError::Config)?;
-        let names = Names::read(&config.principal_mapping_rules).map_err(ServerError::Config)?;
+        let principal_mapper =
+            Names::read(&config.principal_mapping_rules).map_err(ServerError::Config)?;
         let limits = Limits {
             budget: Budget::new(config.request_budget_bytes()),
             request_max_bytes: config.socket_request_max_bytes,
@@ -98,11 +99,11 @@ impl Server {
         };
         let disk = Arc::new(DiskReads::default());
         let peers = Peers::new(node.clone());
-        let around = Around { node, env, disk, runtime };
-        let coordinators = Coordinators::start(around.clone());
-        let shares = Shares::start(around.clone(), peers.clone());
-        let transactions = Transactions::start(around.clone(), peers.clone());
-        let Around { node, env, disk, runtime } = around;
+        let deps = Around { node, env, disk, runtime };
+        let coordinators = Coordinators::start(deps.clone());
+        let shares = ShareService::start(deps.clone(), peers.clone());
+        let transactions = Transactions::start(deps.clone(), peers.clone());
+        let Around { node, env, disk, runtime } = deps;
         let (audit, events) = Audit::new(node.clone(), Arc::clone(&env.clock));
         let access = Arc::new(Access::new(node.clone(), audit));
         let broker = Arc::new(Broker {
@@ -119,13 +120,13 @@ impl Server {
             answers: Answers::new(config.queued_max_response_bytes),
             users: Users::new(&env),
             tokens: Tokens::new(config.tokens.clone()),
-            names,
+            names: principal_mapper,
             login_throttle: LoginThrottle::default(),
             http_logins: HttpLogins::default(),
             quotas: Quotas::default(),
             access,
             neighbours: Neighbours::default(),
-            refused_logins: Rarely::every(LOG_PERIOD),
+            refused_logins: Rarely::every(LOG_INTERVAL),
             disk,
             env,
             config,
@@ -136,47 +137,54 @@ impl Server {
         }
         let grace = limits.grace;
         let service = Arc::new(KafkaService::new(Arc::clone(&broker)));
-        let answers: Arc<dyn AnswersNodes> = service.clone();
-        broker.peers.serve(&answers, runtime.clone());
+        let peer_handler: Arc<dyn AnswersNodes> = service.clone();
+        broker.peers.serve(&peer_handler, runtime.clone());
         let listeners = Listeners::start(&broker.config, limits, service, &runtime);
-        let listeners = listeners.inspect_err(|_| end(&broker))?;
+        let listeners = listeners.inspect_err(|_| stop_coordinators(&broker))?;
         let schemas = Arc::new(Schemas::new(&broker));
-        let deputy = Deputy::new(&broker);
+        let internal_client = Deputy::new(&broker);
         let transforms = Transforms::start(&broker, runtime);
-        Ok(Server { listeners, broker, _answers: answers, schemas, deputy, transforms, grace })
+        Ok(Server {
+            listeners,
+            broker,
+            _peer_handler: peer_handler,
+            schemas,
+            deputy: internal_client,
+            transforms,
+            grace,
+        })
     }
 
-    /// Name and bound address of every listener.
+    /// Returns the name and bound address of every listener.
     pub fn addresses(&self) -> &[(String, SocketAddr)] {
         self.listeners.addresses()
     }
 
-    /// The users and access rules, for other ports of this node.
+    /// Returns authentication and authorization for the HTTP listeners.
     pub fn gate(&self) -> Gate {
         Gate::new(&self.broker)
     }
 
-    /// What the schema registry works with.
+    /// Returns the schema registry's interface to the engine.
     pub fn schemas(&self) -> Arc<Schemas> {
         Arc::clone(&self.schemas)
     }
 
-    /// The data transforms of this node.
     pub fn transforms(&self) -> Transforms {
         self.transforms.clone()
     }
 
-    /// Who runs requests of users at other ports.
+    /// Returns the client that sends Kafka requests for HTTP users.
     pub fn deputy(&self) -> Deputy {
         self.deputy.clone()
     }
 
-    /// When the first certificate ends that a listener shows: seconds since 1970.
+    /// Returns the earliest expiry of any listener certificate, in Unix seconds.
     pub fn certificate_expires(&self) -> Option<i64> {
         self.listeners.certificates().map(|(_, expires)| expires).min()
     }
 
-    /// Prometheus text without the final `# EOF`.
+    /// Returns Prometheus text without the final `# EOF`.
     pub fn metrics_text(&self) -> String {
         self.broker.metrics.answers(&self.broker.answers.usage());
         for (listener, expires) in self.listeners.certificates() {
@@ -185,17 +193,16 @@ impl Server {
         self.broker.metrics.text() + &self.transforms.metrics_text()
     }
 
-    /// Stops accepting, lets requests in progress end within the grace time, closes.
+    /// Stops accepting connections and waits up to the grace period for in-flight requests.
     pub async fn shutdown(&self) {
         self.transforms.shutdown();
-        // groups answer their waiting members first, so that those connections can end
-        end(&self.broker);
+        // Fail pending group requests first, so that their connections can drain.
+        stop_coordinators(&self.broker);
         self.listeners.stop(self.grace).await;
     }
 }
 
-/// Ends what runs beside the connections.
-fn end(broker: &Broker) {
+fn stop_coordinators(broker: &Broker) {
     broker.coordinators.shutdown();
     broker.transactions.shutdown();
     broker.shares.shutdown();

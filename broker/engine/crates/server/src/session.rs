@@ -1,7 +1,7 @@
-//! Who is on the other end of a connection, and what they may do.
+//! A connection's identity, authorization and quota state.
 //!
-//! Handlers ask through the one point, [`Session::authorize`], or [`Session::may`] where nothing is
-//! refused; [`crate::access`] decides.
+//! Handlers authorize through [`Session::authorize`], or [`Session::is_allowed`] when they only
+//! filter a response. [`crate::access`] evaluates the ACLs.
 
 use std::net::IpAddr;
 use std::sync::{Arc, LazyLock, Mutex, OnceLock, PoisonError};
@@ -20,32 +20,31 @@ use crate::net::Peer;
 use crate::quotas::{Limit, Used};
 use crate::retries::Retries;
 
-/// A name that rules can be written for: `User:ann`.
+/// An ACL principal, such as `User:ann`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Principal(Arc<str>);
 
 impl Principal {
-    /// A user by name.
     pub fn user(name: &str) -> Self {
         Principal(Arc::from(format!("User:{name}")))
     }
 
-    /// Somebody under a whole name, such as `User:ann`.
+    /// Wraps a full principal name, such as `User:ann`.
     pub fn named(name: &str) -> Self {
         Principal(Arc::from(name))
     }
 
-    /// Whoever has not logged in, under Kafka's name for it.
+    /// Returns Kafka's principal for unauthenticated clients.
     pub fn anonymous() -> Self {
         Principal::user("ANONYMOUS")
     }
 
-    /// The type before the colon.
+    /// Returns the part before the colon.
     pub fn kind(&self) -> &str {
         self.0.split_once(':').map_or("", |(kind, _)| kind)
     }
 
-    /// The name behind it.
+    /// Returns the part after the colon.
     pub fn name(&self) -> &str {
         self.0.split_once(':').map_or(&self.0, |(_, name)| name)
     }
@@ -57,52 +56,50 @@ impl std::fmt::Display for Principal {
     }
 }
 
-/// One connection, from its acceptance to its end.
+/// The state of one client connection.
 pub struct Session {
-    /// The other end.
     pub peer: Peer,
-    /// Where it has to log in first.
+    /// Set if the listener requires SASL.
     pub(crate) login: Option<Login>,
-    /// Whose it is; not set before a login.
+    /// Unset until the client has authenticated.
     principal: OnceLock<Principal>,
-    /// What the token of its last login says (`Group:sales`).
+    /// Group principals from the most recent token, for example `Group:sales`.
     groups: Mutex<Vec<String>>,
     address: Arc<str>,
     software: OnceLock<(Str, Str)>,
-    /// `None`: another node of this cluster, which may do everything.
+    /// `None` for cluster nodes, which bypass authorization.
     access: Option<Arc<Access>>,
-    verdicts: Mutex<Verdicts>,
+    decisions: Mutex<Verdicts>,
     pub(crate) retries: Retries,
-    limits: Mutex<Limits>,
-    /// Until when its connection is not read from.
+    quota_cache: Mutex<QuotaCache>,
     paused: Mutex<Option<Instant>>,
     /// Held by a produce request until its batches are submitted.
     pub(crate) produce_order: tokio::sync::Mutex<()>,
-    /// The port that it came by, as the audit log calls it.
+    /// The listener name recorded in the audit log.
     door: Arc<str>,
-    /// None: it came by another port, which counts its own connections.
-    _counted: Option<Counted>,
+    /// `None` for HTTP users, whose listener counts its own connections.
+    _gauge: Option<ConnectionGauge>,
 }
 
-/// The quotas that hold for a connection, as of one version of the metadata and for one client id.
+/// Resolved quotas for one metadata version and client ID.
 #[derive(Default)]
-struct Limits {
+struct QuotaCache {
     version: u64,
     client: String,
-    known: Vec<(Used, Option<Limit>)>,
+    cached: Vec<(Used, Option<Limit>)>,
 }
 
-/// An open connection in the metrics.
-struct Counted(Metrics, Arc<str>);
+/// Counts an open connection in the metrics until dropped.
+struct ConnectionGauge(Metrics, Arc<str>);
 
-impl Counted {
+impl ConnectionGauge {
     fn new(metrics: Metrics, listener: &Arc<str>) -> Self {
         metrics.opened(listener);
-        Counted(metrics, Arc::clone(listener))
+        ConnectionGauge(metrics, Arc::clone(listener))
     }
 }
 
-impl Drop for Counted {
+impl Drop for ConnectionGauge {
     fn drop(&mut self) {
         self.0.closed(&self.1);
     }
@@ -112,39 +109,39 @@ impl Session {
     pub(crate) fn open(
         peer: Peer,
         access: Option<Arc<Access>>,
-        login: Option<Login>,
-        names: &Names,
+        sasl: Option<Login>,
+        mapper: &Names,
         metrics: Metrics,
     ) -> Self {
         let principal = OnceLock::new();
-        if login.is_none() {
-            // who logs in is who it says then, whatever its certificate
-            let named = match &peer.subject {
-                Some(subject) => names.user_of(subject).as_deref().map(Principal::user),
+        if sasl.is_none() {
+            // The certificate determines the principal only on listeners without SASL.
+            let mapped = match &peer.subject {
+                Some(subject) => mapper.user_of(subject).as_deref().map(Principal::user),
                 None => Some(Principal::anonymous()),
             };
-            let _ = named.map(|named| principal.set(named));
+            let _ = mapped.map(|mapped| principal.set(mapped));
         }
-        let door = Arc::clone(&peer.listener);
-        let _counted = Some(Counted::new(metrics, &door));
-        Session { login, principal, _counted, ..Session::new(peer, door, access) }
+        let listener = Arc::clone(&peer.listener);
+        let _gauge = Some(ConnectionGauge::new(metrics, &listener));
+        Session { login: sasl, principal, _gauge, ..Session::new(peer, listener, access) }
     }
 
-    /// The session of a user whom another port has let in.
+    /// Creates a session for a user authenticated by an HTTP listener.
     pub(crate) fn of_user(
         peer: Peer,
-        door: &str,
+        listener: &str,
         access: Arc<Access>,
         user: Principal,
         groups: &[String],
     ) -> Self {
         let groups = Mutex::new(groups.to_vec());
         let principal = OnceLock::from(user);
-        Session { principal, groups, ..Session::new(peer, Arc::from(door), Some(access)) }
+        Session { principal, groups, ..Session::new(peer, Arc::from(listener), Some(access)) }
     }
 
-    /// Of nobody yet.
-    fn new(peer: Peer, door: Arc<str>, access: Option<Arc<Access>>) -> Self {
+    /// Creates a session without a principal.
+    fn new(peer: Peer, listener: Arc<str>, access: Option<Arc<Access>>) -> Self {
         Session {
             address: Arc::from(peer.address.ip().to_string()),
             peer,
@@ -153,23 +150,22 @@ impl Session {
             groups: Mutex::default(),
             software: OnceLock::new(),
             access,
-            verdicts: Mutex::default(),
+            decisions: Mutex::default(),
             retries: Retries::default(),
-            limits: Mutex::default(),
+            quota_cache: Mutex::default(),
             paused: Mutex::default(),
             produce_order: tokio::sync::Mutex::default(),
-            door,
-            _counted: None,
+            door: listener,
+            _gauge: None,
         }
     }
 
-    /// Who asks.
     pub(crate) fn principal(&self) -> &Principal {
         static ANONYMOUS: LazyLock<Principal> = LazyLock::new(Principal::anonymous);
         self.principal.get().unwrap_or(&ANONYMOUS)
     }
 
-    /// Whose the memory of its answers is: where nobody has a name, an address is a user.
+    /// Returns the key for response memory accounting: the principal, or the address if anonymous.
     pub(crate) fn user(&self) -> &Arc<str> {
         match self.principal.get() {
             Some(principal) if *principal != Principal::anonymous() => &principal.0,
@@ -177,41 +173,40 @@ impl Session {
         }
     }
 
-    /// Whether it may ask for more than a login.
     pub(crate) fn is_known(&self) -> bool {
         self.principal.get().is_some()
     }
 
-    /// Whether a request may be looked at.
+    /// Checks that the authentication state allows this request.
     ///
     /// # Errors
-    /// Why the connection ends.
+    /// Returns the reason to close the connection.
     pub(crate) fn admits(&self, api: ApiKey, image: &Image) -> Result<(), String> {
-        let Some(login) = &self.login else {
+        let Some(sasl) = &self.login else {
             let subject = self.peer.subject.as_deref().unwrap_or_default();
-            let nobody = || format!("no rule of principal_mapping_rules fits {subject}");
-            return self.principal.get().map(|_| ()).ok_or_else(nobody);
+            let unmapped = || format!("no rule in principal_mapping_rules matches {subject}");
+            return self.principal.get().map(|_| ()).ok_or_else(unmapped);
         };
-        login.admits(api, self.principal.get().map(Principal::name), image)
+        sasl.admits(api, self.principal.get().map(Principal::name), image)
     }
 
-    /// The connection is this user's from now on. False: it is somebody else's.
+    /// Records a successful authentication. Returns false if it would change the principal.
     pub(crate) fn logged_in(&self, user: &str, groups: &[String]) -> bool {
         let principal = Principal::user(user);
         if *self.principal.get_or_init(|| principal.clone()) != principal {
             return false;
         }
-        let mut known = self.groups.lock().unwrap_or_else(PoisonError::into_inner);
-        if *known != groups {
-            groups.clone_into(&mut known);
-            drop(known);
-            *self.verdicts.lock().unwrap_or_else(PoisonError::into_inner) = Verdicts::default();
+        let mut current = self.groups.lock().unwrap_or_else(PoisonError::into_inner);
+        if *current != groups {
+            groups.clone_into(&mut current);
+            drop(current);
+            *self.decisions.lock().unwrap_or_else(PoisonError::into_inner) = Verdicts::default();
         }
         true
     }
 
-    /// Whether it may ask for delegation tokens: who has one could prolong it for good, and without
-    /// a login a token would be anybody's.
+    /// Returns whether delegation token requests are allowed. A token holder could otherwise extend
+    /// its access forever, and an anonymous token would belong to everyone.
     pub(crate) fn may_have_tokens(&self) -> bool {
         let by_token = self.login.as_ref().is_some_and(Login::is_by_token);
         !by_token && *self.principal() != Principal::anonymous()
@@ -221,61 +216,60 @@ impl Session {
         self.peer.address.ip()
     }
 
-    /// The client's software and its version, if it said so (KIP-511).
+    /// Returns the client's software name and version, if reported (KIP-511).
     pub(crate) fn software(&self) -> Option<&(Str, Str)> {
         self.software.get()
     }
 
     pub(crate) fn note_software(&self, name: &Str, version: &Str) {
-        // what it said first stands
+        // The first reported value wins.
         let _ = self.software.set((name.detach(), version.detach()));
     }
 
-    /// Whether another node of the cluster asks.
+    /// Returns whether the client is a cluster node.
     pub(crate) fn is_node(&self) -> bool {
         self.access.is_none()
     }
 
-    /// The quota that holds for this user and client id.
-    pub(crate) fn limit(&self, image: &Image, used: Used, client: &str) -> Option<Limit> {
+    /// Returns the quota for this user and client ID.
+    pub(crate) fn limit(&self, image: &Image, quota_type: Used, client: &str) -> Option<Limit> {
         if image.quotas().is_empty() {
             return None;
         }
-        let mut limits = self.limits.lock().unwrap_or_else(PoisonError::into_inner);
-        if limits.version != image.version() || limits.client != client {
+        let mut quota_cache = self.quota_cache.lock().unwrap_or_else(PoisonError::into_inner);
+        if quota_cache.version != image.version() || quota_cache.client != client {
             let (version, client) = (image.version(), client.to_owned());
-            *limits = Limits { version, client, known: Vec::new() };
+            *quota_cache = QuotaCache { version, client, cached: Vec::new() };
         }
-        if let Some((_, known)) = limits.known.iter().find(|(one, _)| *one == used) {
-            return *known;
+        if let Some((_, cached)) = quota_cache.cached.iter().find(|(kind, _)| *kind == quota_type) {
+            return *cached;
         }
-        let found = Limit::find(image.quotas(), used, self.principal().name(), client);
-        limits.known.push((used, found));
-        found
+        let quota = Limit::find(image.quotas(), quota_type, self.principal().name(), client);
+        quota_cache.cached.push((quota_type, quota));
+        quota
     }
 
-    /// Its connection is not read from for so long.
-    pub(crate) fn pause(&self, pause: Duration) {
+    /// Stops reading from the connection for at least `duration`.
+    pub(crate) fn pause(&self, duration: Duration) {
         let mut paused = self.paused.lock().unwrap_or_else(PoisonError::into_inner);
-        *paused = (*paused).max(Some(Instant::now() + pause));
+        *paused = (*paused).max(Some(Instant::now() + duration));
     }
 
-    /// Until when its connection is not read from.
     pub(crate) fn paused(&self) -> Option<Instant> {
         *self.paused.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Decides what a request may do.
+    /// Authorizes an operation and reports any denial.
     ///
     /// # Errors
-    /// The code that says so in a response.
+    /// The resource type's authorization error code.
     pub(crate) fn authorize(
         &self,
         api: ApiKey,
         op: Operation,
         resource: Resource<'_>,
     ) -> Result<(), ErrorCode> {
-        let (Some(access), Some(mode)) = (&self.access, self.refuses(op, resource)) else {
+        let (Some(access), Some(mode)) = (&self.access, self.denial_mode(op, resource)) else {
             return Ok(());
         };
         access.report_denial(self.actor(), api.name(), op, resource, mode);
@@ -285,23 +279,23 @@ impl Session {
         }
     }
 
-    /// Any of these rights will do; who has none hears what the first one's refusal says.
+    /// Requires any one of the permissions. A denial is reported for the first.
     ///
     /// # Errors
-    /// As [`Self::authorize`].
+    /// See [`Self::authorize`].
     pub(crate) fn authorize_one_of(
         &self,
         api: ApiKey,
-        rights: &[(Operation, Resource<'_>)],
+        permissions: &[(Operation, Resource<'_>)],
     ) -> Result<(), ErrorCode> {
-        let Some(&(op, resource)) = rights.first() else { return Ok(()) };
-        if rights.iter().all(|&(op, resource)| self.refuses(op, resource).is_some()) {
+        let Some(&(op, resource)) = permissions.first() else { return Ok(()) };
+        if permissions.iter().all(|&(op, resource)| self.denial_mode(op, resource).is_some()) {
             return self.authorize(api, op, resource);
         }
         Ok(())
     }
 
-    /// Whether this session's changes are written to the audit log.
+    /// Returns whether this session's changes are written to the audit log.
     pub(crate) fn is_audited(&self) -> bool {
         self.access.as_ref().is_some_and(|access| access.audit.is_on())
     }
@@ -323,64 +317,71 @@ impl Session {
             | ErrorCode::GroupAuthorizationFailed
             | ErrorCode::ClusterAuthorizationFailed
             | ErrorCode::DelegationTokenAuthorizationFailed => return,
-            // Part of finding the right broker: the client repeats the request there.
+            // Routine broker discovery: the client retries on the right node.
             ErrorCode::NotCoordinator
             | ErrorCode::CoordinatorLoadInProgress
             | ErrorCode::NotLeaderOrFollower => return,
             error => Some(error.text()),
         };
         let operation = &format!("{op:?}");
-        let deed = Deed { api: api.name(), operation, resources: &[target], times: 1, changed };
-        access.audit.request(self.actor(), &deed, failure);
+        let activity = Deed { api: api.name(), operation, resources: &[target], times: 1, changed };
+        access.audit.request(self.actor(), &activity, failure);
     }
 
     fn actor(&self) -> Actor<'_> {
         Actor { name: &self.principal().0, host: self.host(), door: &self.door }
     }
 
-    /// As [`Self::authorize`] for what is left out, or answered another way, when it is not
-    /// allowed: nobody is refused anything, so nothing is said about it.
+    /// Like [`Self::authorize`], but reports no denial. Use it to filter responses.
     pub fn may(&self, op: Operation, resource: Resource<'_>) -> bool {
-        self.refuses(op, resource) != Some(Authorization::On)
+        self.denial_mode(op, resource) != Some(Authorization::On)
     }
 
-    /// How much a rule against it counts; `None`: it is allowed.
-    fn refuses(&self, op: Operation, resource: Resource<'_>) -> Option<Authorization> {
-        let rules = self.access.as_ref()?.rules();
-        if rules.mode() == Authorization::Off {
+    /// Returns the authorization mode if the ACLs deny the operation, otherwise `None`.
+    fn denial_mode(&self, op: Operation, resource: Resource<'_>) -> Option<Authorization> {
+        let authorizer = self.access.as_ref()?.rules();
+        if authorizer.mode() == Authorization::Off {
             return None;
         }
-        let decide = || self.ask(|who| rules.decide(who, op, resource).allows());
-        let mut verdicts = self.verdicts.lock().unwrap_or_else(PoisonError::into_inner);
-        let allowed = verdicts.get(rules.version(), op, resource, decide);
-        (!allowed).then(|| rules.mode())
+        let decide =
+            || self.with_requester(|requester| authorizer.decide(requester, op, resource).allows());
+        let mut decisions = self.decisions.lock().unwrap_or_else(PoisonError::into_inner);
+        let allowed = decisions.get(authorizer.version(), op, resource, decide);
+        (!allowed).then(|| authorizer.mode())
     }
 
-    /// Whether the ACLs allow this on some topic (KIP-679). Also evaluated in `report` mode.
+    /// Returns whether the ACLs allow this on some topic (KIP-679). Also evaluated in `report`
+    /// mode.
     pub fn may_on_some_topic(&self, op: Operation) -> bool {
         let Some(access) = &self.access else { return true };
-        let rules = access.rules();
-        rules.mode() == Authorization::Off || self.ask(|who| rules.allows_on_some_topic(who, op))
+        let authorizer = access.rules();
+        authorizer.mode() == Authorization::Off
+            || self.with_requester(|requester| authorizer.allows_on_some_topic(requester, op))
     }
 
-    /// The topics that this session may describe; `None` where ACLs are not enforced.
+    /// Returns the topics that this session may describe; `None` where ACLs are not enforced.
     pub(crate) fn topic_filter(&self) -> Option<Arc<dyn TopicFilter>> {
-        let rules = self.access.as_ref()?.rules();
-        if rules.mode() != Authorization::On {
+        let authorizer = self.access.as_ref()?.rules();
+        if authorizer.mode() != Authorization::On {
             return None;
         }
         let groups = self.groups.lock().unwrap_or_else(PoisonError::into_inner).clone();
         let principal = Arc::clone(&self.principal().0);
-        Some(Arc::new(DescribableTopics { rules, principal, groups, host: self.host() }))
+        Some(Arc::new(DescribableTopics {
+            rules: authorizer,
+            principal,
+            groups,
+            host: self.host(),
+        }))
     }
 
-    fn ask(&self, question: impl FnOnce(Who<'_>) -> bool) -> bool {
+    fn with_requester(&self, check: impl FnOnce(Who<'_>) -> bool) -> bool {
         let groups = self.groups.lock().unwrap_or_else(PoisonError::into_inner);
         let principal = &self.principal().0;
-        question(Who { principal, groups: &groups, host: self.host() })
+        check(Who { principal, groups: &groups, host: self.host() })
     }
 
-    /// The allowed operations as responses carry them: bit `n` for operation `n`.
+    /// Returns the `authorized_operations` bitmask, in which bit `n` represents operation `n`.
     pub fn authorized_operations(&self, resource: Resource<'_>) -> i32 {
         let allowed = |op: &&Operation| self.may(**op, resource);
         resource.operations().iter().filter(allowed).map(|op| 1 << (*op as u8)).sum()

@@ -1,8 +1,8 @@
-//! A compacted topic that all nodes follow and any may write to, for those that live outside of the
-//! engine: the schema registry, data transforms.
+//! A compacted topic that every node reads and any node can write. The schema registry and data
+//! transforms store their state in one.
 //!
-//! Who writes does so only behind what it has read: of two that write at once, one is told to read
-//! on. So all decide on the same state, with no leader among them.
+//! Appends are conditional on the log end offset. Of two concurrent writers, one fails and must
+//! catch up first, so all decisions are based on the same state without electing a writer.
 
 use std::sync::Arc;
 
@@ -16,31 +16,29 @@ use headrace_wire::{ErrorCode, Str};
 use tokio::sync::Mutex;
 use uuid::Uuid;
 
-use crate::context::{Broker, Refusal};
+use crate::context::{ApiError, Broker};
 use crate::coordinator::topic::{ensure, leader_of};
 
-/// The last versions that name topics.
+/// These versions identify topics by name.
 const FETCH_VERSION: i16 = 12;
 const METADATA_VERSION: i16 = 9;
 const PAGE_BYTES: i32 = 1 << 20;
 
-/// A key and its value; none: the key is deleted.
+/// A key and its value, or `None` for a tombstone.
 pub type Change = (String, Option<String>);
 
-/// Some of the log.
+/// A range of records from the log.
 #[derive(Debug, Default)]
 pub struct Page {
-    /// The topic; none: it was not created yet. Another one than before begins anew.
+    /// The topic ID, or `None` if it does not exist yet. If it changes, readers must start over.
     pub topic: Option<Uuid>,
-    /// Records in order.
     pub records: Vec<Record>,
-    /// Where to read on.
+    /// The next offset to read.
     pub next: i64,
-    /// The offset after the last committed record.
+    /// The high watermark.
     pub end: i64,
 }
 
-/// Such a topic.
 pub struct SharedLog {
     topic: &'static str,
     broker: Arc<Broker>,
@@ -52,18 +50,18 @@ impl SharedLog {
         SharedLog { topic, broker: Arc::clone(broker), creating: Mutex::default() }
     }
 
-    /// The records from offset `from` on, as the partition's leader has them.
+    /// Reads from the partition leader, starting at offset `from`.
     ///
     /// # Errors
-    /// There is no leader at the moment, or no such offset any more.
+    /// Fails if the partition is leaderless or the offset is out of range.
     pub async fn read(&self, from: i64) -> Result<Page, (ErrorCode, String)> {
-        self.page(from).await.map_err(in_words)
+        self.page(from).await.map_err(into_code_and_message)
     }
 
-    async fn page(&self, from: i64) -> Result<Page, Refusal> {
+    async fn page(&self, from: i64) -> Result<Page, ApiError> {
         let node = &self.broker.node;
         let Some(topic) = node.image().topic(self.topic).map(|topic| topic.id) else {
-            return match self.exists_elsewhere().await? {
+            return match self.exists_on_controller().await? {
                 true => Err(ErrorCode::LeaderNotAvailable.into()),
                 false => Ok(Page::default()),
             };
@@ -72,14 +70,14 @@ impl SharedLog {
         let (mut records, end) = self.fetch(leader, from).await?;
         let mut next = records.last().map_or(from, |record| record.offset + 1);
         if records.is_empty() && end > from {
-            // compaction leaves gaps; what was committed since the last look is none
+            // Fetch again to distinguish a compaction gap from records that were just committed.
             records = self.fetch(leader, from).await?.0;
             next = records.last().map_or(end, |record| record.offset + 1);
         }
         Ok(Page { topic: Some(topic), records, next, end })
     }
 
-    async fn fetch(&self, leader: NodeId, from: i64) -> Result<(Vec<Record>, i64), Refusal> {
+    async fn fetch(&self, leader: NodeId, from: i64) -> Result<(Vec<Record>, i64), ApiError> {
         let partition = FetchPartition {
             fetch_offset: from,
             partition_max_bytes: PAGE_BYTES,
@@ -92,25 +90,25 @@ impl SharedLog {
         };
         let request =
             FetchRequest { max_bytes: PAGE_BYTES, topics: vec![topic], ..Default::default() };
-        let answer = self.broker.peers.ask(leader, FETCH_VERSION, &request).await;
-        let answer = answer.map_err(|error| unreachable(&error))?;
-        let mut partitions = answer.responses.into_iter().flat_map(|topic| topic.partitions);
-        let found = partitions.next().ok_or(ErrorCode::UnknownServerError)?;
-        if found.error_code != 0 {
-            return Err(code_of(found.error_code).into());
+        let response = self.broker.peers.ask(leader, FETCH_VERSION, &request).await;
+        let response = response.map_err(|error| unreachable(&error))?;
+        let mut partitions = response.responses.into_iter().flat_map(|topic| topic.partitions);
+        let data = partitions.next().ok_or(ErrorCode::UnknownServerError)?;
+        if data.error_code != 0 {
+            return Err(code_of(data.error_code).into());
         }
-        let bytes = found.records.unwrap_or_default().into_bytes();
+        let bytes = data.records.unwrap_or_default().into_bytes();
         let records = read_all(bytes).map_err(|error| {
-            let why = format!("{} cannot be read: {error}", self.topic);
-            Refusal::new(ErrorCode::CorruptMessage, why)
+            let reason = format!("{} cannot be read: {error}", self.topic);
+            ApiError::new(ErrorCode::CorruptMessage, reason)
         })?;
-        // a batch comes as a whole, also when it begins earlier
+        // The first batch may start before the requested offset.
         let records = records.into_iter().filter(|record| record.offset >= from).collect();
-        Ok((records, found.high_watermark))
+        Ok((records, data.high_watermark))
     }
 
-    /// Whether the controller knows the topic, of which this node may not have heard yet.
-    async fn exists_elsewhere(&self) -> Result<bool, Refusal> {
+    /// Checks with the controller, since this node's metadata may lag.
+    async fn exists_on_controller(&self) -> Result<bool, ApiError> {
         let node = &self.broker.node;
         let controller = node.controller().ok_or(ErrorCode::LeaderNotAvailable)?;
         let topic =
@@ -120,22 +118,22 @@ impl SharedLog {
             allow_auto_topic_creation: false,
             ..Default::default()
         };
-        let answer = self.broker.peers.ask(controller, METADATA_VERSION, &request).await;
-        let answer = answer.map_err(|error| unreachable(&error))?;
+        let response = self.broker.peers.ask(controller, METADATA_VERSION, &request).await;
+        let response = response.map_err(|error| unreachable(&error))?;
         let unknown = ErrorCode::UnknownTopicOrPartition.code();
-        Ok(answer.topics.iter().any(|topic| topic.error_code != unknown))
+        Ok(response.topics.iter().any(|topic| topic.error_code != unknown))
     }
 
-    /// Appends `changes` if the log still ends at `end`, and says whether it did. Creates the topic
-    /// on first use.
+    /// Appends `changes` if the log end offset is still `end`, and returns whether it was. Creates
+    /// the topic on first use.
     ///
     /// # Errors
-    /// They could not be written, or nobody knows whether they were.
+    /// The write failed or its outcome is unknown.
     pub async fn append(&self, end: i64, changes: &[Change]) -> Result<bool, (ErrorCode, String)> {
-        self.write(end, changes).await.map_err(in_words)
+        self.write(end, changes).await.map_err(into_code_and_message)
     }
 
-    async fn write(&self, end: i64, changes: &[Change]) -> Result<bool, Refusal> {
+    async fn write(&self, end: i64, changes: &[Change]) -> Result<bool, ApiError> {
         let broker = &self.broker;
         ensure(&broker.node, &broker.env, &self.creating, self.topic).await?;
         let leader = leader_of(&broker.node, self.topic, "").await?;
@@ -146,22 +144,22 @@ impl SharedLog {
         }
         let batch = batch.build();
         let batch =
-            batch.map_err(|error| Refusal::new(ErrorCode::MessageTooLarge, error.to_string()))?;
-        let outcome = broker.peers.write(leader, self.topic, behind(end, &batch)).await;
+            batch.map_err(|error| ApiError::new(ErrorCode::MessageTooLarge, error.to_string()))?;
+        let outcome = broker.peers.write(leader, self.topic, with_base_offset(end, &batch)).await;
         let outcome = outcome.map_err(|error| unreachable(&error))?;
         match code_of(outcome.error_code) {
             ErrorCode::None => Ok(true),
             ErrorCode::OffsetOutOfRange => Ok(false),
             code => {
                 let text = outcome.error_message.as_deref().unwrap_or(code.text());
-                Err(Refusal::new(code, text))
+                Err(ApiError::new(code, text))
             }
         }
     }
 }
 
-/// The batch with the offset that it must get; its checksum does not cover that.
-fn behind(end: i64, batch: &[u8]) -> Bytes {
+/// Stores the expected end offset in the batch's base offset, which the checksum does not cover.
+fn with_base_offset(end: i64, batch: &[u8]) -> Bytes {
     let mut batch = BytesMut::from(batch);
     batch[..8].copy_from_slice(&end.to_be_bytes());
     batch.freeze()
@@ -171,11 +169,11 @@ fn code_of(number: i16) -> ErrorCode {
     ErrorCode::try_from(number).unwrap_or(ErrorCode::UnknownServerError)
 }
 
-fn unreachable(error: &impl ToString) -> Refusal {
-    Refusal::new(ErrorCode::LeaderNotAvailable, error.to_string())
+fn unreachable(error: &impl ToString) -> ApiError {
+    ApiError::new(ErrorCode::LeaderNotAvailable, error.to_string())
 }
 
-fn in_words(refusal: Refusal) -> (ErrorCode, String) {
-    let text = refusal.text().map(|text| text.to_string());
-    (refusal.code, text.unwrap_or_default())
+fn into_code_and_message(error: ApiError) -> (ErrorCode, String) {
+    let text = error.text().map(|text| text.to_string());
+    (error.code, text.unwrap_or_default())
 }

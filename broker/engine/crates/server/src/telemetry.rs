@@ -1,7 +1,7 @@
-//! Which clients push metrics (KIP-714): what each was told, and when it may come again.
+//! Tracks client metrics subscriptions (KIP-714) and enforces their push intervals.
 //!
-//! Subscriptions are `client-metrics` configurations of the cluster. An instance is a client's own
-//! random id; at most [`MAX_INSTANCES`] are remembered, the one that was silent longest goes first.
+//! Subscriptions are the cluster's `client-metrics` configurations. Up to [`MAX_INSTANCES`] client
+//! instances are cached, and the least recently active one is evicted first.
 
 use std::collections::hash_map::DefaultHasher;
 use std::collections::{BTreeSet, HashMap};
@@ -15,31 +15,31 @@ use uuid::Uuid;
 
 use crate::session::Session;
 
-/// Clients that a node remembers, as in Apache Kafka.
+/// The same cache size as in Apache Kafka.
 const MAX_INSTANCES: usize = 16_384;
-/// A compiled pattern takes no more than this.
+/// Memory limit for a compiled pattern.
 const PATTERN_BYTES: usize = 64 << 10;
-/// How often a client without any subscription asks again.
+/// The polling interval for clients without a subscription.
 const DEFAULT_INTERVAL_MS: i32 = 300_000;
 /// A subscription to every metric.
 const ALL: &str = "*";
 
-/// A pattern of a subscription: it must match a whole value.
+/// Compiles a subscription's match pattern, anchored at both ends.
 pub(crate) fn client_pattern(pattern: &str) -> Result<Regex, regex::Error> {
-    let whole = format!("^(?:{})$", pattern.trim());
-    RegexBuilder::new(&whole).size_limit(PATTERN_BYTES).build()
+    let anchored = format!("^(?:{})$", pattern.trim());
+    RegexBuilder::new(&anchored).size_limit(PATTERN_BYTES).build()
 }
 
-/// What a client shall push, and how often.
+/// The metrics that a client should push, and how often.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Subscription {
-    /// Prefixes of names; `*` alone: everything; empty: nothing.
+    /// Metric name prefixes. A single `*` selects all metrics, and an empty list selects none.
     pub metrics: Vec<String>,
     pub interval_ms: i32,
 }
 
 impl Subscription {
-    /// The same on every node, and another one whenever the subscription changes.
+    /// Returns an ID that is the same on every node and changes with the subscription.
     pub fn id(&self, instance: Uuid) -> i32 {
         let mut hasher = DefaultHasher::new();
         (self, instance).hash(&mut hasher);
@@ -47,7 +47,7 @@ impl Subscription {
     }
 }
 
-/// Who a client says it is.
+/// The client attributes that subscriptions match on.
 pub(crate) struct Client<'a> {
     pub instance: Uuid,
     pub client_id: &'a str,
@@ -69,19 +69,19 @@ impl Client<'_> {
     }
 
     fn matches(&self, matches: &str) -> bool {
-        matches.split(',').filter(|item| !item.trim().is_empty()).all(|item| {
-            let Some((name, pattern)) = item.split_once('=') else { return false };
+        matches.split(',').filter(|selector| !selector.trim().is_empty()).all(|selector| {
+            let Some((name, pattern)) = selector.split_once('=') else { return false };
             let Some(value) = self.value(name.trim()) else { return false };
             client_pattern(pattern).is_ok_and(|pattern| pattern.is_match(&value))
         })
     }
 
-    /// All subscriptions of the cluster that this client falls under, as one.
+    /// Merges all subscriptions that match this client.
     pub fn subscription(&self, image: &Image) -> Subscription {
         let mut metrics = BTreeSet::new();
         let mut interval_ms = DEFAULT_INTERVAL_MS;
-        for set in image.client_metrics().values() {
-            let text = |key: &str| set.get(key).map_or("", String::as_str);
+        for config in image.client_metrics().values() {
+            let text = |key: &str| config.get(key).map_or("", String::as_str);
             if !self.matches(text("match")) {
                 continue;
             }
@@ -98,79 +98,80 @@ impl Client<'_> {
 #[derive(Clone, Debug)]
 struct Instance {
     subscription: i32,
-    asked_ms: i64,
+    subscribed_ms: i64,
     pushed_ms: i64,
     terminating: bool,
 }
 
-/// The clients that asked this node for a subscription lately.
+/// Recently active client instances.
 #[derive(Default)]
 pub(crate) struct Telemetry {
     instances: Mutex<HashMap<Uuid, Instance>>,
 }
 
 impl Telemetry {
-    /// A client asks what to push. It may as soon as its interval is over, or when the answer
-    /// would be another one than before.
-    pub fn ask(&self, id: Uuid, wanted: &Subscription, now_ms: i64) -> Result<i32, ErrorCode> {
-        let subscription = wanted.id(id);
-        let mut all = self.instances.lock().unwrap_or_else(PoisonError::into_inner);
-        let known = all.get(&id).filter(|known| known.subscription == subscription);
-        let last_ms = known.map_or(i64::MIN, |known| known.asked_ms.max(known.pushed_ms));
-        if now_ms.saturating_sub(last_ms) < i64::from(wanted.interval_ms) {
+    /// Handles GetTelemetrySubscriptions, which is allowed once per interval or after a change.
+    pub fn ask(&self, id: Uuid, current: &Subscription, now_ms: i64) -> Result<i32, ErrorCode> {
+        let subscription = current.id(id);
+        let mut instances = self.instances.lock().unwrap_or_else(PoisonError::into_inner);
+        let cached = instances.get(&id).filter(|cached| cached.subscription == subscription);
+        let last_ms = cached.map_or(i64::MIN, |cached| cached.subscribed_ms.max(cached.pushed_ms));
+        if now_ms.saturating_sub(last_ms) < i64::from(current.interval_ms) {
             return Err(ErrorCode::ThrottlingQuotaExceeded);
         }
-        let pushed_ms = known.map_or(i64::MIN, |known| known.pushed_ms);
-        let instance = Instance { subscription, asked_ms: now_ms, pushed_ms, terminating: false };
-        remember(&mut all, id, instance);
+        let pushed_ms = cached.map_or(i64::MIN, |cached| cached.pushed_ms);
+        let instance =
+            Instance { subscription, subscribed_ms: now_ms, pushed_ms, terminating: false };
+        insert_evicting(&mut instances, id, instance);
         Ok(subscription)
     }
 
-    /// A client pushes. Its first push may come at once, its last one at any time.
+    /// Handles PushTelemetry. The first and the terminating push are exempt from the interval.
     pub fn push(
         &self,
         id: Uuid,
-        wanted: &Subscription,
-        named: i32,
+        current: &Subscription,
+        claimed_id: i32,
         terminating: bool,
         now_ms: i64,
     ) -> Result<(), ErrorCode> {
-        let subscription = wanted.id(id);
-        let mut all = self.instances.lock().unwrap_or_else(PoisonError::into_inner);
-        let known = all.get(&id).filter(|known| known.subscription == subscription);
-        // it may have asked another node
+        let subscription = current.id(id);
+        let mut instances = self.instances.lock().unwrap_or_else(PoisonError::into_inner);
+        let cached = instances.get(&id).filter(|cached| cached.subscription == subscription);
+        // The client may have subscribed through another node.
         let fresh = || Instance {
             subscription,
-            asked_ms: i64::MIN,
+            subscribed_ms: i64::MIN,
             pushed_ms: i64::MIN,
             terminating: false,
         };
-        let mut instance = known.cloned().unwrap_or_else(fresh);
-        let last_ms = instance.asked_ms.max(instance.pushed_ms);
-        let due = instance.asked_ms > instance.pushed_ms
-            || now_ms.saturating_sub(last_ms) >= i64::from(wanted.interval_ms);
+        let mut instance = cached.cloned().unwrap_or_else(fresh);
+        let last_ms = instance.subscribed_ms.max(instance.pushed_ms);
+        let due = instance.subscribed_ms > instance.pushed_ms
+            || now_ms.saturating_sub(last_ms) >= i64::from(current.interval_ms);
         let outcome = if instance.terminating {
             Err(ErrorCode::InvalidRequest)
         } else if !due && !terminating {
             Err(ErrorCode::ThrottlingQuotaExceeded)
         } else {
             instance.pushed_ms = now_ms;
-            (named == subscription).then_some(()).ok_or(ErrorCode::UnknownSubscriptionId)
+            (claimed_id == subscription).then_some(()).ok_or(ErrorCode::UnknownSubscriptionId)
         };
         instance.terminating |= terminating;
-        remember(&mut all, id, instance);
+        insert_evicting(&mut instances, id, instance);
         outcome
     }
 }
 
-fn remember(all: &mut HashMap<Uuid, Instance>, id: Uuid, instance: Instance) {
-    if all.len() >= MAX_INSTANCES && !all.contains_key(&id) {
-        let oldest = all.iter().min_by_key(|(_, known)| known.asked_ms.max(known.pushed_ms));
+fn insert_evicting(instances: &mut HashMap<Uuid, Instance>, id: Uuid, instance: Instance) {
+    if instances.len() >= MAX_INSTANCES && !instances.contains_key(&id) {
+        let oldest =
+            instances.iter().min_by_key(|(_, cached)| cached.subscribed_ms.max(cached.pushed_ms));
         if let Some(oldest) = oldest.map(|(&id, _)| id) {
-            all.remove(&oldest);
+            instances.remove(&oldest);
         }
     }
-    all.insert(id, instance);
+    instances.insert(id, instance);
 }
 
 #[cfg(test)]
@@ -184,12 +185,12 @@ mod tests {
     }
 
     #[test]
-    fn clients_come_once_an_interval_and_at_once_after_a_change() {
+    fn interval_is_enforced_unless_subscription_changes() {
         let telemetry = Telemetry::default();
         let id = telemetry.ask(ID, &every(1_000), 0).expect("the first time");
         assert_eq!(telemetry.ask(ID, &every(1_000), 500), Err(ErrorCode::ThrottlingQuotaExceeded));
         assert_eq!(telemetry.push(ID, &every(1_000), id, false, 500), Ok(()), "the first push");
-        let push = |at| telemetry.push(ID, &every(1_000), id, false, at);
+        let push = |now_ms| telemetry.push(ID, &every(1_000), id, false, now_ms);
         assert_eq!(push(1_400), Err(ErrorCode::ThrottlingQuotaExceeded));
         assert_eq!(push(1_500), Ok(()));
         let changed = telemetry.push(ID, &every(2_000), id, false, 1_600);
@@ -198,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_push_may_come_early_and_is_the_last() {
+    fn terminating_push_skips_interval_and_is_final() {
         let telemetry = Telemetry::default();
         let id = telemetry.ask(ID, &every(1_000), 0).expect("the first time");
         assert_eq!(telemetry.push(ID, &every(1_000), id, false, 1), Ok(()));
@@ -208,15 +209,15 @@ mod tests {
     }
 
     #[test]
-    fn the_one_that_was_silent_longest_is_forgotten() {
+    fn least_recently_active_instance_is_evicted() {
         let telemetry = Telemetry::default();
-        for at in 0..=MAX_INSTANCES as u128 {
-            let now_ms = i64::try_from(at).expect("small");
-            telemetry.ask(Uuid::from_u128(at), &every(1_000), now_ms).expect("new");
+        for index in 0..=MAX_INSTANCES as u128 {
+            let now_ms = i64::try_from(index).expect("small");
+            telemetry.ask(Uuid::from_u128(index), &every(1_000), now_ms).expect("new");
         }
-        let all = telemetry.instances.lock().expect("no panic");
-        assert_eq!(all.len(), MAX_INSTANCES);
-        assert!(!all.contains_key(&Uuid::from_u128(0)));
+        let instances = telemetry.instances.lock().expect("not poisoned");
+        assert_eq!(instances.len(), MAX_INSTANCES);
+        assert!(!instances.contains_key(&Uuid::from_u128(0)));
     }
 
     #[test]

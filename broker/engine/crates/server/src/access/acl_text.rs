@@ -3,9 +3,8 @@
 use headrace_cluster::controller::access::{Acl, REGISTRY, SUBJECT};
 use serde::{Deserialize, Serialize};
 
-/// Apache Kafka's numbers, and the words for them.
+/// Maps Apache Kafka's numeric codes to names.
 pub type Words = &'static [(i8, &'static str)];
-/// Resource types.
 pub const RESOURCES: Words = &[
     (2, "topic"),
     (3, "group"),
@@ -16,11 +15,8 @@ pub const RESOURCES: Words = &[
     (SUBJECT, "subject"),
     (REGISTRY, "registry"),
 ];
-/// Pattern types.
 pub const PATTERNS: Words = &[(3, "literal"), (4, "prefixed")];
-/// Permission types.
 pub const PERMISSIONS: Words = &[(2, "deny"), (3, "allow")];
-/// Operations.
 pub const OPERATIONS: Words = &[
     (2, "all"),
     (3, "read"),
@@ -38,8 +34,8 @@ pub const OPERATIONS: Words = &[
     (15, "two_phase_commit"),
 ];
 
-fn word(words: Words, number: i8) -> &'static str {
-    words.iter().find(|(known, _)| *known == number).map_or("unknown", |(_, word)| word)
+fn name_of(names: Words, code: i8) -> &'static str {
+    names.iter().find(|(candidate, _)| *candidate == code).map_or("unknown", |(_, name)| name)
 }
 
 /// An [`Acl`] in text form.
@@ -67,11 +63,11 @@ impl From<&Acl> for AclText {
         AclText {
             principal: acl.principal.clone(),
             host: acl.host.clone(),
-            permission: word(PERMISSIONS, acl.permission).to_owned(),
-            operation: word(OPERATIONS, acl.operation).to_owned(),
-            resource_type: word(RESOURCES, acl.resource_type).to_owned(),
+            permission: name_of(PERMISSIONS, acl.permission).to_owned(),
+            operation: name_of(OPERATIONS, acl.operation).to_owned(),
+            resource_type: name_of(RESOURCES, acl.resource_type).to_owned(),
             resource: acl.resource_name.clone(),
-            pattern: word(PATTERNS, acl.pattern_type).to_owned(),
+            pattern: name_of(PATTERNS, acl.pattern_type).to_owned(),
         }
     }
 }

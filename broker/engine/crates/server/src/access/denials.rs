@@ -39,30 +39,30 @@ impl Access {
     /// Reports that a request was denied or, in `report` mode, would have been.
     pub(crate) fn report_denial(
         &self,
-        who: Actor<'_>,
+        actor: Actor<'_>,
         api: &str,
         op: Operation,
         resource: Resource<'_>,
         mode: Authorization,
     ) {
-        let (refused, why) = match mode {
+        let (enforced, reason) = match mode {
             Authorization::Off => return,
-            Authorization::On => (true, "no rule allows this"),
+            Authorization::On => (true, "denied by ACLs"),
             Authorization::Report => {
-                (false, "no rule allows this; not refused, as authorization is 'report'")
+                (false, "would be denied by ACLs; allowed because authorization is 'report'")
             }
         };
-        let Actor { name: principal, host, door } = who;
-        let denial = (principal, host, door, api, op as u8, resource.pattern(), refused);
-        let Some(more) = self.denials.due((denial, self.audit.is_on())) else { return };
+        let Actor { name: principal, host, door } = actor;
+        let denial = (principal, host, door, api, op as u8, resource.pattern(), enforced);
+        let Some(suppressed) = self.denials.due((denial, self.audit.is_on())) else { return };
         tracing::info!(
-            %principal, %host, ?op, ?resource, refused, more, api,
-            "no rule allows this"
+            %principal, %host, ?op, ?resource, enforced, suppressed, api,
+            "denied by ACLs"
         );
         let operation = &format!("{op:?}");
         let resources = &[Target::from(resource)];
-        let deed = Deed { api, operation, resources, times: more + 1, changed: None };
-        self.audit.request(who, &deed, Some(why));
+        let activity = Deed { api, operation, resources, times: suppressed + 1, changed: None };
+        self.audit.request(actor, &activity, Some(reason));
     }
 }
 
@@ -71,11 +71,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn no_denial_hides_another_and_memory_is_bounded() {
+    fn every_distinct_denial_is_reported_with_bounded_memory() {
         let denials = Denials::default();
         for denial in 0..3 * MAX_TRACKED {
             assert_eq!((denials.due(denial), denials.due(denial)), (Some(0), None));
         }
-        assert!(denials.recent.lock().expect("one thread").len() <= MAX_TRACKED);
+        assert!(denials.recent.lock().expect("lock is not poisoned").len() <= MAX_TRACKED);
     }
 }

@@ -1,8 +1,8 @@
-//! Who may do what: Apache Kafka's operations and resources, and the rules that decide.
+//! Authorization: Apache Kafka's operations and resources, and ACL evaluation.
 //!
-//! [`Access`] holds what the cluster says at the moment; a session asks it through
-//! [`Session::authorize`](crate::session::Session::authorize) and remembers the answers in its
-//! [`Verdicts`].
+//! [`Access`] holds the current ACLs. Each session checks them in
+//! [`Session::authorize`](crate::session::Session::authorize) and caches the results in a
+//! [`DecisionCache`].
 
 pub mod acl_text;
 mod denials;
@@ -25,61 +25,51 @@ pub use rules::{Decision, Rules, Who};
 pub(crate) use topic_filter::DescribableTopics;
 pub(crate) use verdicts::Verdicts;
 
-/// What a request wants to do with a resource; the numbers are Kafka's `AclOperation` codes.
+/// An operation on a resource. The discriminants are Kafka's `AclOperation` codes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub enum Operation {
-    /// Fetch records, use a group.
+    /// Fetch records or join a group.
     Read = 3,
     /// Produce records.
     Write = 4,
-    /// Create a topic.
     Create = 5,
-    /// Delete a topic or a group.
     Delete = 6,
-    /// Add partitions.
+    /// For example, add partitions.
     Alter = 7,
-    /// See that it exists.
     Describe = 8,
     /// Act as a broker.
     ClusterAction = 9,
-    /// See its configuration.
     DescribeConfigs = 10,
-    /// Change its configuration.
     AlterConfigs = 11,
-    /// Get a producer id.
+    /// Obtain a producer ID.
     IdempotentWrite = 12,
-    /// Get delegation tokens for this user.
+    /// Create delegation tokens for a user.
     CreateTokens = 13,
-    /// See this user's delegation tokens.
+    /// Describe a user's delegation tokens.
     DescribeTokens = 14,
-    /// Prepare a transaction that an outside coordinator ends (KIP-939).
+    /// Prepare a transaction that an external coordinator completes (KIP-939).
     TwoPhaseCommit = 15,
 }
 
-/// What an operation is about.
+/// The target of an operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Resource<'a> {
-    /// A topic by name.
     Topic(&'a str),
-    /// A consumer group by id.
     Group(&'a str),
-    /// The cluster.
     Cluster,
-    /// A transactional id.
     TransactionalId(&'a str),
-    /// A delegation token by its id.
+    /// Identified by token ID.
     DelegationToken(&'a str),
-    /// A user (`User:ann`), for whom tokens are asked.
+    /// The owner of delegation tokens, for example `User:ann`.
     User(&'a str),
-    /// A subject of the schema registry.
+    /// A schema registry subject.
     Subject(&'a str),
-    /// What counts for all of the schema registry.
+    /// The schema registry's global settings.
     Registry,
 }
 
 impl<'a> Resource<'a> {
-    /// The type in words, and the name.
     pub(crate) fn in_words(self) -> (&'static str, &'a str) {
         let kind = match self {
             Resource::Topic(_) => "topic",
@@ -94,7 +84,7 @@ impl<'a> Resource<'a> {
         (kind, self.pattern().1)
     }
 
-    /// The number of the resource's type in a rule, and the name that patterns are held against.
+    /// Returns the ACL resource type code and the name that ACL patterns are matched against.
     pub(crate) fn pattern(self) -> (i8, &'a str) {
         match self {
             Resource::Topic(name) => (2, name),
@@ -122,7 +112,7 @@ impl<'a> Resource<'a> {
         }
     }
 
-    /// What can be done with it at all.
+    /// Returns the operations that apply to this resource type.
     pub(crate) fn operations(self) -> &'static [Operation] {
         use Operation::*;
         match self {
@@ -149,7 +139,7 @@ impl<'a> Resource<'a> {
     }
 }
 
-/// The rules in force on this node.
+/// This node's current authorizer and audit log.
 pub struct Access {
     node: Node,
     pub(crate) audit: Audit,
@@ -159,19 +149,19 @@ pub struct Access {
 
 impl Access {
     pub(crate) fn new(node: Node, audit: Audit) -> Self {
-        let rules = ArcSwap::from_pointee(Rules::of(&node.image()));
-        Access { node, audit, rules, denials: denials::Denials::default() }
+        let authorizer = ArcSwap::from_pointee(Rules::of(&node.image()));
+        Access { node, audit, rules: authorizer, denials: denials::Denials::default() }
     }
 
-    /// What the cluster's metadata says as this node knows it now: a change counts for the next
-    /// question on every open connection.
+    /// Returns the authorizer for the latest metadata image. An ACL change therefore applies to the
+    /// next request on every open connection.
     pub fn rules(&self) -> Arc<Rules> {
-        let (image, rules) = (self.node.image(), self.rules.load_full());
-        if rules.is_of(&image) {
-            return rules;
+        let (image, authorizer) = (self.node.image(), self.rules.load_full());
+        if authorizer.is_of(&image) {
+            return authorizer;
         }
-        let newer = Arc::new(rules.next(&image));
-        self.rules.store(Arc::clone(&newer));
-        newer
+        let updated = Arc::new(authorizer.next(&image));
+        self.rules.store(Arc::clone(&updated));
+        updated
     }
 }

@@ -18,8 +18,8 @@ pub(crate) struct DescribableTopics {
 
 impl TopicFilter for DescribableTopics {
     fn allows(&self, topic: &str) -> bool {
-        let who = Who { principal: &self.principal, groups: &self.groups, host: self.host };
-        self.rules.decide(who, Operation::Describe, Resource::Topic(topic)).allows()
+        let requester = Who { principal: &self.principal, groups: &self.groups, host: self.host };
+        self.rules.decide(requester, Operation::Describe, Resource::Topic(topic)).allows()
     }
 
     fn version(&self) -> u64 {

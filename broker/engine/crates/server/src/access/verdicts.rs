@@ -1,29 +1,29 @@
-//! What was decided for one session, so that asking again costs a look-up.
+//! A per-session cache of authorization decisions.
 
 use std::collections::HashMap;
 
 use super::{Operation, Resource};
 
-/// Names that are remembered; a session that asks about more starts over.
-const MOST_NAMES: usize = 10_000;
+/// The cache for a resource type is cleared when it reaches this size.
+const MAX_NAMES: usize = 10_000;
 
-/// Verdicts under one version of the rules.
+/// Decisions for one version of the ACLs.
 #[derive(Default)]
 pub(crate) struct Verdicts {
     version: u64,
-    /// By the resource's type.
-    by_name: HashMap<i8, HashMap<Box<str>, Known>>,
+    /// Keyed by resource type, then name.
+    by_name: HashMap<i8, HashMap<Box<str>, OperationBits>>,
 }
 
-/// Bit `n` for operation `n`.
+/// Bit `n` represents the operation with code `n`.
 #[derive(Clone, Copy, Default)]
-struct Known {
+struct OperationBits {
     decided: u16,
     allowed: u16,
 }
 
 impl Verdicts {
-    /// The verdict, from `decide` if it is not known yet.
+    /// Returns the cached decision, calling `decide` on a miss.
     pub fn get(
         &mut self,
         version: u64,
@@ -36,18 +36,18 @@ impl Verdicts {
         }
         let ((kind, name), bit) = (resource.pattern(), 1 << op as u16);
         let names = self.by_name.entry(kind).or_default();
-        if let Some(known) = names.get_mut(name) {
-            if known.decided & bit == 0 {
-                known.decided |= bit;
-                known.allowed |= if decide() { bit } else { 0 };
+        if let Some(cached) = names.get_mut(name) {
+            if cached.decided & bit == 0 {
+                cached.decided |= bit;
+                cached.allowed |= if decide() { bit } else { 0 };
             }
-            return known.allowed & bit != 0;
+            return cached.allowed & bit != 0;
         }
-        if names.len() >= MOST_NAMES {
+        if names.len() >= MAX_NAMES {
             names.clear();
         }
         let allowed = if decide() { bit } else { 0 };
-        names.insert(name.into(), Known { decided: bit, allowed });
+        names.insert(name.into(), OperationBits { decided: bit, allowed });
         allowed != 0
     }
 }
@@ -57,23 +57,23 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_verdict_is_asked_for_once_for_each_version() {
-        let mut verdicts = Verdicts::default();
+    fn decision_is_computed_once_per_version() {
+        let mut cache = Verdicts::default();
         let topic = Resource::Topic("a");
-        assert!(!verdicts.get(1, Operation::Read, topic, || false));
-        assert!(!verdicts.get(1, Operation::Read, topic, || unreachable!("it is known")));
-        assert!(verdicts.get(1, Operation::Write, topic, || true));
-        assert!(!verdicts.get(1, Operation::Read, topic, || unreachable!("it is known")));
-        assert!(!verdicts.get(1, Operation::Write, Resource::Group("a"), || false));
-        assert!(verdicts.get(2, Operation::Read, topic, || true));
+        assert!(!cache.get(1, Operation::Read, topic, || false));
+        assert!(!cache.get(1, Operation::Read, topic, || unreachable!("cached")));
+        assert!(cache.get(1, Operation::Write, topic, || true));
+        assert!(!cache.get(1, Operation::Read, topic, || unreachable!("cached")));
+        assert!(!cache.get(1, Operation::Write, Resource::Group("a"), || false));
+        assert!(cache.get(2, Operation::Read, topic, || true));
     }
 
     #[test]
     fn memory_is_bounded() {
-        let mut verdicts = Verdicts::default();
-        for at in 0..3 * MOST_NAMES {
-            assert!(verdicts.get(1, Operation::Read, Resource::Topic(&at.to_string()), || true));
+        let mut cache = Verdicts::default();
+        for index in 0..3 * MAX_NAMES {
+            assert!(cache.get(1, Operation::Read, Resource::Topic(&index.to_string()), || true));
         }
-        assert!(verdicts.by_name[&2].len() <= MOST_NAMES);
+        assert!(cache.by_name[&2].len() <= MAX_NAMES);
     }
 }

@@ -1,4 +1,4 @@
-//! What each administrative Kafka request changed, read from the request and its response.
+//! Extracts the audited changes from administrative Kafka requests and their responses.
 
 use headrace_cluster::controller::access::Acl;
 use headrace_wire::messages as m;
@@ -16,7 +16,7 @@ pub(crate) type Outcome = (Target, i16);
 pub(crate) trait Audited: Request {
     const OPERATION: Operation;
 
-    /// One outcome for each resource. Empty if the request only validates.
+    /// Returns one outcome for each resource. Empty if the request only validates.
     fn outcomes(&self, response: &Self::Response) -> Vec<Outcome>;
 }
 
@@ -41,7 +41,7 @@ fn by_partition(target: Target, results: impl Iterator<Item = (i32, i16)>) -> Ve
     by_code.into_iter().map(outcome).collect()
 }
 
-/// The outcomes, or a single one if the request failed as a whole.
+/// Returns the outcomes, or a single one if the request failed as a whole.
 fn or_failed(outcomes: impl Iterator<Item = Outcome>, target: Target, code: i16) -> Vec<Outcome> {
     match code {
         0 => outcomes.collect(),

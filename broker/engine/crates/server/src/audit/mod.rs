@@ -1,7 +1,7 @@
-//! The audit log: who logged in, who changed what, and who was refused, as records of a topic.
+//! The audit log: authentications, changes and denials, written to a topic.
 //!
-//! Events wait in a queue that is bounded; when it fills up, failures have the rest of it. The
-//! records are JSON in the Open Cybersecurity Schema (OCSF), which log analysers read.
+//! Events are buffered in a bounded queue, part of which is reserved for failures. Records are JSON
+//! in the Open Cybersecurity Schema Framework (OCSF) format, which log analyzers support.
 
 mod changes;
 
@@ -23,17 +23,17 @@ pub(crate) use changes::Audited;
 use crate::access::Resource;
 use crate::events::{self, Event, Events, Queue};
 
-/// Where only failures get in any more.
+/// Queue slots reserved for failure events.
 const RESERVED_EVENTS: usize = 1_000;
-/// The longest text that a client can put into an event.
-const TEXT_CHARS: usize = 300;
-/// Larger details of a resource are left out, so that a client cannot make a batch unwritable.
+/// Client-supplied strings are truncated to this length.
+const MAX_TEXT_CHARS: usize = 300;
+/// Larger resource details are omitted, so that a client cannot make a batch too large to write.
 const MAX_DATA_BYTES: usize = 4_096;
 /// A request with more resources is split into several events.
 const RESOURCES_PER_EVENT: usize = 20;
 const MAX_PENDING_CHANGES: usize = 1_024;
 
-/// Takes note of what happens, where the cluster wants that.
+/// Records audit events while the audit log is enabled.
 pub(crate) struct Audit {
     node: Node,
     clock: Arc<dyn Clock>,
@@ -42,17 +42,17 @@ pub(crate) struct Audit {
     pub pending_changes: Arc<Semaphore>,
 }
 
-/// Who did something.
+/// The client that caused an event.
 #[derive(Clone, Copy)]
 pub(crate) struct Actor<'a> {
-    /// `User:ann`, or her name only; empty: nobody knows.
+    /// `User:ann` or just `ann`; empty if unknown.
     pub name: &'a str,
     pub host: IpAddr,
     /// A Kafka listener, or `admin`.
     pub door: &'a str,
 }
 
-/// A resource that an event is about.
+/// A resource affected by an event.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Target {
@@ -76,7 +76,7 @@ impl Target {
     }
 
     fn to_json(&self) -> Value {
-        let mut json = json!({ "type": self.kind, "name": short(&self.name) });
+        let mut json = json!({ "type": self.kind, "name": truncate(&self.name) });
         if !self.data.is_null() && self.data.to_string().len() <= MAX_DATA_BYTES {
             json["data"] = self.data.clone();
         }
@@ -91,32 +91,32 @@ impl From<Resource<'_>> for Target {
     }
 }
 
-/// What it did, or tried to do.
+/// An attempted or completed operation.
 pub(crate) struct Deed<'a> {
-    /// The request: `DeleteTopics`, `POST /v1/security/users`.
+    /// For example `DeleteTopics` or `POST /v1/security/users`.
     pub api: &'a str,
-    /// What the request wanted to do with the resource: `Delete`.
+    /// The ACL operation, for example `Delete`.
     pub operation: &'a str,
     pub resources: &'a [Target],
-    /// How often, since that was last written.
+    /// Occurrences since this event was last written.
     pub times: u64,
-    /// What was there before and is there now, from which it can be put back: see [`changed`].
+    /// Old and new values, which allow the change to be reverted. See [`config_diff`].
     pub changed: Option<&'a Value>,
 }
 
-/// What a change of settings changes: for each key the value before and the one after; null is the
-/// default. Lists that grow or shrink are left out. None: nothing.
+/// Returns the old and new value of each changed key, or `None` if nothing changes. Null means the
+/// default. Append and subtract operations are omitted.
 pub(crate) fn changed(
     before: &Image,
-    of: &ConfigResource,
+    resource: &ConfigResource,
     ops: &[ConfigOp],
     replace: bool,
 ) -> Option<Value> {
-    let set = before.overrides(of);
-    let old = |key: &str| set.and_then(|set| set.get(key)).cloned();
+    let overrides = before.overrides(resource);
+    let old = |key: &str| overrides.and_then(|overrides| overrides.get(key)).cloned();
     let mut values = serde_json::Map::new();
     let is_dropped = |key: &&String| replace && !survives_replace(before.feature_level(), key);
-    for key in set.into_iter().flatten().map(|(key, _)| key).filter(is_dropped) {
+    for key in overrides.into_iter().flatten().map(|(key, _)| key).filter(is_dropped) {
         values.insert(key.clone(), json!([old(key), null]));
     }
     for op in ops {
@@ -128,7 +128,7 @@ pub(crate) fn changed(
         values.insert(op.key.clone(), json!([old(&op.key), new]));
     }
     values.retain(|_, pair| pair[0] != pair[1]);
-    let (kind, name) = match of {
+    let (kind, name) = match resource {
         ConfigResource::Topic(name) => ("topic", name.clone()),
         ConfigResource::Cluster => ("cluster", String::new()),
         ConfigResource::Node(id) => ("node", id.to_string()),
@@ -145,67 +145,66 @@ impl Audit {
         (Audit { node, clock, queue, pending_changes }, events)
     }
 
-    /// Whether anybody wants to know.
     pub fn is_on(&self) -> bool {
         self.node.image().here().audit_log
     }
 
-    /// A login; `failure` says why there was none.
-    pub fn login(&self, who: Actor<'_>, failure: Option<&str>) {
+    /// Records an authentication attempt. `failure` is the reason if it failed.
+    pub fn login(&self, actor: Actor<'_>, failure: Option<&str>) {
         if !self.is_on() {
             return;
         }
-        self.note(failure.is_none(), || {
-            let mut event = self.event("Authentication", 3, 3002, 1, who, failure);
-            event["user"] = json!({ "name": short(plain(who.name)) });
+        self.enqueue(failure.is_none(), || {
+            let mut event = self.event("Authentication", 3, 3002, 1, actor, failure);
+            event["user"] = json!({ "name": truncate(user_name(actor.name)) });
             event
         });
     }
 
-    /// A request; `refusal` says why it was not carried out.
-    pub fn request(&self, who: Actor<'_>, what: &Deed<'_>, refusal: Option<&str>) {
+    /// Records a request. `failure` is the reason if it was rejected.
+    pub fn request(&self, actor: Actor<'_>, attempt: &Deed<'_>, failure: Option<&str>) {
         // The change that disables the audit log is its last event.
-        let was_on = |changed: &Value| changed["values"][AUDIT_LOG_ENABLE][0] == "true";
-        if !self.is_on() && !what.changed.is_some_and(was_on) {
+        let was_enabled = |changed: &Value| changed["values"][AUDIT_LOG_ENABLE][0] == "true";
+        if !self.is_on() && !attempt.changed.is_some_and(was_enabled) {
             return;
         }
-        if what.resources.len() > RESOURCES_PER_EVENT {
-            for resources in what.resources.chunks(RESOURCES_PER_EVENT) {
-                self.request(who, &Deed { resources, ..*what }, refusal);
+        if attempt.resources.len() > RESOURCES_PER_EVENT {
+            for resources in attempt.resources.chunks(RESOURCES_PER_EVENT) {
+                self.request(actor, &Deed { resources, ..*attempt }, failure);
             }
             return;
         }
-        self.note(refusal.is_none(), || {
-            let activity = match what.operation {
+        self.enqueue(failure.is_none(), || {
+            let activity = match attempt.operation {
                 "Create" | "CreateTokens" => 1,
                 "Alter" | "AlterConfigs" => 3,
                 "Delete" => 4,
                 "Read" | "Describe" | "DescribeConfigs" | "DescribeTokens" => 2,
                 _ => 99,
             };
-            let mut event = self.event("API Activity", 6, 6003, activity, who, refusal);
-            event["actor"] = json!({ "user": { "name": short(plain(who.name)) } });
+            let mut event = self.event("API Activity", 6, 6003, activity, actor, failure);
+            event["actor"] = json!({ "user": { "name": truncate(user_name(actor.name)) } });
             event["api"] =
-                json!({ "operation": short(what.api), "service": { "name": "headrace" } });
-            if !what.resources.is_empty() {
-                event["resources"] = what.resources.iter().map(Target::to_json).collect();
+                json!({ "operation": truncate(attempt.api), "service": { "name": "headrace" } });
+            if !attempt.resources.is_empty() {
+                event["resources"] = attempt.resources.iter().map(Target::to_json).collect();
             }
-            event["count"] = json!(what.times);
-            if let Some(changed) = what.changed {
+            event["count"] = json!(attempt.times);
+            if let Some(changed) = attempt.changed {
                 event["unmapped"] = json!({ "changed": changed });
             }
             event
         });
     }
 
-    /// What all events have in common.
+    /// Builds the fields common to all events.
     fn event(
         &self,
         class: &str,
         category: u32,
         class_id: u32,
         activity: u32,
-        who: Actor<'_>,
+        actor: Actor<'_>,
         failure: Option<&str>,
     ) -> Value {
         json!({
@@ -218,10 +217,10 @@ impl Audit {
             "severity_id": if failure.is_none() { 1 } else { 3 },
             "status_id": if failure.is_none() { 1 } else { 2 },
             "status": if failure.is_none() { "Success" } else { "Failure" },
-            "status_detail": failure.map(short),
-            "src_endpoint": { "ip": who.host.to_canonical().to_string() },
+            "status_detail": failure.map(truncate),
+            "src_endpoint": { "ip": actor.host.to_canonical().to_string() },
             "dst_endpoint": {
-                "name": who.door,
+                "name": actor.door,
                 "uid": self.node.node_id().map(|id| id.to_string()),
             },
             "metadata": {
@@ -235,9 +234,9 @@ impl Audit {
         })
     }
 
-    fn note(&self, succeeded: bool, event: impl FnOnce() -> Value) {
-        let kept_free = if succeeded { RESERVED_EVENTS } else { 0 };
-        self.queue.put(kept_free, || {
+    fn enqueue(&self, succeeded: bool, event: impl FnOnce() -> Value) {
+        let reserved = if succeeded { RESERVED_EVENTS } else { 0 };
+        self.queue.put(reserved, || {
             let json = event();
             let time_ms = json["time"].as_i64().unwrap_or_default();
             Event { time_ms, key: None, json: json.to_string() }
@@ -245,11 +244,11 @@ impl Audit {
     }
 }
 
-/// A user's name without its kind.
-fn plain(principal: &str) -> &str {
+/// Strips the `User:` prefix.
+fn user_name(principal: &str) -> &str {
     principal.strip_prefix("User:").unwrap_or(principal)
 }
 
-fn short(text: &str) -> String {
-    text.chars().take(TEXT_CHARS).collect()
+fn truncate(text: &str) -> String {
+    text.chars().take(MAX_TEXT_CHARS).collect()
 }

@@ -1,4 +1,4 @@
-//! Requests in JSON, with the fields' names of the wire format.
+//! Kafka requests as JSON, using the protocol's field names.
 
 use headrace_cluster::NodeId;
 use headrace_wire::messages as m;
@@ -8,49 +8,51 @@ use serde::Serialize;
 use serde_json::Value;
 
 use super::{Deputy, User};
-use crate::context::Refusal;
+use crate::context::ApiError;
 
-/// Who is to answer.
+/// The node that handles a request.
 pub enum At {
-    /// This node: it knows, or asks the controller.
+    /// This node, which forwards to the controller if necessary.
     Here,
-    /// That one, about itself.
     Node(NodeId),
-    /// The coordinator of a group of consumers.
     Group(String),
 }
 
 macro_rules! requests {
     ($($name:ident $version:literal $request:ident;)*) => {
         impl Deputy {
-            /// Has a request answered; it and the answer are JSON. Without a user, this node
-            /// itself asks.
+            /// Sends a JSON request and returns the JSON response. Without a user, the request runs
+            /// with the node's own privileges.
             ///
             /// # Errors
-            /// The request makes no sense, or nobody answers it. What the answer refuses is in it.
+            /// Fails if the request is malformed or the destination is unavailable. API-level
+            /// errors are returned in the response.
             pub async fn call(
                 &self,
                 user: Option<&User>,
                 api: &str,
-                at: At,
+                destination: At,
                 request: Value,
             ) -> Result<String, (ErrorCode, String)> {
-                let answer = match api {
+                let response = match api {
                     $(stringify!($name) => {
-                        self.run::<m::$request>(user, $version, at, request).await
+                        self.run::<m::$request>(user, $version, destination, request).await
                     })*
-                    _ => Err(Refusal::new(ErrorCode::InvalidRequest, format!("no API {api:?}"))),
+                    _ => {
+                        let reason = format!("unknown API {api:?}");
+                        Err(ApiError::new(ErrorCode::InvalidRequest, reason))
+                    }
                 };
-                answer.map_err(|refusal| {
-                    let text = refusal.text().map(|text| text.to_string()).unwrap_or_default();
-                    (refusal.code, text)
+                response.map_err(|error| {
+                    let text = error.text().map(|text| text.to_string()).unwrap_or_default();
+                    (error.code, text)
                 })
             }
         }
     };
 }
 
-// Versions in which topics have names.
+// These versions identify topics by name.
 requests! {
     ConsumerGroupDescribe 1 ConsumerGroupDescribeRequest;
     ConsumerGroupHeartbeat 1 ConsumerGroupHeartbeatRequest;
@@ -82,25 +84,25 @@ impl Deputy {
         &self,
         user: Option<&User>,
         version: i16,
-        at: At,
+        destination: At,
         request: Value,
-    ) -> Result<String, Refusal>
+    ) -> Result<String, ApiError>
     where
         Q: Request + DeserializeOwned,
         Q::Response: Serialize,
     {
         let request: Q = serde_json::from_value(request)
-            .map_err(|error| Refusal::new(ErrorCode::InvalidRequest, error.to_string()))?;
-        let node = match at {
+            .map_err(|error| ApiError::new(ErrorCode::InvalidRequest, error.to_string()))?;
+        let node = match destination {
             At::Here => self.here()?,
             At::Node(node) => node,
             At::Group(group) => self.broker.coordinators.find(&group).await?,
         };
-        let answer = self.ask(user, node, version, &request).await;
-        let answer = answer.map_err(|error| {
-            Refusal::new(ErrorCode::BrokerNotAvailable, format!("node {node}: {error}"))
+        let response = self.ask(user, node, version, &request).await;
+        let response = response.map_err(|error| {
+            ApiError::new(ErrorCode::BrokerNotAvailable, format!("node {node}: {error}"))
         })?;
-        serde_json::to_string(&answer)
-            .map_err(|error| Refusal::new(ErrorCode::UnknownServerError, error.to_string()))
+        serde_json::to_string(&response)
+            .map_err(|error| ApiError::new(ErrorCode::UnknownServerError, error.to_string()))
     }
 }

@@ -1,7 +1,7 @@
-//! Records, read wherever they are nearest.
+//! Fetches records from the nearest replica.
 //!
-//! A replica on this node serves, also one that follows; where there is none, or it is behind, the
-//! leader does. Records of transactions that were given up are left out on request.
+//! A local replica is preferred, even a follower. If there is none or it lags, the leader is used.
+//! Records of aborted transactions are optionally filtered out.
 
 use std::cell::OnceCell;
 use std::collections::{BTreeMap, HashSet};
@@ -25,27 +25,26 @@ use super::mask::{hide, Masks};
 use super::scan::Range;
 use super::{Deputy, User};
 
-/// The last version that names topics.
+/// The last version that identifies topics by name.
 const VERSION: i16 = 12;
-const RETRY_AFTER: Duration = Duration::from_millis(50);
+const RETRY_BACKOFF: Duration = Duration::from_millis(50);
 /// How long available records are held back for a broker that is slow to respond.
 const SLOW_BROKER_WAIT: Duration = Duration::from_secs(2);
 /// Tiny records cost the control plane far more than their bytes.
-const RECORDS_MAX: usize = 100_000;
+const MAX_RECORDS: usize = 100_000;
 
 /// Partitions that have records or an error, by their index in the request.
 type Responses = BTreeMap<usize, PartitionData>;
 /// The partitions to fetch from each broker, with their index in the request.
 type Routes = BTreeMap<NodeId, Vec<(usize, Wanted)>>;
 
-/// What still fits into a response. Its first record is exempt from the byte limit.
+/// Remaining capacity of a response. The first record is exempt from the byte limit.
 struct Budget {
     bytes: usize,
     records: usize,
     is_untouched: bool,
 }
 
-/// Where to read on.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Wanted {
@@ -60,7 +59,7 @@ impl Wanted {
     }
 }
 
-/// How much, and how long to wait for it.
+/// Size and wait limits for a fetch.
 #[derive(Clone, Copy, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct HowToFetch {
@@ -73,23 +72,23 @@ pub struct HowToFetch {
 }
 
 impl HowToFetch {
-    /// Committed records, as soon as there are some.
+    /// Returns `read_committed` options that complete as soon as any record is available.
     pub(super) fn committed(max_bytes: i32, wait_ms: u64) -> HowToFetch {
         HowToFetch { max_bytes, max_records: None, min_bytes: 1, wait_ms, read_committed: true }
     }
 }
 
-/// What a partition has from an offset on.
+/// The fetch result for one partition.
 #[derive(Debug, Serialize)]
 pub struct Fetched {
     topic: String,
     partition: i32,
     pub(super) error: i16,
-    /// Why the records from `next` on cannot be read.
+    /// The decode error, if the records at the next offset are corrupt.
     pub(super) damage: Option<String>,
-    /// Where to read on.
+    /// The next offset to fetch.
     pub(super) next: i64,
-    /// The first offset, and the one behind the last committed record.
+    /// The log start offset, followed by the high watermark.
     start: i64,
     end: i64,
     pub(super) records: Vec<Shown>,
@@ -103,17 +102,17 @@ pub(super) struct Shown(i64, i64, Base64, Base64, Vec<(String, Base64)>);
 struct Base64(Option<Bytes>);
 
 impl Serialize for Base64 {
-    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         match &self.0 {
-            Some(bytes) => to.serialize_str(&BASE64_STANDARD.encode(bytes)),
-            None => to.serialize_none(),
+            Some(bytes) => serializer.serialize_str(&BASE64_STANDARD.encode(bytes)),
+            None => serializer.serialize_none(),
         }
     }
 }
 
 impl<'de> Deserialize<'de> for Base64 {
-    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-        let text = Option::<String>::deserialize(from)?;
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let text = Option::<String>::deserialize(deserializer)?;
         let data = text.map(|text| BASE64_STANDARD.decode(text).map_err(D::Error::custom));
         Ok(Base64(data.transpose()?.map(Bytes::from)))
     }
@@ -124,15 +123,15 @@ impl Shown {
         self.0
     }
 
-    /// Bytes of the key and the value.
+    /// Returns the combined size of the key and value in bytes.
     pub fn size(&self) -> usize {
         let size = |data: &Base64| data.0.as_ref().map_or(0, Bytes::len);
         size(&self.2) + size(&self.3)
     }
 
-    /// As conditions see it.
+    /// Returns the view that filters evaluate.
     pub fn looked(&self, partition: i32) -> Looked<'_> {
-        let (key_read, value_read) = (OnceCell::new(), OnceCell::new());
+        let (decoded_key, decoded_value) = (OnceCell::new(), OnceCell::new());
         let headers = self.4.iter().map(|(name, value)| (&**name, value.0.as_deref()));
         Looked {
             partition,
@@ -140,19 +139,19 @@ impl Shown {
             key: self.2 .0.as_deref(),
             value: self.3 .0.as_deref(),
             headers: headers.collect(),
-            key_read,
-            value_read,
+            key_read: decoded_key,
+            value_read: decoded_value,
         }
     }
 
     fn hide(&mut self, part: &Part) {
-        let hide = |data: &mut Base64, steps| data.0 = data.0.as_ref().map(|d| hide(d, steps));
+        let mask = |data: &mut Base64, steps| data.0 = data.0.as_ref().map(|d| hide(d, steps));
         match part {
-            Part::Key(steps) => hide(&mut self.2, steps),
-            Part::Value(steps) => hide(&mut self.3, steps),
+            Part::Key(steps) => mask(&mut self.2, steps),
+            Part::Value(steps) => mask(&mut self.3, steps),
             Part::Header(name) => {
-                let named = self.4.iter_mut().filter(|(known, _)| known == name);
-                named.for_each(|(_, value)| hide(value, &[]));
+                let named = self.4.iter_mut().filter(|(key, _)| key == name);
+                named.for_each(|(_, value)| mask(value, &[]));
             }
             _ => {}
         }
@@ -170,19 +169,28 @@ impl From<Record> for Shown {
 }
 
 impl Deputy {
-    /// Reads on in these partitions. Answers as soon as one of them has something to say, else when
-    /// the time is up; those that have nothing are left out.
-    pub async fn fetch(&self, user: &User, wanted: &[Wanted], how: HowToFetch) -> Vec<Fetched> {
-        let until = Instant::now() + Duration::from_millis(how.wait_ms);
+    /// Fetches until any partition has records or an error, or until the wait time expires.
+    /// Partitions without new data are omitted.
+    pub async fn fetch(
+        &self,
+        user: &User,
+        positions: &[Wanted],
+        options: HowToFetch,
+    ) -> Vec<Fetched> {
+        let deadline = Instant::now() + Duration::from_millis(options.wait_ms);
         // The first partitions can use up `max_bytes`; a fixed order would starve the others.
-        let mut order: Vec<usize> = (0..wanted.len()).collect();
+        let mut order: Vec<usize> = (0..positions.len()).collect();
         order.sort_by_cached_key(|_| self.broker.env.random.next_u64());
-        let mut behind = HashSet::new();
+        let mut lagging = HashSet::new();
         loop {
             let (mut routes, mut responses) = (Routes::new(), Responses::new());
             for &index in &order {
-                let position = &wanted[index];
-                match self.nearest(&position.topic, position.partition, behind.contains(&index)) {
+                let position = &positions[index];
+                match self.nearest_replica(
+                    &position.topic,
+                    position.partition,
+                    lagging.contains(&index),
+                ) {
                     Ok(node) => routes.entry(node).or_default().push((index, position.clone())),
                     Err(ErrorCode::LeaderNotAvailable) => {}
                     Err(code) => {
@@ -191,53 +199,54 @@ impl Deputy {
                     }
                 }
             }
-            self.poll_brokers(user, &routes, how, until, &mut responses).await;
+            self.poll_brokers(user, &routes, options, deadline, &mut responses).await;
             let mut budget = Budget {
-                bytes: usize::try_from(how.max_bytes).unwrap_or(0),
-                records: how.max_records.unwrap_or(RECORDS_MAX),
+                bytes: usize::try_from(options.max_bytes).unwrap_or(0),
+                records: options.max_records.unwrap_or(MAX_RECORDS),
                 is_untouched: true,
             };
             let mut fetched = BTreeMap::new();
             for (index, data) in order.iter().filter_map(|index| responses.remove_entry(index)) {
                 if data.error_code == ErrorCode::NotLeaderOrFollower.code() {
-                    behind.insert(index);
+                    lagging.insert(index);
                 } else {
-                    fetched.insert(index, Fetched::read(&wanted[index], data, &mut budget));
+                    fetched.insert(index, Fetched::read(&positions[index], data, &mut budget));
                 }
             }
-            fetched.retain(|index, partition| partition.goes_beyond(&wanted[*index]));
-            if !fetched.is_empty() || Instant::now() >= until {
+            fetched.retain(|index, partition| partition.has_progress(&positions[*index]));
+            if !fetched.is_empty() || Instant::now() >= deadline {
                 return fetched.into_values().collect();
             }
-            // an election takes a moment
-            tokio::time::sleep_until(until.min(Instant::now() + RETRY_AFTER)).await;
+            // Allow time for a leader election.
+            tokio::time::sleep_until(deadline.min(Instant::now() + RETRY_BACKOFF)).await;
         }
     }
 
-    /// Collects what every broker has now; if that is too little, waits for the first with more.
+    /// Collects immediately available records from all brokers, then long-polls if they total less
+    /// than `min_bytes`.
     async fn poll_brokers(
         &self,
         user: &User,
         routes: &Routes,
-        how: HowToFetch,
+        options: HowToFetch,
         until: Instant,
         responses: &mut Responses,
     ) {
         // Long polls alone are a race that the nearest broker with a backlog always wins.
         if routes.len() > 1 || !responses.is_empty() {
-            let mut requests = self.send_fetches(user, routes, how, Duration::ZERO);
+            let mut requests = self.send_fetches(user, routes, options, Duration::ZERO);
             let deadline = Instant::now() + SLOW_BROKER_WAIT;
             while let Ok(Some(response)) = timeout_at(deadline, requests.join_next()).await {
                 responses.extend(response.unwrap_or_default());
             }
             let bytes: usize = responses.values().map(record_bytes).sum();
             let has_error = responses.values().any(|data| data.error_code != 0);
-            if has_error || bytes >= usize::try_from(how.min_bytes).unwrap_or(0) {
+            if has_error || bytes >= usize::try_from(options.min_bytes).unwrap_or(0) {
                 return;
             }
         }
         let wait = until.saturating_duration_since(Instant::now());
-        let mut requests = self.send_fetches(user, routes, how, wait);
+        let mut requests = self.send_fetches(user, routes, options, wait);
         while let Some(response) = requests.join_next().await {
             let response = response.unwrap_or_default();
             if !response.is_empty() {
@@ -252,16 +261,16 @@ impl Deputy {
         &self,
         user: &User,
         routes: &Routes,
-        how: HowToFetch,
+        options: HowToFetch,
         wait: Duration,
     ) -> JoinSet<Responses> {
         let mut requests = JoinSet::new();
         for (&node, partitions) in routes {
-            let (deputy, user) = (self.clone(), user.clone());
-            let request = request(partitions, how, wait);
+            let (client, user) = (self.clone(), user.clone());
+            let request = request(partitions, options, wait);
             let indexes: Vec<usize> = partitions.iter().map(|(index, _)| *index).collect();
             requests.spawn(async move {
-                let Ok(response) = deputy.ask(Some(&user), node, VERSION, &request).await else {
+                let Ok(response) = client.ask(Some(&user), node, VERSION, &request).await else {
                     return Responses::new();
                 };
                 let partitions = response.responses.into_iter().flat_map(|topic| topic.partitions);
@@ -272,13 +281,18 @@ impl Deputy {
         requests
     }
 
-    fn nearest(&self, topic: &str, partition: i32, is_behind: bool) -> Result<NodeId, ErrorCode> {
+    fn nearest_replica(
+        &self,
+        topic: &str,
+        partition: i32,
+        is_lagging: bool,
+    ) -> Result<NodeId, ErrorCode> {
         let node = &self.broker.node;
-        let group = node.image().partition(topic, partition).map(|found| found.group);
+        let group = node.image().partition(topic, partition).map(|metadata| metadata.group);
         let group = group.ok_or(ErrorCode::UnknownTopicOrPartition)?;
-        let is_here = node.partition(group).is_some_and(|replica| replica.leader().is_some());
-        match node.node_id().filter(|_| is_here && !is_behind) {
-            Some(here) => Ok(here),
+        let is_local = node.partition(group).is_some_and(|replica| replica.leader().is_some());
+        match node.node_id().filter(|_| is_local && !is_lagging) {
+            Some(local) => Ok(local),
             None => self.leader(topic, partition),
         }
     }
@@ -288,17 +302,17 @@ fn record_bytes(data: &PartitionData) -> usize {
     data.records.as_ref().map_or(0, Records::len)
 }
 
-/// An entry for each partition, so that answers come in the same order.
-fn request(wanted: &[(usize, Wanted)], how: HowToFetch, wait: Duration) -> FetchRequest {
-    let topics = wanted.iter().map(|(_, one)| {
+/// Builds one topic entry per partition, so that the response preserves the order.
+fn request(positions: &[(usize, Wanted)], options: HowToFetch, wait: Duration) -> FetchRequest {
+    let topics = positions.iter().map(|(_, position)| {
         let partition = FetchPartition {
-            partition: one.partition,
-            fetch_offset: one.offset,
-            partition_max_bytes: how.max_bytes,
+            partition: position.partition,
+            fetch_offset: position.offset,
+            partition_max_bytes: options.max_bytes,
             ..Default::default()
         };
         FetchTopic {
-            topic: Str::from(&one.topic),
+            topic: Str::from(&position.topic),
             partitions: vec![partition],
             ..Default::default()
         }
@@ -306,9 +320,9 @@ fn request(wanted: &[(usize, Wanted)], how: HowToFetch, wait: Duration) -> Fetch
     FetchRequest {
         replica_id: -1,
         max_wait_ms: i32::try_from(wait.as_millis()).unwrap_or(i32::MAX),
-        min_bytes: how.min_bytes,
-        max_bytes: how.max_bytes,
-        isolation_level: i8::from(how.read_committed),
+        min_bytes: options.min_bytes,
+        max_bytes: options.max_bytes,
+        isolation_level: i8::from(options.read_committed),
         session_epoch: -1,
         topics: topics.collect(),
         ..Default::default()
@@ -320,7 +334,7 @@ impl Fetched {
         range.is(&self.topic, self.partition)
     }
 
-    /// Without what nobody shall see.
+    /// Applies the topic's field masks.
     pub fn masked(mut self, masks: &Masks) -> Fetched {
         for part in masks.of(&self.topic) {
             self.records.iter_mut().for_each(|record| record.hide(part));
@@ -328,39 +342,49 @@ impl Fetched {
         self
     }
 
-    fn empty(wanted: &Wanted, error: i16) -> Fetched {
-        let Wanted { topic, partition, offset } = wanted.clone();
-        let (damage, records) = (None, Vec::new());
-        Fetched { topic, partition, error, damage, next: offset, start: -1, end: -1, records }
+    fn empty(position: &Wanted, error: i16) -> Fetched {
+        let Wanted { topic, partition, offset } = position.clone();
+        let (decode_error, records) = (None, Vec::new());
+        Fetched {
+            topic,
+            partition,
+            error,
+            damage: decode_error,
+            next: offset,
+            start: -1,
+            end: -1,
+            records,
+        }
     }
 
-    /// Whether there is something new. That may be no record: a transaction's end, or a gap.
-    fn goes_beyond(&self, wanted: &Wanted) -> bool {
-        self.error != 0 || self.damage.is_some() || self.next > wanted.offset
+    /// Returns whether there is an error or the position advanced. Transaction markers and
+    /// compaction gaps advance it without yielding records.
+    fn has_progress(&self, position: &Wanted) -> bool {
+        self.error != 0 || self.damage.is_some() || self.next > position.offset
     }
 
-    /// Takes the records that fit into the budget.
-    fn read(wanted: &Wanted, data: PartitionData, budget: &mut Budget) -> Fetched {
-        let mut fetched = Fetched::empty(wanted, data.error_code);
+    /// Decodes as many records as the budget allows.
+    fn read(position: &Wanted, data: PartitionData, budget: &mut Budget) -> Fetched {
+        let mut fetched = Fetched::empty(position, data.error_code);
         (fetched.start, fetched.end) = (data.log_start_offset, data.high_watermark);
         let aborted = data.aborted_transactions.unwrap_or_default().into_iter();
-        let mut aborted = Aborted::new(aborted.map(|one| (one.first_offset, one.producer_id)));
+        let mut aborted = Aborted::new(aborted.map(|txn| (txn.first_offset, txn.producer_id)));
         let records = data.records.unwrap_or_default().into_bytes();
-        if let Err(error) = fetched.take(records, &mut aborted, budget) {
+        if let Err(error) = fetched.decode_records(records, &mut aborted, budget) {
             fetched.damage = Some(error.to_string());
         }
         fetched
     }
 
-    fn take(
+    fn decode_records(
         &mut self,
         records: Bytes,
         aborted: &mut Aborted,
         budget: &mut Budget,
     ) -> Result<(), DecodeError> {
-        for item in batches(records) {
+        for parsed in batches(records) {
             let (header, batch) =
-                item.map_err(|_| DecodeError::Record("the batch is malformed"))?;
+                parsed.map_err(|_| DecodeError::Record("the batch is malformed"))?;
             let end = header.next_offset();
             if aborted.passes(&header) {
                 for record in RecordIter::new(header, &batch)? {
@@ -368,9 +392,9 @@ impl Fetched {
                     if record.offset < self.next {
                         continue;
                     }
-                    let sized = |data: &Option<Bytes>| data.as_ref().map_or(0, Bytes::len);
-                    let headers = record.headers.iter().map(|h| h.key.len() + sized(&h.value));
-                    let size = sized(&record.key) + sized(&record.value) + headers.sum::<usize>();
+                    let len_of = |data: &Option<Bytes>| data.as_ref().map_or(0, Bytes::len);
+                    let headers = record.headers.iter().map(|h| h.key.len() + len_of(&h.value));
+                    let size = len_of(&record.key) + len_of(&record.value) + headers.sum::<usize>();
                     if budget.records == 0 || (size > budget.bytes && !budget.is_untouched) {
                         return Ok(());
                     }

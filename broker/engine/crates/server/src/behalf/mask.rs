@@ -1,5 +1,5 @@
-//! Fields that nobody shall see: taken out of records before anything else looks at them, so that
-//! what is hidden cannot be found by asking either.
+//! Masks sensitive record fields. Masks are applied before filters, so that a search cannot reveal
+//! a masked value.
 
 use std::collections::HashMap;
 use std::ops::Range;
@@ -11,30 +11,28 @@ use serde_json::value::RawValue;
 
 use super::filter::{json_in, part_of, Part, Step};
 
-const HIDDEN: &str = "•••";
-const HIDDEN_JSON: &str = "\"•••\"";
+const MASK: &str = "•••";
+const MASK_JSON: &str = "\"•••\"";
 
-/// What is hidden of each topic.
+/// The masked fields of each topic.
 #[derive(Debug, Default)]
 pub struct Masks(HashMap<String, Vec<Part>>);
 
 impl Masks {
-    /// Reads fields as conditions name them: `value.card.number`, `header.token`, `key`.
+    /// Parses selectors in filter syntax: `value.card.number`, `header.token`, `key`.
     ///
     /// # Errors
-    /// One of them is no field.
+    /// Fails if a selector does not refer to a key, value or header.
     pub fn parse(by_topic: HashMap<String, Vec<String>>) -> Result<Masks, String> {
-        let of = |fields: Vec<String>| {
+        let parse_fields = |fields: Vec<String>| {
             let part = |field: String| match part_of(&field) {
                 Some(part @ (Part::Key(_) | Part::Value(_) | Part::Header(_))) => Ok(part),
-                _ => {
-                    Err(format!("{field:?} cannot be hidden; write value.NAME, key or header.NAME"))
-                }
+                _ => Err(format!("cannot mask {field:?}; use value.NAME, key or header.NAME")),
             };
             fields.into_iter().map(part).collect::<Result<Vec<_>, _>>()
         };
-        let found = by_topic.into_iter().map(|(topic, fields)| Ok((topic, of(fields)?)));
-        found.collect::<Result<_, String>>().map(Masks)
+        let masks = by_topic.into_iter().map(|(topic, fields)| Ok((topic, parse_fields(fields)?)));
+        masks.collect::<Result<_, String>>().map(Masks)
     }
 
     pub(super) fn of(&self, topic: &str) -> &[Part] {
@@ -42,39 +40,39 @@ impl Masks {
     }
 }
 
-/// The data without what lies at `steps`. What is no JSON cannot be parted: it is hidden whole.
-pub(super) fn hide(data: &Bytes, steps: &[Step]) -> Bytes {
-    if steps.is_empty() {
-        return Bytes::from_static(HIDDEN.as_bytes());
+/// Masks the values at `path`. Data that is not JSON is masked entirely.
+pub(super) fn hide(data: &Bytes, path: &[Step]) -> Bytes {
+    if path.is_empty() {
+        return Bytes::from_static(MASK.as_bytes());
     }
     let json = json_in(data);
-    let begin = data.len() - json.len();
+    let prefix_len = data.len() - json.len();
     let mut spans = Vec::new();
     let text = std::str::from_utf8(json).ok();
-    let Some(()) = text.and_then(|text| find(text, text, steps, &mut spans)) else {
-        return Bytes::from_static(HIDDEN.as_bytes());
+    let Some(()) = text.and_then(|text| find_spans(text, text, path, &mut spans)) else {
+        return Bytes::from_static(MASK.as_bytes());
     };
     if spans.is_empty() {
         return data.clone();
     }
     spans.sort_by_key(|span| span.start);
-    let (mut out, mut at) = (Vec::with_capacity(data.len()), 0);
+    let (mut out, mut position) = (Vec::with_capacity(data.len()), 0);
     for span in spans {
-        out.extend_from_slice(&data[at..begin + span.start]);
-        out.extend_from_slice(HIDDEN_JSON.as_bytes());
-        at = begin + span.end;
+        out.extend_from_slice(&data[position..prefix_len + span.start]);
+        out.extend_from_slice(MASK_JSON.as_bytes());
+        position = prefix_len + span.end;
     }
-    out.extend_from_slice(&data[at..]);
+    out.extend_from_slice(&data[position..]);
     out.into()
 }
 
-/// All fields of an object, also those that it names twice.
+/// All fields of an object, including duplicates.
 struct Fields<'j>(Vec<(String, &'j RawValue)>);
 
 impl<'de> Deserialize<'de> for Fields<'de> {
-    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-        struct All;
-        impl<'de> Visitor<'de> for All {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        struct FieldsVisitor;
+        impl<'de> Visitor<'de> for FieldsVisitor {
             type Value = Fields<'de>;
 
             fn expecting(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -82,39 +80,44 @@ impl<'de> Deserialize<'de> for Fields<'de> {
             }
 
             fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Self::Value, A::Error> {
-                let mut found = Vec::new();
+                let mut fields = Vec::new();
                 while let Some(entry) = map.next_entry()? {
-                    found.push(entry);
+                    fields.push(entry);
                 }
-                Ok(Fields(found))
+                Ok(Fields(fields))
             }
         }
-        from.deserialize_map(All)
+        deserializer.deserialize_map(FieldsVisitor)
     }
 }
 
-/// Where in `whole` the values lie that `steps` lead to from `json`. A field of a list is that
-/// field of each of its members. None: this is no JSON.
-fn find(whole: &str, json: &str, steps: &[Step], spans: &mut Vec<Range<usize>>) -> Option<()> {
-    let Some((step, rest)) = steps.split_first() else {
-        let at = json.as_ptr() as usize - whole.as_ptr() as usize;
-        spans.push(at..at + json.len());
+/// Collects the byte ranges in `document` of the values at `path` below `json`. A field name
+/// applied to an array selects that field in every element. Returns `None` for invalid JSON.
+fn find_spans(
+    document: &str,
+    json: &str,
+    path: &[Step],
+    spans: &mut Vec<Range<usize>>,
+) -> Option<()> {
+    let Some((step, rest)) = path.split_first() else {
+        let position = json.as_ptr() as usize - document.as_ptr() as usize;
+        spans.push(position..position + json.len());
         return Some(());
     };
     if json.trim_start().starts_with('[') {
         let members: Vec<&RawValue> = serde_json::from_str(json).ok()?;
         for (index, member) in members.into_iter().enumerate() {
             match step {
-                Step::At(wanted) if *wanted != index => {}
-                Step::At(_) => find(whole, member.get(), rest, spans)?,
-                Step::Field(_) => find(whole, member.get(), steps, spans)?,
+                Step::At(selected) if *selected != index => {}
+                Step::At(_) => find_spans(document, member.get(), rest, spans)?,
+                Step::Field(_) => find_spans(document, member.get(), path, spans)?,
             }
         }
     } else if json.trim_start().starts_with('{') {
         let Fields(fields) = serde_json::from_str(json).ok()?;
         for (name, value) in fields {
             if *step == Step::Field(name) {
-                find(whole, value.get(), rest, spans)?;
+                find_spans(document, value.get(), rest, spans)?;
             }
         }
     } else {
@@ -127,14 +130,14 @@ fn find(whole: &str, json: &str, steps: &[Step], spans: &mut Vec<Range<usize>>) 
 mod tests {
     use super::*;
 
-    fn hidden(data: &'static str, field: &str) -> String {
-        let Some(Part::Value(steps)) = part_of(field) else { panic!("{field}") };
-        let found = hide(&Bytes::from_static(data.as_bytes()), &steps);
-        String::from_utf8(found.to_vec()).expect("text")
+    fn masked(data: &'static str, field: &str) -> String {
+        let Some(Part::Value(path)) = part_of(field) else { panic!("{field}") };
+        let output = hide(&Bytes::from_static(data.as_bytes()), &path);
+        String::from_utf8(output.to_vec()).expect("text")
     }
 
     #[test]
-    fn only_what_is_named_is_hidden_and_the_rest_stays_as_it_was() {
+    fn only_selected_fields_are_masked() {
         for (data, field, expected) in [
             (r#"{"card": 4711, "x": 1.50}"#, "value.card", r#"{"card": "•••", "x": 1.50}"#),
             (r#"{"a": {"b": "s"}}"#, "value.a.b", r#"{"a": {"b": "•••"}}"#),
@@ -153,16 +156,16 @@ mod tests {
             ("card 4711", "value.a", "•••"),
             ("card 4711", "value", "•••"),
         ] {
-            assert_eq!(hidden(data, field), expected, "{data} without {field}");
+            assert_eq!(masked(data, field), expected, "{data} without {field}");
         }
     }
 
     #[test]
-    fn what_is_no_field_is_refused() {
+    fn invalid_selector_is_rejected() {
         let parse = |field: &str| {
             Masks::parse(HashMap::from([("orders".to_owned(), vec![field.to_owned()])]))
         };
-        assert_eq!(parse("header.token").expect("one").of("orders").len(), 1);
+        assert_eq!(parse("header.token").expect("valid selector").of("orders").len(), 1);
         assert!(parse("card").is_err() && parse("offset").is_err());
     }
 }

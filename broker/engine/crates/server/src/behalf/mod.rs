@@ -1,8 +1,7 @@
-//! Kafka's requests of users that another port has let in: the HTTP proxy's, the console's.
+//! An internal Kafka client for users authenticated by the HTTP proxy or the console.
 //!
-//! They walk through the handlers of the listener, with its access checks and quotas, on whichever
-//! node answers them. A user travels with each request, and only nodes of the cluster are believed
-//! who it is.
+//! Requests pass through the regular handlers, including ACL checks and quotas, on whichever node
+//! serves them. Each request carries the user's identity, which is trusted only from cluster nodes.
 
 mod calls;
 mod fetch;
@@ -25,7 +24,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
-use crate::context::{Broker, Refusal};
+use crate::context::{ApiError, Broker};
 use crate::net::Peer;
 use crate::peers::AskError;
 use crate::session::{Principal, Session};
@@ -39,107 +38,107 @@ pub use offsets::{Found, Sought};
 pub use produce::{Produced, ToProduce};
 pub use scan::{fitting, Decoded, HowToScan, Range, Scanned};
 
-/// Where other requests have their API's key.
-const FOR_A_USER: i16 = -1;
-/// Key and length.
+/// Replaces the API key in frames that start with a user identity.
+const USER_FRAME_KEY: i16 = -1;
+/// The marker and the identity's length.
 const PREFIX_BYTES: usize = 6;
-/// Sessions that are kept, for the rules that were looked up for them.
-const SESSIONS_MAX: usize = 1024;
-/// Who has used too much waits for its answer, but not longer than the one that asked for it.
-const LONGEST_PAUSE: Duration = Duration::from_secs(10);
-/// How long a request may take that waits for nothing on purpose.
+/// Sessions are cached to reuse their authorization decisions.
+const MAX_SESSIONS: usize = 1024;
+/// Caps the quota delay so that the response arrives before the caller times out.
+const MAX_THROTTLE: Duration = Duration::from_secs(10);
+/// The timeout for each request.
 const TIMEOUT: Duration = Duration::from_secs(15);
 
-/// Who asks, by which port. Cheap to clone.
+/// A serialized [`UserIdentity`]. Cheap to clone.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct User(Bytes);
 
-/// The same, in parts.
+/// An authenticated user and the origin of the request.
 #[derive(Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 pub struct UserParts {
-    /// `User:ann`, and behind it the groups that a token names.
+    /// The principal (`User:ann`), followed by any groups from its token.
     pub names: Vec<String>,
-    /// From where.
     pub host: IpAddr,
-    /// The port's name, under which the audit log has it.
+    /// The listener name recorded in the audit log.
     pub door: String,
 }
 
 impl From<&UserParts> for User {
-    fn from(parts: &UserParts) -> Self {
-        // text and numbers cannot fail
-        User(serde_json::to_vec(parts).unwrap_or_default().into())
+    fn from(identity: &UserParts) -> Self {
+        // Serializing strings and numbers cannot fail.
+        User(serde_json::to_vec(identity).unwrap_or_default().into())
     }
 }
 
 impl User {
-    /// Puts the user before the request that follows.
+    /// Writes the identity prefix of a request frame.
     pub(crate) fn put(&self, out: &mut Writer) {
-        out.i16(FOR_A_USER);
+        out.i16(USER_FRAME_KEY);
         out.i32(self.0.len() as i32);
         out.put(&self.0);
     }
 
-    /// The user that a frame names, if any, and the rest of it.
+    /// Splits a frame into its identity prefix, if any, and the request.
     ///
     /// # Errors
-    /// The frame is cut short.
+    /// Fails if the frame is truncated.
     pub(crate) fn split(mut frame: Bytes) -> Result<(Option<User>, Bytes), String> {
         let Some(&[k0, k1, l0, l1, l2, l3]) = frame.first_chunk::<PREFIX_BYTES>() else {
             return Ok((None, frame));
         };
-        if i16::from_be_bytes([k0, k1]) != FOR_A_USER {
+        if i16::from_be_bytes([k0, k1]) != USER_FRAME_KEY {
             return Ok((None, frame));
         }
         let length = i32::from_be_bytes([l0, l1, l2, l3]);
         let end = usize::try_from(length).ok().and_then(|length| length.checked_add(PREFIX_BYTES));
         let end = end.filter(|end| *end <= frame.len());
-        let end = end.ok_or("the frame is too short for the user that it names")?;
+        let end = end.ok_or("truncated user identity in frame")?;
         let user = frame.split_to(end).slice(PREFIX_BYTES..);
         Ok((Some(User(Bytes::copy_from_slice(&user))), frame))
     }
 }
 
-/// The sessions of users: one each, however many connections a user has at the other port.
+/// One session per user, regardless of the number of HTTP connections.
 #[derive(Default)]
 pub(crate) struct Sessions(Mutex<HashMap<User, Arc<Session>>>);
 
 impl Sessions {
-    /// The user's session.
+    /// Returns the user's session, creating it if necessary.
     ///
     /// # Errors
-    /// Another release of a node says it in another way.
+    /// Fails if the identity cannot be parsed, for example if another release encoded it.
     pub fn of(
         &self,
         user: &User,
         broker: &Broker,
         peer: impl FnOnce(IpAddr) -> Peer,
     ) -> Result<Arc<Session>, String> {
-        let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(session) = known.get(user) {
+        let mut sessions = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(session) = sessions.get(user) {
             return Ok(Arc::clone(session));
         }
-        let parts: UserParts =
-            serde_json::from_slice(&user.0).map_err(|error| format!("no user: {error}"))?;
-        let (first, groups) = parts.names.split_first().ok_or("the user has no name")?;
-        let name = Principal::named(first);
+        let identity: UserParts = serde_json::from_slice(&user.0)
+            .map_err(|error| format!("invalid user identity: {error}"))?;
+        let (principal, groups) =
+            identity.names.split_first().ok_or("user identity has no principal")?;
+        let name = Principal::named(principal);
         let access = Arc::clone(&broker.access);
-        let session = Session::of_user(peer(parts.host), &parts.door, access, name, groups);
-        if known.len() >= SESSIONS_MAX {
-            known.clear();
+        let session = Session::of_user(peer(identity.host), &identity.door, access, name, groups);
+        if sessions.len() >= MAX_SESSIONS {
+            sessions.clear();
         }
         let session = Arc::new(session);
-        known.insert(user.clone(), Arc::clone(&session));
+        sessions.insert(user.clone(), Arc::clone(&session));
         Ok(session)
     }
 }
 
-/// Holds up whoever has used more than its quota, as a connection is no longer read from.
+/// Delays a user that exceeded its quota. This is the equivalent of muting a connection.
 pub(crate) async fn hold_up(session: &Session) {
-    if let Some(until) = session.paused() {
-        let until = Instant::from_std(until).min(Instant::now() + LONGEST_PAUSE);
-        tokio::time::sleep_until(until).await;
+    if let Some(deadline) = session.paused() {
+        let deadline = Instant::from_std(deadline).min(Instant::now() + MAX_THROTTLE);
+        tokio::time::sleep_until(deadline).await;
     }
 }
 
@@ -157,7 +156,7 @@ impl Deputy {
         Deputy { broker: Arc::clone(broker), lanes: Arc::default(), searches }
     }
 
-    /// Without a user, this node itself asks, which may do everything.
+    /// Sends a request. Without a user, it runs with the node's unrestricted privileges.
     async fn ask<Q: Request>(
         &self,
         user: Option<&User>,
@@ -168,57 +167,57 @@ impl Deputy {
         self.broker.peers.ask_for(user, node, version, request, TIMEOUT).await
     }
 
-    /// The leader of a partition, if there is one that lives.
+    /// Returns the partition's leader if it is alive.
     fn leader(&self, topic: &str, partition: i32) -> Result<NodeId, ErrorCode> {
         let node = &self.broker.node;
         let image = node.image();
-        let found = image.partition(topic, partition);
-        let found = found.ok_or(ErrorCode::UnknownTopicOrPartition)?;
-        let leader = node.leader(found.group).filter(|info| node.is_alive(info.leader));
+        let metadata = image.partition(topic, partition);
+        let metadata = metadata.ok_or(ErrorCode::UnknownTopicOrPartition)?;
+        let leader = node.leader(metadata.group).filter(|info| node.is_alive(info.leader));
         leader.map(|info| info.leader).ok_or(ErrorCode::LeaderNotAvailable)
     }
 
-    fn here(&self) -> Result<NodeId, Refusal> {
+    fn here(&self) -> Result<NodeId, ApiError> {
         let node = self.broker.node.node_id();
         node.ok_or_else(|| ErrorCode::BrokerNotAvailable.into())
     }
 
-    /// Has the program that serves other ports on `node` answer `question`.
+    /// Sends `request` to the control plane on `node`.
     ///
     /// # Errors
-    /// It is down, or took longer than `patience`.
+    /// Fails if the node is down or does not respond within `timeout`.
     pub async fn ask_neighbour(
         &self,
         node: NodeId,
-        question: &str,
-        patience: Duration,
+        request: &str,
+        timeout: Duration,
     ) -> Result<String, String> {
-        let answer = if self.broker.node.node_id() == Some(node) {
-            let asked = self.broker.neighbours.ask(question.to_owned());
-            tokio::time::timeout(patience, asked).await.map_err(|_| "no answer in time")?
+        let response = if self.broker.node.node_id() == Some(node) {
+            let pending = self.broker.neighbours.ask(request.to_owned());
+            tokio::time::timeout(timeout, pending).await.map_err(|_| "request timed out")?
         } else {
-            let frame = Neighbours::frame(question);
-            let answer = self.broker.node.forward(node, frame, patience).await;
-            answer.map_err(|error| error.to_string())
+            let frame = Neighbours::frame(request);
+            let response = self.broker.node.forward(node, frame, timeout).await;
+            response.map_err(|error| error.to_string())
         };
-        String::from_utf8(answer?.into()).map_err(|error| error.to_string())
+        String::from_utf8(response?.into()).map_err(|error| error.to_string())
     }
 
-    /// The next question of another node, and its number.
+    /// Waits for the next control plane request and returns it with its ID.
     pub async fn next_question(&self) -> (u64, String) {
         self.broker.neighbours.next().await
     }
 
-    /// Takes the answer to a question.
-    pub fn answer(&self, number: u64, answer: String) {
-        self.broker.neighbours.answer(number, answer);
+    /// Completes a control plane request.
+    pub fn answer(&self, id: u64, response: String) {
+        self.broker.neighbours.answer(id, response);
     }
 }
 
-/// A code and what to tell a person.
-fn in_words(code: i16, message: Option<&Str>) -> Refusal {
+/// Converts a response's error code and message.
+fn in_words(code: i16, message: Option<&Str>) -> ApiError {
     let code = ErrorCode::try_from(code).unwrap_or(ErrorCode::UnknownServerError);
-    Refusal { code, message: message.map(Str::to_string) }
+    ApiError { code, message: message.map(Str::to_string) }
 }
 
 #[cfg(test)]
@@ -226,18 +225,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_frame_gives_back_its_user_and_a_cut_one_is_refused() {
-        let parts = UserParts {
+    fn user_prefix_round_trips_and_truncation_is_rejected() {
+        let identity = UserParts {
             names: vec!["User:ann".to_owned()],
             host: IpAddr::from([10, 0, 0, 1]),
             door: "http_proxy".to_owned(),
         };
-        let user = User::from(&parts);
+        let user = User::from(&identity);
         let mut out = Writer::new();
         user.put(&mut out);
         out.put(b"rest");
         let frame = out.into_bytes();
-        let split = User::split(frame.clone()).expect("whole");
+        let split = User::split(frame.clone()).expect("complete frame");
         assert_eq!(split, (Some(user), Bytes::from_static(b"rest")));
         assert!(User::split(frame.slice(..frame.len() - 5)).is_err());
         let plain = Bytes::from_static(&[0, 3, 0, 12, 0, 0, 0, 1]);

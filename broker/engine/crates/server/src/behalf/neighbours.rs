@@ -1,4 +1,4 @@
-//! Questions of one node's other ports to those of another, over the connection between nodes.
+//! Requests between the control planes of nodes, carried over the internal RPC.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -7,82 +7,82 @@ use std::sync::{Mutex, PoisonError};
 use bytes::{BufMut, Bytes, BytesMut};
 use tokio::sync::{mpsc, oneshot};
 
-/// Where Kafka's requests have their API's key.
-const FOR_A_NEIGHBOUR: i16 = -2;
-/// Questions that wait to be looked at.
-const WAITING_MAX: usize = 1024;
+/// Replaces the API key in frames addressed to the control plane.
+const CONTROL_PLANE_KEY: i16 = -2;
+const MAX_QUEUED: usize = 1024;
 
-type Question = (String, oneshot::Sender<Bytes>);
+type QueuedRequest = (String, oneshot::Sender<Bytes>);
 
-/// What other nodes ask the program around the engine.
+/// Requests waiting to be handled by this node's control plane.
 pub(crate) struct Neighbours {
-    ask: mpsc::Sender<Question>,
-    asked: tokio::sync::Mutex<mpsc::Receiver<Question>>,
-    /// Those that are being answered, and the next one's number.
-    open: Mutex<(HashMap<u64, oneshot::Sender<Bytes>>, u64)>,
+    sender: mpsc::Sender<QueuedRequest>,
+    receiver: tokio::sync::Mutex<mpsc::Receiver<QueuedRequest>>,
+    /// In-flight requests by ID, and the last assigned ID.
+    in_flight: Mutex<(HashMap<u64, oneshot::Sender<Bytes>>, u64)>,
     is_served: AtomicBool,
 }
 
 impl Default for Neighbours {
     fn default() -> Self {
-        let (ask, asked) = mpsc::channel(WAITING_MAX);
+        let (sender, receiver) = mpsc::channel(MAX_QUEUED);
         let is_served = AtomicBool::new(false);
-        Neighbours { ask, asked: asked.into(), open: Mutex::default(), is_served }
+        Neighbours { sender, receiver: receiver.into(), in_flight: Mutex::default(), is_served }
     }
 }
 
 impl Neighbours {
-    /// A question as it travels.
-    pub fn frame(question: &str) -> Bytes {
-        let mut frame = BytesMut::with_capacity(2 + question.len());
-        frame.put_i16(FOR_A_NEIGHBOUR);
-        frame.put_slice(question.as_bytes());
+    pub fn frame(request: &str) -> Bytes {
+        let mut frame = BytesMut::with_capacity(2 + request.len());
+        frame.put_i16(CONTROL_PLANE_KEY);
+        frame.put_slice(request.as_bytes());
         frame.freeze()
     }
 
-    /// The question in a frame, if it is one.
+    /// Returns the request if the frame is addressed to the control plane.
     pub fn question(frame: &Bytes) -> Option<String> {
-        let (key, question) = frame.split_first_chunk()?;
-        let is_one = i16::from_be_bytes(*key) == FOR_A_NEIGHBOUR;
-        is_one.then(|| String::from_utf8_lossy(question).into_owned())
+        let (key, request) = frame.split_first_chunk()?;
+        let is_control_plane = i16::from_be_bytes(*key) == CONTROL_PLANE_KEY;
+        is_control_plane.then(|| String::from_utf8_lossy(request).into_owned())
     }
 
-    /// Waits for the answer.
-    pub async fn ask(&self, question: String) -> Result<Bytes, String> {
+    /// Enqueues a request and waits for the response.
+    pub async fn ask(&self, request: String) -> Result<Bytes, String> {
         if !self.is_served.load(Ordering::Relaxed) {
-            return Err("nobody answers there".to_owned());
+            return Err("the node is not serving control plane requests".to_owned());
         }
-        let (answer, answered) = oneshot::channel();
-        self.ask.try_send((question, answer)).map_err(|_| "too many questions wait there")?;
-        answered.await.map_err(|_| "the question was given up".to_owned())
+        let (reply_tx, reply_rx) = oneshot::channel();
+        self.sender
+            .try_send((request, reply_tx))
+            .map_err(|_| "the node's control plane request queue is full")?;
+        reply_rx.await.map_err(|_| "the request was dropped without a response".to_owned())
     }
 
-    /// The next question that somebody still waits for.
+    /// Returns the next request whose caller is still waiting.
     pub async fn next(&self) -> (u64, String) {
         self.is_served.store(true, Ordering::Relaxed);
-        let mut asked = self.asked.lock().await;
+        let mut receiver = self.receiver.lock().await;
         loop {
-            // the sender lives as long as self
-            let Some((question, answer)) = asked.recv().await else {
+            // The channel never closes, because `self` owns the sender.
+            let Some((request, reply_tx)) = receiver.recv().await else {
                 return std::future::pending().await;
             };
-            if answer.is_closed() {
+            if reply_tx.is_closed() {
                 continue;
             }
-            let mut open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
-            let (waiting, next) = &mut *open;
-            waiting.retain(|_, answer| !answer.is_closed());
+            let mut in_flight = self.in_flight.lock().unwrap_or_else(PoisonError::into_inner);
+            let (waiting, next) = &mut *in_flight;
+            waiting.retain(|_, reply_tx| !reply_tx.is_closed());
             *next += 1;
-            waiting.insert(*next, answer);
-            return (*next, question);
+            waiting.insert(*next, reply_tx);
+            return (*next, request);
         }
     }
 
-    /// Takes an answer; who has gone meanwhile does not hear it.
-    pub fn answer(&self, number: u64, answer: String) {
-        let mut open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(waiting) = open.0.remove(&number) {
-            let _ = waiting.send(answer.into());
+    /// Delivers a response, or discards it if the caller is gone.
+    pub fn answer(&self, id: u64, response: String) {
+        let mut in_flight = self.in_flight.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(waiting) = in_flight.0.remove(&id) {
+            let _ = waiting.send(response.into());
         }
     }
 }
@@ -92,18 +92,18 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_question_is_answered_once_somebody_serves() {
-        let neighbours = std::sync::Arc::new(Neighbours::default());
-        assert!(neighbours.ask("early".to_owned()).await.is_err(), "nobody serves yet");
-        let serving = std::sync::Arc::clone(&neighbours);
+    async fn request_succeeds_once_a_handler_is_running() {
+        let requests = std::sync::Arc::new(Neighbours::default());
+        assert!(requests.ask("early".to_owned()).await.is_err(), "no handler yet");
+        let serving = std::sync::Arc::clone(&requests);
         let served = tokio::spawn(async move {
-            let (number, question) = serving.next().await;
-            serving.answer(number, format!("{question}?"));
+            let (id, request) = serving.next().await;
+            serving.answer(id, format!("{request}?"));
         });
         tokio::task::yield_now().await;
         let frame = Neighbours::frame("who");
-        let question = Neighbours::question(&frame).expect("one");
-        assert_eq!(neighbours.ask(question).await.as_deref(), Ok(&b"who?"[..]));
+        let request = Neighbours::question(&frame).expect("control plane frame");
+        assert_eq!(requests.ask(request).await.as_deref(), Ok(&b"who?"[..]));
         served.await.expect("ran");
         assert_eq!(Neighbours::question(&Bytes::from_static(&[0, 3, 0, 12])), None);
     }

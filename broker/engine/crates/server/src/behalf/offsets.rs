@@ -1,4 +1,4 @@
-//! Where partitions begin and end, and which record was first at a time.
+//! Looks up log start offsets, log end offsets and offsets by timestamp.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -13,121 +13,117 @@ use tokio::time::Instant;
 
 use super::{Deputy, User};
 
-/// The last version that every release answers.
+/// The latest version that every release supports.
 const VERSION: i16 = 9;
 
-/// How long a partition may be without a leader.
-const PATIENCE: Duration = Duration::from_secs(5);
-const RETRY_AFTER: Duration = Duration::from_millis(50);
+/// How long to retry while a partition is leaderless.
+const LEADER_TIMEOUT: Duration = Duration::from_secs(5);
+const RETRY_BACKOFF: Duration = Duration::from_millis(50);
 
-/// An offset that is looked for.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Sought {
-    /// Its topic.
     pub topic: String,
-    /// The partition.
     pub partition: i32,
-    /// As in the request: -1 is the end, -2 the beginning, others are Unix milliseconds.
+    /// As in ListOffsets: -1 for latest, -2 for earliest, otherwise Unix milliseconds.
     pub timestamp: i64,
 }
 
-/// What was found.
 #[derive(Clone, Debug, Serialize)]
 pub struct Found {
     topic: String,
     partition: i32,
     error: i16,
-    /// -1: no record is as late as that.
+    /// -1 if no record is at or after the timestamp.
     offset: i64,
     timestamp: i64,
 }
 
 impl Deputy {
-    /// Asks the partitions' leaders, and waits a little where there is none. Without a user, this
-    /// node itself asks.
+    /// Queries the partition leaders, retrying briefly during elections. Without a user, the
+    /// request runs with the node's own privileges.
     pub async fn list_offsets(
         &self,
         user: Option<&User>,
-        sought: Vec<Sought>,
+        queries: Vec<Sought>,
         read_committed: bool,
     ) -> Vec<Found> {
-        let until = Instant::now() + PATIENCE;
-        let mut found: Vec<Found> = sought.iter().map(Found::failed).collect();
+        let deadline = Instant::now() + LEADER_TIMEOUT;
+        let mut offsets: Vec<Found> = queries.iter().map(Found::failed).collect();
         loop {
-            self.look(user, &sought, read_committed, &mut found).await;
-            if !found.iter().any(Found::may_yet_come) || Instant::now() >= until {
-                return found;
+            self.query_leaders(user, &queries, read_committed, &mut offsets).await;
+            if !offsets.iter().any(Found::is_retriable) || Instant::now() >= deadline {
+                return offsets;
             }
-            tokio::time::sleep(RETRY_AFTER).await;
+            tokio::time::sleep(RETRY_BACKOFF).await;
         }
     }
 
-    /// Asks each leader once for what is still missing.
-    async fn look(
+    /// Sends one request per leader for the unresolved queries.
+    async fn query_leaders(
         &self,
         user: Option<&User>,
-        sought: &[Sought],
+        queries: &[Sought],
         read_committed: bool,
-        found: &mut [Found],
+        offsets: &mut [Found],
     ) {
         let mut by_leader: HashMap<NodeId, Vec<usize>> = HashMap::new();
-        for (at, one) in sought.iter().enumerate() {
-            if !found[at].may_yet_come() {
+        for (index, query) in queries.iter().enumerate() {
+            if !offsets[index].is_retriable() {
                 continue;
             }
-            match self.leader(&one.topic, one.partition) {
-                Ok(leader) => by_leader.entry(leader).or_default().push(at),
-                Err(code) => found[at].error = code.code(),
+            match self.leader(&query.topic, query.partition) {
+                Ok(leader) => by_leader.entry(leader).or_default().push(index),
+                Err(code) => offsets[index].error = code.code(),
             }
         }
-        let mut asked = JoinSet::new();
-        for (leader, places) in by_leader {
-            let request = request(places.iter().map(|&at| &sought[at]), read_committed);
-            let (deputy, user) = (self.clone(), user.cloned());
-            asked.spawn(async move {
-                let answer = deputy.ask(user.as_ref(), leader, VERSION, &request).await;
-                (places, answer)
+        let mut requests = JoinSet::new();
+        for (leader, indexes) in by_leader {
+            let request = request(indexes.iter().map(|&index| &queries[index]), read_committed);
+            let (client, user) = (self.clone(), user.cloned());
+            requests.spawn(async move {
+                let response = client.ask(user.as_ref(), leader, VERSION, &request).await;
+                (indexes, response)
             });
         }
-        while let Some(Ok((places, answer))) = asked.join_next().await {
-            let Ok(answer) = answer else { continue };
-            // a topic an entry, in the order of the request
-            let partitions = answer.topics.into_iter().flat_map(|topic| topic.partitions);
-            for (at, partition) in places.into_iter().zip(partitions) {
-                found[at].error = partition.error_code;
-                found[at].offset = partition.offset;
-                found[at].timestamp = partition.timestamp;
+        while let Some(Ok((indexes, response))) = requests.join_next().await {
+            let Ok(response) = response else { continue };
+            // The response has one topic entry per query, in request order.
+            let partitions = response.topics.into_iter().flat_map(|topic| topic.partitions);
+            for (index, partition) in indexes.into_iter().zip(partitions) {
+                offsets[index].error = partition.error_code;
+                offsets[index].offset = partition.offset;
+                offsets[index].timestamp = partition.timestamp;
             }
         }
     }
 }
 
 impl Found {
-    fn failed(sought: &Sought) -> Found {
-        let Sought { topic, partition, .. } = sought.clone();
+    fn failed(query: &Sought) -> Found {
+        let Sought { topic, partition, .. } = query.clone();
         let error = ErrorCode::LeaderNotAvailable.code();
         Found { topic, partition, error, offset: -1, timestamp: -1 }
     }
 
-    /// An election cures it.
-    fn may_yet_come(&self) -> bool {
+    /// Returns whether a leader election can resolve the error.
+    fn is_retriable(&self) -> bool {
         let code = ErrorCode::try_from(self.error);
         matches!(code, Ok(ErrorCode::LeaderNotAvailable | ErrorCode::NotLeaderOrFollower))
     }
 }
 
 fn request<'a>(
-    sought: impl Iterator<Item = &'a Sought>,
+    queries: impl Iterator<Item = &'a Sought>,
     read_committed: bool,
 ) -> ListOffsetsRequest {
-    let topics = sought.map(|one| {
+    let topics = queries.map(|query| {
         let partition = ListOffsetsPartition {
-            partition_index: one.partition,
-            timestamp: one.timestamp,
+            partition_index: query.partition,
+            timestamp: query.timestamp,
             ..Default::default()
         };
-        ListOffsetsTopic { name: Str::from(&one.topic), partitions: vec![partition] }
+        ListOffsetsTopic { name: Str::from(&query.topic), partitions: vec![partition] }
     });
     ListOffsetsRequest {
         replica_id: -1,

@@ -1,8 +1,8 @@
-//! Records in small numbers, of many callers at once.
+//! Batches small produce calls from many concurrent callers.
 //!
-//! What comes for a partition while a batch is on its way there waits for it, and goes with the
-//! next: a lone record does not wait, and thousands a second make batches. A batch that a partition
-//! refuses for a record is halved until that record stands alone, so that the others get through.
+//! Records that arrive while a partition has a batch in flight go into the next batch. A single
+//! record is therefore sent immediately, and high rates produce large batches. A batch rejected
+//! because of one record is bisected until that record is isolated, so that the others succeed.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -22,165 +22,159 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use super::{in_words, Deputy, User};
-use crate::context::Refusal;
+use crate::context::ApiError;
 use crate::peers::AskError;
 
-/// The last versions that name topics.
+/// The last versions that identify topics by name.
 const PRODUCE_VERSION: i16 = 12;
 const METADATA_VERSION: i16 = 12;
 /// How long a record may wait for a leader, or for enough replicas.
-const PATIENCE: Duration = Duration::from_secs(10);
+const DELIVERY_TIMEOUT: Duration = Duration::from_secs(10);
 const WRITE_TIMEOUT_MS: i32 = 10_000;
-const RETRY_AFTER: Duration = Duration::from_millis(50);
-/// A batch takes no more records once it has this much.
+const RETRY_BACKOFF: Duration = Duration::from_millis(50);
+/// Maximum batch size, unless a single record is larger.
 const BATCH_BYTES: usize = 512 << 10;
-/// Records of all callers that wait.
-const WAITING_BYTES_MAX: usize = 64 << 20;
-/// What a record takes beside its data.
-const RECORD_BYTES: usize = 128;
-/// Records without a key stay with a partition for so many bytes: that makes batches.
-const STAY_BYTES: usize = 64 << 10;
-/// Topics whose partition is remembered.
-const STAYS_MAX: usize = 10_000;
+/// Limit on buffered records across all callers.
+const MAX_BUFFERED_BYTES: usize = 64 << 20;
+const RECORD_OVERHEAD_BYTES: usize = 128;
+/// Keyless records stick to one partition for this many bytes to improve batching.
+const STICKY_BYTES: usize = 64 << 10;
+const MAX_STICKY_TOPICS: usize = 10_000;
 
 /// A record to write: partition, key, value, headers, Unix milliseconds.
 #[derive(Debug, Deserialize)]
 pub struct ToProduce(
     Option<i32>,
-    Data,
-    Data,
-    #[serde(default)] Vec<(String, Data)>,
+    Base64Bytes,
+    Base64Bytes,
+    #[serde(default)] Vec<(String, Base64Bytes)>,
     #[serde(default)] Option<i64>,
 );
 
-/// Bytes that came in base64.
+/// Bytes decoded from base64.
 #[derive(Debug)]
-struct Data(Option<Vec<u8>>);
+struct Base64Bytes(Option<Vec<u8>>);
 
-impl<'de> Deserialize<'de> for Data {
-    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-        let text = Option::<std::borrow::Cow<'de, str>>::deserialize(from)?;
+impl<'de> Deserialize<'de> for Base64Bytes {
+    fn deserialize<D: Deserializer<'de>>(next: D) -> Result<Self, D::Error> {
+        let text = Option::<std::borrow::Cow<'de, str>>::deserialize(next)?;
         let bytes = text.map(|text| BASE64_STANDARD.decode(text.as_bytes())).transpose();
-        bytes.map(Data).map_err(serde::de::Error::custom)
+        bytes.map(Base64Bytes).map_err(serde::de::Error::custom)
     }
 }
 
 impl ToProduce {
     fn size(&self) -> usize {
-        let sized = |data: &Data| data.0.as_ref().map_or(0, Vec::len);
-        let headers = self.3.iter().map(|(name, value)| name.len() + sized(value));
-        RECORD_BYTES + sized(&self.1) + sized(&self.2) + headers.sum::<usize>()
+        let len_of = |data: &Base64Bytes| data.0.as_ref().map_or(0, Vec::len);
+        let headers = self.3.iter().map(|(name, value)| name.len() + len_of(value));
+        RECORD_OVERHEAD_BYTES + len_of(&self.1) + len_of(&self.2) + headers.sum::<usize>()
     }
 }
 
-/// What became of a record.
+/// The result of producing one record.
 #[derive(Clone, Debug, Serialize)]
 #[serde(untagged)]
 pub enum Produced {
-    /// It is as durable as its topic asks.
+    /// Written with the durability that the topic is configured for.
     Done {
-        /// Its partition.
         partition: i32,
-        /// Its offset there.
         offset: i64,
         /// Unix milliseconds.
         timestamp: i64,
     },
-    /// It is not there, as far as anybody knows.
+    /// The write was not acknowledged.
     Failed {
-        /// Kafka's code.
+        /// The Kafka error code.
         error: i16,
-        /// Why.
         message: String,
-        /// Whether another attempt may succeed.
         again: bool,
     },
 }
 
-impl From<Refusal> for Produced {
-    fn from(refusal: Refusal) -> Self {
-        let message = refusal.text().map(|text| text.to_string()).unwrap_or_default();
-        let (error, again) = (refusal.code.code(), refusal.code.retriable());
-        Produced::Failed { error, message, again }
+impl From<ApiError> for Produced {
+    fn from(failure: ApiError) -> Self {
+        let message = failure.text().map(|text| text.to_string()).unwrap_or_default();
+        let (error, retriable) = (failure.code.code(), failure.code.retriable());
+        Produced::Failed { error, message, again: retriable }
     }
 }
 
-struct Waiting {
+struct PendingRecord {
     record: ToProduce,
     timestamp: i64,
-    until: Instant,
-    /// Who waits to hear what became of it.
-    answer: oneshot::Sender<Produced>,
+    deadline: Instant,
+    reply_tx: oneshot::Sender<Produced>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-struct Lane {
+struct QueueKey {
     user: User,
     topic: Arc<str>,
     partition: i32,
 }
 
-/// Where records without a key go at the moment.
+/// The current partition for a topic's keyless records.
 #[derive(Clone, Copy, Default)]
-struct Stay {
+struct StickyPartition {
     partition: i32,
     bytes: usize,
 }
 
-/// Records on their way, by user and partition: a lane is there while somebody serves it.
+/// Pending records by user and partition. A queue exists exactly as long as a task drains it.
 #[derive(Default)]
 pub(super) struct Lanes {
-    waiting: Mutex<HashMap<Lane, VecDeque<Waiting>>>,
-    stays: Mutex<HashMap<Arc<str>, Stay>>,
+    pending: Mutex<HashMap<QueueKey, VecDeque<PendingRecord>>>,
+    sticky_by_topic: Mutex<HashMap<Arc<str>, StickyPartition>>,
     bytes: AtomicUsize,
 }
 
 impl Lanes {
-    fn lock(&self) -> MutexGuard<'_, HashMap<Lane, VecDeque<Waiting>>> {
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> MutexGuard<'_, HashMap<QueueKey, VecDeque<PendingRecord>>> {
+        self.pending.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// What goes into the next batch; nothing: the lane is gone.
-    fn next_batch(&self, lane: &Lane) -> Vec<Waiting> {
-        let mut lanes = self.lock();
-        let Some(waiting) = lanes.get_mut(lane) else { return Vec::new() };
+    /// Takes the next batch. If there is none, removes the queue.
+    fn next_batch(&self, queue_key: &QueueKey) -> Vec<PendingRecord> {
+        let mut queues = self.lock();
+        let Some(pending) = queues.get_mut(queue_key) else { return Vec::new() };
         let (mut batch, mut bytes) = (Vec::new(), 0);
-        while let Some(next) = waiting.front() {
+        while let Some(next) = pending.front() {
             bytes += next.record.size();
             if bytes > BATCH_BYTES && !batch.is_empty() {
                 break;
             }
-            batch.extend(waiting.pop_front());
+            batch.extend(pending.pop_front());
         }
         if batch.is_empty() {
-            lanes.remove(lane);
+            queues.remove(queue_key);
         }
         batch
     }
 
-    /// The partition for a record without a key.
-    fn stay(&self, topic: &Arc<str>, partitions: i32, size: usize, random: u64) -> i32 {
-        let mut stays = self.stays.lock().unwrap_or_else(PoisonError::into_inner);
-        if stays.len() > STAYS_MAX {
-            stays.clear();
+    /// Returns the partition for a record without a key.
+    fn sticky(&self, topic: &Arc<str>, partitions: i32, size: usize, random: u64) -> i32 {
+        let mut sticky_by_topic =
+            self.sticky_by_topic.lock().unwrap_or_else(PoisonError::into_inner);
+        if sticky_by_topic.len() > MAX_STICKY_TOPICS {
+            sticky_by_topic.clear();
         }
-        let is_new = !stays.contains_key(topic);
-        let stay = stays.entry(Arc::clone(topic)).or_default();
-        if is_new || stay.bytes > STAY_BYTES || stay.partition >= partitions {
-            // one further, so that each has its turn; nodes begin somewhere
-            let from = if is_new { (random % 1024) as i32 } else { stay.partition + 1 };
-            *stay = Stay { partition: from % partitions.max(1), bytes: 0 };
+        let is_new = !sticky_by_topic.contains_key(topic);
+        let sticky = sticky_by_topic.entry(Arc::clone(topic)).or_default();
+        if is_new || sticky.bytes > STICKY_BYTES || sticky.partition >= partitions {
+            // Rotate through the partitions, starting at a random one on each node.
+            let next = if is_new { (random % 1024) as i32 } else { sticky.partition + 1 };
+            *sticky = StickyPartition { partition: next % partitions.max(1), bytes: 0 };
         }
-        stay.bytes += size;
-        stay.partition
+        sticky.bytes += size;
+        sticky.partition
     }
 }
 
 impl Deputy {
-    /// Writes records, and tells what became of each, in their order.
+    /// Produces records and returns their results in the same order.
     ///
     /// # Errors
-    /// Too many records wait already.
+    /// Fails if the buffer is full.
     pub async fn produce(
         &self,
         user: &User,
@@ -188,199 +182,214 @@ impl Deputy {
         records: Vec<ToProduce>,
     ) -> Result<Vec<Produced>, String> {
         let size: usize = records.iter().map(ToProduce::size).sum();
-        let lanes = &self.lanes;
-        if lanes.bytes.fetch_add(size, Ordering::Relaxed) + size > WAITING_BYTES_MAX {
-            lanes.bytes.fetch_sub(size, Ordering::Relaxed);
-            return Err("too many records wait to be written".to_owned());
+        let accumulator = &self.lanes;
+        if accumulator.bytes.fetch_add(size, Ordering::Relaxed) + size > MAX_BUFFERED_BYTES {
+            accumulator.bytes.fetch_sub(size, Ordering::Relaxed);
+            return Err("too many records are waiting to be written; retry later".to_owned());
         }
-        let produced = self.place(user, topic, records).await;
-        lanes.bytes.fetch_sub(size, Ordering::Relaxed);
+        let produced = self.partition_and_send(user, topic, records).await;
+        accumulator.bytes.fetch_sub(size, Ordering::Relaxed);
         Ok(produced)
     }
 
-    async fn place(&self, user: &User, topic: &str, records: Vec<ToProduce>) -> Vec<Produced> {
+    async fn partition_and_send(
+        &self,
+        user: &User,
+        topic: &str,
+        records: Vec<ToProduce>,
+    ) -> Vec<Produced> {
         let partitions = match self.partitions(user, topic).await {
             Ok(partitions) => partitions,
-            Err(refusal) => {
-                let failed = Produced::from(refusal);
+            Err(error) => {
+                let failed = Produced::from(error);
                 return records.iter().map(|_| failed.clone()).collect();
             }
         };
         let env = &self.broker.env;
-        let (now_ms, until) = (env.clock.now_ms(), Instant::now() + PATIENCE);
+        let (now_ms, deadline) = (env.clock.now_ms(), Instant::now() + DELIVERY_TIMEOUT);
         let topic: Arc<str> = Arc::from(topic);
-        let mut answers = Vec::with_capacity(records.len());
+        let mut receivers = Vec::with_capacity(records.len());
         for record in records {
             let partition = match (record.0, &record.1 .0) {
                 (Some(partition), _) => partition,
                 (None, Some(key)) => partitioner::partition(key, partitions),
                 (None, None) => {
                     let random = env.random.next_u64();
-                    self.lanes.stay(&topic, partitions, record.size(), random)
+                    self.lanes.sticky(&topic, partitions, record.size(), random)
                 }
             };
-            let (answer, answered) = oneshot::channel();
-            answers.push(answered);
+            let (reply_tx, reply_rx) = oneshot::channel();
+            receivers.push(reply_rx);
             if !(0..partitions).contains(&partition) {
-                let why = format!("the topic has partitions 0 to {}", partitions - 1);
-                let refusal = Refusal::new(ErrorCode::InvalidPartitions, why);
-                let _ = answer.send(refusal.into());
+                let reason = format!("the topic has partitions 0 to {}", partitions - 1);
+                let error = ApiError::new(ErrorCode::InvalidPartitions, reason);
+                let _ = reply_tx.send(error.into());
                 continue;
             }
             let timestamp = record.4.unwrap_or(now_ms);
-            let waiting = Waiting { record, timestamp, until, answer };
-            self.enter(Lane { user: user.clone(), topic: Arc::clone(&topic), partition }, waiting);
+            let pending = PendingRecord { record, timestamp, deadline, reply_tx };
+            self.enqueue(
+                QueueKey { user: user.clone(), topic: Arc::clone(&topic), partition },
+                pending,
+            );
         }
-        let mut produced = Vec::with_capacity(answers.len());
-        for answer in answers {
-            let gone = || Refusal::from(ErrorCode::UnknownServerError).into();
-            produced.push(answer.await.unwrap_or_else(|_| gone()));
+        let mut produced = Vec::with_capacity(receivers.len());
+        for reply_tx in receivers {
+            let dropped = || ApiError::from(ErrorCode::UnknownServerError).into();
+            produced.push(reply_tx.await.unwrap_or_else(|_| dropped()));
         }
         produced
     }
 
-    /// The partitions of a topic, which is created if the cluster does that.
-    async fn partitions(&self, user: &User, topic: &str) -> Result<i32, Refusal> {
-        let until = Instant::now() + PATIENCE;
-        let known = || {
+    /// Returns the partition count, creating the topic if auto-creation is enabled.
+    async fn partitions(&self, user: &User, topic: &str) -> Result<i32, ApiError> {
+        let deadline = Instant::now() + DELIVERY_TIMEOUT;
+        let partition_count = || {
             let image = self.broker.node.image();
             image.topic(topic).and_then(|topic| i32::try_from(topic.partitions.len()).ok())
         };
         loop {
-            if let Some(partitions) = known() {
+            if let Some(partitions) = partition_count() {
                 return Ok(partitions);
             }
-            let asked = MetadataRequestTopic { name: Some(Str::from(topic)), ..Default::default() };
+            let requested_topic =
+                MetadataRequestTopic { name: Some(Str::from(topic)), ..Default::default() };
             let request = MetadataRequest {
-                topics: Some(vec![asked]),
+                topics: Some(vec![requested_topic]),
                 allow_auto_topic_creation: true,
                 ..Default::default()
             };
-            let answer = self.ask(Some(user), self.here()?, METADATA_VERSION, &request).await;
-            let answer = answer
-                .map_err(|error| Refusal::new(ErrorCode::BrokerNotAvailable, error.to_string()))?;
-            let code = answer.topics.first().map_or(0, |topic| topic.error_code);
+            let response = self.ask(Some(user), self.here()?, METADATA_VERSION, &request).await;
+            let response = response
+                .map_err(|error| ApiError::new(ErrorCode::BrokerNotAvailable, error.to_string()))?;
+            let code = response.topics.first().map_or(0, |topic| topic.error_code);
             match ErrorCode::try_from(code) {
-                Ok(ErrorCode::None | ErrorCode::LeaderNotAvailable) if Instant::now() < until => {
-                    tokio::time::sleep(RETRY_AFTER).await;
+                Ok(ErrorCode::None | ErrorCode::LeaderNotAvailable)
+                    if Instant::now() < deadline =>
+                {
+                    tokio::time::sleep(RETRY_BACKOFF).await;
                 }
                 _ => return Err(in_words(code, None)),
             }
         }
     }
 
-    /// Queues a record; the first one of a lane has it served.
-    fn enter(&self, lane: Lane, waiting: Waiting) {
-        let mut lanes = self.lanes.lock();
-        if let Some(queue) = lanes.get_mut(&lane) {
-            queue.push_back(waiting);
+    /// Enqueues a record and spawns a sender task if the queue is new.
+    fn enqueue(&self, queue_key: QueueKey, pending: PendingRecord) {
+        let mut queues = self.lanes.lock();
+        if let Some(queue) = queues.get_mut(&queue_key) {
+            queue.push_back(pending);
             return;
         }
-        lanes.insert(lane.clone(), VecDeque::from([waiting]));
-        drop(lanes);
-        let deputy = self.clone();
+        queues.insert(queue_key.clone(), VecDeque::from([pending]));
+        drop(queues);
+        let client = self.clone();
         tokio::spawn(async move {
-            // those that arrive in the same moment go along
+            // Let concurrently arriving records join the first batch.
             tokio::task::yield_now().await;
             loop {
-                let batch = deputy.lanes.next_batch(&lane);
+                let batch = client.lanes.next_batch(&queue_key);
                 if batch.is_empty() {
                     return;
                 }
-                deputy.write(&lane, batch).await;
+                client.write(&queue_key, batch).await;
             }
         });
     }
 
-    async fn write(&self, lane: &Lane, batch: Vec<Waiting>) {
+    async fn write(&self, queue_key: &QueueKey, batch: Vec<PendingRecord>) {
         let mut parts = vec![batch];
         while let Some(mut part) = parts.pop() {
-            match self.try_write(lane, &part).await {
-                Ok(done) => {
-                    for (delta, waiting) in (0..).zip(part) {
-                        let stamped = done.log_append_time_ms >= 0;
+            match self.try_write(queue_key, &part).await {
+                Ok(written) => {
+                    for (delta, pending) in (0..).zip(part) {
+                        let stamped = written.log_append_time_ms >= 0;
                         let produced = Produced::Done {
-                            partition: lane.partition,
-                            offset: done.base_offset + delta,
+                            partition: queue_key.partition,
+                            offset: written.base_offset + delta,
                             timestamp: if stamped {
-                                done.log_append_time_ms
+                                written.log_append_time_ms
                             } else {
-                                waiting.timestamp
+                                pending.timestamp
                             },
                         };
-                        let _ = waiting.answer.send(produced);
+                        let _ = pending.reply_tx.send(produced);
                     }
                 }
-                Err(refusal) if part.len() > 1 && is_about_records(refusal.code) => {
+                Err(error) if part.len() > 1 && is_record_error(error.code) => {
                     let second = part.split_off(part.len() / 2);
-                    // the first half comes next: records keep their order
+                    // Pop the first half next to preserve record order.
                     parts.extend([second, part]);
                 }
-                Err(refusal) => {
-                    let failed = Produced::from(refusal);
-                    for waiting in part {
-                        let _ = waiting.answer.send(failed.clone());
+                Err(error) => {
+                    let failed = Produced::from(error);
+                    for pending in part {
+                        let _ = pending.reply_tx.send(failed.clone());
                     }
                 }
             }
         }
     }
 
-    /// Has the leader write a batch, and tries again as long as it surely was not written.
+    /// Sends a batch to the leader. Retries only errors that guarantee it was not written.
     async fn try_write(
         &self,
-        lane: &Lane,
-        batch: &[Waiting],
-    ) -> Result<PartitionProduceResponse, Refusal> {
-        let until = batch.iter().map(|waiting| waiting.until).min().unwrap_or_else(Instant::now);
-        let request = request(lane, batch)?;
+        queue_key: &QueueKey,
+        batch: &[PendingRecord],
+    ) -> Result<PartitionProduceResponse, ApiError> {
+        let deadline =
+            batch.iter().map(|pending| pending.deadline).min().unwrap_or_else(Instant::now);
+        let request = request(queue_key, batch)?;
         loop {
-            let refusal = match self.leader(&lane.topic, lane.partition) {
+            let failure = match self.leader(&queue_key.topic, queue_key.partition) {
                 Ok(leader) => match self
-                    .ask(Some(&lane.user), leader, PRODUCE_VERSION, &request)
+                    .ask(Some(&queue_key.user), leader, PRODUCE_VERSION, &request)
                     .await
                 {
-                    Ok(answer) => {
-                        let topics = answer.responses.into_iter();
+                    Ok(response) => {
+                        let topics = response.responses.into_iter();
                         let mut partitions = topics.flat_map(|topic| topic.partition_responses);
-                        let done = partitions.next().ok_or(ErrorCode::UnknownServerError)?;
-                        if done.error_code == 0 {
-                            return Ok(done);
+                        let written = partitions.next().ok_or(ErrorCode::UnknownServerError)?;
+                        if written.error_code == 0 {
+                            return Ok(written);
                         }
-                        let why = done.record_errors.into_iter().next();
-                        let why = why.and_then(|one| one.batch_index_error_message);
-                        in_words(done.error_code, why.or(done.error_message).as_ref())
+                        let reason = written.record_errors.into_iter().next();
+                        let reason = reason.and_then(|error| error.batch_index_error_message);
+                        in_words(written.error_code, reason.or(written.error_message).as_ref())
                     }
-                    Err(AskError::NotSent(why)) => Refusal::new(ErrorCode::LeaderNotAvailable, why),
-                    // it may have been written
+                    Err(AskError::NotSent(reason)) => {
+                        ApiError::new(ErrorCode::LeaderNotAvailable, reason)
+                    }
+                    // The batch may have been written, so a retry could duplicate it.
                     Err(error) => {
-                        return Err(Refusal::new(ErrorCode::NetworkException, error.to_string()))
+                        return Err(ApiError::new(ErrorCode::NetworkException, error.to_string()))
                     }
                 },
                 Err(ErrorCode::LeaderNotAvailable) => ErrorCode::LeaderNotAvailable.into(),
                 Err(code) => return Err(code.into()),
             };
-            if !was_not_written(refusal.code) || Instant::now() + RETRY_AFTER >= until {
-                return Err(refusal);
+            if !was_not_written(failure.code) || Instant::now() + RETRY_BACKOFF >= deadline {
+                return Err(failure);
             }
-            tokio::time::sleep(RETRY_AFTER).await;
+            tokio::time::sleep(RETRY_BACKOFF).await;
         }
     }
 }
 
-fn request(lane: &Lane, batch: &[Waiting]) -> Result<ProduceRequest, Refusal> {
+fn request(queue_key: &QueueKey, batch: &[PendingRecord]) -> Result<ProduceRequest, ApiError> {
     let mut builder = BatchBuilder::new();
-    for Waiting { record: ToProduce(_, key, value, headers, _), timestamp, .. } in batch {
+    for PendingRecord { record: ToProduce(_, key, value, headers, _), timestamp, .. } in batch {
         let headers: Vec<(&str, Option<&[u8]>)> =
             headers.iter().map(|(name, value)| (name.as_str(), value.0.as_deref())).collect();
         builder.push(*timestamp, key.0.as_deref(), value.0.as_deref(), &headers);
     }
     let built = builder.build();
     let records =
-        built.map_err(|error| Refusal::new(ErrorCode::MessageTooLarge, error.to_string()))?;
-    let partition = PartitionProduceData { index: lane.partition, records: Some(records.into()) };
+        built.map_err(|error| ApiError::new(ErrorCode::MessageTooLarge, error.to_string()))?;
+    let partition =
+        PartitionProduceData { index: queue_key.partition, records: Some(records.into()) };
     let topic = TopicProduceData {
-        name: Str::from(&*lane.topic),
+        name: Str::from(&*queue_key.topic),
         partition_data: vec![partition],
         ..Default::default()
     };
@@ -392,17 +401,17 @@ fn request(lane: &Lane, batch: &[Waiting]) -> Result<ProduceRequest, Refusal> {
     })
 }
 
-/// Refusals that one record of a batch can be the reason for.
-fn is_about_records(code: ErrorCode) -> bool {
+/// Returns whether a single record in a batch can cause this error.
+fn is_record_error(code: ErrorCode) -> bool {
     use ErrorCode::{InvalidRecord, InvalidTimestamp, MessageTooLarge, RecordListTooLarge};
     matches!(code, InvalidRecord | InvalidTimestamp | MessageTooLarge | RecordListTooLarge)
 }
 
-/// Refusals after which a batch can be sent again without being there twice.
+/// Returns whether a retry after this error cannot create duplicates.
 fn was_not_written(code: ErrorCode) -> bool {
     use ErrorCode as E;
-    // a leader may hear of a new topic later than this node
-    let is_young = code == E::UnknownTopicOrPartition;
-    is_young
+    // The leader may learn about a new topic later than this node.
+    let may_be_new_topic = code == E::UnknownTopicOrPartition;
+    may_be_new_topic
         || matches!(code, E::LeaderNotAvailable | E::NotEnoughReplicas | E::NotLeaderOrFollower)
 }

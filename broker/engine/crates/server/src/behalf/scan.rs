@@ -1,4 +1,4 @@
-//! Records that fit a filter: read and looked at here, so that only those travel that are shown.
+//! Filters records in the engine, so that only matches are passed to the control plane.
 
 use std::cell::OnceCell;
 use std::collections::VecDeque;
@@ -12,16 +12,16 @@ use super::filter::{Filter, Looked, Unreadable};
 use super::mask::Masks;
 use super::{Deputy, User};
 
-/// What a search reads at a time.
-const SEARCHED_BYTES: i32 = 8 << 20;
-/// What is read for each record that is only shown.
-const SHOWN_BYTES: usize = 16 << 10;
-/// An open transaction holds records back for longer: then they are left for another time.
+/// Fetch size for filtered scans.
+const SEARCH_FETCH_BYTES: i32 = 8 << 20;
+/// Fetch size per requested record for unfiltered scans.
+const FETCH_BYTES_PER_RECORD: usize = 16 << 10;
+/// Records that an open transaction blocks for longer than this are left for a later scan.
 const WAIT_MS: u64 = 500;
-/// Searches that a node runs at a time; others wait, and clients are served meanwhile.
+/// Concurrent searches per node, limited so that they cannot starve Kafka clients.
 pub(super) const SEARCHES: usize = 2;
 
-/// A part of a partition's log: from one offset to before another.
+/// A half-open offset range of a partition.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Range {
@@ -31,7 +31,7 @@ pub struct Range {
     to: i64,
 }
 
-/// How many records are wanted of each partition, and which ones of too many.
+/// Per-partition result limits, and whether to keep the newest or the oldest matches.
 #[derive(Clone, Copy, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct HowToScan {
@@ -40,7 +40,7 @@ pub struct HowToScan {
     keep_bytes: usize,
 }
 
-/// What a partition has that fits.
+/// The matching records of one partition.
 #[derive(Debug, Serialize)]
 pub struct Scanned {
     topic: String,
@@ -51,107 +51,128 @@ pub struct Scanned {
     bytes: u64,
     /// Oldest first.
     records: VecDeque<Shown>,
-    /// Offsets of those among them that may fit: only their schema says.
+    /// Offsets of returned records that must be decoded with their schema to confirm the match.
     unsure: Vec<i64>,
-    /// Where to go on for more of this range: some that fit are left out. Before this offset if the
-    /// newest were wanted, else from it on.
+    /// Set if the results were truncated. A scan for the newest records continues below this
+    /// offset; any other scan continues at it.
     cut: Option<i64>,
 }
 
 impl Scanned {
     fn new(range: &Range) -> Scanned {
-        let (error, damage, looked_at, bytes) = Default::default();
-        let (records, unsure, cut) = Default::default();
+        let (error, decode_error, scanned_records, bytes) = Default::default();
+        let (records, undecided, truncated_at) = Default::default();
         let (topic, partition) = (range.topic.clone(), range.partition);
-        Scanned { topic, partition, error, damage, looked_at, bytes, records, unsure, cut }
+        Scanned {
+            topic,
+            partition,
+            error,
+            damage: decode_error,
+            looked_at: scanned_records,
+            bytes,
+            records,
+            unsure: undecided,
+            cut: truncated_at,
+        }
     }
 
-    /// Looks at what was read. Returns where to read on; none: this range is done.
-    fn take(&mut self, fetched: Fetched, to: i64, filter: &Filter, how: HowToScan) -> Option<i64> {
+    /// Filters fetched records. Returns the next offset, or `None` if the range is finished.
+    fn collect_matches(
+        &mut self,
+        fetched: Fetched,
+        end_offset: i64,
+        filter: &Filter,
+        options: HowToScan,
+    ) -> Option<i64> {
         self.error = fetched.error;
         self.damage = fetched.damage;
-        let mut held: usize = self.records.iter().map(Shown::size).sum();
+        let mut kept_bytes: usize = self.records.iter().map(Shown::size).sum();
         for record in fetched.records {
-            if record.offset() >= to {
+            if record.offset() >= end_offset {
                 return None;
             }
             self.looked_at += 1;
             self.bytes += record.size() as u64;
-            let fits = filter.fits(&record.looked(self.partition));
-            if fits == Ok(false) {
+            let is_match = filter.fits(&record.looked(self.partition));
+            if is_match == Ok(false) {
                 continue;
             }
-            let is_full = |records: &VecDeque<Shown>, held: usize| {
+            let is_full = |records: &VecDeque<Shown>, kept_bytes: usize| {
                 !records.is_empty()
-                    && (records.len() >= how.keep || held + record.size() > how.keep_bytes)
+                    && (records.len() >= options.keep
+                        || kept_bytes + record.size() > options.keep_bytes)
             };
-            while how.newest && is_full(&self.records, held) {
-                held -= self.records.pop_front().map_or(0, |oldest| oldest.size());
+            while options.newest && is_full(&self.records, kept_bytes) {
+                kept_bytes -= self.records.pop_front().map_or(0, |oldest| oldest.size());
                 self.cut = self.records.front().map(Shown::offset).or(Some(record.offset()));
             }
-            if !how.newest && is_full(&self.records, held) {
+            if !options.newest && is_full(&self.records, kept_bytes) {
                 self.cut = Some(record.offset());
                 return None;
             }
-            if fits == Err(Unreadable) {
+            if is_match == Err(Unreadable) {
                 self.unsure.push(record.offset());
             }
-            held += record.size();
+            kept_bytes += record.size();
             self.records.push_back(record);
         }
         let oldest = self.records.front().map_or(i64::MAX, Shown::offset);
         self.unsure.retain(|offset| *offset >= oldest);
-        let is_over = fetched.next >= to || self.error != 0 || self.damage.is_some();
-        (!is_over).then_some(fetched.next)
+        let is_finished = fetched.next >= end_offset || self.error != 0 || self.damage.is_some();
+        (!is_finished).then_some(fetched.next)
     }
 }
 
 impl Deputy {
-    /// Reads these ranges to their ends and returns the committed records that fit.
+    /// Scans the ranges and returns the committed records that match.
     pub async fn scan(
         &self,
         user: &User,
         ranges: Vec<Range>,
         filter: Filter,
         masks: Masks,
-        how: HowToScan,
+        options: HowToScan,
     ) -> Vec<Scanned> {
         let is_search = !filter.takes_all();
-        // Who only reads on waits for no search. The semaphore is never closed.
-        let _turn = if is_search { self.searches.acquire().await.ok() } else { None };
-        let shown = i32::try_from(how.keep.saturating_mul(SHOWN_BYTES)).unwrap_or(i32::MAX);
-        let bytes = if is_search { SEARCHED_BYTES } else { shown.min(SEARCHED_BYTES) };
+        // Unfiltered reads do not queue behind searches. The semaphore is never closed.
+        let _permit = if is_search { self.searches.acquire().await.ok() } else { None };
+        let browse_bytes =
+            i32::try_from(options.keep.saturating_mul(FETCH_BYTES_PER_RECORD)).unwrap_or(i32::MAX);
+        let bytes =
+            if is_search { SEARCH_FETCH_BYTES } else { browse_bytes.min(SEARCH_FETCH_BYTES) };
         let (filter, masks) = (Arc::new(filter), Arc::new(masks));
         let fetch = HowToFetch::committed(bytes, WAIT_MS);
         let mut scanned: Vec<Scanned> = ranges.iter().map(Scanned::new).collect();
-        let mut at: Vec<(usize, i64)> = ranges.iter().map(|range| range.from).enumerate().collect();
-        at.retain(|&(index, from)| from < ranges[index].to);
-        while !at.is_empty() {
-            let wanted = at.iter().map(|&(index, offset)| {
+        let mut cursors: Vec<(usize, i64)> =
+            ranges.iter().map(|range| range.from).enumerate().collect();
+        cursors.retain(|&(index, from)| from < ranges[index].to);
+        while !cursors.is_empty() {
+            let positions = cursors.iter().map(|&(index, offset)| {
                 Wanted::new(&ranges[index].topic, ranges[index].partition, offset)
             });
-            let wanted: Vec<Wanted> = wanted.collect();
-            let fetched = self.fetch(user, &wanted, fetch).await;
+            let positions: Vec<Wanted> = positions.collect();
+            let fetched = self.fetch(user, &positions, fetch).await;
             if fetched.is_empty() {
                 break;
             }
             for fetched in fetched {
-                let is_it = |&(index, _): &(usize, i64)| fetched.is_of(&ranges[index]);
-                let Some(place) = at.iter().position(is_it) else { continue };
-                let (index, _) = at[place];
-                let mut part = std::mem::replace(&mut scanned[index], Scanned::new(&ranges[index]));
-                let (filter, masks, to) = (filter.clone(), masks.clone(), ranges[index].to);
-                // Long texts and patterns take their time: not on a thread that serves sockets.
-                let looked = tokio::task::spawn_blocking(move || {
+                let same_partition = |&(index, _): &(usize, i64)| fetched.is_of(&ranges[index]);
+                let Some(slot) = cursors.iter().position(same_partition) else { continue };
+                let (index, _) = cursors[slot];
+                let mut partial =
+                    std::mem::replace(&mut scanned[index], Scanned::new(&ranges[index]));
+                let (filter, masks, end_offset) = (filter.clone(), masks.clone(), ranges[index].to);
+                // Matching can be slow, so keep it off the network threads.
+                let task = tokio::task::spawn_blocking(move || {
                     let fetched = fetched.masked(&masks);
-                    let next = part.take(fetched, to, &filter, how);
-                    (part, next)
+                    let next = partial.collect_matches(fetched, end_offset, &filter, options);
+                    (partial, next)
                 });
-                let Ok((part, next)) = looked.await else { return scanned };
-                scanned[index] = part;
+                let Ok((partial, next)) = task.await else { return scanned };
+                scanned[index] = partial;
                 match next {
-                    Some(next) => at[place].1 = next,
-                    None => drop(at.remove(place)),
+                    Some(next) => cursors[slot].1 = next,
+                    None => drop(cursors.remove(slot)),
                 }
             }
         }
@@ -165,7 +186,7 @@ impl Range {
     }
 }
 
-/// A record whose key or value somebody has decoded by its schema.
+/// A record whose key or value the caller has decoded with its schema.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Decoded {
@@ -175,16 +196,20 @@ pub struct Decoded {
     value: Option<Value>,
 }
 
-/// Which of these records fit, by what their schemas say.
+/// Returns whether each decoded record matches the filter.
 pub fn fitting(filter: &Filter, records: &[Decoded]) -> Vec<bool> {
-    let known = |value: &Option<Value>| match value {
+    let to_cell = |value: &Option<Value>| match value {
         Some(value) => OnceCell::from(Some(value.clone())),
         None => OnceCell::new(),
     };
-    let fits = |one: &Decoded| {
-        let (key_read, value_read) = (known(&one.key), known(&one.value));
-        let looked = Looked { key_read, value_read, ..one.record.looked(one.partition) };
-        filter.fits(&looked) == Ok(true)
+    let is_match = |decoded: &Decoded| {
+        let (decoded_key, decoded_value) = (to_cell(&decoded.key), to_cell(&decoded.value));
+        let view = Looked {
+            key_read: decoded_key,
+            value_read: decoded_value,
+            ..decoded.record.looked(decoded.partition)
+        };
+        filter.fits(&view) == Ok(true)
     };
-    records.iter().map(fits).collect()
+    records.iter().map(is_match).collect()
 }

@@ -1,4 +1,4 @@
-//! Requests to consumer groups (KIP-848), and deletions of offsets.
+//! Consumer group requests (KIP-848) and OffsetDelete.
 
 use headrace_groups::{Request, Response};
 use headrace_wire::messages::consumer_group_describe::DescribedGroup;
@@ -10,22 +10,25 @@ use headrace_wire::ErrorCode;
 
 use super::{Caller, Coordinators};
 
-const MIXED_UP: i16 = ErrorCode::UnknownServerError.code();
+const UNEXPECTED_RESPONSE: i16 = ErrorCode::UnknownServerError.code();
 
 impl Coordinators {
-    /// Answers once what it changes is durable.
+    /// Responds once the resulting changes are durable.
     pub async fn consumer_group_heartbeat(
         &self,
         caller: Caller,
         request: ConsumerGroupHeartbeatRequest,
     ) -> ConsumerGroupHeartbeatResponse {
-        match self.ask(&caller, Request::ConsumerHeartbeat(request)).await {
+        match self.route(&caller, Request::ConsumerHeartbeat(request)).await {
             Response::ConsumerHeartbeat(response) => response,
-            _ => ConsumerGroupHeartbeatResponse { error_code: MIXED_UP, ..Default::default() },
+            _ => ConsumerGroupHeartbeatResponse {
+                error_code: UNEXPECTED_RESPONSE,
+                ..Default::default()
+            },
         }
     }
 
-    /// Each group in detail. `authorized_operations` is left for the caller.
+    /// Describes each group. The caller fills in `authorized_operations`.
     pub async fn consumer_group_describe(
         &self,
         caller: Caller,
@@ -33,24 +36,28 @@ impl Coordinators {
     ) -> ConsumerGroupDescribeResponse {
         let mut groups = Vec::with_capacity(request.group_ids.len());
         for group_id in request.group_ids {
-            let asked = Request::DescribeConsumers(group_id.to_string());
-            groups.push(match self.ask(&caller, asked).await {
+            let describe = Request::DescribeConsumers(group_id.to_string());
+            groups.push(match self.route(&caller, describe).await {
                 Response::DescribeConsumers(group) => group,
-                _ => DescribedGroup { group_id, error_code: MIXED_UP, ..Default::default() },
+                _ => DescribedGroup {
+                    group_id,
+                    error_code: UNEXPECTED_RESPONSE,
+                    ..Default::default()
+                },
             });
         }
         ConsumerGroupDescribeResponse { groups, ..Default::default() }
     }
 
-    /// Answers once the offsets are gone for good. Every topic must exist.
+    /// Responds once the deletion is durable. All topics must exist.
     pub async fn offset_delete(
         &self,
         caller: Caller,
         request: OffsetDeleteRequest,
     ) -> OffsetDeleteResponse {
-        match self.ask(&caller, Request::DeleteOffsets(request)).await {
+        match self.route(&caller, Request::DeleteOffsets(request)).await {
             Response::DeleteOffsets(response) => response,
-            _ => OffsetDeleteResponse { error_code: MIXED_UP, ..Default::default() },
+            _ => OffsetDeleteResponse { error_code: UNEXPECTED_RESPONSE, ..Default::default() },
         }
     }
 }

@@ -1,4 +1,4 @@
-//! The coordinators of consumer groups, over `__consumer_offsets`.
+//! Group coordinators, backed by `__consumer_offsets`.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -22,23 +22,22 @@ use super::topics::ImageTopics;
 use super::Shared;
 use crate::server::Around;
 
-/// `offsets.retention.check.interval.ms`: how often expired offsets are looked for.
+/// Kafka's `offsets.retention.check.interval.ms`.
 const OFFSETS_RETENTION_CHECK_INTERVAL_MS: i64 = 600_000;
 
-/// Who asks.
+/// The client that sent a request.
 #[derive(Clone, Debug, Default)]
 pub struct Caller {
-    /// Version of the request.
     pub api_version: i16,
-    /// The client's name for itself; empty when it gave none.
+    /// Empty if the client sent none.
     pub client_id: Str,
-    /// Where it connects from, as Kafka shows it: `/192.0.2.7`.
+    /// In Kafka's format: `/192.0.2.7`.
     pub client_host: Str,
     /// Limits the topics that a pattern subscription matches; `None` allows all.
     pub topic_filter: Option<Arc<dyn TopicFilter>>,
 }
 
-/// A request and who asks.
+/// A request with its caller's details.
 pub(super) struct Ask {
     pub(super) version: i16,
     pub(super) client_id: String,
@@ -54,21 +53,21 @@ pub struct Coordinators(pub(super) Arc<Shared<Coordinator>>);
 
 impl Coordinators {
     /// Starts watching for partitions to coordinate. The node may not be ready yet.
-    pub(crate) fn start(around: Around) -> Coordinators {
+    pub(crate) fn start(deps: Around) -> Coordinators {
         let worker = Arc::new(|_, work: Infallible| match work {});
-        Coordinators(Shared::start(CONSUMER_OFFSETS, around, worker))
+        Coordinators(Shared::start(CONSUMER_OFFSETS, deps, worker))
     }
 
-    /// Ends all coordinators; whoever waits is told `NOT_COORDINATOR`. Returns at once.
+    /// Stops all coordinators without blocking. Pending requests get `NOT_COORDINATOR`.
     pub fn shutdown(&self) {
         self.0.shutdown();
     }
 
-    /// The node that coordinates `group`; creates `__consumer_offsets` on first use.
+    /// Returns the coordinator of `group`, creating `__consumer_offsets` on first use.
     ///
     /// # Errors
-    /// What FindCoordinator answers: `INVALID_GROUP_ID`, or `COORDINATOR_NOT_AVAILABLE` while the
-    /// topic cannot be created or its partition has no leader.
+    /// `INVALID_GROUP_ID`, or `COORDINATOR_NOT_AVAILABLE` if the topic cannot be created or the
+    /// partition is leaderless.
     pub async fn find(&self, group: &str) -> Result<NodeId, ErrorCode> {
         if group.len() > MAX_NAME_BYTES {
             return Err(ErrorCode::InvalidGroupId);
@@ -76,21 +75,21 @@ impl Coordinators {
         self.0.find(group).await
     }
 
-    /// Asks the coordinator of the request's group, if it is here.
-    pub(super) async fn ask(&self, caller: &Caller, request: Request) -> Response {
+    /// Routes a request to its group's coordinator on this node.
+    pub(super) async fn route(&self, caller: &Caller, request: Request) -> Response {
         match self.0.jobs_for(request.group().unwrap_or_default()) {
             Ok(jobs) => self.send(&jobs, caller, request).await,
             Err(code) => request.refuse(caller.api_version, code),
         }
     }
 
-    /// Ends a transaction in a partition of `__consumer_offsets`: what it committed is visible
+    /// Ends a transaction in a partition of `__consumer_offsets`. Its committed offsets are visible
     /// when this returns.
     pub async fn end_transaction(
         &self,
         partition: i32,
         marker: Marker,
-        second_protocol: bool,
+        transaction_v2: bool,
         began_before: Option<i64>,
     ) -> ErrorCode {
         let jobs = match self.0.jobs(partition) {
@@ -98,14 +97,16 @@ impl Coordinators {
             Err(code) => return code,
         };
         let caller = Caller::default();
-        let request = Request::EndTransaction { marker, second_protocol, began_before };
+        let request =
+            Request::EndTransaction { marker, second_protocol: transaction_v2, began_before };
         match self.send(&jobs, &caller, request).await {
             Response::TransactionEnded(code) => code,
             _ => ErrorCode::UnknownServerError,
         }
     }
 
-    /// The partition of `__consumer_offsets` that a group belongs to, once the topic exists.
+    /// Returns the partition of `__consumer_offsets` that a group belongs to, once the topic
+    /// exists.
     pub fn partition_of(&self, group: &str) -> Option<i32> {
         super::topic::partition_in(&self.0.node.image(), CONSUMER_OFFSETS, group)
     }
@@ -116,7 +117,7 @@ impl Coordinators {
         caller: &Caller,
         commit: TransactionalOffsets,
     ) -> TxnOffsetCommitResponse {
-        match self.ask(caller, Request::TxnOffsetCommit(commit)).await {
+        match self.route(caller, Request::TxnOffsetCommit(commit)).await {
             Response::TxnOffsetCommit(response) => response,
             _ => TxnOffsetCommitResponse::default(),
         }
@@ -128,8 +129,8 @@ impl Coordinators {
         caller: &Caller,
         request: Request,
     ) -> Response {
-        let lost = request.refuse(caller.api_version, ErrorCode::NotCoordinator);
-        let ask = Ask {
+        let not_coordinator = request.refuse(caller.api_version, ErrorCode::NotCoordinator);
+        let group_request = Ask {
             version: caller.api_version,
             client_id: caller.client_id.to_string(),
             client_host: caller.client_host.to_string(),
@@ -137,7 +138,7 @@ impl Coordinators {
             topic_filter: caller.topic_filter.clone(),
             request,
         };
-        super::send(jobs, ask).await.unwrap_or(lost)
+        super::send(jobs, group_request).await.unwrap_or(not_coordinator)
     }
 }
 
@@ -158,11 +159,11 @@ impl Machine for Coordinator {
     }
 
     fn load(&mut self, producer_id: Option<i64>, key: &[u8], value: Option<&[u8]>) -> bool {
-        let taken = match producer_id {
+        let loaded = match producer_id {
             Some(producer_id) => self.load_open(producer_id, key, value),
             None => Coordinator::load(self, key, value),
         };
-        taken.is_ok()
+        loaded.is_ok()
     }
 
     fn load_marker(&mut self, marker: &Marker) {
@@ -173,8 +174,8 @@ impl Machine for Coordinator {
         effects(Coordinator::loaded(self, now_ms))
     }
 
-    fn handle(&mut self, now_ms: i64, token: Token, ask: Ask) -> Vec<Effect<Self>> {
-        let Ask { version, client_id, client_host, uuid, topic_filter, request } = ask;
+    fn handle(&mut self, now_ms: i64, token: Token, group_request: Ask) -> Vec<Effect<Self>> {
+        let Ask { version, client_id, client_host, uuid, topic_filter, request } = group_request;
         let call = Call { token, version, client_id, client_host, uuid, topic_filter };
         effects(Coordinator::handle(self, now_ms, call, request))
     }
@@ -189,7 +190,7 @@ impl Machine for Coordinator {
         write: WriteId,
         outcome: Result<(), Refused>,
     ) -> Vec<Effect<Self>> {
-        let outcome = outcome.map_err(|refused| match refused {
+        let outcome = outcome.map_err(|error| match error {
             Refused::NotAvailable => WriteError::NotAvailable,
             Refused::TooLarge => WriteError::TooLarge,
             Refused::Producer(code) => WriteError::Producer(code),
@@ -209,25 +210,25 @@ impl Machine for Coordinator {
         effects(Coordinator::resign(self, code))
     }
 
-    fn config(image: &Arc<Image>, clock_is_sure: bool) -> Config {
-        let here = image.here();
+    fn config(image: &Arc<Image>, clock_is_trusted: bool) -> Config {
+        let config = image.here();
         let positive = |value: i32| usize::try_from(value).unwrap_or(0);
         Config {
-            min_session_timeout_ms: here.group_min_session_timeout_ms,
-            max_session_timeout_ms: here.group_max_session_timeout_ms,
-            initial_rebalance_delay_ms: here.group_initial_rebalance_delay_ms,
-            max_group_members: positive(here.group_max_size),
-            max_streams_members: positive(here.group_streams_max_size),
-            offset_metadata_max_bytes: positive(here.offset_metadata_max_bytes),
-            offsets_retention_ms: match clock_is_sure {
-                true => i64::from(here.offsets_retention_minutes) * 60_000,
+            min_session_timeout_ms: config.group_min_session_timeout_ms,
+            max_session_timeout_ms: config.group_max_session_timeout_ms,
+            initial_rebalance_delay_ms: config.group_initial_rebalance_delay_ms,
+            max_group_members: positive(config.group_max_size),
+            max_streams_members: positive(config.group_streams_max_size),
+            offset_metadata_max_bytes: positive(config.offset_metadata_max_bytes),
+            offsets_retention_ms: match clock_is_trusted {
+                true => i64::from(config.offsets_retention_minutes) * 60_000,
                 false => i64::MAX,
             },
             offsets_retention_check_interval_ms: OFFSETS_RETENTION_CHECK_INTERVAL_MS,
             consumer: ConsumerConfig {
-                max_size: positive(here.group_consumer_max_size),
-                assignors: here.group_consumer_assignors.clone(),
-                migration: MigrationPolicy::named(&here.group_consumer_migration_policy)
+                max_size: positive(config.group_consumer_max_size),
+                assignors: config.group_consumer_assignors.clone(),
+                migration: MigrationPolicy::named(&config.group_consumer_migration_policy)
                     .unwrap_or(MigrationPolicy::Bidirectional),
             },
             topics: Arc::new(ImageTopics(Arc::clone(image))),
@@ -245,7 +246,7 @@ fn key_values(records: Vec<Record>) -> Vec<KeyValue> {
 
 fn effects(effects: Vec<headrace_groups::Effect>) -> Vec<Effect<Coordinator>> {
     use headrace_groups::Effect as E;
-    let host = |effect| match effect {
+    let convert = |effect| match effect {
         E::Reply { token, response } => Effect::Reply { token, response },
         E::Append { write, records } => {
             Effect::Append { write, entry: Entry::Records(key_values(records)) }
@@ -255,9 +256,12 @@ fn effects(effects: Vec<headrace_groups::Effect>) -> Vec<Effect<Coordinator>> {
             let entry = Entry::Transactional { producer_id, producer_epoch, verified, records };
             Effect::Append { write, entry }
         }
-        E::AppendMarker { write, marker, second_protocol, began_before } => {
-            Effect::Append { write, entry: Entry::Marker { marker, second_protocol, began_before } }
+        E::AppendMarker { write, marker, second_protocol: transaction_v2, began_before } => {
+            Effect::Append {
+                write,
+                entry: Entry::Marker { marker, second_protocol: transaction_v2, began_before },
+            }
         }
     };
-    effects.into_iter().map(host).collect()
+    effects.into_iter().map(convert).collect()
 }

@@ -1,4 +1,4 @@
-//! One coordinator's task: load, serve, resign.
+//! The task that runs one coordinator: it loads the log, serves requests and resigns.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -18,31 +18,27 @@ use super::machine::{Effect, Machine, Refused, Token, WriteId};
 use super::writer::{Fate, Writer};
 use crate::disk::DiskReads;
 
-/// Requests that wait for one coordinator; then their connections wait.
-const QUEUE_JOBS: usize = 1_024;
-/// Jobs that share one turn, and so one batch.
-const TURN_JOBS: usize = 256;
-/// The longest sleep: settings are looked at afresh after each turn.
+/// A full queue applies backpressure to connections.
+const QUEUE_CAPACITY: usize = 1_024;
+/// Jobs handled in one iteration share a batch.
+const MAX_JOBS_PER_ITERATION: usize = 256;
+/// Bounds how long a configuration change can go unnoticed.
 const MAX_SLEEP_MS: i64 = 1_000;
-/// Pause before a log that cannot be read is tried again.
-const RETRY: Duration = Duration::from_secs(3);
+/// Backoff after a failed load.
+const LOAD_RETRY_BACKOFF: Duration = Duration::from_secs(3);
 
-/// Work for a host.
 pub(super) enum Job<M: Machine> {
-    /// A request and where its answer goes.
     Ask(Box<M::Ask>, oneshot::Sender<M::Response>),
-    /// Something happened in the cluster.
     News(M::News),
 }
 
-/// Where a host takes its work from.
 pub(super) type Jobs<M> = mpsc::Sender<Job<M>>;
 
-/// Does a machine's work outside of its partition, which is under this leader epoch.
+/// Runs a state machine's work outside its partition, given the coordinator's leader epoch.
 pub(super) type Worker<M> =
     dyn Fn(i32, <M as Machine>::Work) -> BoxFuture<<M as Machine>::News> + Send + Sync;
 
-/// A host from outside. Dropping it does not end it; `stop` does.
+/// A handle to a coordinator task. Dropping it does not stop the task; call `stop`.
 pub(super) struct Host<M: Machine> {
     pub(super) epoch: i32,
     jobs: Jobs<M>,
@@ -51,30 +47,28 @@ pub(super) struct Host<M: Machine> {
     task: JoinHandle<()>,
 }
 
-/// What a host's settings are made of, read afresh each turn.
+/// A source of configuration, polled on every iteration.
 pub(super) trait Settings<M: Machine>: Send + 'static {
-    /// The settings at this time by the host's clock; none when they have not changed since the
-    /// last call.
+    /// Returns the configuration if it changed since the last call.
     fn changed(&mut self, now_ms: i64) -> Option<M::Config>;
 }
 
-/// Settings out of the controller's image.
+/// Reads the configuration from the metadata image.
 pub(super) struct ImageSettings {
     pub(super) node: Node,
-    /// The image's version, and whether the clock could be relied on.
+    /// The last image version, and whether the clock was trusted at that time.
     pub(super) seen: Option<(u64, bool)>,
 }
 
 impl<M: Machine> Settings<M> for ImageSettings {
     fn changed(&mut self, now_ms: i64) -> Option<M::Config> {
         let image = self.node.image();
-        let clock_is_sure = self.node.clock_is_sure(now_ms);
-        let now = (image.version(), clock_is_sure);
-        (self.seen.replace(now) != Some(now)).then(|| M::config(&image, clock_is_sure))
+        let clock_is_trusted = self.node.clock_is_sure(now_ms);
+        let current = (image.version(), clock_is_trusted);
+        (self.seen.replace(current) != Some(current)).then(|| M::config(&image, clock_is_trusted))
     }
 }
 
-/// What a host works with.
 pub(super) struct Parts<M: Machine, L, S> {
     pub(super) partition: i32,
     pub(super) epoch: i32,
@@ -87,42 +81,42 @@ pub(super) struct Parts<M: Machine, L, S> {
 }
 
 impl<M: Machine> Host<M> {
-    /// Starts a host; it begins once `previous`, of the same partition, has ended.
+    /// Spawns a host, which first waits for the partition's `previous` host to exit.
     pub(super) fn start<L: TopicLog, S: Settings<M>>(
-        parts: Parts<M, L, S>,
+        params: Parts<M, L, S>,
         previous: Option<Host<M>>,
         runtime: &Handle,
     ) -> Host<M> {
-        let (jobs, queue) = mpsc::channel(QUEUE_JOBS);
+        let (jobs, queue) = mpsc::channel(QUEUE_CAPACITY);
         let (stop, stopped) = flag::channel(false);
         let ready = Arc::new(AtomicBool::new(false));
-        let epoch = parts.epoch;
-        let life = Life { queue, stopped, ready: Arc::clone(&ready) };
+        let epoch = params.epoch;
+        let host_task = HostTask { queue, stopped, ready: Arc::clone(&ready) };
         let task = runtime.spawn(async move {
             if let Some(previous) = previous {
                 previous.stop();
-                // A panic in it was reported when it happened; all we need is that it is over.
+                // Any panic has already been logged.
                 let _ = previous.task.await;
             }
-            life.run(parts).await;
+            host_task.run(params).await;
         });
         Host { epoch, jobs, ready, stop, task }
     }
 
-    /// Tells it to resign.
+    /// Signals the host to resign.
     pub(super) fn stop(&self) {
         self.stop.send_replace(true);
     }
 
-    /// It has ended by itself (or panicked), or was stopped and is done.
+    /// Returns whether the task has exited or panicked.
     pub(super) fn is_over(&self) -> bool {
         self.task.is_finished()
     }
 
-    /// Its queue.
+    /// Returns the job queue.
     ///
     /// # Errors
-    /// `COORDINATOR_LOAD_IN_PROGRESS` until the log is read.
+    /// `COORDINATOR_LOAD_IN_PROGRESS` while loading, and `NOT_COORDINATOR` once stopped.
     pub(super) fn jobs(&self) -> Result<Jobs<M>, ErrorCode> {
         if *self.stop.borrow() {
             return Err(ErrorCode::NotCoordinator);
@@ -133,23 +127,23 @@ impl<M: Machine> Host<M> {
         }
     }
 
-    /// Its queue even while it loads: for what must not be missed.
+    /// Returns the job queue even while loading, for events that must not be lost.
     pub(super) fn queue(&self) -> Jobs<M> {
         self.jobs.clone()
     }
 }
 
-/// A host from inside.
-struct Life<M: Machine> {
+/// The task's side of a [`Host`].
+struct HostTask<M: Machine> {
     queue: mpsc::Receiver<Job<M>>,
     stopped: flag::Receiver<bool>,
     ready: Arc<AtomicBool>,
 }
 
-impl<M: Machine> Life<M> {
-    async fn run<L: TopicLog, S: Settings<M>>(mut self, parts: Parts<M, L, S>) {
+impl<M: Machine> HostTask<M> {
+    async fn run<L: TopicLog, S: Settings<M>>(mut self, params: Parts<M, L, S>) {
         let Parts { partition, epoch, log, mut settings, clock, worker, disk, max_batch_bytes } =
-            parts;
+            params;
         let clock = SteadyClock::new(clock);
         let log = Arc::new(log);
         let config = settings.changed(clock.now_ms()).unwrap_or_default();
@@ -164,91 +158,92 @@ impl<M: Machine> Life<M> {
             Ok((coordinator, loaded)) => {
                 let (records, skipped) = (loaded.records, loaded.skipped);
                 let duration_ms = loaded.duration.as_millis();
-                let what = M::WHAT;
-                tracing::info!(partition, epoch, records, skipped, duration_ms, "{what} loaded");
+                let kind = M::WHAT;
+                tracing::info!(partition, epoch, records, skipped, duration_ms, "{kind} loaded");
                 coordinator
             }
-            Err(error) => return self.not_loaded(partition, &error).await,
+            Err(error) => return self.handle_load_error(partition, &error).await,
         };
-        let mut serving = Serving {
+        let mut active = ActiveCoordinator {
             coordinator,
-            answers: HashMap::new(),
+            pending_replies: HashMap::new(),
             next_token: 1,
             writer: Writer::new(max_batch_bytes),
             epoch,
             worker,
             work: JoinSet::new(),
         };
-        let effects = serving.coordinator.loaded(clock.now_ms());
-        serving.take(effects);
+        let effects = active.coordinator.loaded(clock.now_ms());
+        active.apply_effects(effects);
         self.ready.store(true, Ordering::Release);
-        let reason = self.serve(&mut serving, &*log, &mut settings, &clock).await;
+        let reason = self.serve(&mut active, &*log, &mut settings, &clock).await;
         self.ready.store(false, Ordering::Release);
-        let what = M::WHAT;
-        tracing::info!(partition, epoch, %reason, "{what} handed over");
-        let effects = serving.coordinator.resign(ErrorCode::NotCoordinator);
-        serving.take(effects);
-        // Closing the queue refuses what is still in it: its answers' senders are dropped.
+        let kind = M::WHAT;
+        tracing::info!(partition, epoch, %reason, "{kind} unloaded");
+        let effects = active.coordinator.resign(ErrorCode::NotCoordinator);
+        active.apply_effects(effects);
+        // Dropping the queue drops the reply senders, which fails the queued requests.
         drop(self.queue);
-        serving.writer.drain().await;
+        active.writer.drain().await;
     }
 
-    async fn not_loaded(mut self, partition: i32, error: &LoadError) {
+    async fn handle_load_error(mut self, partition: i32, error: &LoadError) {
         if let LoadError::Log(PartitionError::NotLeader { .. } | PartitionError::ShuttingDown) =
             error
         {
-            let what = M::WHAT;
-            tracing::debug!(partition, %error, "lost before its {what} were loaded");
+            let kind = M::WHAT;
+            tracing::debug!(partition, %error, "lost leadership while loading {kind}");
             return;
         }
-        tracing::error!(partition, %error, "cannot load the {}; trying again", M::WHAT);
+        tracing::error!(partition, %error, "failed to load {}; retrying", M::WHAT);
         tokio::select! {
             _ = self.stopped.wait_for(|stop| *stop) => {}
-            () = tokio::time::sleep(RETRY) => {}
+            () = tokio::time::sleep(LOAD_RETRY_BACKOFF) => {}
         }
     }
 
-    /// Serves until told to stop, or until only reading the log again can tell what it holds.
+    /// Serves until stopped or until the state must be reloaded from the log. Returns the reason.
     async fn serve<L: TopicLog, S: Settings<M>>(
         &mut self,
-        serving: &mut Serving<M>,
+        active: &mut ActiveCoordinator<M>,
         log: &L,
         settings: &mut S,
         clock: &SteadyClock,
     ) -> String {
         loop {
             let now_ms = clock.now_ms();
-            serving.refresh(settings, now_ms);
-            serving.tick(now_ms);
-            serving.writer.flush(log, now_ms);
-            let wait_ms = serving.coordinator.next_tick_ms().saturating_sub(now_ms);
+            active.refresh(settings, now_ms);
+            active.tick(now_ms);
+            active.writer.flush(log, now_ms);
+            let wait_ms = active.coordinator.next_tick_ms().saturating_sub(now_ms);
             let wait_ms = wait_ms.clamp(0, MAX_SLEEP_MS).unsigned_abs();
             tokio::select! {
                 biased;
-                _ = self.stopped.wait_for(|stop| *stop) => return "told to stop".to_owned(),
-                (writes, fate) = serving.writer.next_outcome() => match fate {
+                _ = self.stopped.wait_for(|stop| *stop) => return "stop requested".to_owned(),
+                (writes, status) = active.writer.next_outcome() => match status {
                     Fate::Known(outcome) => {
                         for write in writes {
-                            serving.appended(clock.now_ms(), write, outcome);
+                            active.appended(clock.now_ms(), write, outcome);
                         }
                     }
                     Fate::Unknown(error) => return error.to_string(),
                 },
                 job = self.queue.recv() => {
-                    let Some(job) = job else { return "nobody asks any more".to_owned() };
+                    let Some(job) = job else { return "request queue closed".to_owned() };
                     let now_ms = clock.now_ms();
-                    // Whoever asks may know already what has changed while nobody asked.
-                    serving.refresh(settings, now_ms);
-                    serving.work(now_ms, job);
-                    for _ in 1..TURN_JOBS {
+                    // The client may already have seen a metadata change made while this task was
+                    // idle.
+                    active.refresh(settings, now_ms);
+                    active.handle_job(now_ms, job);
+                    for _ in 1..MAX_JOBS_PER_ITERATION {
                         let Ok(job) = self.queue.try_recv() else { break };
-                        serving.work(now_ms, job);
+                        active.handle_job(now_ms, job);
                     }
                 }
-                Some(done) = serving.work.join_next() => match done {
-                    Ok(news) => serving.told(clock.now_ms(), news),
-                    // What it was to do is in the log: the next host does it.
-                    Err(error) => return format!("its work failed: {error}"),
+                Some(joined) = active.work.join_next() => match joined {
+                    Ok(event) => active.handle_event(clock.now_ms(), event),
+                    // The pending work is recorded in the log, so the next host retries it.
+                    Err(error) => return format!("background task failed: {error}"),
                 },
                 () = tokio::time::sleep(Duration::from_millis(wait_ms)) => {}
             }
@@ -256,62 +251,62 @@ impl<M: Machine> Life<M> {
     }
 }
 
-/// A loaded coordinator at work.
-struct Serving<M: Machine> {
+/// A loaded coordinator and its pending operations.
+struct ActiveCoordinator<M: Machine> {
     coordinator: M,
-    answers: HashMap<Token, oneshot::Sender<M::Response>>,
+    pending_replies: HashMap<Token, oneshot::Sender<M::Response>>,
     next_token: Token,
     writer: Writer,
     epoch: i32,
     worker: Arc<Worker<M>>,
-    /// Ends with the host.
+    /// Aborted when the host exits.
     work: JoinSet<M::News>,
 }
 
-impl<M: Machine> Serving<M> {
+impl<M: Machine> ActiveCoordinator<M> {
     fn refresh(&mut self, settings: &mut impl Settings<M>, now_ms: i64) {
         if let Some(config) = settings.changed(now_ms) {
             self.coordinator.configure(config);
         }
     }
 
-    fn work(&mut self, now_ms: i64, job: Job<M>) {
+    fn handle_job(&mut self, now_ms: i64, job: Job<M>) {
         match job {
-            Job::Ask(ask, answer) => {
+            Job::Ask(request, reply_tx) => {
                 let token = self.next_token;
                 self.next_token += 1;
-                self.answers.insert(token, answer);
-                let effects = self.coordinator.handle(now_ms, token, *ask);
-                self.take(effects);
+                self.pending_replies.insert(token, reply_tx);
+                let effects = self.coordinator.handle(now_ms, token, *request);
+                self.apply_effects(effects);
             }
-            Job::News(news) => self.told(now_ms, news),
+            Job::News(event) => self.handle_event(now_ms, event),
         }
     }
 
-    fn told(&mut self, now_ms: i64, news: M::News) {
-        let effects = self.coordinator.news(now_ms, news);
-        self.take(effects);
+    fn handle_event(&mut self, now_ms: i64, event: M::News) {
+        let effects = self.coordinator.news(now_ms, event);
+        self.apply_effects(effects);
     }
 
     fn tick(&mut self, now_ms: i64) {
         if self.coordinator.next_tick_ms() <= now_ms {
             let effects = self.coordinator.tick(now_ms);
-            self.take(effects);
+            self.apply_effects(effects);
         }
     }
 
     fn appended(&mut self, now_ms: i64, write: WriteId, outcome: Result<(), Refused>) {
         let effects = self.coordinator.appended(now_ms, write, outcome);
-        self.take(effects);
+        self.apply_effects(effects);
     }
 
-    fn take(&mut self, effects: Vec<Effect<M>>) {
+    fn apply_effects(&mut self, effects: Vec<Effect<M>>) {
         for effect in effects {
             match effect {
                 Effect::Reply { token, response } => {
-                    if let Some(answer) = self.answers.remove(&token) {
-                        // The client may be gone; its session will end by itself.
-                        let _ = answer.send(response);
+                    if let Some(reply_tx) = self.pending_replies.remove(&token) {
+                        // The client may have disconnected; its session then times out.
+                        let _ = reply_tx.send(response);
                     }
                 }
                 Effect::Append { write, entry } => self.writer.push(write, entry),

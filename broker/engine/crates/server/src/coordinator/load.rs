@@ -1,4 +1,4 @@
-//! Reading a partition of an internal topic to its end.
+//! Replays a partition of an internal topic into a coordinator.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -11,41 +11,37 @@ use super::log::{Chunk, TopicLog};
 use super::machine::Machine;
 use crate::disk::DiskReads;
 
-/// Bytes that one step reads and applies, off the runtime's own threads.
+/// Bytes read and applied per step on a blocking thread.
 const STEP_BYTES: usize = 4 << 20;
-/// Pause when what is still missing is not committed yet.
+/// Poll interval while the tail of the log is uncommitted.
 const COMMIT_POLL: Duration = Duration::from_millis(20);
 
-/// Why a partition could not be read.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum LoadError {
-    /// The log refuses.
     #[error(transparent)]
     Log(#[from] PartitionError),
-    /// A step panicked; the panic is in the log already.
-    #[error("reading was aborted")]
+    /// A step panicked. The panic has already been logged.
+    #[error("loading was aborted")]
     Aborted,
 }
 
-/// What was read.
 #[derive(Debug, Default)]
 pub(super) struct Loaded {
     pub(super) records: u64,
-    /// Records or batches that are none of ours, left out.
+    /// Unrecognized or malformed records and batches.
     pub(super) skipped: u64,
     pub(super) duration: Duration,
 }
 
-/// Applies the whole log to `coordinator`, from its first offset to what was its end when the
-/// call began. Nothing else appends meanwhile: earlier hosts have drained their writes, and an
-/// earlier leader's are fenced by the epoch.
+/// Replays the log up to its current end offset. There are no concurrent appends: earlier hosts
+/// have drained their writes, and the epoch fences earlier leaders.
 pub(super) async fn load<L: TopicLog, M: Machine>(
     disk: &DiskReads,
     log: &Arc<L>,
     mut coordinator: M,
 ) -> Result<(M, Loaded), LoadError> {
-    let began = Instant::now();
-    let mut loaded = Loaded::default();
+    let started = Instant::now();
+    let mut stats = Loaded::default();
     let (mut next, end) = log.bounds();
     while next < end {
         let log = Arc::clone(log);
@@ -53,18 +49,18 @@ pub(super) async fn load<L: TopicLog, M: Machine>(
             let outcome = log.read(next, STEP_BYTES).map(|chunk| apply(&mut coordinator, chunk));
             (coordinator, outcome)
         });
-        let (back, outcome) = step.await.map_err(|_| LoadError::Aborted)?;
-        coordinator = back;
+        let (returned, outcome) = step.await.map_err(|_| LoadError::Aborted)?;
+        coordinator = returned;
         let (reached, step) = outcome?;
-        loaded.records += step.records;
-        loaded.skipped += step.skipped;
+        stats.records += step.records;
+        stats.skipped += step.skipped;
         if reached <= next {
             tokio::time::sleep(COMMIT_POLL).await;
         }
         next = next.max(reached);
     }
-    loaded.duration = began.elapsed();
-    Ok((coordinator, loaded))
+    stats.duration = started.elapsed();
+    Ok((coordinator, stats))
 }
 
 fn apply<M: Machine>(coordinator: &mut M, chunk: Chunk) -> (i64, Loaded) {

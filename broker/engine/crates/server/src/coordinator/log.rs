@@ -1,4 +1,4 @@
-//! The partition's log as a host sees it: a seam, so that its rules are tested without a cluster.
+//! A host's interface to its partition, abstracted so that hosts can be tested without a cluster.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -8,31 +8,28 @@ use headrace_cluster::{
     Acks, AppendOptions, Isolation, PartitionError, PartitionHandle, ProducerRules,
 };
 
-/// The answer to an append.
 pub(super) type Outcome = Pin<Box<dyn Future<Output = Result<(), PartitionError>> + Send>>;
 
-/// What a read brings.
 pub(super) struct Chunk {
     /// Whole batches, in order.
     pub(super) batches: Vec<Bytes>,
-    /// Where the next read starts.
     pub(super) next_offset: i64,
 }
 
 /// One partition of an internal topic under one leader epoch.
 pub(super) trait TopicLog: Send + Sync + 'static {
-    /// Hands over one batch at once, so that calls and log have one order; the answer comes when
-    /// the batch is committed. Refused under any other epoch.
+    /// Submits a batch immediately, so that log order matches call order. The future resolves on
+    /// commit, and fails if the leader epoch has changed.
     fn append(&self, batch: Bytes, rules: ProducerRules) -> Outcome;
 
-    /// Committed batches from `offset` on; none when there are no more yet.
+    /// Reads committed batches starting at `offset`. The chunk is empty at the high watermark.
     fn read(&self, offset: i64, max_bytes: usize) -> Result<Chunk, PartitionError>;
 
-    /// First offset and the one after the last, committed or not.
+    /// Returns the log start offset and the log end offset.
     fn bounds(&self) -> (i64, i64);
 }
 
-/// The real one.
+/// The production implementation.
 pub(super) struct ReplicatedLog {
     pub(super) partition: PartitionHandle,
     pub(super) epoch: i32,

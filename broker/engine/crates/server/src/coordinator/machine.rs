@@ -1,4 +1,4 @@
-//! What a host needs of a state machine over one partition of an internal topic.
+//! The interface between a host and its coordinator state machine.
 
 use std::sync::Arc;
 
@@ -8,37 +8,34 @@ use headrace_wire::marker::Marker;
 use headrace_wire::ErrorCode;
 use uuid::Uuid;
 
-/// Names one request until its answer.
+/// Identifies a pending request.
 pub(super) type Token = u64;
-/// Names one append until its outcome.
+/// Identifies a pending append.
 pub(super) type WriteId = u64;
 
-/// A coordinator as a state machine: requests, time, outcomes and news in, effects out.
+/// A coordinator that turns requests, time, append outcomes and events into effects.
 pub(super) trait Machine: Sized + Send + 'static {
-    /// What it coordinates, for the log: `groups`.
+    /// The name used in log messages, for example `groups`.
     const WHAT: &'static str;
-    /// Its settings.
     type Config: Default + Send + 'static;
-    /// A request with what is known of who asks.
     type Ask: Send + 'static;
-    /// The answer.
     type Response: Send + 'static;
-    /// Something to be done outside of the partition.
+    /// An action outside the partition.
     type Work: Send + 'static;
-    /// What the machine is told: that work is done, or what happened in the cluster.
+    /// A notification of completed work or a cluster change.
     type News: Send + 'static;
 
     fn new(config: Self::Config, now_ms: i64) -> Self;
     fn configure(&mut self, config: Self::Config);
-    /// Takes one record of the log; `producer_id` of the transaction that it is part of. False: it
-    /// is none of ours.
+    /// Replays one record; `producer_id` is set if it is transactional. Returns false if the record
+    /// is not recognized.
     fn load(&mut self, producer_id: Option<i64>, key: &[u8], value: Option<&[u8]>) -> bool;
-    /// Takes the end of a transaction in the log.
+    /// Replays a transaction marker.
     fn load_marker(&mut self, marker: &Marker);
-    /// The log is read.
+    /// Called when the replay is complete.
     fn loaded(&mut self, now_ms: i64) -> Vec<Effect<Self>>;
-    fn handle(&mut self, now_ms: i64, token: Token, ask: Self::Ask) -> Vec<Effect<Self>>;
-    fn news(&mut self, now_ms: i64, news: Self::News) -> Vec<Effect<Self>>;
+    fn handle(&mut self, now_ms: i64, token: Token, request: Self::Ask) -> Vec<Effect<Self>>;
+    fn news(&mut self, now_ms: i64, event: Self::News) -> Vec<Effect<Self>>;
     fn appended(
         &mut self,
         now_ms: i64,
@@ -47,27 +44,26 @@ pub(super) trait Machine: Sized + Send + 'static {
     ) -> Vec<Effect<Self>>;
     fn next_tick_ms(&self) -> i64;
     fn tick(&mut self, now_ms: i64) -> Vec<Effect<Self>>;
-    /// Answers all who wait.
+    /// Fails all pending requests with `code`.
     fn resign(&mut self, code: ErrorCode) -> Vec<Effect<Self>>;
 
-    /// Its settings out of the cluster's properties. While the clock is in doubt nothing gets too
-    /// old.
-    fn config(image: &Arc<Image>, clock_is_sure: bool) -> Self::Config;
-    /// What it is told when topics are deleted, if it wants to know.
+    /// Derives the configuration from cluster properties. Expiration is disabled while the clock is
+    /// not trusted.
+    fn config(image: &Arc<Image>, clock_is_trusted: bool) -> Self::Config;
+    /// Returns the event for deleted topics, or `None` if the state machine ignores deletions.
     fn topics_deleted(topics: &[(String, Uuid)]) -> Option<Self::News>;
 }
 
-/// What a host must do for its machine, in the order given.
+/// An action for the host to perform. Effects must be applied in order.
 pub(super) enum Effect<M: Machine> {
     Reply { token: Token, response: M::Response },
     Append { write: WriteId, entry: Entry },
     Work(M::Work),
 }
 
-/// A record's key and value.
 pub(super) type KeyValue = (Bytes, Option<Bytes>);
 
-/// What is appended in one piece.
+/// A unit that is appended atomically.
 pub(super) enum Entry {
     /// Records, which may share a batch with others.
     Records(Vec<KeyValue>),
@@ -79,17 +75,20 @@ pub(super) enum Entry {
         verified: Option<u64>,
         records: Vec<KeyValue>,
     },
-    /// The end of a transaction.
-    Marker { marker: Marker, second_protocol: bool, began_before: Option<i64> },
+    Marker {
+        marker: Marker,
+        second_protocol: bool,
+        began_before: Option<i64>,
+    },
 }
 
-/// Why an append changed nothing.
+/// An append failure that left the log unchanged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Refused {
-    /// Too few replicas, too slow or too busy.
+    /// Too few replicas, overload, a full disk or a stale transaction verification.
     NotAvailable,
-    /// Larger than a batch may be.
+    /// Exceeds the maximum batch size.
     TooLarge,
-    /// The transaction is not, or no more, the producer's.
+    /// The producer or coordinator is fenced, or the transaction state is invalid.
     Producer(ErrorCode),
 }

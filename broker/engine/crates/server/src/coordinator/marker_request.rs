@@ -1,9 +1,10 @@
 //! WriteTxnMarkers with an extension that identifies the transaction of each marker.
 //!
-//! Before KIP-890 one producer epoch spans many transactions, so Kafka's marker cannot be told from
-//! a delayed duplicate. The coordinator therefore reads each partition's high watermark after it
-//! has decided, and sends it along. The next transaction cannot have begun by then, so it starts at
-//! or above that offset under any later leader, and the partition rejects the marker for it.
+//! Before KIP-890, one producer epoch spans many transactions, so a marker is indistinguishable
+//! from a delayed duplicate. After deciding the outcome, the coordinator therefore reads each
+//! partition's high watermark and sends it with the marker. The next transaction cannot have begun
+//! by then, so it starts at or above that offset under any later leader, and the partition rejects
+//! the stale marker.
 
 use headrace_wire::messages::write_txn_markers::WritableTxnMarker;
 use headrace_wire::messages::{WriteTxnMarkersRequest, WriteTxnMarkersResponse};

@@ -1,19 +1,18 @@
-//! Hosts coordinators, which are state machines, on the replicated log: those of groups
-//! (`headrace-groups`) over `__consumer_offsets`, those of transactions (`headrace-txn`) over
-//! `__transaction_state`.
+//! Runs coordinator state machines on the replicated log: `headrace-groups` on `__consumer_offsets`
+//! and `headrace-txn` on `__transaction_state`.
 //!
-//! Each partition of such a topic that this node leads has one task: it reads the partition to its
-//! end, then serves requests from a bounded queue. The README tells the rules.
+//! Each partition that this node leads has one task, which replays the partition and then serves
+//! requests from a bounded queue. See the README for the invariants.
 //!
-//! | module | |
+//! | module | purpose |
 //! |---|---|
-//! | `machine` | what a host needs of a state machine |
-//! | `topic` | which partition a key belongs to; creating the topic |
-//! | `watch` | starts and stops hosts as leadership moves |
-//! | `host`, `load`, `log`, `writer` | one partition's task: life, start, writes |
-//! | `topics` | the controller's image as group coordinators see it |
-//! | `groups`, `requests`, `offsets`, `consumers` | groups: Kafka's requests, there and back |
-//! | `transactions`, `marker_request` | transactions: the same |
+//! | `machine` | the state machine interface |
+//! | `topic` | key-to-partition mapping and topic creation |
+//! | `watch` | starts and stops hosts on leadership changes |
+//! | `host`, `load`, `log`, `writer` | a partition's task: lifecycle, replay and appends |
+//! | `topics` | topic metadata for group coordinators |
+//! | `groups`, `requests`, `offsets`, `consumers`, `streams` | group requests |
+//! | `transactions`, `marker_request` | transaction requests and markers |
 
 mod consumers;
 mod groups;
@@ -60,17 +59,17 @@ struct Shared<M: Machine> {
     runtime: Handle,
     disk: Arc<DiskReads>,
     worker: Arc<Worker<M>>,
-    /// By partition of the topic. Written by the watcher only.
+    /// Keyed by partition. Only the watcher modifies it.
     hosts: RwLock<HashMap<i32, Host<M>>>,
-    /// One creation of the topic at a time.
+    /// Serializes attempts to create the topic.
     creating: tokio::sync::Mutex<()>,
     stop: flag::Sender<bool>,
 }
 
 impl<M: Machine> Shared<M> {
     /// Starts watching for partitions to coordinate. The node may not be ready yet.
-    fn start(topic: &'static str, around: Around, worker: Arc<Worker<M>>) -> Arc<Shared<M>> {
-        let Around { node, env, disk, runtime } = around;
+    fn start(topic: &'static str, deps: Around, worker: Arc<Worker<M>>) -> Arc<Shared<M>> {
+        let Around { node, env, disk, runtime } = deps;
         let shared = Arc::new(Shared {
             topic,
             node,
@@ -86,12 +85,12 @@ impl<M: Machine> Shared<M> {
         shared
     }
 
-    /// Ends all coordinators; whoever waits is told `NOT_COORDINATOR`. Returns at once.
+    /// Stops all coordinators without blocking. Pending requests get `NOT_COORDINATOR`.
     fn shutdown(&self) {
         self.stop.send_replace(true);
     }
 
-    /// The node that coordinates `key`; creates the topic on first use.
+    /// Returns the node that coordinates `key`; creates the topic on first use.
     ///
     /// # Errors
     /// `COORDINATOR_NOT_AVAILABLE` while the topic cannot be created or its partition has no
@@ -100,28 +99,28 @@ impl<M: Machine> Shared<M> {
         topic::find(self, key).await
     }
 
-    /// The queue of the host that coordinates `key`, if it is here and serves.
+    /// Returns the queue of the local host that coordinates `key`, if it is ready.
     fn jobs_for(&self, key: &str) -> Result<Jobs<M>, ErrorCode> {
         let partition = topic::partition_in(&self.node.image(), self.topic, key);
         self.jobs(partition.ok_or(ErrorCode::NotCoordinator)?)
     }
 
-    /// The queue of a partition's host, if it serves.
+    /// Returns the queue of a partition's host, if it is ready.
     fn jobs(&self, partition: i32) -> Result<Jobs<M>, ErrorCode> {
         let hosts = self.hosts.read().unwrap_or_else(PoisonError::into_inner);
         hosts.get(&partition).ok_or(ErrorCode::NotCoordinator)?.jobs()
     }
 
-    /// The queues of all hosts.
     fn all_jobs(&self) -> Vec<Result<Jobs<M>, ErrorCode>> {
         let hosts = self.hosts.read().unwrap_or_else(PoisonError::into_inner);
         hosts.values().map(Host::jobs).collect()
     }
 }
 
-/// The host's answer; none when it ended before: the client looks for its successor then.
-async fn send<M: Machine>(jobs: &Jobs<M>, ask: M::Ask) -> Option<M::Response> {
-    let (answer, answered) = oneshot::channel();
-    jobs.send(Job::Ask(Box::new(ask), answer)).await.ok()?;
-    answered.await.ok()
+/// Sends a request to a host. Returns `None` if the host exits first, in which case the client must
+/// rediscover its coordinator.
+async fn send<M: Machine>(jobs: &Jobs<M>, request: M::Ask) -> Option<M::Response> {
+    let (reply_tx, reply_rx) = oneshot::channel();
+    jobs.send(Job::Ask(Box::new(request), reply_tx)).await.ok()?;
+    reply_rx.await.ok()
 }

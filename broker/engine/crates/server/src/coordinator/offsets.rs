@@ -1,4 +1,4 @@
-//! OffsetCommit and OffsetFetch: topics by name or by id, one group or several.
+//! OffsetCommit and OffsetFetch, normalized across request versions.
 
 use headrace_cluster::image::{Image, Topic};
 use headrace_groups::{Request, Response};
@@ -18,54 +18,53 @@ use headrace_wire::{ErrorCode, Str};
 use super::{Caller, Coordinators};
 use crate::access::Resource;
 
-/// Says whether the caller may know of a group or a topic, and if not, what it is told.
+/// Checks that the caller is allowed to describe a group or topic.
 pub type MaySee<'a> = &'a (dyn Fn(Resource<'_>) -> Result<(), ErrorCode> + Send + Sync);
 
-/// From this version on topics are named by id.
-const TOPIC_IDS_FROM: i16 = 10;
-/// From this version on one OffsetFetch names several groups.
-const SEVERAL_GROUPS_FROM: i16 = 8;
-/// From this version on an OffsetFetch response has an error of its own.
-const OWN_ERROR_FROM: i16 = 2;
+/// The first version that identifies topics by ID.
+const TOPIC_IDS_SINCE: i16 = 10;
+/// The first OffsetFetch version that accepts multiple groups.
+const MULTIPLE_GROUPS_SINCE: i16 = 8;
+/// The first OffsetFetch version with a top-level error code.
+const TOP_LEVEL_ERROR_SINCE: i16 = 2;
 
 impl Coordinators {
-    /// Answers once the offsets are durable. Partitions that do not exist are refused one by one.
+    /// Responds once the offsets are durable. Unknown partitions are rejected individually.
     pub async fn offset_commit(
         &self,
         caller: Caller,
         mut request: OffsetCommitRequest,
     ) -> OffsetCommitResponse {
         let image = self.0.node.image();
-        let by_id = caller.api_version >= TOPIC_IDS_FROM;
-        let mut refused = Vec::new();
-        let mut known = Vec::with_capacity(request.topics.len());
+        let by_id = caller.api_version >= TOPIC_IDS_SINCE;
+        let mut rejected = Vec::new();
+        let mut existing = Vec::with_capacity(request.topics.len());
         for topic in std::mem::take(&mut request.topics) {
             let (topic, unknown) = split(&image, topic, by_id);
-            refused.extend(unknown);
-            known.extend(topic);
+            rejected.extend(unknown);
+            existing.extend(topic);
         }
-        if known.is_empty() && !refused.is_empty() {
-            return OffsetCommitResponse { topics: refused, ..Default::default() };
+        if existing.is_empty() && !rejected.is_empty() {
+            return OffsetCommitResponse { topics: rejected, ..Default::default() };
         }
-        request.topics = known;
-        match self.ask(&caller, Request::OffsetCommit(request)).await {
+        request.topics = existing;
+        match self.route(&caller, Request::OffsetCommit(request)).await {
             Response::OffsetCommit(mut response) => {
-                merge(&mut response.topics, refused);
+                merge(&mut response.topics, rejected);
                 response
             }
             _ => OffsetCommitResponse::default(),
         }
     }
 
-    /// The offsets of one group (to v7) or several: those of groups and topics that `may_see` lets
-    /// through.
+    /// Returns the committed offsets of the groups and topics that `authorize` allows.
     pub async fn offset_fetch(
         &self,
         caller: Caller,
         request: OffsetFetchRequest,
-        may_see: MaySee<'_>,
+        authorize: MaySee<'_>,
     ) -> OffsetFetchResponse {
-        if caller.api_version < SEVERAL_GROUPS_FROM {
+        if caller.api_version < MULTIPLE_GROUPS_SINCE {
             let version = caller.api_version;
             let topics = request.topics.map(|topics| {
                 let topics = topics.into_iter().map(|topic| OffsetFetchRequestTopics {
@@ -80,13 +79,13 @@ impl Coordinators {
                 topics,
                 ..Default::default()
             };
-            let asked = group.topics.clone().unwrap_or_default();
-            let fetched = self.fetch_group(&caller, group, request.require_stable, may_see).await;
-            return flatten(version, asked, fetched);
+            let requested = group.topics.clone().unwrap_or_default();
+            let fetched = self.fetch_group(&caller, group, request.require_stable, authorize).await;
+            return flatten(version, requested, fetched);
         }
         let mut groups = Vec::with_capacity(request.groups.len());
         for group in request.groups {
-            groups.push(self.fetch_group(&caller, group, request.require_stable, may_see).await);
+            groups.push(self.fetch_group(&caller, group, request.require_stable, authorize).await);
         }
         OffsetFetchResponse { groups, ..Default::default() }
     }
@@ -96,32 +95,32 @@ impl Coordinators {
         caller: &Caller,
         mut group: OffsetFetchRequestGroup,
         stable: bool,
-        may_see: MaySee<'_>,
+        authorize: MaySee<'_>,
     ) -> OffsetFetchResponseGroup {
-        if let Err(code) = may_see(Resource::Group(&group.group_id)) {
+        if let Err(code) = authorize(Resource::Group(&group.group_id)) {
             let (group_id, error_code) = (group.group_id, code.code());
             return OffsetFetchResponseGroup { group_id, error_code, ..Default::default() };
         }
         let image = self.0.node.image();
-        let by_id = caller.api_version >= TOPIC_IDS_FROM;
-        let every_topic = group.topics.is_none();
-        let mut refused = Vec::new();
+        let by_id = caller.api_version >= TOPIC_IDS_SINCE;
+        let all_topics = group.topics.is_none();
+        let mut rejected = Vec::new();
         if let Some(topics) = &mut group.topics {
             for mut topic in std::mem::take(topics) {
-                let found = lookup(&image, &topic.name, topic.topic_id, by_id);
-                let name = found.map_or(&*topic.name, |found| &found.name);
-                // By name a deleted topic's offsets can still be read until they are gone.
-                let code = match found {
+                let metadata = lookup(&image, &topic.name, topic.topic_id, by_id);
+                let name = metadata.map_or(&*topic.name, |metadata| &metadata.name);
+                // A deleted topic's offsets remain readable by name until they are removed.
+                let code = match metadata {
                     None if by_id => Err(ErrorCode::UnknownTopicId),
-                    _ => may_see(Resource::Topic(name)),
+                    _ => authorize(Resource::Topic(name)),
                 };
                 if let Err(code) = code {
-                    refused.push(failed(&topic, code));
+                    rejected.push(failed(&topic, code));
                     continue;
                 }
-                if let Some(found) = found {
-                    topic.topic_id = found.id;
-                    topic.name = Str::from(&*found.name);
+                if let Some(metadata) = metadata {
+                    topic.topic_id = metadata.id;
+                    topic.name = Str::from(&*metadata.name);
                 }
                 topics.push(topic);
             }
@@ -131,16 +130,16 @@ impl Coordinators {
             true => Request::StableOffsetFetch(group),
             false => Request::OffsetFetch(group),
         };
-        match self.ask(caller, request).await {
+        match self.route(caller, request).await {
             Response::OffsetFetch(mut response) => {
                 if by_id {
-                    name_by_id(&image, &mut response.topics);
+                    resolve_topic_ids(&image, &mut response.topics);
                 }
-                if every_topic {
-                    response.topics.retain(|topic| may_see(Resource::Topic(&topic.name)).is_ok());
+                if all_topics {
+                    response.topics.retain(|topic| authorize(Resource::Topic(&topic.name)).is_ok());
                 }
                 if response.error_code == 0 {
-                    response.topics.extend(refused);
+                    response.topics.extend(rejected);
                 }
                 response
             }
@@ -154,27 +153,28 @@ impl Coordinators {
 }
 
 fn lookup<'a>(image: &'a Image, name: &str, id: uuid::Uuid, by_id: bool) -> Option<&'a Topic> {
-    let found = if by_id { image.topic_by_id(id) } else { image.topic(name) };
-    found.map(|topic| &**topic)
+    let metadata = if by_id { image.topic_by_id(id) } else { image.topic(name) };
+    metadata.map(|topic| &**topic)
 }
 
-/// The partitions of a commit that exist, with the topic's name and id, and those that do not.
+/// Splits a commit into existing partitions, with topic name and ID resolved, and errors for the
+/// rest.
 fn split(
     image: &Image,
     mut topic: OffsetCommitRequestTopic,
     by_id: bool,
 ) -> (Option<OffsetCommitRequestTopic>, Option<OffsetCommitResponseTopic>) {
-    let found = lookup(image, &topic.name, topic.topic_id, by_id);
-    let partitions = found.map_or(0, |found| found.partitions.len());
+    let metadata = lookup(image, &topic.name, topic.topic_id, by_id);
+    let partitions = metadata.map_or(0, |metadata| metadata.partitions.len());
     let exists = |index: i32| usize::try_from(index).is_ok_and(|index| index < partitions);
-    let code = match found {
+    let code = match metadata {
         None if by_id => ErrorCode::UnknownTopicId,
         _ => ErrorCode::UnknownTopicOrPartition,
     };
-    let (known, unknown): (Vec<_>, Vec<_>) = std::mem::take(&mut topic.partitions)
+    let (existing, unknown): (Vec<_>, Vec<_>) = std::mem::take(&mut topic.partitions)
         .into_iter()
         .partition(|partition| exists(partition.partition_index));
-    let refused = (!unknown.is_empty()).then(|| OffsetCommitResponseTopic {
+    let rejected = (!unknown.is_empty()).then(|| OffsetCommitResponseTopic {
         name: topic.name.clone(),
         topic_id: topic.topic_id,
         partitions: unknown
@@ -185,23 +185,24 @@ fn split(
             })
             .collect(),
     });
-    if let Some(found) = found {
-        topic.name = Str::from(&*found.name);
-        topic.topic_id = found.id;
+    if let Some(metadata) = metadata {
+        topic.name = Str::from(&*metadata.name);
+        topic.topic_id = metadata.id;
     }
-    topic.partitions = known;
-    ((!topic.partitions.is_empty()).then_some(topic), refused)
+    topic.partitions = existing;
+    ((!topic.partitions.is_empty()).then_some(topic), rejected)
 }
 
-/// Puts refused partitions beside the others of their topic.
-fn merge(topics: &mut Vec<OffsetCommitResponseTopic>, refused: Vec<OffsetCommitResponseTopic>) {
-    for more in refused {
+/// Merges rejected partitions into their topic's response entry.
+fn merge(topics: &mut Vec<OffsetCommitResponseTopic>, rejected: Vec<OffsetCommitResponseTopic>) {
+    for extra in rejected {
         let same = |topic: &&mut OffsetCommitResponseTopic| {
-            topic.name == more.name || (topic.topic_id == more.topic_id && !more.topic_id.is_nil())
+            topic.name == extra.name
+                || (topic.topic_id == extra.topic_id && !extra.topic_id.is_nil())
         };
         match topics.iter_mut().find(same) {
-            Some(topic) => topic.partitions.extend(more.partitions),
-            None => topics.push(more),
+            Some(topic) => topic.partitions.extend(extra.partitions),
+            None => topics.push(extra),
         }
     }
 }
@@ -221,26 +222,26 @@ fn failed(topic: &OffsetFetchRequestTopics, code: ErrorCode) -> OffsetFetchRespo
     }
 }
 
-/// Gives every topic its id; one that does not exist any more has none and is left out.
-fn name_by_id(image: &Image, topics: &mut Vec<OffsetFetchResponseTopics>) {
+/// Fills in topic IDs and drops topics that no longer exist.
+fn resolve_topic_ids(image: &Image, topics: &mut Vec<OffsetFetchResponseTopics>) {
     topics.retain_mut(|topic| {
         if topic.topic_id.is_nil() {
-            topic.topic_id = image.topic(&topic.name).map(|found| found.id).unwrap_or_default();
+            topic.topic_id =
+                image.topic(&topic.name).map(|metadata| metadata.id).unwrap_or_default();
         }
         image.topic_by_id(topic.topic_id).is_some()
     });
 }
 
-/// A group's answer in the form of versions below 8. Version 1 has an error for each partition
-/// only.
+/// Converts a group's response to the format before v8. Version 1 has only per-partition errors.
 fn flatten(
     version: i16,
-    asked: Vec<OffsetFetchRequestTopics>,
+    requested: Vec<OffsetFetchRequestTopics>,
     group: OffsetFetchResponseGroup,
 ) -> OffsetFetchResponse {
     let code = group.error_code;
-    if version < OWN_ERROR_FROM && code != 0 {
-        let topics = asked.into_iter().map(|topic| OffsetFetchResponseTopic {
+    if version < TOP_LEVEL_ERROR_SINCE && code != 0 {
+        let topics = requested.into_iter().map(|topic| OffsetFetchResponseTopic {
             partitions: topic
                 .partition_indexes
                 .iter()
@@ -274,7 +275,7 @@ fn flatten(
 }
 
 #[cfg(test)]
-mod unit {
+mod tests {
     use headrace_cluster::controller::command::{NewTopic, NodeRegistration};
     use headrace_cluster::controller::{ControllerCommand, State, FEATURE_LEVEL_MAX};
     use headrace_cluster::image::HostPort;
@@ -285,7 +286,7 @@ mod unit {
 
     const TOPIC: Uuid = Uuid::from_u128(7);
 
-    /// A cluster of one node with topic `t` of two partitions.
+    /// Returns a cluster of one node with topic `t` of two partitions.
     fn image() -> Image {
         let address = HostPort { host: "127.0.0.1".to_owned(), port: 1 };
         let registration = NodeRegistration {
@@ -340,34 +341,34 @@ mod unit {
     }
 
     #[test]
-    fn commits_for_partitions_that_do_not_exist_are_refused() {
+    fn commits_to_unknown_partitions_are_rejected() {
         let image = image();
-        let (known, refused) = split(&image, commit("t", Uuid::nil(), &[0, 2, 1, -1]), false);
-        let known = known.expect("two exist");
-        assert_eq!(known.topic_id, TOPIC, "the record shall carry the id");
-        let indexes: Vec<i32> = known.partitions.iter().map(|p| p.partition_index).collect();
+        let (existing, rejected) = split(&image, commit("t", Uuid::nil(), &[0, 2, 1, -1]), false);
+        let existing = existing.expect("two exist");
+        assert_eq!(existing.topic_id, TOPIC, "the record should carry the topic ID");
+        let indexes: Vec<i32> = existing.partitions.iter().map(|p| p.partition_index).collect();
         assert_eq!(indexes, [0, 1]);
-        assert_eq!(codes(&refused.expect("two do not")), [(2, 3), (-1, 3)]);
+        assert_eq!(codes(&rejected.expect("two do not")), [(2, 3), (-1, 3)]);
 
-        let (known, refused) = split(&image, commit("u", Uuid::nil(), &[0]), false);
-        assert!(known.is_none());
-        assert_eq!(codes(&refused.expect("no such topic")), [(0, 3)]);
+        let (existing, rejected) = split(&image, commit("u", Uuid::nil(), &[0]), false);
+        assert!(existing.is_none());
+        assert_eq!(codes(&rejected.expect("no such topic")), [(0, 3)]);
     }
 
     #[test]
-    fn commits_by_id_get_the_name_or_unknown_topic_id() {
+    fn commits_resolve_topic_ids() {
         let image = image();
-        let (known, refused) = split(&image, commit("", TOPIC, &[1]), true);
-        assert_eq!(known.expect("exists").name, "t");
-        assert!(refused.is_none());
-        let (known, refused) = split(&image, commit("", Uuid::from_u128(9), &[0]), true);
-        assert!(known.is_none());
-        assert_eq!(codes(&refused.expect("no such id")), [(0, 100)]);
+        let (existing, rejected) = split(&image, commit("", TOPIC, &[1]), true);
+        assert_eq!(existing.expect("exists").name, "t");
+        assert!(rejected.is_none());
+        let (existing, rejected) = split(&image, commit("", Uuid::from_u128(9), &[0]), true);
+        assert!(existing.is_none());
+        assert_eq!(codes(&rejected.expect("no such id")), [(0, 100)]);
     }
 
     #[test]
-    fn refused_partitions_join_their_topic() {
-        let answer = |name: &str, index: i32| OffsetCommitResponseTopic {
+    fn rejected_partitions_are_merged_by_topic() {
+        let response = |name: &str, index: i32| OffsetCommitResponseTopic {
             name: name.into(),
             partitions: vec![OffsetCommitResponsePartition {
                 partition_index: index,
@@ -375,30 +376,30 @@ mod unit {
             }],
             ..Default::default()
         };
-        let mut topics = vec![answer("t", 0), answer("v", 0)];
-        merge(&mut topics, vec![answer("t", 5), answer("u", 6)]);
-        let seen: Vec<_> = topics.iter().map(|t| (t.name.to_string(), codes(t))).collect();
+        let mut topics = vec![response("t", 0), response("v", 0)];
+        merge(&mut topics, vec![response("t", 5), response("u", 6)]);
+        let actual: Vec<_> = topics.iter().map(|t| (t.name.to_string(), codes(t))).collect();
         let expected = [
             ("t".to_owned(), vec![(0, 0), (5, 0)]),
             ("v".to_owned(), vec![(0, 0)]),
             ("u".to_owned(), vec![(6, 0)]),
         ];
-        assert_eq!(seen, expected);
+        assert_eq!(actual, expected);
     }
 
     #[test]
-    fn version_1_has_its_error_in_each_partition() {
-        let asked = vec![OffsetFetchRequestTopics {
+    fn version_1_reports_errors_per_partition() {
+        let requested = vec![OffsetFetchRequestTopics {
             name: "t".into(),
             partition_indexes: vec![0, 1],
             ..Default::default()
         }];
         let failed = OffsetFetchResponseGroup { error_code: 16, ..Default::default() };
-        let old = flatten(1, asked.clone(), failed.clone());
+        let old = flatten(1, requested.clone(), failed.clone());
         assert_eq!(old.error_code, 0);
         assert!(old.topics[0].partitions.iter().all(|partition| partition.error_code == 16));
         assert_eq!(old.topics[0].partitions.len(), 2);
-        let newer = flatten(2, asked, failed);
+        let newer = flatten(2, requested, failed);
         assert_eq!((newer.error_code, newer.topics.len()), (16, 0));
     }
 }

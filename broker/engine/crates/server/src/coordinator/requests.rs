@@ -1,4 +1,4 @@
-//! Kafka's requests to the coordinators' and back: one group to one question.
+//! Translates classic group requests into coordinator requests, one per group.
 
 use headrace_groups::{Request, Response};
 use headrace_wire::messages::delete_groups::DeletableGroupResult;
@@ -12,50 +12,51 @@ use headrace_wire::{ErrorCode, Str};
 
 use super::{Caller, Coordinators};
 
-/// A coordinator answers in kind; anything else is a mistake of ours, told as such.
-const MIXED_UP: i16 = ErrorCode::UnknownServerError.code();
+/// Returned if a coordinator sends the wrong response type, which is a server bug.
+const UNEXPECTED_RESPONSE: i16 = ErrorCode::UnknownServerError.code();
 
-/// One request to one group, with the answer's own error field.
-macro_rules! to_one_group {
+/// Defines a method for a single-group request whose response has a top-level error code.
+macro_rules! single_group_request {
     ($(#[$doc:meta])* $name:ident, $variant:ident, $request:ty, $response:ident) => {
         $(#[$doc])*
         pub async fn $name(&self, caller: Caller, request: $request) -> $response {
-            match self.ask(&caller, Request::$variant(request)).await {
+            match self.route(&caller, Request::$variant(request)).await {
                 Response::$variant(response) => response,
-                _ => $response { error_code: MIXED_UP, ..Default::default() },
+                _ => $response { error_code: UNEXPECTED_RESPONSE, ..Default::default() },
             }
         }
     };
 }
 
 impl Coordinators {
-    to_one_group!(
-        /// Answers when the rebalance is over: up to the group's rebalance timeout, minutes.
+    single_group_request!(
+        /// Responds when the rebalance completes, which can take up to the rebalance timeout.
         join_group, Join, JoinGroupRequest, JoinGroupResponse
     );
-    to_one_group!(
-        /// Answers when the leader's assignment is durable.
+    single_group_request!(
+        /// Responds once the leader's assignment is durable.
         sync_group, Sync, SyncGroupRequest, SyncGroupResponse
     );
-    to_one_group!(
-        /// Answers at once.
+    single_group_request!(
+        /// Responds immediately.
         heartbeat, Heartbeat, HeartbeatRequest, HeartbeatResponse
     );
-    to_one_group!(
-        /// Answers at once, one member (v0 to v2) or several.
+    single_group_request!(
+        /// Removes one member (v0 to v2) or several, and responds immediately.
         leave_group, Leave, LeaveGroupRequest, LeaveGroupResponse
     );
 
-    /// The groups that this node coordinates. While a partition loads, the list is incomplete and
-    /// says so with `COORDINATOR_LOAD_IN_PROGRESS`.
+    /// Lists the groups that this node coordinates. While a partition is loading, the list is
+    /// incomplete and has the error `COORDINATOR_LOAD_IN_PROGRESS`.
     pub async fn list_groups(
         &self,
         caller: Caller,
         request: ListGroupsRequest,
     ) -> ListGroupsResponse {
         let queues = self.0.all_jobs();
-        let texts = |items: &[Str]| items.iter().map(Str::to_string).collect::<Vec<_>>();
-        let (states, types) = (texts(&request.states_filter), texts(&request.types_filter));
+        let to_strings = |items: &[Str]| items.iter().map(Str::to_string).collect::<Vec<_>>();
+        let (states, types) =
+            (to_strings(&request.states_filter), to_strings(&request.types_filter));
         let mut response = ListGroupsResponse::default();
         for queue in queues {
             match queue {
@@ -65,7 +66,7 @@ impl Coordinators {
                         response.groups.extend(groups);
                     }
                 }
-                // It has just been lost: its groups are another node's to list.
+                // Leadership just moved, so the new leader lists these groups.
                 Err(ErrorCode::NotCoordinator) => {}
                 Err(code) => response.error_code = code.code(),
             }
@@ -74,7 +75,7 @@ impl Coordinators {
         response
     }
 
-    /// Each group in detail. `authorized_operations` is left for the caller.
+    /// Describes each group. The caller fills in `authorized_operations`.
     pub async fn describe_groups(
         &self,
         caller: Caller,
@@ -82,10 +83,14 @@ impl Coordinators {
     ) -> DescribeGroupsResponse {
         let mut groups = Vec::with_capacity(request.groups.len());
         for group_id in request.groups {
-            let response = self.ask(&caller, Request::Describe(group_id.to_string())).await;
+            let response = self.route(&caller, Request::Describe(group_id.to_string())).await;
             groups.push(match response {
                 Response::Describe(group) => group,
-                _ => DescribedGroup { group_id, error_code: MIXED_UP, ..Default::default() },
+                _ => DescribedGroup {
+                    group_id,
+                    error_code: UNEXPECTED_RESPONSE,
+                    ..Default::default()
+                },
             });
         }
         DescribeGroupsResponse { groups, ..Default::default() }
@@ -99,10 +104,10 @@ impl Coordinators {
     ) -> DeleteGroupsResponse {
         let mut results = Vec::with_capacity(request.groups_names.len());
         for group_id in request.groups_names {
-            let response = self.ask(&caller, Request::Delete(group_id.to_string())).await;
+            let response = self.route(&caller, Request::Delete(group_id.to_string())).await;
             results.push(match response {
                 Response::Delete(result) => result,
-                _ => DeletableGroupResult { group_id, error_code: MIXED_UP },
+                _ => DeletableGroupResult { group_id, error_code: UNEXPECTED_RESPONSE },
             });
         }
         DeleteGroupsResponse { results, ..Default::default() }

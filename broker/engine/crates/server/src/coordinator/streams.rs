@@ -1,4 +1,4 @@
-//! Requests to streams groups (KIP-1071).
+//! Streams group requests (KIP-1071).
 
 use headrace_groups::{Request, Response};
 use headrace_wire::messages::create_topics::CreatableTopic;
@@ -11,25 +11,25 @@ use headrace_wire::ErrorCode;
 
 use super::{Caller, Coordinators};
 
-const MIXED_UP: i16 = ErrorCode::UnknownServerError.code();
+const UNEXPECTED_RESPONSE: i16 = ErrorCode::UnknownServerError.code();
 
 impl Coordinators {
-    /// Answers once what it changes is durable, with the topics that the application waits for.
+    /// Responds once the changes are durable. Also returns the internal topics to create.
     pub async fn streams_group_heartbeat(
         &self,
         caller: Caller,
         request: StreamsGroupHeartbeatRequest,
     ) -> (StreamsGroupHeartbeatResponse, Vec<CreatableTopic>) {
-        match self.ask(&caller, Request::StreamsHeartbeat(request)).await {
+        match self.route(&caller, Request::StreamsHeartbeat(request)).await {
             Response::StreamsHeartbeat(response, create) => (response, create),
             _ => {
-                let error_code = MIXED_UP;
+                let error_code = UNEXPECTED_RESPONSE;
                 (StreamsGroupHeartbeatResponse { error_code, ..Default::default() }, Vec::new())
             }
         }
     }
 
-    /// Each group in detail. `authorized_operations` is left for the caller.
+    /// Describes each group. The caller fills in `authorized_operations`.
     pub async fn streams_group_describe(
         &self,
         caller: Caller,
@@ -37,10 +37,14 @@ impl Coordinators {
     ) -> StreamsGroupDescribeResponse {
         let mut groups = Vec::with_capacity(request.group_ids.len());
         for group_id in request.group_ids {
-            let asked = Request::DescribeStreams(group_id.to_string());
-            groups.push(match self.ask(&caller, asked).await {
+            let describe = Request::DescribeStreams(group_id.to_string());
+            groups.push(match self.route(&caller, describe).await {
                 Response::DescribeStreams(group) => group,
-                _ => DescribedGroup { group_id, error_code: MIXED_UP, ..Default::default() },
+                _ => DescribedGroup {
+                    group_id,
+                    error_code: UNEXPECTED_RESPONSE,
+                    ..Default::default()
+                },
             });
         }
         StreamsGroupDescribeResponse { groups, ..Default::default() }

@@ -1,4 +1,4 @@
-//! A host on a log that fails on demand: the rules of the README, without a cluster.
+//! Tests the README's invariants against a fake log that fails on demand.
 
 use std::future::Future;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -29,16 +29,16 @@ type Host = super::host::Host<headrace_groups::Coordinator>;
 
 static NEXT_ID: AtomicU64 = AtomicU64::new(1);
 
-/// What the log does with appends.
+/// How the fake log handles appends.
 #[derive(Clone, Debug, PartialEq)]
 enum Mode {
     Accept,
-    /// Answers only when the mode changes, then as that says.
+    /// Blocks until the mode changes, then follows the new mode.
     Hold,
-    /// Appends nothing.
-    Refuse(PartitionError),
-    /// Appends and does not say so.
-    Lose(PartitionError),
+    /// Fails without appending.
+    Reject(PartitionError),
+    /// Appends but reports an error.
+    LoseAck(PartitionError),
 }
 
 #[derive(Clone)]
@@ -62,18 +62,18 @@ impl FakeLog {
     }
 
     fn end(&self) -> i64 {
-        let batches = self.batches.lock().expect("no panic");
-        batches.last().map_or(0, |batch| BatchHeader::parse(batch).expect("sound").next_offset())
+        let batches = self.batches.lock().expect("lock is not poisoned");
+        batches.last().map_or(0, |batch| BatchHeader::parse(batch).expect("valid").next_offset())
     }
 
     fn len(&self) -> usize {
-        self.batches.lock().expect("no panic").len()
+        self.batches.lock().expect("lock is not poisoned").len()
     }
 
     fn put(&self, batch: &Bytes) {
         let mut batch = batch.to_vec();
         stamp(&mut batch, self.end(), 1);
-        self.batches.lock().expect("no panic").push(batch.into());
+        self.batches.lock().expect("lock is not poisoned").push(batch.into());
     }
 }
 
@@ -82,18 +82,18 @@ impl TopicLog for FakeLog {
         BatchHeader::parse(&batch).and_then(|h| h.verify_crc(&batch)).expect("a sealed batch");
         let (log, mut mode) = (self.clone(), self.mode.subscribe());
         Box::pin(async move {
-            let now = mode.wait_for(|mode| *mode != Mode::Hold).await.expect("open").clone();
-            match now {
+            let current = mode.wait_for(|mode| *mode != Mode::Hold).await.expect("open").clone();
+            match current {
                 Mode::Accept => {
                     log.put(&batch);
                     Ok(())
                 }
-                Mode::Refuse(error) => Err(error),
-                Mode::Lose(error) => {
+                Mode::Reject(error) => Err(error),
+                Mode::LoseAck(error) => {
                     log.put(&batch);
                     Err(error)
                 }
-                Mode::Hold => unreachable!("waited for another"),
+                Mode::Hold => unreachable!("waited for the mode to change"),
             }
         })
     }
@@ -102,11 +102,11 @@ impl TopicLog for FakeLog {
         while !self.readable.load(Ordering::Acquire) {
             std::thread::sleep(Duration::from_millis(2));
         }
-        let batches = self.batches.lock().expect("no panic");
-        let header = |batch: &Bytes| BatchHeader::parse(batch).expect("sound");
-        let found = batches.iter().find(|batch| header(batch).next_offset() > offset);
-        let next_offset = found.map_or(offset, |batch| header(batch).next_offset());
-        Ok(Chunk { batches: found.cloned().into_iter().collect(), next_offset })
+        let batches = self.batches.lock().expect("lock is not poisoned");
+        let header = |batch: &Bytes| BatchHeader::parse(batch).expect("valid");
+        let batch_at_offset = batches.iter().find(|batch| header(batch).next_offset() > offset);
+        let next_offset = batch_at_offset.map_or(offset, |batch| header(batch).next_offset());
+        Ok(Chunk { batches: batch_at_offset.cloned().into_iter().collect(), next_offset })
     }
 
     fn bounds(&self) -> (i64, i64) {
@@ -114,9 +114,9 @@ impl TopicLog for FakeLog {
     }
 }
 
-struct Fixed(Option<Config>);
+struct FixedConfig(Option<Config>);
 
-impl Settings<headrace_groups::Coordinator> for Fixed {
+impl Settings<headrace_groups::Coordinator> for FixedConfig {
     fn changed(&mut self, _now_ms: i64) -> Option<Config> {
         self.0.take()
     }
@@ -132,7 +132,7 @@ fn start(log: &FakeLog, epoch: i32, previous: Option<Host>) -> Host {
         partition: 0,
         epoch,
         log: log.clone(),
-        settings: Fixed(Some(config)),
+        settings: FixedConfig(Some(config)),
         clock: clock(),
         worker: Arc::new(|_, work| match work {}),
         disk: Arc::default(),
@@ -142,24 +142,24 @@ fn start(log: &FakeLog, epoch: i32, previous: Option<Host>) -> Host {
 }
 
 /// Waits for `condition`, for at most 10 s.
-async fn until(what: &str, condition: impl Fn() -> bool) {
+async fn wait_until(description: &str, condition: impl Fn() -> bool) {
     for _ in 0..2_000 {
         if condition() {
             return;
         }
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
-    panic!("never: {what}");
+    panic!("timed out waiting for: {description}");
 }
 
 async fn ready(host: &Host) {
-    until("loaded", || host.jobs().is_ok()).await;
+    wait_until("loaded", || host.jobs().is_ok()).await;
 }
 
-/// Sends at once, in the order of the calls; the future is the answer, none when it was dropped.
-fn ask(host: &Host, request: Request) -> impl Future<Output = Option<Response>> {
-    let (answer, answered) = oneshot::channel();
-    let ask = Ask {
+/// Enqueues the request immediately. The future yields `None` if the host drops it.
+fn send(host: &Host, request: Request) -> impl Future<Output = Option<Response>> {
+    let (reply_tx, reply_rx) = oneshot::channel();
+    let group_request = Ask {
         version: 3,
         client_id: "c".to_owned(),
         client_host: "/127.0.0.1".to_owned(),
@@ -168,10 +168,10 @@ fn ask(host: &Host, request: Request) -> impl Future<Output = Option<Response>> 
         request,
     };
     let jobs = host.jobs().expect("ready");
-    let sent = jobs.try_send(Job::Ask(Box::new(ask), answer));
+    let sent = jobs.try_send(Job::Ask(Box::new(group_request), reply_tx));
     async move {
         sent.ok()?;
-        answered.await.ok()
+        reply_rx.await.ok()
     }
 }
 
@@ -205,7 +205,7 @@ fn join() -> Request {
 }
 
 fn code(response: Option<Response>) -> ErrorCode {
-    let raw = match response.expect("an answer") {
+    let raw = match response.expect("a response") {
         Response::OffsetCommit(response) => response.topics[0].partitions[0].error_code,
         Response::Join(response) => response.error_code,
         other => panic!("{other:?}"),
@@ -215,7 +215,7 @@ fn code(response: Option<Response>) -> ErrorCode {
 
 async fn committed(host: &Host) -> i64 {
     let request = OffsetFetchRequestGroup { group_id: "g".into(), ..Default::default() };
-    match ask(host, Request::OffsetFetch(request)).await.expect("an answer") {
+    match send(host, Request::OffsetFetch(request)).await.expect("a response") {
         Response::OffsetFetch(group) => {
             group.topics.first().map_or(-1, |topic| topic.partitions[0].committed_offset)
         }
@@ -224,12 +224,12 @@ async fn committed(host: &Host) -> i64 {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_log_alone_makes_the_next_coordinator() {
+async fn next_coordinator_recovers_state_from_log() {
     let log = FakeLog::new();
     let first = start(&log, 1, None);
     ready(&first).await;
     for offset in 1..=20 {
-        assert_eq!(code(ask(&first, commit(offset, "")).await), ErrorCode::None);
+        assert_eq!(code(send(&first, commit(offset, "")).await), ErrorCode::None);
     }
     let second = start(&log, 2, Some(first));
     ready(&second).await;
@@ -238,11 +238,11 @@ async fn the_log_alone_makes_the_next_coordinator() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nothing_is_served_before_the_log_is_read() {
+async fn requests_are_rejected_while_loading() {
     let log = FakeLog::new();
     let first = start(&log, 1, None);
     ready(&first).await;
-    assert_eq!(code(ask(&first, commit(5, "")).await), ErrorCode::None);
+    assert_eq!(code(send(&first, commit(5, "")).await), ErrorCode::None);
     log.readable.store(false, Ordering::Release);
     let second = start(&log, 2, Some(first));
     tokio::time::sleep(Duration::from_millis(50)).await;
@@ -255,55 +255,55 @@ async fn nothing_is_served_before_the_log_is_read() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_refused_append_is_an_error_and_changes_nothing() {
+async fn rejected_append_leaves_state_unchanged() {
     let log = FakeLog::new();
     let host = start(&log, 1, None);
     ready(&host).await;
-    assert_eq!(code(ask(&host, commit(1, "")).await), ErrorCode::None);
-    log.set(Mode::Refuse(PartitionError::NotEnoughReplicas));
-    let answer = ask(&host, commit(2, "")).await;
-    assert_eq!(code(answer), ErrorCode::CoordinatorNotAvailable);
+    assert_eq!(code(send(&host, commit(1, "")).await), ErrorCode::None);
+    log.set(Mode::Reject(PartitionError::NotEnoughReplicas));
+    let response = send(&host, commit(2, "")).await;
+    assert_eq!(code(response), ErrorCode::CoordinatorNotAvailable);
     assert_eq!(committed(&host).await, 1);
     log.set(Mode::Accept);
-    assert_eq!(code(ask(&host, commit(3, "")).await), ErrorCode::None);
+    assert_eq!(code(send(&host, commit(3, "")).await), ErrorCode::None);
     assert_eq!(committed(&host).await, 3);
-    // Metadata may have 4096 bytes, and the batch here as many in all.
-    let answer = ask(&host, commit(4, &"m".repeat(4_090))).await;
-    assert_eq!(code(answer), ErrorCode::InvalidCommitOffsetSize);
+    // The metadata is within its 4096-byte limit but overflows the 4096-byte batch.
+    let response = send(&host, commit(4, &"m".repeat(4_090))).await;
+    assert_eq!(code(response), ErrorCode::InvalidCommitOffsetSize);
     assert_eq!(committed(&host).await, 3);
     host.stop();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_append_of_unknown_fate_ends_the_coordinator() {
+async fn unknown_append_outcome_stops_coordinator() {
     for error in [PartitionError::TimedOut, PartitionError::NotLeader { leader: None }] {
         let log = FakeLog::new();
         let host = start(&log, 1, None);
         ready(&host).await;
-        log.set(Mode::Lose(error));
-        let waiting = ask(&host, commit(7, ""));
+        log.set(Mode::LoseAck(error));
+        let waiting = send(&host, commit(7, ""));
         assert_eq!(code(waiting.await), ErrorCode::NotCoordinator);
-        until("over", || host.is_over()).await;
+        wait_until("host exit", || host.is_over()).await;
         log.set(Mode::Accept);
         let next = start(&log, 1, Some(host));
         ready(&next).await;
-        assert_eq!(committed(&next).await, 7, "it was written after all");
+        assert_eq!(committed(&next).await, 7, "the append succeeded despite the error");
         next.stop();
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn commits_that_wait_share_a_batch_and_keep_their_order() {
+async fn queued_commits_are_batched_in_order() {
     let log = FakeLog::new();
     let host = start(&log, 1, None);
     ready(&host).await;
     log.set(Mode::Hold);
-    let answers: Vec<_> = (1..=200).map(|offset| ask(&host, commit(offset, ""))).collect();
+    let responses: Vec<_> = (1..=200).map(|offset| send(&host, commit(offset, ""))).collect();
     tokio::time::sleep(Duration::from_millis(50)).await;
     assert_eq!(committed(&host).await, -1, "nothing is durable, so nothing is visible");
     log.set(Mode::Accept);
-    for answer in answers {
-        assert_eq!(code(answer.await), ErrorCode::None);
+    for response in responses {
+        assert_eq!(code(response.await), ErrorCode::None);
     }
     assert_eq!(committed(&host).await, 200);
     assert_eq!(log.end(), 200);
@@ -312,30 +312,30 @@ async fn commits_that_wait_share_a_batch_and_keep_their_order() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn whoever_waits_is_answered_when_the_coordinator_goes() {
+async fn pending_requests_fail_when_coordinator_stops() {
     let log = FakeLog::new();
     let host = start(&log, 1, None);
     ready(&host).await;
-    assert_eq!(code(ask(&host, join()).await), ErrorCode::None);
+    assert_eq!(code(send(&host, join()).await), ErrorCode::None);
     // The first member never rejoins, so the second waits for the rebalance.
-    let waiting = ask(&host, join());
+    let waiting = send(&host, join());
     log.set(Mode::Hold);
-    let commits = ask(&host, commit(1, ""));
+    let commits = send(&host, commit(1, ""));
     tokio::time::sleep(Duration::from_millis(50)).await;
     host.stop();
     assert_eq!(code(waiting.await), ErrorCode::NotCoordinator);
-    // A simple commit into a group with members is refused at once.
+    // A standalone commit to a non-empty group is rejected immediately.
     assert_eq!(code(commits.await), ErrorCode::UnknownMemberId);
-    until("over", || host.is_over()).await;
+    wait_until("host exit", || host.is_over()).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_next_coordinator_waits_for_appends_under_way() {
+async fn next_coordinator_waits_for_in_flight_appends() {
     let log = FakeLog::new();
     let first = start(&log, 1, None);
     ready(&first).await;
     log.set(Mode::Hold);
-    let waiting = ask(&first, commit(9, ""));
+    let waiting = send(&first, commit(9, ""));
     tokio::time::sleep(Duration::from_millis(50)).await;
     let second = start(&log, 2, Some(first));
     assert_eq!(code(waiting.await), ErrorCode::NotCoordinator);
@@ -348,14 +348,14 @@ async fn the_next_coordinator_waits_for_appends_under_way() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn deleted_topics_take_their_offsets_with_them() {
+async fn deleting_topic_deletes_its_offsets() {
     let log = FakeLog::new();
     let host = start(&log, 1, None);
     ready(&host).await;
-    assert_eq!(code(ask(&host, commit(9, "")).await), ErrorCode::None);
-    let gone = vec![("t".to_owned(), Uuid::from_u128(3))];
-    host.queue().send(Job::News(gone)).await.expect("open");
-    until("a tombstone", || log.end() == 2).await;
+    assert_eq!(code(send(&host, commit(9, "")).await), ErrorCode::None);
+    let deleted = vec![("t".to_owned(), Uuid::from_u128(3))];
+    host.queue().send(Job::News(deleted)).await.expect("open");
+    wait_until("a tombstone", || log.end() == 2).await;
     assert_eq!(committed(&host).await, -1);
     host.stop();
 }

@@ -1,5 +1,4 @@
-//! Internal topics: which of their partitions is a key's (a group's, a transactional id's), and
-//! their creation on first use.
+//! Creates internal topics on first use and maps group and transactional IDs to their partitions.
 
 use std::time::Duration;
 
@@ -21,8 +20,8 @@ use super::Shared;
 /// How long one FindCoordinator waits for a partition to get its first leader.
 const LEADER_WAIT: Duration = Duration::from_millis(1_500);
 const LEADER_POLL: Duration = Duration::from_millis(25);
-/// A week, unless the topic gets another `retention.ms`.
-const EVENTS_KEPT_MS: &str = "604800000";
+/// Default retention of event topics: one week.
+const EVENT_RETENTION_MS: &str = "604800000";
 
 /// Java's `String.hashCode`, which Apache Kafka and its tools use to place groups.
 fn java_hash(text: &str) -> i32 {
@@ -30,34 +29,34 @@ fn java_hash(text: &str) -> i32 {
         .fold(0, |hash: i32, unit| hash.wrapping_mul(31).wrapping_add(i32::from(unit)))
 }
 
-/// The partition of a group among `partitions`, as Apache Kafka places it.
-pub(super) fn place(group: &str, partitions: i32) -> i32 {
-    // `checked_abs` has no answer for the smallest number; Kafka takes 0 then.
+/// Returns a group's partition, using Apache Kafka's formula.
+pub(super) fn partition_for(group: &str, partitions: i32) -> i32 {
+    // Kafka maps `i32::MIN`, which has no absolute value, to 0.
     java_hash(group).checked_abs().unwrap_or(0) % partitions.max(1)
 }
 
-/// The partition of a key in an internal topic, once that exists.
+/// Returns the partition for a key, or `None` if the internal topic does not exist yet.
 pub(crate) fn partition_in(image: &Image, topic: &str, key: &str) -> Option<i32> {
     let topic = image.topic(topic)?;
-    Some(place(key, i32::try_from(topic.partitions.len()).ok()?))
+    Some(partition_for(key, i32::try_from(topic.partitions.len()).ok()?))
 }
 
-/// The node that coordinates `key`; creates the topic on first use.
+/// Returns the node that coordinates `key`; creates the topic on first use.
 pub(super) async fn find<M: Machine>(shared: &Shared<M>, key: &str) -> Result<NodeId, ErrorCode> {
     let (node, env) = (&shared.node, &shared.env);
     ensure(node, env, &shared.creating, shared.topic).await?;
     leader_of(node, shared.topic, key).await
 }
 
-/// The node that leads the partition of `key`; waits a little for a first leader.
+/// Returns the leader of the partition for `key`, waiting briefly for an election.
 pub(crate) async fn leader_of(node: &Node, topic: &str, key: &str) -> Result<NodeId, ErrorCode> {
     let deadline = tokio::time::Instant::now() + LEADER_WAIT;
     loop {
         let image = node.image();
         let partition = partition_in(&image, topic, key);
         let partition = partition.ok_or(ErrorCode::CoordinatorNotAvailable)?;
-        let found = image.partition(topic, partition);
-        let leader = found.and_then(|found| node.leader(found.group));
+        let metadata = image.partition(topic, partition);
+        let leader = metadata.and_then(|metadata| node.leader(metadata.group));
         match leader.filter(|info| node.is_alive(info.leader)) {
             Some(info) => return Ok(info.leader),
             None if tokio::time::Instant::now() >= deadline || !node.is_in_touch() => {
@@ -68,7 +67,7 @@ pub(crate) async fn leader_of(node: &Node, topic: &str, key: &str) -> Result<Nod
     }
 }
 
-/// Creates an internal topic unless it is there. Its shape comes from the cluster's properties.
+/// Creates an internal topic from the cluster's properties if it does not exist.
 pub(crate) async fn ensure(
     node: &Node,
     env: &Env,
@@ -80,22 +79,25 @@ pub(crate) async fn ensure(
         return Ok(());
     }
     if !node.is_in_touch() {
-        // Another node may know of it, or can create it.
+        // This node is isolated, so the client should try another one.
         return Err(ErrorCode::CoordinatorNotAvailable);
     }
-    let _one_at_a_time = creating.lock().await;
+    let _guard = creating.lock().await;
     if exists() {
         return Ok(());
     }
     let image = node.image();
-    match node.controller_request(made(node, &image, definition(&image, env, topic))).await {
-        Ok(ControllerReply::Topics(results)) => created(topic, &results),
+    match node
+        .controller_request(create_command(node, &image, definition(&image, env, topic)))
+        .await
+    {
+        Ok(ControllerReply::Topics(results)) => check_created(topic, &results),
         Ok(other) => {
-            tracing::error!(?other, "the controller answered a creation with something else");
+            tracing::error!(?other, "unexpected controller response to topic creation");
             Err(ErrorCode::CoordinatorNotAvailable)
         }
         Err(error) => {
-            tracing::warn!(%error, topic, "cannot create the topic yet");
+            tracing::warn!(%error, topic, "cannot create internal topic yet");
             Err(ErrorCode::CoordinatorNotAvailable)
         }
     }
@@ -106,10 +108,10 @@ pub(crate) fn definition(image: &Image, env: &Env, name: &str) -> NewTopic {
     let mut topic = NewTopic::with_defaults(name, identity::random_uuid(env.random.as_ref()));
     let config = |key: &str, value: &str| (key.to_owned(), Some(value.to_owned()));
     if matches!(name, AUDIT_LOG | TRANSFORM_LOGS) {
-        // one partition: events are read in their order
+        // A single partition keeps events ordered.
         topic.partitions = 1;
         topic.configs =
-            vec![config("cleanup.policy", "delete"), config("retention.ms", EVENTS_KEPT_MS)];
+            vec![config("cleanup.policy", "delete"), config("retention.ms", EVENT_RETENTION_MS)];
         return topic;
     }
     if matches!(name, SCHEMAS | TRANSFORMS) {
@@ -124,7 +126,7 @@ pub(crate) fn definition(image: &Image, env: &Env, name: &str) -> NewTopic {
     };
     let segment_bytes = segment_bytes.to_string();
     topic.configs = vec![config("segment.bytes", &segment_bytes)];
-    // updates of a share partition share the key, so compaction would lose some
+    // Updates to a share partition have the same key, so compaction would lose some.
     topic.configs.extend(match name {
         SHARE_GROUP_STATE => vec![config("cleanup.policy", "delete"), config("retention.ms", "-1")],
         _ => vec![config("cleanup.policy", "compact")],
@@ -138,7 +140,7 @@ pub(crate) fn definition(image: &Image, env: &Env, name: &str) -> NewTopic {
     topic
 }
 
-fn made(node: &Node, image: &Image, topic: NewTopic) -> ControllerCommand {
+fn create_command(node: &Node, image: &Image, topic: NewTopic) -> ControllerCommand {
     let dead = image.nodes().map(|info| info.id).filter(|id| !node.is_alive(*id));
     ControllerCommand::CreateTopics {
         topics: vec![topic],
@@ -147,25 +149,25 @@ fn made(node: &Node, image: &Image, topic: NewTopic) -> ControllerCommand {
     }
 }
 
-fn created(topic: &str, results: &[TopicResult]) -> Result<(), ErrorCode> {
+fn check_created(topic: &str, results: &[TopicResult]) -> Result<(), ErrorCode> {
     match results.first().and_then(|result| result.error.as_ref()) {
         None => Ok(()),
-        // Another node was faster.
+        // Another node created it first.
         Some(error) if error.code == controller::ErrorCode::TOPIC_ALREADY_EXISTS => Ok(()),
         Some(error) => {
-            tracing::warn!(%error, topic, "cannot create the topic yet");
+            tracing::warn!(%error, topic, "cannot create internal topic yet");
             Err(ErrorCode::CoordinatorNotAvailable)
         }
     }
 }
 
 #[cfg(test)]
-mod unit {
+mod tests {
     use super::*;
 
     /// The values on the right were computed with Java.
     #[test]
-    fn groups_are_placed_as_by_java() {
+    fn group_placement_matches_apache_kafka() {
         assert_eq!(java_hash(""), 0);
         assert_eq!(java_hash("a"), 97);
         assert_eq!(java_hash("hello"), 99_162_322);
@@ -173,8 +175,8 @@ mod unit {
         assert_eq!(java_hash("größe"), 98_762_257);
         assert_eq!(java_hash("\u{1F600}"), 1_772_899);
         assert_eq!(java_hash("polygenelubricants"), i32::MIN);
-        assert_eq!(place("polygenelubricants", 50), 0);
-        assert_eq!(place("hello", 50), 22);
-        assert!((0..50).contains(&place("console-consumer-12345", 50)));
+        assert_eq!(partition_for("polygenelubricants", 50), 0);
+        assert_eq!(partition_for("hello", 50), 22);
+        assert!((0..50).contains(&partition_for("console-consumer-12345", 50)));
     }
 }

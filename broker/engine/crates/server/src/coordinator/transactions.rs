@@ -1,4 +1,4 @@
-//! The coordinators of transactions, over `__transaction_state`, and the writing of markers.
+//! Transaction coordinators, backed by `__transaction_state`, and marker delivery.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,18 +22,18 @@ use super::{MarkerRequest, Shared};
 use crate::peers::{AskError, Peers};
 use crate::server::Around;
 
-/// The version of WriteTxnMarkers that tells the transaction's protocol.
+/// The WriteTxnMarkers version that carries the transaction version.
 const MARKERS_VERSION: i16 = 2;
 const LIST_OFFSETS_VERSION: i16 = 7;
 /// The ListOffsets timestamp that selects the high watermark.
 const LATEST: i64 = -1;
-/// The transaction protocol that bumps epochs, as markers tell it.
-const SECOND_PROTOCOL: i8 = 2;
-/// Pauses between attempts to write markers.
-const FIRST_PAUSE: Duration = Duration::from_millis(20);
-const LONGEST_PAUSE: Duration = Duration::from_millis(500);
-/// After a new start of the coordinator: a topic that is unknown for so long was deleted, not
-/// created a moment ago.
+/// The transaction version that bumps the producer epoch for every transaction (KIP-890).
+const TRANSACTION_V2: i8 = 2;
+/// Backoff between attempts to write markers.
+const INITIAL_BACKOFF: Duration = Duration::from_millis(20);
+const MAX_BACKOFF: Duration = Duration::from_millis(500);
+/// After a coordinator reload, a topic that stays unknown for this long is considered deleted
+/// rather than newly created.
 const DELETED_AFTER: Duration = Duration::from_secs(10);
 
 /// All transaction coordinators of this node. Cheap to clone.
@@ -42,21 +42,22 @@ pub struct Transactions(Arc<Shared<Coordinator>>);
 
 impl Transactions {
     /// Starts watching for partitions to coordinate. The node may not be ready yet.
-    pub(crate) fn start(around: Around, peers: Peers) -> Transactions {
-        let of = around.node.clone();
+    pub(crate) fn start(deps: Around, peers: Peers) -> Transactions {
+        let node = deps.node.clone();
         let worker = Arc::new(move |epoch, markers| {
-            let writing = write_markers(of.clone(), peers.clone(), epoch, markers);
-            Box::pin(writing) as headrace_cluster::BoxFuture<Written>
+            let writing = write_markers(node.clone(), peers.clone(), epoch, markers);
+            Box::pin(writing) as headrace_cluster::BoxFuture<MarkersWritten>
         });
-        Transactions(Shared::start(TRANSACTION_STATE, around, worker))
+        Transactions(Shared::start(TRANSACTION_STATE, deps, worker))
     }
 
-    /// Ends all coordinators; whoever waits is told `NOT_COORDINATOR`. Returns at once.
+    /// Stops all coordinators without blocking. Pending requests get `NOT_COORDINATOR`.
     pub fn shutdown(&self) {
         self.0.shutdown();
     }
 
-    /// The node that coordinates a transactional id; creates `__transaction_state` on first use.
+    /// Returns the node that coordinates a transactional ID; creates `__transaction_state` on first
+    /// use.
     ///
     /// # Errors
     /// `COORDINATOR_NOT_AVAILABLE` while the topic cannot be created or its partition has no
@@ -65,42 +66,42 @@ impl Transactions {
         self.0.find(transactional_id).await
     }
 
-    /// Asks the coordinator of the request's transactional id, if it is here.
+    /// Routes a request to its transactional ID's coordinator on this node.
     pub async fn ask(&self, request: Request) -> Response {
         match self.0.jobs_for(request.transactional_id().unwrap_or_default()) {
             Ok(jobs) => {
-                let lost = Response::Refused(ErrorCode::NotCoordinator);
-                super::send(&jobs, request).await.unwrap_or(lost)
+                let not_coordinator = Response::Refused(ErrorCode::NotCoordinator);
+                super::send(&jobs, request).await.unwrap_or(not_coordinator)
             }
             Err(code) => Response::Refused(code),
         }
     }
 
-    /// The transactional ids that this node coordinates.
+    /// Returns the transactional IDs that this node coordinates.
     ///
     /// # Errors
     /// `COORDINATOR_LOAD_IN_PROGRESS` while a partition loads.
     pub async fn list(&self) -> Result<Vec<headrace_txn::Listed>, ErrorCode> {
-        let mut all = Vec::new();
+        let mut transactions = Vec::new();
         for jobs in self.0.all_jobs() {
             match jobs {
                 Ok(jobs) => {
-                    if let Some(Response::List(some)) = super::send(&jobs, Request::List).await {
-                        all.extend(some);
+                    if let Some(Response::List(listed)) = super::send(&jobs, Request::List).await {
+                        transactions.extend(listed);
                     }
                 }
-                // It has just been lost: its ids are another node's to list.
+                // Leadership just moved, so the new leader lists these transactions.
                 Err(ErrorCode::NotCoordinator) => {}
                 Err(code) => return Err(code),
             }
         }
-        all.sort_by(|a, b| a.transactional_id.cmp(&b.transactional_id));
-        Ok(all)
+        transactions.sort_by(|a, b| a.transactional_id.cmp(&b.transactional_id));
+        Ok(transactions)
     }
 }
 
-/// All markers of a transaction are in their logs.
-pub(super) struct Written {
+/// Signals that all markers of a transaction have been written.
+pub(super) struct MarkersWritten {
     transactional_id: String,
     producer: Producer,
 }
@@ -111,7 +112,7 @@ impl Machine for Coordinator {
     type Ask = Request;
     type Response = Response;
     type Work = Markers;
-    type News = Written;
+    type News = MarkersWritten;
 
     fn new(config: Config, now_ms: i64) -> Self {
         Coordinator::new(config, now_ms)
@@ -125,18 +126,18 @@ impl Machine for Coordinator {
         Coordinator::load(self, key, value).is_ok()
     }
 
-    /// Transactions are written about here, not in here.
+    /// `__transaction_state` contains no transactional records.
     fn load_marker(&mut self, _marker: &Marker) {}
 
     fn loaded(&mut self, now_ms: i64) -> Vec<Effect<Self>> {
         effects(Coordinator::loaded(self, now_ms))
     }
 
-    fn handle(&mut self, now_ms: i64, token: Token, ask: Request) -> Vec<Effect<Self>> {
-        effects(Coordinator::handle(self, now_ms, token, ask))
+    fn handle(&mut self, now_ms: i64, token: Token, request: Request) -> Vec<Effect<Self>> {
+        effects(Coordinator::handle(self, now_ms, token, request))
     }
 
-    fn news(&mut self, now_ms: i64, written: Written) -> Vec<Effect<Self>> {
+    fn news(&mut self, now_ms: i64, written: MarkersWritten) -> Vec<Effect<Self>> {
         effects(self.markers_written(now_ms, &written.transactional_id, written.producer))
     }
 
@@ -146,7 +147,7 @@ impl Machine for Coordinator {
         write: WriteId,
         outcome: Result<(), Refused>,
     ) -> Vec<Effect<Self>> {
-        let outcome = outcome.map_err(|refused| match refused {
+        let outcome = outcome.map_err(|error| match error {
             Refused::TooLarge => WriteError::TooLarge,
             Refused::NotAvailable | Refused::Producer(_) => WriteError::NotAvailable,
         });
@@ -165,26 +166,26 @@ impl Machine for Coordinator {
         effects(Coordinator::resign(self, code))
     }
 
-    fn config(image: &Arc<Image>, clock_is_sure: bool) -> Config {
-        let here = image.here();
+    fn config(image: &Arc<Image>, clock_is_trusted: bool) -> Config {
+        let config = image.here();
         Config {
-            max_timeout_ms: here.transaction_max_timeout_ms,
-            id_expiration_ms: match clock_is_sure {
-                true => i64::from(here.transactional_id_expiration_ms),
+            max_timeout_ms: config.transaction_max_timeout_ms,
+            id_expiration_ms: match clock_is_trusted {
+                true => i64::from(config.transactional_id_expiration_ms),
                 false => i64::MAX,
             },
         }
     }
 
-    /// Markers find out themselves.
-    fn topics_deleted(_topics: &[(String, Uuid)]) -> Option<Written> {
+    /// Marker delivery detects deleted topics itself.
+    fn topics_deleted(_topics: &[(String, Uuid)]) -> Option<MarkersWritten> {
         None
     }
 }
 
 fn effects(effects: Vec<headrace_txn::Effect>) -> Vec<Effect<Coordinator>> {
     use headrace_txn::Effect as E;
-    let host = |effect| match effect {
+    let convert = |effect| match effect {
         E::Reply { token, response } => Effect::Reply { token, response },
         E::Append { write, record } => {
             let entry = Entry::Records(vec![(record.key, record.value)]);
@@ -192,66 +193,71 @@ fn effects(effects: Vec<headrace_txn::Effect>) -> Vec<Effect<Coordinator>> {
         }
         E::WriteMarkers(markers) => Effect::Work(markers),
     };
-    effects.into_iter().map(host).collect()
+    effects.into_iter().map(convert).collect()
 }
 
-/// Has every partition's leader write the markers, for as long as it takes.
-async fn write_markers(node: Node, peers: Peers, epoch: i32, markers: Markers) -> Written {
-    let began = Instant::now();
-    let mut pause = FIRST_PAUSE;
-    let mut left = markers.partitions.clone();
+/// Sends the markers to every partition leader, retrying until all are written.
+async fn write_markers(node: Node, peers: Peers, epoch: i32, markers: Markers) -> MarkersWritten {
+    let started = Instant::now();
+    let mut backoff = INITIAL_BACKOFF;
+    let mut remaining = markers.partitions.clone();
     loop {
-        let asks =
-            by_leader(&node, &mut left, markers.groups_below, began.elapsed() >= DELETED_AFTER)
-                .into_iter()
-                .map(|(leader, partitions)| {
-                    send_marker(peers.clone(), leader, marker(&markers, partitions, epoch))
-                });
-        let mut answers = tokio::task::JoinSet::new();
-        asks.for_each(|ask| {
-            answers.spawn(ask);
+        let requests = by_leader(
+            &node,
+            &mut remaining,
+            markers.groups_below,
+            started.elapsed() >= DELETED_AFTER,
+        )
+        .into_iter()
+        .map(|(leader, partitions)| {
+            send_marker(peers.clone(), leader, marker(&markers, partitions, epoch))
         });
-        while let Some(answer) = answers.join_next().await {
-            match answer {
-                Ok(Ok(response)) => strike_out(&mut left, &markers, &response),
+        let mut tasks = tokio::task::JoinSet::new();
+        requests.for_each(|request| {
+            tasks.spawn(request);
+        });
+        while let Some(joined) = tasks.join_next().await {
+            match joined {
+                Ok(Ok(response)) => remove_completed(&mut remaining, &markers, &response),
                 Ok(Err(error)) => {
                     let id = &markers.transactional_id;
-                    tracing::debug!(transactional_id = %id, %error, "markers: asked in vain");
+                    tracing::debug!(transactional_id = %id, %error, "retrying marker write");
                 }
-                Err(error) => tracing::error!(%error, "a request for transaction markers failed"),
+                Err(error) => tracing::error!(%error, "transaction marker task failed"),
             }
         }
-        if left.is_empty() {
+        if remaining.is_empty() {
             let Markers { transactional_id, producer, .. } = markers;
-            return Written { transactional_id, producer };
+            return MarkersWritten { transactional_id, producer };
         }
-        tokio::time::sleep(pause).await;
-        pause = (pause * 2).min(LONGEST_PAUSE);
+        tokio::time::sleep(backoff).await;
+        backoff = (backoff * 2).min(MAX_BACKOFF);
     }
 }
 
-/// The partitions whose leader is known. Those that were deleted are struck out, also when their
-/// names came back; while nobody knows when they were there, only if `forget`.
+/// Groups partitions by leader, skipping leaderless ones. Removes deleted partitions from
+/// `remaining`, even if the topic was recreated. If `groups_below` is unknown (0), missing
+/// partitions are removed only with `drop_unknown`.
 fn by_leader(
     node: &Node,
-    left: &mut Partitions,
+    remaining: &mut Partitions,
     groups_below: u64,
-    forget: bool,
+    drop_unknown: bool,
 ) -> BTreeMap<NodeId, Partitions> {
     let image = node.image();
-    let is_left = |topic: &str, index: i32| match image.partition(topic, index) {
-        Some(found) => groups_below == 0 || found.group < groups_below,
-        None => groups_below == 0 && !forget,
+    let needs_marker = |topic: &str, index: i32| match image.partition(topic, index) {
+        Some(partition) => groups_below == 0 || partition.group < groups_below,
+        None => groups_below == 0 && !drop_unknown,
     };
-    left.retain(|topic, indexes| {
-        indexes.retain(|&index| is_left(topic, index));
+    remaining.retain(|topic, indexes| {
+        indexes.retain(|&index| needs_marker(topic, index));
         !indexes.is_empty()
     });
     let mut leaders: BTreeMap<NodeId, Partitions> = BTreeMap::new();
-    for (topic, indexes) in left.iter() {
+    for (topic, indexes) in remaining.iter() {
         for index in indexes {
-            let found = image.partition(topic, *index);
-            if let Some(info) = found.and_then(|found| node.leader(found.group)) {
+            let partition = image.partition(topic, *index);
+            if let Some(info) = partition.and_then(|partition| node.leader(partition.group)) {
                 let partitions = leaders.entry(info.leader).or_default();
                 partitions.entry(topic.clone()).or_default().insert(*index);
             }
@@ -266,14 +272,14 @@ async fn send_marker(
     marker: WritableTxnMarker,
 ) -> Result<WriteTxnMarkersResponse, AskError> {
     let began_before = match marker.transaction_version {
-        SECOND_PROTOCOL => Vec::new(),
+        TRANSACTION_V2 => Vec::new(),
         _ => high_watermarks(&peers, leader, &marker.topics).await?,
     };
     peers.ask(leader, MARKERS_VERSION, &MarkerRequest { markers: vec![marker], began_before }).await
 }
 
-/// Returns them in the order of `topics`. One that is too low (-1 after an error, or the first
-/// batch is not committed yet) is safe: the partition rejects the marker, and it is retried.
+/// Returns the high watermarks in the order of `topics`. A value that is too low (-1 after an
+/// error, or the first batch is uncommitted) is safe: the marker is rejected and retried.
 async fn high_watermarks(
     peers: &Peers,
     leader: NodeId,
@@ -306,28 +312,33 @@ fn marker(markers: &Markers, partitions: Partitions, epoch: i32) -> WritableTxnM
         transaction_result: markers.commit,
         topics: topics.collect(),
         coordinator_epoch: epoch,
-        transaction_version: if markers.second_protocol { SECOND_PROTOCOL } else { 0 },
+        transaction_version: if markers.second_protocol { TRANSACTION_V2 } else { 0 },
     }
 }
 
-fn strike_out(left: &mut Partitions, markers: &Markers, response: &WriteTxnMarkersResponse) {
+fn remove_completed(
+    remaining: &mut Partitions,
+    markers: &Markers,
+    response: &WriteTxnMarkersResponse,
+) {
     for topic in response.markers.iter().flat_map(|marker| &marker.topics) {
         for partition in &topic.partitions {
             let code = ErrorCode::try_from(partition.error_code);
             match code.unwrap_or(ErrorCode::UnknownServerError) {
                 ErrorCode::None => {}
-                // The producer has gone on there: this transaction was ended before.
+                // The producer has a newer epoch in this partition, so the transaction already
+                // ended.
                 ErrorCode::InvalidProducerEpoch => {
                     let (id, index) = (&markers.transactional_id, partition.partition_index);
                     tracing::warn!(transactional_id = %id, topic = %topic.name, index,
-                        "the partition knows a newer producer than the marker");
+                        "skipping marker: the partition has a newer producer epoch");
                 }
                 _ => continue,
             }
-            if let Some(indexes) = left.get_mut(&*topic.name) {
+            if let Some(indexes) = remaining.get_mut(&*topic.name) {
                 indexes.remove(&partition.partition_index);
             }
         }
     }
-    left.retain(|_, indexes| !indexes.is_empty());
+    remaining.retain(|_, indexes| !indexes.is_empty());
 }

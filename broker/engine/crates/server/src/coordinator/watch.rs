@@ -1,4 +1,4 @@
-//! Follows leadership of an internal topic and the deletion of topics.
+//! Watches for leadership changes of an internal topic and for topic deletions.
 
 use std::collections::HashMap;
 use std::sync::{Arc, PoisonError};
@@ -12,29 +12,28 @@ use super::log::ReplicatedLog;
 use super::machine::Machine;
 use super::Shared;
 
-/// How often everything is compared although no event came: events may be missed, and a host may
-/// have ended by itself.
-const LOOK_AGAIN: Duration = Duration::from_millis(250);
-/// A batch takes at least as much, whatever `max.message.bytes` of the topic says.
+/// Periodic reconciliation covers missed events and hosts that exited.
+const RECONCILE_INTERVAL: Duration = Duration::from_millis(250);
+/// Lower bound on the batch size limit, regardless of `max.message.bytes`.
 const MIN_BATCH_BYTES: usize = 64 << 10;
 
-/// Runs until [`Shared::shutdown`].
+/// Runs until [`HostSet::shutdown`].
 pub(super) async fn run<M: Machine>(shared: Arc<Shared<M>>) {
     let mut stop = shared.stop.subscribe();
     let mut leaders = shared.node.leadership_events();
     let mut images = shared.node.image_changes();
-    let mut topics = Topics::default();
+    let mut topics = TopicTracker::default();
     let mut sources_open = true;
     loop {
         reconcile(&shared);
-        topics.compare(&shared);
+        topics.notify_deletions(&shared);
         tokio::select! {
             _ = stop.wait_for(|stop| *stop) => break,
             event = leaders.recv(), if sources_open => {
                 sources_open = !matches!(event, Err(RecvError::Closed));
             }
             change = images.changed(), if sources_open => sources_open = change.is_ok(),
-            () = tokio::time::sleep(LOOK_AGAIN) => {}
+            () = tokio::time::sleep(RECONCILE_INTERVAL) => {}
         }
     }
     for host in shared.hosts.write().unwrap_or_else(PoisonError::into_inner).values() {
@@ -50,8 +49,8 @@ fn reconcile<M: Machine>(shared: &Shared<M>) {
     for (index, partition) in topic.partitions.iter().enumerate() {
         let Ok(index) = i32::try_from(index) else { return };
         let handle = shared.node.partition(partition.group);
-        let led = handle.filter(|handle| handle.offsets().is_leader);
-        match (led, hosts.get(&index)) {
+        let leader_handle = handle.filter(|handle| handle.offsets().is_leader);
+        match (leader_handle, hosts.get(&index)) {
             (None, None) => {}
             (None, Some(host)) => {
                 host.stop();
@@ -65,7 +64,7 @@ fn reconcile<M: Machine>(shared: &Shared<M>) {
                     continue;
                 }
                 let max_batch_bytes = topic.config.max_message_bytes as usize;
-                let parts = Parts {
+                let params = Parts {
                     partition: index,
                     epoch,
                     log: ReplicatedLog { partition: handle, epoch },
@@ -76,40 +75,40 @@ fn reconcile<M: Machine>(shared: &Shared<M>) {
                     max_batch_bytes: max_batch_bytes.max(MIN_BATCH_BYTES),
                 };
                 let previous = hosts.remove(&index);
-                hosts.insert(index, Host::start(parts, previous, &shared.runtime));
+                hosts.insert(index, Host::start(params, previous, &shared.runtime));
             }
         }
     }
 }
 
-/// The topics as last seen, to notice which are gone.
+/// The last seen topics, used to detect deletions.
 #[derive(Default)]
-struct Topics {
+struct TopicTracker {
     version: Option<u64>,
     seen: HashMap<Uuid, String>,
 }
 
-impl Topics {
-    fn compare<M: Machine>(&mut self, shared: &Shared<M>) {
+impl TopicTracker {
+    fn notify_deletions<M: Machine>(&mut self, shared: &Shared<M>) {
         let image = shared.node.image();
         if self.version == Some(image.version()) {
             return;
         }
         self.version = Some(image.version());
-        let now: HashMap<Uuid, String> =
+        let current: HashMap<Uuid, String> =
             image.topics().map(|topic| (topic.id, topic.name.to_string())).collect();
-        let gone = self.seen.iter().filter(|(id, _)| !now.contains_key(id));
-        let gone: Vec<(String, Uuid)> = gone.map(|(id, name)| (name.clone(), *id)).collect();
-        self.seen = now;
-        if gone.is_empty() {
+        let deleted = self.seen.iter().filter(|(id, _)| !current.contains_key(id));
+        let deleted: Vec<(String, Uuid)> = deleted.map(|(id, name)| (name.clone(), *id)).collect();
+        self.seen = current;
+        if deleted.is_empty() {
             return;
         }
         for host in shared.hosts.read().unwrap_or_else(PoisonError::into_inner).values() {
-            let Some(news) = M::topics_deleted(&gone) else { return };
+            let Some(event) = M::topics_deleted(&deleted) else { return };
             let queue = host.queue();
-            // A full queue must not hold up the watcher; a host that ended needs nothing.
+            // A full queue must not block the watcher. Sending fails only if the host has exited.
             shared.runtime.spawn(async move {
-                let _ = queue.send(Job::News(news)).await;
+                let _ = queue.send(Job::News(event)).await;
             });
         }
     }

@@ -1,4 +1,4 @@
-//! Appends of one coordinator: batched, in order, a few under way at a time.
+//! Batches and pipelines a coordinator's appends, preserving their order.
 
 use std::collections::VecDeque;
 use std::future::pending;
@@ -12,20 +12,19 @@ use headrace_wire::ErrorCode;
 use super::log::{Outcome, TopicLog};
 use super::machine::{Entry, KeyValue, Refused, WriteId};
 
-/// Batches under way. Few: whatever comes meanwhile shares the next batch.
+/// Kept low so that writes accumulate into larger batches.
 const MAX_IN_FLIGHT: usize = 4;
-/// More than a record adds to its key and value (lengths and deltas as varints).
+/// Upper bound on a record's framing (varint lengths and deltas).
 const RECORD_OVERHEAD_BYTES: usize = 40;
 
-/// How writes ended.
 pub(super) enum Fate {
-    /// As the log says.
+    /// The records were definitely written or definitely rejected.
     Known(Result<(), Refused>),
-    /// The records may or may not be, or come to be, in the log: only reading it again tells.
+    /// The records may be in the log now or later. Only a reload can determine that.
     Unknown(PartitionError),
 }
 
-/// A batch and the rules for its producer.
+/// An encoded batch and its producer checks.
 type Sealed = (Bytes, ProducerRules);
 
 struct Batch {
@@ -33,7 +32,7 @@ struct Batch {
     outcome: Outcome,
 }
 
-/// Writes that wait and writes under way.
+/// Queued and in-flight writes.
 pub(super) struct Writer {
     queue: VecDeque<(WriteId, Entry)>,
     in_flight: VecDeque<Batch>,
@@ -49,7 +48,7 @@ impl Writer {
         self.queue.push_back((write, entry));
     }
 
-    /// Hands waiting writes to the log, as many as may be under way.
+    /// Submits queued writes, up to the in-flight limit.
     pub(super) fn flush<L: TopicLog>(&mut self, log: &L, now_ms: i64) {
         while self.in_flight.len() < MAX_IN_FLIGHT {
             let Some((writes, batch)) = self.next_batch(now_ms) else { return };
@@ -61,14 +60,15 @@ impl Writer {
         }
     }
 
-    /// The next writes that fit one batch; no batch when the first alone is too large. What
-    /// belongs to a transaction has a batch of its own.
+    /// Takes the writes that fit into one batch. The batch is `None` if the first write alone is
+    /// too large. Transactional entries are never combined with others.
     fn next_batch(&mut self, now_ms: i64) -> Option<(Vec<WriteId>, Option<Sealed>)> {
         let (write, first) = self.queue.pop_front()?;
         let mut writes = vec![write];
         let (records, builder, verified) = match first {
-            Entry::Marker { marker, second_protocol, began_before } => {
-                let rules = ProducerRules { second_protocol, verified: None, began_before };
+            Entry::Marker { marker, second_protocol: transaction_v2, began_before } => {
+                let rules =
+                    ProducerRules { second_protocol: transaction_v2, verified: None, began_before };
                 return Some((writes, Some((marker.batch(now_ms), rules))));
             }
             Entry::Transactional { producer_id, producer_epoch, verified, records } => {
@@ -82,44 +82,42 @@ impl Writer {
         if bytes > self.max_batch_bytes {
             return Some((writes, None));
         }
-        put(&mut builder, now_ms, &records);
+        push_records(&mut builder, now_ms, &records);
         while let (None, Some((write, Entry::Records(records)))) = (verified, self.queue.front()) {
             bytes += size_bytes(records);
             if bytes > self.max_batch_bytes {
                 break;
             }
-            put(&mut builder, now_ms, records);
+            push_records(&mut builder, now_ms, records);
             writes.push(*write);
             self.queue.pop_front();
         }
         let rules = ProducerRules { verified: verified.flatten(), ..ProducerRules::default() };
-        // Sizes were checked and offsets rise, so there is nothing to fail but a bug of ours.
+        // Sizes were checked and offsets increase, so only a bug can make this fail.
         let batch =
-            builder.build().inspect_err(|error| tracing::error!(%error, "cannot make a batch"));
+            builder.build().inspect_err(|error| tracing::error!(%error, "failed to build batch"));
         Some((writes, batch.ok().map(|batch| (batch, rules))))
     }
 
-    /// The outcome of the oldest batch under way; never comes when there is none. May be dropped
-    /// and called again.
+    /// Waits for the oldest in-flight batch, or forever if there is none. Cancel-safe.
     pub(super) async fn next_outcome(&mut self) -> (Vec<WriteId>, Fate) {
         let Some(front) = self.in_flight.front_mut() else { return pending().await };
         let outcome = front.outcome.as_mut().await;
         let writes = self.in_flight.pop_front().map(|batch| batch.writes).unwrap_or_default();
-        (writes, fate(outcome))
+        (writes, append_status(outcome))
     }
 
-    /// Waits until the log has answered everything under way, so that none of it can be appended
-    /// behind the back of a coordinator that reads the log next.
+    /// Waits for all in-flight appends, so that none lands after the next coordinator has loaded.
     pub(super) async fn drain(&mut self) {
         self.queue.clear();
         for batch in std::mem::take(&mut self.in_flight) {
-            // Nobody waits for it any more; what it did is for the log to tell.
+            // The next coordinator learns the outcome from the log.
             let _ = batch.outcome.await;
         }
     }
 }
 
-fn put(builder: &mut BatchBuilder, now_ms: i64, records: &[KeyValue]) {
+fn push_records(builder: &mut BatchBuilder, now_ms: i64, records: &[KeyValue]) {
     for (key, value) in records {
         builder.push(now_ms, Some(key), value.as_deref(), &[]);
     }
@@ -133,11 +131,10 @@ fn size_bytes(records: &[KeyValue]) -> usize {
 }
 
 fn too_large() -> PartitionError {
-    PartitionError::InvalidBatch("the records of one request exceed a batch".to_owned())
+    PartitionError::InvalidBatch("the request's records exceed the maximum batch size".to_owned())
 }
 
-/// What an append's answer says about the records.
-fn fate(outcome: Result<(), PartitionError>) -> Fate {
+fn append_status(outcome: Result<(), PartitionError>) -> Fate {
     use PartitionError as E;
     match outcome {
         Ok(()) => Fate::Known(Ok(())),

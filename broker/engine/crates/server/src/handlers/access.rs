@@ -1,13 +1,15 @@
-//! Commands about access, from a handler to the controller.
+//! Submits ACL, credential, token and quota commands to the controller.
 
 use headrace_cluster::controller::access::{AccessCommand, AccessReply};
 use headrace_cluster::controller::{ControllerCommand, ControllerReply};
 use headrace_wire::ErrorCode;
 
-use crate::context::{code_of, controller_refusal, Context, Refusal};
+use crate::context::{code_of, controller_refusal, ApiError, RequestContext};
 
-/// Has the controller carry out a command about access.
-pub(super) async fn ask(cx: &Context, command: AccessCommand) -> Result<AccessReply, Refusal> {
+pub(super) async fn ask(
+    cx: &RequestContext,
+    command: AccessCommand,
+) -> Result<AccessReply, ApiError> {
     match cx.node().controller_request(ControllerCommand::Access(command)).await {
         Ok(ControllerReply::Access(reply)) => Ok(reply),
         Ok(_) => Err(ErrorCode::UnknownServerError.into()),
@@ -15,27 +17,27 @@ pub(super) async fn ask(cx: &Context, command: AccessCommand) -> Result<AccessRe
     }
 }
 
-/// The outcomes of a command over `count` items.
+/// Submits a command with `count` items and returns one result per item.
 pub(super) async fn each(
-    cx: &Context,
+    cx: &RequestContext,
     command: AccessCommand,
     count: usize,
-) -> Vec<Result<(), Refusal>> {
+) -> Vec<Result<(), ApiError>> {
     if count == 0 {
         return Vec::new();
     }
-    let all = |code: ErrorCode, message: Option<String>| {
-        (0..count).map(|_| Err(Refusal { code, message: message.clone() })).collect()
+    let fail_all = |code: ErrorCode, message: Option<String>| {
+        (0..count).map(|_| Err(ApiError { code, message: message.clone() })).collect()
     };
     match ask(cx, command).await {
-        Ok(AccessReply::Each(each)) if each.len() == count => each
+        Ok(AccessReply::Each(results)) if results.len() == count => results
             .into_iter()
             .map(|error| match error {
-                Some(error) => Err(Refusal::new(code_of(error.code), error.message)),
+                Some(error) => Err(ApiError::new(code_of(error.code), error.message)),
                 None => Ok(()),
             })
             .collect(),
-        Ok(_) => all(ErrorCode::UnknownServerError, None),
-        Err(Refusal { code, message }) => all(code, message),
+        Ok(_) => fail_all(ErrorCode::UnknownServerError, None),
+        Err(ApiError { code, message }) => fail_all(code, message),
     }
 }

@@ -1,5 +1,5 @@
-//! DescribeAcls, CreateAcls and DeleteAcls: rules are stored and shown. What enforces them is
-//! whatever stands behind [`Session::authorize`](crate::session::Session::authorize).
+//! DescribeAcls, CreateAcls and DeleteAcls. ACLs are enforced by
+//! [`Session::authorize`](crate::session::Session::authorize).
 
 use std::collections::BTreeMap;
 
@@ -17,14 +17,14 @@ use headrace_wire::{ErrorCode, Str};
 
 use super::access;
 use crate::access::{Operation, Resource};
-use crate::context::{code_of, Context, Refusal};
+use crate::context::{code_of, ApiError, RequestContext};
 
 fn text(name: &Option<Str>) -> Option<String> {
     name.as_ref().map(|name| name.to_string())
 }
 
 pub(crate) async fn describe_acls(
-    cx: Context,
+    cx: RequestContext,
     request: DescribeAclsRequest,
 ) -> DescribeAclsResponse {
     let filter = AclFilter {
@@ -36,11 +36,11 @@ pub(crate) async fn describe_acls(
         operation: request.operation,
         permission: request.permission_type,
     };
-    let allowed = cx.authorize(Operation::Describe, Resource::Cluster).map_err(Refusal::from);
-    if let Err(refusal) = allowed.and_then(|()| check(&filter)) {
+    let allowed = cx.authorize(Operation::Describe, Resource::Cluster).map_err(ApiError::from);
+    if let Err(error) = allowed.and_then(|()| check(&filter)) {
         return DescribeAclsResponse {
-            error_code: cx.code(refusal.code),
-            error_message: refusal.text(),
+            error_code: cx.code(error.code),
+            error_message: error.text(),
             ..Default::default()
         };
     }
@@ -61,8 +61,8 @@ pub(crate) async fn describe_acls(
     DescribeAclsResponse { resources: resources.collect(), ..Default::default() }
 }
 
-fn check(filter: &AclFilter) -> Result<(), Refusal> {
-    filter.check().map_err(|error| Refusal::new(code_of(error.code), error.message))
+fn check(filter: &AclFilter) -> Result<(), ApiError> {
+    filter.check().map_err(|error| ApiError::new(code_of(error.code), error.message))
 }
 
 pub(crate) fn acl_of(creation: &AclCreation) -> Acl {
@@ -77,25 +77,31 @@ pub(crate) fn acl_of(creation: &AclCreation) -> Acl {
     }
 }
 
-pub(crate) async fn create_acls(cx: Context, request: CreateAclsRequest) -> CreateAclsResponse {
+pub(crate) async fn create_acls(
+    cx: RequestContext,
+    request: CreateAclsRequest,
+) -> CreateAclsResponse {
     let acls: Vec<Acl> = request.creations.iter().map(acl_of).collect();
     let count = acls.len();
     let outcomes = match cx.authorize(Operation::Alter, Resource::Cluster) {
         Ok(()) => access::each(&cx, AccessCommand::CreateAcls(acls), count).await,
-        Err(error) => (0..count).map(|_| Err(Refusal::from(error))).collect(),
+        Err(error) => (0..count).map(|_| Err(ApiError::from(error))).collect(),
     };
-    let result = |outcome: Result<(), Refusal>| {
-        let refusal = outcome.err();
+    let result = |outcome: Result<(), ApiError>| {
+        let error = outcome.err();
         AclCreationResult {
-            error_code: refusal.as_ref().map_or(0, |refusal| cx.code(refusal.code)),
-            error_message: refusal.and_then(|refusal| refusal.text()),
+            error_code: error.as_ref().map_or(0, |error| cx.code(error.code)),
+            error_message: error.and_then(|error| error.text()),
         }
     };
     let results = outcomes.into_iter().map(result).collect();
     CreateAclsResponse { results, ..Default::default() }
 }
 
-pub(crate) async fn delete_acls(cx: Context, request: DeleteAclsRequest) -> DeleteAclsResponse {
+pub(crate) async fn delete_acls(
+    cx: RequestContext,
+    request: DeleteAclsRequest,
+) -> DeleteAclsResponse {
     let filter = |filter: &DeleteAclsFilter| AclFilter {
         resource_type: filter.resource_type_filter,
         resource_name: text(&filter.resource_name_filter),
@@ -106,29 +112,29 @@ pub(crate) async fn delete_acls(cx: Context, request: DeleteAclsRequest) -> Dele
         permission: filter.permission_type,
     };
     let filters: Vec<AclFilter> = request.filters.iter().map(filter).collect();
-    let checks: Vec<Result<(), Refusal>> = filters.iter().map(check).collect();
-    let sound = filters.into_iter().zip(&checks).filter(|(_, check)| check.is_ok());
-    let sound: Vec<AclFilter> = sound.map(|(filter, _)| filter).collect();
-    let mut deleted = match delete(&cx, sound).await {
+    let checks: Vec<Result<(), ApiError>> = filters.iter().map(check).collect();
+    let valid = filters.into_iter().zip(&checks).filter(|(_, check)| check.is_ok());
+    let valid: Vec<AclFilter> = valid.map(|(filter, _)| filter).collect();
+    let mut deleted = match delete(&cx, valid).await {
         Ok(deleted) => deleted.into_iter(),
-        Err(refusal) => {
+        Err(error) => {
             let failed = |_: &DeleteAclsFilter| DeleteAclsFilterResult {
-                error_code: cx.code(refusal.code),
-                error_message: refusal.text(),
+                error_code: cx.code(error.code),
+                error_message: error.text(),
                 ..Default::default()
             };
             let filter_results = request.filters.iter().map(failed).collect();
             return DeleteAclsResponse { filter_results, ..Default::default() };
         }
     };
-    let result = |check: Result<(), Refusal>| match check {
+    let result = |check: Result<(), ApiError>| match check {
         Ok(()) => DeleteAclsFilterResult {
             matching_acls: deleted.next().unwrap_or_default().into_iter().map(matching).collect(),
             ..Default::default()
         },
-        Err(refusal) => DeleteAclsFilterResult {
-            error_code: cx.code(refusal.code),
-            error_message: refusal.text(),
+        Err(error) => DeleteAclsFilterResult {
+            error_code: cx.code(error.code),
+            error_message: error.text(),
             ..Default::default()
         },
     };
@@ -136,17 +142,17 @@ pub(crate) async fn delete_acls(cx: Context, request: DeleteAclsRequest) -> Dele
     DeleteAclsResponse { filter_results, ..Default::default() }
 }
 
-/// What each filter matched. Rules of types that the client does not know stay.
-async fn delete(cx: &Context, filters: Vec<AclFilter>) -> Result<Vec<Vec<Acl>>, Refusal> {
+/// Returns the deleted ACLs per filter. ACLs with non-Kafka resource types are kept.
+async fn delete(cx: &RequestContext, filters: Vec<AclFilter>) -> Result<Vec<Vec<Acl>>, ApiError> {
     cx.authorize(Operation::Alter, Resource::Cluster)?;
     let filters: Vec<Vec<AclFilter>> = filters.into_iter().map(AclFilter::for_kafka).collect();
     let counts: Vec<usize> = filters.iter().map(Vec::len).collect();
-    let all = filters.into_iter().flatten().collect();
-    match access::ask(cx, AccessCommand::DeleteAcls(all)).await? {
+    let expanded = filters.into_iter().flatten().collect();
+    match access::ask(cx, AccessCommand::DeleteAcls(expanded)).await? {
         AccessReply::Deleted(deleted) => {
             let mut deleted = deleted.into_iter();
-            let of_one = |count| deleted.by_ref().take(count).flatten().collect();
-            Ok(counts.into_iter().map(of_one).collect())
+            let per_filter = |count| deleted.by_ref().take(count).flatten().collect();
+            Ok(counts.into_iter().map(per_filter).collect())
         }
         AccessReply::Each(_) => Err(ErrorCode::UnknownServerError.into()),
     }

@@ -4,9 +4,9 @@ use headrace_wire::messages::api_versions::{ApiVersion, FinalizedFeatureKey, Sup
 use headrace_wire::messages::{ApiVersionsRequest, ApiVersionsResponse};
 use headrace_wire::{api, ApiKey, ErrorCode};
 
-use crate::context::Context;
+use crate::context::RequestContext;
 
-/// Kafka's features (KIP-584) and their levels here, by name. They come with the node's version.
+/// Kafka feature levels (KIP-584), sorted by name. They are fixed for each release.
 pub(super) const FEATURES: &[(&str, i16)] = &[
     ("group.version", 1),
     ("share.version", 1),
@@ -14,29 +14,33 @@ pub(super) const FEATURES: &[(&str, i16)] = &[
     ("transaction.version", 2),
 ];
 const TELEMETRY: [ApiKey; 2] = [ApiKey::GetTelemetrySubscriptions, ApiKey::PushTelemetry];
-/// The first version that carries the client software's name, and features in the answer.
-const NAMED_FROM: i16 = 3;
+/// The first version with the client software name in the request and features in the response.
+const SOFTWARE_NAME_SINCE: i16 = 3;
 
-pub(crate) async fn api_versions(cx: Context, request: ApiVersionsRequest) -> ApiVersionsResponse {
+pub(crate) async fn api_versions(
+    cx: RequestContext,
+    request: ApiVersionsRequest,
+) -> ApiVersionsResponse {
     let names = [&request.client_software_name, &request.client_software_version];
-    if cx.version >= NAMED_FROM && !names.iter().all(|name| is_software_name(name)) {
+    if cx.version >= SOFTWARE_NAME_SINCE && !names.iter().all(|name| is_software_name(name)) {
         let error_code = cx.code(ErrorCode::InvalidRequest);
         return ApiVersionsResponse { error_code, ..Default::default() };
     }
-    if cx.version >= NAMED_FROM {
+    if cx.version >= SOFTWARE_NAME_SINCE {
         cx.session.note_software(&request.client_software_name, &request.client_software_version);
     }
-    // librdkafka writes a line to its user's log for each connection to a node that names them, so
-    // that only clusters that want metrics of their clients do.
+    // librdkafka logs a line for every connection that advertises the telemetry APIs, so advertise
+    // them only if the cluster has a client metrics subscription.
     let telemetry = !cx.image().client_metrics().is_empty();
-    let named = api::SERVED.iter().filter(|served| telemetry || !TELEMETRY.contains(&served.key));
-    let api_keys = named.map(entry).collect();
-    if cx.version < NAMED_FROM {
+    let advertised =
+        api::SERVED.iter().filter(|served| telemetry || !TELEMETRY.contains(&served.key));
+    let api_keys = advertised.map(entry).collect();
+    if cx.version < SOFTWARE_NAME_SINCE {
         return ApiVersionsResponse { api_keys, ..Default::default() };
     }
-    // Version 3 has no word for a feature that can be off (KAFKA-17011).
-    let shown = FEATURES.iter().filter(|_| cx.version > NAMED_FROM);
-    let supported = shown.map(|(name, level)| SupportedFeatureKey {
+    // Version 3 cannot represent a feature with minimum version 0 (KAFKA-17011).
+    let features = FEATURES.iter().filter(|_| cx.version > SOFTWARE_NAME_SINCE);
+    let supported = features.map(|(name, level)| SupportedFeatureKey {
         name: (*name).into(),
         min_version: 0,
         max_version: *level,
@@ -55,8 +59,8 @@ pub(crate) async fn api_versions(cx: Context, request: ApiVersionsRequest) -> Ap
     }
 }
 
-/// The answer to a version that we do not know: which versions of ApiVersions we do.
-pub(crate) fn unsupported(cx: &Context) -> ApiVersionsResponse {
+/// Responds to an unsupported ApiVersions version with the supported range.
+pub(crate) fn unsupported(cx: &RequestContext) -> ApiVersionsResponse {
     let api_keys = api::find(ApiKey::ApiVersions).map(entry).into_iter().collect();
     let error_code = cx.code(ErrorCode::UnsupportedVersion);
     ApiVersionsResponse { error_code, api_keys, ..Default::default() }
@@ -66,7 +70,7 @@ fn entry(served: &api::Served) -> ApiVersion {
     ApiVersion { api_key: served.key as i16, min_version: served.min, max_version: served.max }
 }
 
-/// Letters, digits, and inside also `-` and `.` (KIP-511).
+/// Allows letters and digits, plus `-` and `.` except at either end (KIP-511).
 fn is_software_name(name: &str) -> bool {
     let name = name.as_bytes();
     let ends = [name.first(), name.last()];

@@ -1,5 +1,5 @@
-//! The checked batches of one produce request: schema validation, submission to their partitions,
-//! and verification of the transaction that they begin there.
+//! Appends a Produce request's validated batches: checks schemas, submits the batches, and verifies
+//! new transactions with their coordinator.
 
 use std::future::poll_fn;
 use std::task::Poll;
@@ -12,13 +12,13 @@ use tokio::task::unconstrained;
 use tokio::time::{timeout_at, Instant};
 
 use super::batch_check::{Checked, Rejected, Target};
-use super::produce::SECOND_PROTOCOL_FROM;
+use super::produce::TRANSACTION_V2_SINCE;
 use super::txn_verify::{self, Question};
-use crate::context::{partition_refusal, Context, Refusal};
+use crate::context::{partition_refusal, ApiError, RequestContext};
 
 const REGISTRY_TIMEOUT: Duration = Duration::from_secs(5);
-/// From this version on clients know TRANSACTION_ABORTABLE.
-const ABORTABLE_FROM: i16 = 11;
+/// The first version that supports TRANSACTION_ABORTABLE.
+const ABORTABLE_SINCE: i16 = 11;
 
 pub(super) struct Append<'i> {
     target: Target<'i>,
@@ -46,10 +46,10 @@ impl<'i> Append<'i> {
     }
 
     /// Waits until the batch is as durable as requested.
-    pub async fn outcome(self, until: Instant) -> Result<Appended, Rejected> {
+    pub async fn outcome(self, deadline: Instant) -> Result<Appended, Rejected> {
         let outcome = match self.state {
             State::Done(outcome) => return outcome,
-            State::Submitted(pending) => timeout_at(until, pending).await.ok(),
+            State::Submitted(pending) => timeout_at(deadline, pending).await.ok(),
             State::Waiting => None,
         };
         outcome.ok_or(ErrorCode::RequestTimedOut)?.map_err(rejected)
@@ -86,7 +86,11 @@ impl<'i> Append<'i> {
 }
 
 /// Submits the batches after those of the session's earlier requests.
-pub(super) async fn submit(cx: &Context, appends: &mut [&mut Append<'_>], until: Instant) {
+pub(super) async fn submit(
+    cx: &RequestContext,
+    appends: &mut [&mut Append<'_>],
+    deadline: Instant,
+) {
     // The lock is fair, and `unconstrained` makes the first poll join its queue. All requests of
     // nodes share one session and are never pipelined.
     let _order = match cx.session.is_node() {
@@ -94,7 +98,7 @@ pub(super) async fn submit(cx: &Context, appends: &mut [&mut Append<'_>], until:
         false => Some(unconstrained(cx.session.produce_order.lock()).await),
     };
     for append in appends {
-        match validate(cx, append.target, &append.checked, until).await {
+        match validate(cx, append.target, &append.checked, deadline).await {
             Ok(()) => append.submit(),
             Err(rejected) => append.state = State::Done(Err(rejected)),
         }
@@ -102,33 +106,35 @@ pub(super) async fn submit(cx: &Context, appends: &mut [&mut Append<'_>], until:
 }
 
 async fn validate(
-    cx: &Context,
+    cx: &RequestContext,
     target: Target<'_>,
     batch: &Checked,
-    until: Instant,
+    deadline: Instant,
 ) -> Result<(), Rejected> {
     let rules = target.config.schemas;
     if rules.key.is_none() && rules.value.is_none() {
         return Ok(());
     }
-    let until = until.min(Instant::now() + REGISTRY_TIMEOUT);
-    let validation = Box::pin(timeout_at(until, cx.broker.schema_checks.validate(target, batch)));
+    let deadline = deadline.min(Instant::now() + REGISTRY_TIMEOUT);
+    let validation =
+        Box::pin(timeout_at(deadline, cx.broker.schema_checks.validate(target, batch)));
     validation.await.unwrap_or_else(|_| {
-        let why = "the schema registry of this node does not answer";
-        Err(Refusal::new(ErrorCode::RequestTimedOut, why).into())
+        let reason = "timed out waiting for this node's schema registry";
+        Err(ApiError::new(ErrorCode::RequestTimedOut, reason).into())
     })
 }
 
-/// Submits again the batches that begin a transaction in their partitions, once the coordinator
-/// agrees. One request to the coordinator covers all that are waiting.
+/// Verifies the batches that start a transaction in their partition, then resubmits them. A single
+/// coordinator request covers all waiting batches.
 pub(super) async fn verify(
-    cx: &Context,
+    cx: &RequestContext,
     transactional_id: &Str,
     appends: &mut [&mut Append<'_>],
-    until: Instant,
+    deadline: Instant,
 ) {
-    let add = cx.version >= SECOND_PROTOCOL_FROM;
-    while let Ok(Some(producer)) = timeout_at(until, unconstrained(next_unverified(appends))).await
+    let add = cx.version >= TRANSACTION_V2_SINCE;
+    while let Ok(Some(producer)) =
+        timeout_at(deadline, unconstrained(next_unverified(appends))).await
     {
         let mut waiting: Vec<_> = appends.iter_mut().collect();
         waiting.retain(|append| {
@@ -140,18 +146,21 @@ pub(super) async fn verify(
                 .iter()
                 .map(|append| (Str::from(append.target.topic), append.target.partition))
                 .collect();
-            let question =
+            let verification =
                 Question { transactional_id: transactional_id.clone(), producer, partitions, add };
-            let Ok(answer) = Box::pin(timeout_at(until, txn_verify::ask(cx, &question))).await
+            let Ok(response) =
+                Box::pin(timeout_at(deadline, txn_verify::ask(cx, &verification))).await
             else {
                 return;
             };
-            codes = answer;
+            codes = response;
         }
         for (append, code) in waiting.into_iter().zip(codes) {
             match code {
                 ErrorCode::None => append.submit(),
-                code => append.state = State::Done(Err(unverified(code, cx.version).into())),
+                code => {
+                    append.state = State::Done(Err(verification_error(code, cx.version).into()))
+                }
             }
         }
     }
@@ -176,22 +185,22 @@ fn rejected(error: PartitionError) -> Rejected {
     Rejected::by_log(partition_refusal(error))
 }
 
-/// What a client is told of the coordinator's refusal, in words that its version knows how to
-/// handle: NOT_ENOUGH_REPLICAS makes it try again without asking for metadata.
-fn unverified(code: ErrorCode, version: i16) -> Refusal {
+/// Maps a coordinator error to one that this Produce version handles. NOT_ENOUGH_REPLICAS makes
+/// clients retry without refreshing metadata.
+fn verification_error(code: ErrorCode, version: i16) -> ApiError {
     match code {
         ErrorCode::CoordinatorLoadInProgress
         | ErrorCode::CoordinatorNotAvailable
         | ErrorCode::OperationNotAttempted
         | ErrorCode::NotCoordinator => {
-            let why = format!("the transaction could not be verified: {}", code.text());
-            Refusal::new(ErrorCode::NotEnoughReplicas, why)
+            let reason = format!("the transaction could not be verified: {}", code.text());
+            ApiError::new(ErrorCode::NotEnoughReplicas, reason)
         }
-        ErrorCode::ConcurrentTransactions if version < SECOND_PROTOCOL_FROM => {
-            let why = "the transaction before is still being ended";
-            Refusal::new(ErrorCode::NotEnoughReplicas, why)
+        ErrorCode::ConcurrentTransactions if version < TRANSACTION_V2_SINCE => {
+            let reason = "the previous transaction is still completing";
+            ApiError::new(ErrorCode::NotEnoughReplicas, reason)
         }
-        ErrorCode::TransactionAbortable if version < ABORTABLE_FROM => {
+        ErrorCode::TransactionAbortable if version < ABORTABLE_SINCE => {
             ErrorCode::InvalidTxnState.into()
         }
         ErrorCode::ProducerFenced => ErrorCode::InvalidProducerEpoch.into(),

@@ -5,30 +5,34 @@ use std::time::Duration;
 use headrace_cluster::RaftGroupId;
 use tokio::time::{sleep, timeout, Instant};
 
-use crate::context::Context;
+use crate::context::RequestContext;
 
-/// How often leadership is looked at: elections of new groups take some tens of milliseconds.
-const LOOK_EVERY: Duration = Duration::from_millis(10);
-/// The longest that any client waits here, whatever timeout it names.
-const LONGEST: Duration = Duration::from_secs(15);
+/// A new replica group elects its leader within tens of milliseconds.
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
+/// Caps the client's timeout.
+const MAX_WAIT: Duration = Duration::from_secs(15);
 
-/// Waits until every group has a live leader, at most `limit`; true when all have.
-pub(super) async fn await_leaders(cx: &Context, groups: &[RaftGroupId], limit: Duration) -> bool {
-    let until = Instant::now() + limit.min(LONGEST);
+/// Waits up to `limit` for every group to have a live leader. Returns false on timeout.
+pub(super) async fn await_leaders(
+    cx: &RequestContext,
+    groups: &[RaftGroupId],
+    limit: Duration,
+) -> bool {
+    let deadline = Instant::now() + limit.min(MAX_WAIT);
     let mut missing = groups.to_vec();
     loop {
         missing.retain(|&group| cx.live_leader(group).is_none());
         if missing.is_empty() {
             return true;
         }
-        if Instant::now() >= until {
+        if Instant::now() >= deadline {
             return false;
         }
-        sleep(LOOK_EVERY).await;
+        sleep(POLL_INTERVAL).await;
     }
 }
 
-/// A request's timeout as a duration: not negative, and not longer than anyone should wait.
+/// Clamps a request's timeout to between zero and ten minutes.
 pub(super) fn request_timeout(timeout_ms: i32) -> Duration {
     const MAX_MS: u64 = 600_000;
     Duration::from_millis(u64::try_from(timeout_ms).unwrap_or(0).min(MAX_MS))

@@ -23,51 +23,51 @@ use properties::{ConfigEntry, ConfigSource, ConfigType};
 use crate::access::{Operation, Resource};
 use crate::audit::{changed, Target};
 use crate::config::ListenerConfig;
-use crate::context::{code_of, controller_refusal, Context, Refusal};
+use crate::context::{code_of, controller_refusal, ApiError, RequestContext};
 use crate::telemetry::client_pattern;
 
-/// Kafka's numbers for what a configuration belongs to.
+/// Kafka's config resource type codes.
 const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
 const CLIENT_METRICS: i8 = 16;
 const GROUP: i8 = 32;
 
 pub(crate) async fn describe_configs(
-    cx: Context,
+    cx: RequestContext,
     request: DescribeConfigsRequest,
 ) -> DescribeConfigsResponse {
     let image = cx.image();
-    let one = |resource: &DescribeConfigsResource| {
+    let describe_resource = |resource: &DescribeConfigsResource| {
         let described = describe(&cx, &image, resource);
-        let (entries, refusal) = match described {
+        let (entries, error) = match described {
             Ok(entries) => (entries, None),
-            Err(refusal) => (Vec::new(), Some(refusal)),
+            Err(error) => (Vec::new(), Some(error)),
         };
-        let wanted = |entry: &ConfigEntry| match &resource.configuration_keys {
+        let is_requested = |entry: &ConfigEntry| match &resource.configuration_keys {
             Some(keys) if !keys.is_empty() => keys.iter().any(|key| **key == *entry.name),
             _ => true,
         };
-        let entries = entries.into_iter().filter(wanted);
+        let entries = entries.into_iter().filter(is_requested);
         DescribeConfigsResult {
-            error_code: refusal.as_ref().map_or(0, |refusal| cx.code(refusal.code)),
-            error_message: refusal.and_then(|refusal| refusal.text()),
+            error_code: error.as_ref().map_or(0, |error| cx.code(error.code)),
+            error_message: error.and_then(|error| error.text()),
             resource_type: resource.resource_type,
             resource_name: resource.resource_name.clone(),
-            configs: entries.map(|entry| line(entry, &request)).collect(),
+            configs: entries.map(|entry| config_result(entry, &request)).collect(),
         }
     };
-    let results = request.resources.iter().map(one).collect();
+    let results = request.resources.iter().map(describe_resource).collect();
     DescribeConfigsResponse { results, ..Default::default() }
 }
 
 fn describe(
-    cx: &Context,
+    cx: &RequestContext,
     image: &Image,
     resource: &DescribeConfigsResource,
-) -> Result<Vec<ConfigEntry>, Refusal> {
+) -> Result<Vec<ConfigEntry>, ApiError> {
     let name = &*resource.resource_name;
-    // topics and groups as this node has them
-    let here = image.layers(cx.node().node_id());
+    // Topic and group defaults include this node's overrides.
+    let layers = image.layers(cx.node().node_id());
     match resource.resource_type {
         TOPIC => {
             cx.authorize(Operation::DescribeConfigs, Resource::Topic(name))?;
@@ -76,12 +76,12 @@ fn describe(
                 false => ErrorCode::InvalidTopicException,
             };
             let topic = image.topic(name).ok_or(unknown)?;
-            Ok(properties::describe_topic(&topic.overrides, here))
+            Ok(properties::describe_topic(&topic.overrides, layers))
         }
         BROKER => {
             cx.authorize(Operation::DescribeConfigs, Resource::Cluster)?;
             if name.is_empty() {
-                // the defaults for all brokers: what somebody has set
+                // An empty name selects the explicitly set cluster-wide defaults.
                 let mut entries = properties::describe_cluster(image.layers(None));
                 entries.retain(|entry| entry.source == ConfigSource::Cluster);
                 return Ok(entries);
@@ -93,39 +93,39 @@ fn describe(
         }
         CLIENT_METRICS => {
             cx.authorize(Operation::DescribeConfigs, Resource::Cluster)?;
-            let set = image.client_metrics().get(named(name)?);
-            Ok(properties::describe_client_metrics(set.unwrap_or(&BTreeMap::new())))
+            let overrides = image.client_metrics().get(require_name(name)?);
+            Ok(properties::describe_client_metrics(overrides.unwrap_or(&BTreeMap::new())))
         }
         GROUP => {
             cx.authorize(Operation::DescribeConfigs, Resource::Group(name))?;
-            let set = image.group_config(named(name)?);
-            Ok(properties::describe_group(set.unwrap_or(&BTreeMap::new()), here))
+            let overrides = image.group_config(require_name(name)?);
+            Ok(properties::describe_group(overrides.unwrap_or(&BTreeMap::new()), layers))
         }
         other => Err(unknown_type(other)),
     }
 }
 
-fn named(name: &str) -> Result<&str, Refusal> {
+fn require_name(name: &str) -> Result<&str, ApiError> {
     match name.is_empty() {
-        true => Err(Refusal::new(ErrorCode::InvalidRequest, "the resource's name is empty")),
+        true => Err(ApiError::new(ErrorCode::InvalidRequest, "the resource name is empty")),
         false => Ok(name),
     }
 }
 
-fn unknown_type(resource_type: i8) -> Refusal {
-    let why = format!("resource type {resource_type} has no configuration here");
-    Refusal::new(ErrorCode::InvalidRequest, why)
+fn unknown_type(resource_type: i8) -> ApiError {
+    let reason = format!("unsupported config resource type {resource_type}");
+    ApiError::new(ErrorCode::InvalidRequest, reason)
 }
 
-fn broker_id(image: &Image, name: &str) -> Result<i32, Refusal> {
-    let known = name.parse().ok().filter(|&id| image.node(id).is_some());
-    known.ok_or_else(|| {
-        Refusal::new(ErrorCode::InvalidRequest, format!("there is no broker {name:?}"))
+fn broker_id(image: &Image, name: &str) -> Result<i32, ApiError> {
+    let node_id = name.parse().ok().filter(|&id| image.node(id).is_some());
+    node_id.ok_or_else(|| {
+        ApiError::new(ErrorCode::InvalidRequest, format!("broker {name:?} not found"))
     })
 }
 
-/// What a node's own file says, as far as clients and tools ask for it.
-fn node_entries(cx: &Context, image: &Image, id: i32) -> Vec<ConfigEntry> {
+/// Returns the static node settings that clients and tools commonly read.
+fn node_entries(cx: &RequestContext, image: &Image, id: i32) -> Vec<ConfigEntry> {
     use ConfigType::{Int, List, String as Text};
     let entry = |name: &str, value: String, kind: ConfigType, doc: &str| ConfigEntry {
         name: name.to_owned(),
@@ -137,46 +137,50 @@ fn node_entries(cx: &Context, image: &Image, id: i32) -> Vec<ConfigEntry> {
         doc: doc.to_owned(),
     };
     let mut entries = vec![
-        entry("broker.id", id.to_string(), Int, "The node's id."),
-        entry("node.id", id.to_string(), Int, "The node's id."),
+        entry("broker.id", id.to_string(), Int, "The node ID."),
+        entry("node.id", id.to_string(), Int, "The node ID."),
     ];
     if let Some(node) = image.node(id) {
-        let at = |l: &Listener| format!("{}://{}:{}", l.name.to_uppercase(), l.host, l.port);
-        let listeners = node.listeners.iter().map(at).collect::<Vec<_>>().join(",");
+        let endpoint = |l: &Listener| format!("{}://{}:{}", l.name.to_uppercase(), l.host, l.port);
+        let listeners = node.listeners.iter().map(endpoint).collect::<Vec<_>>().join(",");
         let rack = node.rack.clone().unwrap_or_default();
         entries.extend([
-            entry("advertised.listeners", listeners, List, "Where clients reach the node."),
-            entry("broker.rack", rack, Text, "Where the node stands."),
+            entry("advertised.listeners", listeners, List, "Addresses advertised to clients."),
+            entry("broker.rack", rack, Text, "The node's rack."),
         ]);
     }
     if cx.node().node_id() != Some(id) {
         return entries;
     }
     let config = &cx.broker.config;
-    let at = |l: &ListenerConfig| format!("{}://{}:{}", l.name.to_uppercase(), l.host, l.port);
-    let listeners = config.listeners.iter().map(at).collect::<Vec<_>>().join(",");
-    let folder = cx.node().data_dir().to_string_lossy().into_owned();
+    let endpoint =
+        |l: &ListenerConfig| format!("{}://{}:{}", l.name.to_uppercase(), l.host, l.port);
+    let listeners = config.listeners.iter().map(endpoint).collect::<Vec<_>>().join(",");
+    let data_dir = cx.node().data_dir().to_string_lossy().into_owned();
     let count = |name: &str, value: usize, doc: &str| entry(name, value.to_string(), Int, doc);
     entries.extend([
-        entry("listeners", listeners, List, "Where the node listens."),
-        entry("log.dirs", folder, List, "The node's data folder."),
+        entry("listeners", listeners, List, "Addresses that the node listens on."),
+        entry("log.dirs", data_dir, List, "The node's data directory."),
         count(
             "socket.request.max.bytes",
             config.socket_request_max_bytes,
-            "The largest request that the listener takes.",
+            "Maximum request size in bytes.",
         ),
-        count("fetch.max.bytes", config.fetch_max_bytes, "Most bytes in one fetch response."),
-        count("max.connections", config.max_connections, "Connections over all listeners."),
+        count("fetch.max.bytes", config.fetch_max_bytes, "Maximum bytes per fetch response."),
+        count("max.connections", config.max_connections, "Connection limit across all listeners."),
         count(
             "max.incremental.fetch.session.cache.slots",
             config.max_fetch_sessions,
-            "Fetch sessions that the node remembers.",
+            "Maximum number of cached fetch sessions.",
         ),
     ]);
     entries
 }
 
-fn line(entry: ConfigEntry, request: &DescribeConfigsRequest) -> DescribeConfigsResourceResult {
+fn config_result(
+    entry: ConfigEntry,
+    request: &DescribeConfigsRequest,
+) -> DescribeConfigsResourceResult {
     let synonyms = entry.synonyms.into_iter().map(|(name, value, source)| DescribeConfigsSynonym {
         name: Str::from(name),
         value: Some(Str::from(value)),
@@ -195,10 +199,10 @@ fn line(entry: ConfigEntry, request: &DescribeConfigsRequest) -> DescribeConfigs
 }
 
 pub(crate) async fn incremental_alter_configs(
-    cx: Context,
+    cx: RequestContext,
     request: IncrementalAlterConfigsRequest,
 ) -> IncrementalAlterConfigsResponse {
-    let wanted = request.resources.iter().map(|resource| {
+    let requested = request.resources.iter().map(|resource| {
         let ops = resource.configs.iter().map(|config| {
             let kind = match config.config_operation {
                 0 => ConfigOpKind::Set,
@@ -206,8 +210,8 @@ pub(crate) async fn incremental_alter_configs(
                 2 => ConfigOpKind::Append,
                 3 => ConfigOpKind::Subtract,
                 other => {
-                    let why = format!("there is no configuration operation {other}");
-                    return Err(Refusal::new(ErrorCode::InvalidRequest, why));
+                    let reason = format!("unknown config operation {other}");
+                    return Err(ApiError::new(ErrorCode::InvalidRequest, reason));
                 }
             };
             if kind != ConfigOpKind::Delete && config.value.is_none() {
@@ -217,7 +221,7 @@ pub(crate) async fn incremental_alter_configs(
         });
         (resource.resource_type, resource.resource_name.clone(), ops.collect())
     });
-    let results = alter(&cx, wanted.collect(), request.validate_only, false).await;
+    let results = alter(&cx, requested.collect(), request.validate_only, false).await;
     let responses = results.into_iter().map(|(resource_type, resource_name, result)| {
         let (error_code, error_message) = outcome(&cx, result);
         incremental::AlterConfigsResourceResponse {
@@ -230,19 +234,19 @@ pub(crate) async fn incremental_alter_configs(
     IncrementalAlterConfigsResponse { responses: responses.collect(), ..Default::default() }
 }
 
-/// The older call, which names all overrides that shall exist.
+/// The non-incremental API, which replaces all of a resource's overrides.
 pub(crate) async fn alter_configs(
-    cx: Context,
+    cx: RequestContext,
     request: AlterConfigsRequest,
 ) -> AlterConfigsResponse {
-    let wanted = request.resources.iter().map(|resource: &AlterConfigsResource| {
+    let requested = request.resources.iter().map(|resource: &AlterConfigsResource| {
         let ops = resource.configs.iter().map(|config| match &config.value {
             Some(value) => Ok(op(&config.name, ConfigOpKind::Set, Some(value))),
             None => Err(no_value(&config.name)),
         });
         (resource.resource_type, resource.resource_name.clone(), ops.collect())
     });
-    let results = alter(&cx, wanted.collect(), request.validate_only, true).await;
+    let results = alter(&cx, requested.collect(), request.validate_only, true).await;
     let responses = results.into_iter().map(|(resource_type, resource_name, result)| {
         let (error_code, error_message) = outcome(&cx, result);
         AlterConfigsResourceResponse { error_code, error_message, resource_type, resource_name }
@@ -250,9 +254,9 @@ pub(crate) async fn alter_configs(
     AlterConfigsResponse { responses: responses.collect(), ..Default::default() }
 }
 
-/// What can be configured, by name (KIP-1142). Version 0 asks for client metrics only.
+/// Lists configurable resources (KIP-1142). Version 0 lists only client metrics subscriptions.
 pub(crate) async fn list_config_resources(
-    cx: Context,
+    cx: RequestContext,
     request: ListConfigResourcesRequest,
 ) -> ListConfigResourcesResponse {
     if let Err(error) = cx.authorize(Operation::DescribeConfigs, Resource::Cluster) {
@@ -262,7 +266,7 @@ pub(crate) async fn list_config_resources(
     let kinds: &[i8] = match &request.resource_types[..] {
         _ if cx.version == 0 => &[CLIENT_METRICS],
         [] => ALL,
-        some => some,
+        requested => requested,
     };
     if kinds.iter().any(|kind| !ALL.contains(kind)) {
         let error_code = cx.code(ErrorCode::UnsupportedVersion);
@@ -288,38 +292,38 @@ pub(crate) async fn list_config_resources(
     ListConfigResourcesResponse { config_resources, ..Default::default() }
 }
 
-fn no_value(key: &Str) -> Refusal {
-    Refusal::new(ErrorCode::InvalidRequest, format!("'{key}' needs a value that is not null"))
+fn no_value(key: &Str) -> ApiError {
+    ApiError::new(ErrorCode::InvalidRequest, format!("the value of '{key}' must not be null"))
 }
 
 fn op(key: &Str, op: ConfigOpKind, value: Option<&Str>) -> ConfigOp {
     ConfigOp { key: key.to_string(), op, value: value.map(|value| value.to_string()) }
 }
 
-fn outcome(cx: &Context, result: Result<(), Refusal>) -> (i16, Option<Str>) {
+fn outcome(cx: &RequestContext, result: Result<(), ApiError>) -> (i16, Option<Str>) {
     match result {
         Ok(()) => (ErrorCode::None.code(), None),
-        Err(refusal) => (cx.code(refusal.code), refusal.text()),
+        Err(error) => (cx.code(error.code), error.text()),
     }
 }
 
-type Wanted = (i8, Str, Result<Vec<ConfigOp>, Refusal>);
-type Altered = (i8, Str, Result<(), Refusal>);
+type RequestedChange = (i8, Str, Result<Vec<ConfigOp>, ApiError>);
+type ChangeResult = (i8, Str, Result<(), ApiError>);
 
-/// Sends what is sound to the controller in one command; each resource has its own outcome.
+/// Submits the valid changes in one controller command and returns a result per resource.
 async fn alter(
-    cx: &Context,
-    wanted: Vec<Wanted>,
+    cx: &RequestContext,
+    requested: Vec<RequestedChange>,
     validate_only: bool,
     replace: bool,
-) -> Vec<Altered> {
+) -> Vec<ChangeResult> {
     let image = cx.image();
     let mut seen = HashSet::new();
     let mut changes = Vec::new();
-    let mut results: Vec<Altered> = Vec::with_capacity(wanted.len());
+    let mut results: Vec<ChangeResult> = Vec::with_capacity(requested.len());
     let mut sent = Vec::new();
     let mut differences = BTreeMap::new();
-    for (kind, name, ops) in wanted {
+    for (kind, name, ops) in requested {
         let first = seen.insert((kind, name.clone()));
         let change = resource(cx, kind, &name, first).and_then(|resource| {
             let ops = ops?;
@@ -327,8 +331,8 @@ async fn alter(
                 authorize_protected(cx, &resource, &ops, replace)?;
             }
             check_patterns(kind, &ops)?;
-            let fits = cx.sizes(&image).check_change(&resource, &ops);
-            fits.map_err(|why| Refusal::new(ErrorCode::InvalidConfig, why))?;
+            let size_check = cx.sizes(&image).check_change(&resource, &ops);
+            size_check.map_err(|reason| ApiError::new(ErrorCode::InvalidConfig, reason))?;
             Ok((resource, ops))
         });
         match change {
@@ -338,16 +342,16 @@ async fn alter(
                 changes.push(ConfigChange { resource, ops });
                 results.push((kind, name, Ok(())));
             }
-            Err(refusal) => results.push((kind, name, Err(refusal))),
+            Err(error) => results.push((kind, name, Err(error))),
         }
     }
     if !changes.is_empty() {
         let command = ControllerCommand::AlterConfigs { changes, validate_only, replace };
         submit(cx, command, &mut results, &sent).await;
     }
-    for (at, (kind, name, result)) in results.iter().enumerate().filter(|_| !validate_only) {
-        let outcome = result.as_ref().map_or_else(|refusal| refusal.code, |()| ErrorCode::None);
-        let changed = differences.remove(&at).flatten().filter(|_| result.is_ok());
+    for (index, (kind, name, result)) in results.iter().enumerate().filter(|_| !validate_only) {
+        let outcome = result.as_ref().map_or_else(|error| error.code, |()| ErrorCode::None);
+        let changed = differences.remove(&index).flatten().filter(|_| result.is_ok());
         let target = audit_target(*kind, name);
         cx.session.audit(cx.api, Operation::AlterConfigs, target, outcome, changed.as_ref());
     }
@@ -355,22 +359,27 @@ async fn alter(
 }
 
 /// Sends the command and stores the controller's errors at the positions `sent` of `results`.
-async fn submit(cx: &Context, command: ControllerCommand, results: &mut [Altered], sent: &[usize]) {
+async fn submit(
+    cx: &RequestContext,
+    command: ControllerCommand,
+    results: &mut [ChangeResult],
+    sent: &[usize],
+) {
     match cx.node().controller_request(command).await {
-        Ok(ControllerReply::Configs(answers)) => {
-            for (&at, answer) in sent.iter().zip(answers) {
-                if let Some(error) = answer.error {
-                    results[at].2 = Err(Refusal::new(code_of(error.code), error.message));
+        Ok(ControllerReply::Configs(replies)) => {
+            for (&index, reply) in sent.iter().zip(replies) {
+                if let Some(error) = reply.error {
+                    results[index].2 = Err(ApiError::new(code_of(error.code), error.message));
                 }
             }
         }
         Ok(other) => {
-            tracing::error!(?other, "the controller answered AlterConfigs with something else");
+            tracing::error!(?other, "unexpected controller response to AlterConfigs");
             fail(results, sent, || ErrorCode::UnknownServerError.into());
         }
         Err(error) => {
-            let Refusal { code, message } = controller_refusal(error);
-            fail(results, sent, || Refusal { code, message: message.clone() });
+            let ApiError { code, message } = controller_refusal(error);
+            fail(results, sent, || ApiError { code, message: message.clone() });
         }
     }
 }
@@ -387,11 +396,11 @@ fn audit_target(kind: i8, name: &str) -> Target {
 
 /// Requires ALTER on the cluster if the change names or would drop a protected property.
 fn authorize_protected(
-    cx: &Context,
+    cx: &RequestContext,
     resource: &ConfigResource,
     ops: &[ConfigOp],
     replace: bool,
-) -> Result<(), Refusal> {
+) -> Result<(), ApiError> {
     let image = cx.image();
     let present = image.overrides(resource).into_iter().flat_map(BTreeMap::keys);
     let level = image.feature_level();
@@ -400,33 +409,39 @@ fn authorize_protected(
     let Some(key) = keys.find(|key| properties::PROTECTED.contains(&key.as_str())) else {
         return Ok(());
     };
-    cx.authorize(Operation::Alter, Resource::Cluster)
-        .map_err(|code| Refusal::new(code, format!("changing {key} requires ALTER on the cluster")))
+    cx.authorize(Operation::Alter, Resource::Cluster).map_err(|code| {
+        ApiError::new(code, format!("changing {key} requires ALTER on the cluster"))
+    })
 }
 
-/// What clients are matched by must be regular expressions; the controller knows none.
-fn check_patterns(kind: i8, ops: &[ConfigOp]) -> Result<(), Refusal> {
+/// Validates client match patterns here, because the controller has no regex support.
+fn check_patterns(kind: i8, ops: &[ConfigOp]) -> Result<(), ApiError> {
     let matches = ops.iter().filter(|op| kind == CLIENT_METRICS && op.key == "match");
     let items = matches.filter_map(|op| op.value.as_deref()).flat_map(|value| value.split(','));
     for (_, pattern) in items.filter_map(|item| item.split_once('=')) {
         if let Err(error) = client_pattern(pattern) {
-            let why = format!("illegal client matching pattern {pattern:?}: {error}");
-            return Err(Refusal::new(ErrorCode::InvalidRequest, why));
+            let reason = format!("illegal client matching pattern {pattern:?}: {error}");
+            return Err(ApiError::new(ErrorCode::InvalidRequest, reason));
         }
     }
     Ok(())
 }
 
-fn fail(results: &mut [Altered], sent: &[usize], refusal: impl Fn() -> Refusal) {
-    for &at in sent {
-        results[at].2 = Err(refusal());
+fn fail(results: &mut [ChangeResult], sent: &[usize], error: impl Fn() -> ApiError) {
+    for &index in sent {
+        results[index].2 = Err(error());
     }
 }
 
-fn resource(cx: &Context, kind: i8, name: &str, first: bool) -> Result<ConfigResource, Refusal> {
+fn resource(
+    cx: &RequestContext,
+    kind: i8,
+    name: &str,
+    first: bool,
+) -> Result<ConfigResource, ApiError> {
     if !first {
-        let why = "the resource is named twice in one request";
-        return Err(Refusal::new(ErrorCode::InvalidRequest, why));
+        let reason = "duplicate resource in request";
+        return Err(ApiError::new(ErrorCode::InvalidRequest, reason));
     }
     match kind {
         TOPIC => {
@@ -442,11 +457,11 @@ fn resource(cx: &Context, kind: i8, name: &str, first: bool) -> Result<ConfigRes
         }
         CLIENT_METRICS => {
             cx.authorize(Operation::AlterConfigs, Resource::Cluster)?;
-            Ok(ConfigResource::ClientMetrics(named(name)?.to_owned()))
+            Ok(ConfigResource::ClientMetrics(require_name(name)?.to_owned()))
         }
         GROUP => {
             cx.authorize(Operation::AlterConfigs, Resource::Group(name))?;
-            Ok(ConfigResource::Group(named(name)?.to_owned()))
+            Ok(ConfigResource::Group(require_name(name)?.to_owned()))
         }
         other => Err(unknown_type(other)),
     }

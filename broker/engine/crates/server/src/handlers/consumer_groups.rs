@@ -1,5 +1,5 @@
-//! Consumer groups of the newer protocol (KIP-848), and deletions of offsets: authorisation here,
-//! everything else in the coordinator.
+//! Authorizes consumer group requests (KIP-848) and OffsetDelete, then forwards them to the
+//! coordinator.
 
 use headrace_wire::messages::consumer_group_describe::DescribedGroup;
 use headrace_wire::messages::offset_delete::{
@@ -16,11 +16,11 @@ use super::group_kinds::exclude_share;
 use super::groups::{may_see_topics, split};
 use super::lookup;
 use crate::access::{Operation, Resource};
-use crate::context::Context;
+use crate::context::RequestContext;
 use crate::coordinator::Caller;
 
 pub(crate) async fn heartbeat(
-    cx: Context,
+    cx: RequestContext,
     request: ConsumerGroupHeartbeatRequest,
 ) -> ConsumerGroupHeartbeatResponse {
     let topics = request.subscribed_topic_names.iter().flatten();
@@ -32,48 +32,48 @@ pub(crate) async fn heartbeat(
     }
     let reservation =
         exclude_share(&cx, &request.group_id, "consumer", request.member_epoch == 0).await;
-    if let Err(refusal) = &reservation {
+    if let Err(error) = &reservation {
         return ConsumerGroupHeartbeatResponse {
-            error_code: cx.code(refusal.code),
-            error_message: refusal.text(),
+            error_code: cx.code(error.code),
+            error_message: error.text(),
             ..Default::default()
         };
     }
     let caller = Caller { topic_filter: cx.session.topic_filter(), ..cx.caller() };
     let response = cx.broker.coordinators.consumer_group_heartbeat(caller, request).await;
-    cx.count(response.error_code);
+    cx.count_error(response.error_code);
     response
 }
 
 pub(crate) async fn describe(
-    cx: Context,
+    cx: RequestContext,
     mut request: ConsumerGroupDescribeRequest,
 ) -> ConsumerGroupDescribeResponse {
     let operations = request.include_authorized_operations;
     let names = std::mem::take(&mut request.group_ids);
-    let (allowed, mut refused) = split(&cx, Operation::Describe, names);
+    let (allowed, mut rejected) = split(&cx, Operation::Describe, names);
     let (unnamed, allowed) = allowed.into_iter().partition(|id: &Str| id.is_empty());
-    refused.extend(Vec::into_iter(unnamed).map(|id| (id, ErrorCode::InvalidGroupId)));
+    rejected.extend(Vec::into_iter(unnamed).map(|id| (id, ErrorCode::InvalidGroupId)));
     request.group_ids = allowed;
     let mut response = cx.broker.coordinators.consumer_group_describe(cx.caller(), request).await;
     for group in &mut response.groups {
         let assigned = group.members.iter().flat_map(|m| [&m.assignment, &m.target_assignment]);
         let topics = assigned.flat_map(|assignment| &assignment.topic_partitions);
-        if let Err(refusal) = may_see_topics(&cx, topics.map(|topic| &*topic.topic_name)) {
+        if let Err(error) = may_see_topics(&cx, topics.map(|topic| &*topic.topic_name)) {
             *group = DescribedGroup {
                 group_id: group.group_id.clone(),
-                error_code: refusal.code.code(),
-                error_message: refusal.text(),
+                error_code: error.code.code(),
+                error_message: error.text(),
                 ..Default::default()
             };
         }
-        cx.count(group.error_code);
+        cx.count_error(group.error_code);
         if operations && group.error_code == 0 {
             let resource = Resource::Group(&group.group_id);
             group.authorized_operations = cx.session.authorized_operations(resource);
         }
     }
-    response.groups.extend(refused.into_iter().map(|(group_id, error)| DescribedGroup {
+    response.groups.extend(rejected.into_iter().map(|(group_id, error)| DescribedGroup {
         group_id,
         error_code: cx.code(error),
         ..Default::default()
@@ -82,39 +82,40 @@ pub(crate) async fn describe(
 }
 
 pub(crate) async fn offset_delete(
-    cx: Context,
+    cx: RequestContext,
     mut request: OffsetDeleteRequest,
 ) -> OffsetDeleteResponse {
     if let Err(error) = cx.authorize(Operation::Delete, Resource::Group(&request.group_id)) {
         return OffsetDeleteResponse { error_code: cx.code(error), ..Default::default() };
     }
     let image = cx.image();
-    let mut refused = Vec::with_capacity(request.topics.len());
+    let mut rejected = Vec::with_capacity(request.topics.len());
     for topic in &mut request.topics {
         let readable = cx.authorize(Operation::Read, Resource::Topic(&topic.name));
-        let found = readable.and_then(|()| lookup::topic(&image, false, &topic.name, Uuid::nil()));
+        let metadata =
+            readable.and_then(|()| lookup::topic(&image, false, &topic.name, Uuid::nil()));
         let mut unknown = Vec::new();
         topic.partitions.retain(|partition| {
-            let known =
-                found.and_then(|found| lookup::raft_group(found, partition.partition_index));
-            unknown.extend(known.err().map(|error| refuse(&cx, partition, error)));
-            known.is_ok()
+            let group = metadata
+                .and_then(|metadata| lookup::raft_group(metadata, partition.partition_index));
+            unknown.extend(group.err().map(|error| partition_failure(&cx, partition, error)));
+            group.is_ok()
         });
-        refused.push(unknown);
+        rejected.push(unknown);
     }
     let mut response = cx.broker.coordinators.offset_delete(cx.caller(), request).await;
-    cx.count(response.error_code);
+    cx.count_error(response.error_code);
     let codes = response.topics.iter().flat_map(|topic| &topic.partitions);
-    codes.for_each(|partition| cx.count(partition.error_code));
-    // The answer has the request's topics in their order.
-    for (topic, refused) in response.topics.iter_mut().zip(refused) {
-        topic.partitions.extend(refused);
+    codes.for_each(|partition| cx.count_error(partition.error_code));
+    // The response lists topics in request order.
+    for (topic, rejected) in response.topics.iter_mut().zip(rejected) {
+        topic.partitions.extend(rejected);
     }
     response
 }
 
-fn refuse(
-    cx: &Context,
+fn partition_failure(
+    cx: &RequestContext,
     partition: &OffsetDeleteRequestPartition,
     error: ErrorCode,
 ) -> OffsetDeleteResponsePartition {

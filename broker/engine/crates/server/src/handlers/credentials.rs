@@ -1,4 +1,4 @@
-//! Users' SCRAM credentials (KIP-554).
+//! DescribeUserScramCredentials and AlterUserScramCredentials (KIP-554).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,11 +19,11 @@ use headrace_wire::{ErrorCode, Str};
 
 use super::access;
 use crate::access::{Operation, Resource};
-use crate::context::{Context, Refusal};
+use crate::context::{ApiError, RequestContext};
 use crate::login::Hash;
 
 pub(crate) async fn describe_user_scram_credentials(
-    cx: Context,
+    cx: RequestContext,
     request: DescribeUserScramCredentialsRequest,
 ) -> DescribeUserScramCredentialsResponse {
     if let Err(error) = cx.authorize(Operation::Describe, Resource::Cluster) {
@@ -31,34 +31,37 @@ pub(crate) async fn describe_user_scram_credentials(
         return DescribeUserScramCredentialsResponse { error_code, ..Default::default() };
     }
     let image = cx.image();
-    let mut known: BTreeMap<&str, Vec<CredentialInfo>> = BTreeMap::new();
+    let mut by_user: BTreeMap<&str, Vec<CredentialInfo>> = BTreeMap::new();
     for ((user, mechanism), credential) in image.scram() {
         let (mechanism, iterations) = (*mechanism, credential.iterations);
-        known.entry(user).or_default().push(CredentialInfo { mechanism, iterations });
+        by_user.entry(user).or_default().push(CredentialInfo { mechanism, iterations });
     }
-    let named = request.users.unwrap_or_default();
-    let mut once = BTreeSet::new();
-    let twice: BTreeSet<&str> =
-        named.iter().map(|user| &*user.name).filter(|name| !once.insert(*name)).collect();
-    let users: Vec<&str> =
-        if named.is_empty() { known.keys().copied().collect() } else { once.into_iter().collect() };
+    let requested = request.users.unwrap_or_default();
+    let mut unique = BTreeSet::new();
+    let duplicates: BTreeSet<&str> =
+        requested.iter().map(|user| &*user.name).filter(|name| !unique.insert(*name)).collect();
+    let users: Vec<&str> = if requested.is_empty() {
+        by_user.keys().copied().collect()
+    } else {
+        unique.into_iter().collect()
+    };
     let result = |user: &str| {
-        let refusal = match known.get(user) {
-            _ if twice.contains(user) => Some(Refusal::new(
+        let error = match by_user.get(user) {
+            _ if duplicates.contains(user) => Some(ApiError::new(
                 ErrorCode::DuplicateResource,
                 "a user's credentials cannot be described twice in one request",
             )),
             Some(_) => None,
-            None => Some(Refusal::new(ErrorCode::ResourceNotFound, "the user has no credentials")),
+            None => Some(ApiError::new(ErrorCode::ResourceNotFound, "the user has no credentials")),
         };
         DescribeUserScramCredentialsResult {
             user: Str::from(user),
-            error_code: refusal.as_ref().map_or(0, |refusal| cx.code(refusal.code)),
-            credential_infos: match refusal {
-                None => known.get(user).cloned().unwrap_or_default(),
+            error_code: error.as_ref().map_or(0, |error| cx.code(error.code)),
+            credential_infos: match error {
+                None => by_user.get(user).cloned().unwrap_or_default(),
                 Some(_) => Vec::new(),
             },
-            error_message: refusal.and_then(|refusal| refusal.text()),
+            error_message: error.and_then(|error| error.text()),
         }
     };
     let results = users.into_iter().map(result).collect();
@@ -66,55 +69,56 @@ pub(crate) async fn describe_user_scram_credentials(
 }
 
 pub(crate) async fn alter_user_scram_credentials(
-    cx: Context,
+    cx: RequestContext,
     request: AlterUserScramCredentialsRequest,
 ) -> AlterUserScramCredentialsResponse {
     let deletions: Vec<ScramDeletion> = request
         .deletions
         .iter()
-        .map(|one| ScramDeletion { user: one.name.to_string(), mechanism: one.mechanism })
+        .map(|change| ScramDeletion { user: change.name.to_string(), mechanism: change.mechanism })
         .collect();
     let upsertions: Vec<ScramChange> = request.upsertions.iter().map(credential).collect();
-    let names = request.deletions.iter().map(|one| &one.name);
-    let names: Vec<&Str> = names.chain(request.upsertions.iter().map(|one| &one.name)).collect();
+    let names = request.deletions.iter().map(|change| &change.name);
+    let names: Vec<&Str> =
+        names.chain(request.upsertions.iter().map(|change| &change.name)).collect();
     let outcomes = match cx.authorize(Operation::Alter, Resource::Cluster) {
         Ok(()) => {
             let command = AccessCommand::AlterScram { deletions, upsertions };
             access::each(&cx, command, names.len()).await
         }
-        Err(error) => names.iter().map(|_| Err(Refusal::from(error))).collect(),
+        Err(error) => names.iter().map(|_| Err(ApiError::from(error))).collect(),
     };
-    // a user has one result, whatever was asked
-    let mut results: BTreeMap<Str, Result<(), Refusal>> = BTreeMap::new();
+    // Each user gets one result: the first error among its changes, if any.
+    let mut results: BTreeMap<Str, Result<(), ApiError>> = BTreeMap::new();
     for (name, outcome) in names.into_iter().zip(outcomes) {
         let result = results.entry(name.clone()).or_insert(Ok(()));
         if result.is_ok() {
             *result = outcome;
         }
     }
-    let result = |(user, outcome): (Str, Result<(), Refusal>)| {
-        let refusal = outcome.err();
+    let result = |(user, outcome): (Str, Result<(), ApiError>)| {
+        let error = outcome.err();
         AlterUserScramCredentialsResult {
             user,
-            error_code: refusal.as_ref().map_or(0, |refusal| cx.code(refusal.code)),
-            error_message: refusal.and_then(|refusal| refusal.text()),
+            error_code: error.as_ref().map_or(0, |error| cx.code(error.code)),
+            error_message: error.and_then(|error| error.text()),
         }
     };
     let results = results.into_iter().map(result).collect();
     AlterUserScramCredentialsResponse { results, ..Default::default() }
 }
 
-/// What is stored of a salted password (RFC 5802): with it nobody can log in.
-fn credential(asked: &ScramCredentialUpsertion) -> ScramChange {
-    let salted = &asked.salted_password;
-    // an unknown mechanism is refused by the controller
-    let hash = Hash::of(asked.mechanism).unwrap_or(Hash::Sha256);
+/// Derives the stored keys (RFC 5802), which are not sufficient to authenticate.
+fn credential(upsertion: &ScramCredentialUpsertion) -> ScramChange {
+    let salted = &upsertion.salted_password;
+    // The controller rejects unknown mechanisms.
+    let hash = Hash::of(upsertion.mechanism).unwrap_or(Hash::Sha256);
     ScramChange {
-        user: asked.name.to_string(),
-        mechanism: asked.mechanism,
+        user: upsertion.name.to_string(),
+        mechanism: upsertion.mechanism,
         credential: ScramCredential {
-            iterations: asked.iterations,
-            salt: Secret(asked.salt.to_vec()),
+            iterations: upsertion.iterations,
+            salt: Secret(upsertion.salt.to_vec()),
             stored_key: Secret(hash.stored_key(salted)),
             server_key: Secret(hash.server_key(salted)),
             superseded: false,
@@ -128,30 +132,30 @@ mod tests {
 
     /// The example of RFC 7677: user `user`, password `pencil`.
     #[test]
-    fn keys_are_those_of_rfc_7677() {
+    fn keys_match_rfc_7677() {
         let salted = [
             0xc4, 0xa4, 0x95, 0x10, 0x32, 0x3a, 0xb4, 0xf9, 0x52, 0xca, 0xc1, 0xfa, 0x99, 0x44,
             0x19, 0x39, 0xe7, 0x8e, 0xa7, 0x4d, 0x6b, 0xe8, 0x1d, 0xdf, 0x70, 0x96, 0xe8, 0x75,
             0x13, 0xdc, 0x61, 0x5d,
         ];
-        let asked = ScramCredentialUpsertion {
+        let upsertion = ScramCredentialUpsertion {
             mechanism: 1,
             iterations: 4096,
             salted_password: salted.to_vec().into(),
             ..Default::default()
         };
-        let made = credential(&asked).credential;
-        // the server's proof in the RFC's exchange is made with the server key
+        let derived = credential(&upsertion).credential;
+        // The server signature in the RFC's exchange is computed with the server key.
         let message = b"n=user,r=rOprNGfwEbeRWgbNEkqO,\
             r=rOprNGfwEbeRWgbNEkqO%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0,\
             s=W22ZaJ0SNY7soEsUEjb6gQ==,i=4096,\
             c=biws,r=rOprNGfwEbeRWgbNEkqO%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0";
-        let proof = Hash::Sha256.keyed(&made.server_key.0, message);
+        let proof = Hash::Sha256.keyed(&derived.server_key.0, message);
         let expected = [
             0xea, 0xba, 0xe2, 0x4d, 0x10, 0x62, 0xdb, 0x75, 0xa9, 0x45, 0x1f, 0xf0, 0xb6, 0xea,
             0x7e, 0x98,
         ];
-        assert_eq!((made.stored_key.0.len(), proof.len()), (32, 32));
+        assert_eq!((derived.stored_key.0.len(), proof.len()), (32, 32));
         assert_eq!(proof[..16], expected);
     }
 }

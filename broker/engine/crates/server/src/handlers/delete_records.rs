@@ -1,6 +1,6 @@
-//! DeleteRecords: a partition's log starts at a later offset from now on, on all of its replicas.
+//! DeleteRecords: advances the log start offset on all replicas of a partition.
 //!
-//! All partitions are asked at once, then awaited: a deletion goes on when the time is over.
+//! All deletions are submitted before any is awaited. They continue after the request times out.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -19,39 +19,40 @@ use uuid::Uuid;
 use super::await_leaders::request_timeout;
 use super::lookup;
 use crate::access::{Operation, Resource};
-use crate::context::{partition_refusal, Context};
+use crate::context::{partition_refusal, RequestContext};
 
-/// What a partition that is not known, not led here or not to be touched starts at.
+/// The low watermark reported with an error.
 const NO_LOW_WATERMARK: i64 = -1;
 
-/// Whoever does not want to wait still hears of what is done at once.
-const LEAST_WAIT: Duration = Duration::from_millis(500);
+/// Lets fast deletions succeed even with a zero timeout.
+const MIN_TIMEOUT: Duration = Duration::from_millis(500);
 
 type Pending = Pin<Box<dyn Future<Output = Result<i64, ErrorCode>> + Send>>;
 
-/// One partition on its way: its replica, and the first offset once that is everybody's.
-type Asked = Result<(PartitionHandle, Pending), ErrorCode>;
+/// A submitted deletion: the local replica and a future for the new low watermark.
+type Deletion = Result<(PartitionHandle, Pending), ErrorCode>;
 
 pub(crate) async fn delete_records(
-    cx: Context,
+    cx: RequestContext,
     request: DeleteRecordsRequest,
 ) -> DeleteRecordsResponse {
     let image = cx.image();
-    let until = Instant::now() + request_timeout(request.timeout_ms).max(LEAST_WAIT);
-    let asked: Vec<(Str, Vec<(i32, Asked)>)> = request
+    let deadline = Instant::now() + request_timeout(request.timeout_ms).max(MIN_TIMEOUT);
+    let submitted: Vec<(Str, Vec<(i32, Deletion)>)> = request
         .topics
         .into_iter()
         .map(|topic| {
             let partitions = topic.partitions.iter();
-            let asked = partitions.map(|p| (p.partition_index, ask(&cx, &image, &topic.name, p)));
-            (topic.name.clone(), asked.collect())
+            let submitted =
+                partitions.map(|p| (p.partition_index, submit(&cx, &image, &topic.name, p)));
+            (topic.name.clone(), submitted.collect())
         })
         .collect();
-    let mut topics = Vec::with_capacity(asked.len());
-    for (name, partitions) in asked {
+    let mut topics = Vec::with_capacity(submitted.len());
+    for (name, partitions) in submitted {
         let mut results = Vec::with_capacity(partitions.len());
-        for (partition_index, asked) in partitions {
-            let (low_watermark, error) = outcome(asked, until).await;
+        for (partition_index, submitted) in partitions {
+            let (low_watermark, error) = outcome(submitted, deadline).await;
             let error_code = cx.code(error);
             results.push(DeleteRecordsPartitionResult {
                 partition_index,
@@ -64,7 +65,12 @@ pub(crate) async fn delete_records(
     DeleteRecordsResponse { topics, ..Default::default() }
 }
 
-fn ask(cx: &Context, image: &Image, name: &Str, partition: &DeleteRecordsPartition) -> Asked {
+fn submit(
+    cx: &RequestContext,
+    image: &Image,
+    name: &Str,
+    partition: &DeleteRecordsPartition,
+) -> Deletion {
     cx.authorize(Operation::Delete, Resource::Topic(name))?;
     let topic = lookup::topic(image, false, name, Uuid::nil())?;
     let group = lookup::raft_group(topic, partition.partition_index)?;
@@ -84,13 +90,13 @@ fn ask(cx: &Context, image: &Image, name: &Str, partition: &DeleteRecordsPartiti
     Ok((handle, Box::pin(pending)))
 }
 
-/// The partition's first offset, and why it is not what was asked for.
-async fn outcome(asked: Asked, until: Instant) -> (i64, ErrorCode) {
-    let (handle, pending) = match asked {
-        Ok(asked) => asked,
+/// Waits for a deletion and returns the low watermark and error code.
+async fn outcome(submitted: Deletion, deadline: Instant) -> (i64, ErrorCode) {
+    let (handle, pending) = match submitted {
+        Ok(submitted) => submitted,
         Err(error) => return (NO_LOW_WATERMARK, error),
     };
-    match timeout_at(until, pending).await {
+    match timeout_at(deadline, pending).await {
         Ok(Ok(start)) => (start, ErrorCode::None),
         Ok(Err(error)) => (NO_LOW_WATERMARK, error),
         Err(_) => (handle.offsets().log_start, ErrorCode::RequestTimedOut),

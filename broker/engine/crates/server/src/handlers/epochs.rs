@@ -1,4 +1,4 @@
-//! OffsetForLeaderEpoch (KIP-320): where an epoch ended, so that a consumer notices lost records.
+//! OffsetForLeaderEpoch (KIP-320), which consumers use to detect log truncation.
 
 use std::sync::Arc;
 
@@ -12,15 +12,15 @@ use uuid::Uuid;
 
 use super::lookup;
 use crate::access::{Operation, Resource};
-use crate::context::Context;
+use crate::context::RequestContext;
 
 pub(crate) async fn offset_for_leader_epoch(
-    cx: Context,
+    cx: RequestContext,
     request: OffsetForLeaderEpochRequest,
 ) -> OffsetForLeaderEpochResponse {
     let image: Arc<Image> = cx.image();
-    let topic = |wanted: OffsetForLeaderTopic| {
-        let partition = |p: &OffsetForLeaderPartition| match end_of(&cx, &image, &wanted, p) {
+    let topic = |requested: OffsetForLeaderTopic| {
+        let partition = |p: &OffsetForLeaderPartition| match epoch_end(&cx, &image, &requested, p) {
             Ok((leader_epoch, end_offset)) => EpochEndOffset {
                 error_code: ErrorCode::None.code(),
                 partition: p.partition,
@@ -33,24 +33,24 @@ pub(crate) async fn offset_for_leader_epoch(
                 ..Default::default()
             },
         };
-        let partitions = wanted.partitions.iter().map(partition).collect();
-        OffsetForLeaderTopicResult { topic: wanted.topic, partitions }
+        let partitions = requested.partitions.iter().map(partition).collect();
+        OffsetForLeaderTopicResult { topic: requested.topic, partitions }
     };
     let topics = request.topics.into_iter().map(topic).collect();
     OffsetForLeaderEpochResponse { topics, ..Default::default() }
 }
 
-fn end_of(
-    cx: &Context,
+fn epoch_end(
+    cx: &RequestContext,
     image: &Image,
-    wanted: &OffsetForLeaderTopic,
+    requested: &OffsetForLeaderTopic,
     partition: &OffsetForLeaderPartition,
 ) -> Result<(i32, i64), ErrorCode> {
     cx.authorize_one_of(&[
-        (Operation::Describe, Resource::Topic(&wanted.topic)),
+        (Operation::Describe, Resource::Topic(&requested.topic)),
         (Operation::ClusterAction, Resource::Cluster),
     ])?;
-    let topic = lookup::topic(image, false, &wanted.topic, Uuid::nil())?;
+    let topic = lookup::topic(image, false, &requested.topic, Uuid::nil())?;
     let group = lookup::raft_group(topic, partition.partition)?;
     let handle = lookup::leader(cx, group, partition.current_leader_epoch)?;
     Ok(handle.epoch_end_offset(partition.leader_epoch))

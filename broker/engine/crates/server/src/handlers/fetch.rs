@@ -1,10 +1,10 @@
-//! Fetch: records below the high watermark, at once or when there are enough of them.
+//! Fetch: returns records below the high watermark, long-polling until `min_bytes` are available.
 //!
-//! What a session (KIP-227) remembers is added before, and left out after: here every fetch is a
-//! full one.
+//! Fetch sessions (KIP-227) expand the request beforehand and trim the response afterward, so this
+//! module only sees full fetches.
 //!
-//! Memory: a waiting fetch holds none. When something can be read, a share of the answers' memory
-//! is taken first and bounds what is read; it is given back when the answer is written.
+//! A waiting fetch holds no response memory. Once data is available it takes a lease, which bounds
+//! the read and is released when the response has been written.
 
 use std::future::{poll_fn, Future};
 use std::pin::Pin;
@@ -24,122 +24,125 @@ use tokio::time::{timeout_at, Instant};
 use super::await_leaders::request_timeout;
 use super::lookup;
 use crate::access::{Operation, Resource};
-use crate::context::{partition_refusal, Context};
+use crate::context::{partition_refusal, RequestContext};
 use crate::net::{Reply, Share};
 use crate::quotas::Used;
 
-/// From this version on topics are named by id.
-const IDS_FROM: i16 = 13;
-/// From this version on the response says who leads instead (KIP-951).
-const HINTS_FROM: i16 = 12;
-/// From this version on a client may have been sent to a follower (KIP-392).
-const FOLLOWERS_FROM: i16 = 11;
-/// From this version on it says so with addresses.
-const ENDPOINTS_FROM: i16 = 16;
+/// The first version that identifies topics by ID.
+const TOPIC_IDS_SINCE: i16 = 13;
+/// The first version with current-leader hints (KIP-951).
+const LEADER_HINTS_SINCE: i16 = 12;
+/// The first version that supports fetching from followers (KIP-392).
+const FOLLOWERS_SINCE: i16 = 11;
+/// The first version whose leader hints include endpoints.
+const ENDPOINTS_SINCE: i16 = 16;
 
-/// One partition of the request, looked up.
-struct Wanted {
+/// A requested partition, resolved to its local replica.
+struct ResolvedPartition {
     index: i32,
     group: Option<RaftGroupId>,
-    ask: FetchPartition,
+    params: FetchPartition,
     state: Result<PartitionHandle, ErrorCode>,
-    /// Where the client should read instead.
-    nearer: Option<NodeId>,
-    /// A follower may serve it.
-    anywhere: bool,
+    preferred_replica: Option<NodeId>,
+    allow_follower: bool,
 }
 
-impl Wanted {
-    /// Whether the replica here serves it while it follows: not before it knows its leader.
-    fn served_by_a_follower(&self) -> bool {
-        self.anywhere && self.state.as_ref().is_ok_and(|replica| replica.leader().is_some())
+impl ResolvedPartition {
+    /// A follower serves fetches only while it knows its leader.
+    fn follower_can_serve(&self) -> bool {
+        self.allow_follower && self.state.as_ref().is_ok_and(|replica| replica.leader().is_some())
     }
 }
 
-struct WantedTopic {
+struct ResolvedTopic {
     data: FetchTopic,
-    partitions: Vec<Wanted>,
+    partitions: Vec<ResolvedPartition>,
 }
 
-/// What bounds one pass over the partitions.
-struct Limits {
+/// Limits for one pass over the partitions.
+struct ReadLimits {
     bytes_left: usize,
     isolation: Isolation,
     /// Nothing was read yet, so the next batch is returned whatever its size (KIP-74).
     first: bool,
 }
 
-/// How full an answer is.
+/// Progress of a response toward `min_bytes`.
 #[derive(Default)]
-struct Filled {
-    /// Bytes of its records.
+struct ResponseSize {
+    /// Record bytes read.
     read: usize,
-    /// The same, and the room that the next batch of a partition does not fit into.
-    taken: usize,
-    /// Bytes that its partitions may have.
-    most: usize,
+    /// Like `read`, but a partition whose next batch does not fit counts as full.
+    credited: usize,
+    /// The sum of the per-partition limits.
+    max: usize,
 }
 
-impl Filled {
-    /// Whether it has what was asked for, or as much of that as can ever be in it.
+impl ResponseSize {
+    /// Returns whether the response has `min_bytes`, or as much as its limits allow.
     fn is_enough(&self, min_bytes: usize, limit: usize) -> bool {
-        self.taken >= min_bytes.min(self.most.min(limit).max(1))
+        self.credited >= min_bytes.min(self.max.min(limit).max(1))
     }
 }
 
-pub(crate) async fn fetch(cx: Context, mut request: FetchRequest) -> Reply {
-    let (sessions, by_id) = (&cx.broker.fetch_sessions, cx.version >= IDS_FROM);
-    let (asked, turn) = match sessions.begin(&mut request, by_id, cx.broker.env.clock.now_ms()) {
-        Ok(begun) => begun,
-        Err(error) => {
-            let response = FetchResponse { error_code: cx.code(error), ..Default::default() };
-            return cx.reply(&response, Share::default());
-        }
-    };
-    let mut until = Instant::now() + request_timeout(request.max_wait_ms);
+pub(crate) async fn fetch(cx: RequestContext, mut request: FetchRequest) -> Reply {
+    let (sessions, by_id) = (&cx.broker.fetch_sessions, cx.version >= TOPIC_IDS_SINCE);
+    let (requested, session_context) =
+        match sessions.begin(&mut request, by_id, cx.broker.env.clock.now_ms()) {
+            Ok(expanded) => expanded,
+            Err(error) => {
+                let response = FetchResponse { error_code: cx.code(error), ..Default::default() };
+                return cx.reply(&response, Share::default());
+            }
+        };
+    let mut deadline = Instant::now() + request_timeout(request.max_wait_ms);
     let image = cx.image();
     let (min_bytes, isolation) = (bytes(request.min_bytes), isolation(request.isolation_level));
     let limit = bytes(request.max_bytes).min(cx.broker.config.fetch_max_bytes);
     let limit = limit.min(cx.burst(Used::Fetched));
-    let anywhere = cx.version >= FOLLOWERS_FROM || request.replica_id == lookup::COMPARES_REPLICAS;
-    let look_up = |topic| look_up(&cx, &image, topic, &request.rack_id, anywhere);
-    let topics: Vec<WantedTopic> = asked.into_iter().map(look_up).collect();
+    let allow_follower =
+        cx.version >= FOLLOWERS_SINCE || request.replica_id == lookup::COMPARES_REPLICAS;
+    let resolve = |topic| resolve(&cx, &image, topic, &request.rack_id, allow_follower);
+    let topics: Vec<ResolvedTopic> = requested.into_iter().map(resolve).collect();
     if topics.iter().all(|topic| topic.partitions.iter().all(|p| p.group.is_none())) {
-        until = until.min(Instant::now() + lookup::UNFETCHABLE_WAIT);
+        deadline = deadline.min(Instant::now() + lookup::UNFETCHABLE_WAIT);
     }
-    // made when there is something to wait for: most fetches of a busy consumer never wait
+    // Created lazily, since most fetches of a busy consumer never wait.
     let mut watches: Option<Watches> = None;
     loop {
         let closing = *cx.session.peer.closing.borrow();
-        let timed_out = topics.is_empty() || closing || Instant::now() >= until;
-        // what changes from here on ends the wait below
+        let timed_out = topics.is_empty() || closing || Instant::now() >= deadline;
+        // Any change after this point wakes the wait below.
         watches.iter_mut().flatten().for_each(|watch| {
             watch.borrow_and_update();
         });
         if timed_out || min_bytes == 0 || is_ready(&topics, isolation) {
-            let mut share = cx.room(limit).await;
-            let room = share.bytes();
-            let limits = Limits { bytes_left: room, isolation, first: true };
-            let (mut response, filled) = pass(&cx, &image, &topics, limits).await;
-            if timed_out || filled.is_enough(min_bytes, room) || has_error(&response) {
-                share.settle(filled.read);
-                response.throttle_time_ms = cx.spend(Used::Fetched, filled.read as f64);
+            let mut lease = cx.room(limit).await;
+            let capacity = lease.bytes();
+            let limits = ReadLimits { bytes_left: capacity, isolation, first: true };
+            let (mut response, total) = read_all(&cx, &image, &topics, limits).await;
+            if timed_out
+                || total.is_enough(min_bytes, capacity)
+                || needs_immediate_response(&response)
+            {
+                lease.settle(total.read);
+                response.throttle_time_ms = cx.spend(Used::Fetched, total.read as f64);
                 let env = &cx.broker.env;
                 let (random, now_ms) = (env.random.as_ref(), env.clock.now_ms());
-                sessions.end(turn, &mut response, random, now_ms);
-                return cx.reply(&response, share);
+                sessions.end(session_context, &mut response, random, now_ms);
+                return cx.reply(&response, lease);
             }
         }
         let Some(watches) = &mut watches else {
             watches = Some(watch(&topics));
             continue;
         };
-        // an end of the wait is seen at the top of the loop
-        let _ = timeout_at(until, changed(&cx, watches)).await;
+        // The next iteration detects the timeout.
+        let _ = timeout_at(deadline, changed(&cx, watches)).await;
     }
 }
 
-/// A size from the network: negative means nothing.
+/// Converts a size from the request, treating negative values as zero.
 fn bytes(count: i32) -> usize {
     usize::try_from(count).unwrap_or(0)
 }
@@ -151,35 +154,43 @@ fn isolation(level: i8) -> Isolation {
     }
 }
 
-fn look_up(
-    cx: &Context,
+fn resolve(
+    cx: &RequestContext,
     image: &Image,
     mut data: FetchTopic,
     rack: &str,
-    anywhere: bool,
-) -> WantedTopic {
-    let by_id = cx.version >= IDS_FROM;
-    let found = lookup::topic(image, by_id, &data.topic, data.topic_id);
-    let topic = match found {
-        // Nothing has a rule for an id that nobody knows; who hears that asks for metadata again.
-        Err(ErrorCode::UnknownTopicId) => found,
+    allow_follower: bool,
+) -> ResolvedTopic {
+    let by_id = cx.version >= TOPIC_IDS_SINCE;
+    let metadata = lookup::topic(image, by_id, &data.topic, data.topic_id);
+    let topic = match metadata {
+        // An unknown ID has no name to authorize. The error triggers a metadata refresh.
+        Err(ErrorCode::UnknownTopicId) => metadata,
         _ => {
-            let name = found.map_or(&*data.topic, |topic| &topic.name);
-            cx.authorize(Operation::Read, Resource::Topic(name)).and(found)
+            let name = metadata.map_or(&*data.topic, |topic| &topic.name);
+            cx.authorize(Operation::Read, Resource::Topic(name)).and(metadata)
         }
     };
-    let partitions = std::mem::take(&mut data.partitions).into_iter().map(|ask| {
-        let group = topic.and_then(|topic| lookup::raft_group(topic, ask.partition));
+    let partitions = std::mem::take(&mut data.partitions).into_iter().map(|params| {
+        let group = topic.and_then(|topic| lookup::raft_group(topic, params.partition));
         let state = group.and_then(|group| lookup::replica(cx, group));
-        let nearer = state.as_ref().ok().and_then(|handle| nearer_replica(cx, image, handle, rack));
-        Wanted { index: ask.partition, group: group.ok(), ask, state, nearer, anywhere }
+        let preferred_replica =
+            state.as_ref().ok().and_then(|handle| preferred_read_replica(cx, image, handle, rack));
+        ResolvedPartition {
+            index: params.partition,
+            group: group.ok(),
+            params,
+            state,
+            preferred_replica,
+            allow_follower,
+        }
     });
-    WantedTopic { partitions: partitions.collect(), data }
+    ResolvedTopic { partitions: partitions.collect(), data }
 }
 
-/// A follower in the client's rack that it should rather read from (KIP-392).
-fn nearer_replica(
-    cx: &Context,
+/// Returns an in-sync follower in the client's rack, unless the leader is in it (KIP-392).
+fn preferred_read_replica(
+    cx: &RequestContext,
     image: &Image,
     handle: &PartitionHandle,
     rack: &str,
@@ -197,13 +208,13 @@ fn nearer_replica(
 
 type Watches = Vec<watch::Receiver<Offsets>>;
 
-fn watch(topics: &[WantedTopic]) -> Watches {
+fn watch(topics: &[ResolvedTopic]) -> Watches {
     let handles = topics.iter().flat_map(|topic| &topic.partitions).map(|p| &p.state);
     handles.flatten().map(PartitionHandle::offsets_changed).collect()
 }
 
-/// Waits until a partition's offsets change, or the peer goes away.
-async fn changed(cx: &Context, watches: &mut [watch::Receiver<Offsets>]) {
+/// Waits until any partition's offsets change or the connection closes.
+async fn changed(cx: &RequestContext, watches: &mut [watch::Receiver<Offsets>]) {
     let mut closing = cx.session.peer.closing.clone();
     let mut waits: Vec<Pin<Box<dyn Future<Output = ()> + Send + '_>>> =
         Vec::with_capacity(watches.len() + 1);
@@ -213,7 +224,7 @@ async fn changed(cx: &Context, watches: &mut [watch::Receiver<Offsets>]) {
     for watch in watches {
         waits.push(Box::pin(async move {
             if watch.changed().await.is_err() {
-                // the replica has left this node; the timeout ends the wait
+                // The replica was removed from this node. Wait for the timeout.
                 std::future::pending::<()>().await;
             }
         }));
@@ -229,17 +240,17 @@ async fn changed(cx: &Context, watches: &mut [watch::Receiver<Offsets>]) {
     .await;
 }
 
-/// Whether any partition has something to say: records, or an error.
-fn is_ready(topics: &[WantedTopic], isolation: Isolation) -> bool {
-    topics.iter().flat_map(|topic| &topic.partitions).any(|wanted| {
-        let handle = match &wanted.state {
+/// Returns whether any partition has records or an error to report.
+fn is_ready(topics: &[ResolvedTopic], isolation: Isolation) -> bool {
+    topics.iter().flat_map(|topic| &topic.partitions).any(|partition| {
+        let handle = match &partition.state {
             Ok(handle) => handle,
             Err(error) => return !lookup::is_unfetchable(error.code()),
         };
         let offsets = handle.offsets();
-        wanted.nearer.is_some()
-            || check_position(&offsets, &wanted.ask, wanted.served_by_a_follower()).is_err()
-            || wanted.ask.fetch_offset < readable_end(&offsets, isolation)
+        partition.preferred_replica.is_some()
+            || check_position(&offsets, &partition.params, partition.follower_can_serve()).is_err()
+            || partition.params.fetch_offset < readable_end(&offsets, isolation)
     })
 }
 
@@ -250,48 +261,49 @@ fn readable_end(offsets: &Offsets, isolation: Isolation) -> i64 {
     }
 }
 
-/// Whether this replica may serve, in the client's epoch, and knows the offset.
+/// Checks the leader epoch, the replica's role and the offset range.
 fn check_position(
     offsets: &Offsets,
-    ask: &FetchPartition,
+    params: &FetchPartition,
     from_follower: bool,
 ) -> Result<(), ErrorCode> {
-    lookup::check_epoch(offsets, ask.current_leader_epoch)?;
-    // what a follower does not have yet its leader may have: "out of range" would send the client
-    // to the partition's start or end
-    if !offsets.is_leader && (!from_follower || ask.fetch_offset > offsets.log_end) {
+    lookup::check_epoch(offsets, params.current_leader_epoch)?;
+    // The leader may have offsets that this follower lacks. OFFSET_OUT_OF_RANGE would make the
+    // client reset its position.
+    if !offsets.is_leader && (!from_follower || params.fetch_offset > offsets.log_end) {
         return Err(ErrorCode::NotLeaderOrFollower);
     }
-    if !(offsets.log_start..=offsets.log_end).contains(&ask.fetch_offset) {
+    if !(offsets.log_start..=offsets.log_end).contains(&params.fetch_offset) {
         return Err(ErrorCode::OffsetOutOfRange);
     }
     Ok(())
 }
 
 /// Reads every partition in the order of the request.
-async fn pass(
-    cx: &Context,
+async fn read_all(
+    cx: &RequestContext,
     image: &Image,
-    topics: &[WantedTopic],
-    mut limits: Limits,
-) -> (FetchResponse, Filled) {
+    topics: &[ResolvedTopic],
+    mut limits: ReadLimits,
+) -> (FetchResponse, ResponseSize) {
     let allowed = limits.bytes_left;
-    let mut filled = Filled::default();
+    let mut total = ResponseSize::default();
     let mut hints = lookup::Hints::default();
     let mut responses = Vec::with_capacity(topics.len());
     for topic in topics {
         let mut partitions = Vec::with_capacity(topic.partitions.len());
-        for wanted in &topic.partitions {
-            let most = wanted.group.map_or(0, |_| bytes(wanted.ask.partition_max_bytes));
-            let room = most.min(limits.bytes_left);
-            let (data, is_full) = read_partition(cx, wanted, room, &mut limits)
-                .await
-                .unwrap_or_else(|error| (refuse(cx, image, wanted, error, &mut hints), false));
+        for partition in &topic.partitions {
+            let max = partition.group.map_or(0, |_| bytes(partition.params.partition_max_bytes));
+            let capacity = max.min(limits.bytes_left);
+            let (data, is_full) =
+                read_partition(cx, partition, capacity, &mut limits).await.unwrap_or_else(
+                    |error| (partition_failure(cx, image, partition, error, &mut hints), false),
+                );
             let size = data.records.as_ref().map_or(0, Records::len);
-            filled.read += size;
-            filled.taken += if is_full { size.max(room) } else { size };
-            filled.most = filled.most.saturating_add(most);
-            limits.bytes_left = allowed.saturating_sub(filled.read);
+            total.read += size;
+            total.credited += if is_full { size.max(capacity) } else { size };
+            total.max = total.max.saturating_add(max);
+            limits.bytes_left = allowed.saturating_sub(total.read);
             partitions.push(data);
         }
         responses.push(FetchableTopicResponse {
@@ -300,25 +312,25 @@ async fn pass(
             partitions,
         });
     }
-    let endpoints = hints.endpoints(cx).into_iter().filter(|_| cx.version >= ENDPOINTS_FROM);
+    let endpoints = hints.endpoints(cx).into_iter().filter(|_| cx.version >= ENDPOINTS_SINCE);
     let endpoints =
         endpoints.map(|(node_id, host, port, rack)| NodeEndpoint { node_id, host, port, rack });
     let node_endpoints = endpoints.collect();
-    (FetchResponse { responses, node_endpoints, ..Default::default() }, filled)
+    (FetchResponse { responses, node_endpoints, ..Default::default() }, total)
 }
 
-/// Reads one partition; also whether it has more than fits into `room`.
+/// Reads one partition. Also returns whether more data is available than fits in `capacity`.
 async fn read_partition(
-    cx: &Context,
-    wanted: &Wanted,
-    room: usize,
-    limits: &mut Limits,
+    cx: &RequestContext,
+    partition: &ResolvedPartition,
+    capacity: usize,
+    limits: &mut ReadLimits,
 ) -> Result<(PartitionData, bool), ErrorCode> {
-    let handle = wanted.state.as_ref().map_err(|&error| error)?;
-    let (ask, offsets) = (&wanted.ask, handle.offsets());
-    check_position(&offsets, &wanted.ask, wanted.served_by_a_follower())?;
+    let handle = partition.state.as_ref().map_err(|&error| error)?;
+    let (params, offsets) = (&partition.params, handle.offsets());
+    check_position(&offsets, &partition.params, partition.follower_can_serve())?;
     let mut data = PartitionData {
-        partition_index: wanted.index,
+        partition_index: partition.index,
         high_watermark: offsets.high_watermark,
         last_stable_offset: offsets.last_stable,
         log_start_offset: offsets.log_start,
@@ -329,25 +341,25 @@ async fn read_partition(
         records: Some(Records::empty()),
         ..Default::default()
     };
-    if let Some(diverging) = diverging(handle, ask)? {
+    if let Some(diverging) = diverging(handle, params)? {
         data.diverging_epoch = diverging;
         return Ok((data, false));
     }
-    if let Some(nearer) = wanted.nearer {
-        data.preferred_read_replica = nearer;
+    if let Some(preferred_replica) = partition.preferred_replica {
+        data.preferred_read_replica = preferred_replica;
         return Ok((data, false));
     }
     let end = readable_end(&offsets, limits.isolation);
-    let nothing = ask.fetch_offset >= end;
-    if nothing || (room == 0 && !limits.first) {
-        return Ok((data, !nothing));
+    let at_end = params.fetch_offset >= end;
+    if at_end || (capacity == 0 && !limits.first) {
+        return Ok((data, !at_end));
     }
-    let read = cx.read(handle, ask.fetch_offset, room, limits.isolation).await;
+    let read = cx.read(handle, params.fetch_offset, capacity, limits.isolation).await;
     let read = read.map_err(|error| partition_refusal(error).code)?;
     let mut is_full = read.next_offset < end;
     let records = Records::from(read.batches);
-    // one batch always comes: beyond the limit it counts only if the answer is empty so far
-    if !records.is_empty() && (limits.first || records.len() <= room) {
+    // A read returns at least one batch. An oversized one is kept only if the response is empty.
+    if !records.is_empty() && (limits.first || records.len() <= capacity) {
         limits.first = false;
         data.records = Some(records);
     } else {
@@ -366,35 +378,35 @@ fn aborted(txn: &AbortedTxn) -> AbortedTransaction {
     AbortedTransaction { producer_id: txn.producer_id, first_offset: txn.first_offset }
 }
 
-/// Where the client's log parts from ours, if it says which epoch its last record had (KIP-595).
+/// Returns where the client's log diverges, if it sent its last fetched epoch (KIP-595).
 fn diverging(
     handle: &PartitionHandle,
-    ask: &FetchPartition,
+    params: &FetchPartition,
 ) -> Result<Option<EpochEndOffset>, ErrorCode> {
-    if ask.last_fetched_epoch < 0 {
+    if params.last_fetched_epoch < 0 {
         return Ok(None);
     }
-    let (epoch, end_offset) = handle.epoch_end_offset(ask.last_fetched_epoch);
+    let (epoch, end_offset) = handle.epoch_end_offset(params.last_fetched_epoch);
     if epoch < 0 || end_offset < 0 {
         return Err(ErrorCode::OffsetOutOfRange);
     }
-    let parted = epoch < ask.last_fetched_epoch || end_offset < ask.fetch_offset;
-    Ok(parted.then_some(EpochEndOffset { epoch, end_offset }))
+    let diverged = epoch < params.last_fetched_epoch || end_offset < params.fetch_offset;
+    Ok(diverged.then_some(EpochEndOffset { epoch, end_offset }))
 }
 
-fn refuse(
-    cx: &Context,
+fn partition_failure(
+    cx: &RequestContext,
     image: &Image,
-    wanted: &Wanted,
+    partition: &ResolvedPartition,
     error: ErrorCode,
     hints: &mut lookup::Hints,
 ) -> PartitionData {
-    let leader = wanted
+    let leader = partition
         .group
-        .filter(|_| cx.version >= HINTS_FROM)
+        .filter(|_| cx.version >= LEADER_HINTS_SINCE)
         .and_then(|group| hints.leader_after(cx, image, group, error));
     PartitionData {
-        partition_index: wanted.index,
+        partition_index: partition.index,
         error_code: cx.code(error),
         high_watermark: -1,
         current_leader: leader.map_or_else(
@@ -406,8 +418,8 @@ fn refuse(
     }
 }
 
-/// A replica's error, a diverging log or another place to read is answered at once.
-fn has_error(response: &FetchResponse) -> bool {
+/// Errors, log divergence and read replica redirects end the long poll.
+fn needs_immediate_response(response: &FetchResponse) -> bool {
     let partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
     partitions.into_iter().any(|data| {
         (data.error_code != 0 && !lookup::is_unfetchable(data.error_code))
@@ -432,28 +444,28 @@ mod tests {
     }
 
     #[test]
-    fn positions_are_checked_epoch_first() {
-        let ask = |epoch, offset| FetchPartition {
+    fn epoch_is_checked_before_role_and_offset() {
+        let params = |epoch, offset| FetchPartition {
             current_leader_epoch: epoch,
             fetch_offset: offset,
             ..Default::default()
         };
         let follower = Offsets { is_leader: false, ..offsets() };
-        for (offsets, ask, from_follower, expected) in [
-            (offsets(), ask(-1, 10), false, Ok(())),
-            (offsets(), ask(4, 25), false, Ok(())),
-            (offsets(), ask(3, 10), false, Err(ErrorCode::FencedLeaderEpoch)),
-            (offsets(), ask(5, 10), false, Err(ErrorCode::UnknownLeaderEpoch)),
-            (offsets(), ask(-1, 9), false, Err(ErrorCode::OffsetOutOfRange)),
-            (offsets(), ask(-1, 26), false, Err(ErrorCode::OffsetOutOfRange)),
-            (follower, ask(4, 10), false, Err(ErrorCode::NotLeaderOrFollower)),
-            (follower, ask(3, 10), false, Err(ErrorCode::FencedLeaderEpoch)),
-            (follower, ask(-1, 10), true, Ok(())),
-            (follower, ask(4, 25), true, Ok(())),
-            (follower, ask(-1, 9), true, Err(ErrorCode::OffsetOutOfRange)),
-            (follower, ask(-1, 26), true, Err(ErrorCode::NotLeaderOrFollower)),
+        for (offsets, params, from_follower, expected) in [
+            (offsets(), params(-1, 10), false, Ok(())),
+            (offsets(), params(4, 25), false, Ok(())),
+            (offsets(), params(3, 10), false, Err(ErrorCode::FencedLeaderEpoch)),
+            (offsets(), params(5, 10), false, Err(ErrorCode::UnknownLeaderEpoch)),
+            (offsets(), params(-1, 9), false, Err(ErrorCode::OffsetOutOfRange)),
+            (offsets(), params(-1, 26), false, Err(ErrorCode::OffsetOutOfRange)),
+            (follower, params(4, 10), false, Err(ErrorCode::NotLeaderOrFollower)),
+            (follower, params(3, 10), false, Err(ErrorCode::FencedLeaderEpoch)),
+            (follower, params(-1, 10), true, Ok(())),
+            (follower, params(4, 25), true, Ok(())),
+            (follower, params(-1, 9), true, Err(ErrorCode::OffsetOutOfRange)),
+            (follower, params(-1, 26), true, Err(ErrorCode::NotLeaderOrFollower)),
         ] {
-            assert_eq!(check_position(&offsets, &ask, from_follower), expected, "{ask:?}");
+            assert_eq!(check_position(&offsets, &params, from_follower), expected, "{params:?}");
         }
     }
 }

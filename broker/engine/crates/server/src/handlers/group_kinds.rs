@@ -1,11 +1,11 @@
-//! Kinds of groups: a name belongs to one kind at a time. Share groups have a host of their own.
+//! Keeps group IDs unique across group types. Share groups are hosted separately from the others.
 
 use headrace_wire::messages::{
     ConsumerGroupDescribeRequest, DescribeGroupsRequest, StreamsGroupDescribeRequest,
 };
 use headrace_wire::{ErrorCode, Str};
 
-use crate::context::{Context, Refusal};
+use crate::context::{ApiError, RequestContext};
 use crate::share::reservations::{GroupHost, Reservation};
 
 /// The state of a group that does not exist.
@@ -16,11 +16,11 @@ const DEAD: &str = "Dead";
 /// # Errors
 /// `GROUP_ID_NOT_FOUND` if it is a share group, or a retriable coordinator error.
 pub(super) async fn exclude_share<'c>(
-    cx: &'c Context,
+    cx: &'c RequestContext,
     group: &str,
     group_type: &str,
     may_create: bool,
-) -> Result<Option<Reservation<'c>>, Refusal> {
+) -> Result<Option<Reservation<'c>>, ApiError> {
     if !may_create {
         return Ok(None);
     }
@@ -37,9 +37,9 @@ pub(super) async fn exclude_share<'c>(
 /// # Errors
 /// `GROUP_ID_NOT_FOUND` if it is a group of another type, or a retriable coordinator error.
 pub(super) async fn reserve_for_share<'c>(
-    cx: &'c Context,
+    cx: &'c RequestContext,
     group: &Str,
-) -> Result<Reservation<'c>, Refusal> {
+) -> Result<Reservation<'c>, ApiError> {
     // Checked first as well, so that a misconfigured client does not disturb an existing group.
     check_unused(cx, group).await?;
     let reservation = cx.broker.shares.reservations.reserve(group, GroupHost::Share)?;
@@ -47,7 +47,7 @@ pub(super) async fn reserve_for_share<'c>(
     Ok(reservation)
 }
 
-async fn check_unused(cx: &Context, group: &Str) -> Result<(), Refusal> {
+async fn check_unused(cx: &RequestContext, group: &Str) -> Result<(), ApiError> {
     let coordinators = &cx.broker.coordinators;
     let ids = || vec![group.clone()];
     let request = DescribeGroupsRequest { groups: ids(), ..Default::default() };
@@ -66,13 +66,13 @@ async fn check_unused(cx: &Context, group: &Str) -> Result<(), Refusal> {
         match ErrorCode::try_from(code).unwrap_or(ErrorCode::UnknownServerError) {
             ErrorCode::None => return Err(wrong_type(group, "share")),
             ErrorCode::GroupIdNotFound | ErrorCode::InvalidGroupId => {}
-            // A coordinator that is loading does not know yet.
+            // A loading coordinator cannot tell whether the group exists.
             error => return Err(error.into()),
         }
     }
     Ok(())
 }
 
-fn wrong_type(group: &str, group_type: &str) -> Refusal {
-    Refusal::new(ErrorCode::GroupIdNotFound, format!("Group {group} is not a {group_type} group."))
+fn wrong_type(group: &str, group_type: &str) -> ApiError {
+    ApiError::new(ErrorCode::GroupIdNotFound, format!("Group {group} is not a {group_type} group."))
 }

@@ -1,4 +1,5 @@
-//! Consumer groups: authorisation here, everything else in the coordinator.
+//! FindCoordinator and the classic group APIs. Requests are authorized here and handled by the
+//! coordinator.
 
 use std::collections::BTreeSet;
 
@@ -19,33 +20,32 @@ use headrace_wire::{ErrorCode, Str};
 use super::group_kinds::exclude_share;
 use super::share_groups;
 use crate::access::{Operation, Resource};
-use crate::context::{Context, Refusal};
+use crate::context::{ApiError, RequestContext};
 
-/// The kind of key that names a group.
+/// FindCoordinator key types.
 const GROUP: i8 = 0;
-/// The kind of key that is a transactional id.
 const TRANSACTION: i8 = 1;
-/// The kind of key that names a share partition: `group:topic-id:partition` (KIP-932).
+/// Share partition keys have the form `group:topic-id:partition` (KIP-932).
 const SHARE: i8 = 2;
-/// From this version on one request names many keys.
-const BATCHED_FROM: i16 = 4;
-/// Letters of a topic's id: 16 bytes in base 64.
-const ID_LETTERS: usize = 22;
-/// From this version on share partitions have coordinators.
-const SHARE_FROM: i16 = 6;
+/// The first version with multiple keys per request.
+const BATCHED_SINCE: i16 = 4;
+/// Length of a base64-encoded topic ID.
+const TOPIC_ID_CHARS: usize = 22;
+/// The first version that supports share coordinators.
+const SHARE_SINCE: i16 = 6;
 
 pub(crate) async fn find_coordinator(
-    cx: Context,
+    cx: RequestContext,
     request: FindCoordinatorRequest,
 ) -> FindCoordinatorResponse {
-    if cx.version < BATCHED_FROM {
-        let one = locate(&cx, request.key, request.key_type).await;
+    if cx.version < BATCHED_SINCE {
+        let coordinator = locate(&cx, request.key, request.key_type).await;
         return FindCoordinatorResponse {
-            error_code: one.error_code,
-            error_message: one.error_message,
-            node_id: one.node_id,
-            host: one.host,
-            port: one.port,
+            error_code: coordinator.error_code,
+            error_message: coordinator.error_message,
+            node_id: coordinator.node_id,
+            host: coordinator.host,
+            port: coordinator.port,
             ..Default::default()
         };
     }
@@ -56,35 +56,35 @@ pub(crate) async fn find_coordinator(
     FindCoordinatorResponse { coordinators, ..Default::default() }
 }
 
-async fn locate(cx: &Context, key: Str, key_type: i8) -> Coordinator {
+async fn locate(cx: &RequestContext, key: Str, key_type: i8) -> Coordinator {
     match find(cx, &key, key_type).await {
         Ok((node_id, host, port)) => Coordinator { key, node_id, host, port, ..Default::default() },
-        Err(refusal) => Coordinator {
+        Err(error) => Coordinator {
             key,
             node_id: -1,
             port: -1,
-            error_code: cx.code(refusal.code),
-            error_message: refusal.text(),
+            error_code: cx.code(error.code),
+            error_message: error.text(),
             ..Default::default()
         },
     }
 }
 
-/// A share partition's name: `group:topic-id:partition`, the id as Kafka writes one.
-fn check_share_key(key: &str) -> Result<(), Refusal> {
+/// Validates a `group:topic-id:partition` key with a base64 topic ID.
+fn check_share_key(key: &str) -> Result<(), ApiError> {
     let mut parts = key.rsplitn(3, ':');
     let (partition, topic, group) = (parts.next(), parts.next(), parts.next());
     let partition = partition.and_then(|text| text.parse::<i32>().ok());
-    let is_letter = |c: u8| c.is_ascii_alphanumeric() || matches!(c, b'-' | b'_');
-    let topic = topic.filter(|id| id.len() == ID_LETTERS && id.bytes().all(is_letter));
+    let is_base64 = |c: u8| c.is_ascii_alphanumeric() || matches!(c, b'-' | b'_');
+    let topic = topic.filter(|id| id.len() == TOPIC_ID_CHARS && id.bytes().all(is_base64));
     let group = group.filter(|group| !group.is_empty());
     match (group, topic, partition) {
         (Some(_), Some(_), Some(_)) => Ok(()),
-        _ => Err(Refusal::new(ErrorCode::InvalidRequest, "not the name of a share partition")),
+        _ => Err(ApiError::new(ErrorCode::InvalidRequest, "invalid share partition key")),
     }
 }
 
-async fn find(cx: &Context, key: &str, key_type: i8) -> Result<(i32, Str, i32), Refusal> {
+async fn find(cx: &RequestContext, key: &str, key_type: i8) -> Result<(i32, Str, i32), ApiError> {
     let node = match key_type {
         GROUP => {
             cx.authorize(Operation::Describe, Resource::Group(key))?;
@@ -94,62 +94,62 @@ async fn find(cx: &Context, key: &str, key_type: i8) -> Result<(i32, Str, i32), 
             cx.authorize(Operation::Describe, Resource::TransactionalId(key))?;
             cx.broker.transactions.find(key).await?
         }
-        SHARE if cx.version >= SHARE_FROM => {
+        SHARE if cx.version >= SHARE_SINCE => {
             cx.authorize(Operation::ClusterAction, Resource::Cluster)?;
             check_share_key(key)?;
             cx.broker.shares.state_coordinator(key).await?
         }
         _ => {
-            let why = "there is no such kind of coordinator";
-            return Err(Refusal::new(ErrorCode::InvalidRequest, why));
+            let reason = "unknown coordinator type";
+            return Err(ApiError::new(ErrorCode::InvalidRequest, reason));
         }
     };
     let image = cx.image();
     let info = cx.reachable(&image, node).ok_or(ErrorCode::CoordinatorNotAvailable)?;
-    let at = info.listener(cx.listener()).ok_or(ErrorCode::CoordinatorNotAvailable)?;
-    Ok((node, Str::from(&at.host), i32::from(at.port)))
+    let endpoint = info.listener(cx.listener()).ok_or(ErrorCode::CoordinatorNotAvailable)?;
+    Ok((node, Str::from(&endpoint.host), i32::from(endpoint.port)))
 }
 
 /// The first version of JoinGroup in which a protocol's name can be null.
-const NULL_PROTOCOL_FROM: i16 = 7;
+const NULL_PROTOCOL_SINCE: i16 = 7;
 /// The first version of SyncGroup in which a member names its protocol (KIP-559).
-const NAMES_PROTOCOL_FROM: i16 = 5;
+const SYNC_PROTOCOL_SINCE: i16 = 5;
 
-/// A handler that only asks whether the group may be read.
-macro_rules! through {
+/// Defines a handler that requires READ on the group and forwards to the coordinator.
+macro_rules! forward_to_coordinator {
     ($name:ident, $request:ty, $response:ident) => {
-        pub(crate) async fn $name(cx: Context, request: $request) -> $response {
+        pub(crate) async fn $name(cx: RequestContext, request: $request) -> $response {
             let group = Resource::Group(&request.group_id);
             if let Err(error) = cx.authorize(Operation::Read, group) {
                 return $response { error_code: cx.code(error), ..Default::default() };
             }
             let response = cx.broker.coordinators.$name(cx.caller(), request).await;
-            cx.count(response.error_code);
+            cx.count_error(response.error_code);
             response
         }
     };
 }
 
-through!(heartbeat, HeartbeatRequest, HeartbeatResponse);
-through!(leave_group, LeaveGroupRequest, LeaveGroupResponse);
+forward_to_coordinator!(heartbeat, HeartbeatRequest, HeartbeatResponse);
+forward_to_coordinator!(leave_group, LeaveGroupRequest, LeaveGroupResponse);
 
-pub(crate) async fn sync_group(cx: Context, request: SyncGroupRequest) -> SyncGroupResponse {
+pub(crate) async fn sync_group(cx: RequestContext, request: SyncGroupRequest) -> SyncGroupResponse {
     let unnamed = request.protocol_type.is_none() || request.protocol_name.is_none();
-    let refused = match cx.authorize(Operation::Read, Resource::Group(&request.group_id)) {
-        Ok(()) if cx.version >= NAMES_PROTOCOL_FROM && unnamed => {
+    let checked = match cx.authorize(Operation::Read, Resource::Group(&request.group_id)) {
+        Ok(()) if cx.version >= SYNC_PROTOCOL_SINCE && unnamed => {
             Err(ErrorCode::InconsistentGroupProtocol)
         }
         allowed => allowed,
     };
-    if let Err(error) = refused {
+    if let Err(error) = checked {
         return SyncGroupResponse { error_code: cx.code(error), ..Default::default() };
     }
     let response = cx.broker.coordinators.sync_group(cx.caller(), request).await;
-    cx.count(response.error_code);
+    cx.count_error(response.error_code);
     response
 }
 
-pub(crate) async fn join_group(cx: Context, request: JoinGroupRequest) -> JoinGroupResponse {
+pub(crate) async fn join_group(cx: RequestContext, request: JoinGroupRequest) -> JoinGroupResponse {
     let allowed = cx.authorize(Operation::Read, Resource::Group(&request.group_id));
     let reservation = match allowed {
         Ok(()) => {
@@ -157,46 +157,46 @@ pub(crate) async fn join_group(cx: Context, request: JoinGroupRequest) -> JoinGr
         }
         Err(error) => Err(error.into()),
     };
-    if let Err(refusal) = &reservation {
-        let error = match refusal.code {
+    if let Err(failure) = &reservation {
+        let error = match failure.code {
             ErrorCode::GroupIdNotFound => ErrorCode::InconsistentGroupProtocol,
             error => error,
         };
         return JoinGroupResponse {
             error_code: cx.code(error),
             generation_id: -1,
-            protocol_name: (cx.version < NULL_PROTOCOL_FROM).then(Str::default),
+            protocol_name: (cx.version < NULL_PROTOCOL_SINCE).then(Str::default),
             ..Default::default()
         };
     }
     let response = cx.broker.coordinators.join_group(cx.caller(), request).await;
-    cx.count(response.error_code);
+    cx.count_error(response.error_code);
     response
 }
 
 pub(crate) async fn offset_commit(
-    cx: Context,
+    cx: RequestContext,
     mut request: OffsetCommitRequest,
 ) -> OffsetCommitResponse {
     let image = cx.image();
     // A commit from outside a generation creates its group.
     let standalone = request.generation_id_or_member_epoch < 0;
     let reservation = exclude_share(&cx, &request.group_id, "consumer", standalone).await;
-    let refusal = |topic: &OffsetCommitRequestTopic| {
+    let error_for = |topic: &OffsetCommitRequestTopic| {
         let name = match topic.name.is_empty() {
-            // the coordinator refuses an id that nobody knows
-            true => image.topic_by_id(topic.topic_id).map(|found| &*found.name),
+            // The coordinator rejects unknown topic IDs.
+            true => image.topic_by_id(topic.topic_id).map(|metadata| &*metadata.name),
             false => Some(&*topic.name),
         };
         let group = cx.authorize(Operation::Read, Resource::Group(&request.group_id));
         let topic =
             |()| name.map_or(Ok(()), |name| cx.authorize(Operation::Read, Resource::Topic(name)));
-        group.and_then(topic).err().or(reservation.as_ref().err().map(|refusal| refusal.code))
+        group.and_then(topic).err().or(reservation.as_ref().err().map(|error_for| error_for.code))
     };
-    let mut refused = Vec::new();
+    let mut rejected = Vec::new();
     let mut allowed = Vec::with_capacity(request.topics.len());
     for topic in std::mem::take(&mut request.topics) {
-        let Some(error) = refusal(&topic) else {
+        let Some(error) = error_for(&topic) else {
             allowed.push(topic);
             continue;
         };
@@ -204,81 +204,87 @@ pub(crate) async fn offset_commit(
             partition_index: p.partition_index,
             error_code: cx.code(error),
         });
-        refused.push(OffsetCommitResponseTopic {
+        rejected.push(OffsetCommitResponseTopic {
             partitions: partitions.collect(),
             name: topic.name,
             topic_id: topic.topic_id,
         });
     }
-    if allowed.is_empty() && !refused.is_empty() {
-        return OffsetCommitResponse { topics: refused, ..Default::default() };
+    if allowed.is_empty() && !rejected.is_empty() {
+        return OffsetCommitResponse { topics: rejected, ..Default::default() };
     }
     request.topics = allowed;
     let mut response = cx.broker.coordinators.offset_commit(cx.caller(), request).await;
     let codes = response.topics.iter().flat_map(|topic| &topic.partitions);
-    codes.for_each(|partition| cx.count(partition.error_code));
-    response.topics.append(&mut refused);
+    codes.for_each(|partition| cx.count_error(partition.error_code));
+    response.topics.append(&mut rejected);
     response
 }
 
-pub(crate) async fn offset_fetch(cx: Context, request: OffsetFetchRequest) -> OffsetFetchResponse {
+pub(crate) async fn offset_fetch(
+    cx: RequestContext,
+    request: OffsetFetchRequest,
+) -> OffsetFetchResponse {
     let image = cx.image();
-    let of_groups = request.groups.iter().flat_map(|group| group.topics.iter().flatten());
-    let of_groups = of_groups.map(|topic| match image.topic_by_id(topic.topic_id) {
-        Some(known) => known.name.to_string(),
+    let group_topics = request.groups.iter().flat_map(|group| group.topics.iter().flatten());
+    let group_topics = group_topics.map(|topic| match image.topic_by_id(topic.topic_id) {
+        Some(metadata) => metadata.name.to_string(),
         None => topic.name.to_string(),
     });
     let named = request.topics.iter().flatten().map(|topic| topic.name.to_string());
-    let named: BTreeSet<String> = named.chain(of_groups).collect();
-    let may_see = |resource: Resource<'_>| match resource {
+    let named: BTreeSet<String> = named.chain(group_topics).collect();
+    let authorize = |resource: Resource<'_>| match resource {
         // Leaving a topic out of "all topics" is not a denial.
         Resource::Topic(topic) if !named.contains(topic) => {
             cx.may(Operation::Describe, resource).then_some(()).ok_or(resource.refusal())
         }
         _ => cx.authorize(Operation::Describe, resource),
     };
-    let response = cx.broker.coordinators.offset_fetch(cx.caller(), request, &may_see).await;
-    cx.count(response.error_code);
-    response.groups.iter().for_each(|group| cx.count(group.error_code));
+    let response = cx.broker.coordinators.offset_fetch(cx.caller(), request, &authorize).await;
+    cx.count_error(response.error_code);
+    response.groups.iter().for_each(|group| cx.count_error(group.error_code));
     response
 }
 
-pub(crate) async fn list_groups(cx: Context, request: ListGroupsRequest) -> ListGroupsResponse {
-    let sees_all = cx.may(Operation::Describe, Resource::Cluster);
-    let (shares, missing) = share_groups::list(&cx, &request).await;
+pub(crate) async fn list_groups(
+    cx: RequestContext,
+    request: ListGroupsRequest,
+) -> ListGroupsResponse {
+    let can_list_all = cx.may(Operation::Describe, Resource::Cluster);
+    let (shares, share_error) = share_groups::list(&cx, &request).await;
     let mut response = cx.broker.coordinators.list_groups(cx.caller(), request).await;
     response.groups.extend(shares);
     response.groups.sort_by(|a, b| a.group_id.as_str().cmp(b.group_id.as_str()));
-    if let (Some(code), 0) = (missing, response.error_code) {
+    if let (Some(code), 0) = (share_error, response.error_code) {
         response.error_code = code.code();
     }
-    cx.count(response.error_code);
-    response
-        .groups
-        .retain(|group| sees_all || cx.may(Operation::Describe, Resource::Group(&group.group_id)));
+    cx.count_error(response.error_code);
+    response.groups.retain(|group| {
+        can_list_all || cx.may(Operation::Describe, Resource::Group(&group.group_id))
+    });
     response
 }
 
 pub(crate) async fn describe_groups(
-    cx: Context,
+    cx: RequestContext,
     mut request: DescribeGroupsRequest,
 ) -> DescribeGroupsResponse {
     let operations = request.include_authorized_operations && cx.version >= 3;
-    let (allowed, refused) = split(&cx, Operation::Describe, std::mem::take(&mut request.groups));
+    let (allowed, rejected) = split(&cx, Operation::Describe, std::mem::take(&mut request.groups));
     request.groups = allowed;
-    let mut response = if request.groups.is_empty() && !refused.is_empty() {
+    let mut response = if request.groups.is_empty() && !rejected.is_empty() {
         DescribeGroupsResponse::default()
     } else {
         cx.broker.coordinators.describe_groups(cx.caller(), request).await
     };
     for group in &mut response.groups {
-        cx.count(group.error_code);
+        cx.count_error(group.error_code);
         if operations && group.error_code == 0 {
             let resource = Resource::Group(&group.group_id);
             group.authorized_operations = cx.session.authorized_operations(resource);
         }
     }
-    response.groups.extend(refused.into_iter().map(|(group_id, error)| DescribedGroup {
+    response.groups.extend(rejected.into_iter().map(|(group_id, error)| DescribedGroup {
         group_id,
         error_code: cx.code(error),
         ..Default::default()
@@ -287,11 +293,11 @@ pub(crate) async fn describe_groups(
 }
 
 pub(crate) async fn delete_groups(
-    cx: Context,
+    cx: RequestContext,
     mut request: DeleteGroupsRequest,
 ) -> DeleteGroupsResponse {
     let names = std::mem::take(&mut request.groups_names);
-    let (allowed, refused) = split(&cx, Operation::Delete, names);
+    let (allowed, rejected) = split(&cx, Operation::Delete, names);
     let mut shares = Vec::new();
     for group in allowed {
         match share_groups::delete(&cx, &group).await {
@@ -305,40 +311,40 @@ pub(crate) async fn delete_groups(
         cx.broker.coordinators.delete_groups(cx.caller(), request).await
     };
     response.results.append(&mut shares);
-    response.results.iter().for_each(|group| cx.count(group.error_code));
+    response.results.iter().for_each(|group| cx.count_error(group.error_code));
     response.results.extend(
-        refused
+        rejected
             .into_iter()
             .map(|(group_id, error)| DeletableGroupResult { group_id, error_code: cx.code(error) }),
     );
     response
 }
 
-/// Groups that the session may do this with, and the others with the reason.
+/// Splits groups into authorized ones and denied ones with their error.
 pub(super) fn split(
-    cx: &Context,
+    cx: &RequestContext,
     op: Operation,
     groups: Vec<Str>,
 ) -> (Vec<Str>, Vec<(Str, ErrorCode)>) {
-    let mut refused = Vec::new();
+    let mut rejected = Vec::new();
     let mut allowed = Vec::with_capacity(groups.len());
     for group in groups {
         match cx.authorize(op, Resource::Group(&group)) {
             Ok(()) => allowed.push(group),
-            Err(error) => refused.push((group, error)),
+            Err(error) => rejected.push((group, error)),
         }
     }
-    (allowed, refused)
+    (allowed, rejected)
 }
 
-/// A group is shown with all that its members read, or not at all.
+/// Describing a group requires DESCRIBE on all of its topics.
 pub(super) fn may_see_topics<'a>(
-    cx: &Context,
+    cx: &RequestContext,
     topics: impl Iterator<Item = &'a str>,
-) -> Result<(), Refusal> {
+) -> Result<(), ApiError> {
     let topics: BTreeSet<&str> = topics.collect();
     cx.authorize_topics(Operation::Describe, topics).map_err(|code| {
-        Refusal::new(code, "members of this group read topics that you may not see")
+        ApiError::new(code, "not authorized to describe all topics that this group consumes")
     })
 }
 
@@ -347,7 +353,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn share_partitions_have_names_of_three_parts() {
+    fn share_key_needs_group_topic_id_and_partition() {
         let id = "AAAAAAAAAAAAAAAAAAAAAQ";
         assert!(check_share_key(&format!("group:{id}:0")).is_ok());
         assert!(check_share_key(&format!("a:group:{id}:0")).is_ok(), "colons in a group's name");

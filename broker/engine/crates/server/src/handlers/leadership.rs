@@ -1,4 +1,4 @@
-//! ElectLeaders and DescribeQuorum: who leads, and how far those who follow are.
+//! ElectLeaders and DescribeQuorum.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -21,31 +21,30 @@ use uuid::Uuid;
 
 use super::await_leaders::request_timeout;
 use crate::access::{Operation, Resource};
-use crate::context::{partition_refusal, Context, Refusal};
+use crate::context::{partition_refusal, ApiError, RequestContext};
 
 const PREFERRED: i8 = 0;
 const UNCLEAN: i8 = 1;
-/// Between two looks at whether leadership has moved.
-const LOOK_EVERY: Duration = Duration::from_millis(20);
-/// The topic whose one partition is the controller's log, to tools.
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// The topic name that Kafka tools use for the controller's log.
 const METADATA_TOPIC: &str = "__cluster_metadata";
 
-/// A partition that a leader is wanted for, and what has come of it.
+/// The state of one partition's election.
 struct Election {
     topic: Str,
     partition: i32,
-    outcome: Result<(), Refusal>,
-    /// Leadership is on its way to this node.
-    moving: Option<(RaftGroupId, NodeId)>,
+    outcome: Result<(), ApiError>,
+    /// The replica group and target node of a leadership transfer in progress.
+    transfer: Option<(RaftGroupId, NodeId)>,
 }
 
 pub(crate) async fn elect_leaders(
-    cx: Context,
+    cx: RequestContext,
     request: ElectLeadersRequest,
 ) -> ElectLeadersResponse {
     if let Err(error) = cx.authorize(Operation::Alter, Resource::Cluster) {
-        // as in Apache Kafka, each partition hears it, too
-        let refused = |topic: &TopicPartitions| ReplicaElectionResult {
+        // As in Apache Kafka, the error is repeated for each partition.
+        let rejected = |topic: &TopicPartitions| ReplicaElectionResult {
             topic: topic.topic.clone(),
             partition_result: topic
                 .partitions
@@ -63,7 +62,7 @@ pub(crate) async fn elect_leaders(
                 .topic_partitions
                 .iter()
                 .flatten()
-                .map(refused)
+                .map(rejected)
                 .collect(),
             ..Default::default()
         };
@@ -73,26 +72,26 @@ pub(crate) async fn elect_leaders(
         let error_code = cx.code(ErrorCode::InvalidRequest);
         return ElectLeadersResponse { error_code, ..Default::default() };
     }
-    let until = Instant::now() + request_timeout(request.timeout_ms);
+    let deadline = Instant::now() + request_timeout(request.timeout_ms);
     let image = cx.image();
-    let every = request.topic_partitions.is_none();
-    let wanted: Vec<(Str, i32)> = match request.topic_partitions {
+    let all_partitions = request.topic_partitions.is_none();
+    let requested: Vec<(Str, i32)> = match request.topic_partitions {
         Some(topics) => topics
             .into_iter()
             .flat_map(|t| t.partitions.into_iter().map(move |p| (t.topic.clone(), p)))
             .collect(),
         None => image
             .topics()
-            .flat_map(|t| (0..).zip(&t.partitions).map(|(at, _)| (Str::from(&*t.name), at)))
+            .flat_map(|t| (0..).zip(&t.partitions).map(|(index, _)| (Str::from(&*t.name), index)))
             .collect(),
     };
-    let mut elections = Vec::with_capacity(wanted.len());
-    for (topic, partition) in wanted {
+    let mut elections = Vec::with_capacity(requested.len());
+    for (topic, partition) in requested {
         elections.push(elect(&cx, &image, kind, topic, partition).await);
     }
-    await_moves(&cx, &mut elections, until).await;
-    if every {
-        // as Apache Kafka: with all partitions asked for, only those with something to say
+    await_transfers(&cx, &mut elections, deadline).await;
+    if all_partitions {
+        // As in Apache Kafka, a request for all partitions omits those that needed no election.
         let idle =
             |e: &Election| matches!(&e.outcome, Err(r) if r.code == ErrorCode::ElectionNotNeeded);
         elections.retain(|election| !idle(election));
@@ -100,75 +99,85 @@ pub(crate) async fn elect_leaders(
     respond(&cx, elections)
 }
 
-async fn elect(cx: &Context, image: &Image, kind: i8, topic: Str, partition: i32) -> Election {
-    let begun = match image.partition(&topic, partition) {
-        Some(found) => begin(cx, kind, found).await,
+async fn elect(
+    cx: &RequestContext,
+    image: &Image,
+    kind: i8,
+    topic: Str,
+    partition: i32,
+) -> Election {
+    let started = match image.partition(&topic, partition) {
+        Some(metadata) => start_transfer(cx, kind, metadata).await,
         None => {
-            let why = match image.topic(&topic) {
+            let reason = match image.topic(&topic) {
                 Some(_) => format!("topic {topic} has no partition {partition}"),
-                None => format!("there is no topic {topic}"),
+                None => format!("topic {topic} not found"),
             };
-            Err(Refusal::new(ErrorCode::UnknownTopicOrPartition, why))
+            Err(ApiError::new(ErrorCode::UnknownTopicOrPartition, reason))
         }
     };
-    match begun {
-        Ok(moving) => Election { topic, partition, outcome: Ok(()), moving: Some(moving) },
-        Err(refusal) => Election { topic, partition, outcome: Err(refusal), moving: None },
+    match started {
+        Ok(transfer) => Election { topic, partition, outcome: Ok(()), transfer: Some(transfer) },
+        Err(error) => Election { topic, partition, outcome: Err(error), transfer: None },
     }
 }
 
-async fn begin(cx: &Context, kind: i8, of: &Partition) -> Result<(RaftGroupId, NodeId), Refusal> {
-    let leader = cx.live_leader(of.group);
+async fn start_transfer(
+    cx: &RequestContext,
+    kind: i8,
+    partition: &Partition,
+) -> Result<(RaftGroupId, NodeId), ApiError> {
+    let leader = cx.live_leader(partition.group);
     if kind == UNCLEAN {
         return Err(match leader {
             Some(_) => ErrorCode::ElectionNotNeeded.into(),
-            None => Refusal::new(
+            None => ApiError::new(
                 ErrorCode::EligibleLeadersNotAvailable,
-                "a leader needs the votes of a majority of the replicas: one that may lack \
-                 acknowledged records is never elected",
+                "unclean election is not supported: a leader needs votes from a majority of \
+                 replicas, so a replica that may lack acknowledged records is never elected",
             ),
         });
     }
-    let preferred = of.replicas.first().copied().unwrap_or(-1);
+    let preferred = partition.replicas.first().copied().unwrap_or(-1);
     if leader.as_ref().is_some_and(|info| info.leader == preferred) {
         return Err(ErrorCode::ElectionNotNeeded.into());
     }
-    let moved = cx.node().transfer_leadership(of.group, Some(preferred)).await;
-    moved.map(|_| (of.group, preferred)).map_err(|error| {
-        let why = format!("node {preferred} cannot lead now: {error}");
-        Refusal::new(ErrorCode::PreferredLeaderNotAvailable, why)
+    let transferred = cx.node().transfer_leadership(partition.group, Some(preferred)).await;
+    transferred.map(|_| (partition.group, preferred)).map_err(|error| {
+        let reason = format!("cannot transfer leadership to node {preferred}: {error}");
+        ApiError::new(ErrorCode::PreferredLeaderNotAvailable, reason)
     })
 }
 
-/// Answers come when leadership has arrived, or when the time is over.
-async fn await_moves(cx: &Context, elections: &mut [Election], until: Instant) {
+/// Waits until all leadership transfers complete or the deadline passes.
+async fn await_transfers(cx: &RequestContext, elections: &mut [Election], deadline: Instant) {
     loop {
-        let arrived = |(group, node): (RaftGroupId, NodeId)| {
+        let completed = |(group, node): (RaftGroupId, NodeId)| {
             cx.live_leader(group).is_some_and(|info| info.leader == node)
         };
-        let open: Vec<&mut Election> = elections
+        let pending: Vec<&mut Election> = elections
             .iter_mut()
-            .filter(|e| e.moving.is_some_and(|moving| !arrived(moving)))
+            .filter(|e| e.transfer.is_some_and(|transfer| !completed(transfer)))
             .collect();
-        if open.is_empty() {
+        if pending.is_empty() {
             return;
         }
-        if Instant::now() >= until {
-            open.into_iter().for_each(|e| e.outcome = Err(ErrorCode::RequestTimedOut.into()));
+        if Instant::now() >= deadline {
+            pending.into_iter().for_each(|e| e.outcome = Err(ErrorCode::RequestTimedOut.into()));
             return;
         }
-        sleep(LOOK_EVERY).await;
+        sleep(POLL_INTERVAL).await;
     }
 }
 
-fn respond(cx: &Context, elections: Vec<Election>) -> ElectLeadersResponse {
+fn respond(cx: &RequestContext, elections: Vec<Election>) -> ElectLeadersResponse {
     let mut topics: BTreeMap<Str, Vec<PartitionResult>> = BTreeMap::new();
     for Election { topic, partition, outcome, .. } in elections {
-        let refusal = outcome.err();
+        let error = outcome.err();
         topics.entry(topic).or_default().push(PartitionResult {
             partition_id: partition,
-            error_code: refusal.as_ref().map_or(0, |refusal| cx.code(refusal.code)),
-            error_message: refusal.and_then(|refusal| refusal.text()),
+            error_code: error.as_ref().map_or(0, |error| cx.code(error.code)),
+            error_message: error.and_then(|error| error.text()),
         });
     }
     let replica_election_results = topics
@@ -179,7 +188,7 @@ fn respond(cx: &Context, elections: Vec<Election>) -> ElectLeadersResponse {
 }
 
 pub(crate) async fn describe_quorum(
-    cx: Context,
+    cx: RequestContext,
     request: DescribeQuorumRequest,
 ) -> DescribeQuorumResponse {
     if let Err(error) = cx.authorize(Operation::Describe, Resource::Cluster) {
@@ -194,9 +203,9 @@ pub(crate) async fn describe_quorum(
     let data = match cx.node().progress(CONTROLLER_GROUP).await {
         Ok(progress) => quorum(&image, &progress),
         Err(error) => {
-            let refusal = partition_refusal(error);
-            let error_message = refusal.text().filter(|_| cx.version >= 2);
-            let error_code = cx.code(refusal.code);
+            let failure = partition_refusal(error);
+            let error_message = failure.text().filter(|_| cx.version >= 2);
+            let error_code = cx.code(failure.code);
             DescribeQuorumResponsePartitionData { error_code, error_message, ..Default::default() }
         }
     };
@@ -209,8 +218,8 @@ pub(crate) async fn describe_quorum(
     DescribeQuorumResponse { topics, nodes, ..Default::default() }
 }
 
-/// Only the controller's log has a quorum that is shown: each partition asked for says so.
-fn unknown_quorum(cx: &Context, request: &DescribeQuorumRequest) -> DescribeQuorumResponse {
+/// Rejects every requested partition. Only the controller quorum can be described.
+fn unknown_quorum(cx: &RequestContext, request: &DescribeQuorumRequest) -> DescribeQuorumResponse {
     let unknown = ErrorCode::UnknownTopicOrPartition;
     let topics = request.topics.iter().map(|topic| DescribeQuorumResponseTopicData {
         topic_name: topic.topic_name.clone(),
@@ -236,21 +245,21 @@ fn quorum(image: &Image, progress: &Progress) -> DescribeQuorumResponsePartition
         last_fetch_timestamp: member.heard_ms.unwrap_or(-1),
         last_caught_up_timestamp: member.caught_up_ms.unwrap_or(-1),
     };
-    let of = |voter| progress.members.iter().filter(move |member| member.voter == voter);
+    let members = |voter| progress.members.iter().filter(move |member| member.voter == voter);
     DescribeQuorumResponsePartitionData {
         leader_id: progress.leader,
         leader_epoch: progress.epoch,
         high_watermark: progress.high_watermark,
-        current_voters: of(true).map(state).collect(),
-        observers: of(false).map(state).collect(),
+        current_voters: members(true).map(state).collect(),
+        observers: members(false).map(state).collect(),
         ..Default::default()
     }
 }
 
-/// Where other nodes reach a member: the controller's log is replicated there.
+/// Returns a member's internal RPC endpoint, which replicates the controller's log.
 fn endpoints(image: &Image, node_id: NodeId) -> Node {
     let listener = |node: &NodeInfo| Listener {
-        // Java's clients take capital letters only.
+        // The Java client accepts only uppercase listener names.
         name: Str::from("RPC"),
         host: Str::from(&node.rpc.host),
         port: node.rpc.port,

@@ -1,4 +1,4 @@
-//! DescribeLogDirs and AlterReplicaLogDirs: a node has one data folder.
+//! DescribeLogDirs and AlterReplicaLogDirs. A node has a single data directory.
 
 use std::collections::{HashMap, HashSet};
 
@@ -17,19 +17,19 @@ use headrace_wire::{ErrorCode, Str};
 
 use super::lookup;
 use crate::access::{Operation, Resource};
-use crate::context::Context;
+use crate::context::RequestContext;
 
-/// The size of a volume that cannot be asked.
+/// Reported if the volume size cannot be determined.
 const UNKNOWN_BYTES: i64 = -1;
 
 pub(crate) async fn describe_log_dirs(
-    cx: Context,
+    cx: RequestContext,
     request: DescribeLogDirsRequest,
 ) -> DescribeLogDirsResponse {
     if let Err(error) = cx.authorize(Operation::Describe, Resource::Cluster) {
         return DescribeLogDirsResponse { error_code: cx.code(error), ..Default::default() };
     }
-    let wanted: Option<HashSet<(Str, i32)>> = request.topics.map(|topics| {
+    let requested: Option<HashSet<(Str, i32)>> = request.topics.map(|topics| {
         let pairs = topics
             .into_iter()
             .flat_map(|topic| topic.partitions.into_iter().map(move |p| (topic.topic.clone(), p)));
@@ -40,8 +40,9 @@ pub(crate) async fn describe_log_dirs(
     for replica in cx.node().hosted() {
         let Some((topic, partition, _)) = image.group(replica.group) else { continue };
         let name = Str::from(&*topic.name);
-        if wanted.as_ref().is_none_or(|wanted| wanted.contains(&(name.clone(), partition))) {
-            topics.entry(name).or_default().push(line(partition, &replica));
+        if requested.as_ref().is_none_or(|requested| requested.contains(&(name.clone(), partition)))
+        {
+            topics.entry(name).or_default().push(describe_replica(partition, &replica));
         }
     }
     let mut topics: Vec<DescribeLogDirsTopic> = topics
@@ -49,14 +50,14 @@ pub(crate) async fn describe_log_dirs(
         .map(|(name, partitions)| DescribeLogDirsTopic { name, partitions })
         .collect();
     topics.sort_by(|a, b| a.name.cmp(&b.name));
-    let folder = cx.node().data_dir().to_owned();
-    let (disk, volume) = (cx.broker.env.disk.clone(), folder.clone());
+    let data_dir = cx.node().data_dir().to_owned();
+    let (disk, volume) = (cx.broker.env.disk.clone(), data_dir.clone());
     let space = cx.on_disk(move || disk.space_bytes(&volume)).await.ok();
     let bytes = |count: Option<u64>| {
         count.map_or(UNKNOWN_BYTES, |count| i64::try_from(count).unwrap_or(i64::MAX))
     };
     let result = DescribeLogDirsResult {
-        log_dir: Str::from(&*folder.to_string_lossy()),
+        log_dir: Str::from(&*data_dir.to_string_lossy()),
         topics,
         total_bytes: bytes(space.map(|space| space.total)),
         usable_bytes: bytes(space.map(|space| space.usable)),
@@ -65,7 +66,7 @@ pub(crate) async fn describe_log_dirs(
     DescribeLogDirsResponse { results: vec![result], ..Default::default() }
 }
 
-fn line(partition_index: i32, replica: &ReplicaStatus) -> DescribeLogDirsPartition {
+fn describe_replica(partition_index: i32, replica: &ReplicaStatus) -> DescribeLogDirsPartition {
     let offsets = replica.offsets;
     DescribeLogDirsPartition {
         partition_index,
@@ -75,34 +76,34 @@ fn line(partition_index: i32, replica: &ReplicaStatus) -> DescribeLogDirsPartiti
     }
 }
 
-/// The only folder that a replica can be told to live in is the one where it lives.
+/// Succeeds only as a no-op, when the target is the node's data directory.
 pub(crate) async fn alter_replica_log_dirs(
-    cx: Context,
+    cx: RequestContext,
     request: AlterReplicaLogDirsRequest,
 ) -> AlterReplicaLogDirsResponse {
     let allowed = cx.authorize(Operation::Alter, Resource::Cluster);
     let image = cx.image();
     let mut results: Vec<AlterReplicaLogDirTopicResult> = Vec::new();
     for dir in &request.dirs {
-        let ours = *dir.path == *cx.node().data_dir().to_string_lossy();
+        let is_data_dir = *dir.path == *cx.node().data_dir().to_string_lossy();
         for topic in &dir.topics {
             let partitions = topic.partitions.iter().map(|&partition_index| {
-                let outcome = allowed.and_then(|()| match ours {
+                let outcome = allowed.and_then(|()| match is_data_dir {
                     false => Err(ErrorCode::LogDirNotFound),
                     true => {
                         let topic = image.topic(&topic.name);
                         let topic = topic.ok_or(ErrorCode::UnknownTopicOrPartition)?;
                         let group = lookup::raft_group(topic, partition_index)?;
-                        let here = lookup::replica(&cx, group);
-                        here.map(|_| ()).map_err(|_| ErrorCode::ReplicaNotAvailable)
+                        let replica = lookup::replica(&cx, group);
+                        replica.map(|_| ()).map_err(|_| ErrorCode::ReplicaNotAvailable)
                     }
                 });
                 let error_code = cx.code(outcome.err().unwrap_or(ErrorCode::None));
                 AlterReplicaLogDirPartitionResult { partition_index, error_code }
             });
             let partitions: Vec<_> = partitions.collect();
-            match results.iter_mut().find(|known| known.topic_name == topic.name) {
-                Some(known) => known.partitions.extend(partitions),
+            match results.iter_mut().find(|existing| existing.topic_name == topic.name) {
+                Some(existing) => existing.partitions.extend(partitions),
                 None => results.push(AlterReplicaLogDirTopicResult {
                     topic_name: topic.name.clone(),
                     partitions,

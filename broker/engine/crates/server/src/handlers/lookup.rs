@@ -1,4 +1,4 @@
-//! From the names in a request to partitions, and from a failure to a hint where to go.
+//! Resolves requested topics and partitions, and builds leader hints for error responses.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,14 +8,14 @@ use headrace_cluster::{Offsets, PartitionHandle, RaftGroupId};
 use headrace_wire::{ErrorCode, Str};
 use uuid::Uuid;
 
-use crate::context::Context;
+use crate::context::RequestContext;
 
-/// The id in requests of tools that compare replicas: every replica answers them for itself.
+/// The replica ID sent by replica verification tools. Followers serve these requests too.
 pub(super) const COMPARES_REPLICAS: i32 = -2;
-/// The longest wait of a fetch whose partitions are all unfetchable: `retry.backoff.ms` by default.
+/// Maximum wait when every partition is unfetchable. Equals the default `retry.backoff.ms`.
 pub(super) const UNFETCHABLE_WAIT: Duration = Duration::from_millis(100);
 
-/// A topic by name, or by id from the version on in which the API names topics by id.
+/// Looks up a topic by ID or by name.
 pub(super) fn topic<'i>(
     image: &'i Image,
     by_id: bool,
@@ -28,18 +28,20 @@ pub(super) fn topic<'i>(
     image.topic(name).ok_or(ErrorCode::UnknownTopicOrPartition)
 }
 
-/// The Raft group of a partition.
 pub(super) fn raft_group(topic: &Topic, partition: i32) -> Result<RaftGroupId, ErrorCode> {
-    let found = usize::try_from(partition).ok().and_then(|at| topic.partitions.get(at));
-    found.map(|p| p.group).ok_or(ErrorCode::UnknownTopicOrPartition)
+    let metadata = usize::try_from(partition).ok().and_then(|index| topic.partitions.get(index));
+    metadata.map(|p| p.group).ok_or(ErrorCode::UnknownTopicOrPartition)
 }
 
-/// The replica of a partition on this node.
-pub(super) fn replica(cx: &Context, group: RaftGroupId) -> Result<PartitionHandle, ErrorCode> {
+/// Returns a partition's local replica.
+pub(super) fn replica(
+    cx: &RequestContext,
+    group: RaftGroupId,
+) -> Result<PartitionHandle, ErrorCode> {
     cx.node().partition(group).ok_or(ErrorCode::NotLeaderOrFollower)
 }
 
-/// Whether `replica` is in the epoch that the client believes in (KIP-320).
+/// Checks the client's leader epoch against the replica's (KIP-320).
 pub(super) fn check_epoch(replica: &Offsets, client_epoch: i32) -> Result<(), ErrorCode> {
     if client_epoch >= 0 && client_epoch < replica.epoch {
         return Err(ErrorCode::FencedLeaderEpoch);
@@ -50,9 +52,9 @@ pub(super) fn check_epoch(replica: &Offsets, client_epoch: i32) -> Result<(), Er
     Ok(())
 }
 
-/// The replica on this node if it leads, and in the epoch that the client believes in.
+/// Returns the local replica if it is the leader in the client's epoch.
 pub(super) fn leader(
-    cx: &Context,
+    cx: &RequestContext,
     group: RaftGroupId,
     client_epoch: i32,
 ) -> Result<PartitionHandle, ErrorCode> {
@@ -65,17 +67,17 @@ pub(super) fn leader(
     Ok(handle)
 }
 
-/// Leaders that a response points to (KIP-951): their nodes are listed once.
+/// The distinct leaders referenced by a response's hints (KIP-951).
 #[derive(Default)]
 pub(super) struct Hints {
     nodes: Vec<Arc<NodeInfo>>,
 }
 
 impl Hints {
-    /// The leader and epoch to go to after `error`, if this node knows one.
+    /// Returns the current leader and epoch if `error` calls for a hint and they are known.
     pub fn leader_after(
         &mut self,
-        cx: &Context,
+        cx: &RequestContext,
         image: &Image,
         group: RaftGroupId,
         error: ErrorCode,
@@ -91,19 +93,20 @@ impl Hints {
         Some((info.leader, info.epoch))
     }
 
-    /// Id, host, port and rack of every node that was pointed to.
-    pub fn endpoints(&self, cx: &Context) -> Vec<(i32, Str, i32, Option<Str>)> {
+    /// Returns the ID, host, port and rack of each hinted leader.
+    pub fn endpoints(&self, cx: &RequestContext) -> Vec<(i32, Str, i32, Option<Str>)> {
         let address = |node: &Arc<NodeInfo>| {
-            let at = node.listener(cx.listener())?;
+            let endpoint = node.listener(cx.listener())?;
             let rack = node.rack.as_deref().map(Str::from);
-            Some((node.id, Str::from(&at.host), i32::from(at.port), rack))
+            Some((node.id, Str::from(&endpoint.host), i32::from(endpoint.port), rack))
         };
         self.nodes.iter().filter_map(address).collect()
     }
 }
 
-/// Whether a fetch that gets this error for one partition still waits for its others, as in Apache
-/// Kafka. Clients keep requesting such a partition, so an immediate response would make them spin.
+/// Returns whether a fetch that gets this error for one partition still waits for its others, as in
+/// Apache Kafka. Clients keep requesting such a partition, so an immediate response would make them
+/// spin.
 pub(super) fn is_unfetchable(error_code: i16) -> bool {
     [
         ErrorCode::UnknownTopicOrPartition,

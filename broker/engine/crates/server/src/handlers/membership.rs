@@ -1,4 +1,4 @@
-//! UnregisterBroker and UpdateFeatures: what the cluster consists of, and what it may write.
+//! UnregisterBroker and UpdateFeatures.
 
 use headrace_cluster::controller::{ControllerCommand, FEATURE_LEVEL_MAX};
 use headrace_wire::messages::update_features::{FeatureUpdateKey, UpdatableFeatureResult};
@@ -10,46 +10,46 @@ use headrace_wire::ErrorCode;
 
 use super::api_versions::FEATURES;
 use crate::access::{Operation, Resource};
-use crate::context::{controller_refusal, Context, Refusal};
+use crate::context::{controller_refusal, ApiError, RequestContext};
 
-/// The feature that says what the cluster's nodes may write.
+/// The feature level that determines which formats nodes may write.
 const LEVEL: &str = "headrace.version";
-/// Kafka's numbers for an upgrade, a safe and an unsafe downgrade.
-const CHANGES: [i8; 3] = [1, 2, 3];
+/// Kafka's codes for upgrade, safe downgrade and unsafe downgrade.
+const UPGRADE_TYPES: [i8; 3] = [1, 2, 3];
 
 pub(crate) async fn unregister_broker(
-    cx: Context,
+    cx: RequestContext,
     request: UnregisterBrokerRequest,
 ) -> UnregisterBrokerResponse {
     match unregister(&cx, request.broker_id).await {
         Ok(()) => UnregisterBrokerResponse::default(),
-        Err(refusal) => UnregisterBrokerResponse {
-            error_code: cx.code(refusal.code),
-            error_message: refusal.text(),
+        Err(error) => UnregisterBrokerResponse {
+            error_code: cx.code(error.code),
+            error_message: error.text(),
             ..Default::default()
         },
     }
 }
 
-async fn unregister(cx: &Context, node_id: i32) -> Result<(), Refusal> {
+async fn unregister(cx: &RequestContext, node_id: i32) -> Result<(), ApiError> {
     cx.authorize(Operation::Alter, Resource::Cluster)?;
     if cx.image().node(node_id).is_some() && cx.node().is_alive(node_id) {
-        let why = format!("node {node_id} is at work; stop it first");
-        return Err(Refusal::new(ErrorCode::InvalidRequest, why));
+        let reason = format!("node {node_id} is still running; stop it first");
+        return Err(ApiError::new(ErrorCode::InvalidRequest, reason));
     }
     let command = ControllerCommand::UnregisterNode { node_id };
     cx.node().controller_request(command).await.map(|_| ()).map_err(controller_refusal)
 }
 
 pub(crate) async fn update_features(
-    cx: Context,
+    cx: RequestContext,
     request: UpdateFeaturesRequest,
 ) -> UpdateFeaturesResponse {
-    // One that is refused refuses all, and its error stands for all (KIP-1022).
-    if let Err(refusal) = carry_out(&cx, &request).await {
+    // Updates are atomic: one failure rejects the whole request (KIP-1022).
+    if let Err(error) = apply_updates(&cx, &request).await {
         return UpdateFeaturesResponse {
-            error_code: cx.code(refusal.code),
-            error_message: refusal.text(),
+            error_code: cx.code(error.code),
+            error_message: error.text(),
             ..Default::default()
         };
     }
@@ -64,16 +64,20 @@ pub(crate) async fn update_features(
     UpdateFeaturesResponse { results: results.collect(), ..Default::default() }
 }
 
-async fn carry_out(cx: &Context, request: &UpdateFeaturesRequest) -> Result<(), Refusal> {
+async fn apply_updates(
+    cx: &RequestContext,
+    request: &UpdateFeaturesRequest,
+) -> Result<(), ApiError> {
     cx.authorize(Operation::Alter, Resource::Cluster)?;
-    // To what a feature has already, as Apache Kafka takes it, nothing is to be done.
+    // As in Apache Kafka, setting a feature to its current level is a no-op.
     let is_change = |update: &&FeatureUpdateKey| {
-        let asked = (&*update.feature, update.max_version_level);
-        !FEATURES.contains(&asked) || !CHANGES.contains(&update.upgrade_type)
+        let requested = (&*update.feature, update.max_version_level);
+        !FEATURES.contains(&requested) || !UPGRADE_TYPES.contains(&update.upgrade_type)
     };
     let updates = request.feature_updates.iter().filter(is_change);
-    let levels: Result<Vec<i32>, Refusal> = updates.map(|update| level_of(cx, update)).collect();
-    // A feature is named once: it is a key of the request.
+    let levels: Result<Vec<i32>, ApiError> =
+        updates.map(|update| validate_update(cx, update)).collect();
+    // Feature names are unique within a request.
     let Some(&level) = levels?.last() else { return Ok(()) };
     if request.validate_only {
         return Ok(());
@@ -82,12 +86,13 @@ async fn carry_out(cx: &Context, request: &UpdateFeaturesRequest) -> Result<(), 
     cx.node().controller_request(command).await.map(|_| ()).map_err(controller_refusal)
 }
 
-/// One feature can be raised: what all nodes may write. The others come with a node's version.
-fn level_of(cx: &Context, update: &FeatureUpdateKey) -> Result<i32, Refusal> {
-    let refuse = |why: String| Err(Refusal::new(ErrorCode::InvalidUpdateVersion, why));
+/// Validates an update. Only `headrace.version` can be raised; other features are fixed per
+/// release.
+fn validate_update(cx: &RequestContext, update: &FeatureUpdateKey) -> Result<i32, ApiError> {
+    let reject = |reason: String| Err(ApiError::new(ErrorCode::InvalidUpdateVersion, reason));
     if &*update.feature != LEVEL {
         let feature = &update.feature;
-        return refuse(format!("{feature} comes with the nodes' version; only {LEVEL} can be set"));
+        return reject(format!("{feature} is fixed per release; only {LEVEL} can be set"));
     }
     let level = i32::from(update.max_version_level);
     let image = cx.image();
@@ -95,7 +100,7 @@ fn level_of(cx: &Context, update: &FeatureUpdateKey) -> Result<i32, Refusal> {
     let highest = highest.unwrap_or(FEATURE_LEVEL_MAX).min(FEATURE_LEVEL_MAX);
     let lowest = image.feature_level();
     if !(lowest..=highest).contains(&level) {
-        return refuse(format!("{LEVEL} {level} is not between {lowest} and {highest}"));
+        return reject(format!("{LEVEL} {level} is not between {lowest} and {highest}"));
     }
     Ok(level)
 }

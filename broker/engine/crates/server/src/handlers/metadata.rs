@@ -1,4 +1,4 @@
-//! Metadata and DescribeCluster: who is there, who leads what, and at which address.
+//! Metadata and DescribeCluster.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,28 +19,28 @@ use uuid::Uuid;
 use super::await_leaders::await_leaders;
 use super::topics::{audit_created, authorize_creation, fresh_id};
 use crate::access::{Operation, Resource};
-use crate::context::Context;
+use crate::context::RequestContext;
 use crate::ids::base64;
 
-/// How long a client that made us create a topic waits for its leaders.
-const CREATED_WAIT: Duration = Duration::from_secs(5);
-/// Endpoints of brokers, as opposed to controllers (KIP-919).
+/// How long to wait for the leaders of an auto-created topic.
+const AUTO_CREATE_TIMEOUT: Duration = Duration::from_secs(5);
+/// Endpoint types (KIP-919).
 const BROKERS: i8 = 1;
 const CONTROLLERS: i8 = 2;
 
-pub(crate) async fn metadata(cx: Context, request: MetadataRequest) -> MetadataResponse {
+pub(crate) async fn metadata(cx: RequestContext, request: MetadataRequest) -> MetadataResponse {
     let mut image = cx.image();
-    let wanted = request.topics.filter(|topics| cx.version > 0 || !topics.is_empty());
+    let requested = request.topics.filter(|topics| cx.version > 0 || !topics.is_empty());
     let operations = cx.version >= 8 && request.include_topic_authorized_operations;
-    let topics = match wanted {
-        None => every_topic(&cx, &image, operations),
-        Some(wanted) => {
-            let creates = request.allow_auto_topic_creation && image.here().auto_create_topics;
-            if creates && create_missing(&cx, &image, &wanted).await {
+    let topics = match requested {
+        None => all_topics(&cx, &image, operations),
+        Some(requested) => {
+            let auto_create = request.allow_auto_topic_creation && image.here().auto_create_topics;
+            if auto_create && create_missing(&cx, &image, &requested).await {
                 image = cx.image();
             }
-            let how = How { operations, creates };
-            wanted.iter().map(|topic| one_topic(&cx, &image, topic, how)).collect()
+            let options = TopicOptions { operations, auto_create };
+            requested.iter().map(|topic| requested_topic(&cx, &image, topic, options)).collect()
         }
     };
     let cluster_operations =
@@ -56,38 +56,38 @@ pub(crate) async fn metadata(cx: Context, request: MetadataRequest) -> MetadataR
 }
 
 pub(crate) async fn describe_cluster(
-    cx: Context,
+    cx: RequestContext,
     request: DescribeClusterRequest,
 ) -> DescribeClusterResponse {
-    let refused = match request.endpoint_type {
+    let rejected = match request.endpoint_type {
         BROKERS => None,
         CONTROLLERS => Some((
             ErrorCode::MismatchedEndpointType,
-            Str::from("controllers have no endpoints of their own here"),
+            Str::from("controllers do not have separate endpoints"),
         )),
         other => Some((
             ErrorCode::UnsupportedEndpointType,
-            Str::from(format!("there is no type {other} of endpoints")),
+            Str::from(format!("unknown endpoint type {other}")),
         )),
     };
-    if let Some((error, why)) = refused {
+    if let Some((error, reason)) = rejected {
         return DescribeClusterResponse {
             error_code: cx.code(error),
-            error_message: Some(why),
+            error_message: Some(reason),
             ..Default::default()
         };
     }
-    // Everybody who got in may ask: admin clients begin with it.
+    // No permission is required, because admin clients bootstrap with this request.
     let image = cx.image();
     let brokers = image
         .nodes()
         .filter_map(|node| {
             let fenced = !cx.node().is_known(node.id);
-            let at = node.listener(cx.listener())?;
+            let endpoint = node.listener(cx.listener())?;
             (!fenced || request.include_fenced_brokers).then(|| DescribeClusterBroker {
                 broker_id: node.id,
-                host: Str::from(&at.host),
-                port: i32::from(at.port),
+                host: Str::from(&endpoint.host),
+                port: i32::from(endpoint.port),
                 rack: node.rack.as_deref().map(Str::from),
                 is_fenced: fenced,
             })
@@ -105,9 +105,9 @@ pub(crate) async fn describe_cluster(
     }
 }
 
-/// What the session may do with the cluster: nothing for who may not even see it.
-fn operations_on_cluster(cx: &Context, asked: bool) -> i32 {
-    match asked {
+/// Returns the authorized cluster operations, which are empty without DESCRIBE on the cluster.
+fn operations_on_cluster(cx: &RequestContext, requested: bool) -> i32 {
+    match requested {
         false => i32::MIN,
         true if cx.may(Operation::Describe, Resource::Cluster) => {
             cx.session.authorized_operations(Resource::Cluster)
@@ -116,77 +116,74 @@ fn operations_on_cluster(cx: &Context, asked: bool) -> i32 {
     }
 }
 
-/// Live nodes at the addresses of the client's listener.
-fn brokers(cx: &Context, image: &Image) -> Vec<MetadataResponseBroker> {
+/// Returns the live brokers with their addresses for the client's listener.
+fn brokers(cx: &RequestContext, image: &Image) -> Vec<MetadataResponseBroker> {
     let live = image.nodes().filter_map(|node| cx.reachable(image, node.id));
     live.filter_map(|node| {
-        let at = node.listener(cx.listener())?;
+        let endpoint = node.listener(cx.listener())?;
         Some(MetadataResponseBroker {
             node_id: node.id,
-            host: Str::from(&at.host),
-            port: i32::from(at.port),
+            host: Str::from(&endpoint.host),
+            port: i32::from(endpoint.port),
             rack: node.rack.as_deref().map(Str::from),
         })
     })
     .collect()
 }
 
-/// The controller if clients can reach it; any node forwards, so this one will do otherwise, unless
-/// it is cut off.
-fn controller_id(cx: &Context, image: &Image) -> i32 {
+/// Returns the controller if clients can reach it. Otherwise returns this node, which forwards
+/// controller requests, unless it is isolated.
+fn controller_id(cx: &RequestContext, image: &Image) -> i32 {
     let reachable = |id: &i32| cx.reachable(image, *id).is_some();
     let node = cx.node();
-    let fit = |id: &i32| node.is_in_touch() || node.node_id() != Some(*id);
-    let known = node.controller().filter(reachable).or_else(|| node.node_id());
-    known.filter(reachable).filter(fit).unwrap_or(-1)
+    let usable = |id: &i32| node.is_in_touch() || node.node_id() != Some(*id);
+    let candidate = node.controller().filter(reachable).or_else(|| node.node_id());
+    candidate.filter(reachable).filter(usable).unwrap_or(-1)
 }
 
-fn every_topic(cx: &Context, image: &Image, operations: bool) -> Vec<MetadataResponseTopic> {
+fn all_topics(cx: &RequestContext, image: &Image, operations: bool) -> Vec<MetadataResponseTopic> {
     let visible = |topic: &&Arc<Topic>| cx.may(Operation::Describe, Resource::Topic(&topic.name));
     image.topics().filter(visible).map(|topic| describe(cx, image, topic, operations)).collect()
 }
 
-/// The name by which a topic is asked for. Java's clients send an empty one beside an id.
-fn named(wanted: &MetadataRequestTopic) -> Option<&str> {
-    wanted.name.as_deref().filter(|_| wanted.topic_id.is_nil())
+/// Returns the requested name unless there is an ID. Java clients send an empty name with an ID.
+fn requested_name(requested: &MetadataRequestTopic) -> Option<&str> {
+    requested.name.as_deref().filter(|_| requested.topic_id.is_nil())
 }
 
-/// What a request wants besides the topics themselves.
 #[derive(Clone, Copy)]
-struct How {
-    /// What the session may do with each.
+struct TopicOptions {
+    /// Include each topic's authorized operations.
     operations: bool,
-    /// To have those made that do not exist.
-    creates: bool,
+    auto_create: bool,
 }
 
-/// The answer for one topic of the request, found or not.
-fn one_topic(
-    cx: &Context,
+fn requested_topic(
+    cx: &RequestContext,
     image: &Image,
-    wanted: &MetadataRequestTopic,
-    how: How,
+    requested: &MetadataRequestTopic,
+    options: TopicOptions,
 ) -> MetadataResponseTopic {
     let failed = |error: ErrorCode| MetadataResponseTopic {
         error_code: cx.code(error),
-        name: wanted.name.clone().filter(|_| wanted.topic_id.is_nil()),
-        topic_id: wanted.topic_id,
+        name: requested.name.clone().filter(|_| requested.topic_id.is_nil()),
+        topic_id: requested.topic_id,
         ..Default::default()
     };
-    let name = named(wanted);
-    let (found, unknown) = match name {
+    let name = requested_name(requested);
+    let (metadata, unknown) = match name {
         Some(name) => (image.topic(name), ErrorCode::UnknownTopicOrPartition),
-        None => (image.topic_by_id(wanted.topic_id), ErrorCode::UnknownTopicId),
+        None => (image.topic_by_id(requested.topic_id), ErrorCode::UnknownTopicId),
     };
-    let name = name.or(found.map(|topic| &*topic.name));
+    let name = name.or(metadata.map(|topic| &*topic.name));
     if let Some(Err(error)) =
         name.map(|name| cx.authorize(Operation::Describe, Resource::Topic(name)))
     {
         return failed(error);
     }
-    match found {
-        Some(topic) => describe(cx, image, topic, how.operations),
-        None if how.creates && name.is_some_and(|name| !may_create(cx, name)) => {
+    match metadata {
+        Some(topic) => describe(cx, image, topic, options.operations),
+        None if options.auto_create && name.is_some_and(|name| !can_create(cx, name)) => {
             failed(ErrorCode::TopicAuthorizationFailed)
         }
         None if name.is_some_and(|name| names::check(name).is_err()) => {
@@ -197,7 +194,7 @@ fn one_topic(
 }
 
 fn describe(
-    cx: &Context,
+    cx: &RequestContext,
     image: &Image,
     topic: &Arc<Topic>,
     operations: bool,
@@ -208,7 +205,9 @@ fn describe(
         name: Some(Str::from(&*topic.name)),
         topic_id: topic.id,
         is_internal: topic.internal,
-        partitions: partitions.map(|(one, at)| partition(cx, image, one, at)).collect(),
+        partitions: partitions
+            .map(|(metadata, index)| partition(cx, image, metadata, index))
+            .collect(),
         topic_authorized_operations: if operations {
             cx.session.authorized_operations(Resource::Topic(&topic.name))
         } else {
@@ -217,24 +216,29 @@ fn describe(
     }
 }
 
-fn partition(cx: &Context, image: &Image, of: &Partition, at: i32) -> MetadataResponsePartition {
+fn partition(
+    cx: &RequestContext,
+    image: &Image,
+    metadata: &Partition,
+    index: i32,
+) -> MetadataResponsePartition {
     let alive = |id: &i32| cx.node().is_alive(*id) && image.node(*id).is_some();
-    let offline = of.replicas.iter().copied().filter(|id| !alive(id)).collect();
+    let offline = metadata.replicas.iter().copied().filter(|id| !alive(id)).collect();
     let base = MetadataResponsePartition {
-        partition_index: at,
+        partition_index: index,
         leader_id: -1,
-        leader_epoch: cx.last_epoch(of.group),
-        replica_nodes: of.replicas.clone(),
+        leader_epoch: cx.last_epoch(metadata.group),
+        replica_nodes: metadata.replicas.clone(),
         offline_replicas: offline,
         ..Default::default()
     };
-    let Some(info) = cx.live_leader(of.group) else {
-        let isr_nodes = of.replicas.iter().copied().filter(alive).collect();
+    let Some(info) = cx.live_leader(metadata.group) else {
+        let isr_nodes = metadata.replicas.iter().copied().filter(alive).collect();
         let error_code = cx.code(ErrorCode::LeaderNotAvailable);
         return MetadataResponsePartition { error_code, isr_nodes, ..base };
     };
     if cx.reachable(image, info.leader).is_none() {
-        // the leader has no address on the client's listener (KIP-103)
+        // The leader has no address for the client's listener (KIP-103).
         let error_code = cx.code(ErrorCode::ListenerNotFound);
         return MetadataResponsePartition { error_code, isr_nodes: info.in_sync, ..base };
     }
@@ -246,17 +250,21 @@ fn partition(cx: &Context, image: &Image, of: &Partition, at: i32) -> MetadataRe
     }
 }
 
-/// Creates what the client asks for and the cluster lacks, where it may; true when something was
-/// tried. What fails shows as an unknown topic in the answer.
-async fn create_missing(cx: &Context, image: &Image, wanted: &[MetadataRequestTopic]) -> bool {
+/// Auto-creates missing topics where authorized, and returns whether any creation was attempted.
+/// Failures appear as unknown topics in the response.
+async fn create_missing(
+    cx: &RequestContext,
+    image: &Image,
+    requested: &[MetadataRequestTopic],
+) -> bool {
     if !cx.node().is_in_touch() {
         return false;
     }
-    let mut names: Vec<&str> = wanted
+    let mut names: Vec<&str> = requested
         .iter()
-        .filter_map(named)
+        .filter_map(requested_name)
         .filter(|name| image.topic(name).is_none() && names::check(name).is_ok())
-        // coordinators make their own topics, with settings of their own
+        // Coordinators create their topics with specific settings.
         .filter(|name| !names::is_internal(name))
         .filter(|name| cx.may(Operation::Describe, Resource::Topic(name)))
         .filter(|name| authorize_creation(cx, name).is_ok())
@@ -278,15 +286,15 @@ async fn create_missing(cx: &Context, image: &Image, wanted: &[MetadataRequestTo
         Ok(ControllerReply::Topics(results)) => {
             audit_created(cx, &results);
             let groups: Vec<u64> = results.into_iter().flat_map(|topic| topic.groups).collect();
-            await_leaders(cx, &groups, CREATED_WAIT).await;
+            await_leaders(cx, &groups, AUTO_CREATE_TIMEOUT).await;
         }
-        Ok(other) => tracing::error!(?other, "the controller answered CreateTopics oddly"),
-        Err(error) => tracing::info!(%error, ?names, "topics were not created on demand"),
+        Ok(other) => tracing::error!(?other, "unexpected controller response to CreateTopics"),
+        Err(error) => tracing::info!(%error, ?names, "failed to auto-create topics"),
     }
     true
 }
 
-fn may_create(cx: &Context, topic: &str) -> bool {
+fn can_create(cx: &RequestContext, topic: &str) -> bool {
     cx.may(Operation::Create, Resource::Cluster)
         || cx.may(Operation::Create, Resource::Topic(topic))
 }

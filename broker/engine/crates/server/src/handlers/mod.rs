@@ -1,8 +1,8 @@
-//! One function an API: a decoded request in, a response out.
+//! One handler per API, each mapping a decoded request to a response.
 //!
-//! A handler asks [`authorize`](crate::session::Session::authorize) for every resource that the
-//! request names, never blocks, and puts every error into the response through
-//! [`Context::code`](crate::context::Context::code), which counts it.
+//! Handlers never block. They call [`authorize`](crate::session::Session::authorize) for every
+//! resource in the request, and pass every error through
+//! [`RequestContext::code`](crate::context::RequestContext::code) so that it is counted.
 
 mod access;
 pub(crate) mod acls;

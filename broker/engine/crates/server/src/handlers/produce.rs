@@ -1,9 +1,8 @@
-//! Produce: checks every batch, hands all to their partitions at once, answers when they are as
-//! durable as the client asked.
+//! Produce: validates all batches, submits them together, and responds once `acks` is satisfied.
 //!
-//! Requests of one connection submit their batches in arrival order, also when one has to wait for
-//! the schema registry. A transactional request may have to submit again after querying its
-//! coordinator, so it runs alone: see [`overlaps`].
+//! Requests on one connection submit their batches in arrival order, even if one has to wait for
+//! the schema registry. A transactional request may have to resubmit after querying its
+//! coordinator, so it is not pipelined; see [`can_pipeline`].
 
 use std::time::Duration;
 
@@ -26,64 +25,63 @@ use super::await_leaders::request_timeout;
 use super::batch_check::{self, Rejected, Target};
 use super::lookup;
 use crate::access::{Operation, Resource};
-use crate::context::{Context, Refusal};
+use crate::context::{ApiError, RequestContext};
 use crate::net::{Reply, Share};
 use crate::quotas::Used;
 
-/// From this version on strings and arrays are compact.
-const FLEXIBLE_FROM: i16 = 9;
-/// From this version on topics are named by id.
-const IDS_FROM: i16 = 13;
-/// From this version on the response says who leads instead (KIP-951).
-const HINTS_FROM: i16 = 10;
-/// From this version on the response carries messages (KIP-467).
-const MESSAGES_FROM: i16 = 8;
-/// Time to become durable even if the client names less: an append that is given up is not
-/// undone, so an early answer would only make the client send it again.
-const LEAST_WAIT: Duration = Duration::from_millis(100);
+/// The first version with compact strings and arrays.
+const FLEXIBLE_SINCE: i16 = 9;
+/// The first version that identifies topics by ID.
+const TOPIC_IDS_SINCE: i16 = 13;
+/// The first version with current-leader hints (KIP-951).
+const LEADER_HINTS_SINCE: i16 = 10;
+/// The first version with error messages (KIP-467).
+const MESSAGES_SINCE: i16 = 8;
+/// Lower bound on the client's timeout. A timed-out append is not rolled back, so responding
+/// earlier would only cause a duplicate.
+const MIN_TIMEOUT: Duration = Duration::from_millis(100);
 
-/// From this version on a batch adds its partition to its transaction (KIP-890).
-pub(super) const SECOND_PROTOCOL_FROM: i16 = 12;
+/// The first version that implicitly adds partitions to the transaction (KIP-890).
+pub(super) const TRANSACTION_V2_SINCE: i16 = 12;
 
-/// What the request asks for all of its batches.
-struct How {
+/// Settings shared by all batches of a request.
+struct ProduceParams {
     acks: Acks,
     transactional_id: Option<Str>,
 }
 
-/// One partition of the request, on its way.
-struct Sent<'i> {
+struct PendingPartition<'i> {
     index: i32,
     group: Option<RaftGroupId>,
     state: Result<Append<'i>, Rejected>,
 }
 
-/// Whether a produce request may run beside its neighbours; `body` begins with the transactional
-/// id. A batch that begins a transaction waits for the coordinator: the next must not overtake it.
+/// Returns whether the request can be pipelined, which requires a null transactional ID (the first
+/// field of `body`). Otherwise a later batch could overtake one that awaits verification.
 pub(crate) fn overlaps(version: i16, body: &Reader) -> bool {
-    let null = if version >= FLEXIBLE_FROM { 0 } else { 0xff };
+    let null = if version >= FLEXIBLE_SINCE { 0 } else { 0xff };
     body.peek() == Some(null)
 }
 
-struct SentTopic<'i> {
+struct PendingTopic<'i> {
     name: Str,
     id: Uuid,
-    partitions: Vec<Sent<'i>>,
+    partitions: Vec<PendingPartition<'i>>,
 }
 
-pub(crate) async fn produce(cx: Context, request: ProduceRequest) -> Reply {
+pub(crate) async fn produce(cx: RequestContext, request: ProduceRequest) -> Reply {
     let image = cx.image();
-    let until = Instant::now() + request_timeout(request.timeout_ms).max(LEAST_WAIT);
+    let deadline = Instant::now() + request_timeout(request.timeout_ms).max(MIN_TIMEOUT);
     let acks = match request.acks {
         0 => Ok(Acks::None),
         1 => Ok(Acks::Leader),
         -1 => Ok(Acks::All),
         other => {
-            let why = format!("acks={other} is none of -1, 0 and 1");
-            Err(Refusal::new(ErrorCode::InvalidRequiredAcks, why))
+            let reason = format!("invalid acks={other}; must be -1, 0 or 1");
+            Err(ApiError::new(ErrorCode::InvalidRequiredAcks, reason))
         }
     };
-    // As in Apache Kafka, an id alone needs no right: only batches of a transaction do.
+    // As in Apache Kafka, the transactional ID is authorized only if a batch is transactional.
     let allowed = match &request.transactional_id {
         Some(id) if has_transactional_batch(&request) => {
             cx.authorize(Operation::Write, Resource::TransactionalId(id))
@@ -91,31 +89,32 @@ pub(crate) async fn produce(cx: Context, request: ProduceRequest) -> Reply {
         _ => Ok(()),
     };
     let transactional_id = request.transactional_id;
-    let acks = acks.and_then(|acks| allowed.map(|()| acks).map_err(Refusal::from));
-    let acks = acks.map(|acks| How { acks, transactional_id });
-    let silent = request.acks == 0;
-    let mut sent: Vec<SentTopic<'_>> = request
+    let acks = acks.and_then(|acks| allowed.map(|()| acks).map_err(ApiError::from));
+    let acks = acks.map(|acks| ProduceParams { acks, transactional_id });
+    let no_response = request.acks == 0;
+    let mut pending: Vec<PendingTopic<'_>> = request
         .topic_data
         .into_iter()
         .map(|topic| check_topic(&cx, &image, topic, &acks))
         .collect();
     let mut appends = Vec::new();
-    for topic in &mut sent {
+    for topic in &mut pending {
         appends.extend(topic.partitions.iter_mut().flat_map(|partition| &mut partition.state));
     }
-    append::submit(&cx, &mut appends, until).await;
-    if let Ok(How { transactional_id: Some(id), .. }) = &acks {
-        append::verify(&cx, id, &mut appends, until).await;
+    append::submit(&cx, &mut appends, deadline).await;
+    if let Ok(ProduceParams { transactional_id: Some(id), .. }) = &acks {
+        append::verify(&cx, id, &mut appends, deadline).await;
     }
-    let mut response = gather(&cx, &image, sent, until).await;
+    let mut response = await_appends(&cx, &image, pending, deadline).await;
     response.throttle_time_ms = cx.spend(Used::Produced, cx.size as f64);
-    if !silent {
+    if !no_response {
         return cx.reply(&response, Share::default());
     }
     cx.broker.metrics.answered(cx.api, cx.arrived.elapsed());
     let failed = response.responses.iter().flat_map(|topic| &topic.partition_responses);
     match failed.map(|partition| partition.error_code).find(|&code| code != 0) {
-        // without an answer, closing is the only way to tell (as in Apache Kafka)
+        // As in Apache Kafka, closing the connection is the only way to signal an error with
+        // acks=0.
         Some(code) => Reply::Close(format!("a produce request with acks=0 failed: error {code}")),
         None => Reply::Nothing,
     }
@@ -128,43 +127,43 @@ fn has_transactional_batch(request: &ProduceRequest) -> bool {
 }
 
 fn check_topic<'i>(
-    cx: &Context,
+    cx: &RequestContext,
     image: &'i Image,
     data: TopicProduceData,
-    how: &Result<How, Refusal>,
-) -> SentTopic<'i> {
+    params: &Result<ProduceParams, ApiError>,
+) -> PendingTopic<'i> {
     let topic = find_topic(cx, image, &data);
     let partitions = data.partition_data.into_iter().map(|partition| {
-        let refused = |refusal: Refusal| Sent {
+        let rejected = |error: ApiError| PendingPartition {
             index: partition.index,
             group: None,
-            state: Err(refusal.into()),
+            state: Err(error.into()),
         };
-        let (how, topic) = match (how, &topic) {
-            (Ok(how), Ok(topic)) => (how, *topic),
-            (Err(Refusal { code, message }), _) => {
-                return refused(Refusal { code: *code, message: message.clone() });
+        let (params, topic) = match (params, &topic) {
+            (Ok(params), Ok(topic)) => (params, *topic),
+            (Err(ApiError { code, message }), _) => {
+                return rejected(ApiError { code: *code, message: message.clone() });
             }
-            (_, Err(code)) => return refused((*code).into()),
+            (_, Err(code)) => return rejected((*code).into()),
         };
         match lookup::raft_group(topic, partition.index) {
-            Ok(group) => Sent {
+            Ok(group) => PendingPartition {
                 index: partition.index,
                 group: Some(group),
-                state: check_batch(cx, topic, (partition.index, group), partition.records, how),
+                state: check_batch(cx, topic, (partition.index, group), partition.records, params),
             },
-            Err(code) => refused(code.into()),
+            Err(code) => rejected(code.into()),
         }
     });
-    SentTopic { partitions: partitions.collect(), name: data.name, id: data.topic_id }
+    PendingTopic { partitions: partitions.collect(), name: data.name, id: data.topic_id }
 }
 
 fn find_topic<'i>(
-    cx: &Context,
+    cx: &RequestContext,
     image: &'i Image,
     data: &TopicProduceData,
 ) -> Result<&'i Topic, ErrorCode> {
-    let by_id = cx.version >= IDS_FROM;
+    let by_id = cx.version >= TOPIC_IDS_SINCE;
     if !by_id {
         cx.authorize(Operation::Write, Resource::Topic(&data.name))?;
     }
@@ -172,62 +171,69 @@ fn find_topic<'i>(
     if by_id {
         cx.authorize(Operation::Write, Resource::Topic(&topic.name))?;
     }
-    let is_nodes_own = matches!(&*topic.name, AUDIT_LOG | TRANSFORMS);
-    if topic.internal || (is_nodes_own && !cx.session.is_node()) {
-        // only coordinators write there; who could write audit events could forge them, and who
-        // could write transforms would have nodes run code
+    let is_node_managed = matches!(&*topic.name, AUDIT_LOG | TRANSFORMS);
+    if topic.internal || (is_node_managed && !cx.session.is_node()) {
+        // Only coordinators and nodes write to these topics. A client could otherwise forge audit
+        // events or make nodes run its code.
         return Err(ErrorCode::InvalidTopicException);
     }
     Ok(topic)
 }
 
 fn check_batch<'i>(
-    cx: &Context,
+    cx: &RequestContext,
     topic: &'i Topic,
     (index, group): (i32, RaftGroupId),
     records: Option<Records>,
-    how: &How,
+    params: &ProduceParams,
 ) -> Result<Append<'i>, Rejected> {
     let handle = lookup::replica(cx, group)?;
     let batch: Bytes = records.unwrap_or_default().into_bytes();
-    let to = Target { topic: &topic.name, partition: index, config: &topic.config };
+    let target = Target { topic: &topic.name, partition: index, config: &topic.config };
     let now_ms = cx.broker.env.clock.now_ms();
     let mut header = batch_check::only_batch(&batch, cx.version)?;
-    // who writes such a log does so only behind what it has read: its batch says where that ends
-    let read_up_to = (cx.session.is_node() && matches!(&*topic.name, SCHEMAS | TRANSFORMS))
+    // Writes to these topics are conditional: the base offset carries the expected log end offset.
+    let expected_end = (cx.session.is_node() && matches!(&*topic.name, SCHEMAS | TRANSFORMS))
         .then(|| std::mem::take(&mut header.base_offset));
     let transactional = header.is_transactional();
-    if transactional && how.transactional_id.is_none() {
+    if transactional && params.transactional_id.is_none() {
         return Err(ErrorCode::TransactionalIdAuthorizationFailed.into());
     }
-    let checked = batch_check::check(header, batch, to, now_ms)?;
-    let second_protocol = transactional && cx.version >= SECOND_PROTOCOL_FROM;
-    let rules = ProducerRules { second_protocol, ..ProducerRules::default() };
-    let options = AppendOptions::new(how.acks).at_end(read_up_to).with_rules(rules);
-    Ok(Append::new(to, handle, checked, options))
+    let checked = batch_check::check(header, batch, target, now_ms)?;
+    let transaction_v2 = transactional && cx.version >= TRANSACTION_V2_SINCE;
+    let rules = ProducerRules { second_protocol: transaction_v2, ..ProducerRules::default() };
+    let options = AppendOptions::new(params.acks).at_end(expected_end).with_rules(rules);
+    Ok(Append::new(target, handle, checked, options))
 }
 
-/// Waits for every append until the request's time is over.
+/// Waits for all appends until the deadline.
 ///
-/// One after the other: all are submitted, so they make progress without being polled.
-async fn gather(
-    cx: &Context,
+/// Waiting sequentially is fine, because submitted appends progress without being polled.
+async fn await_appends(
+    cx: &RequestContext,
     image: &Image,
-    sent: Vec<SentTopic<'_>>,
-    until: Instant,
+    pending: Vec<PendingTopic<'_>>,
+    deadline: Instant,
 ) -> ProduceResponse {
     let mut hints = lookup::Hints::default();
-    let mut responses = Vec::with_capacity(sent.len());
-    for topic in sent {
+    let mut responses = Vec::with_capacity(pending.len());
+    for topic in pending {
         let mut partitions = Vec::with_capacity(topic.partitions.len());
-        for one in topic.partitions {
-            let outcome = match one.state {
-                Ok(append) => append.outcome(until).await,
+        for partition in topic.partitions {
+            let outcome = match partition.state {
+                Ok(append) => append.outcome(deadline).await,
                 Err(rejected) => Err(rejected),
             };
             partitions.push(match outcome {
-                Ok(appended) => answer(one.index, &appended),
-                Err(rejected) => refuse(cx, image, one.index, one.group, rejected, &mut hints),
+                Ok(appended) => partition_success(partition.index, &appended),
+                Err(rejected) => partition_failure(
+                    cx,
+                    image,
+                    partition.index,
+                    partition.group,
+                    rejected,
+                    &mut hints,
+                ),
             });
         }
         responses.push(TopicProduceResponse {
@@ -242,7 +248,7 @@ async fn gather(
     ProduceResponse { responses, node_endpoints: endpoints.collect(), ..Default::default() }
 }
 
-fn answer(index: i32, appended: &Appended) -> PartitionProduceResponse {
+fn partition_success(index: i32, appended: &Appended) -> PartitionProduceResponse {
     PartitionProduceResponse {
         index,
         base_offset: appended.base_offset,
@@ -252,26 +258,26 @@ fn answer(index: i32, appended: &Appended) -> PartitionProduceResponse {
     }
 }
 
-fn refuse(
-    cx: &Context,
+fn partition_failure(
+    cx: &RequestContext,
     image: &Image,
     index: i32,
     group: Option<RaftGroupId>,
-    Rejected { refusal, records, by_log }: Rejected,
+    Rejected { refusal: error, records, by_log }: Rejected,
     hints: &mut lookup::Hints,
 ) -> PartitionProduceResponse {
-    let log = group.filter(|_| by_log && tells_log_start(refusal.code));
+    let log = group.filter(|_| by_log && reports_log_start(error.code));
     let log = log.and_then(|group| cx.node().partition(group));
     let leader = group
-        .filter(|_| cx.version >= HINTS_FROM)
-        .and_then(|group| hints.leader_after(cx, image, group, refusal.code));
+        .filter(|_| cx.version >= LEADER_HINTS_SINCE)
+        .and_then(|group| hints.leader_after(cx, image, group, error.code));
     PartitionProduceResponse {
         index,
-        error_code: cx.code(refusal.code),
+        error_code: cx.code(error.code),
         base_offset: -1,
         log_start_offset: log.map_or(-1, |log| log.offsets().log_start),
-        record_errors: if cx.version >= MESSAGES_FROM { records } else { Vec::new() },
-        error_message: refusal.text().filter(|_| cx.version >= MESSAGES_FROM),
+        record_errors: if cx.version >= MESSAGES_SINCE { records } else { Vec::new() },
+        error_message: error.text().filter(|_| cx.version >= MESSAGES_SINCE),
         current_leader: leader.map_or_else(
             LeaderIdAndEpoch::default,
             |(leader_id, leader_epoch)| LeaderIdAndEpoch { leader_id, leader_epoch },
@@ -280,9 +286,9 @@ fn refuse(
     }
 }
 
-/// Whether a producer that is refused so is told where the log begins, as by Apache Kafka: not when
-/// the log is not to be had, and not for a batch that is damaged or too large.
-fn tells_log_start(code: ErrorCode) -> bool {
+/// Returns whether Apache Kafka reports the log start offset with this error. It does not if the
+/// log is unavailable or the batch is corrupt or too large.
+fn reports_log_start(code: ErrorCode) -> bool {
     !matches!(
         code,
         ErrorCode::UnknownTopicOrPartition
@@ -299,7 +305,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_batches_outside_of_transactions_overlap() {
+    fn only_non_transactional_requests_are_pipelined() {
         for version in ProduceRequest::MIN_VERSION..=ProduceRequest::MAX_VERSION {
             for id in [None, Some("id"), Some("")] {
                 let transactional_id = id.map(Str::from);
@@ -310,6 +316,6 @@ mod tests {
                 assert_eq!(overlaps(version, &body), id.is_none(), "v{version}, {id:?}");
             }
         }
-        assert!(!overlaps(12, &Reader::new(Bytes::new())), "nothing is taken for granted");
+        assert!(!overlaps(12, &Reader::new(Bytes::new())), "an empty body is not pipelined");
     }
 }

@@ -1,22 +1,22 @@
-//! InitProducerId: an id for an idempotent producer (KIP-98), or the next epoch of a
-//! transactional id, which ends what its last producer left open.
+//! InitProducerId (KIP-98): allocates an ID for an idempotent producer, or bumps the epoch of a
+//! transactional ID and aborts its open transaction.
 
 use headrace_txn::{Producer, Request, Response};
 use headrace_wire::messages::{InitProducerIdRequest, InitProducerIdResponse};
 use headrace_wire::ErrorCode;
 
 use crate::access::{Operation, Resource};
-use crate::context::{controller_refusal, Context};
+use crate::context::{controller_refusal, RequestContext};
 
-/// From this version on a producer tells who it believes to be (KIP-360).
-const EXPECTS_FROM: i16 = 3;
-/// From this version on clients know PRODUCER_FENCED.
-const FENCED_FROM: i16 = 4;
-/// No id, no epoch.
+/// The first version in which a producer sends its current ID and epoch (KIP-360).
+const CURRENT_EPOCH_SINCE: i16 = 3;
+/// The first version that supports PRODUCER_FENCED.
+const FENCED_SINCE: i16 = 4;
+/// An absent producer ID or epoch.
 const NONE: i64 = -1;
 
 pub(crate) async fn init_producer_id(
-    cx: Context,
+    cx: RequestContext,
     request: InitProducerIdRequest,
 ) -> InitProducerIdResponse {
     match init(&cx, &request).await {
@@ -33,9 +33,9 @@ pub(crate) async fn init_producer_id(
     }
 }
 
-async fn init(cx: &Context, request: &InitProducerIdRequest) -> Result<Producer, ErrorCode> {
+async fn init(cx: &RequestContext, request: &InitProducerIdRequest) -> Result<Producer, ErrorCode> {
     let expected = Producer { id: request.producer_id, epoch: request.producer_epoch };
-    let expected = match cx.version >= EXPECTS_FROM {
+    let expected = match cx.version >= CURRENT_EPOCH_SINCE {
         true if (expected.id == NONE) != (i64::from(expected.epoch) == NONE) => {
             return Err(ErrorCode::InvalidRequest);
         }
@@ -43,8 +43,7 @@ async fn init(cx: &Context, request: &InitProducerIdRequest) -> Result<Producer,
         _ => None,
     };
     let Some(id) = &request.transactional_id else {
-        // A producer that asks again, with its old id, gets a new one: without a transactional id
-        // nobody else can be fenced by a higher epoch.
+        // Without a transactional ID there is nothing to fence, so always allocate a new ID.
         // WRITE on any topic implies IDEMPOTENT_WRITE (KIP-679).
         if !cx.session.may_on_some_topic(Operation::Write) {
             cx.authorize(Operation::IdempotentWrite, Resource::Cluster)?;
@@ -55,15 +54,15 @@ async fn init(cx: &Context, request: &InitProducerIdRequest) -> Result<Producer,
         return Err(ErrorCode::InvalidRequest);
     }
     cx.authorize(Operation::Write, Resource::TransactionalId(id))?;
-    let ask = |fresh_id| Request::Init {
+    let build_request = |fresh_id| Request::Init {
         transactional_id: id.to_string(),
         timeout_ms: request.transaction_timeout_ms,
         expected,
         fresh_id,
     };
-    match ask_with_id(cx, ask).await? {
+    match ask_with_id(cx, build_request).await? {
         Response::Producer(producer) => Ok(producer),
-        Response::Refused(ErrorCode::ProducerFenced) if cx.version < FENCED_FROM => {
+        Response::Refused(ErrorCode::ProducerFenced) if cx.version < FENCED_SINCE => {
             Err(ErrorCode::InvalidProducerEpoch)
         }
         Response::Refused(code) => Err(code),
@@ -71,24 +70,24 @@ async fn init(cx: &Context, request: &InitProducerIdRequest) -> Result<Producer,
     }
 }
 
-/// Asks the transaction coordinator here, again with a fresh producer id if it wants one.
+/// Sends a request to the local coordinator, retrying with a new producer ID if it needs one.
 pub(super) async fn ask_with_id(
-    cx: &Context,
-    ask: impl Fn(Option<i64>) -> Request,
+    cx: &RequestContext,
+    build_request: impl Fn(Option<i64>) -> Request,
 ) -> Result<Response, ErrorCode> {
-    match cx.broker.transactions.ask(ask(None)).await {
+    match cx.broker.transactions.ask(build_request(None)).await {
         Response::WantsProducerId => {
             let id = fresh_id(cx).await?;
-            Ok(cx.broker.transactions.ask(ask(Some(id))).await)
+            Ok(cx.broker.transactions.ask(build_request(Some(id))).await)
         }
         response => Ok(response),
     }
 }
 
-async fn fresh_id(cx: &Context) -> Result<i64, ErrorCode> {
+async fn fresh_id(cx: &RequestContext) -> Result<i64, ErrorCode> {
     let id = cx.broker.producer_ids.next(cx.node()).await;
     id.map_err(|error| match controller_refusal(error).code {
-        // clients try again after this one
+        // Clients retry on this error.
         ErrorCode::NotController => ErrorCode::CoordinatorLoadInProgress,
         other => other,
     })

@@ -1,4 +1,4 @@
-//! DescribeClientQuotas and AlterClientQuotas (KIP-546): how quotas are read and set.
+//! DescribeClientQuotas and AlterClientQuotas (KIP-546).
 
 use std::collections::BTreeMap;
 
@@ -17,81 +17,84 @@ use headrace_wire::{ErrorCode, Str};
 
 use super::access;
 use crate::access::{Operation, Resource};
-use crate::context::{Context, Refusal};
+use crate::context::{ApiError, RequestContext};
 
 const EXACT: i8 = 0;
 const DEFAULT: i8 = 1;
 const SPECIFIED: i8 = 2;
 
-/// What an entity's part must be.
-enum Part {
+/// A filter on one component of a quota entity.
+enum ComponentFilter {
     Named(Option<String>),
     Any,
 }
 
-type Filter = BTreeMap<String, Part>;
+type Filter = BTreeMap<String, ComponentFilter>;
 
 pub(crate) async fn describe_client_quotas(
-    cx: Context,
+    cx: RequestContext,
     request: DescribeClientQuotasRequest,
 ) -> DescribeClientQuotasResponse {
     let allowed = cx.authorize(Operation::DescribeConfigs, Resource::Cluster);
-    let filter = match allowed.map_err(Refusal::from).and_then(|()| filter(&request.components)) {
+    let filter = match allowed.map_err(ApiError::from).and_then(|()| filter(&request.components)) {
         Ok(filter) => filter,
-        Err(refusal) => {
+        Err(error) => {
             return DescribeClientQuotasResponse {
-                error_code: cx.code(refusal.code),
-                error_message: refusal.text(),
+                error_code: cx.code(error.code),
+                error_message: error.text(),
                 entries: None,
                 ..Default::default()
             }
         }
     };
     let image = cx.image();
-    let wanted =
+    let matching =
         image.quotas().iter().filter(|(entity, _)| matches(&filter, request.strict, entity));
-    let entries = wanted.map(|(entity, values)| entry(entity, values)).collect();
+    let entries = matching.map(|(entity, values)| entry(entity, values)).collect();
     DescribeClientQuotasResponse { entries: Some(entries), ..Default::default() }
 }
 
-fn filter(components: &[ComponentData]) -> Result<Filter, Refusal> {
-    let invalid = |why: String| Err(Refusal::new(ErrorCode::InvalidRequest, why));
+fn filter(components: &[ComponentData]) -> Result<Filter, ApiError> {
+    let invalid = |reason: String| Err(ApiError::new(ErrorCode::InvalidRequest, reason));
     let mut filter = Filter::new();
-    for one in components {
-        let kind = &*one.entity_type;
+    for component in components {
+        let kind = &*component.entity_type;
         if kind.is_empty() {
-            return invalid("a component names no entity type".to_owned());
+            return invalid("a filter component has an empty entity type".to_owned());
         }
         if ![USER, CLIENT_ID, IP].contains(&kind) {
-            let why = format!("there are no quotas for a {kind:.40}");
-            return Err(Refusal::new(ErrorCode::UnsupportedVersion, why));
+            let reason = format!("unsupported quota entity type {kind:.40}");
+            return Err(ApiError::new(ErrorCode::UnsupportedVersion, reason));
         }
-        let part = match (one.match_type, &one.r#match) {
-            (EXACT, Some(name)) => Part::Named(Some(name.to_string())),
-            (DEFAULT, None) => Part::Named(None),
-            (SPECIFIED, None) => Part::Any,
+        let part = match (component.match_type, &component.r#match) {
+            (EXACT, Some(name)) => ComponentFilter::Named(Some(name.to_string())),
+            (DEFAULT, None) => ComponentFilter::Named(None),
+            (SPECIFIED, None) => ComponentFilter::Any,
             (EXACT..=SPECIFIED, _) => {
-                return invalid(format!("only an exact match of a {kind} has a name, and needs it"))
+                return invalid(format!(
+                    "{kind}: a name is required for an exact match and not allowed otherwise"
+                ))
             }
-            (other, _) => return invalid(format!("there is no match type {other}")),
+            (other, _) => return invalid(format!("unknown match type {other}")),
         };
         if filter.insert(kind.to_owned(), part).is_some() {
             return invalid(format!("{kind} appears more than once in the filter"));
         }
     }
     if filter.contains_key(IP) && filter.len() > 1 {
-        return invalid("an ip stands alone, without user or client-id".to_owned());
+        return invalid("ip cannot be combined with user or client-id".to_owned());
     }
     Ok(filter)
 }
 
 fn matches(filter: &Filter, strict: bool, entity: &QuotaEntity) -> bool {
-    let fits = |(kind, part): (&String, &Part)| match (entity.get(kind), part) {
-        (Some(name), Part::Named(wanted)) => name == wanted,
-        (found, Part::Any) => found.is_some(),
-        (None, Part::Named(_)) => false,
-    };
-    filter.iter().all(fits) && (!strict || entity.len() == filter.len())
+    let component_matches =
+        |(kind, part): (&String, &ComponentFilter)| match (entity.get(kind), part) {
+            (Some(name), ComponentFilter::Named(requested)) => name == requested,
+            (name, ComponentFilter::Any) => name.is_some(),
+            (None, ComponentFilter::Named(_)) => false,
+        };
+    filter.iter().all(component_matches) && (!strict || entity.len() == filter.len())
 }
 
 fn entry(entity: &QuotaEntity, values: &BTreeMap<String, Rate>) -> EntryData {
@@ -108,39 +111,39 @@ fn entry(entity: &QuotaEntity, values: &BTreeMap<String, Rate>) -> EntryData {
 }
 
 pub(crate) async fn alter_client_quotas(
-    cx: Context,
+    cx: RequestContext,
     request: AlterClientQuotasRequest,
 ) -> AlterClientQuotasResponse {
     let allowed = cx.authorize(Operation::AlterConfigs, Resource::Cluster);
-    let changes: Vec<Result<QuotaChange, Refusal>> = request
+    let changes: Vec<Result<QuotaChange, ApiError>> = request
         .entries
         .iter()
-        .map(|entry| allowed.map_err(Refusal::from).and_then(|()| change(entry)))
+        .map(|entry| allowed.map_err(ApiError::from).and_then(|()| change(entry)))
         .collect();
-    let sound: Vec<QuotaChange> = changes.iter().filter_map(|c| c.as_ref().ok()).cloned().collect();
-    let count = sound.len();
+    let valid: Vec<QuotaChange> = changes.iter().filter_map(|c| c.as_ref().ok()).cloned().collect();
+    let count = valid.len();
     let command =
-        AccessCommand::AlterQuotas { changes: sound, validate_only: request.validate_only };
+        AccessCommand::AlterQuotas { changes: valid, validate_only: request.validate_only };
     let mut outcomes = access::each(&cx, command, count).await.into_iter();
-    let result = |(asked, change): (&alter::EntryData, Result<QuotaChange, Refusal>)| {
+    let result = |(requested, change): (&alter::EntryData, Result<QuotaChange, ApiError>)| {
         let outcome = change.and_then(|_| outcomes.next().unwrap_or(Ok(())));
-        let refusal = outcome.err();
+        let error = outcome.err();
         let part = |part: &alter::EntityData| alter::AlterClientQuotasResponseEntityData {
             entity_type: part.entity_type.clone(),
             entity_name: part.entity_name.clone(),
         };
         alter::AlterClientQuotasResponseEntryData {
-            error_code: refusal.as_ref().map_or(0, |refusal| cx.code(refusal.code)),
-            error_message: refusal.and_then(|refusal| refusal.text()),
-            entity: asked.entity.iter().map(part).collect(),
+            error_code: error.as_ref().map_or(0, |error| cx.code(error.code)),
+            error_message: error.and_then(|error| error.text()),
+            entity: requested.entity.iter().map(part).collect(),
         }
     };
     let entries = request.entries.iter().zip(changes).map(result).collect();
     AlterClientQuotasResponse { entries, ..Default::default() }
 }
 
-fn change(entry: &alter::EntryData) -> Result<QuotaChange, Refusal> {
-    let invalid = |why: String| Err(Refusal::new(ErrorCode::InvalidRequest, why));
+fn change(entry: &alter::EntryData) -> Result<QuotaChange, ApiError> {
+    let invalid = |reason: String| Err(ApiError::new(ErrorCode::InvalidRequest, reason));
     let mut entity = QuotaEntity::new();
     for part in &entry.entity {
         let name = part.entity_name.as_ref().map(|name| name.to_string());

@@ -1,5 +1,5 @@
-//! AlterPartitionReassignments and ListPartitionReassignments (KIP-455): what is wanted goes to the
-//! controller, partitions' leaders bring it about.
+//! AlterPartitionReassignments and ListPartitionReassignments (KIP-455). The controller records the
+//! target replicas, and partition leaders carry out the reassignment.
 
 use std::collections::{BTreeMap, HashSet};
 
@@ -18,70 +18,70 @@ use headrace_wire::messages::{
 use headrace_wire::{ErrorCode, Str};
 
 use crate::access::{Operation, Resource};
-use crate::context::{code_of, controller_refusal, Context, Refusal};
+use crate::context::{code_of, controller_refusal, ApiError, RequestContext};
 
 pub(crate) async fn alter_partition_reassignments(
-    cx: Context,
+    cx: RequestContext,
     request: AlterPartitionReassignmentsRequest,
 ) -> AlterPartitionReassignmentsResponse {
-    // before version 1 any number of replicas may be asked for (KIP-860)
+    // Version 0 always allows the replication factor to change (KIP-860).
     let allow_factor_change = cx.version < 1 || request.allow_replication_factor_change;
     let changes: Vec<Reassignment> = request
         .topics
         .iter()
         .flat_map(|topic| {
-            topic.partitions.iter().map(|one| Reassignment {
+            topic.partitions.iter().map(|entry| Reassignment {
                 topic: topic.name.to_string(),
-                partition: one.partition_index,
-                replicas: one.replicas.clone(),
+                partition: entry.partition_index,
+                replicas: entry.replicas.clone(),
             })
         })
         .collect();
     let mut outcomes = match alter(&cx, changes, allow_factor_change).await {
         Ok(outcomes) => outcomes.into_iter(),
-        Err(refusal) => return refused(&cx, &request, allow_factor_change, &refusal),
+        Err(error) => return error_response(&cx, &request, allow_factor_change, &error),
     };
     let topic = |(name, indexes): (Str, Vec<i32>)| {
         let partitions = indexes.into_iter().map(|partition_index| {
-            let refusal = outcomes.next().flatten();
+            let error = outcomes.next().flatten();
             ReassignablePartitionResponse {
                 partition_index,
-                error_code: refusal.as_ref().map_or(0, |refusal| cx.code(refusal.code)),
-                error_message: refusal.and_then(|refusal| refusal.text()),
+                error_code: error.as_ref().map_or(0, |error| cx.code(error.code)),
+                error_message: error.and_then(|error| error.text()),
             }
         });
         ReassignableTopicResponse { name, partitions: partitions.collect() }
     };
-    let asked = request.topics.into_iter().map(|topic| {
-        let indexes = topic.partitions.iter().map(|one| one.partition_index).collect();
+    let requested = request.topics.into_iter().map(|topic| {
+        let indexes = topic.partitions.iter().map(|entry| entry.partition_index).collect();
         (topic.name, indexes)
     });
     AlterPartitionReassignmentsResponse {
-        responses: asked.map(topic).collect(),
+        responses: requested.map(topic).collect(),
         allow_replication_factor_change: allow_factor_change,
         ..Default::default()
     }
 }
 
-/// As in Apache Kafka, each partition hears it, too.
-fn refused(
-    cx: &Context,
+/// Builds an error response. As in Apache Kafka, the error is repeated for each partition.
+fn error_response(
+    cx: &RequestContext,
     request: &AlterPartitionReassignmentsRequest,
     allow_replication_factor_change: bool,
-    refusal: &Refusal,
+    error: &ApiError,
 ) -> AlterPartitionReassignmentsResponse {
     let partition = |partition_index: i32| ReassignablePartitionResponse {
         partition_index,
-        error_code: cx.code(refusal.code),
-        error_message: refusal.text(),
+        error_code: cx.code(error.code),
+        error_message: error.text(),
     };
     let topics = request.topics.iter().map(|topic| ReassignableTopicResponse {
         name: topic.name.clone(),
-        partitions: topic.partitions.iter().map(|one| partition(one.partition_index)).collect(),
+        partitions: topic.partitions.iter().map(|entry| partition(entry.partition_index)).collect(),
     });
     AlterPartitionReassignmentsResponse {
-        error_code: cx.code(refusal.code),
-        error_message: refusal.text(),
+        error_code: cx.code(error.code),
+        error_message: error.text(),
         allow_replication_factor_change,
         responses: topics.collect(),
         ..Default::default()
@@ -89,10 +89,10 @@ fn refused(
 }
 
 async fn alter(
-    cx: &Context,
+    cx: &RequestContext,
     changes: Vec<Reassignment>,
     allow_factor_change: bool,
-) -> Result<Vec<Option<Refusal>>, Refusal> {
+) -> Result<Vec<Option<ApiError>>, ApiError> {
     cx.authorize(Operation::Alter, Resource::Cluster)?;
     if changes.is_empty() {
         return Ok(Vec::new());
@@ -101,10 +101,10 @@ async fn alter(
         ControllerCommand::AlterReassignments { changes, allow_factor_change, automatic: false };
     match cx.node().controller_request(command).await {
         Ok(ControllerReply::Reassignments(results)) => {
-            let refusal = |error: Option<headrace_cluster::controller::ControllerError>| {
-                error.map(|error| Refusal::new(code_of(error.code), error.message))
+            let convert = |error: Option<headrace_cluster::controller::ControllerError>| {
+                error.map(|error| ApiError::new(code_of(error.code), error.message))
             };
-            Ok(results.into_iter().map(refusal).collect())
+            Ok(results.into_iter().map(convert).collect())
         }
         Ok(_) => Err(ErrorCode::UnknownServerError.into()),
         Err(error) => Err(controller_refusal(error)),
@@ -112,7 +112,7 @@ async fn alter(
 }
 
 pub(crate) async fn list_partition_reassignments(
-    cx: Context,
+    cx: RequestContext,
     request: ListPartitionReassignmentsRequest,
 ) -> ListPartitionReassignmentsResponse {
     if let Err(error) = cx.authorize(Operation::Describe, Resource::Cluster) {
@@ -121,19 +121,19 @@ pub(crate) async fn list_partition_reassignments(
             ..Default::default()
         };
     }
-    let wanted: Option<HashSet<(Str, i32)>> = request.topics.map(|topics| {
-        let pairs = topics
-            .into_iter()
-            .flat_map(|t| t.partition_indexes.into_iter().map(move |at| (t.name.clone(), at)));
+    let requested: Option<HashSet<(Str, i32)>> = request.topics.map(|topics| {
+        let pairs = topics.into_iter().flat_map(|t| {
+            t.partition_indexes.into_iter().map(move |index| (t.name.clone(), index))
+        });
         pairs.collect()
     });
     let mut topics: BTreeMap<Str, Vec<OngoingPartitionReassignment>> = BTreeMap::new();
     for topic in cx.image().topics() {
         let name = Str::from(&*topic.name);
         for (partition_index, partition) in (0..).zip(&topic.partitions) {
-            let asked =
-                wanted.as_ref().is_none_or(|w| w.contains(&(name.clone(), partition_index)));
-            if asked && partition.is_moving() {
+            let is_requested =
+                requested.as_ref().is_none_or(|w| w.contains(&(name.clone(), partition_index)));
+            if is_requested && partition.is_moving() {
                 topics.entry(name.clone()).or_default().push(OngoingPartitionReassignment {
                     partition_index,
                     replicas: partition.replicas.clone(),

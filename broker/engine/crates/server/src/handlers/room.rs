@@ -1,44 +1,45 @@
-//! Room for more partitions. Each keeps files open on the nodes that hold it, and a node that may
-//! open none any more serves nobody: it is better to refuse a topic.
+//! Rejects new partitions that would exhaust the open file limit. Every replica keeps files open,
+//! and a node without free descriptors cannot serve any client.
 
 use std::cell::Cell;
 
 use headrace_wire::ErrorCode;
 
-use crate::context::{Context, Refusal};
+use crate::context::{ApiError, RequestContext};
 
-/// A tenth stays for connections and for logs that grow.
-const KEPT_SHARE: u64 = 10;
+/// One tenth of the limit is reserved for connections and new segments.
+const RESERVE_DIVISOR: u64 = 10;
 
-/// What this node may still open; the others are taken to be like it.
+/// This node's file descriptor headroom. Other nodes are assumed to be similar.
 pub(super) struct Room {
     files: Option<(u64, u64)>,
     nodes: usize,
-    copies: Cell<usize>,
+    replicas: Cell<usize>,
 }
 
 impl Room {
-    pub fn of(cx: &Context) -> Room {
+    pub fn of(cx: &RequestContext) -> Room {
         let nodes = cx.image().nodes().len().max(1);
-        Room { files: cx.broker.env.disk.open_files(), nodes, copies: Cell::new(0) }
+        Room { files: cx.broker.env.disk.open_files(), nodes, replicas: Cell::new(0) }
     }
 
-    /// Counts partitions that are to be made; their copies spread over all nodes.
+    /// Reserves capacity for new partitions, assuming their replicas spread evenly across nodes.
     ///
     /// # Errors
-    /// There is no room for them.
-    pub fn take(&self, partitions: usize, copies: usize) -> Result<(), Refusal> {
+    /// `INVALID_PARTITIONS` if they would exceed the limit.
+    pub fn take(&self, partitions: usize, replicas: usize) -> Result<(), ApiError> {
         let Some((open, limit)) = self.files else { return Ok(()) };
-        let copies = self.copies.get() + partitions.saturating_mul(copies);
-        let here = copies.div_ceil(self.nodes) as u64;
-        if open + here > limit - limit / KEPT_SHARE {
-            let why = format!(
-                "each copy of a partition is an open file, {here} more on each node, and this one \
-                 has {open} of {limit}: raise LimitNOFILE of headrace.service, or make fewer"
+        let replicas = self.replicas.get() + partitions.saturating_mul(replicas);
+        let per_node = replicas.div_ceil(self.nodes) as u64;
+        if open + per_node > limit - limit / RESERVE_DIVISOR {
+            let reason = format!(
+                "the new replicas need {per_node} more open files per node, and this node uses \
+                 {open} of {limit}; raise LimitNOFILE for headrace.service or create fewer \
+                 partitions"
             );
-            return Err(Refusal::new(ErrorCode::InvalidPartitions, why));
+            return Err(ApiError::new(ErrorCode::InvalidPartitions, reason));
         }
-        self.copies.set(copies);
+        self.replicas.set(replicas);
         Ok(())
     }
 }

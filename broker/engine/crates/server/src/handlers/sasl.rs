@@ -1,4 +1,4 @@
-//! SaslHandshake and SaslAuthenticate, which carry a login's messages.
+//! SaslHandshake and SaslAuthenticate.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -12,24 +12,24 @@ use headrace_wire::{ErrorCode, Str};
 use tokio::time::Instant;
 
 use crate::audit::Actor;
-use crate::context::{Broker, Context, Refusal};
+use crate::context::{ApiError, Broker, RequestContext};
 use crate::login::{Step, MIN_FAILURE_DELAY};
 use crate::net::{Reply, Share};
 use crate::session::Session;
 
-const DISCONNECTED: &str = "the connection was closed during its login";
+const DISCONNECTED: &str = "connection closed during authentication";
 
-pub(crate) async fn sasl_handshake(cx: Context, request: SaslHandshakeRequest) -> Reply {
-    let Some(login) = &cx.session.login else {
+pub(crate) async fn sasl_handshake(cx: RequestContext, request: SaslHandshakeRequest) -> Reply {
+    let Some(sasl) = &cx.session.login else {
         let error_code = cx.code(ErrorCode::IllegalSaslState);
         let response = SaslHandshakeResponse { error_code, mechanisms: Vec::new() };
         return cx.reply(&response, Share::default());
     };
-    let chosen = login.choose(&request.mechanism, cx.version == 0);
+    let chosen = sasl.choose(&request.mechanism, cx.version == 0);
     let code = if chosen { ErrorCode::None } else { ErrorCode::UnsupportedSaslMechanism };
     let response = SaslHandshakeResponse {
         error_code: cx.code(code),
-        mechanisms: login.mechanisms().iter().map(|one| Str::from(one.name())).collect(),
+        mechanisms: sasl.mechanisms().iter().map(|mechanism| Str::from(mechanism.name())).collect(),
     };
     let reply = cx.reply(&response, Share::default());
     match chosen {
@@ -38,48 +38,55 @@ pub(crate) async fn sasl_handshake(cx: Context, request: SaslHandshakeRequest) -
     }
 }
 
-pub(crate) async fn sasl_authenticate(cx: Context, request: SaslAuthenticateRequest) -> Reply {
-    let refuse = |refusal: Refusal| SaslAuthenticateResponse {
-        error_code: cx.code(refusal.code),
-        error_message: refusal.text(),
+pub(crate) async fn sasl_authenticate(
+    cx: RequestContext,
+    request: SaslAuthenticateRequest,
+) -> Reply {
+    let error_response = |error: ApiError| SaslAuthenticateResponse {
+        error_code: cx.code(error.code),
+        error_message: error.text(),
         ..Default::default()
     };
     let step = match step(&cx.broker, &cx.session, request.auth_bytes).await {
         Ok(step) => step,
         Err(reason) => return Reply::Close(reason),
     };
-    let (response, goes_on) = match step {
-        Some(Step::Answer(answer)) => {
-            let auth_bytes = answer.into();
+    let (response, keep_open) = match step {
+        Some(Step::Answer(payload)) => {
+            let auth_bytes = payload.into();
             (SaslAuthenticateResponse { auth_bytes, ..Default::default() }, true)
         }
-        Some(Step::Done { last, known }) => {
-            let (auth_bytes, left) = (last.into(), lasts(&cx.broker, known.left));
-            let session_lifetime_ms = cx.session.login.as_ref().map_or(0, |one| one.lasts(left));
+        Some(Step::Done { last, known: identity }) => {
+            let (auth_bytes, lifetime) = (last.into(), session_lifetime(&cx.broker, identity.left));
+            let session_lifetime_ms =
+                cx.session.login.as_ref().map_or(0, |auth| auth.lasts(lifetime));
             let response =
                 SaslAuthenticateResponse { auth_bytes, session_lifetime_ms, ..Default::default() };
             (response, true)
         }
-        Some(Step::Refused(refused)) => {
+        Some(Step::Refused(failure)) => {
             let code = ErrorCode::SaslAuthenticationFailed;
-            (refuse(Refusal::new(code, refused.text)), false)
+            (error_response(ApiError::new(code, failure.text)), false)
         }
         None => {
-            let why = match cx.session.login {
-                Some(_) => "a mechanism must be chosen first, with SaslHandshake",
-                None => "this listener takes no logins",
+            let reason = match cx.session.login {
+                Some(_) => "select a mechanism with SaslHandshake first",
+                None => "SASL is not enabled on this listener",
             };
-            (refuse(Refusal::new(ErrorCode::IllegalSaslState, why)), cx.session.login.is_none())
+            (
+                error_response(ApiError::new(ErrorCode::IllegalSaslState, reason)),
+                cx.session.login.is_none(),
+            )
         }
     };
     let reply = cx.reply(&response, Share::default());
-    match goes_on {
+    match keep_open {
         true => reply,
         false => reply.and_end(),
     }
 }
 
-/// A message without a request around it, as clients send them after SaslHandshake v0.
+/// Handles a raw SASL message, which clients send without a request header after SaslHandshake v0.
 pub(crate) async fn bare_message(
     broker: Arc<Broker>,
     session: Arc<Session>,
@@ -89,27 +96,27 @@ pub(crate) async fn bare_message(
         Ok(step) => step,
         Err(reason) => return Reply::Close(reason),
     };
-    if let (Some(Step::Done { known, .. }), Some(login)) = (&step, &session.login) {
-        login.lasts(lasts(&broker, known.left));
+    if let (Some(Step::Done { known: identity, .. }), Some(sasl)) = (&step, &session.login) {
+        sasl.lasts(session_lifetime(&broker, identity.left));
     }
     match step {
-        Some(Step::Answer(answer) | Step::Done { last: answer, .. }) => {
-            let length = u32::try_from(answer.len()).unwrap_or(u32::MAX).to_be_bytes();
-            Reply::Send(vec![Bytes::copy_from_slice(&length), answer.into()], Share::default())
+        Some(Step::Answer(payload) | Step::Done { last: payload, .. }) => {
+            let length = u32::try_from(payload.len()).unwrap_or(u32::MAX).to_be_bytes();
+            Reply::Send(vec![Bytes::copy_from_slice(&length), payload.into()], Share::default())
         }
-        Some(Step::Refused(refused)) => Reply::Close(refused.why),
-        None => Reply::Close("no login is under way".to_owned()),
+        Some(Step::Refused(failure)) => Reply::Close(failure.why),
+        None => Reply::Close("no authentication in progress".to_owned()),
     }
 }
 
-/// How long a login counts: as long as its token, or as the node says.
-fn lasts(broker: &Broker, left: Option<Duration>) -> Option<Duration> {
-    let most = broker.config.connections_max_reauth_ms;
-    let most = (most > 0).then(|| Duration::from_millis(most));
-    left.into_iter().chain(most).min()
+/// Returns the shorter of the credential's remaining lifetime and the re-authentication interval.
+fn session_lifetime(broker: &Broker, lifetime: Option<Duration>) -> Option<Duration> {
+    let max_lifetime = broker.config.connections_max_reauth_ms;
+    let max_lifetime = (max_lifetime > 0).then(|| Duration::from_millis(max_lifetime));
+    lifetime.into_iter().chain(max_lifetime).min()
 }
 
-/// One step of the login, off the threads that serve sockets: passwords are dear to check.
+/// Runs one authentication step off the network threads, since password checks are expensive.
 ///
 /// # Errors
 /// The password was not checked. The connection is then closed without a response: clients retry
@@ -121,40 +128,42 @@ async fn step(
 ) -> Result<Option<Step>, String> {
     let (host, start) = (session.peer.address.ip(), Instant::now());
     let mut attempt = None;
-    if let Some(user) = session.login.as_ref().and_then(|login| login.guesses_for(&message)) {
+    if let Some(user) = session.login.as_ref().and_then(|sasl| sasl.guesses_for(&message)) {
         let admitted = while_connected(session, broker.login_throttle.admit(host, &user)).await;
         let admitted = admitted.ok_or(DISCONNECTED)?;
         attempt = Some(admitted.map_err(|error| error.to_string())?);
     }
-    let (at, on) = (Arc::clone(broker), Arc::clone(session));
-    let take = move || {
+    let (task_broker, task_session) = (Arc::clone(broker), Arc::clone(session));
+    let evaluate = move || {
         // Derive no key for a client that disconnected while it waited for a thread.
-        let connected = !*on.peer.closing.borrow();
-        connected.then(|| on.login.as_ref()?.message(&message, &at))
+        let connected = !*task_session.peer.closing.borrow();
+        connected.then(|| task_session.login.as_ref()?.message(&message, &task_broker))
     };
-    let step = broker.disk.run(host, take).await;
+    let step = broker.disk.run(host, evaluate).await;
     let step = step.ok_or(DISCONNECTED)?;
     let step = step.map(|step| match step {
-        Step::Done { known, .. } if !session.logged_in(&known.user, &known.groups) => {
+        Step::Done { known: identity, .. }
+            if !session.logged_in(&identity.user, &identity.groups) =>
+        {
             Step::Refused(crate::login::Refused {
                 text: "Cannot change principals during re-authentication".to_owned(),
-                why: format!("{} logged in again as {:?}", session.principal(), known.user),
-                user: known.user,
+                why: format!("{} re-authenticated as {:?}", session.principal(), identity.user),
+                user: identity.user,
             })
         }
         step => step,
     });
     match &step {
-        Some(Step::Done { known, .. }) => {
+        Some(Step::Done { known: identity, .. }) => {
             if let Some(attempt) = attempt {
                 attempt.succeeded();
             }
-            let who = Actor { name: &known.user, host, door: &session.peer.listener };
-            broker.access.audit.login(who, None);
+            let actor = Actor { name: &identity.user, host, door: &session.peer.listener };
+            broker.access.audit.login(actor, None);
         }
-        Some(Step::Refused(refused)) => {
-            let who = Actor { name: &refused.user, host, door: &session.peer.listener };
-            broker.refuse_login(who, &refused.why);
+        Some(Step::Refused(failure)) => {
+            let actor = Actor { name: &failure.user, host, door: &session.peer.listener };
+            broker.refuse_login(actor, &failure.why);
             let delay = attempt.map_or(MIN_FAILURE_DELAY, |attempt| attempt.failed());
             while_connected(session, tokio::time::sleep_until(start + delay)).await;
         }

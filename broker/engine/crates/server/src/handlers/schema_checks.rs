@@ -1,8 +1,7 @@
-//! Topics that take only records of registered schemas: which schema each record names, and what
-//! the registry says to it.
+//! Broker-side schema ID validation for produced records.
 //!
-//! Answers are kept, so that the registry is asked once for a schema. It lives outside of the
-//! engine and polls for pending lookups.
+//! The registry runs outside the engine and polls for pending lookups. Results are cached, so each
+//! schema is looked up once per topic.
 
 use std::collections::HashMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -17,69 +16,66 @@ use tokio::sync::{oneshot, Notify};
 use tokio::time::Instant;
 
 use super::batch_check::{Checked, Rejected, Target};
-use crate::context::Refusal;
+use crate::context::ApiError;
 
 /// Unknown schemas that one pass over a batch collects before the registry is queried.
 const UNKNOWN_PER_PASS: usize = 1_000;
-/// A schema that is missing may be registered at any moment.
-const REFUSED_FOR: Duration = Duration::from_secs(1);
-/// More answers than topics and schemas that anybody has; then it begins anew.
-const KNOWN_MAX: usize = 100_000;
+/// Negative results expire quickly, because the schema may be registered at any time.
+const NEGATIVE_CACHE_TTL: Duration = Duration::from_secs(1);
+/// The cache is cleared when it exceeds this size.
+const MAX_CACHED: usize = 100_000;
 const HEADERS: [&str; 2] = ["__key_schema_id", "__value_schema_id"];
 const GUID_BYTES: usize = 16;
 
-/// What a record says of its schema.
+/// The schema that a record refers to.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Schema {
-    /// Byte 0 and the id, before the data.
+    /// The ID that follows the magic byte.
     Id(i32),
-    /// The guid in a header, in hexadecimal digits.
+    /// A hex-encoded GUID from a record header.
     Guid(String),
 }
 
-/// Whether a schema is registered where a topic wants it.
+/// A query whether a schema is registered under the subject that a topic requires.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct SchemaQuestion {
-    /// The topic.
     pub topic: String,
-    /// Keys, or values.
     pub is_key: bool,
-    /// The subject.
+    /// The subject name strategy.
     pub subject: SubjectNames,
-    /// The schema.
     pub schema: Schema,
 }
 
-/// What the registry says.
+/// The registry's response to a lookup.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(untagged)]
 pub enum Verdict {
-    /// It is, or is not.
+    /// Whether the schema is registered.
     All(bool),
-    /// Of a Protobuf file, these messages are, by their indexes.
+    /// The index paths of the registered messages in a Protobuf file.
     Messages(Vec<Vec<i32>>),
 }
 
-/// The verdicts for the schemas of one batch, by `(is_key, schema)`; `None`: not known yet.
+/// Lookup results for one batch, keyed by `(is_key, schema)`. `None` means pending.
 type Verdicts = HashMap<(bool, Schema), Option<Verdict>>;
 
 #[derive(Default)]
 struct State {
-    known: HashMap<SchemaQuestion, (Verdict, Instant)>,
-    /// One at a time: batches wait their turn.
-    asked: Option<(SchemaQuestion, oneshot::Sender<()>)>,
+    cached: HashMap<SchemaQuestion, (Verdict, Instant)>,
+    /// Only one lookup is in flight at a time.
+    pending: Option<(SchemaQuestion, oneshot::Sender<()>)>,
 }
 
-/// What is known of producers' schemas, and what the registry is asked.
+/// Cached lookup results and the pending lookup.
 #[derive(Default)]
 pub(crate) struct SchemaChecks {
     state: Mutex<State>,
-    news: Notify,
-    turn: tokio::sync::Mutex<()>,
+    lookup_ready: Notify,
+    lookup_lock: tokio::sync::Mutex<()>,
 }
 
-/// Returns the schema and the bytes that follow its id.
+/// Returns the schema and the bytes that follow its ID.
 fn schema_of<'r>(record: &'r Record, is_key: bool, data: &'r [u8]) -> Option<(Schema, &'r [u8])> {
     let name = HEADERS[usize::from(!is_key)];
     let header = record.headers.iter().find(|header| *header.key == *name.as_bytes());
@@ -92,7 +88,7 @@ fn schema_of<'r>(record: &'r Record, is_key: bool, data: &'r [u8]) -> Option<(Sc
     (magic == 0).then(|| (Schema::Id(i32::from_be_bytes(id)), message))
 }
 
-/// Where a message stands in its Protobuf file: a count and as many numbers, zig-zag; 0: the first.
+/// Parses Protobuf message indexes: a zigzag count, then that many indexes. Count 0 means `[0]`.
 fn indexes(mut data: &[u8]) -> Vec<i32> {
     let mut number = || {
         let (mut value, mut shift) = (0_u32, 0);
@@ -112,17 +108,17 @@ fn indexes(mut data: &[u8]) -> Vec<i32> {
     }
 }
 
-fn refused(record: i32, why: &str) -> Rejected {
-    let blamed = BatchIndexAndErrorMessage {
+fn invalid_record(record: i32, reason: &str) -> Rejected {
+    let record_error = BatchIndexAndErrorMessage {
         batch_index: record,
-        batch_index_error_message: Some(Str::from(why)),
+        batch_index_error_message: Some(Str::from(reason)),
     };
-    let refusal = Refusal::new(ErrorCode::InvalidRecord, format!("record {record}: {why}"));
-    Rejected { records: vec![blamed], ..Rejected::by_log(refusal) }
+    let error = ApiError::new(ErrorCode::InvalidRecord, format!("record {record}: {reason}"));
+    Rejected { records: vec![record_error], ..Rejected::by_log(error) }
 }
 
 impl Verdict {
-    /// `message`: the bytes after the schema id.
+    /// `message`: the bytes after the schema ID.
     fn accepts(&self, message: &[u8]) -> bool {
         match self {
             Verdict::All(registered) => *registered,
@@ -137,60 +133,62 @@ impl SchemaChecks {
     }
 
     /// Checks every record against the topic's rules. Waits only for schemas that are not cached.
-    pub(super) async fn validate(&self, to: Target<'_>, batch: &Checked) -> Result<(), Rejected> {
+    pub(super) async fn validate(
+        &self,
+        target: Target<'_>,
+        batch: &Checked,
+    ) -> Result<(), Rejected> {
         let mut verdicts = Verdicts::new();
         loop {
-            let unknown = self.scan(to, batch, &mut verdicts)?;
+            let unknown = self.scan(target, batch, &mut verdicts)?;
             if unknown.is_empty() {
                 return Ok(());
             }
-            for question in unknown {
-                let verdict = self.query(&question).await;
-                let is_refusal = verdict == Verdict::All(false);
-                verdicts.insert((question.is_key, question.schema), Some(verdict));
-                if is_refusal {
-                    // The next pass finds the record.
+            for lookup in unknown {
+                let verdict = self.query(&lookup).await;
+                let is_unregistered = verdict == Verdict::All(false);
+                verdicts.insert((lookup.is_key, lookup.schema), Some(verdict));
+                if is_unregistered {
+                    // The next pass reports the offending record.
                     break;
                 }
             }
         }
     }
 
-    /// Applies the known verdicts to a batch and returns the questions that are still open.
+    /// Checks a batch against the available results and returns the lookups still needed.
     fn scan(
         &self,
-        to: Target<'_>,
+        target: Target<'_>,
         batch: &Checked,
         verdicts: &mut Verdicts,
     ) -> Result<Vec<SchemaQuestion>, Rejected> {
-        let rules = to.config.schemas;
-        let unreadable = |why: &dyn std::fmt::Display| {
-            Refusal::new(ErrorCode::InvalidRecord, format!("the batch cannot be read: {why}"))
+        let rules = target.config.schemas;
+        let unreadable = |reason: &dyn std::fmt::Display| {
+            ApiError::new(ErrorCode::InvalidRecord, format!("the batch cannot be read: {reason}"))
         };
         let mut unknown = Vec::new();
         let records = RecordIter::new(batch.header, &batch.batch).map_err(|e| unreadable(&e))?;
-        for (at, record) in (0..).zip(records) {
+        for (index, record) in (0..).zip(records) {
             let record = record.map_err(|error| unreadable(&error))?;
             for (is_key, subject) in [(true, rules.key), (false, rules.value)] {
                 let (part, data) =
                     if is_key { ("key", &record.key) } else { ("value", &record.value) };
                 let (Some(subject), Some(data)) = (subject, data) else { continue };
                 let Some((schema, message)) = schema_of(&record, is_key, data) else {
-                    return Err(refused(
-                        at,
-                        &format!("its {part} names no schema of the registry"),
-                    ));
+                    return Err(invalid_record(index, &format!("its {part} has no schema ID")));
                 };
                 let verdict = verdicts.entry((is_key, schema)).or_insert_with_key(|(_, schema)| {
-                    let (topic, schema) = (to.topic.to_owned(), schema.clone());
-                    let question = SchemaQuestion { topic, is_key, subject, schema };
-                    let cached = self.known(&question);
-                    unknown.extend(cached.is_none().then_some(question));
+                    let (topic, schema) = (target.topic.to_owned(), schema.clone());
+                    let lookup = SchemaQuestion { topic, is_key, subject, schema };
+                    let cached = self.cached(&lookup);
+                    unknown.extend(cached.is_none().then_some(lookup));
                     cached
                 });
                 if verdict.as_ref().is_some_and(|verdict| !verdict.accepts(message)) {
-                    let why = format!("the schema of its {part} is not registered for the topic");
-                    return Err(refused(at, &why));
+                    let reason =
+                        format!("the schema of its {part} is not registered for the topic");
+                    return Err(invalid_record(index, &reason));
                 }
             }
             if unknown.len() >= UNKNOWN_PER_PASS {
@@ -200,53 +198,53 @@ impl SchemaChecks {
         Ok(unknown)
     }
 
-    async fn query(&self, question: &SchemaQuestion) -> Verdict {
-        let _turn = self.turn.lock().await;
+    async fn query(&self, lookup: &SchemaQuestion) -> Verdict {
+        let _guard = self.lookup_lock.lock().await;
         loop {
-            if let Some(verdict) = self.known(question) {
+            if let Some(verdict) = self.cached(lookup) {
                 return verdict;
             }
-            let (sender, answered) = oneshot::channel();
-            self.state().asked = Some((question.clone(), sender));
-            self.news.notify_one();
-            let _ = answered.await;
+            let (sender, reply_rx) = oneshot::channel();
+            self.state().pending = Some((lookup.clone(), sender));
+            self.lookup_ready.notify_one();
+            let _ = reply_rx.await;
         }
     }
 
-    /// The answer of before, unless it was a refusal some time ago.
-    fn known(&self, question: &SchemaQuestion) -> Option<Verdict> {
-        match self.state().known.get(question) {
-            Some((Verdict::All(false), until)) if Instant::now() >= *until => None,
-            found => found.map(|(verdict, _)| verdict.clone()),
+    /// Returns the cached result, unless it is an expired negative one.
+    fn cached(&self, lookup: &SchemaQuestion) -> Option<Verdict> {
+        match self.state().cached.get(lookup) {
+            Some((Verdict::All(false), expires_at)) if Instant::now() >= *expires_at => None,
+            entry => entry.map(|(verdict, _)| verdict.clone()),
         }
     }
 
-    /// What the registry is asked, as soon as that is something.
+    /// Waits for the next lookup.
     pub(crate) async fn question(&self) -> SchemaQuestion {
         loop {
-            if let Some((question, _)) = &self.state().asked {
-                return question.clone();
+            if let Some((lookup, _)) = &self.state().pending {
+                return lookup.clone();
             }
-            self.news.notified().await;
+            self.lookup_ready.notified().await;
         }
     }
 
-    /// Takes an answer.
-    pub(crate) fn answer(&self, question: SchemaQuestion, verdict: Verdict) {
+    /// Stores the result of a lookup.
+    pub(crate) fn answer(&self, lookup: SchemaQuestion, verdict: Verdict) {
         let mut state = self.state();
-        if state.known.len() > KNOWN_MAX {
-            state.known.clear();
+        if state.cached.len() > MAX_CACHED {
+            state.cached.clear();
         }
-        if state.asked.as_ref().is_some_and(|(asked, _)| *asked == question) {
-            // dropped with its sender, it wakes who waits
-            state.asked = None;
+        if state.pending.as_ref().is_some_and(|(pending, _)| *pending == lookup) {
+            // Dropping the sender wakes the waiting request.
+            state.pending = None;
         }
-        state.known.insert(question, (verdict, Instant::now() + REFUSED_FOR));
+        state.cached.insert(lookup, (verdict, Instant::now() + NEGATIVE_CACHE_TTL));
     }
 
-    /// Schemas were deleted: what was right may be wrong now.
+    /// Invalidates the cache after schemas have been deleted.
     pub(crate) fn forget(&self) {
-        self.state().known.clear();
+        self.state().cached.clear();
     }
 }
 
@@ -255,7 +253,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_message_is_found_by_its_indexes() {
+    fn protobuf_message_indexes_are_parsed() {
         for (data, expected) in [
             (&[0, 8, 1][..], vec![0]),
             (&[2, 0], vec![0]),

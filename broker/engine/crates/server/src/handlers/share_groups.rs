@@ -1,4 +1,4 @@
-//! Share groups (KIP-932): members, descriptions, offsets, and what nodes tell each other of them.
+//! Share groups (KIP-932): membership, descriptions, offsets and the inter-node state APIs.
 
 use std::collections::BTreeSet;
 
@@ -27,42 +27,41 @@ use super::group_kinds::reserve_for_share;
 use super::groups::may_see_topics;
 use super::lookup;
 use crate::access::{Operation, Resource};
-use crate::context::{Context, Refusal};
+use crate::context::{ApiError, RequestContext};
 use crate::share::ShareConfig;
 
-/// A heartbeat of a member that joins.
-const JOINS: i32 = 0;
+const JOIN_EPOCH: i32 = 0;
 /// Kafka's name for the type and the protocol of share groups.
 const SHARE: &str = "share";
 
-impl From<Refused> for Refusal {
+impl From<Refused> for ApiError {
     fn from(Refused(code, message): Refused) -> Self {
-        Refusal { code, message: Some(message) }
+        ApiError { code, message: Some(message) }
     }
 }
 
 pub(crate) async fn share_group_heartbeat(
-    cx: Context,
+    cx: RequestContext,
     request: ShareGroupHeartbeatRequest,
 ) -> ShareGroupHeartbeatResponse {
-    heartbeat(&cx, request).await.unwrap_or_else(|refusal| ShareGroupHeartbeatResponse {
-        error_code: cx.code(refusal.code),
-        error_message: refusal.text(),
+    heartbeat(&cx, request).await.unwrap_or_else(|error| ShareGroupHeartbeatResponse {
+        error_code: cx.code(error.code),
+        error_message: error.text(),
         ..Default::default()
     })
 }
 
 async fn heartbeat(
-    cx: &Context,
+    cx: &RequestContext,
     request: ShareGroupHeartbeatRequest,
-) -> Result<ShareGroupHeartbeatResponse, Refusal> {
+) -> Result<ShareGroupHeartbeatResponse, ApiError> {
     let group = request.group_id.to_string();
     cx.authorize(Operation::Read, Resource::Group(&group))?;
     cx.authorize_topics(Operation::Describe, request.subscribed_topic_names.iter().flatten())?;
     let shares = &cx.broker.shares;
-    let hosted = shares.groups_of(&group).await?;
-    let is_new = !hosted.look(|groups| groups.contains(&group));
-    let _reservation = match request.member_epoch == JOINS && is_new {
+    let host = shares.groups_of(&group).await?;
+    let is_new = !host.look(|groups| groups.contains(&group));
+    let _reservation = match request.member_epoch == JOIN_EPOCH && is_new {
         true => Some(reserve_for_share(cx, &request.group_id).await?),
         false => None,
     };
@@ -75,13 +74,13 @@ async fn heartbeat(
     };
     let (now_ms, topics) = (shares.now_ms(), shares.topics());
     let change = |groups: &mut ShareGroups| {
-        groups.heartbeat(now_ms, &heartbeat, &config, &topics).map_err(Refusal::from)
+        groups.heartbeat(now_ms, &heartbeat, &config, &topics).map_err(ApiError::from)
     };
-    hosted.change(now_ms, change).await
+    host.change(now_ms, change).await
 }
 
 pub(crate) async fn share_group_describe(
-    cx: Context,
+    cx: RequestContext,
     request: ShareGroupDescribeRequest,
 ) -> ShareGroupDescribeResponse {
     let mut groups = Vec::with_capacity(request.group_ids.len());
@@ -95,10 +94,10 @@ pub(crate) async fn share_group_describe(
                 }
                 group
             }
-            Err(refusal) => DescribedGroup {
+            Err(error) => DescribedGroup {
                 group_id: id,
-                error_code: cx.code(refusal.code),
-                error_message: refusal.text(),
+                error_code: cx.code(error.code),
+                error_message: error.text(),
                 ..Default::default()
             },
         });
@@ -106,64 +105,63 @@ pub(crate) async fn share_group_describe(
     ShareGroupDescribeResponse { groups, ..Default::default() }
 }
 
-async fn describe(cx: &Context, id: &str) -> Result<DescribedGroup, Refusal> {
+async fn describe(cx: &RequestContext, id: &str) -> Result<DescribedGroup, ApiError> {
     cx.authorize(Operation::Describe, Resource::Group(id))?;
-    has_id(id)?;
-    let hosted = cx.broker.shares.groups_of(id).await?;
+    require_id(id)?;
+    let host = cx.broker.shares.groups_of(id).await?;
     let image = cx.image();
     let name = |topic: Uuid| image.topic_by_id(topic).map(|topic| topic.name.to_string());
-    let described = hosted.look(|groups| groups.describe(id, &name));
+    let described = host.look(|groups| groups.describe(id, &name));
     let described = described.ok_or_else(|| not_found(id))?;
-    let read = described.members.iter().flat_map(|member| &member.assignment.topic_partitions);
-    may_see_topics(cx, read.map(|topic| &*topic.topic_name))?;
+    let assigned = described.members.iter().flat_map(|member| &member.assignment.topic_partitions);
+    may_see_topics(cx, assigned.map(|topic| &*topic.topic_name))?;
     Ok(described)
 }
 
-/// A share group has a name, unlike a classic one.
-fn has_id(id: &str) -> Result<(), ErrorCode> {
+/// Unlike a classic group, a share group cannot have an empty ID.
+fn require_id(id: &str) -> Result<(), ErrorCode> {
     match id.is_empty() {
         true => Err(ErrorCode::InvalidGroupId),
         false => Ok(()),
     }
 }
 
-fn not_found(id: &str) -> Refusal {
-    Refusal::new(ErrorCode::GroupIdNotFound, format!("Group {id} not found."))
+fn not_found(id: &str) -> ApiError {
+    ApiError::new(ErrorCode::GroupIdNotFound, format!("Group {id} not found."))
 }
 
-/// The share groups that this node coordinates and that the request asks for; the code says that
-/// some are missing.
+/// Lists the matching share groups on this node. An error code means the list is incomplete.
 pub(super) async fn list(
-    cx: &Context,
+    cx: &RequestContext,
     request: &ListGroupsRequest,
 ) -> (Vec<ListedGroup>, Option<ErrorCode>) {
-    let wants = |filter: &[Str], value: &str| {
-        filter.is_empty() || filter.iter().any(|one| one.eq_ignore_ascii_case(value))
+    let matches = |filter: &[Str], value: &str| {
+        filter.is_empty() || filter.iter().any(|candidate| candidate.eq_ignore_ascii_case(value))
     };
-    if !wants(&request.types_filter, SHARE) {
+    if !matches(&request.types_filter, SHARE) {
         return (Vec::new(), None);
     }
-    let (hosts, missing) = cx.broker.shares.all_groups().await;
-    let found = hosts.iter().flat_map(|hosted| hosted.look(ShareGroups::list));
-    let found = found.filter(|(_, state)| wants(&request.states_filter, state));
-    let listed = found.map(|(id, state)| ListedGroup {
+    let (hosts, error) = cx.broker.shares.all_groups().await;
+    let groups = hosts.iter().flat_map(|host| host.look(ShareGroups::list));
+    let groups = groups.filter(|(_, state)| matches(&request.states_filter, state));
+    let listed = groups.map(|(id, state)| ListedGroup {
         group_id: Str::from(id),
         protocol_type: Str::from_static(SHARE),
         group_state: Str::from_static(state),
         group_type: Str::from_static(SHARE),
     });
-    (listed.collect(), missing)
+    (listed.collect(), error)
 }
 
-/// Deletes a share group with its offsets; none when there is no such share group here.
-pub(super) async fn delete(cx: &Context, id: &Str) -> Option<DeletableGroupResult> {
+/// Deletes a share group and its offsets. Returns `None` if this node has no such share group.
+pub(super) async fn delete(cx: &RequestContext, id: &Str) -> Option<DeletableGroupResult> {
     let shares = &cx.broker.shares;
-    let hosted = shares.groups_of(id).await.ok()?;
-    if !hosted.look(|groups| groups.contains(id)) {
+    let host = shares.groups_of(id).await.ok()?;
+    if !host.look(|groups| groups.contains(id)) {
         return None;
     }
     let outcome = async {
-        let started = hosted.look(|groups| {
+        let started = host.look(|groups| {
             groups.check_empty(id)?;
             groups.started(id)
         })?;
@@ -174,14 +172,14 @@ pub(super) async fn delete(cx: &Context, id: &Str) -> Option<DeletableGroupResul
             }
         }
         let delete = |groups: &mut ShareGroups| groups.delete(id).map(|records| (records, ()));
-        hosted.change::<(), ErrorCode, _>(shares.now_ms(), delete).await
+        host.change::<(), ErrorCode, _>(shares.now_ms(), delete).await
     };
     let error_code = outcome.await.err().map_or(0, ErrorCode::code);
     Some(DeletableGroupResult { group_id: id.clone(), error_code })
 }
 
 pub(crate) async fn describe_offsets(
-    cx: Context,
+    cx: RequestContext,
     request: DescribeShareGroupOffsetsRequest,
 ) -> DescribeShareGroupOffsetsResponse {
     let mut groups = Vec::with_capacity(request.groups.len());
@@ -193,10 +191,10 @@ pub(crate) async fn describe_offsets(
                 topics,
                 ..Default::default()
             },
-            Err(refusal) => offsets::DescribeShareGroupOffsetsResponseGroup {
+            Err(error) => offsets::DescribeShareGroupOffsetsResponseGroup {
                 group_id,
-                error_code: cx.code(refusal.code),
-                error_message: refusal.text(),
+                error_code: cx.code(error.code),
+                error_message: error.text(),
                 ..Default::default()
             },
         });
@@ -205,17 +203,17 @@ pub(crate) async fn describe_offsets(
 }
 
 async fn offsets_of(
-    cx: &Context,
+    cx: &RequestContext,
     group: offsets::DescribeShareGroupOffsetsRequestGroup,
-) -> Result<Vec<offsets::DescribeShareGroupOffsetsResponseTopic>, Refusal> {
+) -> Result<Vec<offsets::DescribeShareGroupOffsetsResponseTopic>, ApiError> {
     let id = &*group.group_id;
     cx.authorize(Operation::Describe, Resource::Group(id))?;
-    has_id(id)?;
-    let hosted = cx.broker.shares.groups_of(id).await?;
-    // as in Apache Kafka, a group that is not there has read nothing yet
-    let started = hosted.look(|groups| groups.started(id)).unwrap_or_default();
+    require_id(id)?;
+    let host = cx.broker.shares.groups_of(id).await?;
+    // As in Apache Kafka, an unknown group is reported as having no offsets.
+    let started = host.look(|groups| groups.started(id)).unwrap_or_default();
     let image = cx.image();
-    let wanted: Vec<(Str, Vec<i32>)> = match group.topics {
+    let requested: Vec<(Str, Vec<i32>)> = match group.topics {
         Some(topics) => topics.into_iter().map(|t| (t.topic_name, t.partitions)).collect(),
         None => started
             .values()
@@ -223,18 +221,18 @@ async fn offsets_of(
             .map(|(name, partitions)| (Str::from(&**name), partitions.iter().copied().collect()))
             .collect(),
     };
-    let mut answer = Vec::with_capacity(wanted.len());
-    for (topic_name, indexes) in wanted {
+    let mut response = Vec::with_capacity(requested.len());
+    for (topic_name, indexes) in requested {
         let allowed = cx.authorize(Operation::Describe, Resource::Topic(&topic_name));
         let topic = allowed.and(lookup::topic(&image, false, &topic_name, Uuid::nil()));
         let topic_id = topic.as_ref().map_or(Uuid::nil(), |topic| topic.id);
         let mut partitions = Vec::with_capacity(indexes.len());
         for partition in indexes {
             let outcome = match topic.as_ref().map(|topic| topic.id) {
-                Err(ErrorCode::UnknownTopicOrPartition) => Ok(nothing_read(partition)),
+                Err(ErrorCode::UnknownTopicOrPartition) => Ok(no_offset(partition)),
                 Ok(topic) => {
                     let key = StateKey { group: id.to_owned(), topic, partition };
-                    standing(cx, &image, &key).await
+                    partition_offsets(cx, &image, &key).await
                 }
                 Err(code) => Err(*code),
             };
@@ -249,17 +247,17 @@ async fn offsets_of(
                 }
             }));
         }
-        answer.push(offsets::DescribeShareGroupOffsetsResponseTopic {
+        response.push(offsets::DescribeShareGroupOffsetsResponseTopic {
             topic_name,
             topic_id,
             partitions,
         });
     }
-    Ok(answer)
+    Ok(response)
 }
 
-/// A partition that a group has not begun to read.
-fn nothing_read(partition_index: i32) -> offsets::DescribeShareGroupOffsetsResponsePartition {
+/// Returns the entry for a partition that the group has not started consuming.
+fn no_offset(partition_index: i32) -> offsets::DescribeShareGroupOffsetsResponsePartition {
     offsets::DescribeShareGroupOffsetsResponsePartition {
         partition_index,
         start_offset: NO_OFFSET,
@@ -268,18 +266,18 @@ fn nothing_read(partition_index: i32) -> offsets::DescribeShareGroupOffsetsRespo
     }
 }
 
-async fn standing(
-    cx: &Context,
+async fn partition_offsets(
+    cx: &RequestContext,
     image: &Image,
     key: &StateKey,
 ) -> Result<offsets::DescribeShareGroupOffsetsResponsePartition, ErrorCode> {
     let summary = cx.broker.shares.summary(key).await?;
     let topic = image.topic_by_id(key.topic).ok_or(ErrorCode::UnknownTopicId)?;
-    // only a replica here tells where the log ends
+    // Lag needs the high watermark, which is available only from a local replica.
     let replica =
         lookup::raft_group(topic, key.partition).and_then(|group| lookup::replica(cx, group));
-    let known = summary.start_offset != NO_OFFSET && summary.complete >= 0;
-    let lag = replica.ok().filter(|_| known).map_or(-1, |handle| {
+    let has_state = summary.start_offset != NO_OFFSET && summary.complete >= 0;
+    let lag = replica.ok().filter(|_| has_state).map_or(-1, |handle| {
         let end = handle.offsets().high_watermark;
         (end - summary.start_offset - i64::from(summary.complete)).max(0)
     });
@@ -293,38 +291,38 @@ async fn standing(
 }
 
 pub(crate) async fn alter_offsets(
-    cx: Context,
+    cx: RequestContext,
     request: AlterShareGroupOffsetsRequest,
 ) -> AlterShareGroupOffsetsResponse {
     let id = request.group_id.clone();
-    let reservation = match may_alter(&cx, Operation::Read, &id).await {
-        // As in Apache Kafka, offsets make a group that is not there, unless the name is taken.
-        Err(Refusal { code: ErrorCode::GroupIdNotFound, .. }) => {
+    let reservation = match check_alterable(&cx, Operation::Read, &id).await {
+        // As in Apache Kafka, this creates the group unless another group type uses the ID.
+        Err(ApiError { code: ErrorCode::GroupIdNotFound, .. }) => {
             reserve_for_share(&cx, &id).await.map(Some)
         }
-        known => known.map(|()| None),
+        checked => checked.map(|()| None),
     };
-    if let Err(refusal) = &reservation {
+    if let Err(error) = &reservation {
         return AlterShareGroupOffsetsResponse {
-            error_code: cx.code(refusal.code),
-            error_message: refusal.text(),
+            error_code: cx.code(error.code),
+            error_message: error.text(),
             ..Default::default()
         };
     }
     let image = cx.image();
     let mut responses = Vec::with_capacity(request.topics.len());
-    for asked in request.topics {
-        let allowed = cx.authorize(Operation::Read, Resource::Topic(&asked.topic_name));
-        let topic = allowed.and(lookup::topic(&image, false, &asked.topic_name, Uuid::nil()));
-        let mut partitions = Vec::with_capacity(asked.partitions.len());
-        for partition in &asked.partitions {
+    for requested in request.topics {
+        let allowed = cx.authorize(Operation::Read, Resource::Topic(&requested.topic_name));
+        let topic = allowed.and(lookup::topic(&image, false, &requested.topic_name, Uuid::nil()));
+        let mut partitions = Vec::with_capacity(requested.partitions.len());
+        for partition in &requested.partitions {
             let outcome = match &topic {
                 Ok(topic) => {
                     let index = partition.partition_index;
                     let exists = lookup::raft_group(topic, index).map(|_| ());
-                    let place = (topic.id, topic.name.to_string(), index);
+                    let target = (topic.id, topic.name.to_string(), index);
                     match exists {
-                        Ok(()) => reset(&cx, &id, place, partition.start_offset).await,
+                        Ok(()) => reset(&cx, &id, target, partition.start_offset).await,
                         Err(code) => Err(code),
                     }
                 }
@@ -339,27 +337,27 @@ pub(crate) async fn alter_offsets(
         }
         responses.push(alter::AlterShareGroupOffsetsResponseTopic {
             topic_id: topic.map_or(Uuid::nil(), |topic| topic.id),
-            topic_name: asked.topic_name,
+            topic_name: requested.topic_name,
             partitions,
         });
     }
     AlterShareGroupOffsetsResponse { responses, ..Default::default() }
 }
 
-/// Whether the group's offsets may be changed: it is there and nobody reads.
-async fn may_alter(cx: &Context, op: Operation, id: &str) -> Result<(), Refusal> {
+/// Checks that the client is authorized and that the group exists and is empty.
+async fn check_alterable(cx: &RequestContext, op: Operation, id: &str) -> Result<(), ApiError> {
     cx.authorize(op, Resource::Group(id))?;
-    has_id(id)?;
-    let hosted = cx.broker.shares.groups_of(id).await?;
-    hosted.look(|groups| groups.check_empty(id)).map_err(|code| match code {
+    require_id(id)?;
+    let host = cx.broker.shares.groups_of(id).await?;
+    host.look(|groups| groups.check_empty(id)).map_err(|code| match code {
         ErrorCode::GroupIdNotFound => not_found(id),
-        code => Refusal::from(code),
+        code => ApiError::from(code),
     })
 }
 
-/// Begins one share partition anew.
+/// Reinitializes a share partition at `start_offset`.
 async fn reset(
-    cx: &Context,
+    cx: &RequestContext,
     id: &str,
     (topic, name, partition): (Uuid, String, i32),
     start_offset: i64,
@@ -367,37 +365,37 @@ async fn reset(
     let shares = &cx.broker.shares;
     let key = StateKey { group: id.to_owned(), topic, partition };
     let summary = shares.summary(&key).await?;
-    let hosted = shares.groups_of(id).await?;
-    let places = [(topic, name, partition)];
-    let note = |groups: &mut ShareGroups| Ok((groups.start(id, &places), ()));
-    hosted.change::<(), ErrorCode, _>(shares.now_ms(), note).await?;
+    let host = shares.groups_of(id).await?;
+    let targets = [(topic, name, partition)];
+    let register = |groups: &mut ShareGroups| Ok((groups.start(id, &targets), ()));
+    host.change::<(), ErrorCode, _>(shares.now_ms(), register).await?;
     shares.initialize_state(&key, summary.state_epoch.saturating_add(1), start_offset).await
 }
 
 pub(crate) async fn delete_offsets(
-    cx: Context,
+    cx: RequestContext,
     request: DeleteShareGroupOffsetsRequest,
 ) -> DeleteShareGroupOffsetsResponse {
     let id = request.group_id.clone();
-    if let Err(refusal) = may_alter(&cx, Operation::Delete, &id).await {
+    if let Err(error) = check_alterable(&cx, Operation::Delete, &id).await {
         return DeleteShareGroupOffsetsResponse {
-            error_code: cx.code(refusal.code),
-            error_message: refusal.text(),
+            error_code: cx.code(error.code),
+            error_message: error.text(),
             ..Default::default()
         };
     }
     let image = cx.image();
     let mut responses = Vec::with_capacity(request.topics.len());
-    for asked in request.topics {
-        let allowed = cx.authorize(Operation::Read, Resource::Topic(&asked.topic_name));
-        let topic = allowed.and(lookup::topic(&image, false, &asked.topic_name, Uuid::nil()));
+    for requested in request.topics {
+        let allowed = cx.authorize(Operation::Read, Resource::Topic(&requested.topic_name));
+        let topic = allowed.and(lookup::topic(&image, false, &requested.topic_name, Uuid::nil()));
         let topic = topic.map(|topic| topic.id);
         let outcome = match topic {
-            Ok(topic) => forget(&cx, &id, topic).await,
+            Ok(topic) => delete_topic_offsets(&cx, &id, topic).await,
             Err(code) => Err(code),
         };
         responses.push(delete::DeleteShareGroupOffsetsResponseTopic {
-            topic_name: asked.topic_name,
+            topic_name: requested.topic_name,
             topic_id: outcome.and(topic).unwrap_or_default(),
             error_code: cx.code(outcome.err().unwrap_or(ErrorCode::None)),
             error_message: outcome.err().map(|code| Str::from_static(code.text())),
@@ -406,11 +404,11 @@ pub(crate) async fn delete_offsets(
     DeleteShareGroupOffsetsResponse { responses, ..Default::default() }
 }
 
-/// Forgets a topic's offsets in one group.
-async fn forget(cx: &Context, id: &str, topic: Uuid) -> Result<(), ErrorCode> {
+/// Deletes a group's offsets for one topic.
+async fn delete_topic_offsets(cx: &RequestContext, id: &str, topic: Uuid) -> Result<(), ErrorCode> {
     let shares = &cx.broker.shares;
-    let hosted = shares.groups_of(id).await?;
-    let started = hosted.look(|groups| groups.started(id))?;
+    let host = shares.groups_of(id).await?;
+    let started = host.look(|groups| groups.started(id))?;
     let Some((_, partitions)) = started.get(&topic) else {
         return Err(ErrorCode::UnknownTopicOrPartition);
     };
@@ -419,34 +417,44 @@ async fn forget(cx: &Context, id: &str, topic: Uuid) -> Result<(), ErrorCode> {
         shares.delete_state(&StateKey { group: id.to_owned(), topic, partition }).await?;
     }
     let forget = |groups: &mut ShareGroups| Ok((groups.forget(id, &[topic]), ()));
-    hosted.change::<(), ErrorCode, _>(shares.now_ms(), forget).await
+    host.change::<(), ErrorCode, _>(shares.now_ms(), forget).await
 }
 
-/// A request between nodes about share partitions' state.
-macro_rules! between_nodes {
+/// Defines a handler for an inter-node share state request.
+macro_rules! inter_node_handler {
     ($name:ident, $serve:ident, $request:ident, $response:ident) => {
-        pub(crate) async fn $name(cx: Context, request: $request) -> $response {
+        pub(crate) async fn $name(cx: RequestContext, request: $request) -> $response {
             let allowed = cx.authorize(Operation::ClusterAction, Resource::Cluster);
             cx.broker.shares.$serve(request, allowed).await
         }
     };
 }
 
-between_nodes!(
+inter_node_handler!(
     initialize_state,
     serve_initialize,
     InitializeShareGroupStateRequest,
     InitializeShareGroupStateResponse
 );
-between_nodes!(read_state, serve_read, ReadShareGroupStateRequest, ReadShareGroupStateResponse);
-between_nodes!(write_state, serve_write, WriteShareGroupStateRequest, WriteShareGroupStateResponse);
-between_nodes!(
+inter_node_handler!(
+    read_state,
+    serve_read,
+    ReadShareGroupStateRequest,
+    ReadShareGroupStateResponse
+);
+inter_node_handler!(
+    write_state,
+    serve_write,
+    WriteShareGroupStateRequest,
+    WriteShareGroupStateResponse
+);
+inter_node_handler!(
     delete_state,
     serve_delete,
     DeleteShareGroupStateRequest,
     DeleteShareGroupStateResponse
 );
-between_nodes!(
+inter_node_handler!(
     read_summary,
     serve_summary,
     ReadShareGroupStateSummaryRequest,

@@ -1,5 +1,5 @@
-//! Streams groups (KIP-1071): authorisation, and the making of the topics that an application
-//! waits for; everything else is in the coordinator.
+//! Streams groups (KIP-1071): authorization and internal topic creation. The coordinator handles
+//! everything else.
 
 use std::collections::BTreeSet;
 
@@ -17,117 +17,119 @@ use super::group_kinds::exclude_share;
 use super::groups::{may_see_topics, split};
 use super::topics::{authorize_creation, create_missing};
 use crate::access::{Operation, Resource};
-use crate::context::{Context, Refusal};
+use crate::context::{ApiError, RequestContext};
 
-/// The status MISSING_INTERNAL_TOPICS.
+/// A heartbeat status code.
 const MISSING_INTERNAL_TOPICS: i8 = 3;
 
 pub(crate) async fn heartbeat(
-    cx: Context,
+    cx: RequestContext,
     request: StreamsGroupHeartbeatRequest,
 ) -> StreamsGroupHeartbeatResponse {
     let reservation = match check(&cx, &request) {
         Ok(()) => exclude_share(&cx, &request.group_id, "streams", request.member_epoch == 0).await,
-        Err(refusal) => Err(refusal),
+        Err(error) => Err(error),
     };
-    if let Err(refusal) = &reservation {
+    if let Err(error) = &reservation {
         return StreamsGroupHeartbeatResponse {
-            error_code: cx.code(refusal.code),
-            error_message: refusal.text(),
+            error_code: cx.code(error.code),
+            error_message: error.text(),
             status: Some(Vec::new()),
             ..Default::default()
         };
     }
     let coordinators = &cx.broker.coordinators;
     let (mut response, missing) = coordinators.streams_group_heartbeat(cx.caller(), request).await;
-    cx.count(response.error_code);
+    cx.count_error(response.error_code);
     if !missing.is_empty() {
         let failures = create(&cx, &missing).await;
         let statuses = response.status.iter_mut().flatten();
-        let about = |status: &&mut _| is_about_internal_topics(status);
-        if let (Some(status), false) = (statuses.into_iter().find(about), failures.is_empty()) {
-            let told = format!("{}; {}", status.status_detail, failures.join("; "));
-            status.status_detail = told.into();
+        let is_relevant = |status: &&mut _| reports_missing_topics(status);
+        if let (Some(status), false) = (statuses.into_iter().find(is_relevant), failures.is_empty())
+        {
+            let detail = format!("{}; {}", status.status_detail, failures.join("; "));
+            status.status_detail = detail.into();
         }
     }
     response
 }
 
-fn is_about_internal_topics(
+fn reports_missing_topics(
     status: &headrace_wire::messages::streams_group_heartbeat::Status,
 ) -> bool {
     status.status_code == MISSING_INTERNAL_TOPICS
 }
 
-fn check(cx: &Context, request: &StreamsGroupHeartbeatRequest) -> Result<(), Refusal> {
+fn check(cx: &RequestContext, request: &StreamsGroupHeartbeatRequest) -> Result<(), ApiError> {
     cx.authorize(Operation::Read, Resource::Group(&request.group_id))?;
     let Some(topology) = &request.topology else { return Ok(()) };
-    let (image, topics) = (cx.image(), required(topology));
+    let (image, topics) = (cx.image(), required_topics(topology));
     let internal = |name: &&&Str| image.topic(name).is_some_and(|topic| topic.internal);
     let internal: Vec<&str> = topics.iter().filter(internal).map(|name| &***name).collect();
     if !internal.is_empty() {
         let names = internal.join(",");
-        let why = format!(
+        let reason = format!(
             "Use of Kafka internal topics {names} in a Kafka Streams topology is prohibited."
         );
-        return Err(Refusal::new(ErrorCode::StreamsInvalidTopology, why));
+        return Err(ApiError::new(ErrorCode::StreamsInvalidTopology, reason));
     }
-    let bad: Vec<&str> =
+    let invalid: Vec<&str> =
         topics.iter().map(|name| &***name).filter(|name| names::check(name).is_err()).collect();
-    if !bad.is_empty() {
-        let why = format!("Topic names {} are not valid topic names.", bad.join(","));
-        return Err(Refusal::new(ErrorCode::StreamsInvalidTopology, why));
+    if !invalid.is_empty() {
+        let reason = format!("Topic names {} are not valid topic names.", invalid.join(","));
+        return Err(ApiError::new(ErrorCode::StreamsInvalidTopology, reason));
     }
     cx.authorize_topics(Operation::Describe, topics)?;
     Ok(())
 }
 
-fn required(topology: &Topology) -> BTreeSet<&Str> {
-    let each = topology.subtopologies.iter().flat_map(|one| {
-        let internal = one.repartition_source_topics.iter().chain(&one.state_changelog_topics);
-        let sinks = one.source_topics.iter().chain(&one.repartition_sink_topics);
+fn required_topics(topology: &Topology) -> BTreeSet<&Str> {
+    let topics = topology.subtopologies.iter().flat_map(|subtopology| {
+        let internal =
+            subtopology.repartition_source_topics.iter().chain(&subtopology.state_changelog_topics);
+        let sinks = subtopology.source_topics.iter().chain(&subtopology.repartition_sink_topics);
         sinks.chain(internal.map(|topic| &topic.name))
     });
-    each.collect()
+    topics.collect()
 }
 
-/// Has the topics made that may be; what went wrong.
-async fn create(cx: &Context, missing: &[CreatableTopic]) -> Vec<String> {
+/// Creates the missing topics if authorized, and returns any failure messages.
+async fn create(cx: &RequestContext, missing: &[CreatableTopic]) -> Vec<String> {
     let names = missing.iter().map(|topic| &*topic.name);
-    let refused: Vec<&str> = names.filter(|name| authorize_creation(cx, name).is_err()).collect();
-    if !refused.is_empty() {
-        return vec![format!("Unauthorized to CREATE on topics {}.", refused.join(", "))];
+    let rejected: Vec<&str> = names.filter(|name| authorize_creation(cx, name).is_err()).collect();
+    if !rejected.is_empty() {
+        return vec![format!("Unauthorized to CREATE on topics {}.", rejected.join(", "))];
     }
     create_missing(cx, missing).await
 }
 
 pub(crate) async fn describe(
-    cx: Context,
+    cx: RequestContext,
     mut request: StreamsGroupDescribeRequest,
 ) -> StreamsGroupDescribeResponse {
     let operations = request.include_authorized_operations;
     let names = std::mem::take(&mut request.group_ids);
-    let (allowed, mut refused) = split(&cx, Operation::Describe, names);
+    let (allowed, mut rejected) = split(&cx, Operation::Describe, names);
     let (unnamed, allowed) = allowed.into_iter().partition(|id: &Str| id.is_empty());
-    refused.extend(Vec::into_iter(unnamed).map(|id| (id, ErrorCode::InvalidGroupId)));
+    rejected.extend(Vec::into_iter(unnamed).map(|id| (id, ErrorCode::InvalidGroupId)));
     request.group_ids = allowed;
     let mut response = cx.broker.coordinators.streams_group_describe(cx.caller(), request).await;
     for group in &mut response.groups {
-        if let Err(refusal) = may_see_topics(&cx, topics_of(group).into_iter()) {
+        if let Err(error) = may_see_topics(&cx, topics_of(group).into_iter()) {
             *group = DescribedGroup {
                 group_id: group.group_id.clone(),
-                error_code: refusal.code.code(),
-                error_message: refusal.text(),
+                error_code: error.code.code(),
+                error_message: error.text(),
                 ..Default::default()
             };
         }
-        cx.count(group.error_code);
+        cx.count_error(group.error_code);
         if operations && group.error_code == 0 {
             let resource = Resource::Group(&group.group_id);
             group.authorized_operations = cx.session.authorized_operations(resource);
         }
     }
-    response.groups.extend(refused.into_iter().map(|(group_id, error)| DescribedGroup {
+    response.groups.extend(rejected.into_iter().map(|(group_id, error)| DescribedGroup {
         group_id,
         error_code: cx.code(error),
         ..Default::default()
@@ -135,12 +137,13 @@ pub(crate) async fn describe(
     response
 }
 
-/// Every topic of a group's topology.
+/// Returns every topic of a group's topology.
 fn topics_of(group: &DescribedGroup) -> Vec<&str> {
     let subtopologies = group.topology.iter().flat_map(|topology| &topology.subtopologies);
-    let topics = subtopologies.flatten().flat_map(|one| {
-        let internal = one.repartition_source_topics.iter().chain(&one.state_changelog_topics);
-        let named = one.source_topics.iter().chain(&one.repartition_sink_topics);
+    let topics = subtopologies.flatten().flat_map(|subtopology| {
+        let internal =
+            subtopology.repartition_source_topics.iter().chain(&subtopology.state_changelog_topics);
+        let named = subtopology.source_topics.iter().chain(&subtopology.repartition_sink_topics);
         named.chain(internal.map(|topic| &topic.name))
     });
     topics.map(|name| &**name).collect()

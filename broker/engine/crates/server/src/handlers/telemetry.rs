@@ -1,5 +1,5 @@
-//! GetTelemetrySubscriptions and PushTelemetry (KIP-714). What arrives is counted and named in the
-//! log at debug; its content is not kept.
+//! GetTelemetrySubscriptions and PushTelemetry (KIP-714). Pushes are counted and logged at debug
+//! level; their payload is discarded.
 
 use headrace_wire::messages::{
     GetTelemetrySubscriptionsRequest, GetTelemetrySubscriptionsResponse, PushTelemetryRequest,
@@ -9,42 +9,42 @@ use headrace_wire::{ErrorCode, Str};
 use uuid::Uuid;
 
 use super::topics::fresh_id;
-use crate::context::Context;
+use crate::context::RequestContext;
 use crate::telemetry::Client;
 
-/// The largest push, compressed: Kafka's `telemetry.max.bytes`.
+/// Kafka's `telemetry.max.bytes`, the maximum compressed payload size.
 const MAX_BYTES: i32 = 1 << 20;
-/// Kafka's numbers of codecs, the preferred one first: zstd, lz4, gzip, snappy.
+/// Codec IDs in order of preference: zstd, lz4, gzip, snappy.
 const CODECS: [i8; 4] = [4, 3, 1, 2];
 const UNCOMPRESSED: i8 = 0;
 
-/// Ids that name no topic and no client.
+/// Kafka reserves the UUIDs 0 and 1.
 fn is_reserved(id: Uuid) -> bool {
     id.is_nil() || id.as_u128() == 1
 }
 
-fn client(cx: &Context, instance: Uuid) -> Client<'_> {
+fn client(cx: &RequestContext, instance: Uuid) -> Client<'_> {
     let client_id = cx.client_id.as_deref().unwrap_or_default();
     Client { instance, client_id, session: &cx.session }
 }
 
 pub(crate) async fn get_telemetry_subscriptions(
-    cx: Context,
+    cx: RequestContext,
     request: GetTelemetrySubscriptionsRequest,
 ) -> GetTelemetrySubscriptionsResponse {
-    let asked = request.client_instance_id;
-    let instance = if asked.is_nil() { fresh_id(&cx) } else { asked };
-    let wanted = client(&cx, instance).subscription(&cx.image());
+    let requested = request.client_instance_id;
+    let instance = if requested.is_nil() { fresh_id(&cx) } else { requested };
+    let subscription = client(&cx, instance).subscription(&cx.image());
     let now_ms = cx.broker.env.clock.now_ms();
-    match cx.broker.telemetry.ask(instance, &wanted, now_ms) {
+    match cx.broker.telemetry.ask(instance, &subscription, now_ms) {
         Ok(subscription_id) => GetTelemetrySubscriptionsResponse {
             client_instance_id: instance,
             subscription_id,
             accepted_compression_types: CODECS.to_vec(),
-            push_interval_ms: wanted.interval_ms,
+            push_interval_ms: subscription.interval_ms,
             telemetry_max_bytes: MAX_BYTES,
             delta_temporality: true,
-            requested_metrics: wanted.metrics.iter().map(Str::from).collect(),
+            requested_metrics: subscription.metrics.iter().map(Str::from).collect(),
             ..Default::default()
         },
         Err(error) => {
@@ -54,22 +54,22 @@ pub(crate) async fn get_telemetry_subscriptions(
 }
 
 pub(crate) async fn push_telemetry(
-    cx: Context,
+    cx: RequestContext,
     request: PushTelemetryRequest,
 ) -> PushTelemetryResponse {
     let error_code = cx.code(push(&cx, &request).err().unwrap_or(ErrorCode::None));
     PushTelemetryResponse { error_code, ..Default::default() }
 }
 
-fn push(cx: &Context, request: &PushTelemetryRequest) -> Result<(), ErrorCode> {
+fn push(cx: &RequestContext, request: &PushTelemetryRequest) -> Result<(), ErrorCode> {
     let instance = request.client_instance_id;
     if is_reserved(instance) {
         return Err(ErrorCode::InvalidRequest);
     }
-    let wanted = client(cx, instance).subscription(&cx.image());
+    let subscription = client(cx, instance).subscription(&cx.image());
     let now_ms = cx.broker.env.clock.now_ms();
-    let (named, last) = (request.subscription_id, request.terminating);
-    cx.broker.telemetry.push(instance, &wanted, named, last, now_ms)?;
+    let (subscription_id, terminating) = (request.subscription_id, request.terminating);
+    cx.broker.telemetry.push(instance, &subscription, subscription_id, terminating, now_ms)?;
     let codec = request.compression_type;
     if codec != UNCOMPRESSED && !CODECS.contains(&codec) {
         return Err(ErrorCode::UnsupportedCompressionType);

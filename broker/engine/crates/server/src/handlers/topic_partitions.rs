@@ -1,4 +1,4 @@
-//! DescribeTopicPartitions (KIP-966): topics by name, page by page.
+//! DescribeTopicPartitions (KIP-966): paginated topic descriptions.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -7,53 +7,53 @@ use headrace_cluster::controller::names;
 use headrace_cluster::image::{Image, Partition, Topic};
 use headrace_wire::messages::describe_topic_partitions::{
     DescribeTopicPartitionsResponseCursor as NextCursor,
-    DescribeTopicPartitionsResponsePartition as PartitionLine,
-    DescribeTopicPartitionsResponseTopic as TopicLine,
+    DescribeTopicPartitionsResponsePartition as PartitionEntry,
+    DescribeTopicPartitionsResponseTopic as TopicEntry,
 };
 use headrace_wire::messages::{DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse};
 use headrace_wire::{ErrorCode, Str};
 
 use crate::access::{Operation, Resource};
-use crate::context::Context;
+use crate::context::RequestContext;
 
-/// Partitions of one response at most; Kafka's `max.request.partition.size.limit`.
+/// Kafka's `max.request.partition.size.limit`.
 const MAX_PARTITIONS: usize = 2_000;
 
 pub(crate) async fn describe_topic_partitions(
-    cx: Context,
+    cx: RequestContext,
     request: DescribeTopicPartitionsRequest,
 ) -> DescribeTopicPartitionsResponse {
     let image = cx.image();
-    let every = request.topics.is_empty();
-    let mut names: BTreeSet<Str> = match every {
+    let all_topics = request.topics.is_empty();
+    let mut names: BTreeSet<Str> = match all_topics {
         true => image.topics().map(|topic| Str::from(&*topic.name)).collect(),
         false => request.topics.iter().map(|topic| topic.name.clone()).collect(),
     };
     let (from, first) = match &request.cursor {
         Some(cursor) => match usize::try_from(cursor.partition_index) {
             Ok(first) => (Some(cursor.topic_name.clone()), first),
-            Err(_) => return refused(&cx, &names, ErrorCode::InvalidRequest),
+            Err(_) => return error_response(&cx, &names, ErrorCode::InvalidRequest),
         },
         None => (None, 0),
     };
     names.retain(|name| from.as_ref().is_none_or(|from| name >= from));
-    let may_see = |name: &&Str| match every {
+    let is_visible = |name: &&Str| match all_topics {
         true => cx.may(Operation::Describe, Resource::Topic(name)),
         false => cx.authorize(Operation::Describe, Resource::Topic(name)).is_ok(),
     };
-    let (seen, hidden): (Vec<&Str>, Vec<&Str>) = names.iter().partition(may_see);
+    let (visible, hidden): (Vec<&Str>, Vec<&Str>) = names.iter().partition(is_visible);
     let limit = usize::try_from(request.response_partition_limit).unwrap_or(1);
-    let mut left = limit.clamp(1, MAX_PARTITIONS);
+    let mut remaining = limit.clamp(1, MAX_PARTITIONS);
     let mut response = DescribeTopicPartitionsResponse::default();
-    for name in seen {
-        if left == 0 {
+    for name in visible {
+        if remaining == 0 {
             response.next_cursor = Some(cursor(name, 0));
             break;
         }
         let Some(topic) = image.topic(name) else {
-            if !every {
+            if !all_topics {
                 let operations = cx.session.authorized_operations(Resource::Topic(name));
-                response.topics.push(TopicLine {
+                response.topics.push(TopicEntry {
                     topic_authorized_operations: operations,
                     ..failed(&cx, name, unknown(name))
                 });
@@ -61,24 +61,24 @@ pub(crate) async fn describe_topic_partitions(
             continue;
         };
         let start = if from.as_ref() == Some(name) { first } else { 0 };
-        let (line, next) = describe(&cx, &image, topic, start, left);
-        left -= line.partitions.len();
-        response.topics.push(line);
+        let (entry, next) = describe(&cx, &image, topic, start, remaining);
+        remaining -= entry.partitions.len();
+        response.topics.push(entry);
         if let Some(next) = next {
             response.next_cursor = Some(cursor(name, next));
             break;
         }
     }
-    if !every {
-        let refused = |name: &&Str| failed(&cx, name, ErrorCode::TopicAuthorizationFailed);
-        response.topics.extend(hidden.iter().map(refused));
+    if !all_topics {
+        let denied = |name: &&Str| failed(&cx, name, ErrorCode::TopicAuthorizationFailed);
+        response.topics.extend(hidden.iter().map(denied));
     }
     response
 }
 
-/// A request that makes no sense has its error at every topic: there is no other place for it.
-fn refused(
-    cx: &Context,
+/// The response has no top-level error code, so the error is set on every topic.
+fn error_response(
+    cx: &RequestContext,
     names: &BTreeSet<Str>,
     error: ErrorCode,
 ) -> DescribeTopicPartitionsResponse {
@@ -93,28 +93,31 @@ fn unknown(name: &str) -> ErrorCode {
     }
 }
 
-fn failed(cx: &Context, name: &Str, error: ErrorCode) -> TopicLine {
-    TopicLine { error_code: cx.code(error), name: Some(name.clone()), ..Default::default() }
+fn failed(cx: &RequestContext, name: &Str, error: ErrorCode) -> TopicEntry {
+    TopicEntry { error_code: cx.code(error), name: Some(name.clone()), ..Default::default() }
 }
 
 fn cursor(name: &Str, partition_index: i32) -> NextCursor {
     NextCursor { topic_name: name.clone(), partition_index }
 }
 
-/// At most `limit` partitions from `start` on, and the first one that is left.
+/// Describes up to `limit` partitions from `start`, and returns the next index if more remain.
 fn describe(
-    cx: &Context,
+    cx: &RequestContext,
     image: &Image,
     topic: &Arc<Topic>,
     start: usize,
     limit: usize,
-) -> (TopicLine, Option<i32>) {
+) -> (TopicEntry, Option<i32>) {
     let indexed = topic.partitions.iter().zip(0..);
-    let partitions: Vec<PartitionLine> =
-        indexed.skip(start).take(limit).map(|(one, at)| partition(cx, image, one, at)).collect();
+    let partitions: Vec<PartitionEntry> = indexed
+        .skip(start)
+        .take(limit)
+        .map(|(metadata, index)| partition(cx, image, metadata, index))
+        .collect();
     let end = start.saturating_add(partitions.len());
     let next = (end < topic.partitions.len()).then(|| i32::try_from(end).unwrap_or(i32::MAX));
-    let line = TopicLine {
+    let entry = TopicEntry {
         name: Some(Str::from(&*topic.name)),
         topic_id: topic.id,
         is_internal: topic.internal,
@@ -122,26 +125,31 @@ fn describe(
         topic_authorized_operations: cx.session.authorized_operations(Resource::Topic(&topic.name)),
         ..Default::default()
     };
-    (line, next)
+    (entry, next)
 }
 
-fn partition(cx: &Context, image: &Image, of: &Partition, at: i32) -> PartitionLine {
+fn partition(
+    cx: &RequestContext,
+    image: &Image,
+    metadata: &Partition,
+    index: i32,
+) -> PartitionEntry {
     let alive = |id: &i32| cx.node().is_alive(*id) && image.node(*id).is_some();
-    let leader = cx.live_leader(of.group).filter(|i| cx.reachable(image, i.leader).is_some());
-    let known = leader.as_ref();
-    PartitionLine {
-        partition_index: at,
-        leader_id: known.map_or(-1, |info| info.leader),
-        leader_epoch: cx.last_epoch(of.group),
-        replica_nodes: of.replicas.clone(),
+    let leader = cx.live_leader(metadata.group).filter(|i| cx.reachable(image, i.leader).is_some());
+    let live = leader.as_ref();
+    PartitionEntry {
+        partition_index: index,
+        leader_id: live.map_or(-1, |info| info.leader),
+        leader_epoch: cx.last_epoch(metadata.group),
+        replica_nodes: metadata.replicas.clone(),
         isr_nodes: match leader {
             Some(info) => info.in_sync,
-            None => of.replicas.iter().copied().filter(alive).collect(),
+            None => metadata.replicas.iter().copied().filter(alive).collect(),
         },
-        // a leader is elected by a majority here, never from a list of replicas
+        // Raft elects leaders by majority, so there are no eligible leader replicas.
         eligible_leader_replicas: Some(Vec::new()),
         last_known_elr: Some(Vec::new()),
-        offline_replicas: of.replicas.iter().copied().filter(|id| !alive(id)).collect(),
+        offline_replicas: metadata.replicas.iter().copied().filter(|id| !alive(id)).collect(),
         ..Default::default()
     }
 }

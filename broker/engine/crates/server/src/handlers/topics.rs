@@ -1,5 +1,5 @@
-//! CreateTopics, DeleteTopics and CreatePartitions: checked here for what the request alone can
-//! get wrong, decided by the controller, answered when the new partitions can be used.
+//! CreateTopics, DeleteTopics and CreatePartitions. Requests are validated here and applied by the
+//! controller. The response waits until new partitions have leaders.
 
 use std::collections::HashMap;
 use std::hash::Hash;
@@ -26,25 +26,25 @@ use uuid::Uuid;
 use super::await_leaders::{await_leaders, request_timeout, within};
 use super::room::Room;
 use crate::access::{Operation, Resource};
-use crate::context::{code_of, controller_refusal, Context, Refusal};
+use crate::context::{code_of, controller_refusal, ApiError, RequestContext};
 
-/// From these versions on clients are told that they change too many partitions (KIP-599); older
-/// ones are served, and then wait.
-const CREATION_TOLD_FROM: i16 = 6;
-const DELETION_TOLD_FROM: i16 = 5;
-const ADDITION_TOLD_FROM: i16 = 3;
-/// A command gets at least this long, since clients send 0 and mean "do not wait for replicas".
-const LEAST_WAIT: Duration = Duration::from_secs(5);
+/// The first versions that support THROTTLING_QUOTA_EXCEEDED (KIP-599). Older requests are executed
+/// and then throttled.
+const CREATE_TOPICS_STRICT_SINCE: i16 = 6;
+const DELETE_TOPICS_STRICT_SINCE: i16 = 5;
+const CREATE_PARTITIONS_STRICT_SINCE: i16 = 3;
+/// Lower bound on the timeout, since clients send 0 to mean "do not wait for replicas".
+const MIN_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A random topic id (UUID version 4) from the node's own source of randomness.
-pub(super) fn fresh_id(cx: &Context) -> Uuid {
+/// Returns a version 4 UUID from the node's random source.
+pub(super) fn fresh_id(cx: &RequestContext) -> Uuid {
     let random = &cx.broker.env.random;
     let bits = (u128::from(random.next_u64()) << 64) | u128::from(random.next_u64());
     uuid::Builder::from_random_bytes(bits.to_be_bytes()).into_uuid()
 }
 
 /// CREATE on either the topic or the cluster is sufficient.
-pub(super) fn authorize_creation(cx: &Context, topic: &str) -> Result<(), ErrorCode> {
+pub(super) fn authorize_creation(cx: &RequestContext, topic: &str) -> Result<(), ErrorCode> {
     cx.authorize_one_of(&[
         (Operation::Create, Resource::Topic(topic)),
         (Operation::Create, Resource::Cluster),
@@ -52,75 +52,76 @@ pub(super) fn authorize_creation(cx: &Context, topic: &str) -> Result<(), ErrorC
 }
 
 /// Audits topics that were created as a side effect of another request.
-pub(super) fn audit_created(cx: &Context, results: &[TopicResult]) {
+pub(super) fn audit_created(cx: &RequestContext, results: &[TopicResult]) {
     for result in results.iter().filter(|result| result.error.is_none()) {
         cx.audit(Operation::Create, Resource::Topic(&result.name).into(), ErrorCode::None);
     }
 }
 
 pub(crate) async fn create_topics(
-    cx: Context,
+    cx: RequestContext,
     request: CreateTopicsRequest,
 ) -> CreateTopicsResponse {
-    let counts = counted(request.topics.iter().map(|topic| topic.name.clone()));
+    let counts = occurrences(request.topics.iter().map(|topic| topic.name.clone()));
     let image = cx.image();
-    let room = Room::of(&cx);
-    let check = |topic: &CreatableTopic| -> Result<NewTopic, Refusal> {
+    let capacity = Room::of(&cx);
+    let check = |topic: &CreatableTopic| -> Result<NewTopic, ApiError> {
         if counts[&topic.name] > 1 {
-            return Err(twice());
+            return Err(duplicate_topic());
         }
         authorize_creation(&cx, &topic.name)?;
         let topic = new_topic(&cx, topic);
-        let fits = cx.sizes(&image).check_topic(&topic);
-        fits.map_err(|why| Refusal::new(ErrorCode::InvalidConfig, why))?;
+        let size_check = cx.sizes(&image).check_topic(&topic);
+        size_check.map_err(|reason| ApiError::new(ErrorCode::InvalidConfig, reason))?;
         let partitions = match usize::try_from(topic.partitions) {
             Ok(partitions) => partitions,
             Err(_) if !topic.assignments.is_empty() => topic.assignments.len(),
             Err(_) => usize::try_from(image.cluster().num_partitions).unwrap_or(1),
         };
-        let copies = match usize::try_from(topic.replication_factor) {
-            Ok(copies) => copies,
+        let replicas = match usize::try_from(topic.replication_factor) {
+            Ok(replicas) => replicas,
             Err(_) => topic.assignments.first().map_or_else(
                 || usize::try_from(image.cluster().default_replication_factor).unwrap_or(1),
-                |one| one.replicas.len(),
+                |assignment| assignment.replicas.len(),
             ),
         };
-        room.take(partitions, copies)?;
-        cx.mutate(partitions, CREATION_TOLD_FROM)?;
+        capacity.take(partitions, replicas)?;
+        cx.mutate(partitions, CREATE_TOPICS_STRICT_SINCE)?;
         Ok(topic)
     };
     let checked: Vec<_> = request.topics.iter().map(check).collect();
-    let wanted: Vec<NewTopic> =
-        checked.iter().filter_map(|one| one.as_ref().ok()).cloned().collect();
+    let valid: Vec<NewTopic> =
+        checked.iter().filter_map(|topic| topic.as_ref().ok()).cloned().collect();
     let timeout = request_timeout(request.timeout_ms);
     let validate_only = request.validate_only;
     let avoid = cx.dead_nodes(&image);
-    let command = ControllerCommand::CreateTopics { topics: wanted, validate_only, avoid };
-    let done = decide(&cx, timeout, command).await;
-    await_created(&cx, validate_only, &done, timeout).await;
-    let results = merge(checked, done);
-    let answer = |(topic, result): (&CreatableTopic, Result<TopicResult, Refusal>)| match result {
-        Ok(result) => created(&cx, result),
-        Err(refusal) => CreatableTopicResult {
-            name: topic.name.clone(),
-            error_code: cx.code(refusal.code),
-            error_message: refusal.text(),
-            ..no_details()
-        },
-    };
-    let topics = request.topics.iter().zip(results).map(answer).collect();
+    let command = ControllerCommand::CreateTopics { topics: valid, validate_only, avoid };
+    let applied = submit(&cx, timeout, command).await;
+    await_created(&cx, validate_only, &applied, timeout).await;
+    let results = merge(checked, applied);
+    let topic_response =
+        |(topic, result): (&CreatableTopic, Result<TopicResult, ApiError>)| match result {
+            Ok(result) => created(&cx, result),
+            Err(error) => CreatableTopicResult {
+                name: topic.name.clone(),
+                error_code: cx.code(error.code),
+                error_message: error.text(),
+                ..no_details()
+            },
+        };
+    let topics = request.topics.iter().zip(results).map(topic_response).collect();
     let throttle_time_ms = cx.pause_for_mutations();
     CreateTopicsResponse { topics, throttle_time_ms }
 }
 
-/// Has topics made that do not exist; why some could not be.
-pub(super) async fn create_missing(cx: &Context, topics: &[CreatableTopic]) -> Vec<String> {
+/// Creates the topics that do not exist yet, and returns any failure messages.
+pub(super) async fn create_missing(cx: &RequestContext, topics: &[CreatableTopic]) -> Vec<String> {
     let avoid = cx.dead_nodes(&cx.image());
     let topics = topics.iter().map(|topic| new_topic(cx, topic)).collect();
     let command = ControllerCommand::CreateTopics { topics, validate_only: false, avoid };
-    let results = match decide(cx, LEAST_WAIT, command).await {
+    let results = match submit(cx, MIN_TIMEOUT, command).await {
         Ok(results) => results,
-        Err(refusal) => return refusal.text().iter().map(Str::to_string).collect(),
+        Err(error) => return error.text().iter().map(Str::to_string).collect(),
     };
     audit_created(cx, &results);
     let failed = results.into_iter().filter_map(|result| {
@@ -131,115 +132,118 @@ pub(super) async fn create_missing(cx: &Context, topics: &[CreatableTopic]) -> V
 }
 
 pub(crate) async fn delete_topics(
-    cx: Context,
+    cx: RequestContext,
     request: DeleteTopicsRequest,
 ) -> DeleteTopicsResponse {
     let image = cx.image();
-    let named = request.topic_names.iter().map(|name| (Some(name.clone()), Uuid::nil()));
-    let both = request.topics.iter().map(|topic| (topic.name.clone(), topic.topic_id));
-    let asked: Vec<(Option<Str>, Uuid)> = named.chain(both).collect();
-    let counts = counted(asked.iter().cloned());
-    let check = |topic: &(Option<Str>, Uuid)| -> Result<TopicRef, Refusal> {
+    let by_name = request.topic_names.iter().map(|name| (Some(name.clone()), Uuid::nil()));
+    let by_name_or_id = request.topics.iter().map(|topic| (topic.name.clone(), topic.topic_id));
+    let requested: Vec<(Option<Str>, Uuid)> = by_name.chain(by_name_or_id).collect();
+    let counts = occurrences(requested.iter().cloned());
+    let check = |topic: &(Option<Str>, Uuid)| -> Result<TopicRef, ApiError> {
         if counts[topic] > 1 {
-            return Err(twice());
+            return Err(duplicate_topic());
         }
         let (reference, name, exists) = match topic {
             (Some(name), id) if id.is_nil() => {
                 (TopicRef::Name(name.to_string()), Some(&**name), image.topic(name).is_some())
             }
             (None, id) if !id.is_nil() => {
-                let found = image.topic_by_id(*id);
-                (TopicRef::Id(*id), found.map(|topic| &*topic.name), found.is_some())
+                let metadata = image.topic_by_id(*id);
+                (TopicRef::Id(*id), metadata.map(|topic| &*topic.name), metadata.is_some())
             }
             _ => {
-                let why = "a topic is named either by its name or by its id";
-                return Err(Refusal::new(ErrorCode::InvalidRequest, why));
+                let reason = "specify either a topic name or a topic ID";
+                return Err(ApiError::new(ErrorCode::InvalidRequest, reason));
             }
         };
         if let Some(name) = name {
-            // What is not there is said to who may know it.
+            // DESCRIBE is sufficient to learn that a topic does not exist.
             let op = if exists { Operation::Delete } else { Operation::Describe };
-            let any = (Operation::Delete, Resource::Cluster);
-            cx.authorize_one_of(&[(op, Resource::Topic(name)), any])?;
+            let on_cluster = (Operation::Delete, Resource::Cluster);
+            cx.authorize_one_of(&[(op, Resource::Topic(name)), on_cluster])?;
         }
         let partitions =
             name.and_then(|name| image.topic(name)).map(|topic| topic.partitions.len());
-        cx.mutate(partitions.unwrap_or(0), DELETION_TOLD_FROM)?;
+        cx.mutate(partitions.unwrap_or(0), DELETE_TOPICS_STRICT_SINCE)?;
         Ok(reference)
     };
-    let checked: Vec<_> = asked.iter().map(check).collect();
-    let topics = checked.iter().filter_map(|one| one.as_ref().ok()).cloned().collect();
+    let checked: Vec<_> = requested.iter().map(check).collect();
+    let topics = checked.iter().filter_map(|topic| topic.as_ref().ok()).cloned().collect();
     let command = ControllerCommand::DeleteTopics { topics };
-    let done = decide(&cx, request_timeout(request.timeout_ms), command).await;
-    let answer =
-        |((name, id), result): ((Option<Str>, Uuid), Result<TopicResult, Refusal>)| match result {
+    let applied = submit(&cx, request_timeout(request.timeout_ms), command).await;
+    let topic_response =
+        |((name, id), result): ((Option<Str>, Uuid), Result<TopicResult, ApiError>)| match result {
             Ok(result) => DeletableTopicResult {
                 name: Some(Str::from(result.name)).filter(|name| !name.is_empty()).or(name),
                 topic_id: if result.topic_id.is_nil() { id } else { result.topic_id },
                 ..Default::default()
             },
-            Err(refusal) => DeletableTopicResult {
+            Err(error) => DeletableTopicResult {
                 name,
                 topic_id: id,
-                error_code: cx.code(refusal.code),
-                error_message: refusal.text(),
+                error_code: cx.code(error.code),
+                error_message: error.text(),
             },
         };
-    let responses = asked.into_iter().zip(merge(checked, done)).map(answer).collect();
+    let responses =
+        requested.into_iter().zip(merge(checked, applied)).map(topic_response).collect();
     let throttle_time_ms = cx.pause_for_mutations();
     DeleteTopicsResponse { responses, throttle_time_ms }
 }
 
 pub(crate) async fn create_partitions(
-    cx: Context,
+    cx: RequestContext,
     request: CreatePartitionsRequest,
 ) -> CreatePartitionsResponse {
-    let counts = counted(request.topics.iter().map(|topic| topic.name.clone()));
+    let counts = occurrences(request.topics.iter().map(|topic| topic.name.clone()));
     let image = cx.image();
-    let room = Room::of(&cx);
-    let check = |topic: &CreatePartitionsTopic| -> Result<MorePartitions, Refusal> {
+    let capacity = Room::of(&cx);
+    let check = |topic: &CreatePartitionsTopic| -> Result<MorePartitions, ApiError> {
         if counts[&topic.name] > 1 {
-            return Err(twice());
+            return Err(duplicate_topic());
         }
         cx.authorize(Operation::Alter, Resource::Topic(&topic.name))?;
         let assignments = topic.assignments.iter().flatten();
-        let there = image.topic(&topic.name).map_or(&[][..], |topic| &topic.partitions);
-        let (known, copies) = (there.len(), there.first().map_or(1, |p| p.replicas.len()));
-        let more = usize::try_from(topic.count).unwrap_or(0).saturating_sub(known);
-        room.take(more, copies)?;
-        cx.mutate(more, ADDITION_TOLD_FROM)?;
+        let existing = image.topic(&topic.name).map_or(&[][..], |topic| &topic.partitions);
+        let (current, replicas) =
+            (existing.len(), existing.first().map_or(1, |p| p.replicas.len()));
+        let added = usize::try_from(topic.count).unwrap_or(0).saturating_sub(current);
+        capacity.take(added, replicas)?;
+        cx.mutate(added, CREATE_PARTITIONS_STRICT_SINCE)?;
         Ok(MorePartitions {
             name: topic.name.to_string(),
             total: topic.count,
-            assignments: assignments.map(|one| one.broker_ids.clone()).collect(),
+            assignments: assignments.map(|assignment| assignment.broker_ids.clone()).collect(),
         })
     };
     let checked: Vec<_> = request.topics.iter().map(check).collect();
-    let topics = checked.iter().filter_map(|one| one.as_ref().ok()).cloned().collect();
+    let topics = checked.iter().filter_map(|topic| topic.as_ref().ok()).cloned().collect();
     let timeout = request_timeout(request.timeout_ms);
     let validate_only = request.validate_only;
     let avoid = cx.dead_nodes(&image);
     let command = ControllerCommand::CreatePartitions { topics, validate_only, avoid };
-    let done = decide(&cx, timeout, command).await;
-    await_created(&cx, validate_only, &done, timeout).await;
-    let answer = |(topic, result): (&CreatePartitionsTopic, Result<TopicResult, Refusal>)| {
-        let refusal = result.err();
-        CreatePartitionsTopicResult {
-            name: topic.name.clone(),
-            error_code: refusal.as_ref().map_or(0, |refusal| cx.code(refusal.code)),
-            error_message: refusal.and_then(|refusal| refusal.text()),
-        }
-    };
-    let results = request.topics.iter().zip(merge(checked, done)).map(answer).collect();
+    let applied = submit(&cx, timeout, command).await;
+    await_created(&cx, validate_only, &applied, timeout).await;
+    let topic_response =
+        |(topic, result): (&CreatePartitionsTopic, Result<TopicResult, ApiError>)| {
+            let error = result.err();
+            CreatePartitionsTopicResult {
+                name: topic.name.clone(),
+                error_code: error.as_ref().map_or(0, |error| cx.code(error.code)),
+                error_message: error.and_then(|error| error.text()),
+            }
+        };
+    let results = request.topics.iter().zip(merge(checked, applied)).map(topic_response).collect();
     let throttle_time_ms = cx.pause_for_mutations();
     CreatePartitionsResponse { results, throttle_time_ms }
 }
 
-fn new_topic(cx: &Context, topic: &CreatableTopic) -> NewTopic {
-    let assignments = topic
-        .assignments
-        .iter()
-        .map(|one| Assignment { partition: one.partition_index, replicas: one.broker_ids.clone() });
+fn new_topic(cx: &RequestContext, topic: &CreatableTopic) -> NewTopic {
+    let assignments = topic.assignments.iter().map(|entry| Assignment {
+        partition: entry.partition_index,
+        replicas: entry.broker_ids.clone(),
+    });
     let configs = topic.configs.iter();
     NewTopic {
         name: topic.name.to_string(),
@@ -253,9 +257,9 @@ fn new_topic(cx: &Context, topic: &CreatableTopic) -> NewTopic {
     }
 }
 
-fn created(cx: &Context, result: TopicResult) -> CreatableTopicResult {
+fn created(cx: &RequestContext, result: TopicResult) -> CreatableTopicResult {
     let name = Str::from(result.name);
-    // the layout and the configuration are for those who may see the configuration (KIP-525)
+    // Partition count, replication factor and configs require DESCRIBE_CONFIGS (KIP-525).
     if !cx.may(Operation::DescribeConfigs, Resource::Topic(&name)) {
         let topic_config_error_code = cx.code(ErrorCode::TopicAuthorizationFailed);
         let topic_id = result.topic_id;
@@ -287,11 +291,11 @@ fn no_details() -> CreatableTopicResult {
     }
 }
 
-fn twice() -> Refusal {
-    Refusal::new(ErrorCode::InvalidRequest, "the topic is named twice in one request")
+fn duplicate_topic() -> ApiError {
+    ApiError::new(ErrorCode::InvalidRequest, "duplicate topic in request")
 }
 
-fn counted<K: Hash + Eq>(keys: impl Iterator<Item = K>) -> HashMap<K, usize> {
+fn occurrences<K: Hash + Eq>(keys: impl Iterator<Item = K>) -> HashMap<K, usize> {
     let mut counts = HashMap::new();
     for key in keys {
         *counts.entry(key).or_default() += 1;
@@ -299,12 +303,12 @@ fn counted<K: Hash + Eq>(keys: impl Iterator<Item = K>) -> HashMap<K, usize> {
     counts
 }
 
-/// The controller's results, one for each topic of the command, or why there are none.
-async fn decide(
-    cx: &Context,
+/// Submits a command to the controller and returns one result per topic.
+async fn submit(
+    cx: &RequestContext,
     timeout: Duration,
     command: ControllerCommand,
-) -> Result<Vec<TopicResult>, Refusal> {
+) -> Result<Vec<TopicResult>, ApiError> {
     let empty = match &command {
         ControllerCommand::CreateTopics { topics, .. } => topics.is_empty(),
         ControllerCommand::DeleteTopics { topics } => topics.is_empty(),
@@ -314,10 +318,10 @@ async fn decide(
     if empty {
         return Ok(Vec::new());
     }
-    match within(timeout.max(LEAST_WAIT), cx.node().controller_request(command)).await {
+    match within(timeout.max(MIN_TIMEOUT), cx.node().controller_request(command)).await {
         Some(Ok(ControllerReply::Topics(results))) => Ok(results),
         Some(Ok(other)) => {
-            tracing::error!(?other, "the controller answered a topic command with something else");
+            tracing::error!(?other, "unexpected controller response to a topic command");
             Err(ErrorCode::UnknownServerError.into())
         }
         Some(Err(error)) => Err(controller_refusal(error)),
@@ -325,39 +329,39 @@ async fn decide(
     }
 }
 
-/// Created partitions are answered for when they have leaders, or when the time is over: they
-/// exist in either case.
+/// Waits for new partitions to elect leaders. A timeout is not an error, since they already exist.
 async fn await_created(
-    cx: &Context,
+    cx: &RequestContext,
     validate_only: bool,
-    done: &Result<Vec<TopicResult>, Refusal>,
+    applied: &Result<Vec<TopicResult>, ApiError>,
     timeout: Duration,
 ) {
-    if let (Ok(results), false) = (done, validate_only) {
-        let groups: Vec<u64> = results.iter().flat_map(|one| one.groups.iter().copied()).collect();
-        await_leaders(cx, &groups, timeout.max(LEAST_WAIT)).await;
+    if let (Ok(results), false) = (applied, validate_only) {
+        let groups: Vec<u64> =
+            results.iter().flat_map(|topic| topic.groups.iter().copied()).collect();
+        await_leaders(cx, &groups, timeout.max(MIN_TIMEOUT)).await;
     }
 }
 
-/// Puts the controller's results back among the topics that never reached it.
+/// Merges the controller's results with the validation errors, in request order.
 fn merge<T>(
-    checked: Vec<Result<T, Refusal>>,
-    done: Result<Vec<TopicResult>, Refusal>,
-) -> Vec<Result<TopicResult, Refusal>> {
-    let (mut results, failure) = match done {
+    checked: Vec<Result<T, ApiError>>,
+    applied: Result<Vec<TopicResult>, ApiError>,
+) -> Vec<Result<TopicResult, ApiError>> {
+    let (mut results, failure) = match applied {
         Ok(results) => (results.into_iter(), None),
-        Err(refusal) => (Vec::new().into_iter(), Some(refusal)),
+        Err(error) => (Vec::new().into_iter(), Some(error)),
     };
-    let mut next = || -> Result<TopicResult, Refusal> {
-        if let Some(Refusal { code, message }) = &failure {
-            return Err(Refusal { code: *code, message: message.clone() });
+    let mut next = || -> Result<TopicResult, ApiError> {
+        if let Some(ApiError { code, message }) = &failure {
+            return Err(ApiError { code: *code, message: message.clone() });
         }
-        // the controller answers as many as it was asked
+        // The controller returns one result per submitted topic.
         let mut result = results.next().ok_or(ErrorCode::UnknownServerError)?;
         match result.error.take() {
-            Some(error) => Err(Refusal::new(code_of(error.code), error.message)),
+            Some(error) => Err(ApiError::new(code_of(error.code), error.message)),
             None => Ok(result),
         }
     };
-    checked.into_iter().map(|one| one.and_then(|_| next())).collect()
+    checked.into_iter().map(|topic| topic.and_then(|_| next())).collect()
 }

@@ -1,4 +1,4 @@
-//! A producer's calls to its transaction coordinator: add partitions or a group's offsets, end.
+//! AddPartitionsToTxn, AddOffsetsToTxn and EndTxn.
 
 use std::collections::BTreeSet;
 
@@ -18,25 +18,25 @@ use headrace_wire::{ErrorCode, Str};
 use super::lookup;
 use super::producer::ask_with_id;
 use crate::access::{Operation, Resource};
-use crate::context::Context;
+use crate::context::RequestContext;
 
-/// From this version on AddPartitionsToTxn is a broker's, for several transactions.
-const BATCHED_FROM: i16 = 4;
-/// From this version on a partition that was not added makes the transaction abortable.
-const ABORTABLE_FROM: i16 = 5;
-/// From this version on EndTxn moves the epoch on (KIP-890).
-const BUMPS_FROM: i16 = 5;
-/// From this version on these APIs know PRODUCER_FENCED.
-const FENCED_FROM: i16 = 2;
+/// The first inter-broker version of AddPartitionsToTxn, which batches transactions.
+const BATCHED_SINCE: i16 = 4;
+/// The first version that reports a missing partition as TRANSACTION_ABORTABLE.
+const ABORTABLE_SINCE: i16 = 5;
+/// The first EndTxn version that bumps the producer epoch (KIP-890).
+const EPOCH_BUMP_SINCE: i16 = 5;
+/// The first version of these APIs that supports PRODUCER_FENCED.
+const FENCED_SINCE: i16 = 2;
 
-/// The codes of one transaction's partitions.
+/// Maps each of a transaction's partitions to its error code.
 type Codes = Box<dyn Fn(&str, i32) -> ErrorCode + Send>;
 
 pub(crate) async fn add_partitions_to_txn(
-    cx: Context,
+    cx: RequestContext,
     request: AddPartitionsToTxnRequest,
 ) -> AddPartitionsToTxnResponse {
-    if cx.version < BATCHED_FROM {
+    if cx.version < BATCHED_SINCE {
         let transaction = AddPartitionsToTxnTransaction {
             transactional_id: request.v3_and_below_transactional_id,
             producer_id: request.v3_and_below_producer_id,
@@ -44,7 +44,7 @@ pub(crate) async fn add_partitions_to_txn(
             verify_only: false,
             topics: request.v3_and_below_topics,
         };
-        let results_by_topic_v3_and_below = one_transaction(&cx, &transaction).await;
+        let results_by_topic_v3_and_below = add_partitions(&cx, &transaction).await;
         return AddPartitionsToTxnResponse { results_by_topic_v3_and_below, ..Default::default() };
     }
     if let Err(error) = cx.authorize(Operation::ClusterAction, Resource::Cluster) {
@@ -52,7 +52,7 @@ pub(crate) async fn add_partitions_to_txn(
     }
     let mut results_by_transaction = Vec::with_capacity(request.transactions.len());
     for transaction in request.transactions {
-        let topic_results = one_transaction(&cx, &transaction).await;
+        let topic_results = add_partitions(&cx, &transaction).await;
         results_by_transaction.push(AddPartitionsToTxnResult {
             transactional_id: transaction.transactional_id,
             topic_results,
@@ -61,8 +61,8 @@ pub(crate) async fn add_partitions_to_txn(
     AddPartitionsToTxnResponse { results_by_transaction, ..Default::default() }
 }
 
-async fn one_transaction(
-    cx: &Context,
+async fn add_partitions(
+    cx: &RequestContext,
     transaction: &AddPartitionsToTxnTransaction,
 ) -> Vec<AddPartitionsToTxnTopicResult> {
     let codes = codes(cx, transaction).await;
@@ -80,21 +80,22 @@ async fn one_transaction(
     topics.collect()
 }
 
-async fn codes(cx: &Context, transaction: &AddPartitionsToTxnTransaction) -> Codes {
-    let all = |code: ErrorCode| -> Codes { Box::new(move |_, _| code) };
-    // From that version on a coordinator asks, which may act for the cluster.
-    if cx.version < BATCHED_FROM {
+async fn codes(cx: &RequestContext, transaction: &AddPartitionsToTxnTransaction) -> Codes {
+    let for_all = |code: ErrorCode| -> Codes { Box::new(move |_, _| code) };
+    // Batched requests come from brokers and were authorized with CLUSTER_ACTION.
+    if cx.version < BATCHED_SINCE {
         let id = Resource::TransactionalId(&transaction.transactional_id);
         if let Err(error) = cx.authorize(Operation::Write, id) {
-            return all(error);
+            return for_all(error);
         }
     }
     let image = cx.image();
-    let refused = refused(cx, &image, &transaction.topics);
-    if !refused.is_empty() {
+    let rejected = rejected(cx, &image, &transaction.topics);
+    if !rejected.is_empty() {
         return Box::new(move |topic, index| {
-            let found = refused.iter().find(|(name, at, _)| *name == topic && *at == index);
-            found.map_or(ErrorCode::OperationNotAttempted, |(_, _, code)| *code)
+            let failure =
+                rejected.iter().find(|(name, partition, _)| *name == topic && *partition == index);
+            failure.map_or(ErrorCode::OperationNotAttempted, |(_, _, code)| *code)
         });
     }
     let producer = Producer { id: transaction.producer_id, epoch: transaction.producer_epoch };
@@ -103,15 +104,21 @@ async fn codes(cx: &Context, transaction: &AddPartitionsToTxnTransaction) -> Cod
     let request = match transaction.verify_only {
         true => Request::Verify { transactional_id, producer, partitions },
         false => {
-            let second_protocol = cx.version >= BATCHED_FROM;
+            let transaction_v2 = cx.version >= BATCHED_SINCE;
             let groups_below = image.next_group();
-            Request::Add { transactional_id, producer, partitions, second_protocol, groups_below }
+            Request::Add {
+                transactional_id,
+                producer,
+                partitions,
+                second_protocol: transaction_v2,
+                groups_below,
+            }
         }
     };
     match cx.broker.transactions.ask(request).await {
-        Response::Added => all(ErrorCode::None),
+        Response::Added => for_all(ErrorCode::None),
         Response::Verified { missing } => {
-            let code = match cx.version >= ABORTABLE_FROM {
+            let code = match cx.version >= ABORTABLE_SINCE {
                 true => ErrorCode::TransactionAbortable,
                 false => ErrorCode::InvalidTxnState,
             };
@@ -124,31 +131,31 @@ async fn codes(cx: &Context, transaction: &AddPartitionsToTxnTransaction) -> Cod
                 }
             })
         }
-        other => all(refusal(cx, &other)),
+        other => for_all(error_code(cx, &other)),
     }
 }
 
-/// Partitions that cannot be part of a transaction, and why.
-fn refused(
-    cx: &Context,
+/// Returns the unknown or unauthorized partitions with their errors.
+fn rejected(
+    cx: &RequestContext,
     image: &Image,
     topics: &[AddPartitionsToTxnTopic],
 ) -> Vec<(Str, i32, ErrorCode)> {
-    let mut refused = Vec::new();
+    let mut rejected = Vec::new();
     for topic in topics {
-        let authorized = match cx.version < BATCHED_FROM {
+        let authorized = match cx.version < BATCHED_SINCE {
             true => cx.authorize(Operation::Write, Resource::Topic(&topic.name)),
             false => Ok(()),
         };
         for index in &topic.partitions {
-            let found = image.topic(&topic.name).ok_or(ErrorCode::UnknownTopicOrPartition);
-            let found = found.and_then(|found| lookup::raft_group(found, *index));
-            if let Err(code) = authorized.and(found) {
-                refused.push((topic.name.clone(), *index, code));
+            let metadata = image.topic(&topic.name).ok_or(ErrorCode::UnknownTopicOrPartition);
+            let metadata = metadata.and_then(|metadata| lookup::raft_group(metadata, *index));
+            if let Err(code) = authorized.and(metadata) {
+                rejected.push((topic.name.clone(), *index, code));
             }
         }
     }
-    refused
+    rejected
 }
 
 fn partitions(topics: &[AddPartitionsToTxnTopic]) -> Partitions {
@@ -160,10 +167,10 @@ fn partitions(topics: &[AddPartitionsToTxnTopic]) -> Partitions {
     partitions
 }
 
-/// The code of a refusal, in the words that the request's version knows.
-fn refusal(cx: &Context, response: &Response) -> ErrorCode {
+/// Returns a failed response's error code, downgraded for old request versions.
+fn error_code(cx: &RequestContext, response: &Response) -> ErrorCode {
     match response {
-        Response::Refused(ErrorCode::ProducerFenced) if cx.version < FENCED_FROM => {
+        Response::Refused(ErrorCode::ProducerFenced) if cx.version < FENCED_SINCE => {
             ErrorCode::InvalidProducerEpoch
         }
         Response::Refused(code) => *code,
@@ -172,17 +179,20 @@ fn refusal(cx: &Context, response: &Response) -> ErrorCode {
 }
 
 pub(crate) async fn add_offsets_to_txn(
-    cx: Context,
+    cx: RequestContext,
     request: AddOffsetsToTxnRequest,
 ) -> AddOffsetsToTxnResponse {
     let code = add_offsets(&cx, request).await.err().unwrap_or(ErrorCode::None);
     AddOffsetsToTxnResponse { error_code: cx.code(code), ..Default::default() }
 }
 
-async fn add_offsets(cx: &Context, request: AddOffsetsToTxnRequest) -> Result<(), ErrorCode> {
+async fn add_offsets(
+    cx: &RequestContext,
+    request: AddOffsetsToTxnRequest,
+) -> Result<(), ErrorCode> {
     cx.authorize(Operation::Write, Resource::TransactionalId(&request.transactional_id))?;
     cx.authorize(Operation::Read, Resource::Group(&request.group_id))?;
-    // Creates the offsets' topic if nobody has used a group yet.
+    // Creates `__consumer_offsets` if this is the first use of a group.
     cx.broker.coordinators.find(&request.group_id).await?;
     let partition = cx.broker.coordinators.partition_of(&request.group_id);
     let partition = partition.ok_or(ErrorCode::CoordinatorNotAvailable)?;
@@ -195,13 +205,13 @@ async fn add_offsets(cx: &Context, request: AddOffsetsToTxnRequest) -> Result<()
     };
     match cx.broker.transactions.ask(request).await {
         Response::Added => Ok(()),
-        other => Err(refusal(cx, &other)),
+        other => Err(error_code(cx, &other)),
     }
 }
 
-pub(crate) async fn end_txn(cx: Context, request: EndTxnRequest) -> EndTxnResponse {
+pub(crate) async fn end_txn(cx: RequestContext, request: EndTxnRequest) -> EndTxnResponse {
     match end(&cx, request).await {
-        Ok(producer) if cx.version >= BUMPS_FROM => EndTxnResponse {
+        Ok(producer) if cx.version >= EPOCH_BUMP_SINCE => EndTxnResponse {
             producer_id: producer.id,
             producer_epoch: producer.epoch,
             ..Default::default()
@@ -211,18 +221,18 @@ pub(crate) async fn end_txn(cx: Context, request: EndTxnRequest) -> EndTxnRespon
     }
 }
 
-async fn end(cx: &Context, request: EndTxnRequest) -> Result<Producer, ErrorCode> {
+async fn end(cx: &RequestContext, request: EndTxnRequest) -> Result<Producer, ErrorCode> {
     cx.authorize(Operation::Write, Resource::TransactionalId(&request.transactional_id))?;
-    let second_protocol = cx.version >= BUMPS_FROM;
-    let ask = |fresh_id| Request::End {
+    let transaction_v2 = cx.version >= EPOCH_BUMP_SINCE;
+    let build_request = |fresh_id| Request::End {
         transactional_id: request.transactional_id.to_string(),
         producer: Producer { id: request.producer_id, epoch: request.producer_epoch },
         commit: request.committed,
-        second_protocol,
+        second_protocol: transaction_v2,
         fresh_id,
     };
-    match ask_with_id(cx, ask).await? {
+    match ask_with_id(cx, build_request).await? {
         Response::Producer(producer) => Ok(producer),
-        other => Err(refusal(cx, &other)),
+        other => Err(error_code(cx, &other)),
     }
 }

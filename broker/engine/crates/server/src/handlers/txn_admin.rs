@@ -1,4 +1,4 @@
-//! What tools see of transactions (KIP-664): producers of a partition, transactional ids.
+//! DescribeProducers, DescribeTransactions and ListTransactions (KIP-664).
 
 use headrace_txn::{Listed, Request, Response, State};
 use headrace_wire::messages::describe_producers::{
@@ -15,15 +15,15 @@ use regex::RegexBuilder;
 
 use super::lookup;
 use crate::access::{Operation, Resource};
-use crate::context::{partition_refusal, Context, Refusal};
+use crate::context::{partition_refusal, ApiError, RequestContext};
 
-/// Memory that a client's pattern may take when compiled.
-const PATTERN_BYTES: usize = 1 << 20;
-/// States that Apache Kafka knows and no transaction here is ever seen in.
-const NEVER_SEEN: [&str; 2] = ["Dead", "PrepareEpochFence"];
+/// Memory limit for a client's compiled pattern.
+const MAX_PATTERN_BYTES: usize = 1 << 20;
+/// Valid Apache Kafka states that never occur in Headrace.
+const UNUSED_STATES: [&str; 2] = ["Dead", "PrepareEpochFence"];
 
 pub(crate) async fn describe_producers(
-    cx: Context,
+    cx: RequestContext,
     request: DescribeProducersRequest,
 ) -> DescribeProducersResponse {
     let mut topics = Vec::with_capacity(request.topics.len());
@@ -33,9 +33,9 @@ pub(crate) async fn describe_producers(
             let base = PartitionResponse { partition_index: *index, ..Default::default() };
             partitions.push(match producers(&cx, &topic, *index).await {
                 Ok(active_producers) => PartitionResponse { active_producers, ..base },
-                Err(refusal) => PartitionResponse {
-                    error_code: cx.code(refusal.code),
-                    error_message: refusal.text(),
+                Err(error) => PartitionResponse {
+                    error_code: cx.code(error.code),
+                    error_message: error.text(),
                     ..base
                 },
             });
@@ -46,15 +46,15 @@ pub(crate) async fn describe_producers(
 }
 
 async fn producers(
-    cx: &Context,
+    cx: &RequestContext,
     topic: &TopicRequest,
     index: i32,
-) -> Result<Vec<ProducerState>, Refusal> {
+) -> Result<Vec<ProducerState>, ApiError> {
     cx.authorize(Operation::Read, Resource::Topic(&topic.name))?;
     let image = cx.image();
-    let found = image.topic(&topic.name).ok_or(ErrorCode::UnknownTopicOrPartition)?;
-    // Any replica: those who look for hanging transactions ask each broker for what it holds.
-    let handle = lookup::replica(cx, lookup::raft_group(found, index)?)?;
+    let metadata = image.topic(&topic.name).ok_or(ErrorCode::UnknownTopicOrPartition)?;
+    // Followers respond too, because tools query every replica to find hanging transactions.
+    let handle = lookup::replica(cx, lookup::raft_group(metadata, index)?)?;
     let producers = handle.producers().await.map_err(partition_refusal)?;
     let state = |info: headrace_cluster::ProducerInfo| ProducerState {
         producer_id: info.producer_id,
@@ -68,7 +68,7 @@ async fn producers(
 }
 
 pub(crate) async fn describe_transactions(
-    cx: Context,
+    cx: RequestContext,
     request: DescribeTransactionsRequest,
 ) -> DescribeTransactionsResponse {
     let mut transaction_states = Vec::with_capacity(request.transactional_ids.len());
@@ -82,72 +82,78 @@ pub(crate) async fn describe_transactions(
     DescribeTransactionsResponse { transaction_states, ..Default::default() }
 }
 
-async fn describe(cx: &Context, id: &Str) -> Result<TransactionState, ErrorCode> {
+async fn describe(cx: &RequestContext, id: &Str) -> Result<TransactionState, ErrorCode> {
     cx.authorize(Operation::Describe, Resource::TransactionalId(id))?;
     if id.is_empty() {
         return Err(ErrorCode::InvalidRequest);
     }
-    let found = match cx.broker.transactions.ask(Request::Describe(id.to_string())).await {
-        Response::Description(found) => found,
+    let description = match cx.broker.transactions.ask(Request::Describe(id.to_string())).await {
+        Response::Description(description) => description,
         Response::Refused(code) => return Err(code),
         _ => return Err(ErrorCode::UnknownServerError),
     };
     let visible = |topic: &str| cx.may(Operation::Describe, Resource::Topic(topic));
-    let topics = found.partitions.into_iter().filter(|(topic, _)| visible(topic));
+    let topics = description.partitions.into_iter().filter(|(topic, _)| visible(topic));
     let topics = topics.map(|(topic, indexes)| TopicData {
         topic: Str::from(topic),
         partitions: indexes.into_iter().collect(),
     });
     Ok(TransactionState {
-        transaction_state: Str::from(found.state.name()),
-        transaction_timeout_ms: found.timeout_ms,
-        transaction_start_time_ms: found.start_ms,
-        producer_id: found.producer.id,
-        producer_epoch: found.producer.epoch,
+        transaction_state: Str::from(description.state.name()),
+        transaction_timeout_ms: description.timeout_ms,
+        transaction_start_time_ms: description.start_ms,
+        producer_id: description.producer.id,
+        producer_epoch: description.producer.epoch,
         topics: topics.collect(),
         ..Default::default()
     })
 }
 
 pub(crate) async fn list_transactions(
-    cx: Context,
+    cx: RequestContext,
     request: ListTransactionsRequest,
 ) -> ListTransactionsResponse {
-    let known = |name: &str| {
-        State::ALL.iter().any(|state| state.name() == name) || NEVER_SEEN.contains(&name)
+    let is_valid_state = |name: &str| {
+        State::ALL.iter().any(|state| state.name() == name) || UNUSED_STATES.contains(&name)
     };
     let filters = &request.state_filters;
-    let unknown_state_filters = filters.iter().filter(|name| !known(name)).cloned().collect();
+    let unknown_state_filters =
+        filters.iter().filter(|name| !is_valid_state(name)).cloned().collect();
     let pattern = request.transactional_id_pattern.as_deref().filter(|text| !text.is_empty());
     let pattern = pattern.map(|text| format!("^(?:{text})$"));
-    let pattern = pattern.map(|text| RegexBuilder::new(&text).size_limit(PATTERN_BYTES).build());
+    let pattern =
+        pattern.map(|text| RegexBuilder::new(&text).size_limit(MAX_PATTERN_BYTES).build());
     let pattern = pattern.transpose().map_err(|_| ErrorCode::InvalidRegularExpression);
     let listed = match pattern {
-        Ok(pattern) => cx.broker.transactions.list().await.map(|all| (all, pattern)),
+        Ok(pattern) => {
+            cx.broker.transactions.list().await.map(|transactions| (transactions, pattern))
+        }
         Err(code) => Err(code),
     };
-    let (all, pattern) = match listed {
+    let (transactions, pattern) = match listed {
         Ok(listed) => listed,
         Err(code) => {
             return ListTransactionsResponse { error_code: cx.code(code), ..Default::default() };
         }
     };
     let now_ms = cx.broker.env.clock.now_ms();
-    let wanted = |listed: &Listed| {
+    let matches = |listed: &Listed| {
         let states =
             filters.is_empty() || filters.iter().any(|name| listed.state.name() == &**name);
         let ids = &request.producer_id_filters;
         let ids = ids.is_empty() || ids.contains(&listed.producer_id);
-        let long = request.duration_filter < 0
+        let old_enough = request.duration_filter < 0
             || now_ms.saturating_sub(listed.start_ms) > request.duration_filter;
-        let named = pattern.as_ref().is_none_or(|p| p.is_match(&listed.transactional_id));
+        let id_matches = pattern.as_ref().is_none_or(|p| p.is_match(&listed.transactional_id));
         let id = Resource::TransactionalId(&listed.transactional_id);
-        named && states && ids && long && cx.may(Operation::Describe, id)
+        id_matches && states && ids && old_enough && cx.may(Operation::Describe, id)
     };
-    let states = all.into_iter().filter(wanted).map(|listed| list_transactions::TransactionState {
-        producer_id: listed.producer_id,
-        transaction_state: Str::from(listed.state.name()),
-        transactional_id: Str::from(listed.transactional_id),
+    let states = transactions.into_iter().filter(matches).map(|listed| {
+        list_transactions::TransactionState {
+            producer_id: listed.producer_id,
+            transaction_state: Str::from(listed.state.name()),
+            transactional_id: Str::from(listed.transactional_id),
+        }
     });
     ListTransactionsResponse {
         transaction_states: states.collect(),

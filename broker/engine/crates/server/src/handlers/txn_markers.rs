@@ -1,4 +1,4 @@
-//! WriteTxnMarkers: a coordinator ends a transaction in the partitions that this node leads.
+//! WriteTxnMarkers: appends commit or abort markers to the partitions that this node leads.
 
 use std::time::Duration;
 
@@ -15,16 +15,16 @@ use headrace_wire::ErrorCode;
 
 use super::lookup;
 use crate::access::{Operation, Resource};
-use crate::context::{partition_refusal, Context};
+use crate::context::{partition_refusal, RequestContext};
 use crate::coordinator::MarkerRequest;
 
-/// How long markers may take to become durable before the coordinator asks again.
-const PATIENCE: Duration = Duration::from_secs(10);
-/// The first transaction version whose markers have an epoch of their own (KIP-890).
-const SECOND_PROTOCOL: i8 = 2;
+/// The coordinator retries markers that are not durable within this time.
+const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
+/// The first transaction version whose markers carry a bumped epoch (KIP-890).
+const TRANSACTION_V2: i8 = 2;
 
 pub(crate) async fn write_txn_markers(
-    cx: Context,
+    cx: RequestContext,
     request: MarkerRequest,
 ) -> WriteTxnMarkersResponse {
     let allowed = cx.authorize_one_of(&[
@@ -33,31 +33,31 @@ pub(crate) async fn write_txn_markers(
     ]);
     let image = cx.image();
     let mut began_before = request.began_before.into_iter();
-    // Submitted first, then waited for: they become durable together.
+    // Submit all markers before waiting, so that they replicate concurrently.
     let pending: Vec<_> = request
         .markers
         .iter()
         .map(|marker| submit(&cx, &image, marker, &mut began_before, allowed))
         .collect();
-    let until = tokio::time::Instant::now() + PATIENCE;
+    let deadline = tokio::time::Instant::now() + WRITE_TIMEOUT;
     let mut markers = Vec::with_capacity(pending.len());
     for (marker, topics) in request.markers.iter().zip(pending) {
         let mut results = Vec::with_capacity(topics.len());
         for (topic, partitions) in marker.topics.iter().zip(topics) {
-            let mut answered = Vec::with_capacity(partitions.len());
+            let mut partition_results = Vec::with_capacity(partitions.len());
             for (index, outcome) in topic.partition_indexes.iter().zip(partitions) {
-                let code = match tokio::time::timeout_at(until, outcome).await {
+                let code = match tokio::time::timeout_at(deadline, outcome).await {
                     Ok(code) => code,
                     Err(_) => ErrorCode::RequestTimedOut,
                 };
-                answered.push(WritableTxnMarkerPartitionResult {
+                partition_results.push(WritableTxnMarkerPartitionResult {
                     partition_index: *index,
                     error_code: cx.code(code),
                 });
             }
             results.push(WritableTxnMarkerTopicResult {
                 name: topic.name.clone(),
-                partitions: answered,
+                partitions: partition_results,
             });
         }
         markers.push(WritableTxnMarkerResult { producer_id: marker.producer_id, topics: results });
@@ -65,39 +65,39 @@ pub(crate) async fn write_txn_markers(
     WriteTxnMarkersResponse { markers }
 }
 
-/// One future for each partition of each topic.
+/// Returns one future for each partition of each topic.
 fn submit(
-    cx: &Context,
+    cx: &RequestContext,
     image: &Image,
-    wanted: &WritableTxnMarker,
+    requested: &WritableTxnMarker,
     began_before: &mut impl Iterator<Item = i64>,
     allowed: Result<(), ErrorCode>,
 ) -> Vec<Vec<BoxFuture<ErrorCode>>> {
     let marker = Marker {
-        producer_id: wanted.producer_id,
-        producer_epoch: wanted.producer_epoch,
-        commit: wanted.transaction_result,
-        coordinator_epoch: wanted.coordinator_epoch,
+        producer_id: requested.producer_id,
+        producer_epoch: requested.producer_epoch,
+        commit: requested.transaction_result,
+        coordinator_epoch: requested.coordinator_epoch,
     };
-    let second_protocol = wanted.transaction_version >= SECOND_PROTOCOL;
-    let topics = wanted.topics.iter().map(|topic| {
-        let one = |index: &i32| -> BoxFuture<ErrorCode> {
+    let transaction_v2 = requested.transaction_version >= TRANSACTION_V2;
+    let topics = requested.topics.iter().map(|topic| {
+        let submit_partition = |index: &i32| -> BoxFuture<ErrorCode> {
             let rules = ProducerRules {
-                second_protocol,
+                second_protocol: transaction_v2,
                 verified: None,
                 began_before: began_before.next(),
             };
-            let begun =
-                allowed.and_then(|()| begin(cx, image, (&topic.name, *index), marker, rules));
-            begun.unwrap_or_else(|code| Box::pin(async move { code }))
+            let submitted = allowed
+                .and_then(|()| append_marker(cx, image, (&topic.name, *index), marker, rules));
+            submitted.unwrap_or_else(|code| Box::pin(async move { code }))
         };
-        topic.partition_indexes.iter().map(one).collect()
+        topic.partition_indexes.iter().map(submit_partition).collect()
     });
     topics.collect()
 }
 
-fn begin(
-    cx: &Context,
+fn append_marker(
+    cx: &RequestContext,
     image: &Image,
     (topic, index): (&str, i32),
     marker: Marker,
@@ -106,10 +106,10 @@ fn begin(
     if marker.producer_id < 0 || marker.producer_epoch < 0 {
         return Err(ErrorCode::InvalidRequest);
     }
-    let found = image.topic(topic).ok_or(ErrorCode::UnknownTopicOrPartition)?;
-    let group = lookup::raft_group(found, index)?;
+    let metadata = image.topic(topic).ok_or(ErrorCode::UnknownTopicOrPartition)?;
+    let group = lookup::raft_group(metadata, index)?;
     if topic == CONSUMER_OFFSETS {
-        // The group coordinator writes it, so that offsets and markers have one order.
+        // The group coordinator writes this marker to order it with the offset commits.
         let coordinators = cx.broker.coordinators.clone();
         return Ok(Box::pin(async move {
             coordinators

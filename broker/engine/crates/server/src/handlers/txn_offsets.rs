@@ -13,55 +13,55 @@ use super::group_kinds::exclude_share;
 use super::lookup;
 use super::txn_verify::{self, Question};
 use crate::access::{Operation, Resource};
-use crate::context::Context;
+use crate::context::RequestContext;
 
-/// From this version on the group's partition is added to the transaction here (KIP-890).
-const ADDS_FROM: i16 = 5;
+/// The first version that implicitly adds the offsets partition to the transaction (KIP-890).
+const IMPLICIT_ADD_SINCE: i16 = 5;
 
 pub(crate) async fn txn_offset_commit(
-    cx: Context,
+    cx: RequestContext,
     mut request: TxnOffsetCommitRequest,
 ) -> TxnOffsetCommitResponse {
     if let Err(code) = authorize(&cx, &request) {
-        let refused = request.topics.iter().map(|topic| answer(&cx, topic, code)).collect();
-        return TxnOffsetCommitResponse { topics: refused, ..Default::default() };
+        let rejected = request.topics.iter().map(|topic| topic_failure(&cx, topic, code)).collect();
+        return TxnOffsetCommitResponse { topics: rejected, ..Default::default() };
     }
-    let (mut refused, mut topic_ids) = (Vec::new(), Vec::new());
+    let (mut rejected, mut topic_ids) = (Vec::new(), Vec::new());
     let mut allowed = Vec::with_capacity(request.topics.len());
     let image = cx.image();
     for mut topic in std::mem::take(&mut request.topics) {
         let authorized = cx.authorize(Operation::Read, Resource::Topic(&topic.name));
-        let found = authorized
+        let metadata = authorized
             .and_then(|()| image.topic(&topic.name).ok_or(ErrorCode::UnknownTopicOrPartition));
-        let found = match found {
-            Ok(found) => found,
+        let metadata = match metadata {
+            Ok(metadata) => metadata,
             Err(code) => {
-                refused.push(answer(&cx, &topic, code));
+                rejected.push(topic_failure(&cx, &topic, code));
                 continue;
             }
         };
-        let known = |index: i32| lookup::raft_group(found, index).is_ok();
-        let (there, absent): (Vec<_>, Vec<_>) = std::mem::take(&mut topic.partitions)
+        let exists = |index: i32| lookup::raft_group(metadata, index).is_ok();
+        let (present, absent): (Vec<_>, Vec<_>) = std::mem::take(&mut topic.partitions)
             .into_iter()
-            .partition(|partition| known(partition.partition_index));
+            .partition(|partition| exists(partition.partition_index));
         if !absent.is_empty() {
             let absent =
                 TxnOffsetCommitRequestTopic { name: topic.name.clone(), partitions: absent };
-            refused.push(answer(&cx, &absent, ErrorCode::UnknownTopicOrPartition));
+            rejected.push(topic_failure(&cx, &absent, ErrorCode::UnknownTopicOrPartition));
         }
-        if !there.is_empty() {
-            topic_ids.push(found.id);
-            allowed.push(TxnOffsetCommitRequestTopic { partitions: there, ..topic });
+        if !present.is_empty() {
+            topic_ids.push(metadata.id);
+            allowed.push(TxnOffsetCommitRequestTopic { partitions: present, ..topic });
         }
     }
     request.topics = allowed;
     let mut response = commit(&cx, request, topic_ids).await;
-    merge(&mut response.topics, refused);
+    merge(&mut response.topics, rejected);
     response
 }
 
 async fn commit(
-    cx: &Context,
+    cx: &RequestContext,
     request: TxnOffsetCommitRequest,
     topic_ids: Vec<uuid::Uuid>,
 ) -> TxnOffsetCommitResponse {
@@ -72,23 +72,24 @@ async fn commit(
         exclude_share(cx, &request.group_id, "consumer", request.generation_id < 0).await;
     let verified = match &reservation {
         Ok(_) => verify(cx, &request).await,
-        Err(refusal) => Err(refusal.code),
+        Err(error) => Err(error.code),
     };
     let verified = match verified {
         Ok(verified) => verified,
         Err(code) => {
-            let topics = request.topics.iter().map(|topic| answer(cx, topic, code)).collect();
+            let topics =
+                request.topics.iter().map(|topic| topic_failure(cx, topic, code)).collect();
             return TxnOffsetCommitResponse { topics, ..Default::default() };
         }
     };
     let commit = TransactionalOffsets { request, topic_ids, verified };
     let response = cx.broker.coordinators.txn_offset_commit(&cx.caller(), commit).await;
     let codes = response.topics.iter().flat_map(|topic| &topic.partitions);
-    codes.for_each(|partition| cx.count(partition.error_code));
+    codes.for_each(|partition| cx.count_error(partition.error_code));
     response
 }
 
-fn authorize(cx: &Context, request: &TxnOffsetCommitRequest) -> Result<(), ErrorCode> {
+fn authorize(cx: &RequestContext, request: &TxnOffsetCommitRequest) -> Result<(), ErrorCode> {
     cx.authorize(Operation::Write, Resource::TransactionalId(&request.transactional_id))?;
     if request.group_id.is_empty() {
         return Err(ErrorCode::InvalidGroupId);
@@ -96,36 +97,39 @@ fn authorize(cx: &Context, request: &TxnOffsetCommitRequest) -> Result<(), Error
     cx.authorize(Operation::Read, Resource::Group(&request.group_id))
 }
 
-/// Makes sure that the group's partition belongs to the transaction; returns the guard to append
-/// under if it has not begun there.
-async fn verify(cx: &Context, request: &TxnOffsetCommitRequest) -> Result<Option<u64>, ErrorCode> {
+/// Verifies that the group's offsets partition is in the transaction. Returns the verification
+/// guard if this is the transaction's first write to it.
+async fn verify(
+    cx: &RequestContext,
+    request: &TxnOffsetCommitRequest,
+) -> Result<Option<u64>, ErrorCode> {
     let partition = cx.broker.coordinators.partition_of(&request.group_id);
     let partition = partition.ok_or(ErrorCode::NotCoordinator)?;
     let image = cx.image();
-    let found = image.partition(CONSUMER_OFFSETS, partition).ok_or(ErrorCode::NotCoordinator)?;
-    let handle = cx.node().partition(found.group).ok_or(ErrorCode::NotCoordinator)?;
+    let metadata = image.partition(CONSUMER_OFFSETS, partition).ok_or(ErrorCode::NotCoordinator)?;
+    let handle = cx.node().partition(metadata.group).ok_or(ErrorCode::NotCoordinator)?;
     let producer = Producer { id: request.producer_id, epoch: request.producer_epoch };
     let guard = handle.verify(producer.id, producer.epoch).await;
     let Some(guard) = guard.map_err(|_| ErrorCode::NotCoordinator)? else { return Ok(None) };
-    let add = cx.version >= ADDS_FROM;
+    let add = cx.version >= IMPLICIT_ADD_SINCE;
     if add || image.here().transaction_partition_verification {
-        let question = Question {
+        let verification = Question {
             transactional_id: request.transactional_id.clone(),
             producer,
             partitions: vec![(Str::from(CONSUMER_OFFSETS), partition)],
             add,
         };
-        match txn_verify::ask(cx, &question).await[0] {
+        match txn_verify::ask(cx, &verification).await[0] {
             ErrorCode::None => {}
-            code => return Err(told(code, add)),
+            code => return Err(client_error(code, add)),
         }
     }
     Ok(Some(guard))
 }
 
-/// What the client is told of the transaction coordinator's refusal: of that one's whereabouts it
-/// must not hear, since it would take it for the group's.
-fn told(code: ErrorCode, add: bool) -> ErrorCode {
+/// Translates a transaction coordinator error. Errors about its location are masked, because the
+/// client would attribute them to the group coordinator.
+fn client_error(code: ErrorCode, add: bool) -> ErrorCode {
     match code {
         ErrorCode::NotCoordinator | ErrorCode::CoordinatorNotAvailable => {
             ErrorCode::CoordinatorLoadInProgress
@@ -137,8 +141,8 @@ fn told(code: ErrorCode, add: bool) -> ErrorCode {
     }
 }
 
-fn answer(
-    cx: &Context,
+fn topic_failure(
+    cx: &RequestContext,
     topic: &TxnOffsetCommitRequestTopic,
     code: ErrorCode,
 ) -> TxnOffsetCommitResponseTopic {
@@ -149,15 +153,15 @@ fn answer(
     TxnOffsetCommitResponseTopic { name: topic.name.clone(), partitions: partitions.collect() }
 }
 
-/// Puts refused partitions beside the others of their topic.
+/// Merges rejected partitions into their topic's response entry.
 fn merge(
     topics: &mut Vec<TxnOffsetCommitResponseTopic>,
-    refused: Vec<TxnOffsetCommitResponseTopic>,
+    rejected: Vec<TxnOffsetCommitResponseTopic>,
 ) {
-    for more in refused {
-        match topics.iter_mut().find(|topic| topic.name == more.name) {
-            Some(topic) => topic.partitions.extend(more.partitions),
-            None => topics.push(more),
+    for extra in rejected {
+        match topics.iter_mut().find(|topic| topic.name == extra.name) {
+            Some(topic) => topic.partitions.extend(extra.partitions),
+            None => topics.push(extra),
         }
     }
 }

@@ -1,5 +1,6 @@
-//! Before a transaction begins in a partition, its leader asks the transaction's coordinator
-//! (KIP-890): whether the partition was added, or, for a client of the second protocol, to add it.
+//! Transaction verification (KIP-890). Before a transaction's first write to a partition, the
+//! leader checks with the coordinator that the partition was added or, with transaction version 2,
+//! adds it.
 
 use std::time::Duration;
 
@@ -11,29 +12,29 @@ use headrace_wire::messages::AddPartitionsToTxnRequest;
 use headrace_wire::{ErrorCode, Str};
 use tokio::time::Instant;
 
-use crate::context::Context;
+use crate::context::RequestContext;
 
-/// The version between nodes.
+/// The AddPartitionsToTxn version used between nodes.
 const VERSION: i16 = 5;
-/// The transaction before is often a moment from its end: it is waited for so long.
-const PATIENCE: Duration = Duration::from_secs(1);
-const PAUSE: Duration = Duration::from_millis(10);
+/// How long to retry, since the previous transaction is often about to complete.
+const RETRY_TIMEOUT: Duration = Duration::from_secs(1);
+const RETRY_BACKOFF: Duration = Duration::from_millis(10);
 
 /// Partitions in which a transaction is about to begin.
 pub(super) struct Question {
     pub transactional_id: Str,
     pub producer: Producer,
     pub partitions: Vec<(Str, i32)>,
-    /// Add them; otherwise they must have been added.
+    /// Add the partitions instead of only verifying them.
     pub add: bool,
 }
 
-/// Returns the coordinator's error code for each partition, in the order of the question.
-pub(super) async fn ask(cx: &Context, question: &Question) -> Vec<ErrorCode> {
-    let until = Instant::now() + PATIENCE;
+/// Returns the coordinator's error code for each partition, in request order.
+pub(super) async fn ask(cx: &RequestContext, verification: &Question) -> Vec<ErrorCode> {
+    let deadline = Instant::now() + RETRY_TIMEOUT;
     loop {
-        let codes = ask_once(cx, question).await;
-        let codes = codes.unwrap_or_else(|code| vec![code; question.partitions.len()]);
+        let codes = verify_once(cx, verification).await;
+        let codes = codes.unwrap_or_else(|code| vec![code; verification.partitions.len()]);
         // These errors apply to the whole transaction.
         match codes.first() {
             Some(
@@ -41,14 +42,17 @@ pub(super) async fn ask(cx: &Context, question: &Question) -> Vec<ErrorCode> {
                 | ErrorCode::NotCoordinator
                 | ErrorCode::CoordinatorLoadInProgress
                 | ErrorCode::CoordinatorNotAvailable,
-            ) if Instant::now() < until => tokio::time::sleep(PAUSE).await,
+            ) if Instant::now() < deadline => tokio::time::sleep(RETRY_BACKOFF).await,
             _ => return codes,
         }
     }
 }
 
-async fn ask_once(cx: &Context, question: &Question) -> Result<Vec<ErrorCode>, ErrorCode> {
-    let id = &question.transactional_id;
+async fn verify_once(
+    cx: &RequestContext,
+    verification: &Question,
+) -> Result<Vec<ErrorCode>, ErrorCode> {
+    let id = &verification.transactional_id;
     let node = cx.broker.transactions.find(id).await?;
     let topic = |run: &[(Str, i32)]| AddPartitionsToTxnTopic {
         name: run[0].0.clone(),
@@ -57,16 +61,16 @@ async fn ask_once(cx: &Context, question: &Question) -> Result<Vec<ErrorCode>, E
     let request = AddPartitionsToTxnRequest {
         transactions: vec![AddPartitionsToTxnTransaction {
             transactional_id: id.clone(),
-            producer_id: question.producer.id,
-            producer_epoch: question.producer.epoch,
-            verify_only: !question.add,
-            topics: question.partitions.chunk_by(|a, b| a.0 == b.0).map(topic).collect(),
+            producer_id: verification.producer.id,
+            producer_epoch: verification.producer.epoch,
+            verify_only: !verification.add,
+            topics: verification.partitions.chunk_by(|a, b| a.0 == b.0).map(topic).collect(),
         }],
         ..Default::default()
     };
-    let asked = cx.broker.peers.ask(node, VERSION, &request).await;
-    let response = asked.map_err(|error| {
-        tracing::debug!(transactional_id = %id, %error, "a transaction cannot be verified");
+    let sent = cx.broker.peers.ask(node, VERSION, &request).await;
+    let response = sent.map_err(|error| {
+        tracing::debug!(transactional_id = %id, %error, "failed to verify transaction");
         ErrorCode::CoordinatorNotAvailable
     })?;
     let topics = response.results_by_transaction.iter().flat_map(|result| &result.topic_results);
@@ -74,5 +78,7 @@ async fn ask_once(cx: &Context, question: &Question) -> Result<Vec<ErrorCode>, E
         .flat_map(|topic| &topic.results_by_partition)
         .flat_map(|partition| ErrorCode::try_from(partition.partition_error_code))
         .collect();
-    (codes.len() == question.partitions.len()).then_some(codes).ok_or(ErrorCode::UnknownServerError)
+    (codes.len() == verification.partitions.len())
+        .then_some(codes)
+        .ok_or(ErrorCode::UnknownServerError)
 }

@@ -1,7 +1,7 @@
-//! AddRaftVoter and RemoveRaftVoter (KIP-853): who votes in the controller's group.
+//! AddRaftVoter and RemoveRaftVoter (KIP-853) for the controller quorum.
 //!
-//! The cluster chooses by itself, from the nodes that it has; an operator's word for a node comes
-//! first and is kept as that node's property `controller.voter`. The group's leader does the rest.
+//! The cluster selects voters automatically. These APIs override the selection for one node by
+//! setting its `controller.voter` property, which the controller leader then applies.
 
 use std::time::Duration;
 
@@ -18,130 +18,138 @@ use uuid::Uuid;
 use super::await_leaders::request_timeout;
 use super::metadata::cluster_id;
 use crate::access::{Operation, Resource};
-use crate::context::{code_of, controller_refusal, Context, Refusal};
+use crate::context::{code_of, controller_refusal, ApiError, RequestContext};
 
-/// Between two looks at who votes.
-const LOOK_EVERY: Duration = Duration::from_millis(20);
-/// RemoveRaftVoter names no timeout. A node that was unregistered leaves within this time, too.
-const REMOVE_WITHIN: Duration = Duration::from_secs(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// RemoveRaftVoter has no timeout field. This also allows time to remove an unregistered node.
+const REMOVE_TIMEOUT: Duration = Duration::from_secs(20);
 
 pub(crate) async fn add_raft_voter(
-    cx: Context,
+    cx: RequestContext,
     request: AddRaftVoterRequest,
 ) -> AddRaftVoterResponse {
-    let refusal = match add(&cx, &request).await {
+    let error = match add(&cx, &request).await {
         Ok(()) => return AddRaftVoterResponse::default(),
-        Err(refusal) => refusal,
+        Err(error) => error,
     };
     AddRaftVoterResponse {
-        error_code: cx.code(refusal.code),
-        error_message: refusal.text(),
+        error_code: cx.code(error.code),
+        error_message: error.text(),
         ..Default::default()
     }
 }
 
 pub(crate) async fn remove_raft_voter(
-    cx: Context,
+    cx: RequestContext,
     request: RemoveRaftVoterRequest,
 ) -> RemoveRaftVoterResponse {
-    let refusal = match remove(&cx, &request).await {
+    let error = match remove(&cx, &request).await {
         Ok(()) => return RemoveRaftVoterResponse::default(),
-        Err(refusal) => refusal,
+        Err(error) => error,
     };
     RemoveRaftVoterResponse {
-        error_code: cx.code(refusal.code),
-        error_message: refusal.text(),
+        error_code: cx.code(error.code),
+        error_message: error.text(),
         ..Default::default()
     }
 }
 
-async fn add(cx: &Context, request: &AddRaftVoterRequest) -> Result<(), Refusal> {
+async fn add(cx: &RequestContext, request: &AddRaftVoterRequest) -> Result<(), ApiError> {
     check(cx, request.cluster_id.as_ref())?;
     let (id, directory) = (request.voter_id, request.voter_directory_id);
     let voters = cx.node().controller_voters();
     if voters.contains(&id) {
-        let why = format!("node {id} is one of the voters {voters:?} already");
-        return Err(Refusal::new(ErrorCode::DuplicateVoter, why));
+        let reason = format!("node {id} is already one of the voters {voters:?}");
+        return Err(ApiError::new(ErrorCode::DuplicateVoter, reason));
     }
     if directory_of(cx, id) != Some(directory) {
-        let why = format!(
-            "there is no node {id} with directory {directory}: start it first; \
-             DescribeQuorum lists it among the observers then"
+        let reason = format!(
+            "node {id} with directory {directory} not found; start it first and wait until \
+             DescribeQuorum lists it as an observer"
         );
-        return Err(Refusal::new(ErrorCode::InvalidRequest, why));
+        return Err(ApiError::new(ErrorCode::InvalidRequest, reason));
     }
-    let until = Instant::now() + request_timeout(request.timeout_ms);
-    wish(cx, id, true).await?;
-    // Version 0 has no word for it, and always waits.
+    let deadline = Instant::now() + request_timeout(request.timeout_ms);
+    set_voter_property(cx, id, true).await?;
+    // Version 0 has no `ack_when_committed` field and always waits.
     let wait = cx.version == 0 || request.ack_when_committed;
-    if !wait || votes(cx, id, true, until).await {
+    if !wait || await_voter_status(cx, id, true, deadline).await {
         return Ok(());
     }
-    let why = format!("node {id} will vote, but does not yet: is it running?");
-    Err(Refusal::new(ErrorCode::RequestTimedOut, why))
+    let reason = format!("node {id} has not become a voter yet; check that it is running");
+    Err(ApiError::new(ErrorCode::RequestTimedOut, reason))
 }
 
-async fn remove(cx: &Context, request: &RemoveRaftVoterRequest) -> Result<(), Refusal> {
+async fn remove(cx: &RequestContext, request: &RemoveRaftVoterRequest) -> Result<(), ApiError> {
     check(cx, request.cluster_id.as_ref())?;
     let (id, directory) = (request.voter_id, request.voter_directory_id);
     let voters = cx.node().controller_voters();
-    // Of a node that was unregistered nobody knows the directory any more.
-    let known = directory_of(cx, id);
-    if !voters.contains(&id) || known.is_some_and(|known| known != directory) {
-        let why = format!("node {id} with directory {directory} is none of the voters {voters:?}");
-        return Err(Refusal::new(ErrorCode::VoterNotFound, why));
+    // The directory ID of an unregistered node is no longer known.
+    let registered = directory_of(cx, id);
+    if !voters.contains(&id) || registered.is_some_and(|registered| registered != directory) {
+        let reason =
+            format!("node {id} with directory {directory} is not one of the voters {voters:?}");
+        return Err(ApiError::new(ErrorCode::VoterNotFound, reason));
     }
     if voters.len() == 1 {
-        let why = format!("node {id} is the only voter; add another one first");
-        return Err(Refusal::new(ErrorCode::InvalidRequest, why));
+        let reason = format!("node {id} is the only voter; add another one first");
+        return Err(ApiError::new(ErrorCode::InvalidRequest, reason));
     }
-    if known.is_some() {
-        wish(cx, id, false).await?;
+    if registered.is_some() {
+        set_voter_property(cx, id, false).await?;
     }
-    if votes(cx, id, false, Instant::now() + REMOVE_WITHIN).await {
+    if await_voter_status(cx, id, false, Instant::now() + REMOVE_TIMEOUT).await {
         return Ok(());
     }
-    let why =
-        format!("node {id} is to leave the voters, but a majority of them has not agreed yet");
-    Err(Refusal::new(ErrorCode::RequestTimedOut, why))
+    let reason = format!("the removal of voter {id} has not been committed by a majority yet");
+    Err(ApiError::new(ErrorCode::RequestTimedOut, reason))
 }
 
-fn check(cx: &Context, meant: Option<&Str>) -> Result<(), Refusal> {
+fn check(cx: &RequestContext, requested_id: Option<&Str>) -> Result<(), ApiError> {
     cx.authorize(Operation::Alter, Resource::Cluster)?;
-    let own = cx.image().cluster_uuid().map(cluster_id);
-    if meant.is_some() && own.as_ref() != meant {
+    let actual_id = cx.image().cluster_uuid().map(cluster_id);
+    if requested_id.is_some() && actual_id.as_ref() != requested_id {
         return Err(ErrorCode::InconsistentClusterId.into());
     }
     Ok(())
 }
 
-fn directory_of(cx: &Context, id: NodeId) -> Option<Uuid> {
+fn directory_of(cx: &RequestContext, id: NodeId) -> Option<Uuid> {
     cx.image().node(id).map(|node| node.uuid)
 }
 
-async fn wish(cx: &Context, id: NodeId, votes: bool) -> Result<(), Refusal> {
+async fn set_voter_property(
+    cx: &RequestContext,
+    id: NodeId,
+    is_voter: bool,
+) -> Result<(), ApiError> {
     let op = ConfigOp {
         key: CONTROLLER_VOTER.to_owned(),
         op: ConfigOpKind::Set,
-        value: Some(votes.to_string()),
+        value: Some(is_voter.to_string()),
     };
     let changes = vec![ConfigChange { resource: ConfigResource::Node(id), ops: vec![op] }];
     let command = ControllerCommand::AlterConfigs { changes, validate_only: false, replace: false };
     let reply = cx.node().controller_request(command).await.map_err(controller_refusal)?;
     let ControllerReply::Configs(results) = reply else { return Ok(()) };
     match results.into_iter().find_map(|result| result.error) {
-        Some(error) => Err(Refusal::new(code_of(error.code), error.message)),
+        Some(error) => Err(ApiError::new(code_of(error.code), error.message)),
         None => Ok(()),
     }
 }
 
-/// Waits until the node votes, or does not; whether that came about in time.
-async fn votes(cx: &Context, id: NodeId, wanted: bool, until: Instant) -> bool {
-    while cx.node().controller_voters().contains(&id) != wanted {
-        if Instant::now() >= until {
+/// Waits until the node's voter status equals `is_voter`. Returns false on timeout.
+async fn await_voter_status(
+    cx: &RequestContext,
+    id: NodeId,
+    is_voter: bool,
+    deadline: Instant,
+) -> bool {
+    while cx.node().controller_voters().contains(&id) != is_voter {
+        if Instant::now() >= deadline {
             return false;
         }
-        sleep(LOOK_EVERY).await;
+        sleep(POLL_INTERVAL).await;
     }
     true
 }

@@ -87,13 +87,13 @@ impl Decoys {
 }
 
 fn seed(image: &Image, name: &str) -> Vec<u8> {
-    // The cluster id is public. It only stands in until an upgrade allows the key to be stored.
+    // The cluster ID is public, so it is only a fallback until the feature level allows a key.
     let cluster = image.cluster_uuid().unwrap_or_default();
     let key = image.decoy_key().map_or(&cluster.as_bytes()[..], |key| &key.0);
     Hash::Sha256.keyed(key, name.as_bytes())
 }
 
-/// Gives the cluster its decoy key as soon as the feature level allows it.
+/// Creates the cluster's decoy key as soon as the feature level allows it.
 pub(crate) async fn ensure_decoy_key(broker: Weak<Broker>) {
     while let Some(node) = broker.upgrade().map(|broker| broker.node.clone()) {
         if node.image().decoy_key().is_some() {

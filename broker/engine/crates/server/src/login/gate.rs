@@ -1,4 +1,4 @@
-//! [`Gate`]: what a port that does not speak Kafka's protocol asks about users and their rights.
+//! Authentication, authorization and auditing for the HTTP listeners.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -13,10 +13,10 @@ use crate::audit::{changed, Actor, Deed, Target};
 use crate::context::Broker;
 use crate::login::{Hash, TooManyLogins, MIN_FAILURE_DELAY};
 
-/// Bounds on HTTP logins in progress. Each holds a connection of its port and a request slot of
-/// the bridge, which other clients need.
+/// Bounds concurrent HTTP authentications. Each holds a connection and a bridge request slot that
+/// other clients need.
 pub(crate) struct HttpLogins {
-    /// Failures beyond these are answered without a delay; the rate limit still applies.
+    /// Failures beyond this limit return without a delay; the rate limit still applies.
     delayed: Semaphore,
     /// Passwords that wait for key derivation.
     deriving: Semaphore,
@@ -28,11 +28,11 @@ impl Default for HttpLogins {
     }
 }
 
-fn at_admin(name: &str, host: IpAddr) -> Actor<'_> {
+fn admin_actor(name: &str, host: IpAddr) -> Actor<'_> {
     Actor { name, host, door: "admin" }
 }
 
-/// The node's users and access rules: the same for every port. Cheap to clone.
+/// Gives HTTP services the same users and ACLs as the Kafka listeners. Cheap to clone.
 #[derive(Clone)]
 pub struct Gate(Arc<Broker>);
 
@@ -41,28 +41,29 @@ impl Gate {
         Gate(Arc::clone(broker))
     }
 
-    /// The access rules in force.
+    /// Returns the current authorizer.
     pub fn rules(&self) -> Arc<Rules> {
         self.0.access.rules()
     }
 
-    /// The user and the groups that a token names; `None` if it does not count.
-    pub fn token_user(&self, from: IpAddr, token: &str) -> Option<(String, Vec<String>)> {
+    /// Returns a bearer token's user and groups, or `None` if the token is invalid.
+    pub fn token_user(&self, host: IpAddr, token: &str) -> Option<(String, Vec<String>)> {
         let checked = super::check_token(&self.0, token);
-        let refused =
-            |why: &String| self.0.refuse_login(at_admin("", from), &format!("token: {why}"));
-        checked.inspect_err(refused).ok().map(|bearer| (bearer.user, bearer.groups))
+        let record_failure = |reason: &String| {
+            self.0.refuse_login(admin_actor("", host), &format!("token: {reason}"))
+        };
+        checked.inspect_err(record_failure).ok().map(|bearer| (bearer.user, bearer.groups))
     }
 
-    /// Takes up the keys that the identity provider publishes (a JWK set).
+    /// Installs the identity provider's JWK set.
     ///
     /// # Errors
-    /// What is wrong with them.
+    /// Fails if the key set is invalid.
     pub fn set_token_keys(&self, keys: &serde_json::Value) -> Result<(), String> {
         self.0.tokens.set_keys(keys)
     }
 
-    /// Whether a token came that other keys may explain.
+    /// Returns whether a token with an unknown signing key was seen, so the keys need a refresh.
     pub fn lacks_token_key(&self) -> bool {
         self.0.tokens.lacks_key()
     }
@@ -70,50 +71,50 @@ impl Gate {
     /// Logs and audits that the ACLs do not allow an HTTP request, given as method and path.
     pub fn report_denial(
         &self,
-        who: Who<'_>,
+        requester: Who<'_>,
         request: &str,
         op: Operation,
         resource: Resource<'_>,
     ) {
-        let actor = at_admin(who.principal, who.host);
+        let actor = admin_actor(requester.principal, requester.host);
         self.0.access.report_denial(actor, request, op, resource, self.rules().mode());
     }
 
-    /// Leaves a record of a request in the audit log; `refusal` says why it was not carried out,
-    /// `changed` what was before.
+    /// Audits an HTTP request. `failure` is the reason if it was rejected, and `changed` holds the
+    /// old and new values.
     pub fn audit(
         &self,
-        who: &str,
-        from: IpAddr,
+        principal: &str,
+        host: IpAddr,
         request: &str,
         resources: &[Target],
-        refusal: Option<&str>,
+        failure: Option<&str>,
         changed: Option<&serde_json::Value>,
     ) {
-        // the methods that change something stand before the path
+        // `request` has the form "METHOD path".
         let operation = match request.split_once(' ') {
             Some(("GET" | "HEAD", _)) => "Read",
             Some(("POST", _)) => "Create",
             Some(("DELETE", _)) => "Delete",
             _ => "Alter",
         };
-        let what = Deed { api: request, operation, resources, times: 1, changed };
-        self.0.access.audit.request(at_admin(who, from), &what, refusal);
+        let activity = Deed { api: request, operation, resources, times: 1, changed };
+        self.0.access.audit.request(admin_actor(principal, host), &activity, failure);
     }
 
-    /// Leaves a record of settings that somebody has changed; `before` is from before that.
+    /// Audits a configuration change. `before` is the image from before the change.
     pub fn note_settings(
         &self,
-        who: &str,
-        from: IpAddr,
+        principal: &str,
+        host: IpAddr,
         before: &Image,
-        of: &ConfigResource,
+        resource: &ConfigResource,
         ops: &[ConfigOp],
     ) {
-        if let Some(changed) = changed(before, of, ops, false) {
+        if let Some(changed) = changed(before, resource, ops, false) {
             self.audit(
-                who,
-                from,
+                principal,
+                host,
                 "PUT settings",
                 &[Resource::Cluster.into()],
                 None,
@@ -122,27 +123,29 @@ impl Gate {
         }
     }
 
-    /// What this node's Kafka listeners count, in the Prometheus text format.
+    /// Returns the Kafka listeners' metrics in the Prometheus text format.
     pub fn counters(&self) -> String {
         self.0.metrics.text()
     }
 
-    /// What changes whenever the user gets another password; none: there is no such user.
+    /// Returns a fingerprint that changes with the user's password, or `None` for an unknown user.
     pub fn mark_of(&self, user: &str) -> Option<String> {
         let image = self.0.node.image();
         let stored = image.scram().iter().filter(|((name, _), _)| name == user);
-        let keys: Vec<u8> = stored.flat_map(|(_, one)| one.stored_key.0.clone()).collect();
-        let mark = Hash::Sha256.keyed(b"mark", &keys);
-        (!keys.is_empty()).then(|| mark.iter().take(8).map(|byte| format!("{byte:02x}")).collect())
+        let keys: Vec<u8> =
+            stored.flat_map(|(_, credential)| credential.stored_key.0.clone()).collect();
+        let fingerprint = Hash::Sha256.keyed(b"mark", &keys);
+        (!keys.is_empty())
+            .then(|| fingerprint.iter().take(8).map(|byte| format!("{byte:02x}")).collect())
     }
 
-    /// Checks a user's password, subject to the login rate limit.
+    /// Checks a user's password, subject to the authentication rate limit.
     ///
     /// # Errors
-    /// The password was not checked.
+    /// Fails without checking the password if there are too many attempts.
     pub async fn has_password(
         &self,
-        from: IpAddr,
+        host: IpAddr,
         user: &str,
         password: String,
     ) -> Result<bool, TooManyLogins> {
@@ -150,14 +153,14 @@ impl Gate {
         let mut delay = MIN_FAILURE_DELAY;
         // Repeating a password that is known to be wrong is not a guess, and takes no token.
         if broker.users.cached_check(&broker.node.image(), user, &password) != Some(false) {
-            let attempt = broker.login_throttle.admit(from, user).await?;
-            if self.check_password(from, user, password).await? {
+            let attempt = broker.login_throttle.admit(host, user).await?;
+            if self.check_password(host, user, password).await? {
                 attempt.succeeded();
                 return Ok(true);
             }
             delay = attempt.failed();
         }
-        broker.refuse_login(at_admin(user, from), &format!("password as {user:?}"));
+        broker.refuse_login(admin_actor(user, host), &format!("password as {user:?}"));
         if let Ok(_slot) = broker.http_logins.delayed.try_acquire() {
             tokio::time::sleep_until(start + delay).await;
         }
@@ -166,7 +169,7 @@ impl Gate {
 
     async fn check_password(
         &self,
-        from: IpAddr,
+        host: IpAddr,
         user: &str,
         password: String,
     ) -> Result<bool, TooManyLogins> {
@@ -176,6 +179,6 @@ impl Gate {
         let _slot = self.0.http_logins.deriving.try_acquire().map_err(|_| TooManyLogins)?;
         let (broker, user) = (Arc::clone(&self.0), user.to_owned());
         let check = move || broker.users.has_password(&broker.node.image(), &user, &password);
-        Ok(self.0.disk.run(from, check).await)
+        Ok(self.0.disk.run(host, check).await)
     }
 }

@@ -1,45 +1,42 @@
-//! The hashes of SCRAM (RFC 5802), by the mechanism's number in Kafka's messages.
+//! SCRAM's cryptographic functions (RFC 5802).
 
 use hmac::{Hmac, Mac};
 use sha2::{Digest, Sha256, Sha512};
 
-/// The hash of a SCRAM mechanism.
+/// A SCRAM hash function. The discriminants are Kafka's mechanism codes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Hash {
-    /// Of SCRAM-SHA-256.
     Sha256 = 1,
-    /// Of SCRAM-SHA-512.
     Sha512 = 2,
 }
 
 impl Hash {
-    /// The hash of a mechanism that Kafka's messages give by number.
     pub fn of(mechanism: i8) -> Option<Self> {
         [Hash::Sha256, Hash::Sha512].into_iter().find(|hash| *hash as i8 == mechanism)
     }
 
     /// RFC 5802's H.
-    pub fn digest(self, text: &[u8]) -> Vec<u8> {
+    pub fn digest(self, data: &[u8]) -> Vec<u8> {
         match self {
-            Hash::Sha256 => Sha256::digest(text).to_vec(),
-            Hash::Sha512 => Sha512::digest(text).to_vec(),
+            Hash::Sha256 => Sha256::digest(data).to_vec(),
+            Hash::Sha512 => Sha512::digest(data).to_vec(),
         }
     }
 
     /// RFC 5802's HMAC.
-    pub fn keyed(self, key: &[u8], text: &[u8]) -> Vec<u8> {
-        fn with<M: Mac + hmac::digest::KeyInit>(key: &[u8], text: &[u8]) -> Vec<u8> {
+    pub fn keyed(self, key: &[u8], data: &[u8]) -> Vec<u8> {
+        fn compute<M: Mac + hmac::digest::KeyInit>(key: &[u8], data: &[u8]) -> Vec<u8> {
             let mut mac = <M as Mac>::new_from_slice(key).expect("HMAC takes keys of any length");
-            mac.update(text);
+            mac.update(data);
             mac.finalize().into_bytes().to_vec()
         }
         match self {
-            Hash::Sha256 => with::<Hmac<Sha256>>(key, text),
-            Hash::Sha512 => with::<Hmac<Sha512>>(key, text),
+            Hash::Sha256 => compute::<Hmac<Sha256>>(key, data),
+            Hash::Sha512 => compute::<Hmac<Sha512>>(key, data),
         }
     }
 
-    /// RFC 5802's Hi: what a password becomes before anything is derived from it.
+    /// RFC 5802's Hi, which derives the salted password.
     pub fn salted(self, password: &[u8], salt: &[u8], iterations: u32) -> Vec<u8> {
         let mut salted = self.digest(b"");
         match self {

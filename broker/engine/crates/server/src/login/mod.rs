@@ -1,7 +1,7 @@
-//! Logins (SASL): what a connection may ask before it is known whose it is.
+//! SASL authentication.
 //!
-//! [`Login`] is the state of one connection; [`handlers::sasl`](crate::handlers) carries its
-//! messages, [`Users`] knows the passwords.
+//! [`SaslState`] is the per-connection state machine, [`handlers::sasl`](crate::handlers) feeds it
+//! messages, and [`Users`] verifies passwords.
 
 mod decoys;
 mod gate;
@@ -37,28 +37,26 @@ use crate::session::Principal;
 use scram::{Challenge, Hello, Malformed};
 use users::ITERATIONS;
 
-/// A way to log in, by its name in SaslHandshake.
+/// A SASL mechanism, serialized under its SaslHandshake name.
 #[derive(Clone, Copy, Debug, Deserialize, Serialize, PartialEq, Eq)]
 pub enum Mechanism {
     /// RFC 7677: the password never leaves the client.
     #[serde(rename = "SCRAM-SHA-256")]
     ScramSha256,
-    /// The same with longer hashes.
     #[serde(rename = "SCRAM-SHA-512")]
     ScramSha512,
-    /// RFC 4616: the password as it is, for encrypted connections.
+    /// RFC 4616: sends the password in the clear, so it should be used with TLS.
     #[serde(rename = "PLAIN")]
     Plain,
-    /// RFC 7628: a token of an identity provider.
+    /// RFC 7628: a token issued by an identity provider.
     #[serde(rename = "OAUTHBEARER")]
     OAuthBearer,
 }
 
-/// What a client hears whose token does not count.
+/// The RFC 7628 error challenge for an invalid token.
 const INVALID_TOKEN: &str = r#"{"status":"invalid_token"}"#;
 
 impl Mechanism {
-    /// Its name in Kafka's messages.
     pub fn name(self) -> &'static str {
         match self {
             Mechanism::ScramSha256 => "SCRAM-SHA-256",
@@ -69,11 +67,11 @@ impl Mechanism {
     }
 }
 
-/// SCRAM's mechanisms, with their numbers in Kafka's messages.
+/// SCRAM mechanism names and their Kafka protocol codes.
 pub const SCRAM_MECHANISMS: [(&str, i8); 2] =
     [("SCRAM-SHA-256", Hash::Sha256 as i8), ("SCRAM-SHA-512", Hash::Sha512 as i8)];
 
-/// What is stored of a password: with it nobody can log in.
+/// Derives the stored credential for a password. It is not sufficient to authenticate.
 pub fn credential(password: &str, mechanism: i8, random: &dyn Random) -> ScramCredential {
     let hash = Hash::of(mechanism).unwrap_or(Hash::Sha256);
     let salt: Vec<u8> = (0..3).flat_map(|_| random.next_u64().to_be_bytes()).collect();
@@ -87,7 +85,7 @@ pub fn credential(password: &str, mechanism: i8, random: &dyn Random) -> ScramCr
     }
 }
 
-/// Whether this is the password that `stored` was made of.
+/// Returns whether `stored` was derived from `password`.
 pub fn fits(password: &str, mechanism: i8, stored: &ScramCredential) -> bool {
     let Some(hash) = Hash::of(mechanism) else { return false };
     let iterations = u32::try_from(stored.iterations).unwrap_or(1);
@@ -95,74 +93,74 @@ pub fn fits(password: &str, mechanism: i8, stored: &ScramCredential) -> bool {
     hash.stored_key(&salted).ct_eq(&stored.stored_key.0).into()
 }
 
-/// The login of one connection.
+/// The SASL state of one connection.
 pub(crate) struct Login {
-    /// Those that the listener offers.
+    /// The mechanisms enabled on the listener.
     mechanisms: Vec<Mechanism>,
     state: Mutex<State>,
     opened: Instant,
-    /// When it counts no longer (KIP-368): milliseconds since it was opened.
-    ends: AtomicU64,
-    /// The version of the metadata in which its user was last seen.
-    seen: AtomicU64,
+    /// Session expiry (KIP-368), in milliseconds since `opened`.
+    expires_ms: AtomicU64,
+    /// The last metadata version in which the user or delegation token was confirmed to exist.
+    checked_version: AtomicU64,
 }
 
 #[derive(Default)]
 struct State {
     chosen: Option<Mechanism>,
-    /// Messages come without the frame of SaslAuthenticate: SaslHandshake was of version 0.
-    bare: bool,
-    /// The exchange is under way.
+    /// After SaslHandshake v0, messages are not wrapped in SaslAuthenticate.
+    raw: bool,
+    /// The exchange in progress.
     exchange: Option<Exchange>,
-    /// The delegation token by which its user has logged in, if it is one.
+    /// The ID of the delegation token used to authenticate, if any.
     token: Option<String>,
 }
 
 enum Exchange {
-    /// The client's first message is due.
-    Begun(Mechanism),
-    /// Its proof is.
-    Asked { name: String, token: Option<TokenOwner>, challenge: Box<Challenge> },
-    /// Its token does not count: it has heard so, and says that it has.
+    /// Waiting for the client's first message.
+    Started(Mechanism),
+    /// Waiting for the SCRAM client proof.
+    AwaitingProof { name: String, token: Option<TokenOwner>, challenge: Box<Challenge> },
+    /// Waiting for the client to acknowledge an OAUTHBEARER error challenge.
     Denied(Refused),
 }
 
-/// Whom a delegation token logs in.
+/// The user that a delegation token authenticates as.
 struct TokenOwner {
     user: String,
-    /// How long it counts still.
+    /// Time until the token expires.
     left: Duration,
 }
 
-/// Whose the connection is.
+/// An authenticated user.
 #[derive(Debug, Default)]
 pub(crate) struct Known {
     pub user: String,
-    /// What its token says of it: `Group:sales`.
+    /// Group principals from the token, for example `Group:sales`.
     pub groups: Vec<String>,
-    /// For how long; `None`: for good.
+    /// Time until the credential expires, if it does.
     pub left: Option<Duration>,
 }
 
-/// What comes of a message.
+/// The result of processing a SASL message.
 #[derive(Debug)]
 pub(crate) enum Step {
-    /// Say this, and listen on.
+    /// Send this challenge and wait for the next message.
     Answer(Vec<u8>),
-    /// Say this: the login is done.
+    /// Authentication succeeded; send the final message.
     Done { known: Known, last: Vec<u8> },
-    /// Say this, and close.
+    /// Send the error and close the connection.
     Refused(Refused),
 }
 
-/// Why nobody was logged in. Which of name and password was wrong is nobody's business.
+/// A failed authentication. It never reveals whether the user exists.
 #[derive(Debug)]
 pub(crate) struct Refused {
-    /// Who it wanted to be, as far as that is known.
+    /// The claimed user name, if known.
     pub user: String,
-    /// For the client.
+    /// Sent to the client.
     pub text: String,
-    /// For the log.
+    /// Written to the log.
     pub why: String,
 }
 
@@ -172,27 +170,27 @@ impl Login {
             mechanisms: mechanisms.to_owned(),
             state: Mutex::default(),
             opened: Instant::now(),
-            ends: AtomicU64::new(u64::MAX),
-            seen: AtomicU64::new(0),
+            expires_ms: AtomicU64::new(u64::MAX),
+            checked_version: AtomicU64::new(0),
         }
     }
 
-    /// From now on it counts for so long; returns the same in milliseconds.
-    pub fn lasts(&self, left: Option<Duration>) -> i64 {
+    /// Sets the remaining session lifetime and returns it in milliseconds (0 if unlimited).
+    pub fn lasts(&self, lifetime: Option<Duration>) -> i64 {
         let millis = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
-        let ends = left.map_or(u64::MAX, |left| millis(self.opened.elapsed() + left));
-        self.ends.store(ends, Ordering::Relaxed);
-        left.map_or(0, |left| i64::try_from(left.as_millis()).unwrap_or(i64::MAX))
+        let expires_ms =
+            lifetime.map_or(u64::MAX, |lifetime| millis(self.opened.elapsed() + lifetime));
+        self.expires_ms.store(expires_ms, Ordering::Relaxed);
+        lifetime.map_or(0, |lifetime| i64::try_from(lifetime.as_millis()).unwrap_or(i64::MAX))
     }
 
-    /// Whether a delegation token was enough.
     pub fn is_by_token(&self) -> bool {
         self.state().token.is_some()
     }
 
-    fn is_over(&self) -> bool {
-        let ends = self.ends.load(Ordering::Relaxed);
-        ends != u64::MAX && u128::from(ends) <= self.opened.elapsed().as_millis()
+    fn is_expired(&self) -> bool {
+        let expires_ms = self.expires_ms.load(Ordering::Relaxed);
+        expires_ms != u64::MAX && u128::from(expires_ms) <= self.opened.elapsed().as_millis()
     }
 
     fn state(&self) -> std::sync::MutexGuard<'_, State> {
@@ -203,47 +201,49 @@ impl Login {
         &self.mechanisms
     }
 
-    /// Whether the next frame is a bare message instead of a request.
+    /// Returns whether the next frame is a raw SASL message instead of a request.
     pub fn is_bare(&self) -> bool {
         let state = self.state();
-        state.bare && state.exchange.is_some()
+        state.raw && state.exchange.is_some()
     }
 
-    /// Whether a request may be answered; `user` is whose the connection is.
+    /// Checks that a request is allowed in the current state. `user` is set once authenticated.
     ///
     /// # Errors
-    /// Why the connection ends.
+    /// Returns the reason to close the connection.
     pub fn admits(&self, api: ApiKey, user: Option<&str>, image: &Image) -> Result<(), String> {
         let Some(user) = user else {
             return match api {
                 ApiKey::ApiVersions | ApiKey::SaslHandshake | ApiKey::SaslAuthenticate => Ok(()),
-                _ => Err(format!("{api} before a login: has the client settings for SASL?")),
+                _ => Err(format!(
+                    "{api} request before authentication; check the client's SASL settings"
+                )),
             };
         };
-        if self.is_over() && !matches!(api, ApiKey::SaslHandshake | ApiKey::SaslAuthenticate) {
-            return Err(format!("the login of {user} has run out"));
+        if self.is_expired() && !matches!(api, ApiKey::SaslHandshake | ApiKey::SaslAuthenticate) {
+            return Err(format!("the SASL session of {user} has expired"));
         }
-        if self.seen.load(Ordering::Relaxed) != image.version() {
+        if self.checked_version.load(Ordering::Relaxed) != image.version() {
             let state = self.state();
             if let Some(id) = &state.token {
                 if !image.delegation_tokens().contains_key(id) {
-                    return Err(format!("the delegation token of {user} was taken back"));
+                    return Err(format!("the delegation token of {user} was revoked"));
                 }
             } else if state.chosen != Some(Mechanism::OAuthBearer) && !users::is_known(image, user)
             {
                 return Err(format!("the user {user} was removed"));
             }
             drop(state);
-            self.seen.store(image.version(), Ordering::Relaxed);
+            self.checked_version.store(image.version(), Ordering::Relaxed);
         }
         Ok(())
     }
 
-    /// Whose password the next message proves, if it is one that does.
+    /// Returns the user name if this message is a password attempt.
     pub fn guesses_for(&self, message: &[u8]) -> Option<String> {
         match &self.state().exchange {
-            Some(Exchange::Asked { name, .. }) => Some(name.clone()),
-            Some(Exchange::Begun(Mechanism::Plain)) => {
+            Some(Exchange::AwaitingProof { name, .. }) => Some(name.clone()),
+            Some(Exchange::Started(Mechanism::Plain)) => {
                 let user = message.split(|&byte| byte == 0).nth(1)?;
                 Some(String::from_utf8_lossy(user).into_owned())
             }
@@ -251,73 +251,80 @@ impl Login {
         }
     }
 
-    /// SaslHandshake: the client has chosen a mechanism. False: the listener does not offer it.
-    pub fn choose(&self, name: &str, bare: bool) -> bool {
-        let Some(&found) = self.mechanisms.iter().find(|one| one.name() == name) else {
+    /// Selects the mechanism from SaslHandshake. Returns false if it is not allowed.
+    pub fn choose(&self, name: &str, raw: bool) -> bool {
+        let Some(&mechanism) = self.mechanisms.iter().find(|enabled| enabled.name() == name) else {
             return false;
         };
         let mut state = self.state();
-        // who logs in again does it the same way (KIP-368)
-        if *state.chosen.get_or_insert(found) != found {
+        // Re-authentication must use the same mechanism (KIP-368).
+        if *state.chosen.get_or_insert(mechanism) != mechanism {
             return false;
         }
-        (state.bare, state.exchange) = (bare, Some(Exchange::Begun(found)));
+        (state.raw, state.exchange) = (raw, Some(Exchange::Started(mechanism)));
         true
     }
 
-    /// The client's next message; `None` if it has chosen no mechanism before. May take
-    /// milliseconds of the processor.
+    /// Processes a client message, which may take milliseconds of CPU time. Returns `None` if no
+    /// exchange is in progress.
     pub fn message(&self, message: &[u8], broker: &Broker) -> Option<Step> {
         let (users, image, env) = (&broker.users, &broker.node.image(), &broker.env);
         let exchange = self.state().exchange.take()?;
         let (next, step) = match exchange {
-            Exchange::Begun(Mechanism::Plain) => (None, plain(message, users, image)),
-            Exchange::Begun(Mechanism::OAuthBearer) => match bearer(message, broker) {
+            Exchange::Started(Mechanism::Plain) => (None, plain(message, users, image)),
+            Exchange::Started(Mechanism::OAuthBearer) => match bearer(message, broker) {
                 Ok(done) => (None, done),
-                Err(why) => {
-                    let why = format!("OAUTHBEARER: {why}");
+                Err(reason) => {
+                    let reason = format!("OAUTHBEARER: {reason}");
                     let (user, text) = (String::new(), INVALID_TOKEN.to_owned());
-                    let denied = Refused { user, text, why };
+                    let denied = Refused { user, text, why: reason };
                     (Some(Exchange::Denied(denied)), Step::Answer(INVALID_TOKEN.into()))
                 }
             },
-            Exchange::Denied(refused) => (None, Step::Refused(refused)),
-            Exchange::Begun(mechanism) => {
+            Exchange::Denied(failure) => (None, Step::Refused(failure)),
+            Exchange::Started(mechanism) => {
                 let hash = match mechanism {
                     Mechanism::ScramSha512 => Hash::Sha512,
                     _ => Hash::Sha256,
                 };
                 match Hello::read(message) {
-                    Ok(hello) => {
-                        let (token, credential) = match hello.is_token {
-                            true => by_token(image, &hello.user, hash, env.clock.now_ms()),
-                            false => (None, users.credential(image, &hello.user, hash)),
+                    Ok(client_first) => {
+                        let (token, credential) = match client_first.is_token {
+                            true => delegation_credential(
+                                image,
+                                &client_first.user,
+                                hash,
+                                env.clock.now_ms(),
+                            ),
+                            false => (None, users.credential(image, &client_first.user, hash)),
                         };
                         let random = [env.random.next_u64(), env.random.next_u64()];
                         let random = format!("{:016x}{:016x}", random[0], random[1]);
-                        let (challenge, asked) = Challenge::new(hash, &hello, credential, &random);
+                        let (challenge, server_first) =
+                            Challenge::new(hash, &client_first, credential, &random);
                         let challenge = Box::new(challenge);
-                        let next = Exchange::Asked { name: hello.user, token, challenge };
-                        (Some(next), Step::Answer(asked))
+                        let next =
+                            Exchange::AwaitingProof { name: client_first.user, token, challenge };
+                        (Some(next), Step::Answer(server_first))
                     }
-                    Err(Malformed(why)) => (None, refuse(mechanism, "?", why)),
+                    Err(Malformed(reason)) => (None, fail(mechanism, "?", reason)),
                 }
             }
-            Exchange::Asked { name, token, challenge } => {
+            Exchange::AwaitingProof { name, token, challenge } => {
                 let mechanism = self.state().chosen.unwrap_or(Mechanism::ScramSha256);
                 let step = match challenge.answer(message) {
-                    Ok(Some(last)) => {
+                    Ok(Some(server_final)) => {
                         self.state().token = token.is_some().then(|| name.clone());
-                        let known = match token {
-                            Some(TokenOwner { user, left }) => {
-                                Known { user, left: Some(left), ..Known::default() }
+                        let identity = match token {
+                            Some(TokenOwner { user, left: lifetime }) => {
+                                Known { user, left: Some(lifetime), ..Known::default() }
                             }
                             None => Known { user: name, ..Known::default() },
                         };
-                        Step::Done { known, last }
+                        Step::Done { known: identity, last: server_final }
                     }
-                    Ok(None) => refuse(mechanism, &name, "unknown user or wrong password"),
-                    Err(Malformed(why)) => refuse(mechanism, &name, why),
+                    Ok(None) => fail(mechanism, &name, "unknown user or wrong password"),
+                    Err(Malformed(reason)) => fail(mechanism, &name, reason),
                 };
                 (None, step)
             }
@@ -327,7 +334,7 @@ impl Login {
     }
 }
 
-fn refuse(mechanism: Mechanism, user: &str, why: &str) -> Step {
+fn fail(mechanism: Mechanism, user: &str, reason: &str) -> Step {
     let name = mechanism.name();
     Step::Refused(Refused {
         user: user.to_owned(),
@@ -335,12 +342,12 @@ fn refuse(mechanism: Mechanism, user: &str, why: &str) -> Step {
             "Authentication failed during authentication due to invalid credentials \
              with SASL mechanism {name}"
         ),
-        why: format!("{name} as {user:?}: {why}"),
+        why: format!("{name} as {user:?}: {reason}"),
     })
 }
 
-/// Whom a delegation token logs in, and what proves that a client has it.
-fn by_token(
+/// Returns a delegation token's owner and SCRAM credential, or a decoy if the token is invalid.
+fn delegation_credential(
     image: &Image,
     id: &str,
     hash: Hash,
@@ -356,8 +363,8 @@ fn by_token(
 
 /// Validates an identity provider's token.
 ///
-/// Accounts at a provider can often choose their names, so a token may not claim the name of a
-/// superuser who has a password here, nor that of unauthenticated clients.
+/// Users can often choose their name at the provider, so a token must not claim the name of a
+/// local superuser or the anonymous principal.
 ///
 /// # Errors
 /// The reason, for the log.
@@ -367,49 +374,51 @@ fn check_token(broker: &Broker, token: &str) -> Result<tokens::Bearer, String> {
     let is_local_superuser = users::is_known(&broker.node.image(), &bearer.user)
         && broker.access.rules().is_superuser(&principal.to_string());
     if is_local_superuser || principal == Principal::anonymous() {
-        return Err(format!("{principal} is reserved for local logins"));
+        return Err(format!("{principal} is reserved for local authentication"));
     }
     Ok(bearer)
 }
 
-/// Whom a token speaks of.
+/// Processes an OAUTHBEARER message.
 ///
 /// # Errors
-/// Why it does not count, for the log.
+/// Returns the reason for rejection, for the log.
 fn bearer(message: &[u8], broker: &Broker) -> Result<Step, String> {
-    let (acts_as, token) =
-        tokens::token_of(message).ok_or("the message is none of OAUTHBEARER's")?;
-    let found = check_token(broker, token)?;
-    if !acts_as.is_empty() && acts_as != found.user {
-        return Err(format!("{:?} asks to be {acts_as:?}", found.user));
+    let (authzid, token) = tokens::token_of(message).ok_or("malformed OAUTHBEARER message")?;
+    let claims = check_token(broker, token)?;
+    if !authzid.is_empty() && authzid != claims.user {
+        return Err(format!(
+            "{:?} requested a different authorization ID {authzid:?}",
+            claims.user
+        ));
     }
-    let tokens::Bearer { user, groups, left } = found;
-    Ok(Step::Done { known: Known { user, groups, left: Some(left) }, last: Vec::new() })
+    let tokens::Bearer { user, groups, left: lifetime } = claims;
+    Ok(Step::Done { known: Known { user, groups, left: Some(lifetime) }, last: Vec::new() })
 }
 
-/// RFC 4616: who to act as (nobody else than the user here), the user, the password.
+/// Processes a PLAIN message (RFC 4616). The authorization ID must be empty or equal the user name.
 fn plain(message: &[u8], users: &Users, image: &Image) -> Step {
-    let refuse = |user: &str, why: &str| {
+    let fail = |user: &str, reason: &str| {
         Step::Refused(Refused {
             user: user.to_owned(),
             text: "Authentication failed: Invalid username or password".to_owned(),
-            why: format!("PLAIN as {user:?}: {why}"),
+            why: format!("PLAIN as {user:?}: {reason}"),
         })
     };
     let text = std::str::from_utf8(message).unwrap_or_default();
     let parts: Vec<&str> = text.split('\0').collect();
-    let &[acts_as, user, password] = parts.as_slice() else {
-        return refuse("?", "the message is none of PLAIN's");
+    let &[authzid, user, password] = parts.as_slice() else {
+        return fail("?", "malformed PLAIN message");
     };
-    if !acts_as.is_empty() && acts_as != user {
-        return refuse(user, "it asks to be somebody else than its user");
+    if !authzid.is_empty() && authzid != user {
+        return fail(user, "the authorization ID differs from the user name");
     }
     match users.has_password(image, user, password) {
-        // empty, not missing: some clients wait for an answer
+        // Send an empty final message, because some clients wait for one.
         true => {
-            let known = Known { user: user.to_owned(), ..Known::default() };
-            Step::Done { known, last: Vec::new() }
+            let identity = Known { user: user.to_owned(), ..Known::default() };
+            Step::Done { known: identity, last: Vec::new() }
         }
-        false => refuse(user, "unknown user or wrong password"),
+        false => fail(user, "unknown user or wrong password"),
     }
 }

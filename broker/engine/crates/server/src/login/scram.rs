@@ -1,7 +1,7 @@
-//! The server's side of SCRAM (RFC 5802) as a state machine without a clock or a socket.
+//! The server side of SCRAM (RFC 5802), without I/O.
 //!
-//! Kafka's dialect: no channel binding, and `tokenauth=true` among the extensions says that the
-//! user's name is that of a delegation token.
+//! As in Kafka, channel binding is not supported, and the `tokenauth=true` extension marks the user
+//! name as a delegation token ID.
 
 use base64::prelude::{Engine, BASE64_STANDARD};
 use headrace_cluster::controller::access::ScramCredential;
@@ -9,55 +9,54 @@ use subtle::ConstantTimeEq;
 
 use super::hash::Hash;
 
-/// The client's first message.
+/// The parsed `client-first-message`.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Hello {
-    /// Who wants to log in.
     pub user: String,
-    /// The name is that of a delegation token.
+    /// Whether `user` is a delegation token ID.
     pub is_token: bool,
-    /// What comes before the message proper, about channel binding.
+    /// The GS2 header.
     binding: String,
-    /// The message proper.
+    /// The `client-first-message-bare`.
     bare: String,
     nonce: String,
 }
 
-/// Why a message is none of SCRAM's.
+/// The reason a SCRAM message is invalid.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Malformed(pub &'static str);
 
 impl Hello {
-    /// Reads the message.
+    /// Parses the message.
     ///
     /// # Errors
-    /// [`Malformed`].
+    /// Fails if it is malformed or requests channel binding or another identity.
     pub fn read(message: &[u8]) -> Result<Hello, Malformed> {
-        let text = std::str::from_utf8(message).map_err(|_| Malformed("it is no UTF-8"))?;
+        let text = std::str::from_utf8(message).map_err(|_| Malformed("invalid UTF-8"))?;
         let mut parts = text.splitn(3, ',');
-        let (Some(binds), Some(authorization), Some(bare)) =
+        let (Some(cbind_flag), Some(authorization), Some(bare)) =
             (parts.next(), parts.next(), parts.next())
         else {
-            return Err(Malformed("it is too short"));
+            return Err(Malformed("message is too short"));
         };
-        // "y": it could bind, and believes that the server cannot
-        if !matches!(binds, "n" | "y") {
-            return Err(Malformed("channel binding is not known here"));
+        // "y" means that the client supports channel binding but assumes the server does not.
+        if !matches!(cbind_flag, "n" | "y") {
+            return Err(Malformed("channel binding is not supported"));
         }
         let mut fields = bare.split(',');
         let user = fields.next().and_then(|field| field.strip_prefix("n="));
-        let user = user.and_then(name).filter(|user| !user.is_empty());
-        let user = user.ok_or(Malformed("it names no user"))?;
+        let user = user.and_then(unescape_name).filter(|user| !user.is_empty());
+        let user = user.ok_or(Malformed("missing user name"))?;
         let nonce = fields.next().and_then(|field| field.strip_prefix("r="));
-        let nonce = nonce.filter(|nonce| !nonce.is_empty()).ok_or(Malformed("it has no nonce"))?;
+        let nonce = nonce.filter(|nonce| !nonce.is_empty()).ok_or(Malformed("missing nonce"))?;
         match authorization {
             "" => {}
-            other if other.strip_prefix("a=").and_then(name).as_ref() == Some(&user) => {}
-            _ => return Err(Malformed("it asks to be somebody else than its user")),
+            other if other.strip_prefix("a=").and_then(unescape_name).as_ref() == Some(&user) => {}
+            _ => return Err(Malformed("the authorization ID differs from the user name")),
         }
         Ok(Hello {
             is_token: fields.any(|field| field.eq_ignore_ascii_case("tokenauth=true")),
-            binding: format!("{binds},{authorization},"),
+            binding: format!("{cbind_flag},{authorization},"),
             bare: bare.to_owned(),
             nonce: nonce.to_owned(),
             user,
@@ -65,77 +64,80 @@ impl Hello {
     }
 }
 
-/// A name with `=2C` for a comma and `=3D` for an equals sign.
-fn name(written: &str) -> Option<String> {
-    let mut parts = written.split('=');
+/// Decodes the escapes `=2C` (comma) and `=3D` (equals sign) in a name.
+fn unescape_name(escaped: &str) -> Option<String> {
+    let mut parts = escaped.split('=');
     let mut name = parts.next()?.to_owned();
     for part in parts {
-        let (letter, rest) = match part.get(..2)? {
+        let (ch, rest) = match part.get(..2)? {
             "2C" => (',', &part[2..]),
             "3D" => ('=', &part[2..]),
             _ => return None,
         };
-        name.push(letter);
+        name.push(ch);
         name.push_str(rest);
     }
     Some(name)
 }
 
-/// What the client was asked to prove.
+/// The server's state while it waits for the client proof.
 #[derive(Debug)]
 pub struct Challenge {
     hash: Hash,
     credential: ScramCredential,
-    /// The client's first message and our answer, as the proof covers them.
-    said: String,
+    /// The first two messages of the exchange, which the proof covers.
+    transcript: String,
     binding: String,
     nonce: String,
 }
 
 impl Challenge {
-    /// Asks for a proof of the password behind `credential`; `random` is our part of the nonce.
+    /// Returns the state and the `server-first-message`. `random` is the server's part of the
+    /// nonce.
     pub fn new(
         hash: Hash,
-        hello: &Hello,
+        client_first: &Hello,
         credential: ScramCredential,
         random: &str,
     ) -> (Challenge, Vec<u8>) {
-        let nonce = format!("{}{random}", hello.nonce);
+        let nonce = format!("{}{random}", client_first.nonce);
         let salt = BASE64_STANDARD.encode(&credential.salt.0);
         let message = format!("r={nonce},s={salt},i={}", credential.iterations);
-        let said = format!("{},{message}", hello.bare);
-        let binding = BASE64_STANDARD.encode(&hello.binding);
-        (Challenge { hash, credential, said, binding, nonce }, message.into_bytes())
+        let transcript = format!("{},{message}", client_first.bare);
+        let binding = BASE64_STANDARD.encode(&client_first.binding);
+        (Challenge { hash, credential, transcript, binding, nonce }, message.into_bytes())
     }
 
-    /// The last message, which proves that we know the user, too. `None`: a wrong password.
+    /// Verifies the proof and returns the `server-final-message`, or `None` for a wrong password.
     ///
     /// # Errors
-    /// [`Malformed`].
+    /// Fails if the message is malformed or does not belong to this exchange.
     pub fn answer(&self, message: &[u8]) -> Result<Option<Vec<u8>>, Malformed> {
-        let text = std::str::from_utf8(message).map_err(|_| Malformed("it is no UTF-8"))?;
-        let (before, proof) = text.rsplit_once(",p=").ok_or(Malformed("it has no proof"))?;
-        let mut fields = before.split(',');
+        let text = std::str::from_utf8(message).map_err(|_| Malformed("invalid UTF-8"))?;
+        let (without_proof, proof) = text.rsplit_once(",p=").ok_or(Malformed("missing proof"))?;
+        let mut fields = without_proof.split(',');
         if fields.next().and_then(|field| field.strip_prefix("c=")) != Some(&self.binding) {
-            return Err(Malformed("it binds to another channel"));
+            return Err(Malformed("channel binding mismatch"));
         }
         if fields.next().and_then(|field| field.strip_prefix("r=")) != Some(&self.nonce) {
-            return Err(Malformed("its nonce is another one (librdkafka does that before 2.6.1)"));
+            return Err(Malformed("nonce mismatch (a known bug in librdkafka before 2.6.1)"));
         }
-        let proof =
-            BASE64_STANDARD.decode(proof).map_err(|_| Malformed("its proof is no base64"))?;
-        let said = format!("{},{before}", self.said);
-        let signature = self.hash.keyed(&self.credential.stored_key.0, said.as_bytes());
+        let proof = BASE64_STANDARD
+            .decode(proof)
+            .map_err(|_| Malformed("the proof is not valid base64"))?;
+        let transcript = format!("{},{without_proof}", self.transcript);
+        let signature = self.hash.keyed(&self.credential.stored_key.0, transcript.as_bytes());
         if proof.len() != signature.len() {
-            return Err(Malformed("its proof has the wrong length"));
+            return Err(Malformed("the proof has the wrong length"));
         }
         let key: Vec<u8> = proof.iter().zip(&signature).map(|(a, b)| a ^ b).collect();
-        let known: bool = self.hash.digest(&key).ct_eq(&self.credential.stored_key.0).into();
+        let is_valid: bool = self.hash.digest(&key).ct_eq(&self.credential.stored_key.0).into();
         let verifier = || {
-            let ours = self.hash.keyed(&self.credential.server_key.0, said.as_bytes());
-            format!("v={}", BASE64_STANDARD.encode(ours)).into_bytes()
+            let server_signature =
+                self.hash.keyed(&self.credential.server_key.0, transcript.as_bytes());
+            format!("v={}", BASE64_STANDARD.encode(server_signature)).into_bytes()
         };
-        Ok(known.then(verifier))
+        Ok(is_valid.then(verifier))
     }
 }
 
@@ -159,14 +161,14 @@ mod tests {
 
     /// The exchange of RFC 7677: user `user`, password `pencil`.
     #[test]
-    fn the_exchange_of_rfc_7677() {
-        let hello = Hello::read(b"n,,n=user,r=rOprNGfwEbeRWgbNEkqO").expect("sound");
-        assert_eq!((hello.user.as_str(), hello.is_token), ("user", false));
-        let known = credential(Hash::Sha256, "pencil", "W22ZaJ0SNY7soEsUEjb6gQ==", 4096);
+    fn exchange_matches_rfc_7677() {
+        let client_first = Hello::read(b"n,,n=user,r=rOprNGfwEbeRWgbNEkqO").expect("valid");
+        assert_eq!((client_first.user.as_str(), client_first.is_token), ("user", false));
+        let stored = credential(Hash::Sha256, "pencil", "W22ZaJ0SNY7soEsUEjb6gQ==", 4096);
         let random = "%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0";
-        let (challenge, asked) = Challenge::new(Hash::Sha256, &hello, known, random);
+        let (challenge, server_first) = Challenge::new(Hash::Sha256, &client_first, stored, random);
         assert_eq!(
-            std::str::from_utf8(&asked),
+            std::str::from_utf8(&server_first),
             Ok("r=rOprNGfwEbeRWgbNEkqO%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0,\
                 s=W22ZaJ0SNY7soEsUEjb6gQ==,i=4096")
         );
@@ -182,9 +184,10 @@ mod tests {
     }
 
     #[test]
-    fn first_messages() {
-        let hello = Hello::read(b"n,a=a=2Cb=3D,n=a=2Cb=3D,r=x,tokenauth=true,z=1").expect("sound");
-        assert_eq!((hello.user.as_str(), hello.is_token), ("a,b=", true));
+    fn client_first_message_is_validated() {
+        let client_first =
+            Hello::read(b"n,a=a=2Cb=3D,n=a=2Cb=3D,r=x,tokenauth=true,z=1").expect("valid");
+        assert_eq!((client_first.user.as_str(), client_first.is_token), ("a,b=", true));
         for bad in [
             "",
             "n,,",

@@ -1,12 +1,12 @@
-//! Rate limiting of password logins, for each pair of source address and user name.
+//! Rate limits password authentication per source address and user name.
 //!
-//! Until its password is checked, a valid client looks like an attacker at the same address, so
-//! any wait before the check applies to both. The work is therefore split:
+//! Until its password is checked, a valid client looks like an attacker at the same address, so any
+//! wait before the check applies to both. There are therefore two mechanisms:
 //!
-//! - The response to a *failed* login is delayed, with exponential backoff. This slows clients that
-//!   retry an outdated password and costs valid clients nothing.
-//! - A token bucket limits failures from clients that do not wait for the response. Only when it is
-//!   empty do logins queue before the check, and that queue is short.
+//! - The response to a *failed* attempt is delayed, with exponential backoff. This slows clients
+//!   that retry an outdated password and costs valid clients nothing.
+//! - A token bucket limits failures from clients that do not wait for the response. Attempts queue
+//!   before the check only when it is empty, and that queue is short.
 
 use std::collections::HashMap;
 use std::hash::{BuildHasher, RandomState};
@@ -24,19 +24,19 @@ const MAX_FAILURE_DELAY: Duration = Duration::from_secs(5);
 /// The bucket regains one token in this time: 50 failures a second.
 const REFILL_INTERVAL: Duration = Duration::from_millis(20);
 const BUCKET_TOKENS: u32 = 100;
-/// Logins that may wait at one empty bucket: 2.6 seconds' worth.
+/// Attempts that may wait at one empty bucket: 2.6 seconds' worth.
 const MAX_QUEUED_PER_BUCKET: usize = 128;
-/// The same over all buckets.
+/// Waiting attempts across all buckets.
 const MAX_QUEUED: usize = 2_048;
 const BUCKET_IDLE_TIMEOUT: Duration = Duration::from_secs(600);
 const MAX_BUCKETS: usize = 10_000;
 
-/// The password was not checked because too many logins are waiting. The client may retry.
+/// The password was not checked because too many attempts are waiting. The client may retry.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-#[error("too many login attempts are in progress; retry later")]
+#[error("too many authentication attempts are in progress; retry later")]
 pub struct TooManyLogins;
 
-/// A node's record of recent login failures.
+/// Tracks a node's recent authentication failures.
 pub(crate) struct LoginThrottle {
     /// Keyed by a hash, because clients choose the length of user names.
     buckets: Mutex<HashMap<u64, Arc<Bucket>>>,
@@ -46,7 +46,7 @@ pub(crate) struct LoginThrottle {
 
 struct Bucket {
     state: Mutex<BucketState>,
-    /// Held by the login at the head of the queue. A waiter leaves when its future is dropped.
+    /// Held by the attempt at the head of the queue. A waiter leaves when its future is dropped.
     head: tokio::sync::Mutex<()>,
     queue_slots: Semaphore,
 }
@@ -216,7 +216,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn failures_are_delayed_and_valid_logins_are_not() {
+    async fn only_failures_are_delayed() {
         let throttle = LoginThrottle::default();
         let fail = |_| admit_now(&throttle, SOURCE, "ann").failed().as_millis();
         let delays: Vec<_> = (0..50).map(fail).collect();
@@ -235,14 +235,14 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_queue_is_bounded_and_abandoned_logins_leave_it() {
+    async fn queue_is_bounded_and_drops_canceled_attempts() {
         let throttle = LoginThrottle::default();
         let bucket = exhaust(&throttle);
         let full_at = bucket.state().full_at;
         for _ in 0..2 {
-            let login = |_| Box::pin(throttle.admit(SOURCE, "ann"));
-            let mut queued: Vec<_> = (0..MAX_QUEUED_PER_BUCKET).map(login).collect();
-            assert!(queued.iter_mut().all(|login| poll(login.as_mut()).is_pending()));
+            let attempt = |_| Box::pin(throttle.admit(SOURCE, "ann"));
+            let mut queued: Vec<_> = (0..MAX_QUEUED_PER_BUCKET).map(attempt).collect();
+            assert!(queued.iter_mut().all(|attempt| poll(attempt.as_mut()).is_pending()));
             assert_eq!(throttle.admit(SOURCE, "ann").await.err(), Some(TooManyLogins));
             admit_now(&throttle, SOURCE, "bob");
             admit_now(&throttle, [127, 0, 0, 2].into(), "ann");

@@ -1,4 +1,4 @@
-//! OAUTHBEARER (RFC 7628): users whom an identity provider knows, by tokens that it has signed.
+//! OAUTHBEARER (RFC 7628): validates JWTs signed by an identity provider.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -8,37 +8,35 @@ use jsonwebtoken::jwk::{AlgorithmParameters, EllipticCurve, Jwk, JwkSet};
 use jsonwebtoken::{decode, decode_header, Algorithm, DecodingKey, Validation};
 use serde::{Deserialize, Serialize};
 
-/// Whose tokens count.
+/// The requirements for an accepted token.
 #[derive(Clone, Debug, Deserialize, Serialize, PartialEq, Eq)]
 #[serde(deny_unknown_fields)]
 pub struct TokenConfig {
-    /// `iss` of a token must be this.
+    /// The required `iss` claim.
     pub issuer: String,
-    /// One of these must be in its `aud`.
+    /// The `aud` claim must contain one of these.
     pub audience: Vec<String>,
-    /// The claim that names the user.
+    /// The claim that holds the user name.
     pub user_claim: String,
-    /// The claim that names its groups, if any does.
+    /// The claim that holds the user's groups.
     pub groups_claim: Option<String>,
-    /// How far clocks may differ.
     pub clock_skew_s: u64,
 }
 
-/// The provider's keys, and what a token must say.
 pub(crate) struct Tokens {
     config: Option<TokenConfig>,
     keys: ArcSwap<JwkSet>,
-    /// A token came whose key is not known.
+    /// Set when a token refers to an unknown key.
     lacks_key: AtomicBool,
 }
 
-/// A token that counts.
+/// The identity in a valid token.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Bearer {
     pub user: String,
-    /// As access rules name them: `Group:sales`.
+    /// As ACL principals, for example `Group:sales`.
     pub groups: Vec<String>,
-    /// How long it counts still.
+    /// Time until the token expires.
     pub left: Duration,
 }
 
@@ -48,77 +46,80 @@ impl Tokens {
         Tokens { config, keys, lacks_key: AtomicBool::new(false) }
     }
 
-    /// Takes up the provider's keys in place of those before.
+    /// Replaces the provider's keys.
     ///
     /// # Errors
-    /// There is none among them that can be used.
+    /// Fails, keeping the old keys, if the set has no usable key.
     pub fn set_keys(&self, published: &serde_json::Value) -> Result<(), String> {
-        // a key of a newer kind must not take the others with it
-        let read = |key: &serde_json::Value| serde_json::from_value::<Jwk>(key.clone()).ok();
-        let all = published["keys"].as_array().into_iter().flatten();
+        // Skip unsupported key types instead of rejecting the whole set.
+        let parse = |key: &serde_json::Value| serde_json::from_value::<Jwk>(key.clone()).ok();
+        let entries = published["keys"].as_array().into_iter().flatten();
         let keys: Vec<Jwk> =
-            all.filter_map(read).filter(|key| !algorithms(key).is_empty()).collect();
+            entries.filter_map(parse).filter(|key| !algorithms(key).is_empty()).collect();
         if keys.is_empty() {
-            return Err("there is no key for signatures in it".to_owned());
+            return Err("the key set contains no usable signing key".to_owned());
         }
         self.keys.store(JwkSet { keys }.into());
         self.lacks_key.store(false, Ordering::Relaxed);
         Ok(())
     }
 
-    /// Whether other keys are wanted than those that were set.
+    /// Returns whether the keys should be refreshed.
     pub fn lacks_key(&self) -> bool {
         self.lacks_key.load(Ordering::Relaxed)
     }
 
-    /// Whose token this is.
+    /// Validates a token and returns its identity.
     ///
     /// # Errors
-    /// Why it does not count, for the log.
+    /// Returns the reason for rejection, for the log.
     pub fn check(&self, token: &str) -> Result<Bearer, String> {
-        let config = self.config.as_ref().ok_or("this node takes no tokens")?;
-        let said = decode_header(token).map_err(|error| error.to_string())?;
+        let config =
+            self.config.as_ref().ok_or("token authentication is not configured on this node")?;
+        let header = decode_header(token).map_err(|error| error.to_string())?;
         let keys = self.keys.load();
-        let key = match &said.kid {
+        let key = match &header.kid {
             Some(id) => keys.find(id),
             None => Some(&keys.keys).filter(|keys| keys.len() == 1).and_then(|keys| keys.first()),
         };
         let Some(key) = key else {
             self.lacks_key.store(true, Ordering::Relaxed);
-            return Err("it is signed with a key that the provider has not published".to_owned());
+            return Err(
+                "the token is signed with a key that the provider has not published".to_owned()
+            );
         };
-        // the key says how it is used, never the token
-        let mut wanted = Validation::new(said.alg);
-        wanted.algorithms = algorithms(key);
-        wanted.leeway = config.clock_skew_s;
-        wanted.validate_nbf = true;
-        wanted.set_issuer(&[&config.issuer]);
-        wanted.set_audience(&config.audience);
-        wanted.set_required_spec_claims(&["exp", "iss", "aud"]);
+        // The key determines the allowed algorithms; the token's header is not trusted.
+        let mut validation = Validation::new(header.alg);
+        validation.algorithms = algorithms(key);
+        validation.leeway = config.clock_skew_s;
+        validation.validate_nbf = true;
+        validation.set_issuer(&[&config.issuer]);
+        validation.set_audience(&config.audience);
+        validation.set_required_spec_claims(&["exp", "iss", "aud"]);
         let verifying = DecodingKey::from_jwk(key).map_err(|error| error.to_string())?;
-        let claims = decode::<serde_json::Value>(token, &verifying, &wanted);
+        let claims = decode::<serde_json::Value>(token, &verifying, &validation);
         let claims = claims.map_err(|error| error.to_string())?.claims;
         let user = claims[&config.user_claim].as_str().unwrap_or_default();
         if user.is_empty() {
-            return Err(format!("its claim {:?} names nobody", config.user_claim));
+            return Err(format!("the token's claim {:?} is missing or empty", config.user_claim));
         }
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         let groups =
             config.groups_claim.as_ref().map_or(Vec::new(), |claim| groups(&claims[claim]));
-        let until = Duration::from_secs_f64(claims["exp"].as_f64().unwrap_or_default().max(0.0));
-        let left = (until + Duration::from_secs(config.clock_skew_s)).saturating_sub(now);
-        Ok(Bearer { user: user.to_owned(), groups, left })
+        let expiry = Duration::from_secs_f64(claims["exp"].as_f64().unwrap_or_default().max(0.0));
+        let lifetime = (expiry + Duration::from_secs(config.clock_skew_s)).saturating_sub(now);
+        Ok(Bearer { user: user.to_owned(), groups, left: lifetime })
     }
 }
 
-/// A list of names, or one.
+/// Accepts a list of names or a single name.
 fn groups(claim: &serde_json::Value) -> Vec<String> {
     let list = claim.as_array().map_or(std::slice::from_ref(claim), Vec::as_slice);
     let names = list.iter().filter_map(serde_json::Value::as_str).filter(|name| !name.is_empty());
     names.map(|name| format!("Group:{name}")).collect()
 }
 
-/// How a key may have been used: with none that is shared, since those who check could sign, too.
+/// Returns a key's allowed algorithms. Symmetric keys have none, since any verifier could sign.
 fn algorithms(key: &Jwk) -> Vec<Algorithm> {
     let possible: &[Algorithm] = match &key.algorithm {
         AlgorithmParameters::RSA(_) => &[
@@ -137,22 +138,23 @@ fn algorithms(key: &Jwk) -> Vec<Algorithm> {
         AlgorithmParameters::OctetKeyPair(_) => &[Algorithm::EdDSA],
         AlgorithmParameters::OctetKey(_) => &[],
     };
-    let named = key.common.key_algorithm.map(|name| name.to_string());
-    let is_named = |one: &&Algorithm| named.as_ref().is_none_or(|name| *name == format!("{one:?}"));
-    possible.iter().filter(is_named).copied().collect()
+    let declared = key.common.key_algorithm.map(|name| name.to_string());
+    let is_declared = |algorithm: &&Algorithm| {
+        declared.as_ref().is_none_or(|name| *name == format!("{algorithm:?}"))
+    };
+    possible.iter().filter(is_declared).copied().collect()
 }
 
-/// The token in a client's first message: `n,a=USER,^Aauth=Bearer TOKEN^A…^A^A`, and who it wants
-/// to be.
+/// Parses `n,a=USER,^Aauth=Bearer TOKEN^A…^A^A` into the authorization ID and the token.
 pub(super) fn token_of(message: &[u8]) -> Option<(&str, &str)> {
     let text = std::str::from_utf8(message).ok()?;
     let (header, rest) = text.split_once('\u{1}')?;
-    let acts_as = header.strip_prefix("n,")?.strip_suffix(',')?;
-    let acts_as = acts_as.strip_prefix("a=").unwrap_or(acts_as);
+    let authzid = header.strip_prefix("n,")?.strip_suffix(',')?;
+    let authzid = authzid.strip_prefix("a=").unwrap_or(authzid);
     let pairs = rest.strip_suffix("\u{1}\u{1}")?;
     let auth = pairs.split('\u{1}').find_map(|pair| pair.strip_prefix("auth="))?;
     let (scheme, token) = auth.split_once(' ')?;
-    scheme.eq_ignore_ascii_case("bearer").then_some((acts_as, token.trim()))
+    scheme.eq_ignore_ascii_case("bearer").then_some((authzid, token.trim()))
 }
 
 #[cfg(test)]
@@ -162,7 +164,7 @@ mod tests {
 
     use super::*;
 
-    /// A provider with one key, and what it publishes of it.
+    /// An identity provider with one signing key.
     struct Provider {
         key: EncodingKey,
         published: serde_json::Value,
@@ -205,14 +207,14 @@ mod tests {
     }
 
     #[test]
-    fn only_the_providers_own_tokens_count() {
+    fn only_valid_provider_tokens_are_accepted() {
         let (tokens, provider) = (tokens(), Provider::new("a"));
         let token = provider.token("a", json!({}));
         assert!(tokens.check(&token).expect_err("no key yet").contains("not published"));
         assert!(tokens.lacks_key());
-        tokens.set_keys(&provider.published).expect("one is good");
+        tokens.set_keys(&provider.published).expect("one usable key");
         assert!(!tokens.lacks_key());
-        let bearer = tokens.check(&token).expect("now it counts");
+        let bearer = tokens.check(&token).expect("valid token");
         assert_eq!(bearer.user, "ann");
         assert!((600..=630).contains(&bearer.left.as_secs()), "{:?}", bearer.left);
         for wrong in [
@@ -226,31 +228,31 @@ mod tests {
             let token = provider.token("a", wrong.clone());
             assert!(tokens.check(&token).is_err(), "{wrong}");
         }
-        let stranger = Provider::new("a").token("a", json!({}));
-        assert!(tokens.check(&stranger).is_err(), "another key under the same name");
+        let forged = Provider::new("a").token("a", json!({}));
+        assert!(tokens.check(&forged).is_err(), "another key under the same name");
         assert!(!tokens.lacks_key());
         assert!(tokens.set_keys(&json!({"keys": []})).is_err());
-        assert!(tokens.check(&token).is_ok(), "the keys of before stay");
+        assert!(tokens.check(&token).is_ok(), "the previous keys are kept");
     }
 
     #[test]
-    fn groups_come_with_the_token() {
+    fn groups_are_read_from_claim() {
         let (tokens, provider) = (tokens(), Provider::new("a"));
-        tokens.set_keys(&provider.published).expect("one is good");
+        tokens.set_keys(&provider.published).expect("one usable key");
         for (claim, expected) in [
             (json!(["sales", "", 7, "ops"]), vec!["Group:sales", "Group:ops"]),
             (json!("sales"), vec!["Group:sales"]),
             (json!(null), vec![]),
         ] {
             let token = provider.token("a", json!({"groups": claim}));
-            assert_eq!(tokens.check(&token).expect("it counts").groups, expected);
+            assert_eq!(tokens.check(&token).expect("valid token").groups, expected);
         }
     }
 
     #[test]
-    fn a_token_cannot_say_how_it_is_to_be_checked() {
+    fn token_cannot_choose_its_algorithm() {
         let (tokens, provider) = (tokens(), Provider::new("a"));
-        tokens.set_keys(&provider.published).expect("one is good");
+        tokens.set_keys(&provider.published).expect("one usable key");
         let token = provider.token("a", json!({}));
         let (_, rest) = token.split_once('.').expect("three parts");
         // {"alg":"none","kid":"a"}
@@ -260,21 +262,21 @@ mod tests {
         let key = serde_json::to_vec(&provider.published["keys"][2]).expect("JSON");
         let claims = json!({"iss": "https://idp", "aud": "kafka", "sub": "ann", "exp": u32::MAX});
         let forged = encode(&shared, &claims, &EncodingKey::from_secret(&key)).expect("a token");
-        assert!(tokens.check(&forged).is_err(), "signed with what is public");
+        assert!(tokens.check(&forged).is_err(), "HMAC-signed with the public key");
     }
 
     #[test]
-    fn the_token_is_found_in_the_message() {
-        let of = |text: &str| {
-            token_of(text.as_bytes()).map(|(acts_as, token)| (acts_as.to_owned(), token.to_owned()))
+    fn initial_response_is_parsed() {
+        let parse = |text: &str| {
+            token_of(text.as_bytes()).map(|(authzid, token)| (authzid.to_owned(), token.to_owned()))
         };
-        let found = Some((String::new(), "t".to_owned()));
-        assert_eq!(of("n,,\u{1}auth=Bearer t\u{1}\u{1}"), found);
-        assert_eq!(of("n,,\u{1}host=x\u{1}auth=bearer t\u{1}port=1\u{1}\u{1}"), found);
-        let named = Some(("ann".to_owned(), "t".to_owned()));
-        assert_eq!(of("n,a=ann,\u{1}auth=Bearer t\u{1}\u{1}"), named);
+        let expected = Some((String::new(), "t".to_owned()));
+        assert_eq!(parse("n,,\u{1}auth=Bearer t\u{1}\u{1}"), expected);
+        assert_eq!(parse("n,,\u{1}host=x\u{1}auth=bearer t\u{1}port=1\u{1}\u{1}"), expected);
+        let declared = Some(("ann".to_owned(), "t".to_owned()));
+        assert_eq!(parse("n,a=ann,\u{1}auth=Bearer t\u{1}\u{1}"), declared);
         for wrong in ["", "n,,", "n,,\u{1}auth=Bearer t", "n,,\u{1}auth=Basic t\u{1}\u{1}"] {
-            assert_eq!(of(wrong), None, "{wrong:?}");
+            assert_eq!(parse(wrong), None, "{wrong:?}");
         }
     }
 }

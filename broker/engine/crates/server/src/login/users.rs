@@ -1,4 +1,4 @@
-//! The users that may log in: those with a SCRAM credential in the cluster's metadata.
+//! Password verification against the SCRAM credentials in the cluster metadata.
 
 use std::collections::HashMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -12,14 +12,13 @@ use super::decoys::{Decoys, Shape};
 use super::fits;
 use super::hash::Hash;
 
-/// Passwords that are remembered; one more, and all are derived anew.
-const MOST_REMEMBERED: usize = 10_000;
-/// The rounds that Kafka's tools choose, too.
+const MAX_CACHED_CHECKS: usize = 10_000;
+/// The default iteration count of Kafka's tools.
 pub(super) const ITERATIONS: i32 = 4_096;
 
-/// Users' passwords, as far as a server can check them.
+/// Verifies passwords and caches the results.
 pub(crate) struct Users {
-    /// Of this process only.
+    /// A random per-process key for cache fingerprints.
     key: Vec<u8>,
     /// Results of password checks by [`Users::fingerprint`]: deriving a key takes milliseconds.
     checked: Mutex<HashMap<Vec<u8>, bool>>,
@@ -32,16 +31,16 @@ impl Users {
         Users { key, checked: Mutex::default(), decoys: Decoys::default() }
     }
 
-    /// The user's credential. Strangers get one that no password fits, the same each time, so that
-    /// nobody can tell them apart.
+    /// Returns the user's credential. Unknown users get a stable decoy that matches no password,
+    /// which prevents user enumeration.
     pub fn credential(&self, image: &Image, user: &str, hash: Hash) -> ScramCredential {
-        let found = image.scram().get(&(user.to_owned(), hash as i8));
+        let stored = image.scram().get(&(user.to_owned(), hash as i8));
         // Derived for real users too, so that the response time is the same.
         let decoy = self.decoys.credential(image, user, hash);
-        found.cloned().unwrap_or(decoy)
+        stored.cloned().unwrap_or(decoy)
     }
 
-    /// What proves that a client has the delegation token: its password is the secret in base64.
+    /// Returns a delegation token's credential. Its password is the base64-encoded secret.
     pub fn token_credential(
         image: &Image,
         id: &str,
@@ -49,14 +48,14 @@ impl Users {
         hash: Hash,
     ) -> ScramCredential {
         // Must differ from the decoy of a user with this name, or comparing them would expose it.
-        let made = Shape::DEFAULT.decoy(image, &format!("token {id}"), hash);
-        let Some(token) = token else { return made };
+        let decoy = Shape::DEFAULT.decoy(image, &format!("token {id}"), hash);
+        let Some(token) = token else { return decoy };
         let password = BASE64_STANDARD.encode(&token.secret.0);
-        let salted = hash.salted(password.as_bytes(), &made.salt.0, ITERATIONS.unsigned_abs());
+        let salted = hash.salted(password.as_bytes(), &decoy.salt.0, ITERATIONS.unsigned_abs());
         ScramCredential {
             stored_key: Secret(hash.stored_key(&salted)),
             server_key: Secret(hash.server_key(&salted)),
-            ..made
+            ..decoy
         }
     }
 
@@ -70,10 +69,10 @@ impl Users {
         let valid = fits(password, hash as i8, &self.credential(image, user, hash));
         let fingerprint = self.fingerprint(image, user, password);
         let mut checked = self.checked();
-        if checked.len() >= MOST_REMEMBERED {
+        if checked.len() >= MAX_CACHED_CHECKS {
             // Wrong guesses must not evict valid passwords.
             checked.retain(|_, valid| *valid);
-            if checked.len() > MOST_REMEMBERED / 2 {
+            if checked.len() > MAX_CACHED_CHECKS / 2 {
                 checked.clear();
             }
         }
@@ -81,7 +80,7 @@ impl Users {
         valid
     }
 
-    /// The result of an earlier [`Self::has_password`], if the credential has not changed since.
+    /// Returns the cached result of [`Self::verify_password`], unless the credential has changed.
     pub fn cached_check(&self, image: &Image, user: &str, password: &str) -> Option<bool> {
         let fingerprint = self.fingerprint(image, user, password);
         self.checked().get(&fingerprint).copied()
@@ -91,7 +90,7 @@ impl Users {
         self.checked.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// A keyed hash of user name, stored credential and password.
+    /// Returns a keyed hash of user name, stored credential and password.
     fn fingerprint(&self, image: &Image, user: &str, password: &str) -> Vec<u8> {
         let stored = newest_credential(image, user).map(|(_, stored)| &stored.stored_key.0[..]);
         let parts = [user.as_bytes(), stored.unwrap_or_default(), password.as_bytes()];
@@ -105,8 +104,8 @@ fn newest_credential<'a>(image: &'a Image, user: &str) -> Option<(Hash, &'a Scra
     credentials.min_by_key(|(_, credential)| credential.superseded)
 }
 
-/// Whether a user who has logged in still has a credential.
+/// Returns whether the user has a SCRAM credential.
 pub(crate) fn is_known(image: &Image, user: &str) -> bool {
-    let of = |hash: Hash| (user.to_owned(), hash as i8);
-    image.scram().contains_key(&of(Hash::Sha256)) || image.scram().contains_key(&of(Hash::Sha512))
+    let key = |hash: Hash| (user.to_owned(), hash as i8);
+    image.scram().contains_key(&key(Hash::Sha256)) || image.scram().contains_key(&key(Hash::Sha512))
 }

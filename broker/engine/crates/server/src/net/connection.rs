@@ -1,7 +1,7 @@
-//! One connection: reads frames, runs them, writes the answers in order. One task, no locks.
+//! A connection's task: reads frames, runs them, and writes the responses in order.
 //!
-//! Back-pressure, in order of effect: a full flight stops reading; a request that must run alone
-//! stops reading while it waits for its turn; an unwritten answer stops everything.
+//! Reading stops when the in-flight limit is reached or a non-pipelined request is waiting for
+//! earlier ones. A blocked write stops all processing.
 
 use std::future::poll_fn;
 use std::io;
@@ -22,16 +22,14 @@ use super::outbox::Outbox;
 use super::service::{Answer, Call, Peer, Reply, Service};
 use super::strangers::Place;
 
-/// Answers are gathered up to this many bytes before they are written.
-const GATHER_BYTES: usize = 1 << 20;
-/// Who is not known yet may send frames of this size (Kafka's `sasl.server.max.receive.size`), and
-/// has this long to become known.
-const STRANGER_FRAME_BYTES: usize = 512 << 10;
-const STRANGER_TIME: Duration = Duration::from_secs(30);
-/// How often a connection's time limits are looked at.
-const WATCH_EVERY: Duration = Duration::from_secs(15);
+/// Ready responses are coalesced up to this size before a write.
+const COALESCE_BYTES: usize = 1 << 20;
+/// Frame size limit (Kafka's `sasl.server.max.receive.size`) and time limit before authentication.
+const MAX_PRE_AUTH_FRAME_BYTES: usize = 512 << 10;
+const AUTH_TIMEOUT: Duration = Duration::from_secs(30);
+/// How often timeouts are checked.
+const WATCHDOG_INTERVAL: Duration = Duration::from_secs(15);
 
-/// Bounds of every connection.
 #[derive(Clone, Debug)]
 pub(crate) struct Limits {
     pub budget: Budget,
@@ -42,14 +40,14 @@ pub(crate) struct Limits {
     pub grace: Duration,
 }
 
-/// Why a connection ended; what a peer did wrong is worth a log line, the rest is not.
+/// Why a connection ended, which determines how it is logged.
 #[derive(Debug)]
 pub(super) enum End {
-    /// The peer closed, or the server did, in good order.
+    /// Either side closed it gracefully.
     Clean,
-    /// No request for the idle time.
+    /// The idle timeout expired.
     Idle,
-    /// The peer sent something that ends the connection.
+    /// The peer violated the protocol or a limit.
     Refused(String),
     /// A frame longer than the limit.
     TooLarge(FrameError),
@@ -57,7 +55,7 @@ pub(super) enum End {
     Broken(io::Error),
 }
 
-/// A request that waits until it may run.
+/// A request waiting for earlier ones to finish.
 struct Parked {
     answer: Answer,
     overlaps: bool,
@@ -71,47 +69,47 @@ pub(super) struct Connection<S: Service> {
     pace: Arc<Pace>,
     opened: Instant,
     is_known: bool,
-    /// Held until it is known.
-    place: Option<Place>,
+    /// Held until the peer authenticates.
+    auth_slot: Option<Place>,
     limits: Limits,
     frames: FrameReader,
-    flight: Flight,
-    /// Whether what is in the flight may have company.
+    in_flight: Flight,
+    /// Whether the in-flight requests allow pipelining.
     overlaps: bool,
     parked: Option<Parked>,
     outbox: Outbox,
     closing: watch::Sender<bool>,
-    /// Set when no more frames are read: requests in progress may end until then.
+    /// Set when reading stops. In-flight requests have until then to finish.
     draining_until: Option<Instant>,
 }
 
 enum Event {
     Reply(Reply),
     Frame(Result<Option<Frame>, FrameError>),
-    Watch,
+    Watchdog,
     Stop,
 }
 
 impl<S: Service> Connection<S> {
     /// `peer.closing` is replaced by the connection's own signal.
-    pub fn new(service: Arc<S>, mut peer: Peer, place: Option<Place>, limits: Limits) -> Self {
-        let (closing, seen) = watch::channel(false);
-        peer.closing = seen;
-        let (address, pace) = (peer.address, Arc::clone(&peer.pace));
+    pub fn new(service: Arc<S>, mut peer: Peer, auth_slot: Option<Place>, limits: Limits) -> Self {
+        let (closing, closing_rx) = watch::channel(false);
+        peer.closing = closing_rx;
+        let (address, send_window) = (peer.address, Arc::clone(&peer.pace));
         let session = service.open(peer);
-        let most = limits.request_max_bytes.min(STRANGER_FRAME_BYTES);
-        let frames = FrameReader::new(limits.budget.clone(), most);
+        let frame_limit = limits.request_max_bytes.min(MAX_PRE_AUTH_FRAME_BYTES);
+        let frames = FrameReader::new(limits.budget.clone(), frame_limit);
         Connection {
             service,
             session,
             address,
-            pace,
+            pace: send_window,
             opened: Instant::now(),
             is_known: false,
-            place,
+            auth_slot,
             limits,
             frames,
-            flight: Flight::default(),
+            in_flight: Flight::default(),
             overlaps: true,
             parked: None,
             outbox: Outbox::default(),
@@ -120,65 +118,75 @@ impl<S: Service> Connection<S> {
         }
     }
 
-    /// Serves until the peer closes, breaks a rule, or `stop` turns true.
-    pub async fn serve<R, W>(mut self, mut from: R, mut to: W, stop: watch::Receiver<bool>) -> End
+    /// Serves until the peer disconnects, violates the protocol, or `stop` becomes true.
+    pub async fn serve<R, W>(
+        mut self,
+        mut reader: R,
+        mut writer: W,
+        stop: watch::Receiver<bool>,
+    ) -> End
     where
         R: AsyncRead + Unpin,
         W: AsyncWrite + Unpin,
     {
-        let end = self.run(&mut from, &mut to, stop).await;
+        let end = self.run(&mut reader, &mut writer, stop).await;
         self.closing.send_replace(true);
-        // a socket that failed cannot be closed any better
-        let _ = tokio::time::timeout(Duration::from_secs(1), to.shutdown()).await;
+        // Nothing more can be done if the shutdown fails.
+        let _ = tokio::time::timeout(Duration::from_secs(1), writer.shutdown()).await;
         end
     }
 
-    async fn run<R, W>(&mut self, from: &mut R, to: &mut W, mut stop: watch::Receiver<bool>) -> End
+    async fn run<R, W>(
+        &mut self,
+        reader: &mut R,
+        writer: &mut W,
+        mut stop: watch::Receiver<bool>,
+    ) -> End
     where
         R: AsyncRead + Unpin,
         W: AsyncWrite + Unpin,
     {
-        let every = WATCH_EVERY.min(self.limits.stall / 2).max(Duration::from_millis(1));
-        let watchdog = tokio::time::sleep(every);
+        let interval = WATCHDOG_INTERVAL.min(self.limits.stall / 2).max(Duration::from_millis(1));
+        let watchdog = tokio::time::sleep(interval);
         tokio::pin!(watchdog);
         let mut was_reading = true;
         loop {
             if !self.is_known && self.service.is_known(&self.session) {
                 self.is_known = true;
-                self.place = None;
+                self.auth_slot = None;
                 self.frames.allow(self.limits.request_max_bytes);
             }
             self.unpark();
             let draining = self.draining_until.is_some();
-            if draining && self.flight.is_empty() && self.parked.is_none() {
+            if draining && self.in_flight.is_empty() && self.parked.is_none() {
                 return End::Clean;
             }
             let paused = self.service.paused(&self.session).map(Instant::from_std);
-            let paused = paused.filter(|&until| !draining && until > Instant::now());
-            let room = self.has_room() && !draining && paused.is_none();
-            if room && !was_reading {
+            let paused = paused.filter(|&deadline| !draining && deadline > Instant::now());
+            let can_read = self.has_capacity() && !draining && paused.is_none();
+            if can_read && !was_reading {
                 self.frames.resume();
             }
-            was_reading = room;
+            was_reading = can_read;
             let event = tokio::select! {
                 biased;
-                reply = self.flight.next(), if !self.flight.is_empty() => Event::Reply(reply),
-                frame = self.frames.next(from), if room => Event::Frame(frame),
+                reply = self.in_flight.next(), if !self.in_flight.is_empty() => Event::Reply(reply),
+                frame = self.frames.next(reader), if can_read => Event::Frame(frame),
                 _ = stop.wait_for(|&stop| stop), if !draining => Event::Stop,
                 () = sleep_until(paused), if paused.is_some() => continue,
-                () = &mut watchdog => Event::Watch,
+                () = &mut watchdog => Event::Watchdog,
             };
             let ended = match event {
-                Event::Reply(reply) => self.send(reply, to).await,
+                Event::Reply(reply) => self.send(reply, writer).await,
                 Event::Frame(Ok(Some(frame))) => self.accept(frame),
                 Event::Frame(Ok(None)) | Event::Stop => {
                     watchdog.as_mut().reset(self.drain());
                     None
                 }
-                Event::Frame(Err(error)) => Some(refused(error)),
-                Event::Watch => {
-                    watchdog.as_mut().reset(Instant::now() + every);
-                    self.overdue()
+                Event::Frame(Err(error)) => Some(close_reason(error)),
+                Event::Watchdog => {
+                    watchdog.as_mut().reset(Instant::now() + interval);
+                    self.check_timeouts()
                 }
             };
             if let Some(end) = ended {
@@ -187,63 +195,64 @@ impl<S: Service> Connection<S> {
         }
     }
 
-    /// A frame has arrived: it runs now or waits for those before it.
+    /// Dispatches a frame and parks the request until it can start.
     fn accept(&mut self, frame: Frame) -> Option<End> {
         self.service.traffic(&self.session, frame.body.len() + 4, 0);
         match self.service.call(&self.session, frame.body) {
-            Call::Run { answer, overlaps } => {
-                self.parked = Some(Parked { answer, overlaps, charge: frame.charge });
+            Call::Run { answer: reply, overlaps: pipelined } => {
+                self.parked =
+                    Some(Parked { answer: reply, overlaps: pipelined, charge: frame.charge });
                 None
             }
             Call::Close(reason) => Some(End::Refused(reason)),
         }
     }
 
-    /// Starts the waiting request when it may run beside what is in progress.
+    /// Starts the parked request if it can run alongside those in flight.
     fn unpark(&mut self) {
-        let free = self.flight.is_empty();
+        let free = self.in_flight.is_empty();
         if let Some(next) = self.parked.take_if(|next| free || (self.overlaps && next.overlaps)) {
             self.overlaps = next.overlaps;
-            self.flight.push(next.answer, next.charge);
+            self.in_flight.push(next.answer, next.charge);
         }
     }
 
-    /// Reads no more; what is in progress gets the grace time, long polls end now. Returns when
-    /// the grace ends.
+    /// Stops reading and ends long polls. Returns the end of the grace period for in-flight
+    /// requests.
     fn drain(&mut self) -> Instant {
-        let until = Instant::now() + self.limits.grace;
-        self.draining_until = Some(until);
+        let deadline = Instant::now() + self.limits.grace;
+        self.draining_until = Some(deadline);
         self.closing.send_replace(true);
-        until
+        deadline
     }
 
-    /// Whether another request can be taken up.
-    fn has_room(&self) -> bool {
-        self.parked.is_none() && self.flight.len() < self.limits.in_flight
+    /// Returns whether another request can be read.
+    fn has_capacity(&self) -> bool {
+        self.parked.is_none() && self.in_flight.len() < self.limits.in_flight
     }
 
-    fn overdue(&self) -> Option<End> {
+    fn check_timeouts(&self) -> Option<End> {
         let now = Instant::now();
         if self.draining_until.is_some_and(|until| now >= until) {
             return Some(End::Clean);
         }
-        if !self.is_known && now.duration_since(self.opened) >= STRANGER_TIME {
-            return Some(End::Refused("it did not log in in time".to_owned()));
+        if !self.is_known && now.duration_since(self.opened) >= AUTH_TIMEOUT {
+            return Some(End::Refused("authentication timed out".to_owned()));
         }
         if self.frames.deadline(self.limits.stall).is_some_and(|deadline| now >= deadline) {
-            // while we do not read, the delay is ours
+            // A stall is not the peer's fault while the server is not reading.
             let paused =
                 self.service.paused(&self.session).is_some_and(|until| until > now.into_std());
-            return (self.has_room() && !paused)
+            return (self.has_capacity() && !paused)
                 .then(|| End::Refused("a request was sent too slowly".to_owned()));
         }
-        let quiet = self.flight.is_empty()
+        let is_idle = self.in_flight.is_empty()
             && now.duration_since(self.frames.last_progress()) >= self.limits.idle;
-        quiet.then_some(End::Idle)
+        is_idle.then_some(End::Idle)
     }
 
-    /// Writes a reply, together with those that are ready too.
-    async fn send<W>(&mut self, reply: Reply, to: &mut W) -> Option<End>
+    /// Writes a reply together with any others that are ready.
+    async fn send<W>(&mut self, reply: Reply, writer: &mut W) -> Option<End>
     where
         W: AsyncWrite + Unpin,
     {
@@ -251,9 +260,9 @@ impl<S: Service> Connection<S> {
         let mut end = None;
         while let Some(reply) = next.take() {
             match reply {
-                Reply::Send(chunks, share) => self.outbox.push(chunks, share),
-                Reply::Last(chunks, share) => {
-                    self.outbox.push(chunks, share);
+                Reply::Send(chunks, lease) => self.outbox.push(chunks, lease),
+                Reply::Last(chunks, lease) => {
+                    self.outbox.push(chunks, lease);
                     end = Some(End::Clean);
                     break;
                 }
@@ -263,18 +272,18 @@ impl<S: Service> Connection<S> {
                     break;
                 }
             }
-            if self.outbox.len() < GATHER_BYTES && !self.flight.is_empty() {
-                let flight = &mut self.flight;
-                next = poll_fn(|cx| Poll::Ready(flight.try_next(cx))).await;
+            if self.outbox.len() < COALESCE_BYTES && !self.in_flight.is_empty() {
+                let in_flight = &mut self.in_flight;
+                next = poll_fn(|cx| Poll::Ready(in_flight.try_next(cx))).await;
             }
         }
-        let begun = Instant::now();
-        let written = self.outbox.write_to(to, self.limits.stall).await;
-        let took = begun.elapsed();
-        self.outbox.take_shares().iter().for_each(|share| share.taken(self.address, took));
+        let started = Instant::now();
+        let written = self.outbox.write_to(writer, self.limits.stall).await;
+        let elapsed = started.elapsed();
+        self.outbox.take_shares().iter().for_each(|lease| lease.taken(self.address, elapsed));
         match written {
             Ok(bytes) => {
-                self.pace.wrote(bytes, took);
+                self.pace.wrote(bytes, elapsed);
                 self.service.traffic(&self.session, 0, bytes);
                 end
             }
@@ -283,7 +292,7 @@ impl<S: Service> Connection<S> {
     }
 }
 
-/// Never, without a time.
+/// Sleeps forever if `time` is `None`.
 async fn sleep_until(time: Option<Instant>) {
     match time {
         Some(time) => tokio::time::sleep_until(time).await,
@@ -291,7 +300,7 @@ async fn sleep_until(time: Option<Instant>) {
     }
 }
 
-fn refused(error: FrameError) -> End {
+fn close_reason(error: FrameError) -> End {
     match error {
         FrameError::Io(error) => End::Broken(error),
         FrameError::TooLarge { .. } => End::TooLarge(error),

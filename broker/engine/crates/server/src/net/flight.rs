@@ -1,4 +1,4 @@
-//! Requests of one connection that are in progress, answered in the order they came.
+//! A connection's in-flight requests, completed in arrival order.
 
 use std::collections::VecDeque;
 use std::future::poll_fn;
@@ -14,7 +14,7 @@ enum State {
 
 struct Slot {
     state: State,
-    /// The request's own memory, given back when its answer leaves the flight.
+    /// The request's memory, released when its handler completes.
     charge: Charge,
 }
 
@@ -28,27 +28,25 @@ pub struct Flight {
 }
 
 impl Flight {
-    /// Requests in progress.
     pub fn len(&self) -> usize {
         self.slots.len()
     }
 
-    /// Nothing is in progress.
     pub fn is_empty(&self) -> bool {
         self.slots.is_empty()
     }
 
     /// Adds a request; it starts with the next poll.
-    pub fn push(&mut self, answer: Answer, charge: Charge) {
-        self.slots.push_back(Slot { state: State::Running(answer), charge });
+    pub fn push(&mut self, future: Answer, charge: Charge) {
+        self.slots.push_back(Slot { state: State::Running(future), charge });
     }
 
-    /// The oldest request's reply. Never ready while empty. May be dropped between polls.
+    /// Waits for the oldest request's reply, or forever if there is none. Cancel-safe.
     pub async fn next(&mut self) -> Reply {
         poll_fn(|cx| self.poll_next(cx)).await
     }
 
-    /// The oldest reply if it is there already; starts what was pushed.
+    /// Polls all requests once and returns the oldest one's reply if it is ready.
     pub fn try_next(&mut self, cx: &mut Context<'_>) -> Option<Reply> {
         match self.poll_next(cx) {
             Poll::Ready(reply) => Some(reply),
@@ -58,8 +56,8 @@ impl Flight {
 
     fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Reply> {
         for slot in &mut self.slots {
-            if let State::Running(answer) = &mut slot.state {
-                if let Poll::Ready(reply) = answer.as_mut().poll(cx) {
+            if let State::Running(future) = &mut slot.state {
+                if let Poll::Ready(reply) = future.as_mut().poll(cx) {
                     slot.state = State::Done(reply);
                     slot.charge = Charge::default();
                 }
@@ -93,32 +91,32 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn answers_leave_in_order_of_arrival_and_start_in_it() {
+    async fn requests_start_and_complete_in_arrival_order() {
         let started = Arc::new(Mutex::new(Vec::new()));
-        let mut flight = Flight::default();
+        let mut in_flight = Flight::default();
         let mut senders = Vec::new();
-        for at in 0..5u8 {
+        for index in 0..5u8 {
             let (send, receive) = oneshot::channel::<()>();
             senders.push(send);
             let started = Arc::clone(&started);
-            let answer = async move {
-                started.lock().expect("one thread").push(at);
+            let future = async move {
+                started.lock().expect("not poisoned").push(index);
                 receive.await.expect("sent");
-                Reply::Send(vec![Bytes::from(vec![at])], Share::default())
+                Reply::Send(vec![Bytes::from(vec![index])], Share::default())
             };
-            flight.push(Box::pin(answer), Charge::default());
+            in_flight.push(Box::pin(future), Charge::default());
         }
         let mut cx = Context::from_waker(std::task::Waker::noop());
-        assert!(flight.try_next(&mut cx).is_none());
-        assert_eq!(*started.lock().expect("one thread"), [0, 1, 2, 3, 4]);
+        assert!(in_flight.try_next(&mut cx).is_none());
+        assert_eq!(*started.lock().expect("not poisoned"), [0, 1, 2, 3, 4]);
         for send in senders.drain(1..) {
             send.send(()).expect("waiting");
         }
-        assert!(flight.try_next(&mut cx).is_none(), "the first is still running");
+        assert!(in_flight.try_next(&mut cx).is_none(), "the first is still running");
         senders.remove(0).send(()).expect("waiting");
-        for at in 0..5u8 {
-            assert_eq!(text(&flight.next().await), [at]);
+        for index in 0..5u8 {
+            assert_eq!(text(&in_flight.next().await), [index]);
         }
-        assert!(flight.is_empty());
+        assert!(in_flight.is_empty());
     }
 }

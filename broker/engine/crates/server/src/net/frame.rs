@@ -1,11 +1,10 @@
-//! Reads Kafka frames (a 4-byte big-endian length, then that many bytes) from an untrusted peer.
+//! Reads Kafka frames (a 4-byte big-endian length, then the body) from an untrusted peer.
 //!
-//! Memory follows what has arrived, never what a length claims: a frame gets `FIRST_CHUNK_BYTES`,
-//! and its buffer grows only when that is full, fourfold at most. The shared budget is charged
-//! the same way.
+//! Allocation follows the bytes received, never the claimed length. A frame starts with
+//! `FIRST_CHUNK_BYTES`, and its buffer grows at most fourfold each time it fills. The shared budget
+//! is charged accordingly.
 //!
-//! `FrameReader::next` may be dropped between polls (it runs in a `select!`): all state is in the
-//! reader.
+//! `FrameReader::next` is cancel-safe, because all state lives in the reader.
 
 use std::io;
 use std::time::Duration;
@@ -16,21 +15,21 @@ use tokio::time::Instant;
 
 use super::budget::{Budget, Charge};
 
-/// What a frame may use before its sender has shown that it sends.
+/// The initial allocation for a frame.
 const FIRST_CHUNK_BYTES: usize = 16 << 10;
-/// Buffer of a connection between frames.
+/// Size of the read buffer between frames.
 const INBOX_BYTES: usize = 4 << 10;
-/// A buffer grows by this factor, so bytes are moved once or twice at most.
+/// A large growth factor keeps copying low.
 const GROWTH: usize = 4;
-/// The slowest sender that we wait for, over a whole frame.
-const SLOWEST_BYTES_PER_S: u64 = 64 << 10;
+/// Minimum average transfer rate for a frame.
+const MIN_BYTES_PER_S: u64 = 64 << 10;
 
-/// A whole request and the memory it is charged for.
+/// A complete request and its memory charge.
 #[derive(Debug)]
 pub struct Frame {
     /// The bytes after the length.
     pub body: Bytes,
-    /// Held until the request is answered.
+    /// Held until the request has been handled.
     pub charge: Charge,
 }
 
@@ -38,11 +37,10 @@ pub struct Frame {
 #[derive(Debug, thiserror::Error)]
 pub enum FrameError {
     /// The length is over the limit, or negative.
-    #[error("frame of {claimed} bytes is over socket.request.max.bytes {limit}{}", hint(*claimed))]
+    #[error("frame of {claimed} bytes exceeds socket.request.max.bytes {limit}{}", hint(*claimed))]
     TooLarge {
         /// The length as read, unsigned.
         claimed: u32,
-        /// The setting.
         limit: usize,
     },
     /// The length is too small for a request header.
@@ -50,13 +48,13 @@ pub enum FrameError {
     TooSmall(u32),
     /// The peer closed in the middle of a frame.
     #[error("connection closed in the middle of a frame")]
-    Cut,
+    Truncated,
     /// The socket failed.
     #[error(transparent)]
     Io(#[from] io::Error),
 }
 
-/// Says what a senseless length looks like, for whoever pointed the wrong program at the port.
+/// Recognizes other protocols from a bogus length, to help diagnose misconfigured clients.
 fn hint(claimed: u32) -> &'static str {
     match &claimed.to_be_bytes() {
         b"GET " | b"POST" | b"HEAD" | b"PUT " => " (it looks like an HTTP request)",
@@ -82,15 +80,15 @@ pub struct FrameReader {
     inbox: BytesMut,
     partial: Option<Partial>,
     progress: Instant,
-    /// The budget is what is waited for, not the peer.
+    /// The reader is waiting for memory rather than for the peer.
     starved: bool,
 }
 
-/// Smallest request: api key, version and correlation id.
+/// Smallest request: api key, version and correlation ID.
 const MIN_FRAME_BYTES: u32 = 8;
 
 impl FrameReader {
-    /// A reader that refuses frames over `limit` bytes.
+    /// Creates a reader that rejects frames larger than `limit` bytes.
     pub fn new(budget: Budget, limit: usize) -> Self {
         let progress = Instant::now();
         FrameReader {
@@ -103,16 +101,15 @@ impl FrameReader {
         }
     }
 
-    /// Frames may have up to `limit` bytes from now on.
     pub fn allow(&mut self, limit: usize) {
         self.limit = limit;
     }
 
-    /// The next frame; `None` when the peer closed between frames.
+    /// Returns the next frame, or `None` if the peer closed between frames.
     ///
     /// # Errors
-    /// [`FrameError`]: the connection is of no more use.
-    pub async fn next<R>(&mut self, from: &mut R) -> Result<Option<Frame>, FrameError>
+    /// After any error the connection must be closed.
+    pub async fn next<R>(&mut self, source: &mut R) -> Result<Option<Frame>, FrameError>
     where
         R: AsyncRead + Unpin,
     {
@@ -121,20 +118,24 @@ impl FrameReader {
                 if self.inbox.capacity() == self.inbox.len() {
                     self.inbox.reserve(INBOX_BYTES);
                 }
-                if from.read_buf(&mut self.inbox).await? == 0 {
-                    return if self.inbox.is_empty() { Ok(None) } else { Err(FrameError::Cut) };
+                if source.read_buf(&mut self.inbox).await? == 0 {
+                    return if self.inbox.is_empty() {
+                        Ok(None)
+                    } else {
+                        Err(FrameError::Truncated)
+                    };
                 }
                 self.progress = Instant::now();
                 continue;
             }
-            if self.fill(from).await? {
-                let done = self.partial.take();
-                return Ok(done.map(|p| Frame { body: p.body.freeze(), charge: p.charge }));
+            if self.fill(source).await? {
+                let complete = self.partial.take();
+                return Ok(complete.map(|p| Frame { body: p.body.freeze(), charge: p.charge }));
             }
         }
     }
 
-    /// The peer was not read from for a while: what it has begun gets its whole time again.
+    /// Restarts the stall timers after the server paused reading.
     pub fn resume(&mut self) {
         self.progress = Instant::now();
         if let Some(partial) = &mut self.partial {
@@ -142,25 +143,24 @@ impl FrameReader {
         }
     }
 
-    /// When a frame that was begun must have moved on; `None` between frames, and while memory is
-    /// what is missing.
+    /// Returns when the current frame times out. `None` between frames or while waiting for memory.
     pub fn deadline(&self, stall: Duration) -> Option<Instant> {
         if self.starved {
             return None;
         }
         if let Some(partial) = &self.partial {
-            let whole = Duration::from_secs(partial.length as u64 / SLOWEST_BYTES_PER_S);
-            return Some((self.progress + stall).min(partial.started + stall + whole));
+            let transfer_time = Duration::from_secs(partial.length as u64 / MIN_BYTES_PER_S);
+            return Some((self.progress + stall).min(partial.started + stall + transfer_time));
         }
         (!self.inbox.is_empty()).then(|| self.progress + stall)
     }
 
-    /// When bytes last arrived.
+    /// Returns when bytes last arrived.
     pub fn last_progress(&self) -> Instant {
         self.progress
     }
 
-    /// Takes a length from the inbox; false when it holds none yet.
+    /// Consumes a length prefix. Returns false if it has not fully arrived.
     fn start_frame(&mut self) -> Result<bool, FrameError> {
         let Some(head) = self.inbox.first_chunk::<4>() else { return Ok(false) };
         let claimed = u32::from_be_bytes(*head);
@@ -180,8 +180,8 @@ impl FrameReader {
         Ok(true)
     }
 
-    /// Takes one step in the current frame; true when it is whole.
-    async fn fill<R>(&mut self, from: &mut R) -> Result<bool, FrameError>
+    /// Reads more of the current frame. Returns true when it is complete.
+    async fn fill<R>(&mut self, source: &mut R) -> Result<bool, FrameError>
     where
         R: AsyncRead + Unpin,
     {
@@ -207,17 +207,17 @@ impl FrameReader {
             return Ok(true);
         }
         if partial.body.capacity() == partial.body.len() {
-            let more = missing.min(partial.body.len().saturating_mul(GROWTH - 1));
+            let additional = missing.min(partial.body.len().saturating_mul(GROWTH - 1));
             self.starved = true;
-            self.budget.grow(&mut partial.charge, more).await;
+            self.budget.grow(&mut partial.charge, additional).await;
             self.starved = false;
             self.progress = Instant::now();
-            partial.body.reserve(more);
+            partial.body.reserve(additional);
         }
-        // `limit` keeps the next frame's bytes out of this buffer
-        let read = from.read_buf(&mut (&mut partial.body).limit(missing)).await?;
+        // `limit` keeps the next frame's bytes out of this buffer.
+        let read = source.read_buf(&mut (&mut partial.body).limit(missing)).await?;
         if read == 0 {
-            return Err(FrameError::Cut);
+            return Err(FrameError::Truncated);
         }
         self.progress = Instant::now();
         Ok(partial.body.len() == partial.length)
@@ -245,10 +245,10 @@ mod tests {
         out
     }
 
-    /// Hands out its bytes `step` at a time, Pending in between.
+    /// Yields `step` bytes per read, returning `Pending` in between.
     struct Drip {
         data: Vec<u8>,
-        at: usize,
+        position: usize,
         step: usize,
         ready: bool,
     }
@@ -264,54 +264,54 @@ mod tests {
                 cx.waker().wake_by_ref();
                 return Poll::Pending;
             }
-            let count = self.step.min(self.data.len() - self.at).min(buf.remaining());
-            let at = self.at;
-            buf.put_slice(&self.data[at..at + count]);
-            self.at += count;
+            let count = self.step.min(self.data.len() - self.position).min(buf.remaining());
+            let position = self.position;
+            buf.put_slice(&self.data[position..position + count]);
+            self.position += count;
             Poll::Ready(Ok(()))
         }
     }
 
     fn drip(data: Vec<u8>, step: usize) -> Drip {
-        Drip { data, at: 0, step, ready: false }
+        Drip { data, position: 0, step, ready: false }
     }
 
     #[tokio::test]
-    async fn frames_come_whole_whatever_the_pieces() {
+    async fn fragmented_frames_are_reassembled() {
         let sizes = [8usize, 9, 4_000, 16_384, 16_385, 70_000, 8, 500_000];
         let bodies: Vec<Vec<u8>> =
             sizes.iter().map(|&n| (0..n).map(|i| (i * 7 + n) as u8).collect()).collect();
         let stream: Vec<u8> = bodies.iter().flat_map(|b| framed(b)).collect();
         for step in [1, 3, 4_097, 1 << 20] {
-            let mut from = drip(stream.clone(), step);
+            let mut source = drip(stream.clone(), step);
             let mut reader = reader();
             for body in &bodies {
-                let frame = reader.next(&mut from).await.expect("sound").expect("there");
+                let frame = reader.next(&mut source).await.expect("valid").expect("a frame");
                 assert_eq!(&frame.body[..], &body[..]);
                 assert_eq!(frame.charge.bytes(), body.len());
             }
-            assert!(reader.next(&mut from).await.expect("clean end").is_none());
+            assert!(reader.next(&mut source).await.expect("clean end").is_none());
             assert_eq!(reader.budget.used(), 0);
         }
     }
 
     #[tokio::test]
-    async fn a_dropped_read_loses_nothing() {
+    async fn canceled_read_loses_no_data() {
         let body = vec![5; 40_000];
-        let mut from = drip(framed(&body), 1_000);
+        let mut source = drip(framed(&body), 1_000);
         let mut reader = reader();
         let frame = loop {
             tokio::select! {
                 biased;
-                frame = reader.next(&mut from) => break frame,
+                frame = reader.next(&mut source) => break frame,
                 () = std::future::ready(()) => tokio::task::yield_now().await,
             }
         };
-        assert_eq!(frame.expect("sound").expect("there").body.len(), body.len());
+        assert_eq!(frame.expect("valid").expect("a frame").body.len(), body.len());
     }
 
     #[tokio::test]
-    async fn a_claimed_length_allocates_nothing() {
+    async fn claimed_length_is_not_preallocated() {
         let mut reader = reader();
         let mut head = (LIMIT as u32).to_be_bytes().to_vec();
         head.extend_from_slice(&[0; 10]);
@@ -325,7 +325,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn lengths_over_the_limit_are_refused_before_any_read() {
+    async fn oversized_length_is_rejected_before_reading_body() {
         for claimed in [LIMIT as u32 + 1, 200 << 20, i32::MAX as u32, u32::MAX] {
             let error = reader().next(&mut &claimed.to_be_bytes()[..]).await.expect_err("large");
             assert!(matches!(error, FrameError::TooLarge { .. }), "{error}");
@@ -334,7 +334,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn other_protocols_are_named() {
+    async fn error_identifies_http_and_tls() {
         let error = reader().next(&mut &b"GET / HTTP/1.1\r\n"[..]).await.expect_err("http");
         assert!(error.to_string().contains("HTTP"), "{error}");
         let error = reader().next(&mut &[0x16, 3, 1, 2, 0][..]).await.expect_err("tls");
@@ -342,7 +342,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn short_and_cut_frames_end_the_connection() {
+    async fn short_and_truncated_frames_are_errors() {
         for length in 0..8u32 {
             let error = reader().next(&mut &length.to_be_bytes()[..]).await.expect_err("short");
             assert!(matches!(error, FrameError::TooSmall(_)));
@@ -350,7 +350,7 @@ mod tests {
         let whole = framed(&[1; 100]);
         for cut in 1..whole.len() {
             let error = reader().next(&mut &whole[..cut]).await.expect_err("cut");
-            assert!(matches!(error, FrameError::Cut), "{cut}: {error}");
+            assert!(matches!(error, FrameError::Truncated), "{cut}: {error}");
         }
     }
 
@@ -363,10 +363,10 @@ mod tests {
                 state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
                 data.push((state >> 56) as u8 & if data.len() % 4 < 3 { 1 } else { 0xff });
             }
-            let mut from = &data[..];
+            let mut source = &data[..];
             let mut reader = reader();
             let mut frames = 0;
-            while let Ok(Some(frame)) = reader.next(&mut from).await {
+            while let Ok(Some(frame)) = reader.next(&mut source).await {
                 frames += frame.body.len();
             }
             assert!(frames <= data.len());
@@ -374,7 +374,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_begun_frame_has_a_deadline() {
+    async fn partial_frame_has_deadline() {
         let mut reader = reader();
         let stall = Duration::from_secs(30);
         assert!(reader.deadline(stall).is_none());

@@ -1,4 +1,4 @@
-//! Listening sockets: bind, accept within bounds, and close in good order.
+//! Listening sockets: binding, connection limits and graceful shutdown.
 
 use std::collections::HashMap;
 use std::io;
@@ -19,65 +19,44 @@ use super::service::{Peer, Service};
 use super::strangers::{Notice, Place, Strangers};
 use crate::config::{ListenerConfig, ServerConfig};
 
-/// Connections that the kernel holds until we accept them.
 const BACKLOG: i32 = 4096;
-/// The first byte of TLS.
-const HANDSHAKE: u8 = 0x16;
+/// The record type that starts a TLS handshake.
+const TLS_HANDSHAKE: u8 = 0x16;
 const PLAIN_TEXT: &str =
-    "the client speaks plain text; its security.protocol must be SSL or SASL_SSL here";
-/// A handshake may take this long.
-const HANDSHAKE_TIME: Duration = Duration::from_secs(10);
-/// A connection beyond its address's quota is closed after this time at the latest.
-const HELD_UP_AT_MOST: Duration = Duration::from_secs(30);
-/// After a failed accept (no file descriptor left, say) the listener rests this long.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
-/// The same kind of line is logged this often at most.
-const LOG_PERIOD: Duration = Duration::from_secs(10);
+    "the client is using plaintext; its security.protocol must be SSL or SASL_SSL here";
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
+/// A connection over its address's rate quota is held at most this long, then closed.
+const MAX_CONNECT_THROTTLE: Duration = Duration::from_secs(30);
+/// Backoff after a failed accept, for example when file descriptors run out.
+const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
+/// Minimum interval between log lines of the same kind.
+const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Why a listener could not be opened.
 #[derive(Debug, thiserror::Error)]
 pub enum BindError {
-    /// Another process has the port.
     #[error(
         "listener {name:?}: {address} is in use by another process; stop that or change the port"
     )]
-    InUse {
-        /// The listener.
-        name: String,
-        /// Where it wanted to listen.
-        address: String,
-    },
-    /// The host is no address of this machine or cannot be resolved.
+    InUse { name: String, address: String },
+    /// The host is not a local address or cannot be resolved.
     #[error("listener {name:?}: cannot listen on {address}: {source}")]
-    Address {
-        /// The listener.
-        name: String,
-        /// Where it wanted to listen.
-        address: String,
-        /// The system's answer.
-        source: io::Error,
-    },
-    /// Its certificate cannot be used.
+    Address { name: String, address: String, source: io::Error },
+    /// The certificate cannot be loaded.
     #[error("listener {name:?}: {source}")]
-    Certificate {
-        /// The listener.
-        name: String,
-        /// Which file, and what is wrong with it.
-        source: LoadError,
-    },
+    Certificate { name: String, source: LoadError },
 }
 
-/// A listener that is open.
-struct Door {
+struct BoundListener {
     name: Arc<str>,
     socket: TcpListener,
     address: SocketAddr,
     tls: Option<Tls>,
-    /// Whether it asks for anything before it serves.
-    asks: bool,
+    /// Whether a TLS or SASL handshake precedes requests.
+    needs_handshake: bool,
 }
 
-/// Open listeners and the connections that came from them.
+/// The open listeners and their connections.
 #[derive(Debug)]
 pub struct Listeners {
     stop: watch::Sender<bool>,
@@ -92,18 +71,18 @@ struct Shared<S> {
     limits: Limits,
     slots: Arc<Semaphore>,
     per_ip: PerIp,
-    strangers: Strangers,
+    pending_auth: Strangers,
     next_id: AtomicU64,
     stop: watch::Receiver<bool>,
-    full: Rarely,
-    refused: Rarely,
-    /// Apart, as those who must hear of it are not the ones who knock all day.
-    plain: Rarely,
+    limit_log: Rarely,
+    rejection_log: Rarely,
+    /// Separate, so that port scanners cannot suppress the message about a misconfigured client.
+    plaintext_log: Rarely,
 }
 
 impl Listeners {
-    /// Listens everywhere, or nowhere if one address fails. Connections wait in the kernel until
-    /// the service is ready.
+    /// Binds all listeners, or none if one fails. Connections wait in the backlog until the service
+    /// is ready.
     ///
     /// # Errors
     /// [`BindError`] with the listener's name and address.
@@ -113,8 +92,8 @@ impl Listeners {
         service: Arc<S>,
         runtime: &Handle,
     ) -> Result<Self, BindError> {
-        let _inside = runtime.enter();
-        let mut doors = Vec::new();
+        let _runtime_guard = runtime.enter();
+        let mut bound_listeners = Vec::new();
         let (mut addresses, mut certificates) = (Vec::new(), Vec::new());
         for listener in &config.listeners {
             let tls = listener.tls.clone().map(Tls::open).transpose();
@@ -126,8 +105,14 @@ impl Listeners {
             addresses.push((listener.name.clone(), address));
             certificates.extend(tls.clone().map(|tls| (listener.name.clone(), tls)));
             let name = Arc::from(listener.name.as_str());
-            let asks = tls.is_some() || !listener.sasl.is_empty();
-            doors.push(Arc::new(Door { name, socket, address, tls, asks }));
+            let needs_handshake = tls.is_some() || !listener.sasl.is_empty();
+            bound_listeners.push(Arc::new(BoundListener {
+                name,
+                socket,
+                address,
+                tls,
+                needs_handshake,
+            }));
         }
         let (stop, stopped) = watch::channel(false);
         let slots = Arc::new(Semaphore::new(config.max_connections));
@@ -136,26 +121,26 @@ impl Listeners {
             limits,
             slots: Arc::clone(&slots),
             per_ip: PerIp::new(config.max_connections_per_ip),
-            strangers: Strangers::new(config.max_connections),
+            pending_auth: Strangers::new(config.max_connections),
             next_id: AtomicU64::new(1),
             stop: stopped,
-            full: Rarely::every(LOG_PERIOD),
-            refused: Rarely::every(LOG_PERIOD),
-            plain: Rarely::every(LOG_PERIOD),
+            limit_log: Rarely::every(LOG_INTERVAL),
+            rejection_log: Rarely::every(LOG_INTERVAL),
+            plaintext_log: Rarely::every(LOG_INTERVAL),
         });
-        for door in doors {
-            runtime.spawn(accept(Arc::clone(&shared), door));
+        for bound in bound_listeners {
+            runtime.spawn(accept(Arc::clone(&shared), bound));
         }
         let max_connections = config.max_connections;
         Ok(Listeners { stop, addresses, certificates, slots, max_connections })
     }
 
-    /// Name and bound address of every listener.
+    /// Returns the name and bound address of every listener.
     pub fn addresses(&self) -> &[(String, SocketAddr)] {
         &self.addresses
     }
 
-    /// The listeners with certificates, and when the first of each chain ends: seconds since 1970.
+    /// Returns each TLS listener with the earliest expiry in its chain, in Unix seconds.
     pub fn certificates(&self) -> impl Iterator<Item = (&str, i64)> {
         self.certificates.iter().map(|(name, tls)| (name.as_str(), tls.expires()))
     }
@@ -163,18 +148,21 @@ impl Listeners {
     /// Stops accepting and waits, at most `grace`, until every connection has ended.
     pub async fn stop(&self, grace: Duration) {
         self.stop.send_replace(true);
-        let all = u32::try_from(self.max_connections).unwrap_or(u32::MAX);
-        if tokio::time::timeout(grace, self.slots.acquire_many(all)).await.is_err() {
-            let left = self.max_connections.saturating_sub(self.slots.available_permits());
-            tracing::warn!(connections = left, "connections were cut at shutdown");
+        let all_slots = u32::try_from(self.max_connections).unwrap_or(u32::MAX);
+        if tokio::time::timeout(grace, self.slots.acquire_many(all_slots)).await.is_err() {
+            let remaining = self.max_connections.saturating_sub(self.slots.available_permits());
+            tracing::warn!(
+                connections = remaining,
+                "connections still open after the shutdown grace period"
+            );
         }
     }
 }
 
 fn listen(listener: &ListenerConfig) -> Result<(TcpListener, SocketAddr), BindError> {
-    let shown = format!("{}:{}", listener.host, listener.port);
+    let endpoint = format!("{}:{}", listener.host, listener.port);
     let failed = |source: io::Error| {
-        let (name, address) = (listener.name.clone(), shown.clone());
+        let (name, address) = (listener.name.clone(), endpoint.clone());
         match source.kind() {
             io::ErrorKind::AddrInUse => BindError::InUse { name, address },
             _ => BindError::Address { name, address, source },
@@ -182,15 +170,16 @@ fn listen(listener: &ListenerConfig) -> Result<(TcpListener, SocketAddr), BindEr
     };
     let address = (listener.host.as_str(), listener.port)
         .to_socket_addrs()
-        .and_then(|mut found| found.next().ok_or(io::ErrorKind::NotFound.into()))
+        .and_then(|mut resolved| resolved.next().ok_or(io::ErrorKind::NotFound.into()))
         .map_err(failed)?;
     let open = || -> io::Result<(TcpListener, SocketAddr)> {
         let socket = Socket::new(Domain::for_address(address), Type::STREAM, Some(Protocol::TCP))?;
-        // a restarted node takes its port back while old connections are in TIME_WAIT
+        // Lets a restarted node rebind while old connections are in TIME_WAIT.
         socket.set_reuse_address(true)?;
         socket.set_nonblocking(true)?;
         socket.bind(&address.into())?;
-        // address reuse lets two processes bind one port: only listening tells that it is taken
+        // With address reuse, two processes can bind the same port; only `listen` detects the
+        // conflict.
         socket.listen(BACKLOG)?;
         let socket = TcpListener::from_std(socket.into())?;
         let bound = socket.local_addr()?;
@@ -200,8 +189,8 @@ fn listen(listener: &ListenerConfig) -> Result<(TcpListener, SocketAddr), BindEr
 }
 
 /// Waits for the service, then accepts until the server stops.
-async fn accept<S: Service>(shared: Arc<Shared<S>>, door: Arc<Door>) {
-    let Door { name, socket, address, tls, .. } = &*door;
+async fn accept<S: Service>(shared: Arc<Shared<S>>, bound: Arc<BoundListener>) {
+    let BoundListener { name, socket, address, tls, .. } = &*bound;
     let mut stop = shared.stop.clone();
     tokio::select! {
         () = shared.service.ready() => {}
@@ -222,19 +211,19 @@ async fn accept<S: Service>(shared: Arc<Shared<S>>, door: Arc<Door>) {
             _ = stop.wait_for(|&stop| stop) => return,
         };
         match accepted {
-            Ok((stream, address)) => admit(&shared, &door, stream, plain(address)),
+            Ok((stream, address)) => admit(&shared, &bound, stream, canonical(address)),
             Err(error) => {
-                if let Some(suppressed) = shared.full.allow() {
+                if let Some(suppressed) = shared.limit_log.allow() {
                     tracing::warn!(listener = %name, %error, suppressed, "accept failed");
                 }
-                tokio::time::sleep(ACCEPT_PAUSE).await;
+                tokio::time::sleep(ACCEPT_BACKOFF).await;
             }
         }
     }
 }
 
-/// An IPv4 address as such, also where the listener takes both kinds.
-fn plain(address: SocketAddr) -> SocketAddr {
+/// Converts the IPv4-mapped addresses of a dual-stack listener to IPv4.
+fn canonical(address: SocketAddr) -> SocketAddr {
     match address.ip().to_canonical() {
         ip @ IpAddr::V4(_) => SocketAddr::new(ip, address.port()),
         IpAddr::V6(_) => address,
@@ -244,47 +233,47 @@ fn plain(address: SocketAddr) -> SocketAddr {
 /// Starts a connection's task, or drops the socket when a limit is reached.
 fn admit<S: Service>(
     shared: &Arc<Shared<S>>,
-    door: &Arc<Door>,
+    bound: &Arc<BoundListener>,
     stream: TcpStream,
     address: SocketAddr,
 ) {
     let slot = Arc::clone(&shared.slots).try_acquire_owned();
-    let seat = shared.per_ip.take(address.ip());
-    let (Ok(slot), Some(seat)) = (slot, seat) else {
-        if let Some(suppressed) = shared.full.allow() {
+    let ip_slot = shared.per_ip.take(address.ip());
+    let (Ok(slot), Some(ip_slot)) = (slot, ip_slot) else {
+        if let Some(suppressed) = shared.limit_log.allow() {
             tracing::warn!(
-                listener = %door.name, peer = %address, suppressed,
-                "connection refused: max_connections or max_connections_per_ip is reached"
+                listener = %bound.name, peer = %address, suppressed,
+                "connection rejected: max_connections or max_connections_per_ip reached"
             );
         }
         return;
     };
     let id = shared.next_id.fetch_add(1, Ordering::Relaxed);
-    let (shared, door) = (Arc::clone(shared), Arc::clone(door));
+    let (shared, bound) = (Arc::clone(shared), Arc::clone(bound));
     tokio::spawn(async move {
-        let _held = (slot, seat);
-        let held_up = shared.service.holds_up(address.ip());
-        if !held_up.is_zero() {
-            tokio::time::sleep(held_up.min(HELD_UP_AT_MOST)).await;
+        let _held = (slot, ip_slot);
+        let delay = shared.service.holds_up(address.ip());
+        if !delay.is_zero() {
+            tokio::time::sleep(delay.min(MAX_CONNECT_THROTTLE)).await;
             return;
         }
-        // answers are small and waited for; a kernel without this option still works
+        // Responses are small and latency-sensitive. Failing to set the option is harmless.
         let _ = stream.set_nodelay(true);
-        let (place, notice) = match door.asks {
+        let (auth_slot, eviction) = match bound.needs_handshake {
             true => {
-                let (place, notice) = shared.strangers.enter(id);
-                (Some(place), notice)
+                let (auth_slot, eviction) = shared.pending_auth.enter(id);
+                (Some(auth_slot), eviction)
             }
             false => (None, Notice::never()),
         };
         tokio::select! {
-            () = greet(&shared, &door, stream, (address, id), place) => {}
-            () = notice.given() => {
-                if let Some(suppressed) = shared.full.allow() {
-                    let listener = &door.name;
+            () = handshake_and_serve(&shared, &bound, stream, (address, id), auth_slot) => {}
+            () = eviction.given() => {
+                if let Some(suppressed) = shared.limit_log.allow() {
+                    let listener = &bound.name;
                     tracing::warn!(
                         %listener, peer = %address, suppressed,
-                        "connection closed: too many do not log in, and it was the oldest"
+                        "connection closed: too many unauthenticated connections"
                     );
                 }
             }
@@ -292,79 +281,83 @@ fn admit<S: Service>(
     });
 }
 
-/// Shakes hands where that is asked for, and serves.
-async fn greet<S: Service>(
+/// Performs the TLS handshake if configured, then serves the connection.
+async fn handshake_and_serve<S: Service>(
     shared: &Shared<S>,
-    door: &Door,
+    bound: &BoundListener,
     stream: TcpStream,
     (address, id): (SocketAddr, u64),
-    place: Option<Place>,
+    auth_slot: Option<Place>,
 ) {
-    let stream = match &door.tls {
+    let stream = match &bound.tls {
         None => Ok(stream.into()),
-        Some(tls) => encrypt(tls, stream).await,
+        Some(tls) => accept_tls(tls, stream).await,
     };
     match stream {
-        Ok(stream) => serve(shared, door, stream, (address, id), place).await,
-        Err(why) => {
-            let listener = &door.name;
-            let rarely = if why == PLAIN_TEXT { &shared.plain } else { &shared.refused };
-            if let Some(suppressed) = rarely.allow() {
-                tracing::info!(%listener, peer = %address, suppressed, "no TLS: {why}");
+        Ok(stream) => serve(shared, bound, stream, (address, id), auth_slot).await,
+        Err(reason) => {
+            let listener = &bound.name;
+            let limiter =
+                if reason == PLAIN_TEXT { &shared.plaintext_log } else { &shared.rejection_log };
+            if let Some(suppressed) = limiter.allow() {
+                tracing::info!(
+                    %listener, peer = %address, suppressed,
+                    "TLS handshake failed: {reason}"
+                );
             }
         }
     }
 }
 
-/// Shakes hands. Who speaks plain text hears nothing: some clients take an alert of TLS for a
-/// length, and reserve the memory for it.
-async fn encrypt(tls: &Tls, stream: TcpStream) -> Result<Stream, String> {
+/// Performs the TLS handshake. Plaintext clients get no TLS alert, because some would parse it as a
+/// frame length and allocate that much memory.
+async fn accept_tls(tls: &Tls, stream: TcpStream) -> Result<Stream, String> {
     let handshake = async {
         let mut first = [0; 4];
-        let seen = stream.peek(&mut first).await.map_err(|error| error.to_string())?;
-        let plain = match &first[..seen] {
+        let len = stream.peek(&mut first).await.map_err(|error| error.to_string())?;
+        let reason = match &first[..len] {
             [] => "the connection was closed",
-            [HANDSHAKE, ..] => {
+            [TLS_HANDSHAKE, ..] => {
                 return tls.accept(stream).await.map_err(|error| error.to_string());
             }
             b"GET " | b"POST" | b"HEAD" | b"PUT " => "it looks like an HTTP request",
             _ => PLAIN_TEXT,
         };
-        // what is left unread would make an orderly end a reset
+        // Unread data would turn the close into a TCP reset.
         let _ = stream.try_read(&mut [0; 4 << 10]);
-        Err(plain.to_owned())
+        Err(reason.to_owned())
     };
-    let late = |_| Err("the handshake took too long".to_owned());
-    tokio::time::timeout(HANDSHAKE_TIME, handshake).await.unwrap_or_else(late)
+    let timed_out = |_| Err("timed out".to_owned());
+    tokio::time::timeout(HANDSHAKE_TIMEOUT, handshake).await.unwrap_or_else(timed_out)
 }
 
 async fn serve<S: Service>(
     shared: &Shared<S>,
-    door: &Door,
+    bound: &BoundListener,
     stream: Stream,
     (address, id): (SocketAddr, u64),
-    place: Option<Place>,
+    auth_slot: Option<Place>,
 ) {
     let stop = shared.stop.clone();
     let (closing, pace) = (stop.clone(), Arc::default());
     let peer = Peer {
         connection: id,
         address,
-        listener: Arc::clone(&door.name),
+        listener: Arc::clone(&bound.name),
         closing,
         pace,
         subject: stream.peer_certificate().and_then(subject),
     };
     let connection =
-        Connection::new(Arc::clone(&shared.service), peer, place, shared.limits.clone());
+        Connection::new(Arc::clone(&shared.service), peer, auth_slot, shared.limits.clone());
     let end = match stream {
         Stream::Plain(mut stream) => {
-            let (from, to) = stream.split();
-            connection.serve(from, to, stop).await
+            let (reader, writer) = stream.split();
+            connection.serve(reader, writer, stop).await
         }
         Stream::Tls(stream) => {
-            let (from, to) = tokio::io::split(stream);
-            connection.serve(from, to, stop).await
+            let (reader, writer) = tokio::io::split(stream);
+            connection.serve(reader, writer, stop).await
         }
     };
     match end {
@@ -372,12 +365,12 @@ async fn serve<S: Service>(
         End::Idle => tracing::debug!(peer = %address, "idle connection closed"),
         End::Broken(error) => tracing::debug!(peer = %address, %error, "connection broken"),
         End::TooLarge(error) => {
-            if let Some(suppressed) = shared.refused.allow() {
+            if let Some(suppressed) = shared.rejection_log.allow() {
                 tracing::warn!(peer = %address, suppressed, "connection closed: {error}");
             }
         }
         End::Refused(reason) => {
-            if let Some(suppressed) = shared.refused.allow() {
+            if let Some(suppressed) = shared.rejection_log.allow() {
                 tracing::info!(peer = %address, reason, suppressed, "connection closed");
             }
         }
@@ -391,8 +384,8 @@ struct PerIp {
     counts: Arc<Mutex<HashMap<IpAddr, usize>>>,
 }
 
-/// One connection of an address, given back on drop.
-struct Seat {
+/// Counts toward an address's connection limit until dropped.
+struct IpSlot {
     ip: IpAddr,
     counts: Arc<Mutex<HashMap<IpAddr, usize>>>,
 }
@@ -402,18 +395,18 @@ impl PerIp {
         PerIp { limit, counts: Arc::default() }
     }
 
-    fn take(&self, ip: IpAddr) -> Option<Seat> {
+    fn take(&self, ip: IpAddr) -> Option<IpSlot> {
         let mut counts = self.counts.lock().unwrap_or_else(PoisonError::into_inner);
         let count = counts.entry(ip).or_default();
         if *count >= self.limit {
             return None;
         }
         *count += 1;
-        Some(Seat { ip, counts: Arc::clone(&self.counts) })
+        Some(IpSlot { ip, counts: Arc::clone(&self.counts) })
     }
 }
 
-impl Drop for Seat {
+impl Drop for IpSlot {
     fn drop(&mut self) {
         let mut counts = self.counts.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(count) = counts.get_mut(&self.ip) {
@@ -430,14 +423,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn seats_of_an_address_are_counted_and_given_back() {
-        let seats = PerIp::new(2);
+    fn per_ip_slots_are_limited_and_released() {
+        let per_ip = PerIp::new(2);
         let ip = IpAddr::from([127, 0, 0, 1]);
-        let (first, second) = (seats.take(ip), seats.take(ip));
-        assert!(first.is_some() && second.is_some() && seats.take(ip).is_none());
+        let (first, second) = (per_ip.take(ip), per_ip.take(ip));
+        assert!(first.is_some() && second.is_some() && per_ip.take(ip).is_none());
         drop(first);
-        assert!(seats.take(ip).is_some());
+        assert!(per_ip.take(ip).is_some());
         drop(second);
-        assert!(seats.counts.lock().expect("no panic").is_empty());
+        assert!(per_ip.counts.lock().expect("not poisoned").is_empty());
     }
 }

@@ -1,4 +1,4 @@
-//! Sockets: listeners, connections, frames and the memory they may use. Knows no Kafka API.
+//! Listeners, connections, framing and memory limits, independent of the Kafka API.
 
 mod answers;
 mod budget;

@@ -9,47 +9,47 @@ use tokio::io::{AsyncWrite, AsyncWriteExt};
 
 use super::answers::Share;
 
-/// Slices in one write; Linux takes 1,024, and 64 already make the call's cost small.
+/// Slices per write. Linux allows 1,024, but 64 already amortize the system call.
 const SLICES: usize = 64;
 
-/// Chunks that wait to be written, with the memory they are charged for.
+/// Chunks waiting to be written, with their memory leases.
 #[derive(Debug, Default)]
 pub struct Outbox {
     chunks: VecDeque<Bytes>,
-    shares: Vec<Share>,
+    leases: Vec<Share>,
     bytes: usize,
 }
 
 impl Outbox {
-    /// Queues one answer.
-    pub fn push(&mut self, chunks: Vec<Bytes>, share: Share) {
+    /// Queues one response.
+    pub fn push(&mut self, chunks: Vec<Bytes>, lease: Share) {
         self.bytes += chunks.iter().map(Bytes::len).sum::<usize>();
         self.chunks.extend(chunks.into_iter().filter(|chunk| !chunk.is_empty()));
-        if share.bytes() > 0 {
-            self.shares.push(share);
+        if lease.bytes() > 0 {
+            self.leases.push(lease);
         }
     }
 
-    /// Bytes queued.
+    /// Returns the bytes queued.
     pub fn len(&self) -> usize {
         self.bytes
     }
 
-    /// The memory of what was written, or never will be.
+    /// Removes the leases after a write has completed or failed.
     pub fn take_shares(&mut self) -> Vec<Share> {
-        std::mem::take(&mut self.shares)
+        std::mem::take(&mut self.leases)
     }
 
-    /// Writes everything; returns the bytes written.
+    /// Writes all chunks and returns the byte count.
     ///
     /// # Errors
-    /// The socket's error, or `TimedOut` when the peer takes nothing for `stall`.
-    pub async fn write_to<W>(&mut self, to: &mut W, stall: Duration) -> io::Result<usize>
+    /// The socket's error, or `TimedOut` if the peer reads nothing for `stall`.
+    pub async fn write_to<W>(&mut self, writer: &mut W, stall: Duration) -> io::Result<usize>
     where
         W: AsyncWrite + Unpin,
     {
         let total = self.bytes;
-        let stalled = |_| io::Error::new(io::ErrorKind::TimedOut, "the peer takes no answers");
+        let stalled = |_| io::Error::new(io::ErrorKind::TimedOut, "the peer stopped reading");
         while !self.chunks.is_empty() {
             let written = {
                 let mut slices = [IoSlice::new(&[]); SLICES];
@@ -57,7 +57,7 @@ impl Outbox {
                 for (slice, chunk) in slices.iter_mut().zip(&self.chunks) {
                     *slice = IoSlice::new(chunk);
                 }
-                let write = to.write_vectored(&slices[..count]);
+                let write = writer.write_vectored(&slices[..count]);
                 tokio::time::timeout(stall, write).await.map_err(stalled)??
             };
             if written == 0 {
@@ -65,8 +65,8 @@ impl Outbox {
             }
             self.consume(written);
         }
-        // TLS keeps what a full socket did not take
-        tokio::time::timeout(stall, to.flush()).await.map_err(stalled)??;
+        // TLS buffers data that a full socket did not accept.
+        tokio::time::timeout(stall, writer.flush()).await.map_err(stalled)??;
         Ok(total)
     }
 
@@ -90,15 +90,15 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn many_chunks_arrive_whole_through_a_narrow_pipe() {
+    async fn partial_writes_deliver_all_chunks() {
         let mut outbox = Outbox::default();
         let chunks: Vec<Bytes> = (0..300usize).map(|i| Bytes::from(vec![i as u8; i])).collect();
         let expected: Vec<u8> = chunks.iter().flat_map(|c| c.to_vec()).collect();
         outbox.push(chunks, Share::default());
         let (mut near, mut far) = tokio::io::duplex(97);
         let reading = tokio::spawn(async move {
-            let mut got = Vec::new();
-            far.read_to_end(&mut got).await.map(|_| got)
+            let mut received = Vec::new();
+            far.read_to_end(&mut received).await.map(|_| received)
         });
         let written = outbox.write_to(&mut near, Duration::from_secs(5)).await.expect("read");
         drop(near);
@@ -107,20 +107,20 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn nothing_is_left_in_a_writer_that_buffers() {
+    async fn buffered_writer_is_flushed() {
         let mut outbox = Outbox::default();
         outbox.push(vec![Bytes::from_static(b"all of it")], Share::default());
         let (near, mut far) = tokio::io::duplex(100);
         let mut near = tokio::io::BufWriter::new(near);
-        outbox.write_to(&mut near, Duration::from_secs(5)).await.expect("room");
-        let mut got = [0; 9];
-        let read = tokio::time::timeout(Duration::from_secs(5), far.read_exact(&mut got));
+        outbox.write_to(&mut near, Duration::from_secs(5)).await.expect("write succeeds");
+        let mut received = [0; 9];
+        let read = tokio::time::timeout(Duration::from_secs(5), far.read_exact(&mut received));
         read.await.expect("flushed").expect("open");
-        assert_eq!(&got, b"all of it");
+        assert_eq!(&received, b"all of it");
     }
 
     #[tokio::test]
-    async fn a_peer_that_reads_nothing_is_given_up() {
+    async fn stalled_peer_times_out() {
         let mut outbox = Outbox::default();
         outbox.push(vec![Bytes::from(vec![0; 1_000])], Share::default());
         let (mut near, _far) = tokio::io::duplex(10);

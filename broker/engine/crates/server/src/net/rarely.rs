@@ -1,9 +1,9 @@
-//! Keeps a hostile or broken peer from filling the log: one line in a while, with a count.
+//! Rate limits log lines, so that a hostile or broken peer cannot flood the log.
 
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
-/// Lets one event through per period and counts the rest.
+/// Allows one event per period and counts the suppressed ones.
 #[derive(Debug)]
 pub struct Rarely {
     period: Duration,
@@ -18,7 +18,7 @@ impl Rarely {
 
     /// `Some(suppressed)` when this event should be logged.
     pub fn allow(&self) -> Option<u64> {
-        // a panic cannot leave the two fields inconsistent, so a poisoned lock is usable
+        // A panic cannot leave the two fields inconsistent, so a poisoned lock is usable.
         let mut state = self.state.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
         let now = Instant::now();
         if state.0.is_some_and(|last| now.duration_since(last) < self.period) {
@@ -36,11 +36,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_event_a_period_passes() {
-        let rarely = Rarely::every(Duration::from_millis(30));
-        assert_eq!(rarely.allow(), Some(0));
-        assert_eq!((rarely.allow(), rarely.allow()), (None, None));
+    fn one_event_per_period_is_allowed() {
+        let limiter = Rarely::every(Duration::from_millis(30));
+        assert_eq!(limiter.allow(), Some(0));
+        assert_eq!((limiter.allow(), limiter.allow()), (None, None));
         std::thread::sleep(Duration::from_millis(40));
-        assert_eq!(rarely.allow(), Some(2));
+        assert_eq!(limiter.allow(), Some(2));
     }
 }

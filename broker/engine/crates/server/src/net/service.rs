@@ -1,4 +1,4 @@
-//! The seam between sockets and the Kafka API: a frame goes in, a future answer comes out.
+//! The interface between the network layer and the Kafka API.
 
 use std::future::Future;
 use std::net::{IpAddr, SocketAddr};
@@ -14,87 +14,84 @@ use super::answers::{Pace, Share};
 /// The other end of a connection, as the service sees it.
 #[derive(Clone, Debug)]
 pub struct Peer {
-    /// Number of the connection, unique in this process.
+    /// Connection ID, unique within this process.
     pub connection: u64,
     /// Remote address.
     pub address: SocketAddr,
-    /// Name of the listener that accepted it.
+    /// The name of the listener that accepted the connection.
     pub listener: Arc<str>,
-    /// True once the peer has closed or the server shuts down: long polls should answer at once.
+    /// Becomes true on disconnect or shutdown, at which point long polls should return.
     pub closing: watch::Receiver<bool>,
-    /// How quickly it takes its answers.
     pub pace: Arc<Pace>,
-    /// Whose certificate it has shown: `CN=ann,O=Acme`.
+    /// The client certificate's subject, for example `CN=ann,O=Acme`.
     pub subject: Option<String>,
 }
 
-/// An answer to be.
 pub type Answer = Pin<Box<dyn Future<Output = Reply> + Send>>;
 
-/// What becomes of one frame.
+/// The result of dispatching a frame.
 pub enum Call {
-    /// Run it. `overlaps`: it may run beside its neighbours that may too; others run alone, in
-    /// order, as in Apache Kafka. The future does nothing before its first poll, and is polled
-    /// for the first time in the order of arrival.
+    /// Run the request. The future must do nothing until polled; first polls happen in arrival
+    /// order.
     Run {
-        /// Produces the reply.
         answer: Answer,
-        /// May be in progress together with other such calls of its connection.
+        /// Whether it may run concurrently with adjacent pipelined requests. All other requests run
+        /// one at a time, as in Apache Kafka.
         overlaps: bool,
     },
-    /// The bytes are no request that we can answer; the reason goes into a debug log.
+    /// Close the connection and log this reason.
     Close(String),
 }
 
 /// The outcome of a request.
 pub enum Reply {
-    /// Chunks to write, the 4-byte length first, and the memory they are charged for.
+    /// The response chunks, starting with the length prefix, and their memory lease.
     Send(Vec<Bytes>, Share),
-    /// The same, and then the connection ends: others know better, and the client asks them next.
+    /// Like `Send`, but closes the connection afterward.
     Last(Vec<Bytes>, Share),
-    /// The request asked for no answer (acks=0).
+    /// No response is expected (acks=0).
     Nothing,
-    /// No answer can tell what went wrong, so the connection is closed.
+    /// Close the connection, because no response can express the error.
     Close(String),
 }
 
 impl Reply {
-    /// The same, and then the connection ends.
+    /// Makes the connection close after this reply.
     pub fn and_end(self) -> Reply {
         match self {
-            Reply::Send(chunks, share) => Reply::Last(chunks, share),
+            Reply::Send(chunks, lease) => Reply::Last(chunks, lease),
             other => other,
         }
     }
 }
 
-/// Answers frames; one instance serves all connections.
+/// Handles frames. One instance serves all connections.
 pub trait Service: Send + Sync + 'static {
     /// State of one connection.
     type Session: Send + Sync + 'static;
 
-    /// Resolves when requests can be answered; until then, connections wait to be accepted.
+    /// Resolves when requests can be served. No connections are accepted before that.
     fn ready(&self) -> impl Future<Output = ()> + Send;
 
-    /// A connection was accepted; the session is dropped when it ends.
+    /// Creates the session for a new connection. It is dropped on disconnect.
     fn open(&self, peer: Peer) -> Arc<Self::Session>;
 
-    /// Whether it is known who is at the other end; until then there is little room and time.
+    /// Unauthenticated connections have a smaller frame limit and a time limit.
     fn is_known(&self, session: &Self::Session) -> bool;
 
-    /// Until when the connection is not read from, as its client has used too much.
+    /// Returns when reading from a throttled connection resumes.
     fn paused(&self, _session: &Self::Session) -> Option<Instant> {
         None
     }
 
-    /// How long a new connection from there is held before it is closed; zero: it may stay.
+    /// Returns how long to hold a new connection before closing it, or zero to accept it.
     fn holds_up(&self, _address: IpAddr) -> Duration {
         Duration::ZERO
     }
 
-    /// A frame arrived; must not block.
+    /// Dispatches a frame. Must not block.
     fn call(&self, session: &Arc<Self::Session>, frame: Bytes) -> Call;
 
-    /// Bytes went over the connection (for metrics).
+    /// Records transferred bytes in the metrics.
     fn traffic(&self, session: &Self::Session, read_bytes: usize, written_bytes: usize);
 }

@@ -1,7 +1,7 @@
-//! Connections of which nobody knows yet whose they are.
+//! Limits unauthenticated connections to half of `max_connections`.
 //!
-//! They have half of all places. When those are taken, the one that has waited longest goes: who
-//! means well logs in at once, so whoever only holds places keeps nobody out.
+//! At the limit, the oldest one is evicted. Legitimate clients authenticate quickly, so idle
+//! unauthenticated connections cannot lock them out.
 
 use std::collections::BTreeMap;
 use std::future::pending;
@@ -9,35 +9,35 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use tokio::sync::oneshot;
 
-/// By the connections' numbers, the oldest first.
+/// Keyed by connection ID, so the oldest comes first.
 type Waiting = Arc<Mutex<BTreeMap<u64, oneshot::Sender<()>>>>;
 
 pub(super) struct Strangers {
-    most: usize,
+    limit: usize,
     waiting: Waiting,
 }
 
-/// A place among the strangers. Dropped when the connection ends, or is known.
+/// Held by a connection until it authenticates or closes.
 pub(super) struct Place {
     id: u64,
     waiting: Waiting,
 }
 
-/// Told when a stranger has to go.
+/// Signals that a connection has been evicted.
 pub(super) struct Notice(oneshot::Receiver<()>);
 
 impl Strangers {
     pub fn new(max_connections: usize) -> Self {
-        Strangers { most: (max_connections / 2).max(1), waiting: Arc::default() }
+        Strangers { limit: (max_connections / 2).max(1), waiting: Arc::default() }
     }
 
-    /// Gives a new connection a place, if need be that of the oldest one.
+    /// Registers a new connection, evicting the oldest one if necessary.
     pub fn enter(&self, id: u64) -> (Place, Notice) {
         let (sender, receiver) = oneshot::channel();
         let mut waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
-        if waiting.len() >= self.most {
+        if waiting.len() >= self.limit {
             if let Some((_, oldest)) = waiting.pop_first() {
-                // it may be ending by itself
+                // The connection may already be closing.
                 let _ = oldest.send(());
             }
         }
@@ -53,12 +53,12 @@ impl Drop for Place {
 }
 
 impl Notice {
-    /// Of a connection that is nobody's guest.
+    /// Returns a signal that never fires, for listeners without a handshake.
     pub fn never() -> Self {
         Notice(oneshot::channel().1)
     }
 
-    /// Resolves when the connection has to go; never once it is known.
+    /// Resolves on eviction. Never resolves once the connection has authenticated.
     pub async fn given(self) {
         if self.0.await.is_err() {
             pending().await
@@ -72,19 +72,19 @@ mod tests {
 
     use super::*;
 
-    async fn is_given(notice: Notice) -> bool {
-        tokio::time::timeout(Duration::from_millis(20), notice.given()).await.is_ok()
+    async fn is_evicted(eviction: Notice) -> bool {
+        tokio::time::timeout(Duration::from_millis(20), eviction.given()).await.is_ok()
     }
 
     #[tokio::test]
-    async fn the_oldest_stranger_makes_room_and_who_is_known_stays() {
-        let strangers = Strangers::new(4);
-        let (known, stays) = strangers.enter(1);
-        drop(known);
-        let (_second, goes) = strangers.enter(2);
-        let (_third, waits) = strangers.enter(3);
-        let (_fourth, _) = strangers.enter(4);
-        assert!(is_given(goes).await);
-        assert!(!is_given(waits).await && !is_given(stays).await);
+    async fn oldest_unauthenticated_connection_is_evicted() {
+        let pending_auth = Strangers::new(4);
+        let (authenticated, first) = pending_auth.enter(1);
+        drop(authenticated);
+        let (_second_slot, second) = pending_auth.enter(2);
+        let (_third_slot, third) = pending_auth.enter(3);
+        let (_fourth_slot, _) = pending_auth.enter(4);
+        assert!(is_evicted(second).await);
+        assert!(!is_evicted(third).await && !is_evicted(first).await);
     }
 }

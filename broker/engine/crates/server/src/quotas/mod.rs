@@ -1,7 +1,7 @@
-//! Quotas (KIP-13, KIP-124, KIP-219, KIP-599, KIP-612): how much a client may use of this node.
+//! Per-node client quotas (KIP-13, KIP-124, KIP-219, KIP-599, KIP-612).
 //!
-//! Who has used more is answered at once and told to pause. Its connection is not read from
-//! meanwhile, since several clients do not heed what they are told.
+//! A client over its quota gets an immediate response with a throttle time. Its connection is also
+//! muted for that time, because some clients ignore the field.
 
 mod window;
 
@@ -14,22 +14,21 @@ use headrace_cluster::controller::access::{Quotas as Stored, CLIENT_ID, IP, USER
 
 use window::{Bucket, Window, WINDOW};
 
-/// Windows that are remembered; one more, and those that are over go.
-const MOST_WINDOWS: usize = 10_000;
-/// Kafka's limit for pauses that processing costs: one window's sample.
-const LONGEST_FOR_PROCESSING: Duration = Duration::from_secs(1);
+/// Expired windows are purged when this many are tracked.
+const MAX_WINDOWS: usize = 10_000;
+/// Kafka caps the request quota throttle at one sample.
+const MAX_REQUEST_THROTTLE: Duration = Duration::from_secs(1);
 const CONNECTIONS: &str = "connection_creation_rate";
 
-/// What quotas are about.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Used {
     /// Bytes of produce requests.
     Produced,
     /// Bytes of fetched records.
     Fetched,
-    /// Seconds of a processor, as percent.
+    /// Handler time as a percentage of one CPU.
     Processing,
-    /// Partitions made and deleted.
+    /// Partitions created or deleted.
     Mutations,
 }
 
@@ -44,20 +43,20 @@ impl Used {
     }
 }
 
-/// The quota that holds for a client.
+/// The quota that applies to a client.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) struct Limit {
-    /// A second.
+    /// Units per second.
     pub rate: f64,
-    /// Each user has its own.
+    /// Usage is tracked per user.
     by_user: bool,
-    /// Each client id has its own.
+    /// Usage is tracked per client ID.
     by_client: bool,
 }
 
 impl Limit {
-    /// The first of Kafka's order that exists.
-    pub fn find(stored: &Stored, used: Used, user: &str, client: &str) -> Option<Limit> {
+    /// Returns the most specific quota, using Kafka's order of precedence.
+    pub fn find(stored: &Stored, quota_type: Used, user: &str, client: &str) -> Option<Limit> {
         let name = |text: &str| Some(Some(text.to_owned()));
         let (user, client, default) = (name(user), name(client), Some(None));
         let order = [
@@ -74,59 +73,60 @@ impl Limit {
             let (by_user, by_client) = (user.is_some(), client.is_some());
             let parts = [(USER, user), (CLIENT_ID, client)];
             let parts = parts.into_iter().filter_map(|(kind, name)| Some((kind.to_owned(), name?)));
-            let rate = stored.get(&parts.collect::<BTreeMap<_, _>>())?.get(used.key())?.value();
+            let rate =
+                stored.get(&parts.collect::<BTreeMap<_, _>>())?.get(quota_type.key())?.value();
             Some(Limit { rate, by_user, by_client })
         })
     }
 
-    /// As much as a window allows at once.
+    /// Returns the total allowed in one window.
     pub fn burst(&self) -> f64 {
         self.rate * WINDOW.as_secs_f64()
     }
 }
 
-/// Whose window it is: a user, a client id, or both.
-type Whose = (Used, Option<String>, Option<String>);
+/// The quota type, user and client ID that share a window.
+type UsageKey = (Used, Option<String>, Option<String>);
 
-/// What clients have used of this node.
+/// Tracks quota usage on this node.
 #[derive(Default)]
 pub(crate) struct Quotas {
-    windows: Mutex<HashMap<Whose, Window>>,
-    buckets: Mutex<HashMap<Whose, Bucket>>,
+    windows: Mutex<HashMap<UsageKey, Window>>,
+    buckets: Mutex<HashMap<UsageKey, Bucket>>,
     addresses: Mutex<HashMap<IpAddr, Window>>,
 }
 
-fn lock<T>(of: &Mutex<T>) -> MutexGuard<'_, T> {
-    of.lock().unwrap_or_else(PoisonError::into_inner)
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-fn whose(used: Used, limit: Limit, user: &str, client: &str) -> Whose {
-    let part = |counts: bool, name: &str| counts.then(|| name.to_owned());
-    (used, part(limit.by_user, user), part(limit.by_client, client))
+fn usage_key(quota_type: Used, limit: Limit, user: &str, client: &str) -> UsageKey {
+    let part = |is_tracked: bool, name: &str| is_tracked.then(|| name.to_owned());
+    (quota_type, part(limit.by_user, user), part(limit.by_client, client))
 }
 
 impl Quotas {
-    /// Counts what a client has used; returns how long it has to pause.
+    /// Records usage and returns the throttle time.
     pub fn spend(
         &self,
-        (used, limit): (Used, Limit),
+        (quota_type, limit): (Used, Limit),
         (user, client): (&str, &str),
         amount: f64,
         now: Instant,
     ) -> Duration {
         let mut windows = lock(&self.windows);
-        if windows.len() >= MOST_WINDOWS {
+        if windows.len() >= MAX_WINDOWS {
             windows.retain(|_, window| !window.is_empty(now));
         }
-        let window = windows.entry(whose(used, limit, user, client)).or_default();
-        let pause = window.spend(amount, limit.rate, now);
-        match used {
-            Used::Processing => pause.min(LONGEST_FOR_PROCESSING),
-            _ => pause,
+        let window = windows.entry(usage_key(quota_type, limit, user, client)).or_default();
+        let throttle = window.spend(amount, limit.rate, now);
+        match quota_type {
+            Used::Processing => throttle.min(MAX_REQUEST_THROTTLE),
+            _ => throttle,
         }
     }
 
-    /// Takes a client's turn to change `count` partitions; returns how long it has none.
+    /// Charges `count` partition mutations, or returns the throttle time if the quota is exhausted.
     pub fn mutate(
         &self,
         limit: Limit,
@@ -135,30 +135,31 @@ impl Quotas {
         now: Instant,
     ) -> Duration {
         let mut buckets = lock(&self.buckets);
-        if buckets.len() >= MOST_WINDOWS {
+        if buckets.len() >= MAX_WINDOWS {
             buckets.retain(|_, bucket| bucket.empty_for(limit.rate, now) > Duration::ZERO);
         }
-        let bucket = buckets.entry(whose(Used::Mutations, limit, user, client));
+        let bucket = buckets.entry(usage_key(Used::Mutations, limit, user, client));
         let bucket = bucket.or_insert_with(|| Bucket::full(limit.rate, now));
-        let pause = bucket.empty_for(limit.rate, now);
-        if pause.is_zero() {
+        let throttle = bucket.empty_for(limit.rate, now);
+        if throttle.is_zero() {
             bucket.take(count);
         }
-        pause
+        throttle
     }
 
-    /// A connection from `ip`: how long it is held before it is closed. Zero: it may stay.
+    /// Records a new connection. Returns how long to hold it before closing it, or zero to accept
+    /// it.
     pub fn connect(&self, stored: &Stored, ip: IpAddr, now: Instant) -> Duration {
         let ip = ip.to_canonical();
-        let of = |name: Option<String>| {
+        let rate_for = |name: Option<String>| {
             let entity = BTreeMap::from([(IP.to_owned(), name)]);
             Some(stored.get(&entity)?.get(CONNECTIONS)?.value())
         };
-        let Some(limit) = of(Some(ip.to_string())).or_else(|| of(None)) else {
+        let Some(limit) = rate_for(Some(ip.to_string())).or_else(|| rate_for(None)) else {
             return Duration::ZERO;
         };
         let mut addresses = lock(&self.addresses);
-        if addresses.len() >= MOST_WINDOWS {
+        if addresses.len() >= MAX_WINDOWS {
             addresses.retain(|_, window| !window.is_empty(now));
         }
         addresses.entry(ip).or_default().spend(1.0, limit, now)
@@ -171,11 +172,11 @@ mod tests {
 
     use super::*;
 
-    /// A part of an entity: a name or the default, if it is there.
+    /// An entity component: absent, the default, or a name.
     type Part = Option<Option<&'static str>>;
 
-    /// Quotas for bytes produced: `user`, `client-id` and the rate.
-    fn stored(all: &[(Part, Part, f64)]) -> Stored {
+    /// Builds producer quotas from (user, client ID, rate) tuples.
+    fn stored(entries: &[(Part, Part, f64)]) -> Stored {
         let entity = |user: Part, client: Part| {
             let parts = [(USER, user), (CLIENT_ID, client)].into_iter();
             let named = |name: Option<&str>| name.map(str::to_owned);
@@ -184,33 +185,34 @@ mod tests {
         let rate = |rate: f64| {
             BTreeMap::from([(Used::Produced.key().to_owned(), Rate::new(rate).expect("finite"))])
         };
-        all.iter().map(|&(user, client, value)| (entity(user, client), rate(value))).collect()
+        entries.iter().map(|&(user, client, value)| (entity(user, client), rate(value))).collect()
     }
 
     #[test]
-    fn the_closest_quota_holds() {
-        let (ann, app, every) = (Some(Some("ann")), Some(Some("app")), Some(None));
+    fn most_specific_quota_applies() {
+        let (ann, app, default) = (Some(Some("ann")), Some(Some("app")), Some(None));
         let order = [
             (ann, app),
-            (ann, every),
+            (ann, default),
             (ann, None),
-            (every, app),
-            (every, every),
-            (every, None),
+            (default, app),
+            (default, default),
+            (default, None),
             (None, app),
-            (None, every),
+            (None, default),
         ];
-        let all: Vec<_> = order.iter().zip(1..).map(|(&(u, c), n)| (u, c, f64::from(n))).collect();
-        for at in 0..all.len() {
-            let found = Limit::find(&stored(&all[at..]), Used::Produced, "ann", "app");
-            assert_eq!(found.map(|limit| limit.rate), Some(all[at].2), "{at}");
+        let entries: Vec<_> =
+            order.iter().zip(1..).map(|(&(u, c), n)| (u, c, f64::from(n))).collect();
+        for index in 0..entries.len() {
+            let quota = Limit::find(&stored(&entries[index..]), Used::Produced, "ann", "app");
+            assert_eq!(quota.map(|limit| limit.rate), Some(entries[index].2), "{index}");
         }
-        assert_eq!(Limit::find(&stored(&all), Used::Fetched, "ann", "app"), None);
-        assert_eq!(Limit::find(&stored(&all[..1]), Used::Produced, "bob", "app"), None);
+        assert_eq!(Limit::find(&stored(&entries), Used::Fetched, "ann", "app"), None);
+        assert_eq!(Limit::find(&stored(&entries[..1]), Used::Produced, "bob", "app"), None);
     }
 
     #[test]
-    fn a_user_s_clients_share_its_quota_and_other_users_do_not() {
+    fn user_quota_is_shared_only_by_that_users_clients() {
         let (quotas, now) = (Quotas::default(), Instant::now());
         let stored = stored(&[(Some(None), None, 10.0)]);
         let limit = Limit::find(&stored, Used::Produced, "ann", "a").expect("the default");

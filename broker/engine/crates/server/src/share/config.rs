@@ -1,39 +1,34 @@
-//! What holds for a share group, by Apache Kafka's names.
+//! A share group's effective configuration.
 
 use headrace_cluster::image::Image;
 use headrace_cluster::Isolation;
 use headrace_groups::share::{GroupsConfig, Limits};
 
-/// Where a share group begins that has no offsets yet (`share.auto.offset.reset`).
+/// Where a share group without offsets starts (`share.auto.offset.reset`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Reset {
-    /// After what is there.
     Latest,
-    /// At the first record.
     Earliest,
-    /// At the first record that is no older.
+    /// The first record that is at most `age_ms` old.
     ByDuration {
-        /// How old, ms.
         age_ms: i64,
     },
 }
 
-/// Settings of one share group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ShareConfig {
     pub limits: Limits,
     pub reset: Reset,
     pub isolation: Isolation,
-    /// Members may ask for more time (`share.renew.acknowledge.enable`).
+    /// Whether members may renew acquisition locks (`share.renew.acknowledge.enable`).
     pub renew: bool,
     pub group: GroupsConfig,
 }
 
 impl ShareConfig {
-    /// The settings of `group` now.
     pub fn of(image: &Image, group: &str) -> Self {
         let text = |key| image.group_property(group, key).unwrap_or_default();
-        // what is stored was validated
+        // Stored values have been validated.
         let int = |key| text(key).parse::<i32>().unwrap_or(i32::MAX);
         let size = |number: i32| usize::try_from(number).unwrap_or(0);
         ShareConfig {
@@ -65,19 +60,19 @@ fn reset(text: &str) -> Reset {
     }
 }
 
-/// An ISO 8601 duration of days, hours, minutes and seconds, which was validated.
+/// Parses an already validated ISO 8601 duration of days, hours, minutes and seconds.
 fn duration_ms(text: &str) -> i64 {
     let units = [('D', 86_400_000.0), ('H', 3_600_000.0), ('M', 60_000.0), ('S', 1_000.0)];
     let text = text.trim_start_matches('P').replace('T', "");
     let mut rest = text.as_str();
     let mut total_ms = 0.0;
-    while let Some(at) = rest.find(|c: char| c.is_ascii_alphabetic()) {
-        let unit = units.iter().find(|(unit, _)| rest[at..].starts_with(*unit));
-        let number: f64 = rest[..at].parse().unwrap_or(0.0);
+    while let Some(index) = rest.find(|c: char| c.is_ascii_alphabetic()) {
+        let unit = units.iter().find(|(unit, _)| rest[index..].starts_with(*unit));
+        let number: f64 = rest[..index].parse().unwrap_or(0.0);
         total_ms += number * unit.map_or(0.0, |(_, ms)| *ms);
-        rest = &rest[at + 1..];
+        rest = &rest[index + 1..];
     }
-    // a float becomes the nearest whole number that there is
+    // The cast truncates and saturates.
     total_ms as i64
 }
 
@@ -86,7 +81,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn resets_are_read() {
+    fn offset_reset_values_are_parsed() {
         assert_eq!(reset("latest"), Reset::Latest);
         assert_eq!(reset("earliest"), Reset::Earliest);
         for (text, age_ms) in [

@@ -1,8 +1,8 @@
-//! A state machine on one partition of an internal topic, for as long as this node leads it.
+//! Runs a state machine on a partition of an internal topic while this node leads it.
 //!
-//! A change holds in memory at once and its records are queued in the same order; whoever asked
-//! is answered when they are durable. When an append fails, or its fate is not known, the machine
-//! is forgotten and the next request loads the log again: it never guesses.
+//! Changes apply in memory immediately and are appended in the same order. The caller gets its
+//! result once they are durable. If an append fails or its outcome is unknown, the state is
+//! discarded and the next request reloads the log.
 
 use std::collections::HashMap;
 use std::future::Future;
@@ -21,36 +21,36 @@ use tokio::sync::{OnceCell, RwLock};
 
 use crate::disk::DiskReads;
 
-/// Bytes that one step of loading reads.
+/// Bytes read per load step.
 const STEP_BYTES: usize = 4 << 20;
-/// Pause when what is still missing is not committed yet.
+/// Poll interval while the tail of the log is uncommitted.
 const COMMIT_POLL: Duration = Duration::from_millis(20);
 
-/// What can be hosted.
+/// A state machine that can be rebuilt from a log.
 pub(crate) trait Machine: Default + Send + 'static {
-    /// Takes a record of the log, in log order.
+    /// Replays one record, in log order.
     fn load(&mut self, key: &Bytes, value: Option<&Bytes>);
-    /// All records are in.
+    /// Called when the replay is complete.
     fn loaded(&mut self, now_ms: i64);
 }
 
-/// One machine under one leader epoch.
+/// A loaded state machine, valid for one leader epoch.
 pub(crate) struct Hosted<M> {
     log: PartitionHandle,
     epoch: i32,
     machine: Mutex<M>,
     broken: AtomicBool,
-    /// Held (shared) while an append is under way.
+    /// Read-locked by every in-flight append.
     appending: RwLock<()>,
 }
 
 impl<M: Machine> Hosted<M> {
-    /// Looks at the machine; what is seen may not be durable yet.
-    pub fn look<R>(&self, look: impl FnOnce(&M) -> R) -> R {
-        look(&lock(&self.machine))
+    /// Reads the state, which may include changes that are not durable yet.
+    pub fn look<R>(&self, read: impl FnOnce(&M) -> R) -> R {
+        read(&lock(&self.machine))
     }
 
-    /// Changes the machine and answers when the change is durable.
+    /// Applies a change and resolves once it is durable.
     pub fn change<'a, R, E, F>(
         &'a self,
         now_ms: i64,
@@ -86,7 +86,7 @@ impl<M: Machine> Hosted<M> {
                 producer: ProducerRules::default(),
             };
             match batch(&records, now_ms) {
-                // queued under the lock, so that log and memory have one order
+                // Append under the lock, so that the log order matches the in-memory order.
                 Some(batch) => (self.log.append(batch, options), result),
                 None => {
                     self.broken.store(true, Ordering::Release);
@@ -99,14 +99,13 @@ impl<M: Machine> Hosted<M> {
             Err(error) => {
                 self.broken.store(true, Ordering::Release);
                 let partition = self.log.name();
-                tracing::info!(%partition, %error, "a coordinator's write failed; \
-                    it loads its state again");
+                tracing::info!(%partition, %error, "coordinator write failed; reloading its state");
                 Err(code(&error).into())
             }
         }
     }
 
-    fn serves(&self) -> bool {
+    fn is_valid(&self) -> bool {
         let offsets = self.log.offsets();
         !self.broken.load(Ordering::Acquire) && offsets.is_leader && offsets.epoch == self.epoch
     }
@@ -121,10 +120,10 @@ fn batch(records: &[Record], now_ms: i64) -> Option<Bytes> {
     for record in records {
         builder.push(now_ms, Some(&record.key), record.value.as_deref(), &[]);
     }
-    builder.build().inspect_err(|error| tracing::error!(%error, "cannot make a batch")).ok()
+    builder.build().inspect_err(|error| tracing::error!(%error, "failed to build batch")).ok()
 }
 
-/// What the one who asked is told of a failed append.
+/// Maps an append failure to a coordinator error code.
 fn code(error: &PartitionError) -> ErrorCode {
     match error {
         PartitionError::NotEnoughReplicas
@@ -135,14 +134,14 @@ fn code(error: &PartitionError) -> ErrorCode {
     }
 }
 
-/// A host to be, of one leader epoch, and the one before it.
+/// A lazily loaded host for one leader epoch, and its predecessor.
 struct Slot<M> {
     epoch: i32,
     previous: Option<Arc<Hosted<M>>>,
     cell: OnceCell<Arc<Hosted<M>>>,
 }
 
-/// The machines of one internal topic on this node.
+/// This node's hosts for one internal topic.
 pub(crate) struct Hosts<M> {
     topic: &'static str,
     node: Node,
@@ -161,14 +160,14 @@ impl<M: Machine> Hosts<M> {
         Hosts { topic, node, disk, now_ms: Box::new(now_ms), slots: Mutex::default() }
     }
 
-    /// The machine of a partition, loaded if it was not.
+    /// Returns a partition's host, loading it if necessary.
     ///
     /// # Errors
-    /// `NOT_COORDINATOR` where this node does not lead.
+    /// `NOT_COORDINATOR` if this node does not lead the partition.
     pub async fn get(&self, partition: i32) -> Result<Arc<Hosted<M>>, ErrorCode> {
         let image = self.node.image();
-        let found = image.partition(self.topic, partition).ok_or(ErrorCode::NotCoordinator)?;
-        let log = self.node.partition(found.group).ok_or(ErrorCode::NotCoordinator)?;
+        let metadata = image.partition(self.topic, partition).ok_or(ErrorCode::NotCoordinator)?;
+        let log = self.node.partition(metadata.group).ok_or(ErrorCode::NotCoordinator)?;
         let offsets = log.offsets();
         if !offsets.is_leader {
             lock(&self.slots).remove(&partition);
@@ -179,29 +178,29 @@ impl<M: Machine> Hosts<M> {
             let fresh =
                 |previous| Arc::new(Slot { epoch: offsets.epoch, previous, cell: OnceCell::new() });
             let slot = slots.entry(partition).or_insert_with(|| fresh(None));
-            let stale = slot.cell.get().filter(|hosted| !hosted.serves()).cloned();
+            let stale = slot.cell.get().filter(|host| !host.is_valid()).cloned();
             if stale.is_some() || slot.epoch != offsets.epoch {
                 *slot = fresh(stale);
             }
             Arc::clone(slot)
         };
         let now_ms = (self.now_ms)();
-        let hosted = slot.cell.get_or_try_init(|| async {
+        let host = slot.cell.get_or_try_init(|| async {
             if let Some(previous) = &slot.previous {
-                // nothing of it may come behind what is read now
+                // Wait for the predecessor's appends, so that none lands after the load.
                 drop(previous.appending.write().await);
             }
             load(&self.disk, log, slot.epoch, now_ms).await
         });
-        let hosted = hosted.await;
-        let hosted = hosted.map_err(|error| {
+        let host = host.await;
+        let host = host.map_err(|error| {
             tracing::warn!(topic = self.topic, partition, %error, "cannot load a coordinator");
             code(&error)
         })?;
-        Ok(Arc::clone(hosted))
+        Ok(Arc::clone(host))
     }
 
-    /// Partitions that this node leads.
+    /// Returns the partitions that this node leads.
     pub fn led(&self) -> Vec<i32> {
         let image = self.node.image();
         let Some(topic) = image.topic(self.topic) else { return Vec::new() };
@@ -212,16 +211,16 @@ impl<M: Machine> Hosts<M> {
         led.filter_map(|(index, _)| i32::try_from(index).ok()).collect()
     }
 
-    /// The machines that are loaded and serve.
+    /// Returns the hosts that are loaded and still valid.
     pub fn loaded(&self) -> Vec<Arc<Hosted<M>>> {
         let slots = lock(&self.slots);
-        let hosted = slots.values().filter_map(|slot| slot.cell.get());
-        hosted.filter(|hosted| hosted.serves()).cloned().collect()
+        let host = slots.values().filter_map(|slot| slot.cell.get());
+        host.filter(|host| host.is_valid()).cloned().collect()
     }
 }
 
-/// Reads the whole log up to what is its end now. Nobody else appends meanwhile: an earlier host of
-/// this epoch is done, and an earlier leader's appends are fenced by the epoch.
+/// Replays the log up to its current end offset. There are no concurrent appends: the previous host
+/// has drained, and the epoch fences earlier leaders.
 async fn load<M: Machine>(
     disk: &DiskReads,
     log: PartitionHandle,
@@ -248,8 +247,8 @@ async fn load<M: Machine>(
             });
             (machine, read)
         });
-        let (back, reached) = step.await.map_err(|_| PartitionError::ShuttingDown)?;
-        machine = back;
+        let (returned, reached) = step.await.map_err(|_| PartitionError::ShuttingDown)?;
+        machine = returned;
         let reached = reached?;
         if reached <= next {
             tokio::time::sleep(COMMIT_POLL).await;

@@ -1,4 +1,4 @@
-//! Share partitions that this node leads: their windows, and making changes of them durable.
+//! The in-flight windows of share partitions that this node leads, and their persistence.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
@@ -11,7 +11,7 @@ use headrace_wire::ErrorCode;
 use tokio::sync::{watch, OnceCell};
 
 use super::config::Reset;
-use super::{lock, ShareConfig, Shares};
+use super::{lock, ShareConfig, ShareService};
 
 /// One share partition under one leader epoch.
 pub(crate) struct Led {
@@ -20,13 +20,13 @@ pub(crate) struct Led {
     epoch: i32,
     state_epoch: i32,
     window: Mutex<SharePartition>,
-    /// Changes are written one after the other.
+    /// Serializes state writes.
     writing: tokio::sync::Mutex<()>,
     changed: watch::Sender<()>,
     fenced: AtomicBool,
 }
 
-/// A share partition that is loaded, or will be.
+/// A lazily loaded share partition.
 pub(super) type Slot = Arc<OnceCell<Arc<Led>>>;
 
 impl Led {
@@ -35,36 +35,36 @@ impl Led {
         self.changed.subscribe()
     }
 
-    /// Where to read for records that can be acquired.
+    /// Returns the next offset that may have acquirable records.
     pub fn next_fetch(&self) -> Option<i64> {
         let mut window = lock(&self.window);
         window.trim(self.handle.offsets().log_start);
         window.next_fetch()
     }
 
-    /// Gives `member` what it may have of what was read, see [`SharePartition::acquire`].
+    /// Acquires fetched records for `member`; see [`SharePartition::acquire`].
     pub fn acquire(
         &self,
         member: &str,
         read: (i64, i64),
         batches: &[(i64, i64)],
-        appetite: Appetite,
+        limits: Appetite,
         now_ms: i64,
     ) -> Vec<AcquiredRecords> {
-        lock(&self.window).acquire(member, read, batches, appetite, now_ms)
+        lock(&self.window).acquire(member, read, batches, limits, now_ms)
     }
 
-    fn leads(&self) -> bool {
+    fn is_current(&self) -> bool {
         let offsets = self.handle.offsets();
         !self.fenced.load(Ordering::Acquire) && offsets.is_leader && offsets.epoch == self.epoch
     }
 }
 
-impl Shares {
-    /// The share partition, loaded if it was not; `handle` is this node's replica.
+impl ShareService {
+    /// Returns the share partition, loading it if necessary. `handle` is the local replica.
     ///
     /// # Errors
-    /// `NOT_LEADER_OR_FOLLOWER`, and what its coordinator says.
+    /// `NOT_LEADER_OR_FOLLOWER`, or an error from the share coordinator.
     pub async fn led(
         &self,
         key: &StateKey,
@@ -76,20 +76,20 @@ impl Shares {
             return Err(ErrorCode::NotLeaderOrFollower);
         }
         let slot = {
-            let mut all = lock(&self.led);
-            let slot = all.entry(key.clone()).or_default();
-            if slot.get().is_some_and(|led| !led.leads()) {
+            let mut partitions = lock(&self.led);
+            let slot = partitions.entry(key.clone()).or_default();
+            if slot.get().is_some_and(|partition| !partition.is_current()) {
                 *slot = Slot::default();
             }
             Arc::clone(slot)
         };
-        let led = slot.get_or_try_init(|| self.load(key, handle, config)).await;
-        let led = led.map_err(|code| {
+        let partition = slot.get_or_try_init(|| self.load(key, handle, config)).await;
+        let partition = partition.map_err(|code| {
             lock(&self.led).remove(key);
-            told(code)
+            client_error(code)
         })?;
-        lock(&led.window).configure(config.limits);
-        Ok(Arc::clone(led))
+        lock(&partition.window).configure(config.limits);
+        Ok(Arc::clone(partition))
     }
 
     async fn load(
@@ -111,13 +111,14 @@ impl Shares {
                         let find = move || {
                             log.check_leader().and_then(|()| log.list_offset(since_ms, isolation))
                         };
-                        let found = self.disk.load(find);
-                        let found = found.await.map_err(|_| ErrorCode::UnknownServerError)?;
-                        let found = found.map_err(|_| ErrorCode::NotLeaderOrFollower)?;
-                        found.map_or(offsets.high_watermark, |found| found.offset)
+                        let listed = self.disk.load(find);
+                        let listed = listed.await.map_err(|_| ErrorCode::UnknownServerError)?;
+                        let listed = listed.map_err(|_| ErrorCode::NotLeaderOrFollower)?;
+                        listed.map_or(offsets.high_watermark, |listed| listed.offset)
                     }
                 };
-                // written before anybody reads, so that the next leader begins at the same place
+                // Persist the start offset before any delivery, so that the next leader uses the
+                // same one.
                 self.initialize_state(key, 0, start).await?;
                 self.read_state(key, offsets.epoch).await?.ok_or(ErrorCode::UnknownServerError)?
             }
@@ -137,87 +138,87 @@ impl Shares {
         }))
     }
 
-    /// Takes a member's word for records that it has; answers when it is durable.
+    /// Applies a member's acknowledgements and waits until they are durable.
     pub async fn acknowledge(
         &self,
-        led: &Led,
+        partition: &Led,
         member: &str,
         batches: &[AcknowledgementBatch],
     ) -> Result<(), ErrorCode> {
-        let _writing = led.writing.lock().await;
-        let update = lock(&led.window).acknowledge(member, batches, self.now_ms())?;
-        self.persist(led, update).await
+        let _writing = partition.writing.lock().await;
+        let update = lock(&partition.window).acknowledge(member, batches, self.now_ms())?;
+        self.persist(partition, update).await
     }
 
-    /// Takes back what nobody acknowledged in time.
-    pub(super) async fn expire(&self, led: &Led) {
-        // a write under way is not waited for: the next look is soon enough
-        let Ok(_writing) = led.writing.try_lock() else { return };
-        let update = lock(&led.window).expire(self.now_ms());
+    /// Releases records whose acquisition lock has expired.
+    pub(super) async fn expire(&self, partition: &Led) {
+        // If a write is in flight, try again on the next tick.
+        let Ok(_writing) = partition.writing.try_lock() else { return };
+        let update = lock(&partition.window).expire(self.now_ms());
         if let Some(update) = update {
-            // what cannot be written is delivered again all the same, and counted by the next one
-            let _ = self.persist(led, update).await;
+            // If the write fails, the records are still redelivered and a later write counts them.
+            let _ = self.persist(partition, update).await;
         }
     }
 
-    /// Takes back all that a member has here: its session is over.
+    /// Releases all records held by a member whose session has ended.
     pub async fn release(&self, key: &MemberKey) {
-        for led in self.of_group(&key.group) {
-            let _writing = led.writing.lock().await;
-            let update = lock(&led.window).release(&key.member);
+        for partition in self.group_partitions(&key.group) {
+            let _writing = partition.writing.lock().await;
+            let update = lock(&partition.window).release(&key.member);
             if let Some(update) = update {
-                let _ = self.persist(&led, update).await;
+                let _ = self.persist(&partition, update).await;
             }
         }
-        // without a reader, somebody may reset the offsets unnoticed: the next one reads them anew
+        // An idle group's offsets can be reset without notice, so reload them on the next fetch.
         if !lock(&self.sessions).any_of(&key.group) {
-            lock(&self.led).retain(|led, _| led.group != key.group);
+            lock(&self.led).retain(|state_key, _| state_key.group != key.group);
         }
     }
 
-    fn of_group(&self, group: &str) -> Vec<Arc<Led>> {
-        let all = lock(&self.led);
-        let of_group = all.iter().filter(|(key, _)| key.group == group);
-        of_group.filter_map(|(_, slot)| slot.get().cloned()).collect()
+    fn group_partitions(&self, group: &str) -> Vec<Arc<Led>> {
+        let partitions = lock(&self.led);
+        let group_partitions = partitions.iter().filter(|(key, _)| key.group == group);
+        group_partitions.filter_map(|(_, slot)| slot.get().cloned()).collect()
     }
 
-    /// Share partitions that are loaded; those of the past are dropped.
+    /// Returns the loaded share partitions, evicting those that this node no longer leads.
     pub(super) fn all_led(&self) -> Vec<Arc<Led>> {
-        let mut all = lock(&self.led);
-        all.retain(|_, slot| slot.get().is_none_or(|led| led.leads()));
-        all.values().filter_map(|slot| slot.get().cloned()).collect()
+        let mut partitions = lock(&self.led);
+        partitions.retain(|_, slot| slot.get().is_none_or(|partition| partition.is_current()));
+        partitions.values().filter_map(|slot| slot.get().cloned()).collect()
     }
 
-    async fn persist(&self, led: &Led, update: Update) -> Result<(), ErrorCode> {
+    async fn persist(&self, partition: &Led, update: Update) -> Result<(), ErrorCode> {
         if update.is_empty() {
             return Ok(());
         }
         let write = StateWrite {
-            state_epoch: led.state_epoch,
-            leader_epoch: led.epoch,
+            state_epoch: partition.state_epoch,
+            leader_epoch: partition.epoch,
             start_offset: update.start,
             complete: update.complete,
             batches: update.batches.clone(),
         };
-        let outcome = self.write_state(&led.key, write).await;
+        let outcome = self.write_state(&partition.key, write).await;
         if let Err(code) = outcome {
-            // somebody else leads, or has reset or deleted the state: what is known here is void
-            let void = matches!(
+            // The local state is stale: there is a newer leader, or the state was reset or deleted.
+            let is_stale = matches!(
                 code,
                 ErrorCode::FencedLeaderEpoch
                     | ErrorCode::FencedStateEpoch
                     | ErrorCode::InvalidRequest
             );
-            led.fenced.fetch_or(void, Ordering::AcqRel);
+            partition.fenced.fetch_or(is_stale, Ordering::AcqRel);
         }
-        lock(&led.window).settle(update, outcome.is_ok());
-        led.changed.send_replace(());
-        outcome.map_err(told)
+        lock(&partition.window).settle(update, outcome.is_ok());
+        partition.changed.send_replace(());
+        outcome.map_err(client_error)
     }
 }
 
-/// What a client is told of a share coordinator's refusal, as by Apache Kafka.
-fn told(code: ErrorCode) -> ErrorCode {
+/// Maps a share coordinator error to the code that Apache Kafka returns to clients.
+fn client_error(code: ErrorCode) -> ErrorCode {
     match code {
         ErrorCode::FencedLeaderEpoch | ErrorCode::FencedStateEpoch | ErrorCode::InvalidRequest => {
             ErrorCode::NotLeaderOrFollower

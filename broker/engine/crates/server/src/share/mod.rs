@@ -1,11 +1,11 @@
-//! Share groups (KIP-932) on the cluster: hosts what `headrace_groups::share` decides.
+//! Runs the share group (KIP-932) state machines of `headrace_groups::share` on the cluster.
 //!
-//! | module | |
+//! | module | purpose |
 //! |---|---|
-//! | `hosted` | a state machine on a partition of an internal topic |
-//! | `states` | the share coordinator: durable state, here or on another node |
-//! | `led` | share partitions that this node leads |
-//! | `upkeep` | locks and sessions that run out, lost connections |
+//! | `host` | a state machine on a partition of an internal topic |
+//! | `states` | the share coordinator and its client |
+//! | `leader` | share partitions that this node leads |
+//! | `housekeeping` | lock expiry, member expiry and disconnects |
 
 mod config;
 mod hosted;
@@ -35,7 +35,7 @@ use hosted::Machine;
 pub(crate) use hosted::{Hosted, Hosts};
 pub(crate) use led::Led;
 
-/// `group.share.max.share.sessions` of Apache Kafka.
+/// The default of Kafka's `group.share.max.share.sessions`.
 const MAX_SESSIONS: usize = 2_000;
 
 impl Machine for ShareGroups {
@@ -56,8 +56,8 @@ impl Machine for ShareStates {
     fn loaded(&mut self, _now_ms: i64) {}
 }
 
-/// All of a node's share groups.
-pub(crate) struct Shares {
+/// A node's share groups, share coordinators and share partitions.
+pub(crate) struct ShareService {
     node: Node,
     env: Env,
     runtime: Handle,
@@ -69,18 +69,18 @@ pub(crate) struct Shares {
     led: Mutex<HashMap<StateKey, led::Slot>>,
     pub sessions: Mutex<Sessions>,
     pub reservations: reservations::Reservations,
-    /// Connections whose end is waited for.
+    /// Connections being watched for a disconnect.
     watched: Mutex<HashSet<u64>>,
     creating: tokio::sync::Mutex<()>,
     stop: watch::Sender<bool>,
 }
 
-impl Shares {
-    /// Starts what runs beside requests.
-    pub fn start(around: Around, peers: Peers) -> Arc<Shares> {
-        let Around { node, env, disk, runtime } = around;
+impl ShareService {
+    /// Creates the service and spawns its housekeeping task.
+    pub fn start(deps: Around, peers: Peers) -> Arc<ShareService> {
+        let Around { node, env, disk, runtime } = deps;
         let clock = SteadyClock::new(env.clock.clone());
-        let shares = Arc::new(Shares {
+        let shares = Arc::new(ShareService {
             groups: hosts(CONSUMER_OFFSETS, &node, &disk, &clock),
             states: hosts(SHARE_GROUP_STATE, &node, &disk, &clock),
             peers,
@@ -100,40 +100,39 @@ impl Shares {
         shares
     }
 
-    /// Ends what runs beside requests.
+    /// Stops the housekeeping task.
     pub fn shutdown(&self) {
         self.stop.send_replace(true);
     }
 
-    /// Unix time that never jumps.
+    /// Returns Unix time based on the monotonic clock.
     pub fn now_ms(&self) -> i64 {
         self.clock.now_ms()
     }
 
-    /// The share groups among which `group` is, if this node coordinates it.
+    /// Returns the host of the offsets partition that `group` maps to.
     ///
     /// # Errors
-    /// `NOT_COORDINATOR`.
+    /// `NOT_COORDINATOR` if this node does not lead that partition.
     pub async fn groups_of(&self, group: &str) -> Result<Arc<Hosted<ShareGroups>>, ErrorCode> {
         let partition = topic::partition_in(&self.node.image(), CONSUMER_OFFSETS, group);
         self.groups.get(partition.ok_or(ErrorCode::NotCoordinator)?).await
     }
 
-    /// All share groups that this node coordinates; what cannot be loaded is left out with the
-    /// reason.
+    /// Returns all local group hosts, and an error code if any failed to load.
     pub async fn all_groups(&self) -> (Vec<Arc<Hosted<ShareGroups>>>, Option<ErrorCode>) {
-        let (mut all, mut missing) = (Vec::new(), None);
+        let (mut loaded, mut error) = (Vec::new(), None);
         for partition in self.groups.led() {
             match self.groups.get(partition).await {
-                Ok(hosted) => all.push(hosted),
+                Ok(host) => loaded.push(host),
                 Err(ErrorCode::NotCoordinator) => {}
-                Err(code) => missing = Some(code),
+                Err(code) => error = Some(code),
             }
         }
-        (all, missing)
+        (loaded, error)
     }
 
-    /// Id and partition count of a topic.
+    /// Returns a lookup from topic name to ID and partition count.
     pub fn topics(&self) -> impl Fn(&str) -> Option<(uuid::Uuid, i32)> {
         let image = self.node.image();
         move |name: &str| {

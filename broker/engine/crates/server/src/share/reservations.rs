@@ -1,7 +1,7 @@
-//! Group ids that a request in progress may turn into a group.
+//! Reserves group IDs for in-flight requests that may create a group.
 //!
-//! Share groups and the other group types have separate hosts. A request reserves the id for its
-//! host before it checks the other one, so two concurrent requests cannot both find the id unused.
+//! Share groups and the other group types have separate hosts. A request reserves the ID for its
+//! host before it checks the other one, so two concurrent requests cannot both find the ID unused.
 
 use std::collections::HashMap;
 use std::sync::{Mutex, PoisonError};
@@ -15,7 +15,7 @@ pub(crate) enum GroupHost {
     Coordinator,
 }
 
-/// By group id: the host, and the number of its requests.
+/// By group ID: the host, and the number of its requests.
 #[derive(Default)]
 pub(crate) struct Reservations(Mutex<HashMap<String, (GroupHost, usize)>>);
 
@@ -26,7 +26,7 @@ pub(crate) struct Reservation<'r> {
 }
 
 impl Reservations {
-    /// Fails with a retriable error while the other host has reserved the id.
+    /// Fails with a retriable error while the other host has reserved the ID.
     pub fn reserve(&self, group: &str, host: GroupHost) -> Result<Reservation<'_>, ErrorCode> {
         let mut reserved = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let (holder, requests) = reserved.entry(group.to_owned()).or_insert((host, 0));

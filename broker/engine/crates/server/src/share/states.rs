@@ -1,5 +1,5 @@
-//! The share coordinator (KIP-932): share partitions' durable state in `__share_group_state`,
-//! served to other nodes and asked for by this one, wherever it is.
+//! The share coordinator (KIP-932), which stores share partition state in `__share_group_state`,
+//! and the client that partition leaders use to reach it.
 
 use std::future::Future;
 use std::time::Duration;
@@ -21,17 +21,17 @@ use headrace_wire::messages::{
 use headrace_wire::{api, ErrorCode, Request, Str};
 use tokio::time::{sleep, Instant};
 
-use super::Shares;
+use super::ShareService;
 use crate::coordinator::topic;
 use crate::ids::base64;
 
-/// How long a change of coordinators is waited for.
-const PATIENCE: Duration = Duration::from_secs(5);
-const RETRY_EVERY: Duration = Duration::from_millis(50);
-/// Batches in one change: the largest window has as many offsets.
+/// How long to retry during a coordinator failover.
+const RETRY_TIMEOUT: Duration = Duration::from_secs(5);
+const RETRY_BACKOFF: Duration = Duration::from_millis(50);
+/// Limit per write, equal to the number of offsets in the largest window.
 const MAX_BATCHES: usize = 10_000;
 
-/// Where a leader goes on.
+/// The state that a new leader resumes from.
 #[derive(Clone, Debug)]
 pub(crate) struct Begun {
     pub state_epoch: i32,
@@ -39,7 +39,7 @@ pub(crate) struct Begun {
     pub batches: Vec<StateBatch>,
 }
 
-/// What Kafka's tools show of a share partition without its batches.
+/// A share partition's state without its batches.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Summary {
     pub state_epoch: i32,
@@ -48,13 +48,13 @@ pub(crate) struct Summary {
     pub complete: i32,
 }
 
-/// The key that places a share partition, as Apache Kafka writes it.
+/// Returns the key that selects the share coordinator, in Apache Kafka's format.
 pub(crate) fn coordinator_key(key: &StateKey) -> String {
     format!("{}:{}:{}", key.group, base64(key.topic), key.partition)
 }
 
-/// The version in which nodes ask each other.
-fn newest<Q: Request>() -> i16 {
+/// Returns the request version used between nodes.
+fn max_version<Q: Request>() -> i16 {
     api::find(Q::KEY).map_or(Q::MAX_VERSION, |served| served.max)
 }
 
@@ -67,18 +67,18 @@ fn retriable(code: ErrorCode) -> bool {
     )
 }
 
-/// The one partition's code in an answer that has but one.
+/// Extracts the result from a single-partition response.
 macro_rules! only_partition {
     ($response:expr) => {
         $response.results.into_iter().next().and_then(|topic| topic.partitions.into_iter().next())
     };
 }
 
-/// One of the coordinator's requests: for each partition its own answer, a refusal too.
+/// Defines a coordinator handler that produces a result or an error for each partition.
 macro_rules! serve {
     ($(#[$doc:meta])* $name:ident, $module:ident, $request:ident, $response:ident, $result:ident,
-     |$shares:ident, $key:ident, $asked:ident| $work:expr) => {
-        impl Shares {
+     |$shares:ident, $key:ident, $entry:ident| $work:expr) => {
+        impl ShareService {
         $(#[$doc])*
         pub async fn $name(
             &self,
@@ -89,19 +89,19 @@ macro_rules! serve {
             let mut results = Vec::with_capacity(request.topics.len());
             for topic in request.topics {
                 let mut partitions = Vec::with_capacity(topic.partitions.len());
-                for $asked in topic.partitions {
+                for $entry in topic.partitions {
                     let $key = StateKey {
                         group: request.group_id.to_string(),
                         topic: topic.topic_id,
-                        partition: $asked.partition,
+                        partition: $entry.partition,
                     };
-                    let answer: Result<$module::PartitionResult, ErrorCode> = match allowed {
+                    let outcome: Result<$module::PartitionResult, ErrorCode> = match allowed {
                         Ok(()) => $work.await,
                         Err(code) => Err(code),
                     };
-                    let refused = answer.as_ref().err().copied();
-                    let mut result = answer.unwrap_or_default();
-                    if let Some(code) = refused {
+                    let error = outcome.as_ref().err().copied();
+                    let mut result = outcome.unwrap_or_default();
+                    if let Some(code) = error {
                         result.partition = $key.partition;
                         result.error_code = code.code();
                         result.error_message = Some(Str::from_static(code.text()));
@@ -114,25 +114,25 @@ macro_rules! serve {
         }
         }
 
-        impl Asked for $request {
-            fn serve(self, shares: &Shares) -> impl Future<Output = $response> + Send {
+        impl ServeLocally for $request {
+            fn serve(self, shares: &ShareService) -> impl Future<Output = $response> + Send {
                 shares.$name(self, Ok(()))
             }
         }
     };
 }
 
-/// A request that this node may serve itself.
-trait Asked: Request + Send + Sync {
-    fn serve(self, shares: &Shares) -> impl Future<Output = Self::Response> + Send;
+/// A request that can be served locally without an RPC.
+trait ServeLocally: Request + Send + Sync {
+    fn serve(self, shares: &ShareService) -> impl Future<Output = Self::Response> + Send;
 }
 
 serve!(
-    /// Begins share partitions, or begins them anew.
+    /// Initializes or resets share partitions.
     serve_initialize, initialize, InitializeShareGroupStateRequest,
     InitializeShareGroupStateResponse, InitializeStateResult,
-    |shares, key, asked| async {
-        let (epoch, start) = (asked.state_epoch, asked.start_offset);
+    |shares, key, entry| async {
+        let (epoch, start) = (entry.state_epoch, entry.start_offset);
         let now_ms = shares.now_ms();
         let change = |states: &mut ShareStates| {
             states.initialize(&key, epoch, start, now_ms).map(|records| (records, ()))
@@ -142,23 +142,23 @@ serve!(
     }
 );
 serve!(
-    /// The state for a leader that begins.
+    /// Reads the state for a new leader.
     serve_read, read, ReadShareGroupStateRequest, ReadShareGroupStateResponse, ReadStateResult,
-    |shares, key, asked| async {
+    |shares, key, entry| async {
         let now_ms = shares.now_ms();
-        let read = |states: &mut ShareStates| states.read(&key, asked.leader_epoch, now_ms);
+        let read = |states: &mut ShareStates| states.read(&key, entry.leader_epoch, now_ms);
         let state = shares.change_state(&key, read).await?;
         Ok(read_result(key.partition, state))
     }
 );
 serve!(
-    /// A leader's changes.
+    /// Persists a leader's changes.
     serve_write, write, WriteShareGroupStateRequest, WriteShareGroupStateResponse,
     WriteStateResult,
-    |shares, key, asked| async {
+    |shares, key, entry| async {
         let now_ms = shares.now_ms();
         let partition = key.partition;
-        let change = write_of(asked)?;
+        let change = write_of(entry)?;
         let write = |states: &mut ShareStates| {
             states.write(&key, &change, now_ms).map(|records| (records, ()))
         };
@@ -167,24 +167,24 @@ serve!(
     }
 );
 serve!(
-    /// Share partitions that nobody reads any more.
+    /// Deletes share partition state.
     serve_delete, delete, DeleteShareGroupStateRequest, DeleteShareGroupStateResponse,
     DeleteStateResult,
-    |shares, key, asked| async {
-        let partition = asked.partition;
+    |shares, key, entry| async {
+        let partition = entry.partition;
         let delete = |states: &mut ShareStates| Ok((states.delete(&key), ()));
         shares.change_state(&key, delete).await?;
         Ok(delete::PartitionResult { partition, ..Default::default() })
     }
 );
 serve!(
-    /// Where share partitions stand.
+    /// Summarizes share partition state.
     serve_summary, summary, ReadShareGroupStateSummaryRequest,
     ReadShareGroupStateSummaryResponse, ReadStateSummaryResult,
-    |shares, key, asked| async {
-        let hosted = shares.state_host(&key).await?;
-        let partition = asked.partition;
-        let shown = |state: &ShareState| summary::PartitionResult {
+    |shares, key, entry| async {
+        let host = shares.state_host(&key).await?;
+        let partition = entry.partition;
+        let summarize = |state: &ShareState| summary::PartitionResult {
             partition,
             state_epoch: state.state_epoch,
             leader_epoch: state.leader_epoch,
@@ -192,17 +192,17 @@ serve!(
             delivery_complete_count: state.complete,
             ..Default::default()
         };
-        let nothing = summary::PartitionResult {
+        let uninitialized = summary::PartitionResult {
             partition,
             start_offset: NO_OFFSET,
             delivery_complete_count: -1,
             ..Default::default()
         };
-        Ok(hosted.look(|states| states.get(&key).map_or(nothing, shown)))
+        Ok(host.look(|states| states.get(&key).map_or(uninitialized, summarize)))
     }
 );
 
-impl Shares {
+impl ShareService {
     async fn state_host(
         &self,
         key: &StateKey,
@@ -220,7 +220,7 @@ impl Shares {
         self.state_host(key).await?.change(self.now_ms(), change).await
     }
 
-    /// The node that keeps a share partition's state; creates the topic on first use.
+    /// Returns the node that keeps a share partition's state; creates the topic on first use.
     ///
     /// # Errors
     /// `COORDINATOR_NOT_AVAILABLE`.
@@ -229,37 +229,39 @@ impl Shares {
         topic::leader_of(&self.node, SHARE_GROUP_STATE, key).await
     }
 
-    /// Asks the coordinator of `key`, again while it moves.
-    async fn ask<Q: Asked, R>(
+    /// Sends a request to the coordinator of `key`, retrying during failovers.
+    async fn send<Q: ServeLocally, R>(
         &self,
         key: &StateKey,
         request: Q,
         result: fn(Q::Response) -> Result<R, ErrorCode>,
     ) -> Result<R, ErrorCode> {
-        let until = Instant::now() + PATIENCE;
-        let place = coordinator_key(key);
+        let deadline = Instant::now() + RETRY_TIMEOUT;
+        let routing_key = coordinator_key(key);
         loop {
-            let answer = match self.state_coordinator(&place).await {
+            let outcome = match self.state_coordinator(&routing_key).await {
                 Err(code) => Err(code),
                 Ok(node) if Some(node) == self.node.node_id() => {
                     result(request.clone().serve(self).await)
                 }
-                Ok(node) => match self.peers.ask(node, newest::<Q>(), &request).await {
+                Ok(node) => match self.peers.ask(node, max_version::<Q>(), &request).await {
                     Ok(response) => result(response),
                     Err(error) => {
-                        tracing::debug!(node, %error, "no answer from a share coordinator");
+                        tracing::debug!(node, %error, "share coordinator request failed");
                         Err(ErrorCode::CoordinatorNotAvailable)
                     }
                 },
             };
-            match answer {
-                Err(code) if retriable(code) && Instant::now() < until => sleep(RETRY_EVERY).await,
-                answer => return answer,
+            match outcome {
+                Err(code) if retriable(code) && Instant::now() < deadline => {
+                    sleep(RETRY_BACKOFF).await
+                }
+                outcome => return outcome,
             }
         }
     }
 
-    /// Begins a share partition, or begins it anew.
+    /// Initializes or resets a share partition.
     pub async fn initialize_state(
         &self,
         key: &StateKey,
@@ -270,13 +272,13 @@ impl Shares {
         let partitions = vec![initialize::PartitionData { partition, state_epoch, start_offset }];
         let topics = vec![initialize::InitializeStateData { topic_id: key.topic, partitions }];
         let request = InitializeShareGroupStateRequest { group_id: Str::from(&*key.group), topics };
-        self.ask(key, request, |response| {
+        self.send(key, request, |response| {
             check(only_partition!(response).map(|result| result.error_code))
         })
         .await
     }
 
-    /// The state of a share partition for its leader; none when it was never begun.
+    /// Reads a share partition's state, or returns `None` if it was never initialized.
     pub async fn read_state(
         &self,
         key: &StateKey,
@@ -285,7 +287,7 @@ impl Shares {
         let partitions = vec![read::PartitionData { partition: key.partition, leader_epoch }];
         let topics = vec![read::ReadStateData { topic_id: key.topic, partitions }];
         let request = ReadShareGroupStateRequest { group_id: Str::from(&*key.group), topics };
-        self.ask(key, request, |response| {
+        self.send(key, request, |response| {
             let result = only_partition!(response).ok_or(ErrorCode::UnknownServerError)?;
             check(Some(result.error_code))?;
             let batches = result.state_batches.iter().map(|batch| StateBatch {
@@ -321,31 +323,29 @@ impl Shares {
         }];
         let topics = vec![write::WriteStateData { topic_id: key.topic, partitions }];
         let request = WriteShareGroupStateRequest { group_id: Str::from(&*key.group), topics };
-        self.ask(key, request, |response| {
+        self.send(key, request, |response| {
             check(only_partition!(response).map(|result| result.error_code))
         })
         .await
     }
 
-    /// Forgets a share partition.
     pub async fn delete_state(&self, key: &StateKey) -> Result<(), ErrorCode> {
         let partitions = vec![delete::PartitionData { partition: key.partition }];
         let topics = vec![delete::DeleteStateData { topic_id: key.topic, partitions }];
         let request = DeleteShareGroupStateRequest { group_id: Str::from(&*key.group), topics };
-        self.ask(key, request, |response| {
+        self.send(key, request, |response| {
             check(only_partition!(response).map(|result| result.error_code))
         })
         .await
     }
 
-    /// Where a share partition stands.
     pub async fn summary(&self, key: &StateKey) -> Result<Summary, ErrorCode> {
         let partitions =
             vec![summary::PartitionData { partition: key.partition, leader_epoch: -1 }];
         let topics = vec![summary::ReadStateSummaryData { topic_id: key.topic, partitions }];
         let request =
             ReadShareGroupStateSummaryRequest { group_id: Str::from(&*key.group), topics };
-        self.ask(key, request, |response| {
+        self.send(key, request, |response| {
             let result = only_partition!(response).ok_or(ErrorCode::UnknownServerError)?;
             check(Some(result.error_code))?;
             Ok(Summary {
@@ -367,21 +367,21 @@ fn check(code: Option<i16>) -> Result<(), ErrorCode> {
     }
 }
 
-fn write_of(asked: write::PartitionData) -> Result<StateWrite, ErrorCode> {
-    if asked.state_batches.len() > MAX_BATCHES {
+fn write_of(entry: write::PartitionData) -> Result<StateWrite, ErrorCode> {
+    if entry.state_batches.len() > MAX_BATCHES {
         return Err(ErrorCode::InvalidRequest);
     }
-    let batches = asked.state_batches.iter().map(|batch| StateBatch {
+    let batches = entry.state_batches.iter().map(|batch| StateBatch {
         first_offset: batch.first_offset,
         last_offset: batch.last_offset,
         delivery_state: batch.delivery_state,
         delivery_count: batch.delivery_count,
     });
     Ok(StateWrite {
-        state_epoch: asked.state_epoch,
-        leader_epoch: asked.leader_epoch,
-        start_offset: asked.start_offset,
-        complete: asked.delivery_complete_count,
+        state_epoch: entry.state_epoch,
+        leader_epoch: entry.leader_epoch,
+        start_offset: entry.start_offset,
+        complete: entry.delivery_complete_count,
         batches: batches.collect(),
     })
 }

@@ -1,41 +1,41 @@
-//! What time brings: locks and sessions that run out, connections that are lost.
+//! Expires acquisition locks and group members, and cleans up after disconnects.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use headrace_wire::ErrorCode;
 
-use super::{lock, Shares};
+use super::{lock, ShareService};
 use crate::net::Peer;
 
-/// How often locks are looked at; they last for seconds.
-const LOOK_EVERY: Duration = Duration::from_millis(250);
+/// Short relative to lock durations, which are several seconds.
+const TICK_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Runs until [`Shares::shutdown`].
-pub(super) async fn run(shares: Arc<Shares>) {
+/// Runs until [`ShareService::shutdown`].
+pub(super) async fn run(shares: Arc<ShareService>) {
     let mut stop = shares.stop.subscribe();
     loop {
         tokio::select! {
             _ = stop.wait_for(|stop| *stop) => return,
-            () = tokio::time::sleep(LOOK_EVERY) => {}
+            () = tokio::time::sleep(TICK_INTERVAL) => {}
         }
-        for led in shares.all_led() {
-            shares.expire(&led).await;
+        for partition in shares.all_led() {
+            shares.expire(&partition).await;
         }
         let now_ms = shares.now_ms();
-        for hosted in shares.groups.loaded() {
+        for host in shares.groups.loaded() {
             let topics = shares.topics();
-            let expired = hosted.change::<_, ErrorCode, _>(now_ms, |groups| {
+            let expired = host.change::<_, ErrorCode, _>(now_ms, |groups| {
                 Ok((groups.expire(now_ms, &topics), ()))
             });
-            // a failure is in the log; the next look finds the same members
+            // A failure is already logged, and the next tick retries the same members.
             let _ = expired.await;
         }
     }
 }
 
-impl Shares {
-    /// Ends a connection's share sessions when it ends.
+impl ShareService {
+    /// Closes a connection's share sessions when it disconnects.
     pub fn watch_connection(self: &Arc<Self>, peer: &Peer) {
         let (connection, mut closing) = (peer.connection, peer.closing.clone());
         if !lock(&self.watched).insert(connection) {
@@ -43,7 +43,7 @@ impl Shares {
         }
         let shares = Arc::clone(self);
         self.runtime.spawn(async move {
-            // an error means that nobody is left to tell: it is closed
+            // An error means that the sender was dropped, so the connection is closed too.
             let _ = closing.wait_for(|closing| *closing).await;
             lock(&shares.watched).remove(&connection);
             let lost = lock(&shares.sessions).disconnected(connection);

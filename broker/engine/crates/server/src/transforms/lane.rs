@@ -1,23 +1,23 @@
-//! One partition of a transform's input, from a committed record to committed results.
+//! The transform processor: the read-transform-write loop for one input partition.
 //!
-//! Results and the input's offset are one transaction, under an id that belongs to this partition
-//! of this transform. Whoever begins anew, here or on the next leader, first ends what the one
-//! before left open, and then asks for the offset. So a record's results are there once, or not
-//! yet.
+//! Output records and the input offset are committed in one transaction, whose transactional ID is
+//! unique to the transform and partition. A restarted processor, here or on the next leader, first
+//! aborts its predecessor's open transaction and then reads the committed offset. Each record's
+//! output is therefore committed exactly once.
 
 use std::future::Future;
 use std::time::Duration;
 
 use headrace_transforms::messages::Stopped;
 
-/// Pauses after a failure.
-const FIRST_PAUSE: Duration = Duration::from_millis(100);
-const LONGEST_PAUSE: Duration = Duration::from_secs(10);
+/// Backoff after a failure.
+const INITIAL_BACKOFF: Duration = Duration::from_millis(100);
+const MAX_BACKOFF: Duration = Duration::from_secs(10);
 
-/// Id and epoch.
+/// Producer ID and epoch.
 pub(super) type Producer = (i64, i16);
 
-/// Why a life of a lane has ended, in words.
+/// An error that ends one attempt of a processor.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Trouble(pub String);
 
@@ -27,46 +27,44 @@ impl<E: ToString> From<E> for Trouble {
     }
 }
 
-/// What some records were made into.
+/// The result of transforming a range of records.
 #[derive(Debug)]
 pub(super) struct Outcome<R> {
-    /// Where to read on.
+    /// The next input offset.
     pub next: i64,
-    /// The partition does not go on from there.
+    /// Set if a failing record stopped the partition.
     pub stopped: Option<Stopped>,
-    /// What to write.
     pub results: R,
 }
 
-/// What follows trouble.
+/// How to proceed after an error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Then {
-    /// Another life, after a pause.
+    /// Restart after a backoff.
     Again,
-    /// It is over.
+    /// Abort the open transaction and exit.
     End,
-    /// Somebody else goes on, and ends what is open.
+    /// Exit and let the new leader abort the open transaction.
     Leave,
 }
 
-/// What a lane needs of the cluster.
+/// A processor's interface to the cluster.
 pub(super) trait Surroundings: Sync {
-    /// Results, ready to be written.
+    /// Output that is ready to be written.
     type Results: Send + Sync;
 
-    /// The producer under whose name results are written. Whoever had it can write nothing more,
-    /// and what it left open is given up.
+    /// Initializes the transactional producer, which fences its predecessor and aborts any open
+    /// transaction. Returns `None` for at-least-once delivery.
     fn begin(&self) -> impl Future<Output = Result<Option<Producer>, Trouble>> + Send;
-    /// Where to go on.
+    /// Returns the input offset to resume from.
     fn position(&self) -> impl Future<Output = Result<i64, Trouble>> + Send;
-    /// Waits for records from `next` on and has them transformed. None: it is time to go.
+    /// Waits for records starting at `next` and transforms them. Returns `None` on shutdown.
     #[allow(clippy::type_complexity)]
     fn transform(
         &self,
         producer: Option<Producer>,
         next: i64,
     ) -> impl Future<Output = Result<Option<Outcome<Self::Results>>, Trouble>> + Send;
-    /// Writes results.
     fn write(
         &self,
         producer: Option<Producer>,
@@ -78,61 +76,60 @@ pub(super) trait Surroundings: Sync {
         producer: Option<Producer>,
         next: i64,
     ) -> impl Future<Output = Result<(), Trouble>> + Send;
-    /// Ends the transaction well; returns who writes the next.
+    /// Commits the transaction and returns the producer with its new epoch.
     fn end(
         &self,
         producer: Option<Producer>,
     ) -> impl Future<Output = Result<Option<Producer>, Trouble>> + Send;
-    /// Waits until it makes sense to try again after a record that stopped the partition. False:
-    /// it is time to go.
-    fn stopped(&self, at: &Stopped) -> impl Future<Output = bool> + Send;
-    /// Takes note of trouble.
-    fn failed(&self, trouble: &Trouble) -> Then;
-    /// Waits for the next life.
-    fn rest(&self, pause: Duration) -> impl Future<Output = ()> + Send {
-        tokio::time::sleep(pause)
+    /// Waits until a stopped partition is resumed or redeployed. Returns false on shutdown.
+    fn stopped(&self, stop: &Stopped) -> impl Future<Output = bool> + Send;
+    /// Records an error and decides how to proceed.
+    fn failed(&self, error: &Trouble) -> Then;
+    fn rest(&self, backoff: Duration) -> impl Future<Output = ()> + Send {
+        tokio::time::sleep(backoff)
     }
 }
 
-/// Runs until it is time to go. No transaction is left open behind it, if that can be had.
-pub(super) async fn run(around: &impl Surroundings) {
-    let mut pause = FIRST_PAUSE;
+/// Runs until shutdown, making a best effort to leave no transaction open.
+pub(super) async fn run(io: &impl Surroundings) {
+    let mut backoff = INITIAL_BACKOFF;
     loop {
-        let mut has_worked = false;
-        let Err(trouble) = live(around, &mut has_worked).await else { return };
-        match around.failed(&trouble) {
+        let mut made_progress = false;
+        let Err(error) = run_attempt(io, &mut made_progress).await else { return };
+        match io.failed(&error) {
             Then::Again => {}
             Then::Leave => return,
             Then::End => {
-                // Readers of the outputs would wait until the transaction times out.
-                let _ = around.begin().await;
+                // Abort now, or consumers of the outputs would block until the transaction times
+                // out.
+                let _ = io.begin().await;
                 return;
             }
         }
-        if has_worked {
-            pause = FIRST_PAUSE;
+        if made_progress {
+            backoff = INITIAL_BACKOFF;
         }
-        around.rest(pause).await;
-        pause = LONGEST_PAUSE.min(pause * 2);
+        io.rest(backoff).await;
+        backoff = MAX_BACKOFF.min(backoff * 2);
     }
 }
 
-async fn live(around: &impl Surroundings, has_worked: &mut bool) -> Result<(), Trouble> {
-    let mut producer = around.begin().await?;
-    let mut next = around.position().await?;
-    while let Some(outcome) = around.transform(producer, next).await? {
+async fn run_attempt(io: &impl Surroundings, made_progress: &mut bool) -> Result<(), Trouble> {
+    let mut producer = io.begin().await?;
+    let mut next = io.position().await?;
+    while let Some(outcome) = io.transform(producer, next).await? {
         if outcome.next > next {
-            let written = around.write(producer, &outcome.results);
-            tokio::try_join!(written, around.commit(producer, outcome.next))?;
-            producer = around.end(producer).await?;
+            let written = io.write(producer, &outcome.results);
+            tokio::try_join!(written, io.commit(producer, outcome.next))?;
+            producer = io.end(producer).await?;
             next = outcome.next;
-            *has_worked = true;
+            *made_progress = true;
         }
-        if let Some(at) = &outcome.stopped {
-            if !around.stopped(at).await {
+        if let Some(stop) = &outcome.stopped {
+            if !io.stopped(stop).await {
                 return Ok(());
             }
-            next = around.position().await?;
+            next = io.position().await?;
         }
     }
     Ok(())

@@ -1,4 +1,4 @@
-//! What transforms print and log, as records of a topic: JSON as OpenTelemetry has it, by name.
+//! Writes transform log output to a topic as OpenTelemetry JSON, keyed by transform name.
 
 use std::sync::Arc;
 
@@ -10,11 +10,11 @@ use serde_json::{json, Value};
 
 use crate::events::{self, Event, Events, Queue};
 
-/// Severities of OpenTelemetry.
+/// OpenTelemetry severity numbers.
 const INFO: i32 = 9;
 const WARNING: i32 = 13;
 
-/// Takes lines. Cheap to clone.
+/// Cheap to clone.
 #[derive(Clone)]
 pub(super) struct Log {
     node: Node,
@@ -34,16 +34,17 @@ impl Log {
             let number =
                 |name: &str, value: i64| json!({ "key": name, "value": { "intValue": value } });
             let name = json!({ "key": "transform_name", "value": { "stringValue": transform } });
-            let mut about = vec![name];
-            about.extend(self.node.node_id().map(|id| number("node", i64::from(id))));
+            let mut attributes = vec![name];
+            attributes.extend(self.node.node_id().map(|id| number("node", i64::from(id))));
             if let Some((partition, offset)) = line.at {
-                about.extend([number("partition", i64::from(partition)), number("offset", offset)]);
+                attributes
+                    .extend([number("partition", i64::from(partition)), number("offset", offset)]);
             }
             let event = json!({
                 "timeUnixNano": now_ms.saturating_mul(1_000_000),
                 "severityNumber": if line.is_warning { WARNING } else { INFO },
                 "body": { "stringValue": line.text },
-                "attributes": Value::Array(about),
+                "attributes": Value::Array(attributes),
             });
             Event { time_ms: now_ms, key: Some(transform.to_owned()), json: event.to_string() }
         });

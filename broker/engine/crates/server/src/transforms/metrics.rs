@@ -1,4 +1,4 @@
-//! Transforms in Prometheus' terms, made from how they stand.
+//! Prometheus metrics derived from transform status.
 
 use std::sync::atomic::AtomicU64;
 
@@ -13,18 +13,18 @@ use super::standing::State;
 use super::Status;
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
-struct Name {
+struct TransformLabels {
     transform: String,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
-struct Outcome {
+struct OutcomeLabels {
     transform: String,
     outcome: &'static str,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
-struct InState {
+struct StateLabels {
     transform: String,
     state: &'static str,
 }
@@ -36,48 +36,50 @@ const STATES: [(State, &str); 4] = [
     (State::Failing, "failing"),
 ];
 
-/// Prometheus text without the final `# EOF`; empty without transforms.
-pub(super) fn text(all: &[Status]) -> String {
+/// Returns Prometheus text without the final `# EOF`; empty without transforms.
+pub(super) fn text(statuses: &[Status]) -> String {
     let mut out = String::new();
-    if all.is_empty() {
+    if statuses.is_empty() {
         return out;
     }
-    let records = Family::<Outcome, Counter>::default();
-    let (lag, memory) = (Family::<Name, Gauge>::default(), Family::<Name, Gauge>::default());
-    let partitions = Family::<InState, Gauge>::default();
-    let deaths = Family::<Name, Counter>::default();
-    let processor = Family::<Name, Counter<f64, AtomicU64>>::default();
-    for one in all {
-        let name = Name { transform: one.name.clone() };
-        let counts = &one.counts;
+    let records = Family::<OutcomeLabels, Counter>::default();
+    let (lag, memory) =
+        (Family::<TransformLabels, Gauge>::default(), Family::<TransformLabels, Gauge>::default());
+    let partitions = Family::<StateLabels, Gauge>::default();
+    let deaths = Family::<TransformLabels, Counter>::default();
+    let cpu_seconds = Family::<TransformLabels, Counter<f64, AtomicU64>>::default();
+    for status in statuses {
+        let name = TransformLabels { transform: status.name.clone() };
+        let counts = &status.counts;
         for (outcome, count) in
             [("written", counts.written), ("dropped", counts.dropped), ("failed", counts.failed)]
         {
-            let transform = one.name.clone();
-            records.get_or_create(&Outcome { transform, outcome }).inc_by(count);
+            let transform = status.name.clone();
+            records.get_or_create(&OutcomeLabels { transform, outcome }).inc_by(count);
         }
-        for (state, word) in STATES {
-            let count = one.partitions.iter().filter(|lane| lane.state == state).count();
-            let transform = one.name.clone();
-            partitions.get_or_create(&InState { transform, state: word }).set(count as i64);
+        for (state, label) in STATES {
+            let count =
+                status.partitions.iter().filter(|partition| partition.state == state).count();
+            let transform = status.name.clone();
+            partitions.get_or_create(&StateLabels { transform, state: label }).set(count as i64);
         }
-        lag.get_or_create(&name).set(one.partitions.iter().map(|lane| lane.lag).sum());
-        memory.get_or_create(&name).set(i64::try_from(one.memory_bytes).unwrap_or(i64::MAX));
-        deaths.get_or_create(&name).inc_by(one.deaths);
-        processor.get_or_create(&name).inc_by(one.processor_ms as f64 / 1e3);
+        lag.get_or_create(&name).set(status.partitions.iter().map(|partition| partition.lag).sum());
+        memory.get_or_create(&name).set(i64::try_from(status.memory_bytes).unwrap_or(i64::MAX));
+        deaths.get_or_create(&name).inc_by(status.deaths);
+        cpu_seconds.get_or_create(&name).inc_by(status.processor_ms as f64 / 1e3);
     }
     let mut registry = Registry::with_prefix("headrace_transform");
-    registry.register("records", "Results, and records without one, by outcome", records);
-    registry.register("lag", "Records that wait for a transform on this node", lag);
-    registry.register("partitions", "Partitions led here of a transform's input", partitions);
-    registry.register("memory_bytes", "Memory of a transform's processes", memory);
-    registry.register("worker_deaths", "Processes that ended in the middle of a record", deaths);
+    registry.register("records", "Records written, dropped or failed, by outcome", records);
+    registry.register("lag", "Input records not yet transformed on this node", lag);
+    registry.register("partitions", "Input partitions led by this node, by state", partitions);
+    registry.register("memory_bytes", "Memory used by a transform's worker processes", memory);
+    registry.register("worker_deaths", "Worker processes that exited unexpectedly", deaths);
     registry.register(
         "processor_seconds",
-        "Time of a processor that a transform's running processes have used",
-        processor,
+        "CPU time used by a transform's running worker processes",
+        cpu_seconds,
     );
-    // writing to a String cannot fail
+    // Writing to a String cannot fail.
     let _ = encode(&mut out, &registry);
     out.truncate(out.trim_end_matches("# EOF\n").len());
     out

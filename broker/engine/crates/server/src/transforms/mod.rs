@@ -1,12 +1,12 @@
-//! Data transforms on this node: each partition that it leads of a transform's input has a lane.
+//! Data transforms. A node runs one processor for each input partition that it leads.
 //!
-//! | module | |
+//! | module | purpose |
 //! |---|---|
-//! | `lane` | a partition's loop, whatever surrounds it |
-//! | `partition` | what surrounds it in a cluster |
-//! | `workers` | the processes that run the code |
-//! | `standing` | how partitions get on |
-//! | `log`, `metrics` | what the code says, and how it gets on in numbers |
+//! | `processor` | the per-partition loop, independent of I/O |
+//! | `partition` | the processor's I/O in a real cluster |
+//! | `workers` | the processes that run user code |
+//! | `status` | per-partition progress and errors |
+//! | `log`, `metrics` | log output and Prometheus metrics |
 
 mod lane;
 mod log;
@@ -37,36 +37,34 @@ use partition::Partition;
 use standing::{sum, Standing, State};
 use workers::Workers;
 
-/// How often everything is compared although no event came.
-const LOOK_AGAIN: Duration = Duration::from_millis(250);
+/// Periodic reconciliation covers missed events.
+const RECONCILE_INTERVAL: Duration = Duration::from_millis(250);
 
-/// How often the result of a record is there.
+/// A transform's delivery guarantee.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Delivery {
-    /// Once, for whoever reads committed records only.
+    /// Exactly once for `read_committed` consumers.
     ExactlyOnce,
-    /// Once, or more often after a failure; without the cost of transactions.
+    /// Avoids the cost of transactions, but failures can cause duplicates.
     AtLeastOnce,
 }
 
-/// A transform as the cluster has it.
+/// A deployed transform.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Definition {
-    /// What its workers are told.
+    /// The worker configuration.
     pub setup: Setup,
-    /// How often results are there.
     pub delivery: Delivery,
-    /// Processes on each node.
+    /// Worker processes per node.
     pub workers: usize,
-    /// It does nothing for now.
     pub is_paused: bool,
-    /// Where partitions begin, by number; others at their first record.
+    /// Initial offsets by partition. Unlisted partitions start at the log start offset.
     pub start: BTreeMap<i32, i64>,
-    /// Another number than before: partitions that have stopped try again.
+    /// Changing this counter makes stopped partitions retry.
     pub resumed: u64,
-    /// Records to pass over, by partition.
+    /// The offset of a record to skip, by partition.
     pub skip: BTreeMap<i32, i64>,
 }
 
@@ -76,37 +74,33 @@ struct Program {
     workers: Arc<Workers>,
 }
 
-/// A partition of a transform, for those who look at it.
+/// The reported status of one input partition.
 #[derive(Clone, Debug, Serialize)]
 pub struct Lane {
-    /// Its number.
     pub partition: i32,
     state: State,
-    /// The next record.
+    /// The next input offset.
     pub next: Option<i64>,
-    /// Records that wait.
     pub lag: i64,
-    /// Why it does not go on.
+    /// Why the partition is stopped or failing.
     pub error: Option<String>,
 }
 
-/// A transform on this node, for those who look at it.
+/// The reported status of a transform on this node.
 #[derive(Clone, Debug, Serialize)]
 pub struct Status {
-    /// Its name.
     pub name: String,
-    /// The revision that runs.
+    /// The running revision.
     pub revision: u64,
-    /// Why a newer one does not run here.
+    /// Why a newer revision failed to start on this node.
     pub refused: Option<String>,
-    /// Workers that have died.
+    /// Unexpected worker exits.
     pub deaths: u64,
-    /// What its workers use.
+    /// Memory used by the workers.
     pub memory_bytes: u64,
     processor_ms: u64,
-    /// What became of records here.
     counts: Counts,
-    /// Its partitions that this node leads.
+    /// The input partitions that this node leads.
     pub partitions: Vec<Lane>,
 }
 
@@ -122,22 +116,22 @@ type Prepared = Result<Arc<Workers>, String>;
 
 /// One transform on this node.
 struct Transform {
-    /// None: it was deleted, and its lanes come to their end.
-    wanted: Option<Definition>,
+    /// `None` while the processors of a deleted transform shut down.
+    desired: Option<Definition>,
     program: watch::Sender<Arc<Program>>,
-    /// Workers of another revision, which must be ready before the old ones go.
+    /// Workers for a new revision, which must be ready before they replace the old ones.
     next: Option<oneshot::Receiver<Prepared>>,
     refused: Option<(Setup, String)>,
-    lanes: BTreeMap<i32, Running>,
-    /// Of lanes that have ended.
-    past: Counts,
+    processors: BTreeMap<i32, Running>,
+    /// Totals from processors that have exited.
+    finished_counts: Counts,
 }
 
 /// All transforms of this node. Cheap to clone.
 #[derive(Clone)]
 pub struct Transforms {
     shared: Arc<Shared>,
-    /// Where the cluster has them, and their code.
+    /// The log that stores transform definitions and code.
     pub definitions: Arc<SharedLog>,
 }
 
@@ -146,13 +140,13 @@ struct Shared {
     runtime: Handle,
     log: Log,
     schemas: Schemas,
-    known: Mutex<BTreeMap<String, Transform>>,
+    transforms: Mutex<BTreeMap<String, Transform>>,
     changed: Notify,
     stop: watch::Sender<bool>,
 }
 
 impl Transforms {
-    /// Has nothing to do yet.
+    /// Starts the service with no transforms.
     pub(crate) fn start(broker: &Arc<Broker>, runtime: Handle) -> Transforms {
         let (log, events) = Log::new(broker.node.clone(), Arc::clone(&broker.env.clock));
         runtime.spawn(events.write(Arc::downgrade(broker)));
@@ -161,7 +155,7 @@ impl Transforms {
             runtime: runtime.clone(),
             log,
             schemas: schemas(Arc::downgrade(broker)),
-            known: Mutex::default(),
+            transforms: Mutex::default(),
             changed: Notify::new(),
             stop: watch::channel(false).0,
         });
@@ -170,206 +164,210 @@ impl Transforms {
         Transforms { shared, definitions }
     }
 
-    /// Ends all lanes after what they are at. Returns at once.
+    /// Signals all processors to stop after their current batch. Does not block.
     pub(crate) fn shutdown(&self) {
         self.shared.stop.send_replace(true);
     }
 
-    /// These are the cluster's transforms now. `command` starts a worker.
+    /// Sets the desired transforms. `command` is the command line that starts a worker.
     pub fn set(&self, command: &[String], definitions: Vec<Definition>) {
         let command: Arc<[String]> = command.into();
-        let mut known = self.shared.known();
-        let names: Vec<&String> = definitions.iter().map(|one| &one.setup.name).collect();
-        for (name, transform) in &mut *known {
+        let mut transforms = self.shared.transforms();
+        let names: Vec<&String> =
+            definitions.iter().map(|definition| &definition.setup.name).collect();
+        for (name, transform) in &mut *transforms {
             if !names.contains(&name) {
-                transform.wanted = None;
+                transform.desired = None;
             }
         }
         for definition in definitions {
             let name = definition.setup.name.clone();
-            if let Some(transform) = known.get_mut(&name) {
-                transform.wanted = Some(definition);
+            if let Some(transform) = transforms.get_mut(&name) {
+                transform.desired = Some(definition);
                 continue;
             }
             let setup = definition.setup.clone();
-            let workers = Workers::new(&command, setup, definition.workers, self.shared.around());
+            let workers =
+                Workers::new(&command, setup, definition.workers, self.shared.worker_deps());
             let workers = Arc::new(workers);
             let program = Arc::new(Program { definition: definition.clone(), workers });
-            known.insert(
+            transforms.insert(
                 name,
                 Transform {
-                    wanted: Some(definition),
+                    desired: Some(definition),
                     program: watch::channel(program).0,
                     next: None,
                     refused: None,
-                    lanes: BTreeMap::new(),
-                    past: Counts::default(),
+                    processors: BTreeMap::new(),
+                    finished_counts: Counts::default(),
                 },
             );
         }
-        drop(known);
+        drop(transforms);
         self.shared.changed.notify_one();
     }
 
-    /// How they get on here.
     pub fn status(&self) -> Vec<Status> {
-        self.shared.known().values().map(Transform::status).collect()
+        self.shared.transforms().values().map(Transform::status).collect()
     }
 
-    /// The same as Prometheus reads it.
     pub(crate) fn metrics_text(&self) -> String {
         metrics::text(&self.status())
     }
 
-    /// Whether the code can be run here.
+    /// Checks that the transform starts on this node.
     ///
     /// # Errors
-    /// Why not.
+    /// Returns the failure and the worker's last log line.
     pub async fn check(&self, command: &[String], setup: &Setup) -> Result<(), String> {
         workers::check_outputs(setup)?;
-        let mut said = Vec::new();
-        let mut say = |line: Line| said.push(line.text);
+        let mut output = Vec::new();
+        let mut capture = |line: Line| output.push(line.text);
         let schemas = Some(&self.shared.schemas);
-        let started = Worker::start(command, setup, schemas, &mut say).await;
-        started.map(|_| ()).map_err(|why| match said.last() {
-            Some(last) if !why.contains(last.as_str()) => format!("{why}; it said: {last}"),
-            _ => why,
+        let started = Worker::start(command, setup, schemas, &mut capture).await;
+        started.map(|_| ()).map_err(|reason| match output.last() {
+            Some(last) if !reason.contains(last.as_str()) => {
+                format!("{reason}; last output: {last}")
+            }
+            _ => reason,
         })
     }
 }
 
 impl Shared {
-    fn known(&self) -> MutexGuard<'_, BTreeMap<String, Transform>> {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
+    fn transforms(&self) -> MutexGuard<'_, BTreeMap<String, Transform>> {
+        self.transforms.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// What workers need beside their code.
-    fn around(&self) -> (&Log, &Schemas) {
+    fn worker_deps(&self) -> (&Log, &Schemas) {
         (&self.log, &self.schemas)
     }
 
-    /// Has every transform do what it should. True: there is nothing left to do.
-    fn look(&self, is_over: bool) -> bool {
+    /// Reconciles every transform with its definition. Returns true once shutdown is complete.
+    fn reconcile(&self, is_stopping: bool) -> bool {
         let Some(broker) = self.broker.upgrade() else { return true };
-        let mut known = self.known();
-        for transform in known.values_mut() {
-            transform.wanted = transform.wanted.take().filter(|_| !is_over);
-            transform.change_over(self);
-            transform.compare(&broker, &self.runtime);
+        let mut transforms = self.transforms();
+        for transform in transforms.values_mut() {
+            transform.desired = transform.desired.take().filter(|_| !is_stopping);
+            transform.apply_definition(self);
+            transform.reconcile_processors(&broker, &self.runtime);
         }
-        known.retain(|_, transform| transform.wanted.is_some() || !transform.lanes.is_empty());
-        is_over && known.is_empty()
+        transforms
+            .retain(|_, transform| transform.desired.is_some() || !transform.processors.is_empty());
+        is_stopping && transforms.is_empty()
     }
 }
 
-/// Asks the schema registry on this node, which lives outside of the engine.
+/// Returns a resolver that queries this node's schema registry in the control plane.
 fn schemas(broker: Weak<Broker>) -> Schemas {
-    Arc::new(move |wanted: Wanted| {
+    Arc::new(move |lookup: Wanted| {
         let broker = broker.clone();
         Box::pin(async move {
-            let question = serde_json::json!({ "port": "schemas", "question": wanted });
-            let answer = broker.upgrade()?.neighbours.ask(question.to_string()).await.ok()?;
-            serde_json::from_slice(&answer).ok()?
+            let request = serde_json::json!({ "port": "schemas", "question": lookup });
+            let response = broker.upgrade()?.neighbours.ask(request.to_string()).await.ok()?;
+            serde_json::from_slice(&response).ok()?
         })
     })
 }
 
-/// Starts and stops lanes as leadership moves, until [`Transforms::shutdown`].
+/// Starts and stops processors on leadership changes, until [`Transforms::shutdown`].
 async fn watch_all(shared: Arc<Shared>) {
     let Some(node) = shared.broker.upgrade().map(|broker| broker.node.clone()) else { return };
     let (mut leaders, mut stop) = (node.leadership_events(), shared.stop.subscribe());
     let mut is_open = true;
     loop {
-        let is_over = *stop.borrow();
-        if shared.look(is_over) {
+        let is_stopping = *stop.borrow();
+        if shared.reconcile(is_stopping) {
             return;
         }
         tokio::select! {
-            _ = stop.changed(), if !is_over => {}
+            _ = stop.changed(), if !is_stopping => {}
             event = leaders.recv(), if is_open => {
                 is_open = !matches!(event, Err(RecvError::Closed));
             }
             () = shared.changed.notified() => {}
-            () = tokio::time::sleep(LOOK_AGAIN) => {}
+            () = tokio::time::sleep(RECONCILE_INTERVAL) => {}
         }
     }
 }
 
 impl Transform {
-    /// Brings another definition to the lanes: at once where the code is the same, else when
-    /// workers with the new one are ready.
-    fn change_over(&mut self, shared: &Shared) {
-        let Some(wanted) = &self.wanted else { return };
-        let now = Arc::clone(&self.program.borrow());
+    /// Applies a changed definition: immediately if the workers can be reused, otherwise once new
+    /// ones are ready.
+    fn apply_definition(&mut self, shared: &Shared) {
+        let Some(desired) = &self.desired else { return };
+        let current = Arc::clone(&self.program.borrow());
         let swap = |workers: Arc<Workers>| {
-            self.program.send_replace(Arc::new(Program { definition: wanted.clone(), workers }));
+            self.program.send_replace(Arc::new(Program { definition: desired.clone(), workers }));
         };
-        if now.definition == *wanted {
+        if current.definition == *desired {
             return;
         }
-        if now.workers.setup == wanted.setup && now.definition.workers == wanted.workers {
-            return swap(Arc::clone(&now.workers));
+        if current.workers.setup == desired.setup && current.definition.workers == desired.workers {
+            return swap(Arc::clone(&current.workers));
         }
         match self.next.as_mut().map(oneshot::Receiver::try_recv) {
             Some(Err(oneshot::error::TryRecvError::Empty)) => return,
-            Some(Ok(Ok(workers))) if workers.setup == wanted.setup => {
+            Some(Ok(Ok(workers))) if workers.setup == desired.setup => {
                 swap(workers);
                 (self.next, self.refused) = (None, None);
                 return;
             }
-            Some(Ok(Err(why))) => self.refused = Some((wanted.setup.clone(), why)),
+            Some(Ok(Err(reason))) => self.refused = Some((desired.setup.clone(), reason)),
             _ => {}
         }
         self.next = None;
-        if self.refused.as_ref().is_some_and(|(setup, _)| *setup == wanted.setup) {
+        if self.refused.as_ref().is_some_and(|(setup, _)| *setup == desired.setup) {
             return;
         }
-        let command = now.workers.command();
-        let workers = Workers::new(&command, wanted.setup.clone(), wanted.workers, shared.around());
+        let command = current.workers.command();
+        let workers =
+            Workers::new(&command, desired.setup.clone(), desired.workers, shared.worker_deps());
         let workers = Arc::new(workers);
         let (ready, next) = oneshot::channel();
         self.next = Some(next);
-        let is_idle = self.lanes.is_empty();
+        let is_idle = self.processors.is_empty();
         shared.runtime.spawn(async move {
             let prepared = if is_idle { Ok(()) } else { workers.prepare().await };
             let _ = ready.send(prepared.map(|()| workers));
         });
     }
 
-    /// Has a lane for each partition that this node leads, and no other.
-    fn compare(&mut self, broker: &Arc<Broker>, runtime: &Handle) {
+    /// Runs exactly one processor for each input partition that this node leads.
+    fn reconcile_processors(&mut self, broker: &Arc<Broker>, runtime: &Handle) {
         let program = Arc::clone(&self.program.borrow());
-        let runs = self.wanted.as_ref().is_some_and(|wanted| !wanted.is_paused);
+        let should_run = self.desired.as_ref().is_some_and(|desired| !desired.is_paused);
         let image = broker.node.image();
-        let topic = image.topic(&program.workers.setup.input).filter(|_| runs);
+        let topic = image.topic(&program.workers.setup.input).filter(|_| should_run);
         let partitions = topic.map_or(&[][..], |topic| &topic.partitions);
         let led: BTreeMap<i32, PartitionHandle> = (0..)
             .zip(partitions)
             .filter_map(|(index, partition)| Some((index, broker.node.partition(partition.group)?)))
             .filter(|(_, handle)| handle.offsets().is_leader)
             .collect();
-        for (index, lane) in &self.lanes {
+        for (index, processor) in &self.processors {
             let is_same = led.get(index).is_some_and(|handle| {
-                handle.group() == lane.handle.group() && handle.offsets().epoch == lane.epoch
+                handle.group() == processor.handle.group()
+                    && handle.offsets().epoch == processor.epoch
             });
             if !is_same {
-                lane.stop.send_replace(true);
+                processor.stop.send_replace(true);
             }
         }
-        let past = &mut self.past;
-        self.lanes.retain(|_, lane| {
-            let lives = !lane.task.is_finished();
-            if !lives {
-                *past = sum(*past, lane.standing().total);
+        let finished_counts = &mut self.finished_counts;
+        self.processors.retain(|_, processor| {
+            let is_running = !processor.task.is_finished();
+            if !is_running {
+                *finished_counts = sum(*finished_counts, processor.standing().total);
             }
-            lives
+            is_running
         });
         for (index, handle) in led {
-            self.lanes.entry(index).or_insert_with(|| {
+            self.processors.entry(index).or_insert_with(|| {
                 Running::start(index, handle, self.program.subscribe(), broker, runtime)
             });
         }
-        if self.lanes.is_empty() {
+        if self.processors.is_empty() {
             program.workers.rest();
         }
     }
@@ -377,23 +375,23 @@ impl Transform {
     fn status(&self) -> Status {
         let program = self.program.borrow();
         let workers = &program.workers;
-        let (memory_bytes, processor) = workers.usage();
-        let mut counts = self.past;
-        let lanes = self.lanes.iter().map(|(partition, lane)| {
-            let Standing { state, next, error, total, .. } = lane.standing().clone();
+        let (memory_bytes, cpu_time) = workers.usage();
+        let mut counts = self.finished_counts;
+        let processors = self.processors.iter().map(|(partition, running)| {
+            let Standing { state, next, error, total, .. } = running.standing().clone();
             counts = sum(counts, total);
-            let end = lane.handle.offsets().last_stable;
+            let end = running.handle.offsets().last_stable;
             let lag = next.map_or(0, |next| (end - next).max(0));
             Lane { partition: *partition, state, next, lag, error }
         });
-        let partitions = lanes.collect();
+        let partitions = processors.collect();
         Status {
             name: workers.setup.name.clone(),
             revision: workers.setup.revision,
-            refused: self.refused.as_ref().map(|(_, why)| why.clone()),
+            refused: self.refused.as_ref().map(|(_, reason)| reason.clone()),
             deaths: workers.deaths.load(Ordering::Relaxed),
             memory_bytes,
-            processor_ms: processor.as_millis() as u64,
+            processor_ms: cpu_time.as_millis() as u64,
             counts,
             partitions,
         }
@@ -409,7 +407,7 @@ impl Running {
         runtime: &Handle,
     ) -> Running {
         let (stop, stopped) = watch::channel(false);
-        let (standing, epoch) = (Arc::<Mutex<Standing>>::default(), handle.offsets().epoch);
+        let (progress, epoch) = (Arc::<Mutex<Standing>>::default(), handle.offsets().epoch);
         let partition = Partition {
             broker: Arc::clone(broker),
             handle: handle.clone(),
@@ -417,11 +415,11 @@ impl Running {
             index,
             program,
             stop: stopped,
-            standing: Arc::clone(&standing),
+            standing: Arc::clone(&progress),
             used: Mutex::default(),
         };
         let task = runtime.spawn(async move { lane::run(&partition).await });
-        Running { stop, task, handle, epoch, standing }
+        Running { stop, task, handle, epoch, standing: progress }
     }
 
     fn standing(&self) -> MutexGuard<'_, Standing> {

@@ -1,4 +1,4 @@
-//! A lane's surroundings in a real cluster: the partition here, coordinators and leaders elsewhere.
+//! A transform processor's I/O: reads the local input partition and calls coordinators and leaders.
 
 use std::collections::HashMap;
 use std::net::{IpAddr, Ipv4Addr};
@@ -35,55 +35,54 @@ use crate::context::Broker;
 const INIT_VERSION: i16 = 5;
 const OFFSET_FETCH_VERSION: i16 = 7;
 const OFFSET_COMMIT_VERSION: i16 = 8;
-/// These three are of the protocol in which a write adds its partition to the transaction, and the
-/// end brings the next epoch (KIP-890).
+/// These three use transaction version 2 (KIP-890): writes add their partition implicitly, and
+/// EndTxn bumps the epoch.
 const PRODUCE_VERSION: i16 = 12;
 const TXN_OFFSET_COMMIT_VERSION: i16 = 5;
 const END_VERSION: i16 = 5;
-/// After which a transaction is given up whose lane nobody takes over.
-const TRANSACTION_MS: i32 = 30_000;
-const WRITE_MS: i32 = 10_000;
-/// What one turn reads.
+/// Aborts a transaction if no other processor takes over.
+const TRANSACTION_TIMEOUT_MS: i32 = 30_000;
+const WRITE_TIMEOUT_MS: i32 = 10_000;
+/// Input bytes per iteration.
 const READ_BYTES: usize = 512 << 10;
-/// How long the end of the transaction before is waited for.
-const PATIENCE: Duration = Duration::from_secs(5);
-const PAUSE: Duration = Duration::from_millis(10);
-/// A leader that moves is no news: this is after some seconds.
-const FAILURES_SAID: u32 = 5;
-/// Whose turn at the disk it is: transforms are one client among others.
-const HERE: IpAddr = IpAddr::V4(Ipv4Addr::UNSPECIFIED);
+/// How long to wait for the previous transaction to complete.
+const INIT_TIMEOUT: Duration = Duration::from_secs(5);
+const RETRY_BACKOFF: Duration = Duration::from_millis(10);
+/// Warn only after several seconds of failures, since leader changes cause a few.
+const WARN_AFTER_FAILURES: u32 = 5;
+/// All transforms count as one client in the fair disk queue.
+const DISK_CLIENT: IpAddr = IpAddr::V4(Ipv4Addr::UNSPECIFIED);
 
-/// A partition of an input that this node leads, and a transform of it.
+/// One transform's access to an input partition that this node leads.
 pub(super) struct Partition {
     pub broker: Arc<Broker>,
     pub handle: PartitionHandle,
-    /// In which it leads.
+    /// The leader epoch that the processor belongs to.
     pub epoch: i32,
     pub index: i32,
     pub program: watch::Receiver<Arc<Program>>,
     pub stop: watch::Receiver<bool>,
     pub standing: Arc<Mutex<Standing>>,
-    /// Which program the last turn was given to.
+    /// The program that processed the last batch.
     pub used: Mutex<Option<Arc<Program>>>,
 }
 
-/// A batch of results.
-pub(super) struct Written {
+pub(super) struct OutputBatch {
     topic: Str,
     partition: i32,
     batch: Bytes,
 }
 
-/// An error code in words, or none.
-fn check(code: i16, what: &str) -> Result<(), Trouble> {
+/// Converts a nonzero error code into an error prefixed with `context`.
+fn check(code: i16, context: &str) -> Result<(), Trouble> {
     match ErrorCode::try_from(code).unwrap_or(ErrorCode::UnknownServerError) {
         ErrorCode::None => Ok(()),
-        code => Err(Trouble(format!("{what}: {} ({})", code.text(), code.name()))),
+        code => Err(Trouble(format!("{context}: {} ({})", code.text(), code.name()))),
     }
 }
 
-fn unavailable(what: &str) -> impl Fn(ErrorCode) -> Trouble + '_ {
-    move |code| Trouble(format!("{what}: {}", code.text()))
+fn unavailable(context: &str) -> impl Fn(ErrorCode) -> Trouble + '_ {
+    move |code| Trouble(format!("{context}: {}", code.text()))
 }
 
 impl Partition {
@@ -95,13 +94,13 @@ impl Partition {
         self.standing.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn leads(&self) -> bool {
-        let now = self.handle.offsets();
-        now.is_leader && now.epoch == self.epoch
+    fn is_leader(&self) -> bool {
+        let current = self.handle.offsets();
+        current.is_leader && current.epoch == self.epoch
     }
 
-    fn is_mine(&self) -> bool {
-        !*self.stop.borrow() && self.leads()
+    fn should_run(&self) -> bool {
+        !*self.stop.borrow() && self.is_leader()
     }
 
     fn group(&self) -> String {
@@ -117,31 +116,31 @@ impl Partition {
     }
 
     async fn coordinator(&self) -> Result<NodeId, Trouble> {
-        let found = self.broker.coordinators.find(&self.group()).await;
-        found.map_err(unavailable("its offsets cannot be reached"))
+        let coordinator = self.broker.coordinators.find(&self.group()).await;
+        coordinator.map_err(unavailable("group coordinator unavailable"))
     }
 
-    async fn transactions(&self) -> Result<NodeId, Trouble> {
-        let found = self.broker.transactions.find(&self.transactional_id()).await;
-        found.map_err(unavailable("its transactions cannot be reached"))
+    async fn txn_coordinator(&self) -> Result<NodeId, Trouble> {
+        let coordinator = self.broker.transactions.find(&self.transactional_id()).await;
+        coordinator.map_err(unavailable("transaction coordinator unavailable"))
     }
 
-    /// Waits for records that count. False: it is time to go.
+    /// Waits until the last stable offset passes `next`. Returns false if the processor must stop.
     async fn wait(&self, next: i64) -> bool {
         let (mut offsets, mut stop) = (self.handle.offsets_changed(), self.stop.clone());
         loop {
-            let now = *offsets.borrow_and_update();
-            if *stop.borrow_and_update() || !now.is_leader || now.epoch != self.epoch {
+            let current = *offsets.borrow_and_update();
+            if *stop.borrow_and_update() || !current.is_leader || current.epoch != self.epoch {
                 return false;
             }
-            if now.last_stable > next {
+            if current.last_stable > next {
                 return true;
             }
-            let lives = tokio::select! {
+            let is_open = tokio::select! {
                 changed = offsets.changed() => changed.is_ok(),
                 changed = stop.changed() => changed.is_ok(),
             };
-            if !lives {
+            if !is_open {
                 return false;
             }
         }
@@ -154,37 +153,36 @@ impl Partition {
         }
         let handle = self.handle.clone();
         let read = move || handle.read_replica(next, READ_BYTES, isolation);
-        self.broker.disk.run(HERE, read).await
+        self.broker.disk.run(DISK_CLIENT, read).await
     }
 
-    /// The topics to write to, as they are now.
-    fn places(&self, program: &Program) -> Result<Vec<Place>, Trouble> {
+    /// Returns the current partition counts and size limits of the output topics.
+    fn outputs(&self, program: &Program) -> Result<Vec<Place>, Trouble> {
         let image = self.broker.node.image();
-        let place = |name: &String| {
+        let output = |name: &String| {
             let topic = image.topic(name);
-            let topic = topic.ok_or_else(|| Trouble(format!("there is no topic '{name}'")))?;
+            let topic = topic.ok_or_else(|| Trouble(format!("topic '{name}' not found")))?;
             let partitions = i32::try_from(topic.partitions.len())?;
             Ok(Place { partitions, max_batch_bytes: topic.config.max_message_bytes as usize })
         };
-        program.workers.setup.places().map(place).collect()
+        program.workers.setup.places().map(output).collect()
     }
 
-    /// Writes one batch a partition.
+    /// Writes at most one batch per partition.
     async fn write_round(
         &self,
         producer: Option<Producer>,
-        round: &[&Written],
+        round: &[&OutputBatch],
     ) -> Result<(), Trouble> {
         let node = &self.broker.node;
         let image = node.image();
         let mut by_leader: HashMap<NodeId, Vec<TopicProduceData>> = HashMap::new();
-        for Written { topic, partition, batch } in round {
-            let found = image.partition(topic, *partition);
-            let leader = found.and_then(|found| node.leader(found.group));
+        for OutputBatch { topic, partition, batch } in round {
+            let metadata = image.partition(topic, *partition);
+            let leader = metadata.and_then(|metadata| node.leader(metadata.group));
             let leader = leader.filter(|info| node.is_alive(info.leader));
-            let leader = leader.ok_or_else(|| {
-                Trouble(format!("{topic}/{partition} has no leader at the moment"))
-            })?;
+            let leader =
+                leader.ok_or_else(|| Trouble(format!("{topic}/{partition} has no leader")))?;
             let data =
                 PartitionProduceData { index: *partition, records: Some(batch.clone().into()) };
             by_leader.entry(leader.leader).or_default().push(TopicProduceData {
@@ -193,25 +191,25 @@ impl Partition {
                 ..Default::default()
             });
         }
-        let mut asked = JoinSet::new();
+        let mut requests = JoinSet::new();
         for (leader, topic_data) in by_leader {
             let request = ProduceRequest {
                 transactional_id: producer.map(|_| Str::from(self.transactional_id())),
                 acks: -1,
-                timeout_ms: WRITE_MS,
+                timeout_ms: WRITE_TIMEOUT_MS,
                 topic_data,
             };
             let peers = self.broker.peers.clone();
-            asked.spawn(async move { peers.ask(leader, PRODUCE_VERSION, &request).await });
+            requests.spawn(async move { peers.ask(leader, PRODUCE_VERSION, &request).await });
         }
-        while let Some(answer) = asked.join_next().await {
-            for topic in answer??.responses {
+        while let Some(response) = requests.join_next().await {
+            for topic in response??.responses {
                 for partition in topic.partition_responses {
-                    let what = format!("{}/{} does not take results", topic.name, partition.index);
-                    check(partition.error_code, &what).map_err(|trouble| {
+                    let context = format!("cannot write to {}/{}", topic.name, partition.index);
+                    check(partition.error_code, &context).map_err(|error| {
                         match partition.error_message.as_deref() {
-                            Some(why) => Trouble(format!("{what}: {why}")),
-                            None => trouble,
+                            Some(reason) => Trouble(format!("{context}: {reason}")),
+                            None => error,
                         }
                     })?;
                 }
@@ -222,7 +220,7 @@ impl Partition {
 }
 
 impl Surroundings for Partition {
-    type Results = (Vec<Written>, Counts);
+    type Results = (Vec<OutputBatch>, Counts);
 
     async fn begin(&self) -> Result<Option<Producer>, Trouble> {
         if self.program().definition.delivery == Delivery::AtLeastOnce {
@@ -230,22 +228,22 @@ impl Surroundings for Partition {
         }
         let request = InitProducerIdRequest {
             transactional_id: Some(Str::from(self.transactional_id())),
-            transaction_timeout_ms: TRANSACTION_MS,
+            transaction_timeout_ms: TRANSACTION_TIMEOUT_MS,
             producer_id: -1,
             producer_epoch: -1,
             ..Default::default()
         };
-        let until = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + INIT_TIMEOUT;
         loop {
-            let node = self.transactions().await?;
-            let answer = self.broker.peers.ask(node, INIT_VERSION, &request).await?;
-            let busy = answer.error_code == ErrorCode::ConcurrentTransactions.code();
-            if busy && Instant::now() < until {
-                tokio::time::sleep(PAUSE).await;
+            let node = self.txn_coordinator().await?;
+            let response = self.broker.peers.ask(node, INIT_VERSION, &request).await?;
+            let busy = response.error_code == ErrorCode::ConcurrentTransactions.code();
+            if busy && Instant::now() < deadline {
+                tokio::time::sleep(RETRY_BACKOFF).await;
                 continue;
             }
-            check(answer.error_code, "no transaction can be begun")?;
-            return Ok(Some((answer.producer_id, answer.producer_epoch)));
+            check(response.error_code, "cannot start a transaction")?;
+            return Ok(Some((response.producer_id, response.producer_epoch)));
         }
     }
 
@@ -259,14 +257,14 @@ impl Surroundings for Partition {
             ..Default::default()
         };
         let node = self.coordinator().await?;
-        let answer = self.broker.peers.ask(node, OFFSET_FETCH_VERSION, &request).await?;
-        let what = "its offset cannot be read";
-        check(answer.error_code, what)?;
-        let found = answer.topics.iter().flat_map(|topic| &topic.partitions).next();
-        let found = found.ok_or_else(|| Trouble(what.to_owned()))?;
-        check(found.error_code, what)?;
+        let response = self.broker.peers.ask(node, OFFSET_FETCH_VERSION, &request).await?;
+        let context = "cannot fetch the committed offset";
+        check(response.error_code, context)?;
+        let committed = response.topics.iter().flat_map(|topic| &topic.partitions).next();
+        let committed = committed.ok_or_else(|| Trouble(context.to_owned()))?;
+        check(committed.error_code, context)?;
         let definition = &self.program().definition;
-        let next = match found.committed_offset {
+        let next = match committed.committed_offset {
             offset if offset >= 0 => offset,
             _ => definition.start.get(&self.index).copied().unwrap_or(0),
         };
@@ -280,14 +278,14 @@ impl Surroundings for Partition {
         producer: Option<Producer>,
         next: i64,
     ) -> Result<Option<Outcome<Self::Results>>, Trouble> {
-        let has_all = self.handle.offsets().last_stable <= next;
-        self.standing().is_at(next, has_all);
+        let is_caught_up = self.handle.offsets().last_stable <= next;
+        self.standing().is_at(next, is_caught_up);
         if !self.wait(next).await {
             return Ok(None);
         }
         let program = self.program();
         if producer.is_some() != (program.definition.delivery == Delivery::ExactlyOnce) {
-            return Err(Trouble("its delivery was changed".to_owned()));
+            return Err(Trouble("the delivery guarantee changed".to_owned()));
         }
         let read = match self.read(next).await {
             Err(PartitionError::OutOfRange { start, .. }) if start > next => {
@@ -302,32 +300,32 @@ impl Surroundings for Partition {
             }
             read => read?,
         };
-        let all = read.batches.iter().flat_map(|chunk| batches(chunk.clone()));
-        if all.flatten().all(|(header, _)| header.is_control()) {
+        let input = read.batches.iter().flat_map(|chunk| batches(chunk.clone()));
+        if input.flatten().all(|(header, _)| header.is_control()) {
             let results = (Vec::new(), Counts::default());
             return Ok(Some(Outcome { next: read.next_offset, stopped: None, results }));
         }
-        let turn = Turn {
+        let job = Turn {
             partition: self.index,
             from: next,
-            aborted: read.aborted.iter().map(|one| (one.first_offset, one.producer_id)).collect(),
+            aborted: read.aborted.iter().map(|txn| (txn.first_offset, txn.producer_id)).collect(),
             producer,
-            places: self.places(&program)?,
+            places: self.outputs(&program)?,
             condemned: Vec::new(),
         };
         *self.used.lock().unwrap_or_else(PoisonError::into_inner) = Some(Arc::clone(&program));
-        let (done, results) = program.workers.transform(turn, &read.batches).await?;
-        if done.next > read.next_offset {
-            return Err(Trouble("its worker makes no sense: it goes too far".to_owned()));
+        let (reply, results) = program.workers.transform(job, &read.batches).await?;
+        if reply.next > read.next_offset {
+            return Err(Trouble("the worker returned an offset beyond its input".to_owned()));
         }
         let topics: Vec<Str> = program.workers.setup.places().map(Str::from).collect();
-        let results = done.batches.iter().zip(results).map(|(at, batch)| Written {
-            topic: topics[at.place].clone(),
-            partition: at.partition,
+        let results = reply.batches.iter().zip(results).map(|(target, batch)| OutputBatch {
+            topic: topics[target.place].clone(),
+            partition: target.partition,
             batch,
         });
-        let results = (results.collect(), done.counts);
-        Ok(Some(Outcome { next: done.next, stopped: done.stopped, results }))
+        let results = (results.collect(), reply.counts);
+        Ok(Some(Outcome { next: reply.next, stopped: reply.stopped, results }))
     }
 
     async fn write(
@@ -335,8 +333,8 @@ impl Surroundings for Partition {
         producer: Option<Producer>,
         (results, counts): &Self::Results,
     ) -> Result<(), Trouble> {
-        // a request has one batch for each partition
-        let mut rounds: Vec<Vec<&Written>> = Vec::new();
+        // A Produce request can carry only one batch per partition.
+        let mut rounds: Vec<Vec<&OutputBatch>> = Vec::new();
         let mut seen: HashMap<(&str, i32), usize> = HashMap::new();
         for result in results {
             let round = seen.entry((&result.topic, result.partition)).or_default();
@@ -357,7 +355,7 @@ impl Surroundings for Partition {
         let node = self.coordinator().await?;
         let (group_id, name, partition_index) = (Str::from(self.group()), self.input(), self.index);
         let (peers, committed_leader_epoch) = (&self.broker.peers, -1);
-        let what = "its offset cannot be committed";
+        let context = "cannot commit the offset";
         let Some((producer_id, producer_epoch)) = producer else {
             let partitions = vec![OffsetCommitRequestPartition {
                 partition_index,
@@ -372,9 +370,9 @@ impl Surroundings for Partition {
                 topics: vec![OffsetCommitRequestTopic { name, partitions, ..Default::default() }],
                 ..Default::default()
             };
-            let answer = peers.ask(node, OFFSET_COMMIT_VERSION, &request).await?;
-            let mut codes = answer.topics.iter().flat_map(|topic| &topic.partitions);
-            return codes.try_for_each(|partition| check(partition.error_code, what));
+            let response = peers.ask(node, OFFSET_COMMIT_VERSION, &request).await?;
+            let mut codes = response.topics.iter().flat_map(|topic| &topic.partitions);
+            return codes.try_for_each(|partition| check(partition.error_code, context));
         };
         let partitions = vec![TxnOffsetCommitRequestPartition {
             partition_index,
@@ -391,9 +389,9 @@ impl Surroundings for Partition {
             topics: vec![TxnOffsetCommitRequestTopic { name, partitions }],
             ..Default::default()
         };
-        let answer = peers.ask(node, TXN_OFFSET_COMMIT_VERSION, &request).await?;
-        let mut codes = answer.topics.iter().flat_map(|topic| &topic.partitions);
-        codes.try_for_each(|partition| check(partition.error_code, what))
+        let response = peers.ask(node, TXN_OFFSET_COMMIT_VERSION, &request).await?;
+        let mut codes = response.topics.iter().flat_map(|topic| &topic.partitions);
+        codes.try_for_each(|partition| check(partition.error_code, context))
     }
 
     async fn end(&self, producer: Option<Producer>) -> Result<Option<Producer>, Trouble> {
@@ -405,52 +403,57 @@ impl Surroundings for Partition {
                 producer_epoch,
                 committed: true,
             };
-            let node = self.transactions().await?;
-            let answer = self.broker.peers.ask(node, END_VERSION, &request).await?;
-            check(answer.error_code, "a transaction cannot be ended")?;
-            next = Some((answer.producer_id, answer.producer_epoch));
+            let node = self.txn_coordinator().await?;
+            let response = self.broker.peers.ask(node, END_VERSION, &request).await?;
+            check(response.error_code, "cannot commit the transaction")?;
+            next = Some((response.producer_id, response.producer_epoch));
         }
         self.standing().count();
         Ok(next)
     }
 
-    async fn stopped(&self, at: &Stopped) -> bool {
-        self.standing().stops(at);
-        let used = self.used.lock().unwrap_or_else(PoisonError::into_inner).clone();
+    async fn stopped(&self, failure: &Stopped) -> bool {
+        self.standing().stops(failure);
+        let last_program = self.used.lock().unwrap_or_else(PoisonError::into_inner).clone();
         let (mut program, mut stop) = (self.program.clone(), self.stop.clone());
         let mut offsets = self.handle.offsets_changed();
-        while self.is_mine() {
-            let now = Arc::clone(&program.borrow_and_update());
-            let is_same = used.as_ref().is_some_and(|used| {
-                Arc::ptr_eq(&used.workers, &now.workers)
-                    && used.definition.resumed == now.definition.resumed
+        while self.should_run() {
+            let current = Arc::clone(&program.borrow_and_update());
+            let is_same = last_program.as_ref().is_some_and(|last_program| {
+                Arc::ptr_eq(&last_program.workers, &current.workers)
+                    && last_program.definition.resumed == current.definition.resumed
             });
             if !is_same {
                 return true;
             }
-            let lives = tokio::select! {
+            let is_open = tokio::select! {
                 changed = program.changed() => changed.is_ok(),
                 changed = stop.changed() => changed.is_ok(),
                 changed = offsets.changed() => changed.is_ok(),
             };
-            if !lives {
+            if !is_open {
                 return false;
             }
         }
         false
     }
 
-    fn failed(&self, trouble: &Trouble) -> Then {
-        if !self.leads() {
+    fn failed(&self, error: &Trouble) -> Then {
+        if !self.is_leader() {
             return Then::Leave;
         }
         if *self.stop.borrow() {
             return Then::End;
         }
-        let failures = self.standing().fails(trouble.0.clone());
-        if failures == FAILURES_SAID {
+        let failures = self.standing().fails(error.0.clone());
+        if failures == WARN_AFTER_FAILURES {
             let transform = &self.program().workers.setup.name;
-            tracing::warn!(transform, partition = self.index, "a transform waits: {}", trouble.0);
+            tracing::warn!(
+                transform,
+                partition = self.index,
+                "transform is failing; retrying: {}",
+                error.0
+            );
         }
         Then::Again
     }

@@ -1,4 +1,4 @@
-//! How a partition of a transform gets on, for those who look at it.
+//! A transform processor's state and progress.
 
 use headrace_transforms::messages::{Counts, Stopped};
 use serde::Serialize;
@@ -6,55 +6,54 @@ use serde::Serialize;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub(super) enum State {
-    /// It looks for where to go on.
+    /// Looking up the offset to resume from.
     #[default]
     Starting,
     Running,
-    /// At a record that fails, until somebody decides.
+    /// Stopped at a failing record until an operator intervenes.
     Stopped,
-    /// Something that may pass by itself.
+    /// Retrying after an error that may be transient.
     Failing,
 }
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Standing {
     pub state: State,
-    /// The next record.
+    /// The next input offset.
     pub next: Option<i64>,
     pub error: Option<String>,
     failures: u32,
-    /// Of the transaction under way, which may yet come to nothing.
+    /// Counts for the open transaction, which may still abort.
     pub written: Counts,
-    /// Of all that were committed here.
+    /// Counts for all transactions that this processor committed.
     pub total: Counts,
 }
 
 impl Standing {
-    /// It goes on from there. Whether that works shows with the first records, if there are any.
-    pub fn is_at(&mut self, next: i64, has_all: bool) {
+    /// Records the position. With a backlog, the state becomes `Running` only after a commit.
+    pub fn is_at(&mut self, next: i64, is_caught_up: bool) {
         self.next = Some(next);
-        if has_all {
+        if is_caught_up {
             (self.state, self.error) = (State::Running, None);
         }
     }
 
-    pub fn stops(&mut self, at: &Stopped) {
-        let Stopped { offset, error } = at.clone();
+    pub fn stops(&mut self, stopped: &Stopped) {
+        let Stopped { offset, error } = stopped.clone();
         (self.state, self.next, self.error) = (State::Stopped, Some(offset), Some(error));
     }
 
-    /// Returns how often that was since it last got on.
-    pub fn fails(&mut self, why: String) -> u32 {
-        (self.state, self.error) = (State::Failing, Some(why));
+    /// Records a failure and returns the number of failures since the last commit.
+    pub fn fails(&mut self, reason: String) -> u32 {
+        (self.state, self.error) = (State::Failing, Some(reason));
         self.failures += 1;
         self.failures
     }
 
-    /// The transaction is committed.
     pub fn count(&mut self) {
         (self.state, self.error, self.failures) = (State::Running, None, 0);
-        let more = std::mem::take(&mut self.written);
-        self.total = sum(self.total, more);
+        let committed = std::mem::take(&mut self.written);
+        self.total = sum(self.total, committed);
     }
 }
 

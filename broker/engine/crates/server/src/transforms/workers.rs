@@ -13,7 +13,8 @@ use tokio::sync::Mutex;
 use super::lane::Trouble;
 use super::log::Log;
 
-/// Rejects internal topics as outputs: they would accept results, which are produced as a node.
+/// Rejects internal topics as outputs. Output is produced with node privileges, so they would
+/// otherwise accept it.
 ///
 /// # Errors
 /// A message that names the topic.
@@ -24,22 +25,22 @@ pub(super) fn check_outputs(setup: &Setup) -> Result<(), String> {
     }
 }
 
-/// A worker's place, and the number of the process that it has now or had last.
+/// A worker and its current or most recent process ID.
 #[derive(Default)]
 struct Slot {
     worker: Mutex<Option<Worker>>,
     id: AtomicU32,
 }
 
-/// Workers of one revision. A partition always has the same one, so that others go on while one is
-/// busy. They are started when there is something to do.
+/// The lazily started workers of one revision. Each partition is pinned to one worker, so a busy
+/// worker does not block partitions on the others.
 pub(super) struct Workers {
     command: Arc<[String]>,
     pub setup: Setup,
     slots: Vec<Slot>,
     log: Log,
     schemas: Schemas,
-    /// How many have died.
+    /// Unexpected worker exits.
     pub deaths: AtomicU64,
 }
 
@@ -55,19 +56,18 @@ impl Workers {
         Workers { command, setup, slots, log, schemas, deaths: AtomicU64::new(0) }
     }
 
-    /// How they are started.
     pub fn command(&self) -> Arc<[String]> {
         Arc::clone(&self.command)
     }
 
-    fn say(&self) -> impl FnMut(Line) + Send + '_ {
+    fn log_sink(&self) -> impl FnMut(Line) + Send + '_ {
         |line| self.log.say(&self.setup.name, line)
     }
 
-    /// Starts the first one, to see whether the code can be run here.
+    /// Starts the first worker to verify that the code runs on this node.
     ///
     /// # Errors
-    /// Why not.
+    /// Returns the startup failure.
     pub async fn prepare(&self) -> Result<(), String> {
         let mut worker = self.slots[0].worker.lock().await;
         if worker.is_none() {
@@ -80,49 +80,51 @@ impl Workers {
         // Stored revisions may predate the check at deployment.
         check_outputs(&self.setup)?;
         let worker =
-            Worker::start(&self.command, &self.setup, Some(&self.schemas), &mut self.say()).await?;
+            Worker::start(&self.command, &self.setup, Some(&self.schemas), &mut self.log_sink())
+                .await?;
         slot.id.store(worker.id(), Ordering::Relaxed);
         Ok(worker)
     }
 
-    /// Has some batches transformed. A record at which a worker dies gets a second chance in a new
-    /// one; then it counts as failed.
+    /// Transforms batches. A record that crashes a worker is retried once in a new worker and then
+    /// treated as failed.
     ///
     /// # Errors
-    /// Workers die and no record is to blame.
+    /// A worker cannot start, or workers crash twice outside of any record.
     pub async fn transform(
         &self,
-        mut turn: Turn,
+        mut job: Turn,
         batches: &[Bytes],
     ) -> Result<(Done, Vec<Bytes>), Trouble> {
-        let number = usize::try_from(turn.partition).unwrap_or(0) % self.slots.len();
-        let slot = &self.slots[number];
-        let mut place = slot.worker.lock().await;
-        let (mut suspect, mut is_second) = (None, false);
+        let index = usize::try_from(job.partition).unwrap_or(0) % self.slots.len();
+        let slot = &self.slots[index];
+        let mut guard = slot.worker.lock().await;
+        let (mut suspect, mut retried) = (None, false);
         loop {
-            // Whoever is left in the middle of a turn must not get another: it is dropped then.
-            let mut worker = match place.take() {
+            // Take the worker out of its slot, so that cancellation drops it instead of reusing it
+            // mid-job.
+            let mut worker = match guard.take() {
                 Some(worker) => worker,
                 None => self.start(slot).await?,
             };
-            let death = match worker.turn(&turn, batches, &mut self.say()).await {
-                Ok(done) => {
-                    *place = Some(worker);
-                    return Ok(done);
+            let crash = match worker.turn(&job, batches, &mut self.log_sink()).await {
+                Ok(output) => {
+                    *guard = Some(worker);
+                    return Ok(output);
                 }
-                Err(death) => death,
+                Err(crash) => crash,
             };
             self.deaths.fetch_add(1, Ordering::Relaxed);
-            let Some(offset) = death.at else {
-                // it may have died long before it was asked
-                if is_second {
-                    return Err(death.why.into());
+            let Some(offset) = crash.at else {
+                // The worker may have exited while idle, so retry once.
+                if retried {
+                    return Err(crash.why.into());
                 }
-                is_second = true;
+                retried = true;
                 continue;
             };
             if suspect == Some(offset) {
-                turn.condemned.push((offset, death.why));
+                job.condemned.push((offset, crash.why));
                 suspect = None;
             } else {
                 suspect = Some(offset);
@@ -130,7 +132,6 @@ impl Workers {
         }
     }
 
-    /// Ends those that have nothing to do.
     pub fn rest(&self) {
         for slot in &self.slots {
             if let Ok(mut worker) = slot.worker.try_lock() {
@@ -140,7 +141,7 @@ impl Workers {
         }
     }
 
-    /// Memory and processor time of those that run.
+    /// Returns the total memory and CPU time of the running workers.
     pub fn usage(&self) -> (u64, Duration) {
         let ids = self.slots.iter().map(|slot| slot.id.load(Ordering::Relaxed));
         let usages = ids.filter(|id| *id != 0).filter_map(usage);

@@ -1,9 +1,9 @@
-//! Rules, quotas and credentials, as admin clients see them.
+//! The admin APIs for ACLs, quotas and credentials.
 
 use headrace_wire::messages::*;
 use headrace_wire::Str;
 
-use crate::world::World;
+use crate::harness::TestBroker;
 
 fn creation(name: &str, principal: &str) -> create_acls::AclCreation {
     create_acls::AclCreation {
@@ -29,9 +29,9 @@ fn filter(name: Option<&str>, operation: i8) -> DescribeAclsRequest {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn rules_are_created_described_and_deleted() {
-    let world = World::start().await;
-    let mut client = world.client().await;
+async fn acls_are_created_described_and_deleted() {
+    let broker = TestBroker::start().await;
+    let mut client = broker.client().await;
     let creations = vec![
         creation("a", "User:x"),
         creation("a", "User:y"),
@@ -41,9 +41,10 @@ async fn rules_are_created_described_and_deleted() {
     let response = client.call(3, &CreateAclsRequest { creations }).await;
     let codes: Vec<i16> = response.results.iter().map(|result| result.error_code).collect();
     assert_eq!(codes, [0, 0, 0, 42]);
-    let found = client.call(3, &filter(Some("a"), 1)).await;
-    assert_eq!((found.error_code, found.resources.len()), (0, 1));
-    let principals: Vec<&str> = found.resources[0].acls.iter().map(|acl| &*acl.principal).collect();
+    let described = client.call(3, &filter(Some("a"), 1)).await;
+    assert_eq!((described.error_code, described.resources.len()), (0, 1));
+    let principals: Vec<&str> =
+        described.resources[0].acls.iter().map(|acl| &*acl.principal).collect();
     assert_eq!(principals, ["User:x", "User:y"]);
     assert_eq!(client.call(3, &filter(None, 0)).await.error_code, 42);
     let by_principal = |principal: &str, operation| delete_acls::DeleteAclsFilter {
@@ -59,13 +60,13 @@ async fn rules_are_created_described_and_deleted() {
     assert_eq!(deleted[0].error_code, 42);
     assert_eq!((deleted[1].error_code, deleted[1].matching_acls.len()), (0, 2));
     assert_eq!(client.call(3, &filter(None, 1)).await.resources.len(), 1);
-    world.stop().await;
+    broker.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn quotas_are_altered_and_found_by_their_entities() {
-    let world = World::start().await;
-    let mut client = world.client().await;
+async fn quotas_are_altered_and_filtered_by_entity() {
+    let broker = TestBroker::start().await;
+    let mut client = broker.client().await;
     let entry = |parts: &[(&str, Option<&str>)], key: &str, value| alter_client_quotas::EntryData {
         entity: parts
             .iter()
@@ -109,22 +110,22 @@ async fn quotas_are_altered_and_found_by_their_entities() {
         (describe(&[("colour", 2, None)], false), Err(35)),
     ] {
         let response = client.call(1, &request).await;
-        let found = match response.error_code {
+        let described = match response.error_code {
             0 => Ok(response.entries.map_or(0, |entries| entries.len())),
             code => Err(code),
         };
-        assert_eq!(found, expected, "{request:?}");
+        assert_eq!(described, expected, "{request:?}");
     }
     let strict = client.call(1, &describe(&[("user", 0, Some("a"))], true)).await;
     let values = &strict.entries.expect("found")[0].values;
     assert_eq!((&*values[0].key, values[0].value), ("producer_byte_rate", 1024.0));
-    world.stop().await;
+    broker.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn credentials_are_stored_and_tokens_need_a_login() {
-    let world = World::start().await;
-    let mut client = world.client().await;
+async fn credentials_are_stored_and_tokens_require_authentication() {
+    let broker = TestBroker::start().await;
+    let mut client = broker.client().await;
     let upsert = |name: &str, iterations| alter_user_scram_credentials::ScramCredentialUpsertion {
         name: Str::from(name),
         mechanism: 1,
@@ -147,14 +148,17 @@ async fn credentials_are_stored_and_tokens_need_a_login() {
         }),
     };
     let all = client.call(0, &describe(None)).await;
-    let found: Vec<(&str, i32)> =
-        all.results.iter().map(|one| (&*one.user, one.credential_infos[0].iterations)).collect();
-    assert_eq!(found, [("a", 4096), ("b", 8192)]);
-    let some = client.call(0, &describe(Some(&["a", "a", "nobody"]))).await;
-    let codes: Vec<i16> = some.results.iter().map(|result| result.error_code).collect();
+    let described: Vec<(&str, i32)> = all
+        .results
+        .iter()
+        .map(|entry| (&*entry.user, entry.credential_infos[0].iterations))
+        .collect();
+    assert_eq!(described, [("a", 4096), ("b", 8192)]);
+    let selected = client.call(0, &describe(Some(&["a", "a", "nobody"]))).await;
+    let codes: Vec<i16> = selected.results.iter().map(|result| result.error_code).collect();
     assert_eq!(codes, [92, 91]);
     assert_eq!(client.call(3, &CreateDelegationTokenRequest::default()).await.error_code, 64);
     assert_eq!(client.call(3, &DescribeDelegationTokenRequest::default()).await.error_code, 64);
     assert_eq!(client.call(2, &SaslAuthenticateRequest::default()).await.error_code, 34);
-    world.stop().await;
+    broker.stop().await;
 }

@@ -1,4 +1,4 @@
-//! A disk that gives no answer: only those who read from it wait.
+//! Hung disk reads block only the requests that need them.
 
 use std::sync::Arc;
 
@@ -9,37 +9,37 @@ use headrace_wire::messages::list_offsets::{ListOffsetsPartition, ListOffsetsTop
 use headrace_wire::messages::{DescribeLogDirsRequest, FetchRequest, ListOffsetsRequest};
 use headrace_wire::Str;
 
-use crate::world::{
-    batch_at, fetch_request, fetched, values, Client, World, PATIENCE, TAIL_CACHE_BYTES,
+use crate::harness::{
+    batch_at, fetch_request, fetched, values, Client, TestBroker, TAIL_CACHE_BYTES, TIMEOUT,
 };
 
 const TOPIC: &str = "history";
 const OLD_MS: i64 = 1_700_000_000_000;
 
-/// Hangs until it is told to go on, or until the test must have failed.
-struct Stuck {
+/// Hangs disk reads until released or until the test times out.
+struct HungReads {
     disk: SimDisk,
-    goes_on: std::sync::mpsc::Sender<()>,
+    release: std::sync::mpsc::Sender<()>,
     end: std::thread::JoinHandle<bool>,
 }
 
-impl Stuck {
-    fn new(disk: &SimDisk) -> Stuck {
+impl HungReads {
+    fn new(disk: &SimDisk) -> HungReads {
         disk.hang_reads(true);
-        let (goes_on, told) = std::sync::mpsc::channel();
-        let late = disk.clone();
-        // A thread, since on the runtime nothing might run any more.
+        let (release, released) = std::sync::mpsc::channel();
+        let watched = disk.clone();
+        // Use a thread, because the runtime may be blocked.
         let end = std::thread::spawn(move || {
-            let in_time = told.recv_timeout(PATIENCE).is_ok();
-            late.hang_reads(false);
+            let in_time = released.recv_timeout(TIMEOUT).is_ok();
+            watched.hang_reads(false);
             in_time
         });
-        Stuck { disk: disk.clone(), goes_on, end }
+        HungReads { disk: disk.clone(), release, end }
     }
 
-    /// Whether it hung all the time until now.
+    /// Releases the reads. Returns false if the timeout already did.
     fn end(self) -> bool {
-        let _ = self.goes_on.send(());
+        let _ = self.release.send(());
         let in_time = self.end.join().expect("no panic");
         self.disk.hang_reads(false);
         in_time
@@ -53,68 +53,68 @@ fn offsets_at(timestamp: i64) -> ListOffsetsRequest {
     ListOffsetsRequest { replica_id: -1, topics: vec![topic], ..Default::default() }
 }
 
-async fn leader<'w>(worlds: &'w [&'w World; 2]) -> &'w World {
+async fn leader<'w>(brokers: &'w [&'w TestBroker; 2]) -> &'w TestBroker {
     let leads = |node: &Node| {
         let image = node.image();
         let group = image.partition(TOPIC, 0)?.group;
         Some(node.partition(group)?.offsets().is_leader)
     };
     loop {
-        if let Some(found) = worlds.iter().find(|world| leads(&world.node) == Some(true)) {
-            return found;
+        if let Some(leader) = brokers.iter().find(|broker| leads(&broker.node) == Some(true)) {
+            return leader;
         }
         tokio::time::sleep(std::time::Duration::from_millis(10)).await;
     }
 }
 
-/// One thread serves all clients here: whatever blocks it would hold up everything.
+/// With a single worker thread, any blocking call would stall every client.
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn reads_that_hang_hold_up_neither_appends_nor_heartbeats() {
+async fn hung_reads_do_not_block_appends_or_heartbeats() {
     let disk = SimDisk::new();
     let env = Env { disk: Arc::new(disk.clone()), ..headrace_env::real() };
-    let (one, other) = World::start_pair_in(&env).await;
+    let (first, second) = TestBroker::start_pair_in(&env).await;
     let configs = [("retention.ms", "-1"), ("message.timestamp.before.max.ms", "9000000000000")];
-    one.client().await.create_replicated(TOPIC, 1, 2, &configs).await;
-    let worlds = [&one, &other];
-    let world = leader(&worlds).await;
-    let mut producer = world.client().await;
+    first.client().await.create_replicated(TOPIC, 1, 2, &configs).await;
+    let brokers = [&first, &second];
+    let broker = leader(&brokers).await;
+    let mut producer = broker.client().await;
     let long = "x".repeat(TAIL_CACHE_BYTES / 4);
     for n in 0..8 {
         let sent = producer.produce(TOPIC, 0, batch_at(OLD_MS + n, &[&long])).await;
         assert_eq!((sent.error_code, sent.base_offset), (0, n));
     }
 
-    let stuck = Stuck::new(&disk);
-    // More than may read at a time.
+    let hung = HungReads::new(&disk);
+    // Exceed the concurrent read limit.
     let mut fetching: Vec<Client> = Vec::new();
     for _ in 0..12 {
-        let mut client = world.client().await;
+        let mut client = broker.client().await;
         client.send(11, &fetch_request(TOPIC, 0, 0)).await;
         fetching.push(client);
     }
-    let mut asking = (world.client().await, world.client().await, world.client().await);
-    asking.0.send(7, &offsets_at(OLD_MS + 1)).await;
-    asking.1.send(7, &offsets_at(-3)).await;
-    asking.2.send(4, &DescribeLogDirsRequest::default()).await;
+    let mut admins = (broker.client().await, broker.client().await, broker.client().await);
+    admins.0.send(7, &offsets_at(OLD_MS + 1)).await;
+    admins.1.send(7, &offsets_at(-3)).await;
+    admins.2.send(4, &DescribeLogDirsRequest::default()).await;
 
-    // Each of these needs both nodes, a beat from either, and the newest records from memory.
+    // Each iteration needs replication, heartbeats from both nodes and the tail cache.
     for n in 8..40 {
         let sent = producer.produce(TOPIC, 0, batch_at(OLD_MS + n, &["new"])).await;
         assert_eq!((sent.error_code, sent.base_offset), (0, n));
         assert_eq!(values(&producer.fetch(TOPIC, n).await), [(n, "new".to_owned())]);
     }
-    assert!(one.node.is_ready() && other.node.is_ready());
-    assert!(stuck.end(), "the disk had to be mended before anything went on");
+    assert!(first.node.is_ready() && second.node.is_ready());
+    assert!(hung.end(), "no progress was made while disk reads hung");
 
     for mut client in fetching {
         let (_, response) = client.receive::<FetchRequest>(11).await;
         assert_eq!(values(&fetched(response))[0], (0, long.clone()));
     }
-    let found = asking.0.receive::<ListOffsetsRequest>(7).await.1;
-    assert_eq!(found.topics[0].partitions[0].offset, 1);
-    let found = asking.1.receive::<ListOffsetsRequest>(7).await.1;
-    assert!(found.topics[0].partitions[0].offset >= 7);
-    assert_eq!(asking.2.receive::<DescribeLogDirsRequest>(4).await.1.results.len(), 1);
-    one.stop().await;
-    other.stop().await;
+    let listed = admins.0.receive::<ListOffsetsRequest>(7).await.1;
+    assert_eq!(listed.topics[0].partitions[0].offset, 1);
+    let listed = admins.1.receive::<ListOffsetsRequest>(7).await.1;
+    assert!(listed.topics[0].partitions[0].offset >= 7);
+    assert_eq!(admins.2.receive::<DescribeLogDirsRequest>(4).await.1.results.len(), 1);
+    first.stop().await;
+    second.stop().await;
 }

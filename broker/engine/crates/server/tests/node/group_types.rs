@@ -1,10 +1,10 @@
-//! A group id belongs to one type of group, however its first requests interleave.
+//! A group ID belongs to one type of group, however its first requests interleave.
 
 use headrace_wire::messages::*;
 use headrace_wire::{ErrorCode, Str};
 
 use crate::groups::find_coordinator;
-use crate::world::{Client, World, PATIENCE};
+use crate::harness::{Client, TestBroker, TIMEOUT};
 
 #[derive(Clone, Copy, Debug)]
 enum Creator {
@@ -80,8 +80,8 @@ async fn create(client: &mut Client, creator: Creator, group: &str) -> bool {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn exactly_one_of_two_concurrent_creators_wins() {
-    let world = World::start().await;
-    let (mut first, mut second) = (world.client().await, world.client().await);
+    let broker = TestBroker::start().await;
+    let (mut first, mut second) = (broker.client().await, broker.client().await);
     first.create_topic("t", 1, &[]).await;
     find_coordinator(&mut first, "any").await;
     for rival in [Creator::Classic, Creator::Consumer, Creator::OffsetCommit] {
@@ -93,10 +93,10 @@ async fn exactly_one_of_two_concurrent_creators_wins() {
                     create(&mut second, rival, &group)
                 )
             };
-            let (share, other) = tokio::time::timeout(PATIENCE, race).await.expect("an outcome");
+            let (share, other) = tokio::time::timeout(TIMEOUT, race).await.expect("an outcome");
             assert_ne!(share, other, "{group}");
             assert_eq!(create(&mut second, rival, &group).await, other, "{group}, repeated");
         }
     }
-    world.stop().await;
+    broker.stop().await;
 }

@@ -1,4 +1,4 @@
-//! A consumer group of one, from finding its coordinator to deleting it.
+//! The lifecycle of a single-member consumer group.
 
 use std::time::Duration;
 
@@ -6,20 +6,20 @@ use bytes::Bytes;
 use headrace_wire::messages::*;
 use headrace_wire::Str;
 
-use crate::world::{Client, World};
+use crate::harness::{Client, TestBroker};
 
 const GROUP: &str = "g";
 
-/// The coordinator's topic is made on first use: clients ask again until it is there.
+/// Finds the coordinator, retrying while `__consumer_offsets` is being created.
 pub async fn find_coordinator(client: &mut Client, group: &str) -> find_coordinator::Coordinator {
     let request =
         FindCoordinatorRequest { coordinator_keys: vec![Str::from(group)], ..Default::default() };
     for _ in 0..200 {
-        let found = client.call(4, &request).await.coordinators.remove(0);
-        if found.error_code == 0 {
-            return found;
+        let coordinator = client.call(4, &request).await.coordinators.remove(0);
+        if coordinator.error_code == 0 {
+            return coordinator;
         }
-        assert!([14, 15].contains(&found.error_code), "{found:?}");
+        assert!([14, 15].contains(&coordinator.error_code), "{coordinator:?}");
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
     panic!("no coordinator was found");
@@ -50,12 +50,12 @@ async fn join(client: &mut Client) -> JoinGroupResponse {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_group_lives_and_is_deleted() {
-    let world = World::start().await;
-    let mut client = world.client().await;
+async fn group_is_joined_committed_and_deleted() {
+    let broker = TestBroker::start().await;
+    let mut client = broker.client().await;
     client.create_topic("t", 1, &[]).await;
     let coordinator = find_coordinator(&mut client, GROUP).await;
-    assert_eq!(coordinator.port, i32::from(world.address.port()));
+    assert_eq!(coordinator.port, i32::from(broker.address.port()));
     let joined = join(&mut client).await;
     assert_eq!(joined.leader, joined.member_id);
     let sync = SyncGroupRequest {
@@ -120,5 +120,5 @@ async fn a_group_lives_and_is_deleted() {
     assert!(listed.groups.iter().any(|group| &*group.group_id == GROUP));
     let delete = DeleteGroupsRequest { groups_names: vec![Str::from(GROUP)] };
     assert_eq!(client.call(2, &delete).await.results[0].error_code, 0);
-    world.stop().await;
+    broker.stop().await;
 }

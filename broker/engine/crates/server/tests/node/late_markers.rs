@@ -6,23 +6,23 @@ use headrace_wire::messages::*;
 use headrace_wire::{ApiKey, ErrorCode, Request, Str};
 
 use crate::groups::find_coordinator;
+use crate::harness::{fetch_request, fetched, produce_request, produced, TestBroker, TIMEOUT};
 use crate::proxy::Network;
 use crate::transactions::batch_of;
-use crate::world::{fetch_request, fetched, produce_request, produced, World, PATIENCE};
 
 const ID: Str = Str::from_static("id");
-/// Enough of both that some are led by other nodes than the transaction coordinator.
+/// Enough partitions and groups that some are not led by the transaction coordinator's node.
 const PARTITIONS: [i32; 3] = [0, 1, 2];
 const GROUPS: [&str; 3] = ["a", "b", "c"];
 
 /// Sends the request to each node in turn until a response is `accepted`.
 async fn call<Q: Request>(
-    nodes: &[World],
+    nodes: &[TestBroker],
     version: i16,
     request: &Q,
     accepted: impl Fn(&Q::Response) -> bool,
 ) -> Q::Response {
-    let deadline = tokio::time::Instant::now() + PATIENCE;
+    let deadline = tokio::time::Instant::now() + TIMEOUT;
     loop {
         for node in nodes {
             let response = node.client().await.call(version, request).await;
@@ -36,7 +36,7 @@ async fn call<Q: Request>(
 }
 
 /// Writes one record to each partition, and `number` as each group's offset.
-async fn write(nodes: &[World], producer: (i64, i16), number: i32) {
+async fn write(nodes: &[TestBroker], producer: (i64, i16), number: i32) {
     let (producer_id, producer_epoch) = producer;
     let add = AddPartitionsToTxnRequest {
         v3_and_below_transactional_id: ID,
@@ -81,7 +81,7 @@ async fn write(nodes: &[World], producer: (i64, i16), number: i32) {
     }
 }
 
-async fn assert_open_everywhere(nodes: &[World]) {
+async fn assert_open_everywhere(nodes: &[TestBroker]) {
     for partition in PARTITIONS {
         let request = FetchRequest { isolation_level: 1, ..fetch_request("t", partition, 0) };
         let data = fetched(call(nodes, 10, &request, |r| fetched(r.clone()).error_code == 0).await);
@@ -109,7 +109,7 @@ async fn assert_open_everywhere(nodes: &[World]) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_repeated_marker_does_not_end_the_next_transaction() {
     let network = Network::default();
-    let nodes = World::start_three(&network).await;
+    let nodes = TestBroker::start_three(&network).await;
     let mut client = nodes[0].client().await;
     client.create_replicated("t", 3, 3, &[]).await;
     find_coordinator(&mut client, GROUPS[0]).await;
@@ -134,7 +134,7 @@ async fn a_repeated_marker_does_not_end_the_next_transaction() {
         assert!(!markers.is_empty());
         for (receiver, frame) in markers {
             let sender = &nodes[usize::from(receiver == 0)].node;
-            sender.forward(receiver, frame, PATIENCE).await.expect("a response");
+            sender.forward(receiver, frame, TIMEOUT).await.expect("a response");
         }
         assert_open_everywhere(&nodes).await;
     }

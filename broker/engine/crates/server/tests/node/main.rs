@@ -1,12 +1,14 @@
-//! The whole server over a real single-node cluster, spoken to over loopback sockets.
+//! Integration tests of the server on real nodes, over loopback sockets.
 
 mod access;
 mod admin;
-mod cuts;
+mod authorization;
 mod disk;
 mod edges;
 mod group_types;
 mod groups;
+mod harness;
+mod isolation;
 mod late_markers;
 mod operations;
 #[path = "../../../cluster/tests/common/ports.rs"]
@@ -15,13 +17,11 @@ mod ports;
 mod proxy;
 mod quotas;
 mod records;
-mod rights;
 mod schema_validation;
 mod sessions;
 mod share;
-mod slow;
+mod slow_readers;
 mod transactions;
 mod unknown_topics;
 mod versions;
 mod voters;
-mod world;

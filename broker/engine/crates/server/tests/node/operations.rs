@@ -1,9 +1,9 @@
-//! What operators' tools ask for: pages of topics, folders, quorums, leaders, named configurations.
+//! Operational APIs: topic pagination, log directories, quorum, elections and client metrics.
 
 use headrace_wire::messages::*;
 use headrace_wire::Str;
 
-use crate::world::{batch, values, Client, World};
+use crate::harness::{batch, values, Client, TestBroker};
 
 fn page(names: &[&str], limit: i32, from: Option<(&str, i32)>) -> DescribeTopicPartitionsRequest {
     let topic = |name: &&str| describe_topic_partitions::TopicRequest { name: Str::from(*name) };
@@ -17,7 +17,7 @@ fn page(names: &[&str], limit: i32, from: Option<(&str, i32)>) -> DescribeTopicP
     }
 }
 
-/// Names and partitions of a page, and where the next one begins.
+/// A page's topics and its next cursor.
 type Page = (Vec<(String, i16, Vec<i32>)>, Option<(String, i32)>);
 
 async fn read_page(client: &mut Client, request: &DescribeTopicPartitionsRequest) -> Page {
@@ -31,34 +31,34 @@ async fn read_page(client: &mut Client, request: &DescribeTopicPartitionsRequest
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn topics_come_in_pages() {
-    let world = World::start().await;
-    let mut client = world.client().await;
+async fn topic_partitions_are_paginated() {
+    let broker = TestBroker::start().await;
+    let mut client = broker.client().await;
     client.create_topic("a", 3, &[]).await;
     client.create_topic("b", 2, &[]).await;
     let c = &mut client;
     let a = |parts: &[i32]| ("a".to_owned(), 0, parts.to_vec());
     let b = |parts: &[i32]| ("b".to_owned(), 0, parts.to_vec());
-    let at = |name: &str, partition| Some((name.to_owned(), partition));
+    let cursor = |name: &str, partition| Some((name.to_owned(), partition));
     assert_eq!(read_page(c, &page(&[], 9, None)).await, (vec![a(&[0, 1, 2]), b(&[0, 1])], None));
-    assert_eq!(read_page(c, &page(&[], 2, None)).await, (vec![a(&[0, 1])], at("a", 2)));
+    assert_eq!(read_page(c, &page(&[], 2, None)).await, (vec![a(&[0, 1])], cursor("a", 2)));
     assert_eq!(
         read_page(c, &page(&[], 2, Some(("a", 2)))).await,
-        (vec![a(&[2]), b(&[0])], at("b", 1))
+        (vec![a(&[2]), b(&[0])], cursor("b", 1))
     );
-    assert_eq!(read_page(c, &page(&[], 3, None)).await, (vec![a(&[0, 1, 2])], at("b", 0)));
+    assert_eq!(read_page(c, &page(&[], 3, None)).await, (vec![a(&[0, 1, 2])], cursor("b", 0)));
     assert_eq!(read_page(c, &page(&[], 0, Some(("b", 1)))).await, (vec![b(&[1])], None));
     let named = read_page(c, &page(&["nope", "b"], 9, None)).await;
     assert_eq!(named, (vec![b(&[0, 1]), ("nope".to_owned(), 3, vec![])], None));
     let wrong = read_page(c, &page(&["b"], 9, Some(("b", -1)))).await;
     assert_eq!(wrong, (vec![("b".to_owned(), 42, vec![])], None));
-    world.stop().await;
+    broker.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn records_are_deleted_from_a_logs_start() {
-    let world = World::start().await;
-    let mut client = world.client().await;
+async fn delete_records_advances_log_start_offset() {
+    let broker = TestBroker::start().await;
+    let mut client = broker.client().await;
     client.create_topic("t", 1, &[]).await;
     for value in ["a", "b", "c"] {
         assert_eq!(client.produce("t", 0, batch(&[value])).await.error_code, 0);
@@ -79,8 +79,8 @@ async fn records_are_deleted_from_a_logs_start() {
     assert_eq!(delete("t", 0, 2, 5_000).await, (2, 0));
     assert_eq!(delete("t", 0, 1, 5_000).await, (2, 0), "it never goes back");
     assert_eq!(client.fetch("t", 1).await.error_code, 1);
-    let left = client.fetch("t", 2).await;
-    assert_eq!((left.log_start_offset, values(&left)), (2, vec![(2, "c".to_owned())]));
+    let remaining = client.fetch("t", 2).await;
+    assert_eq!((remaining.log_start_offset, values(&remaining)), (2, vec![(2, "c".to_owned())]));
     let earliest = list_offsets::ListOffsetsPartition { timestamp: -2, ..Default::default() };
     let topic = list_offsets::ListOffsetsTopic { name: Str::from("t"), partitions: vec![earliest] };
     let request = ListOffsetsRequest { topics: vec![topic], ..Default::default() };
@@ -97,13 +97,13 @@ async fn records_are_deleted_from_a_logs_start() {
     };
     assert_eq!(client.call(2, &everything).await.topics[0].partitions[0].low_watermark, 3);
     assert_eq!(client.produce("t", 0, batch(&["d"])).await.log_start_offset, 3);
-    world.stop().await;
+    broker.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_data_folder_is_described_and_nothing_moves_elsewhere() {
-    let world = World::start().await;
-    let mut client = world.client().await;
+async fn single_log_dir_is_described_and_cannot_be_changed() {
+    let broker = TestBroker::start().await;
+    let mut client = broker.client().await;
     client.create_topic("t", 2, &[]).await;
     assert_eq!(client.produce("t", 1, batch(&["some bytes"])).await.error_code, 0);
     let all = client.call(5, &DescribeLogDirsRequest { topics: None }).await;
@@ -113,18 +113,18 @@ async fn the_data_folder_is_described_and_nothing_moves_elsewhere() {
     let sizes: Vec<i64> = dir.topics[0].partitions.iter().map(|p| p.partition_size).collect();
     assert_eq!(sizes.len(), 2);
     assert!(sizes.iter().any(|&bytes| bytes > 60), "{sizes:?}");
-    let some = DescribeLogDirsRequest {
+    let selected = DescribeLogDirsRequest {
         topics: Some(vec![describe_log_dirs::DescribableLogDirTopic {
             topic: Str::from("t"),
             partitions: vec![1, 7],
         }]),
     };
-    let some = client.call(4, &some).await;
+    let selected = client.call(4, &selected).await;
     let listed: Vec<i32> =
-        some.results[0].topics[0].partitions.iter().map(|p| p.partition_index).collect();
+        selected.results[0].topics[0].partitions.iter().map(|p| p.partition_index).collect();
     assert_eq!(listed, [1]);
-    let home = dir.log_dir.clone();
-    let mut to = async |path: &str, partition| {
+    let data_dir = dir.log_dir.clone();
+    let mut move_to = async |path: &str, partition| {
         let topic = alter_replica_log_dirs::AlterReplicaLogDirTopic {
             name: Str::from("t"),
             partitions: vec![partition],
@@ -136,25 +136,25 @@ async fn the_data_folder_is_described_and_nothing_moves_elsewhere() {
         let request = AlterReplicaLogDirsRequest { dirs: vec![dir] };
         client.call(2, &request).await.results[0].partitions[0].error_code
     };
-    assert_eq!(to("/nowhere", 0).await, 57);
-    assert_eq!(to(&home, 0).await, 0);
-    assert_eq!(to(&home, 5).await, 3);
-    world.stop().await;
+    assert_eq!(move_to("/nowhere", 0).await, 57);
+    assert_eq!(move_to(&data_dir, 0).await, 0);
+    assert_eq!(move_to(&data_dir, 5).await, 3);
+    broker.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_controllers_quorum_is_described() {
-    let world = World::start().await;
-    let mut client = world.client().await;
-    let ask = |topic: &str, partition_index| DescribeQuorumRequest {
+    let broker = TestBroker::start().await;
+    let mut client = broker.client().await;
+    let request = |topic: &str, partition_index| DescribeQuorumRequest {
         topics: vec![describe_quorum::TopicData {
             topic_name: Str::from(topic),
             partitions: vec![describe_quorum::PartitionData { partition_index }],
         }],
     };
-    let response = client.call(2, &ask("__cluster_metadata", 0)).await;
+    let response = client.call(2, &request("__cluster_metadata", 0)).await;
     let quorum = &response.topics[0].partitions[0];
-    let node = world.node.node_id().expect("ready");
+    let node = broker.node.node_id().expect("ready");
     assert_eq!((response.error_code, quorum.error_code, quorum.leader_id), (0, 0, node));
     assert_eq!((quorum.current_voters.len(), quorum.observers.len()), (1, 0));
     let voter = &quorum.current_voters[0];
@@ -162,16 +162,16 @@ async fn the_controllers_quorum_is_described() {
     assert!(voter.log_end_offset >= quorum.high_watermark && quorum.high_watermark > 0);
     assert!(voter.last_fetch_timestamp > 0);
     assert_eq!(response.nodes[0].node_id, node);
-    for other in [ask("t", 0), ask("__cluster_metadata", 1)] {
+    for other in [request("t", 0), request("__cluster_metadata", 1)] {
         assert_eq!(client.call(2, &other).await.topics[0].partitions[0].error_code, 3);
     }
-    world.stop().await;
+    broker.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn leaders_nodes_and_features_are_asked_for_in_vain_where_kafka_refuses() {
-    let world = World::start().await;
-    let mut client = world.client().await;
+async fn election_unregister_and_feature_errors_match_kafka() {
+    let broker = TestBroker::start().await;
+    let mut client = broker.client().await;
     client.create_topic("t", 1, &[]).await;
     let elect = |election_type, partition| ElectLeadersRequest {
         election_type,
@@ -191,8 +191,8 @@ async fn leaders_nodes_and_features_are_asked_for_in_vain_where_kafka_refuses() 
     let all = ElectLeadersRequest { topic_partitions: None, ..elect(0, 0) };
     assert!(client.call(2, &all).await.replica_election_results.is_empty());
 
-    let own = world.node.node_id().expect("ready");
-    let alive = client.call(0, &UnregisterBrokerRequest { broker_id: own }).await;
+    let node_id = broker.node.node_id().expect("ready");
+    let alive = client.call(0, &UnregisterBrokerRequest { broker_id: node_id }).await;
     assert_eq!(alive.error_code, 42);
     let unknown = client.call(0, &UnregisterBrokerRequest { broker_id: 77 }).await;
     assert_eq!(unknown.error_code, 102);
@@ -207,19 +207,19 @@ async fn leaders_nodes_and_features_are_asked_for_in_vain_where_kafka_refuses() 
         ..Default::default()
     };
     assert_eq!(client.call(2, &update("metadata.version", 20)).await.error_code, 95);
-    let level = i16::try_from(world.node.image().feature_level()).expect("small");
+    let level = i16::try_from(broker.node.image().feature_level()).expect("small");
     assert_eq!(client.call(2, &update("headrace.version", level)).await.error_code, 0);
     let response = client.call(1, &update("headrace.version", level)).await;
     assert_eq!((response.error_code, response.results[0].error_code), (0, 0));
     let response = client.call(1, &update("headrace.version", 99)).await;
     assert_eq!((response.error_code, response.results.len()), (95, 0));
-    world.stop().await;
+    broker.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn groups_and_client_metrics_have_configurations() {
-    let world = World::start().await;
-    let mut client = world.client().await;
+    let broker = TestBroker::start().await;
+    let mut client = broker.client().await;
     let c = &mut client;
     let mut alter = async |kind, name: &str, key: &str, value: &str| {
         let config = incremental_alter_configs::AlterableConfig {
@@ -270,19 +270,19 @@ async fn groups_and_client_metrics_have_configurations() {
     let list = |types: &[i8]| ListConfigResourcesRequest { resource_types: types.to_vec() };
     let names = |response: ListConfigResourcesResponse| -> Vec<(i8, String)> {
         let all = response.config_resources.iter();
-        all.map(|one| (one.resource_type, one.resource_name.to_string())).collect()
+        all.map(|resource| (resource.resource_type, resource.resource_name.to_string())).collect()
     };
     assert_eq!(names(client.call(0, &list(&[])).await), [(16, "m".to_owned())]);
     assert_eq!(names(client.call(1, &list(&[32])).await), [(32, "g".to_owned())]);
     assert_eq!(names(client.call(1, &list(&[])).await).len(), 3, "a broker too");
     assert_eq!(client.call(1, &list(&[99])).await.error_code, 35);
-    world.stop().await;
+    broker.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn clients_push_the_metrics_that_the_cluster_subscribes_to() {
-    let world = World::start().await;
-    let mut client = world.client().await;
+    let broker = TestBroker::start().await;
+    let mut client = broker.client().await;
     let hello = ApiVersionsRequest {
         client_software_name: Str::from("tester"),
         client_software_version: Str::from("2.0"),
@@ -308,18 +308,18 @@ async fn clients_push_the_metrics_that_the_cluster_subscribes_to() {
     assert_eq!(client.call(1, &request).await.responses[0].error_code, 0);
     let named = client.call(0, &ApiVersionsRequest::default()).await;
     assert_eq!(named.api_keys.iter().filter(|k| (71..=72).contains(&k.api_key)).count(), 2);
-    let told = client.call(0, &GetTelemetrySubscriptionsRequest::default()).await;
-    assert_eq!((told.error_code, told.push_interval_ms), (0, 100));
-    assert_eq!(told.requested_metrics, [Str::from("org.apache")]);
-    assert!(!told.client_instance_id.is_nil() && told.telemetry_max_bytes > 0);
+    let subscription = client.call(0, &GetTelemetrySubscriptionsRequest::default()).await;
+    assert_eq!((subscription.error_code, subscription.push_interval_ms), (0, 100));
+    assert_eq!(subscription.requested_metrics, [Str::from("org.apache")]);
+    assert!(!subscription.client_instance_id.is_nil() && subscription.telemetry_max_bytes > 0);
     let push = |subscription_id, compression_type, bytes| PushTelemetryRequest {
-        client_instance_id: told.client_instance_id,
+        client_instance_id: subscription.client_instance_id,
         subscription_id,
         compression_type,
         terminating: bytes == 0,
         metrics: vec![1; bytes].into(),
     };
-    let id = told.subscription_id;
+    let id = subscription.subscription_id;
     assert_eq!(client.call(0, &push(id, 4, 30)).await.error_code, 0);
     let wait = || tokio::time::sleep(std::time::Duration::from_millis(110));
     for (request, expected) in [
@@ -333,11 +333,11 @@ async fn clients_push_the_metrics_that_the_cluster_subscribes_to() {
         assert_eq!(client.call(0, &request).await.error_code, expected);
     }
     assert_eq!(client.call(0, &PushTelemetryRequest::default()).await.error_code, 42);
-    let text = world.server.metrics_text();
+    let text = broker.server.metrics_text();
     assert!(text.contains("headrace_kafka_client_telemetry_bytes_total 30"), "{text}");
-    // a client of another name is asked for nothing
-    let mut other = world.client().await;
-    let told = other.call(0, &GetTelemetrySubscriptionsRequest::default()).await;
-    assert!(told.requested_metrics.is_empty());
-    world.stop().await;
+    // A client that matches no subscription gets an empty metric list.
+    let mut other = broker.client().await;
+    let subscription = other.call(0, &GetTelemetrySubscriptionsRequest::default()).await;
+    assert!(subscription.requested_metrics.is_empty());
+    broker.stop().await;
 }

@@ -12,12 +12,12 @@ use headrace_wire::messages::{
 use headrace_wire::records::{recompress, BatchBuilder};
 use headrace_wire::Str;
 
-use crate::world::*;
+use crate::harness::*;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_produced_is_fetched() {
-    let world = World::start().await;
-    let mut client = world.client().await;
+async fn produced_records_are_fetched() {
+    let broker = TestBroker::start().await;
+    let mut client = broker.client().await;
     client.create_topic("t", 2, &[]).await;
     let first = client.produce("t", 0, batch(&["a", "b"])).await;
     let second = client.produce("t", 0, batch(&["c"])).await;
@@ -25,24 +25,24 @@ async fn what_is_produced_is_fetched() {
     assert_eq!((second.error_code, second.base_offset, second.log_start_offset), (0, 2, 0));
     let data = client.fetch("t", 0).await;
     assert_eq!((data.error_code, data.high_watermark, data.last_stable_offset), (0, 3, 3));
-    let expected = [(0, "a"), (1, "b"), (2, "c")].map(|(at, v)| (at, v.to_owned()));
+    let expected = [(0, "a"), (1, "b"), (2, "c")].map(|(offset, v)| (offset, v.to_owned()));
     assert_eq!(values(&data), expected);
-    // from within a batch the whole batch comes; clients skip
+    // An offset inside a batch returns the whole batch; clients skip the earlier records.
     assert_eq!(values(&client.fetch("t", 1).await)[0].0, 0);
     assert_eq!(values(&client.fetch("t", 2).await), expected[2..]);
-    assert!(values(&client.fetch("t", 3).await).is_empty(), "the end is no error");
+    assert!(values(&client.fetch("t", 3).await).is_empty(), "the log end offset is in range");
     assert_eq!(client.fetch("t", 4).await.error_code, 1);
     assert_eq!(client.fetch("t", -1).await.error_code, 1);
     assert_eq!(client.fetch("nope", 0).await.error_code, 3);
     let wrong = client.call(11, &fetch_request("t", 9, 0)).await;
     assert_eq!(fetched(wrong).error_code, 3);
-    world.stop().await;
+    broker.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn pipelined_requests_keep_their_order() {
-    let world = World::start().await;
-    let mut client = world.client().await;
+    let broker = TestBroker::start().await;
+    let mut client = broker.client().await;
     client.create_topic("t", 1, &[]).await;
     const REQUESTS: i64 = 500;
     let mut sent = Vec::new();
@@ -57,14 +57,14 @@ async fn pipelined_requests_keep_their_order() {
         assert_eq!(partition.base_offset, n);
     }
     let data = client.fetch("t", 0).await;
-    assert!(values(&data).iter().all(|(at, value)| at.to_string() == *value));
-    world.stop().await;
+    assert!(values(&data).iter().all(|(offset, value)| offset.to_string() == *value));
+    broker.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn bad_batches_are_refused_with_their_code() {
-    let world = World::start().await;
-    let mut client = world.client().await;
+async fn invalid_batches_are_rejected() {
+    let broker = TestBroker::start().await;
+    let mut client = broker.client().await;
     client.create_topic("t", 1, &[("max.message.bytes", "2000")]).await;
     let flipped = {
         let mut bytes = batch(&["value"]).to_vec();
@@ -75,7 +75,7 @@ async fn bad_batches_are_refused_with_their_code() {
     let two = Bytes::from([batch(&["a"]), batch(&["b"])].concat());
     let mut transactional = BatchBuilder::new().producer(1, 0, 0).transactional();
     transactional.push(0, None, Some(b"v"), &[]);
-    for (what, bytes, code) in [
+    for (case, bytes, code) in [
         ("flipped bit", flipped, 2),
         ("too large", batch(&[&long]), 10),
         ("no batch", Bytes::new(), 87),
@@ -84,39 +84,39 @@ async fn bad_batches_are_refused_with_their_code() {
         ("transactional", transactional.build().expect("a record"), 53),
         ("far future", batch_at(4_102_444_800_000, &["a"]), 32),
     ] {
-        let answer = client.produce("t", 0, bytes).await;
-        assert_eq!(answer.error_code, code, "{what}: {answer:?}");
-        assert!(answer.error_message.is_some(), "{what} has a message");
+        let response = client.produce("t", 0, bytes).await;
+        assert_eq!(response.error_code, code, "{case}: {response:?}");
+        assert!(response.error_message.is_some(), "{case} has a message");
     }
     assert_eq!(client.produce("t", 7, batch(&["a"])).await.error_code, 3);
     assert_eq!(client.produce("nope", 0, batch(&["a"])).await.error_code, 3);
     let odd_acks = client.call(9, &produce_request("t", 0, batch(&["a"]), 2)).await;
     assert_eq!(produced(&odd_acks).error_code, 21);
     assert_eq!(client.fetch("t", 0).await.high_watermark, 0, "nothing of it was appended");
-    world.stop().await;
+    broker.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn acks_zero_has_no_answer_and_acks_one_has() {
-    let world = World::start().await;
-    let mut client = world.client().await;
+async fn only_acks_zero_omits_the_response() {
+    let broker = TestBroker::start().await;
+    let mut client = broker.client().await;
     client.create_topic("t", 1, &[]).await;
     client.send(9, &produce_request("t", 0, batch(&["silent"]), 0)).await;
-    let loud = client.call(9, &produce_request("t", 0, batch(&["loud"]), 1)).await;
-    assert_eq!((produced(&loud).error_code, produced(&loud).base_offset), (0, 1));
+    let acked = client.call(9, &produce_request("t", 0, batch(&["loud"]), 1)).await;
+    assert_eq!((produced(&acked).error_code, produced(&acked).base_offset), (0, 1));
     let mut request = fetch_request("t", 0, 0);
     (request.max_wait_ms, request.min_bytes) = (10_000, 100);
     assert_eq!(values(&fetched(client.call(11, &request).await)).len(), 2);
-    // a failure that cannot be answered closes the connection
+    // With acks=0, an error closes the connection.
     client.send(9, &produce_request("nope", 0, batch(&["x"]), 0)).await;
     assert!(client.receive_bytes().await.is_none());
-    world.stop().await;
+    broker.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_idempotent_batch_is_appended_once() {
-    let world = World::start().await;
-    let mut client = world.client().await;
+    let broker = TestBroker::start().await;
+    let mut client = broker.client().await;
     client.create_topic("t", 1, &[]).await;
     let numbered = |sequence| {
         let mut builder = BatchBuilder::new().producer(77, 0, sequence);
@@ -125,26 +125,26 @@ async fn an_idempotent_batch_is_appended_once() {
     };
     assert_eq!(client.produce("t", 0, numbered(0)).await.base_offset, 0);
     assert_eq!(client.produce("t", 0, numbered(1)).await.base_offset, 1);
-    let again = client.produce("t", 0, numbered(0)).await;
-    assert_eq!((again.error_code, again.base_offset), (0, 0), "the old answer");
+    let duplicate = client.produce("t", 0, numbered(0)).await;
+    assert_eq!((duplicate.error_code, duplicate.base_offset), (0, 0), "the original offset");
     assert_eq!(client.produce("t", 0, numbered(5)).await.error_code, 45);
     assert_eq!(client.fetch("t", 0).await.high_watermark, 2);
-    world.stop().await;
+    broker.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_long_poll_wakes_when_records_come_and_ends_in_time() {
-    let world = World::start().await;
-    let mut consumer = world.client().await;
-    let mut producer = world.client().await;
+async fn long_poll_ends_on_new_records_or_timeout() {
+    let broker = TestBroker::start().await;
+    let mut consumer = broker.client().await;
+    let mut producer = broker.client().await;
     producer.create_topic("t", 1, &[]).await;
     let mut request = fetch_request("t", 0, 0);
     request.max_wait_ms = 300;
-    let begun = Instant::now();
+    let started = Instant::now();
     assert!(values(&fetched(consumer.call(11, &request).await)).is_empty());
-    assert!(begun.elapsed() >= Duration::from_millis(290));
+    assert!(started.elapsed() >= Duration::from_millis(290));
 
-    // longer than anybody waits here
+    // Longer than the test's timeout.
     request.max_wait_ms = 600_000;
     consumer.send(11, &request).await;
     tokio::time::sleep(Duration::from_millis(100)).await;
@@ -154,18 +154,18 @@ async fn a_long_poll_wakes_when_records_come_and_ends_in_time() {
         tokio::time::timeout(Duration::from_secs(60), response).await.expect("wakes");
     assert_eq!(values(&fetched(response)), [(0, "wake".to_owned())]);
 
-    // below min_bytes it goes on waiting, then answers with what there is
+    // Below `min_bytes`, the fetch waits until its deadline and returns the available records.
     (request.min_bytes, request.max_wait_ms) = (1 << 20, 400);
-    let begun = Instant::now();
+    let started = Instant::now();
     assert_eq!(values(&fetched(consumer.call(11, &request).await)).len(), 1);
-    assert!(begun.elapsed() >= Duration::from_millis(390));
-    world.stop().await;
+    assert!(started.elapsed() >= Duration::from_millis(390));
+    broker.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn sizes_are_honoured_but_the_first_batch_always_comes() {
-    let world = World::start().await;
-    let mut client = world.client().await;
+async fn size_limits_apply_except_to_first_batch() {
+    let broker = TestBroker::start().await;
+    let mut client = broker.client().await;
     client.create_topic("t", 2, &[]).await;
     let large = "x".repeat(10_000);
     for partition in [0, 1] {
@@ -173,13 +173,13 @@ async fn sizes_are_honoured_but_the_first_batch_always_comes() {
             client.produce("t", partition, batch(&[&large])).await;
         }
     }
-    let ask = |partition| fetch::FetchPartition {
+    let fetch_partition = |partition| fetch::FetchPartition {
         partition,
         partition_max_bytes: 1,
         ..Default::default()
     };
     let mut request = fetch_request("t", 0, 0);
-    request.topics[0].partitions = vec![ask(0), ask(1)];
+    request.topics[0].partitions = vec![fetch_partition(0), fetch_partition(1)];
     request.max_bytes = 1;
     let response = client.call(11, &request).await;
     let counts: Vec<usize> =
@@ -193,15 +193,14 @@ async fn sizes_are_honoured_but_the_first_batch_always_comes() {
     let counts: Vec<usize> =
         response.responses[0].partitions.iter().map(|data| values(data).len()).collect();
     assert_eq!(counts, [2, 0]);
-    world.stop().await;
+    broker.stop().await;
 }
 
-/// `min_bytes` that the next batch would exceed the limits for: no more can come, however long the
-/// reader waits.
+/// If the next batch would exceed the size limits, waiting cannot reach `min_bytes`.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_full_answer_waits_for_nothing() {
-    let world = World::start().await;
-    let mut client = world.client().await;
+async fn full_response_does_not_wait_for_min_bytes() {
+    let broker = TestBroker::start().await;
+    let mut client = broker.client().await;
     client.create_topic("t", 2, &[]).await;
     let large = "x".repeat(10_000);
     for partition in [0, 0, 0, 1] {
@@ -210,23 +209,23 @@ async fn a_full_answer_waits_for_nothing() {
     let counts = |response: FetchResponse| -> Vec<usize> {
         response.responses[0].partitions.iter().map(|data| values(data).len()).collect()
     };
-    let ask = |partition, partition_max_bytes| fetch::FetchPartition {
+    let fetch_partition = |partition, partition_max_bytes| fetch::FetchPartition {
         partition,
         partition_max_bytes,
         ..Default::default()
     };
     let mut request = fetch_request("t", 0, 0);
     (request.min_bytes, request.max_wait_ms) = (25_000, 600_000);
-    request.topics[0].partitions = vec![ask(0, 25_000)];
+    request.topics[0].partitions = vec![fetch_partition(0, 25_000)];
     assert_eq!(counts(client.call(11, &request).await), [2], "the partition's limit");
     request.max_bytes = 25_000;
-    request.topics[0].partitions = vec![ask(0, 1 << 20)];
+    request.topics[0].partitions = vec![fetch_partition(0, 1 << 20)];
     assert_eq!(counts(client.call(11, &request).await), [2], "the request's limit");
-    request.topics[0].partitions = vec![ask(1, 1 << 20), ask(0, 1 << 20)];
-    assert_eq!(counts(client.call(11, &request).await), [1, 1], "what is left of it");
+    request.topics[0].partitions = vec![fetch_partition(1, 1 << 20), fetch_partition(0, 1 << 20)];
+    assert_eq!(counts(client.call(11, &request).await), [1, 1], "the remaining limit");
     request.min_bytes = 1 << 20;
     assert_eq!(counts(client.call(11, &request).await), [1, 1], "more than the limit");
-    world.stop().await;
+    broker.stop().await;
 }
 
 async fn list(client: &mut Client, version: i16, timestamp: i64) -> (i16, i64, i64) {
@@ -244,14 +243,14 @@ async fn list_in(
     let topic = list_offsets::ListOffsetsTopic { name: Str::from(topic), partitions };
     let request = ListOffsetsRequest { topics: vec![topic], ..Default::default() };
     let response = client.call(version, &request).await;
-    let found = &response.topics[0].partitions[0];
-    (found.error_code, found.offset, found.timestamp)
+    let listed = &response.topics[0].partitions[0];
+    (listed.error_code, listed.offset, listed.timestamp)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn offsets_are_found_by_time() {
-    let world = World::start().await;
-    let mut client = world.client().await;
+    let broker = TestBroker::start().await;
+    let mut client = broker.client().await;
     client.create_topic("t", 1, &[]).await;
     let now = headrace_env::real().clock.now_ms() - 10_000;
     assert_eq!(list(&mut client, 7, -1).await, (0, 0, -1));
@@ -270,19 +269,19 @@ async fn offsets_are_found_by_time() {
         (now + 1_001, 4, now + 1_001),
         (now + 1_002, -1, -1),
     ] {
-        let found = list(&mut client, 8, timestamp).await;
-        assert_eq!(found, (0, offset, time), "for {timestamp}");
+        let listed = list(&mut client, 8, timestamp).await;
+        assert_eq!(listed, (0, offset, time), "for {timestamp}");
     }
-    world.stop().await;
+    broker.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_topic_stores_batches_in_its_own_compression() {
-    let world = World::start().await;
-    let mut client = world.client().await;
+    let broker = TestBroker::start().await;
+    let mut client = broker.client().await;
     let sent = |now| {
         let plain = batch_at(now, &["a", "b", "c"]);
-        let header = BatchHeader::parse(&plain).expect("sound");
+        let header = BatchHeader::parse(&plain).expect("valid");
         let gzip = Compression { codec: Codec::Gzip, level: -1 };
         recompress(&header, &plain, gzip, 10_000).expect("small")
     };
@@ -299,25 +298,25 @@ async fn a_topic_stores_batches_in_its_own_compression() {
         assert_eq!(client.produce(name, 0, sent(now)).await.error_code, 0, "{name}");
         let data = client.fetch(name, 0).await;
         let stored = data.records.clone().expect("records").into_bytes();
-        let header = BatchHeader::parse(&stored).expect("sound");
+        let header = BatchHeader::parse(&stored).expect("valid");
         header.verify_crc(&stored).expect("sealed");
         assert_eq!(header.compression(), codec.id(), "{name}");
         assert_eq!(values(&data), [(0, "a"), (1, "b"), (2, "c")].map(|(n, v)| (n, v.to_owned())));
     }
-    // compressed records are found by their own time, or by that of their append
+    // Compressed records are looked up by create time or log append time.
     assert_eq!(list_in("zstd", &mut client, 7, now + 1).await, (0, 1, now + 1));
     let stamped = [("compression.type", "zstd"), ("message.timestamp.type", "LogAppendTime")];
     client.create_topic("stamped", 1, &stamped).await;
     client.produce("stamped", 0, sent(now)).await;
     let (error, offset, time) = list_in("stamped", &mut client, 7, now + 1).await;
     assert!((error, offset) == (0, 0) && time >= now + 10_000, "{error} {offset} {time}");
-    world.stop().await;
+    broker.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn special_timestamps_belong_to_the_versions_that_know_them() {
-    let world = World::start().await;
-    let mut client = world.client().await;
+async fn sentinel_timestamps_require_their_version() {
+    let broker = TestBroker::start().await;
+    let mut client = broker.client().await;
     client.create_topic("t", 1, &[]).await;
     for (timestamp, first) in [(-3, 7), (-4, 8), (-5, 9), (-6, 11)] {
         assert_eq!(list(&mut client, first - 1, timestamp).await.0, 35, "for {timestamp}");
@@ -330,13 +329,13 @@ async fn special_timestamps_belong_to_the_versions_that_know_them() {
     let response = client.call(11, &request).await;
     let codes: Vec<i16> = response.topics[0].partitions.iter().map(|p| p.error_code).collect();
     assert_eq!(codes, [42, 42]);
-    world.stop().await;
+    broker.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn epochs_fence_and_have_ends() {
-    let world = World::start().await;
-    let mut client = world.client().await;
+async fn mismatched_leader_epoch_is_rejected() {
+    let broker = TestBroker::start().await;
+    let mut client = broker.client().await;
     client.create_topic("t", 1, &[]).await;
     client.produce("t", 0, batch(&["a", "b"])).await;
     let mut ends = Vec::new();
@@ -364,13 +363,13 @@ async fn epochs_fence_and_have_ends() {
     assert_eq!(fetched(client.call(11, &ahead).await).error_code, 75);
     ahead.topics[0].partitions[0].current_leader_epoch = 0;
     assert_eq!(fetched(client.call(11, &ahead).await).error_code, 74);
-    world.stop().await;
+    broker.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn topics_go_by_id_in_new_versions() {
-    let world = World::start().await;
-    let mut client = world.client().await;
+async fn new_versions_use_topic_ids() {
+    let broker = TestBroker::start().await;
+    let mut client = broker.client().await;
     client.create_topic("t", 1, &[]).await;
     let id = topic_id(&mut client, "t").await;
     let by_id = |topic_id| {
@@ -380,12 +379,12 @@ async fn topics_go_by_id_in_new_versions() {
         ProduceRequest { acks: -1, timeout_ms: 5_000, topic_data: vec![data], ..Default::default() }
     };
     assert_eq!(produced(&client.call(13, &by_id(id)).await).error_code, 0);
-    let stranger = uuid::Uuid::from_u128(5);
-    assert_eq!(produced(&client.call(13, &by_id(stranger)).await).error_code, 100);
+    let unknown_id = uuid::Uuid::from_u128(5);
+    assert_eq!(produced(&client.call(13, &by_id(unknown_id)).await).error_code, 100);
     let mut request = fetch_request("", 0, 0);
     request.topics[0].topic_id = id;
     assert_eq!(values(&fetched(client.call(18, &request).await)).len(), 1);
-    request.topics[0].topic_id = stranger;
+    request.topics[0].topic_id = unknown_id;
     assert_eq!(fetched(client.call(18, &request).await).error_code, 100);
-    world.stop().await;
+    broker.stop().await;
 }

@@ -9,17 +9,17 @@ use headrace_wire::messages::ProduceRequest;
 use headrace_wire::records::BatchBuilder;
 use headrace_wire::ErrorCode;
 
-use crate::world::{batch, produce_request, Client, World};
+use crate::harness::{batch, produce_request, Client, TestBroker};
 
-async fn start() -> (World, Client) {
-    let world = World::start().await;
-    let mut client = world.client().await;
+async fn start() -> (TestBroker, Client) {
+    let broker = TestBroker::start().await;
+    let mut client = broker.client().await;
     client.create_topic("plain", 1, &[]).await;
     client.create_topic("checked", 1, &[("confluent.value.schema.validation", "true")]).await;
-    (world, client)
+    (broker, client)
 }
 
-/// One record for each schema id and payload; `None` is a tombstone.
+/// Returns one record for each schema ID and payload; `None` is a tombstone.
 fn batch_of(values: impl IntoIterator<Item = Option<(i32, Vec<u8>)>>) -> Bytes {
     let (mut builder, now_ms) = (BatchBuilder::new(), headrace_env::real().clock.now_ms());
     for value in values {
@@ -29,17 +29,17 @@ fn batch_of(values: impl IntoIterator<Item = Option<(i32, Vec<u8>)>>) -> Bytes {
     builder.build().expect("records")
 }
 
-async fn answer(world: &World, verdict: Verdict) {
-    let registry = world.server.schemas();
-    let question = registry.question().await;
+async fn resolve_lookup(broker: &TestBroker, verdict: Verdict) {
+    let registry = broker.server.schemas();
+    let lookup = registry.question().await;
     // Gives later requests the chance to overtake.
     tokio::time::sleep(Duration::from_millis(50)).await;
-    registry.answer(question, verdict);
+    registry.answer(lookup, verdict);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_request_overtakes_one_that_waits_for_the_registry() {
-    let (world, mut client) = start().await;
+    let (broker, mut client) = start().await;
     let mut next_offset = 0;
     for new_schema in 1..=3 {
         let pipelined = [Some(new_schema), None, Some(1), Some(new_schema)];
@@ -49,7 +49,7 @@ async fn no_request_overtakes_one_that_waits_for_the_registry() {
             request.topic_data.extend(produce_request("checked", 0, checked, -1).topic_data);
             client.send(9, &request).await;
         }
-        answer(&world, Verdict::All(true)).await;
+        resolve_lookup(&broker, Verdict::All(true)).await;
         for schema in pipelined {
             for topic in client.receive::<ProduceRequest>(9).await.1.responses {
                 assert_eq!(topic.partition_responses[0].base_offset, next_offset, "{schema:?}");
@@ -57,24 +57,26 @@ async fn no_request_overtakes_one_that_waits_for_the_registry() {
             next_offset += 1;
         }
     }
-    world.stop().await;
+    broker.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_verdict_is_cached_until_schemas_are_deleted() {
-    let (world, mut client) = start().await;
+    let (broker, mut client) = start().await;
     // The second and the first message of a Protobuf file.
     let records = || batch_of([Some((7, vec![2, 2])), Some((7, vec![0]))]);
-    let (first, ()) =
-        tokio::join!(client.produce("checked", 0, records()), answer(&world, Verdict::All(true)));
+    let (first, ()) = tokio::join!(
+        client.produce("checked", 0, records()),
+        resolve_lookup(&broker, Verdict::All(true))
+    );
     assert_eq!(first.error_code, 0);
     assert_eq!(client.produce("checked", 0, records()).await.error_code, 0);
     for (verdict, culprit) in [(Verdict::Messages(vec![vec![1]]), 1), (Verdict::All(false), 0)] {
-        world.server.schemas().forget_answers();
-        let (refused, ()) =
-            tokio::join!(client.produce("checked", 0, records()), answer(&world, verdict));
-        assert_eq!(refused.error_code, ErrorCode::InvalidRecord.code());
-        assert_eq!(refused.record_errors[0].batch_index, culprit);
+        broker.server.schemas().forget_answers();
+        let (rejected, ()) =
+            tokio::join!(client.produce("checked", 0, records()), resolve_lookup(&broker, verdict));
+        assert_eq!(rejected.error_code, ErrorCode::InvalidRecord.code());
+        assert_eq!(rejected.record_errors[0].batch_index, culprit);
     }
-    world.stop().await;
+    broker.stop().await;
 }

@@ -1,4 +1,4 @@
-//! A share group over one node: fetch, acknowledge, give back, read again.
+//! Share groups on one node: fetch, acknowledge, release and redelivery.
 
 use std::time::Duration;
 
@@ -7,11 +7,11 @@ use headrace_wire::records::read_all;
 use headrace_wire::{ErrorCode, Str};
 use uuid::Uuid;
 
-use crate::world::{batch, topic_id, Client, World};
+use crate::harness::{batch, topic_id, Client, TestBroker};
 
 const GROUP: &str = "shared";
 
-/// Joins the group; its coordinator's topic is made on first use.
+/// Joins the group, retrying while `__consumer_offsets` is being created.
 pub async fn join(client: &mut Client, member: &str) {
     let find =
         FindCoordinatorRequest { coordinator_keys: vec![Str::from(GROUP)], ..Default::default() };
@@ -25,7 +25,10 @@ pub async fn join(client: &mut Client, member: &str) {
         client.call(6, &find).await;
         let response = client.call(1, &heartbeat).await;
         if response.error_code == 0 {
-            assert_eq!(response.assignment.expect("one").topic_partitions[0].partitions, [0]);
+            assert_eq!(
+                response.assignment.expect("an assignment").topic_partitions[0].partitions,
+                [0]
+            );
             return;
         }
         assert!([14, 15, 16].contains(&response.error_code), "{response:?}");
@@ -66,15 +69,15 @@ pub fn request(
     }
 }
 
-/// What a fetch brings: first and last offset and delivery count of each range.
+/// Returns the first offset, last offset and delivery count of each acquired range.
 pub async fn fetch(client: &mut Client, request: &ShareFetchRequest) -> Vec<(i64, i64, i16)> {
     let response = client.call(2, request).await;
     assert_eq!(response.error_code, 0, "{response:?}");
     let Some(topic) = response.responses.into_iter().next() else { return Vec::new() };
-    let partition = topic.partitions.into_iter().next().expect("the one that was asked for");
+    let partition = topic.partitions.into_iter().next().expect("the requested partition");
     assert_eq!((partition.error_code, partition.acknowledge_error_code), (0, 0), "{partition:?}");
     let offsets: Vec<i64> = read_all(partition.records.into_bytes())
-        .expect("sound records")
+        .expect("valid records")
         .iter()
         .map(|record| record.offset)
         .collect();
@@ -88,33 +91,33 @@ pub async fn fetch(client: &mut Client, request: &ShareFetchRequest) -> Vec<(i64
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn records_are_shared_and_come_again() {
-    let world = World::start().await;
-    let (mut a, mut b) = (world.client().await, world.client().await);
+async fn records_are_distributed_and_redelivered() {
+    let broker = TestBroker::start().await;
+    let (mut a, mut b) = (broker.client().await, broker.client().await);
     a.create_topic("t", 1, &[]).await;
     let id = topic_id(&mut a, "t").await;
     join(&mut a, "a").await;
     assert_eq!(fetch(&mut a, &request("a", id, 0, &[])).await, [], "latest: nothing yet");
     a.produce("t", 0, batch(&["0", "1", "2", "3"])).await;
     a.produce("t", 0, batch(&["4", "5"])).await;
-    let mut some = request("a", id, 1, &[]);
-    some.max_records = 2;
-    assert_eq!(fetch(&mut a, &some).await, [(0, 3, 1)], "the whole first batch");
-    assert_eq!(fetch(&mut b, &request("b", id, 0, &[])).await, [(4, 5, 1)], "what is left");
+    let mut limited = request("a", id, 1, &[]);
+    limited.max_records = 2;
+    assert_eq!(fetch(&mut a, &limited).await, [(0, 3, 1)], "the whole first batch");
+    assert_eq!(fetch(&mut b, &request("b", id, 0, &[])).await, [(4, 5, 1)], "the rest");
     let stale = a.call(2, &request("a", id, 1, &[])).await;
     assert_eq!(stale.error_code, ErrorCode::InvalidShareSessionEpoch.code());
-    // accepts one, gives two back, keeps one
-    let said = [(0, 0, 1), (1, 2, 2)];
-    assert_eq!(fetch(&mut a, &request("a", id, 2, &said)).await, [(1, 2, 2)]);
-    // b is gone without a word: its records are free at once
+    // Accept one record, release two and keep one.
+    let acks = [(0, 0, 1), (1, 2, 2)];
+    assert_eq!(fetch(&mut a, &request("a", id, 2, &acks)).await, [(1, 2, 2)]);
+    // Disconnecting releases b's records immediately.
     drop(b);
     let mut wait = request("a", id, 3, &[]);
     wait.max_wait_ms = 20_000;
     assert_eq!(fetch(&mut a, &wait).await, [(4, 5, 2)]);
     let late = request("a", id, 4, &[(0, 1, 1)]);
-    let refused = a.call(2, &late).await;
-    let code = refused.responses[0].partitions[0].acknowledge_error_code;
-    assert_eq!(code, 0, "before the window nobody minds");
+    let rejected = a.call(2, &late).await;
+    let code = rejected.responses[0].partitions[0].acknowledge_error_code;
+    assert_eq!(code, 0, "offsets below the window are ignored");
     let close = ShareAcknowledgeRequest {
         group_id: Some(Str::from(GROUP)),
         member_id: Some(Str::from("a")),
@@ -134,17 +137,17 @@ async fn records_are_shared_and_come_again() {
     };
     let partial = a.call(2, &close).await.responses[0].partitions[0].error_code;
     assert_eq!(partial, 0);
-    // a new reader finds what nobody accepted, and only that
+    // A new member receives only unaccepted records.
     assert_eq!(fetch(&mut a, &request("c", id, 0, &[])).await, []);
     a.produce("t", 0, batch(&["6"])).await;
     assert_eq!(fetch(&mut a, &request("c", id, 1, &[])).await, [(6, 6, 1)]);
-    world.stop().await;
+    broker.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn offsets_are_described_reset_and_deleted() {
-    let world = World::start().await;
-    let mut client = world.client().await;
+    let broker = TestBroker::start().await;
+    let mut client = broker.client().await;
     client.create_topic("t", 1, &[]).await;
     let id = topic_id(&mut client, "t").await;
     join(&mut client, "a").await;
@@ -159,11 +162,11 @@ async fn offsets_are_described_reset_and_deleted() {
             topics: None,
         }],
     };
-    let standing = |response: DescribeShareGroupOffsetsResponse| {
+    let offset_and_lag = |response: DescribeShareGroupOffsetsResponse| {
         let topic = response.groups[0].topics.first();
         topic.map(|topic| (topic.partitions[0].start_offset, topic.partitions[0].lag))
     };
-    assert_eq!(standing(client.call(1, &describe).await), Some((2, 1)));
+    assert_eq!(offset_and_lag(client.call(1, &describe).await), Some((2, 1)));
     let alter = AlterShareGroupOffsetsRequest {
         group_id: Str::from(GROUP),
         topics: vec![alter_share_group_offsets::AlterShareGroupOffsetsRequestTopic {
@@ -174,8 +177,8 @@ async fn offsets_are_described_reset_and_deleted() {
             }],
         }],
     };
-    let refused = client.call(0, &alter).await.error_code;
-    assert_eq!(refused, ErrorCode::NonEmptyGroup.code(), "somebody reads");
+    let rejected = client.call(0, &alter).await.error_code;
+    assert_eq!(rejected, ErrorCode::NonEmptyGroup.code(), "the group has a member");
     let leave = ShareGroupHeartbeatRequest {
         group_id: Str::from(GROUP),
         member_id: Str::from("a"),
@@ -185,7 +188,7 @@ async fn offsets_are_described_reset_and_deleted() {
     assert_eq!(client.call(1, &leave).await.error_code, 0);
     let altered = client.call(0, &alter).await;
     assert_eq!((altered.error_code, altered.responses[0].partitions[0].error_code), (0, 0));
-    assert_eq!(standing(client.call(1, &describe).await), Some((1, 2)));
+    assert_eq!(offset_and_lag(client.call(1, &describe).await), Some((1, 2)));
     join(&mut client, "b").await;
     assert_eq!(fetch(&mut client, &request("b", id, 0, &[])).await, [(1, 2, 1)]);
     fetch(&mut client, &request("b", id, -1, &[])).await;
@@ -195,18 +198,18 @@ async fn offsets_are_described_reset_and_deleted() {
     assert_eq!((&*listed.groups[0].group_type, &*listed.groups[0].group_state), ("share", "Empty"));
     let delete = DeleteGroupsRequest { groups_names: vec![Str::from(GROUP)] };
     assert_eq!(client.call(2, &delete).await.results[0].error_code, 0);
-    let gone = client.call(1, &describe).await;
-    assert_eq!((gone.groups[0].error_code, gone.groups[0].topics.len()), (0, 0));
-    let begun = client.call(0, &alter).await;
-    assert_eq!((begun.error_code, begun.responses[0].partitions[0].error_code), (0, 0));
-    assert_eq!(standing(client.call(1, &describe).await), Some((1, 2)), "offsets make a group");
-    world.stop().await;
+    let deleted = client.call(1, &describe).await;
+    assert_eq!((deleted.groups[0].error_code, deleted.groups[0].topics.len()), (0, 0));
+    let recreated = client.call(0, &alter).await;
+    assert_eq!((recreated.error_code, recreated.responses[0].partitions[0].error_code), (0, 0));
+    assert_eq!(offset_and_lag(client.call(1, &describe).await), Some((1, 2)), "group is recreated");
+    broker.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_feature_is_named() {
-    let world = World::start().await;
-    let mut client = world.client().await;
+async fn share_version_is_advertised() {
+    let broker = TestBroker::start().await;
+    let mut client = broker.client().await;
     let request = ApiVersionsRequest {
         client_software_name: Str::from("test"),
         client_software_version: Str::from("1.0"),
@@ -218,13 +221,13 @@ async fn the_feature_is_named() {
         let levels: Vec<i16> = share.map(|feature| feature.max_version_level).collect();
         assert_eq!(levels, if version >= 3 { vec![1] } else { vec![] }, "{version}");
     }
-    world.stop().await;
+    broker.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_name_belongs_to_one_kind_of_group() {
-    let world = World::start().await;
-    let mut client = world.client().await;
+async fn group_id_is_unique_across_group_types() {
+    let broker = TestBroker::start().await;
+    let mut client = broker.client().await;
     client.create_topic("t", 1, &[]).await;
     join(&mut client, "a").await;
     let classic = |group: &str| JoinGroupRequest {
@@ -235,8 +238,8 @@ async fn a_name_belongs_to_one_kind_of_group() {
         protocols: vec![Default::default()],
         ..Default::default()
     };
-    let refused = client.call(9, &classic(GROUP)).await;
-    assert_eq!(refused.error_code, ErrorCode::InconsistentGroupProtocol.code());
+    let rejected = client.call(9, &classic(GROUP)).await;
+    assert_eq!(rejected.error_code, ErrorCode::InconsistentGroupProtocol.code());
     let consumer = |group: &str| ConsumerGroupHeartbeatRequest {
         group_id: Str::from(group),
         member_id: Str::from("c"),
@@ -278,5 +281,5 @@ async fn a_name_belongs_to_one_kind_of_group() {
         StreamsGroupDescribeRequest { group_ids: vec![Str::from("app")], ..Default::default() };
     let described = client.call(0, &describe).await.groups.remove(0);
     assert_eq!((described.error_code, described.members.len()), (0, 1));
-    world.stop().await;
+    broker.stop().await;
 }

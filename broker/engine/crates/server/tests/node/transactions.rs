@@ -1,5 +1,4 @@
-//! Transactions by the second protocol (KIP-890), from the producer's first id to what readers and
-//! tools see. Clients' own libraries run in tests/clients.
+//! Transaction version 2 (KIP-890) at the protocol level. Real clients are tested in tests/clients.
 
 use std::time::Duration;
 
@@ -8,13 +7,13 @@ use headrace_wire::messages::*;
 use headrace_wire::records::BatchBuilder;
 use headrace_wire::Str;
 
-use crate::world::*;
+use crate::harness::*;
 
 const ID: &str = "id";
 const CONCURRENT: i16 = 51;
 
-/// Until the answer is none of those that clients ask again after.
-async fn insist<Q: headrace_wire::Request>(
+/// Sends a request until it returns anything but a retriable coordinator error.
+async fn call_with_retries<Q: headrace_wire::Request>(
     client: &mut Client,
     version: i16,
     request: &Q,
@@ -27,7 +26,7 @@ async fn insist<Q: headrace_wire::Request>(
         }
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
-    panic!("never done");
+    panic!("retries exhausted");
 }
 
 async fn init(client: &mut Client) -> (i64, i16) {
@@ -36,8 +35,9 @@ async fn init(client: &mut Client) -> (i64, i16) {
         coordinator_keys: vec![Str::from(ID)],
         ..Default::default()
     };
-    let found = insist(client, 4, &find, |found| found.coordinators[0].error_code).await;
-    assert_eq!(found.coordinators[0].error_code, 0);
+    let located =
+        call_with_retries(client, 4, &find, |located| located.coordinators[0].error_code).await;
+    assert_eq!(located.coordinators[0].error_code, 0);
     let request = InitProducerIdRequest {
         transactional_id: Some(Str::from(ID)),
         transaction_timeout_ms: 60_000,
@@ -45,9 +45,9 @@ async fn init(client: &mut Client) -> (i64, i16) {
         producer_epoch: -1,
         ..Default::default()
     };
-    let made = insist(client, 5, &request, |made| made.error_code).await;
-    assert_eq!(made.error_code, 0);
-    (made.producer_id, made.producer_epoch)
+    let producer = call_with_retries(client, 5, &request, |producer| producer.error_code).await;
+    assert_eq!(producer.error_code, 0);
+    (producer.producer_id, producer.producer_epoch)
 }
 
 pub fn batch_of((id, epoch): (i64, i16), sequence: i32, value: &str) -> Bytes {
@@ -71,7 +71,7 @@ async fn end(client: &mut Client, producer: (i64, i16), committed: bool) -> (i16
         producer_epoch: producer.1,
         committed,
     };
-    let ended = insist(client, 5, &request, |ended| ended.error_code).await;
+    let ended = call_with_retries(client, 5, &request, |ended| ended.error_code).await;
     (ended.error_code, (ended.producer_id, ended.producer_epoch))
 }
 
@@ -80,7 +80,7 @@ async fn committed(client: &mut Client) -> fetch::PartitionData {
     fetched(client.call(11, &request).await)
 }
 
-/// Waits until the last stable offset is `offset`: markers follow the answer to EndTxn.
+/// Waits for the last stable offset, since markers are written after the EndTxn response.
 async fn stable(client: &mut Client, offset: i64) -> fetch::PartitionData {
     for _ in 0..200 {
         let data = committed(client).await;
@@ -89,11 +89,11 @@ async fn stable(client: &mut Client, offset: i64) -> fetch::PartitionData {
         }
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
-    panic!("the last stable offset never was {offset}");
+    panic!("the last stable offset never reached {offset}");
 }
 
-/// The transaction's state and epoch once its coordinator knows that every marker is written,
-/// which readers may see a moment earlier.
+/// Returns the transaction's state and epoch once its coordinator knows that every marker is
+/// written, which readers may see a moment earlier.
 async fn complete(client: &mut Client) -> (String, i16) {
     let describe = DescribeTransactionsRequest { transactional_ids: vec![Str::from(ID)] };
     for _ in 0..200 {
@@ -107,9 +107,9 @@ async fn complete(client: &mut Client) -> (String, i16) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_transaction_of_the_second_protocol() {
-    let world = World::start().await;
-    let mut client = world.client().await;
+async fn v2_transactions_commit_abort_and_fence() {
+    let broker = TestBroker::start().await;
+    let mut client = broker.client().await;
     let c = &mut client;
     c.create_topic("t", 1, &[]).await;
     let first = init(c).await;
@@ -124,14 +124,14 @@ async fn a_transaction_of_the_second_protocol() {
             partition_indexes: vec![0],
         }],
     };
-    let seen = c.call(0, &producers).await.topics[0].partitions[0].active_producers[0].clone();
-    assert_eq!((seen.producer_id, seen.current_txn_start_offset), (first.0, 0));
+    let state = c.call(0, &producers).await.topics[0].partitions[0].active_producers[0].clone();
+    assert_eq!((state.producer_id, state.current_txn_start_offset), (first.0, 0));
 
     let (code, second) = end(c, first, true).await;
-    assert_eq!((code, second), (0, (first.0, first.1 + 1)), "the epoch moves on");
+    assert_eq!((code, second), (0, (first.0, first.1 + 1)), "the epoch is bumped");
     let data = stable(c, 3).await;
     assert_eq!(data.aborted_transactions, Some(Vec::new()));
-    assert_eq!(end(c, first, true).await, (0, second), "asked again");
+    assert_eq!(end(c, first, true).await, (0, second), "a retry is idempotent");
     assert_eq!(write(c, first, 2, "late").await, 47, "INVALID_PRODUCER_EPOCH");
 
     assert_eq!(write(c, second, 5, "gap").await, 45, "each transaction begins with 0");
@@ -150,14 +150,14 @@ async fn a_transaction_of_the_second_protocol() {
     assert_eq!(c.call(2, &list).await.transaction_states.len(), 1);
     let next = init(c).await;
     assert_eq!(write(c, next, 0, "d").await, 0, "the next instance");
-    world.stop().await;
+    broker.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_new_partitions_of_a_request_are_added_together() {
     const PARTITIONS: i32 = 50;
-    let world = World::start().await;
-    let mut client = world.client().await;
+    let broker = TestBroker::start().await;
+    let mut client = broker.client().await;
     client.create_topic("t", PARTITIONS, &[]).await;
     let producer = init(&mut client).await;
     let mut request = produce_request("t", 0, batch_of(producer, 0, "a"), -1);
@@ -169,11 +169,11 @@ async fn the_new_partitions_of_a_request_are_added_together() {
     let response = client.call(12, &request).await;
     let partitions = &response.responses[0].partition_responses;
     assert!(partitions.iter().all(|partition| partition.error_code == 0), "{response:?}");
-    let image = world.node.image();
+    let image = broker.node.image();
     let state = image.topic("__transaction_state").expect("created");
-    let replicas = state.partitions.iter().filter_map(|p| world.node.partition(p.group));
+    let replicas = state.partitions.iter().filter_map(|p| broker.node.partition(p.group));
     let writes: i64 = replicas.map(|replica| replica.offsets().log_end).sum();
     // InitProducerId, the partitions that the shard returns first, and the rest.
     assert!((2..=3).contains(&writes), "{writes} writes of the coordinator");
-    world.stop().await;
+    broker.stop().await;
 }

@@ -1,11 +1,11 @@
-//! Every API in every version that is served gets an answer that decodes.
+//! Every supported version of every API returns a decodable response.
 
 use headrace_wire::messages::*;
 use headrace_wire::{api, ApiKey, Request, Str};
 
-use crate::world::{topic_id, Client, World};
+use crate::harness::{topic_id, Client, TestBroker};
 
-/// Sends a request in each version that its API is answered in.
+/// Sends a request in each supported version of its API.
 async fn every_version<Q: Request>(client: &mut Client, request: impl Fn(i16) -> Q) -> ApiKey {
     let served = api::find(Q::KEY).expect("served");
     for version in served.min_answered..=served.max {
@@ -14,14 +14,14 @@ async fn every_version<Q: Request>(client: &mut Client, request: impl Fn(i16) ->
     Q::KEY
 }
 
-fn plain<Q: Request>() -> impl Fn(i16) -> Q {
+fn empty<Q: Request>() -> impl Fn(i16) -> Q {
     |_| Q::default()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn every_served_version_is_answered() {
-    let world = World::start().await;
-    let mut client = world.client().await;
+async fn every_supported_version_gets_a_response() {
+    let broker = TestBroker::start().await;
+    let mut client = broker.client().await;
     let c = &mut client;
     c.create_topic("t", 1, &[]).await;
     let id = topic_id(c, "t").await;
@@ -62,59 +62,59 @@ async fn every_served_version_is_answered() {
     tried.extend(offset_apis(c).await);
     tried.extend(share_apis(c).await);
     tried.extend(transaction_apis(c).await);
-    world.stop().await;
+    broker.stop().await;
     tried.sort();
     let served: Vec<ApiKey> = api::SERVED.iter().map(|entry| entry.key).collect();
     assert_eq!(tried, served, "an API is served that this test does not call");
 }
 
-/// The APIs that answer a request that says nothing.
+/// Calls the APIs that accept an empty request.
 async fn empty_requests(c: &mut Client) -> Vec<ApiKey> {
     vec![
-        every_version::<ListGroupsRequest>(c, plain()).await,
-        every_version::<SaslHandshakeRequest>(c, plain()).await,
-        every_version::<CreateTopicsRequest>(c, plain()).await,
-        every_version::<InitProducerIdRequest>(c, plain()).await,
-        every_version::<DeleteTopicsRequest>(c, plain()).await,
-        every_version::<AlterConfigsRequest>(c, plain()).await,
-        every_version::<IncrementalAlterConfigsRequest>(c, plain()).await,
-        every_version::<CreatePartitionsRequest>(c, plain()).await,
-        every_version::<DeleteGroupsRequest>(c, plain()).await,
-        every_version::<DescribeClusterRequest>(c, plain()).await,
-        every_version::<DescribeTopicPartitionsRequest>(c, plain()).await,
-        every_version::<AlterReplicaLogDirsRequest>(c, plain()).await,
-        every_version::<ElectLeadersRequest>(c, plain()).await,
-        every_version::<DescribeQuorumRequest>(c, plain()).await,
-        every_version::<UpdateFeaturesRequest>(c, plain()).await,
+        every_version::<ListGroupsRequest>(c, empty()).await,
+        every_version::<SaslHandshakeRequest>(c, empty()).await,
+        every_version::<CreateTopicsRequest>(c, empty()).await,
+        every_version::<InitProducerIdRequest>(c, empty()).await,
+        every_version::<DeleteTopicsRequest>(c, empty()).await,
+        every_version::<AlterConfigsRequest>(c, empty()).await,
+        every_version::<IncrementalAlterConfigsRequest>(c, empty()).await,
+        every_version::<CreatePartitionsRequest>(c, empty()).await,
+        every_version::<DeleteGroupsRequest>(c, empty()).await,
+        every_version::<DescribeClusterRequest>(c, empty()).await,
+        every_version::<DescribeTopicPartitionsRequest>(c, empty()).await,
+        every_version::<AlterReplicaLogDirsRequest>(c, empty()).await,
+        every_version::<ElectLeadersRequest>(c, empty()).await,
+        every_version::<DescribeQuorumRequest>(c, empty()).await,
+        every_version::<UpdateFeaturesRequest>(c, empty()).await,
         every_version(c, |_| AddRaftVoterRequest {
             ack_when_committed: true,
             ..Default::default()
         })
         .await,
-        every_version::<RemoveRaftVoterRequest>(c, plain()).await,
-        every_version::<UnregisterBrokerRequest>(c, plain()).await,
+        every_version::<RemoveRaftVoterRequest>(c, empty()).await,
+        every_version::<UnregisterBrokerRequest>(c, empty()).await,
         every_version(c, |_| DescribeLogDirsRequest { topics: None }).await,
         every_version(c, |_| ListConfigResourcesRequest::default()).await,
-        every_version::<GetTelemetrySubscriptionsRequest>(c, plain()).await,
-        every_version::<PushTelemetryRequest>(c, plain()).await,
-        every_version::<AlterPartitionReassignmentsRequest>(c, plain()).await,
-        every_version::<ListPartitionReassignmentsRequest>(c, plain()).await,
-        every_version::<DescribeAclsRequest>(c, plain()).await,
-        every_version::<CreateAclsRequest>(c, plain()).await,
-        every_version::<DeleteAclsRequest>(c, plain()).await,
-        every_version::<DescribeClientQuotasRequest>(c, plain()).await,
-        every_version::<AlterClientQuotasRequest>(c, plain()).await,
-        every_version::<DescribeUserScramCredentialsRequest>(c, plain()).await,
-        every_version::<AlterUserScramCredentialsRequest>(c, plain()).await,
-        every_version::<SaslAuthenticateRequest>(c, plain()).await,
-        every_version::<CreateDelegationTokenRequest>(c, plain()).await,
-        every_version::<RenewDelegationTokenRequest>(c, plain()).await,
-        every_version::<ExpireDelegationTokenRequest>(c, plain()).await,
-        every_version::<DescribeDelegationTokenRequest>(c, plain()).await,
+        every_version::<GetTelemetrySubscriptionsRequest>(c, empty()).await,
+        every_version::<PushTelemetryRequest>(c, empty()).await,
+        every_version::<AlterPartitionReassignmentsRequest>(c, empty()).await,
+        every_version::<ListPartitionReassignmentsRequest>(c, empty()).await,
+        every_version::<DescribeAclsRequest>(c, empty()).await,
+        every_version::<CreateAclsRequest>(c, empty()).await,
+        every_version::<DeleteAclsRequest>(c, empty()).await,
+        every_version::<DescribeClientQuotasRequest>(c, empty()).await,
+        every_version::<AlterClientQuotasRequest>(c, empty()).await,
+        every_version::<DescribeUserScramCredentialsRequest>(c, empty()).await,
+        every_version::<AlterUserScramCredentialsRequest>(c, empty()).await,
+        every_version::<SaslAuthenticateRequest>(c, empty()).await,
+        every_version::<CreateDelegationTokenRequest>(c, empty()).await,
+        every_version::<RenewDelegationTokenRequest>(c, empty()).await,
+        every_version::<ExpireDelegationTokenRequest>(c, empty()).await,
+        every_version::<DescribeDelegationTokenRequest>(c, empty()).await,
     ]
 }
 
-/// The APIs that read and write records, on the topic `t`.
+/// Calls the APIs that read and write records, on the topic `t`.
 async fn record_apis(c: &mut Client, id: uuid::Uuid) -> Vec<ApiKey> {
     let name = || Str::from("t");
     let mut tried = Vec::new();
@@ -127,7 +127,7 @@ async fn record_apis(c: &mut Client, id: uuid::Uuid) -> Vec<ApiKey> {
                 topic_id: if version < 13 { uuid::Uuid::nil() } else { id },
                 partition_data: vec![produce::PartitionProduceData {
                     index: 0,
-                    records: Some(crate::world::batch(&["x"]).into()),
+                    records: Some(crate::harness::batch(&["x"]).into()),
                 }],
             }],
             ..Default::default()
@@ -185,7 +185,7 @@ async fn record_apis(c: &mut Client, id: uuid::Uuid) -> Vec<ApiKey> {
     tried
 }
 
-/// The group APIs with a group that does not exist, or with a member that it refuses.
+/// Calls the group APIs with an unknown group or member.
 async fn group_apis(c: &mut Client) -> Vec<ApiKey> {
     let group = || Str::from("g");
     let protocol =
@@ -254,7 +254,7 @@ async fn group_apis(c: &mut Client) -> Vec<ApiKey> {
     ]
 }
 
-/// The calls about offsets of such a group.
+/// Calls the offset APIs with an unknown group.
 async fn offset_apis(c: &mut Client) -> Vec<ApiKey> {
     let group = || Str::from("g");
     vec![
@@ -286,29 +286,29 @@ async fn offset_apis(c: &mut Client) -> Vec<ApiKey> {
     ]
 }
 
-/// The APIs of share groups with a group that does not exist.
+/// Calls the APIs of share groups with a group that does not exist.
 async fn share_apis(c: &mut Client) -> Vec<ApiKey> {
     vec![
-        every_version::<ShareGroupHeartbeatRequest>(c, plain()).await,
+        every_version::<ShareGroupHeartbeatRequest>(c, empty()).await,
         every_version(c, |_| ShareGroupDescribeRequest {
             group_ids: vec![Str::from("s")],
             ..Default::default()
         })
         .await,
-        every_version::<ShareFetchRequest>(c, plain()).await,
-        every_version::<ShareAcknowledgeRequest>(c, plain()).await,
-        every_version::<InitializeShareGroupStateRequest>(c, plain()).await,
-        every_version::<ReadShareGroupStateRequest>(c, plain()).await,
-        every_version::<WriteShareGroupStateRequest>(c, plain()).await,
-        every_version::<DeleteShareGroupStateRequest>(c, plain()).await,
-        every_version::<ReadShareGroupStateSummaryRequest>(c, plain()).await,
-        every_version::<DescribeShareGroupOffsetsRequest>(c, plain()).await,
-        every_version::<AlterShareGroupOffsetsRequest>(c, plain()).await,
-        every_version::<DeleteShareGroupOffsetsRequest>(c, plain()).await,
+        every_version::<ShareFetchRequest>(c, empty()).await,
+        every_version::<ShareAcknowledgeRequest>(c, empty()).await,
+        every_version::<InitializeShareGroupStateRequest>(c, empty()).await,
+        every_version::<ReadShareGroupStateRequest>(c, empty()).await,
+        every_version::<WriteShareGroupStateRequest>(c, empty()).await,
+        every_version::<DeleteShareGroupStateRequest>(c, empty()).await,
+        every_version::<ReadShareGroupStateSummaryRequest>(c, empty()).await,
+        every_version::<DescribeShareGroupOffsetsRequest>(c, empty()).await,
+        every_version::<AlterShareGroupOffsetsRequest>(c, empty()).await,
+        every_version::<DeleteShareGroupOffsetsRequest>(c, empty()).await,
     ]
 }
 
-/// The transaction APIs, for a transactional id that does not exist.
+/// Calls the transaction APIs, for a transactional ID that does not exist.
 async fn transaction_apis(c: &mut Client) -> Vec<ApiKey> {
     let id = || Str::from("nobody");
     let topic = || add_partitions_to_txn::AddPartitionsToTxnTopic {
@@ -369,6 +369,6 @@ async fn transaction_apis(c: &mut Client) -> Vec<ApiKey> {
         })
         .await,
         every_version(c, |_| DescribeTransactionsRequest { transactional_ids: vec![id()] }).await,
-        every_version::<ListTransactionsRequest>(c, plain()).await,
+        every_version::<ListTransactionsRequest>(c, empty()).await,
     ]
 }

@@ -1,21 +1,21 @@
-//! The controller's voters, chosen by hand (KIP-853).
+//! Manual changes to the controller quorum (KIP-853).
 
 use headrace_wire::messages::describe_quorum::{PartitionData, TopicData};
 use headrace_wire::messages::{AddRaftVoterRequest, DescribeQuorumRequest, RemoveRaftVoterRequest};
 use headrace_wire::Str;
 use uuid::Uuid;
 
+use crate::harness::{Client, TestBroker};
 use crate::proxy::Network;
-use crate::world::{Client, World};
 
-/// Ids and directories of those who vote, and of those who only follow.
+/// Returns the node and directory IDs of the voters and the observers.
 async fn quorum(client: &mut Client) -> (Vec<(i32, Uuid)>, Vec<(i32, Uuid)>) {
     let topic = TopicData {
         topic_name: Str::from("__cluster_metadata"),
         partitions: vec![PartitionData { partition_index: 0 }],
     };
-    let answer = client.call(2, &DescribeQuorumRequest { topics: vec![topic] }).await;
-    let partition = &answer.topics[0].partitions[0];
+    let response = client.call(2, &DescribeQuorumRequest { topics: vec![topic] }).await;
+    let partition = &response.topics[0].partitions[0];
     assert_eq!(partition.error_code, 0);
     let ids = |states: &[headrace_wire::messages::describe_quorum::ReplicaState]| {
         states.iter().map(|state| (state.replica_id, state.replica_directory_id)).collect()
@@ -24,9 +24,9 @@ async fn quorum(client: &mut Client) -> (Vec<(i32, Uuid)>, Vec<(i32, Uuid)>) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_voter_leaves_and_comes_back_by_an_operator_s_word() {
-    let worlds = World::start_three(&Network::default()).await;
-    let mut client = worlds[1].client().await;
+async fn voter_is_removed_and_added_back() {
+    let brokers = TestBroker::start_three(&Network::default()).await;
+    let mut client = brokers[1].client().await;
     while quorum(&mut client).await.0.len() < 3 {
         tokio::time::sleep(std::time::Duration::from_millis(20)).await;
     }
@@ -55,7 +55,7 @@ async fn a_voter_leaves_and_comes_back_by_an_operator_s_word() {
     let added = client.call(1, &add(voter_directory_id)).await;
     assert_eq!(added.error_code, 0, "{added:?}");
     assert_eq!(quorum(&mut client).await.0.len(), 3);
-    for world in worlds {
-        world.stop().await;
+    for broker in brokers {
+        broker.stop().await;
     }
 }

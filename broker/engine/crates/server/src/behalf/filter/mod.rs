@@ -1,7 +1,7 @@
-//! What people type to find records: a text that is in them, or a condition.
+//! Record search filters: a substring or a condition.
 //!
-//! A condition compares parts of a record: `value.total > 100 and not value.test`. It runs no code
-//! and takes time in proportion to the record. [`parse`] has the grammar.
+//! A condition compares record fields, as in `value.total > 100 and not value.test`. It executes no
+//! user code and runs in time linear in the record size. See [`parse`] for the grammar.
 
 mod parse;
 mod record;
@@ -19,10 +19,10 @@ pub use parse::Mistake;
 use record::Data;
 pub(super) use record::{json_in, Looked};
 
-/// Nobody types more.
-const LONGEST: usize = 1_000;
+/// Maximum filter length in bytes.
+const MAX_LENGTH: usize = 1_000;
 
-/// What records must be like.
+/// A parsed search filter.
 #[derive(Debug)]
 pub struct Filter(Kind);
 
@@ -33,13 +33,12 @@ enum Kind {
     Condition(Test),
 }
 
-/// A condition.
 #[derive(Debug)]
 enum Test {
     Any(Vec<Test>),
     All(Vec<Test>),
     Not(Box<Test>),
-    /// It is there, and neither false nor null.
+    /// The field is present and neither false nor null.
     Holds(Part),
     IsNull(Part),
     Compare(Part, Sign, Literal),
@@ -48,7 +47,7 @@ enum Test {
     In(Part, Vec<Literal>),
 }
 
-/// What a condition looks at.
+/// Selects a field of a record.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Part {
     Key(Vec<Step>),
@@ -60,7 +59,7 @@ pub(super) enum Part {
     Schema,
 }
 
-/// Into an object or a list.
+/// One step of a JSON path.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Step {
     Field(String),
@@ -77,111 +76,118 @@ enum Sign {
     GreaterOrEqual,
 }
 
-/// What somebody has typed to compare with.
+/// The right-hand side of a comparison.
 #[derive(Clone, Debug, PartialEq)]
 struct Literal {
     text: String,
-    /// Unless it stood in quotes.
+    /// `None` if the literal is quoted or not numeric.
     number: Option<Number>,
 }
 
-/// Whole numbers are compared exactly.
+/// Integers are compared exactly.
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Number {
     Whole(i128),
     Float(f64),
 }
 
-/// The value is encoded by a schema that only others can read.
+/// The engine cannot decode the data, usually because that requires a schema.
 #[derive(Debug, PartialEq)]
 pub(super) struct Unreadable;
 
 impl Filter {
-    /// Reads what somebody has typed: a condition if it begins like one, else a text to find.
+    /// Parses the input as a condition if it starts like one, otherwise as a substring.
     ///
     /// # Errors
-    /// It begins like a condition, and is none.
-    pub fn parse(typed: &str) -> Result<Filter, Mistake> {
-        if typed.len() > LONGEST {
-            return Err(Mistake { at: LONGEST, why: format!("more than {LONGEST} characters") });
+    /// Fails if the input is too long or is a malformed condition.
+    pub fn parse(input: &str) -> Result<Filter, Mistake> {
+        if input.len() > MAX_LENGTH {
+            return Err(Mistake {
+                at: MAX_LENGTH,
+                why: format!("the filter is longer than {MAX_LENGTH} characters"),
+            });
         }
-        Ok(Filter(match typed.trim() {
+        Ok(Filter(match input.trim() {
             "" => Kind::All,
             text => match parse::condition(text)? {
-                Some(test) => Kind::Condition(test),
+                Some(condition) => Kind::Condition(condition),
                 None => Kind::Text(Box::new(Finder::new(parse::unquoted(text)).into_owned())),
             },
         }))
     }
 
-    /// Whether nothing is asked of records.
     pub(super) fn takes_all(&self) -> bool {
         matches!(self.0, Kind::All)
     }
 
-    /// Whether a record is like that.
+    /// Returns whether the record matches.
     ///
     /// # Errors
-    /// It depends on what the engine cannot read.
+    /// Fails if the result depends on data that the engine cannot decode.
     pub(super) fn fits(&self, record: &Looked<'_>) -> Result<bool, Unreadable> {
         match &self.0 {
             Kind::All => Ok(true),
             Kind::Text(finder) => Ok(record.has(|data| finder.find(data).is_some())),
-            Kind::Condition(test) => test.holds(record),
+            Kind::Condition(condition) => condition.evaluate(record),
         }
     }
 }
 
 impl Test {
-    fn holds(&self, record: &Looked<'_>) -> Result<bool, Unreadable> {
+    fn evaluate(&self, record: &Looked<'_>) -> Result<bool, Unreadable> {
         Ok(match self {
-            Test::Any(tests) => {
-                for test in tests {
-                    if test.holds(record)? {
+            Test::Any(conditions) => {
+                for condition in conditions {
+                    if condition.evaluate(record)? {
                         return Ok(true);
                     }
                 }
                 false
             }
-            Test::All(tests) => {
-                for test in tests {
-                    if !test.holds(record)? {
+            Test::All(conditions) => {
+                for condition in conditions {
+                    if !condition.evaluate(record)? {
                         return Ok(false);
                     }
                 }
                 true
             }
-            Test::Not(test) => !test.holds(record)?,
-            Test::Holds(part) => !matches!(
-                record.part(part)?,
+            Test::Not(condition) => !condition.evaluate(record)?,
+            Test::Holds(selector) => !matches!(
+                record.part(selector)?,
                 Data::Absent | Data::Json(Value::Null | Value::Bool(false))
             ),
-            Test::IsNull(part) => {
-                matches!(record.part(part)?, Data::Absent | Data::Json(Value::Null))
+            Test::IsNull(selector) => {
+                matches!(record.part(selector)?, Data::Absent | Data::Json(Value::Null))
             }
-            Test::Compare(part, sign, literal) => sign.holds(order(&record.part(part)?, literal)),
-            Test::Contains(part, literal) => match record.part(part)? {
-                Data::Json(Value::Array(all)) => {
-                    let is_one = |one| order(&Data::Json(one), literal) == Some(Ordering::Equal);
-                    all.iter().any(is_one)
+            Test::Compare(selector, comparison, literal) => {
+                comparison.evaluate(order(&record.part(selector)?, literal))
+            }
+            Test::Contains(selector, literal) => match record.part(selector)? {
+                Data::Json(Value::Array(elements)) => {
+                    let is_equal =
+                        |element| order(&Data::Json(element), literal) == Some(Ordering::Equal);
+                    elements.iter().any(is_equal)
                 }
-                found => found.text(|text| {
+                field => field.text(|text| {
                     literal.text.is_empty()
                         || memchr::memmem::find(text, literal.text.as_bytes()).is_some()
                 }),
             },
-            Test::Matches(part, pattern) => record.part(part)?.text(|text| pattern.is_match(text)),
-            Test::In(part, literals) => {
-                let found = record.part(part)?;
-                literals.iter().any(|one| order(&found, one) == Some(Ordering::Equal))
+            Test::Matches(selector, pattern) => {
+                record.part(selector)?.text(|text| pattern.is_match(text))
+            }
+            Test::In(selector, literals) => {
+                let field = record.part(selector)?;
+                literals.iter().any(|element| order(&field, element) == Some(Ordering::Equal))
             }
         })
     }
 }
 
 impl Sign {
-    /// What cannot be compared is not equal, and neither less nor greater.
-    fn holds(self, order: Option<Ordering>) -> bool {
+    /// Incomparable values satisfy only `!=`.
+    fn evaluate(self, order: Option<Ordering>) -> bool {
         match self {
             Sign::Equal => order == Some(Ordering::Equal),
             Sign::NotEqual => order != Some(Ordering::Equal),
@@ -195,37 +201,37 @@ impl Sign {
 
 impl Number {
     fn read(text: &str) -> Option<Number> {
-        // `nan` and `inf` are words
+        // Treat `nan` and `inf` as text.
         text.bytes().find(u8::is_ascii_digit)?;
-        let whole = text.parse().map(Number::Whole);
-        whole.or_else(|_| text.parse().map(Number::Float)).ok()
+        let integer = text.parse().map(Number::Whole);
+        integer.or_else(|_| text.parse().map(Number::Float)).ok()
     }
 
-    fn order(self, other: Number) -> Option<Ordering> {
-        match (self, other) {
-            (Number::Whole(one), Number::Whole(other)) => Some(one.cmp(&other)),
-            (one, other) => one.float().partial_cmp(&other.float()),
+    fn order(self, right: Number) -> Option<Ordering> {
+        match (self, right) {
+            (Number::Whole(left), Number::Whole(right)) => Some(left.cmp(&right)),
+            (left, right) => left.float().partial_cmp(&right.float()),
         }
     }
 
     fn float(self) -> f64 {
         match self {
-            Number::Whole(whole) => whole as f64,
+            Number::Whole(integer) => integer as f64,
             Number::Float(float) => float,
         }
     }
 }
 
-/// As numbers where both are some, else as texts.
-fn order(found: &Data<'_>, literal: &Literal) -> Option<Ordering> {
+/// Compares numerically if both sides are numbers, otherwise as strings.
+fn order(field: &Data<'_>, literal: &Literal) -> Option<Ordering> {
     let as_text = |text: &[u8]| {
         let number = std::str::from_utf8(text).ok().and_then(Number::read);
         match (number, literal.number) {
-            (Some(one), Some(other)) => one.order(other),
+            (Some(left), Some(right)) => left.order(right),
             _ => Some(text.cmp(literal.text.as_bytes())),
         }
     };
-    match found {
+    match field {
         Data::Absent => None,
         Data::Number(number) => number.order(literal.number?),
         Data::Bytes(text) => as_text(text),

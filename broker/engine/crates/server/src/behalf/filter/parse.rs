@@ -1,23 +1,23 @@
-//! The grammar of conditions.
+//! The parser for filter conditions.
 //!
 //! ```text
-//! any   = all { "or" all }
-//! all   = one { "and" one }
-//! one   = "not" one | "(" any ")" | part [ test ]
-//! test  = ( "=" | "!=" | "<" | "<=" | ">" | ">=" | "contains" | "~" ) literal
-//!       | "is" [ "not" ] "null" | "in" literal { "," literal }
-//! part  = "key" | "value" | "header" "." name | "partition" | "offset" | "size" | "schema"
-//!       , where key and value may go on with ".field" and "[0]"
+//! or_expr  = and_expr { "or" and_expr }
+//! and_expr = unary { "and" unary }
+//! unary    = "not" unary | "(" or_expr ")" | selector [ test ]
+//! test     = ( "=" | "!=" | "<" | "<=" | ">" | ">=" | "contains" | "~" ) literal
+//!          | "is" [ "not" ] "null" | "in" literal { "," literal }
+//! selector = "key" | "value" | "header" "." name | "partition" | "offset" | "size" | "schema"
 //! ```
+//!
+//! `key` and `value` may be followed by a path of `.field` and `[0]` segments.
 
 use super::{Literal, Number, Part, Sign, Step, Test};
 
-/// What is wrong with a condition, and at which character.
+/// A syntax error in a filter.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Mistake {
-    /// From 0 on.
+    /// Zero-based character index.
     pub at: usize,
-    /// For people.
     pub why: String,
 }
 
@@ -27,11 +27,11 @@ impl std::fmt::Display for Mistake {
     }
 }
 
-/// Beyond that, nobody can read it either.
-const DEEPEST: usize = 50;
-const PARTS: &str = "key, value, header.NAME, partition, offset, size or schema";
-const TESTS: &str = "=, !=, <, <=, >, >=, contains, ~, in, or is null";
-/// What sizes end in.
+/// Bounds the parser's recursion.
+const MAX_DEPTH: usize = 50;
+const SELECTORS: &str = "key, value, header.NAME, partition, offset, size or schema";
+const OPERATORS: &str = "=, !=, <, <=, >, >=, contains, ~, in, or is null";
+/// Size suffixes and their multipliers.
 const UNITS: [(&str, i128); 7] = [
     ("kib", 1 << 10),
     ("mib", 1 << 20),
@@ -49,50 +49,51 @@ enum Token {
     Sign(&'static str),
 }
 
-const SIGNS: [&str; 12] = ["==", "!=", "<=", ">=", "&&", "||", "=", "<", ">", "~", "(", ")"];
+const SYMBOLS: [&str; 12] = ["==", "!=", "<=", ">=", "&&", "||", "=", "<", ">", "~", "(", ")"];
 
-/// A text without the quotes around it, if nothing but it is in them.
+/// Strips the surrounding quotes if the text is a single quoted string.
 pub(super) fn unquoted(text: &str) -> &str {
     let inner = text.strip_prefix('"').and_then(|rest| rest.strip_suffix('"'));
     inner.filter(|inner| !inner.is_empty() && !inner.contains('"')).unwrap_or(text)
 }
 
-/// Words, texts in quotes and signs, each with its place.
+/// Splits the text into tokens, each with its character position.
 fn tokens(text: &str) -> Result<Vec<(usize, Token)>, Mistake> {
     let chars: Vec<char> = text.chars().collect();
-    let (mut at, mut found) = (0, Vec::new());
-    while let Some(&char) = chars.get(at) {
-        let begin = at;
-        let rest = &chars[at..];
+    let (mut position, mut tokens) = (0, Vec::new());
+    while let Some(&char) = chars.get(position) {
+        let start = position;
+        let rest = &chars[position..];
         let starts = |sign: &&&str| sign.chars().eq(rest.iter().copied().take(sign.len()));
         if char.is_whitespace() {
-            at += 1;
+            position += 1;
         } else if matches!(char, '"' | '\'') {
             let length = rest.iter().skip(1).position(|&c| c == char);
-            let length = length.ok_or(Mistake { at, why: "this quote has no end".to_owned() })?;
-            found.push((begin, Token::Quoted(rest[1..=length].iter().collect())));
-            at += length + 2;
-        } else if let Some(&sign) = SIGNS.iter().find(starts) {
-            found.push((begin, Token::Sign(sign)));
-            at += sign.len();
+            let length =
+                length.ok_or(Mistake { at: position, why: "unterminated quote".to_owned() })?;
+            tokens.push((start, Token::Quoted(rest[1..=length].iter().collect())));
+            position += length + 2;
+        } else if let Some(&sign) = SYMBOLS.iter().find(starts) {
+            tokens.push((start, Token::Sign(sign)));
+            position += sign.len();
         } else if char == ',' {
-            found.push((begin, Token::Sign(",")));
-            at += 1;
+            tokens.push((start, Token::Sign(",")));
+            position += 1;
         } else {
             let ends = |c: &char| c.is_whitespace() || "\"'=!<>~(),&|".contains(*c);
             let length = rest.iter().skip(1).position(ends).map_or(rest.len(), |length| length + 1);
-            found.push((begin, Token::Word(rest[..length].iter().collect())));
-            at += length;
+            tokens.push((start, Token::Word(rest[..length].iter().collect())));
+            position += length;
         }
     }
-    Ok(found)
+    Ok(tokens)
 }
 
-/// The condition that `text` is; none: it does not begin like one.
+/// Parses a condition. Returns `None` if `text` does not start like one.
 pub(super) fn condition(text: &str) -> Result<Option<Test>, Mistake> {
-    // A text with an odd quote is a text.
+    // An unbalanced quote is valid in a substring search.
     let Ok(tokens) = tokens(text) else {
-        return match begins_with_part(text) {
+        return match starts_with_selector(text) {
             true => tokens(text).map(|_| None),
             false => Ok(None),
         };
@@ -104,41 +105,43 @@ pub(super) fn condition(text: &str) -> Result<Option<Test>, Mistake> {
     };
     let mut first = tokens.iter().skip_while(opening).map(|(_, token)| token);
     let Some(Token::Word(word)) = first.next() else { return Ok(None) };
-    let Some(part) = part_of(word) else { return Ok(None) };
-    let goes_deeper = match part {
+    let Some(selector) = part_of(word) else { return Ok(None) };
+    let has_path = match selector {
         Part::Key(steps) | Part::Value(steps) => !steps.is_empty(),
         Part::Header(_) => true,
         _ => false,
     };
-    let is_tested = match first.next() {
+    let has_operator = match first.next() {
         Some(Token::Sign(_)) => true,
         Some(Token::Word(word)) => {
-            ["is", "in", "contains"].iter().any(|known| word.eq_ignore_ascii_case(known))
+            ["is", "in", "contains"].iter().any(|keyword| word.eq_ignore_ascii_case(keyword))
         }
         _ => false,
     };
-    if !goes_deeper && !is_tested {
+    if !has_path && !has_operator {
         return Ok(None);
     }
     let mut parser = Parser { end: text.chars().count(), tokens, at: 0, depth: 0 };
-    let test = parser.any()?;
+    let condition = parser.any()?;
     match parser.tokens.get(parser.at) {
-        Some((at, _)) => Err(Mistake { at: *at, why: "expected and, or, or the end".to_owned() }),
-        None => Ok(Some(test)),
+        Some((position, _)) => {
+            Err(Mistake { at: *position, why: "expected and, or, or end of input".to_owned() })
+        }
+        None => Ok(Some(condition)),
     }
 }
 
-fn begins_with_part(text: &str) -> bool {
+fn starts_with_selector(text: &str) -> bool {
     text.split(|c: char| c.is_whitespace() || "=!<>~".contains(c))
         .next()
         .and_then(part_of)
         .is_some()
 }
 
-/// `value.items[0].id`
+/// Parses a selector such as `value.items[0].id`.
 pub(in crate::behalf) fn part_of(word: &str) -> Option<Part> {
-    let at = word.find(['.', '[']).unwrap_or(word.len());
-    let (name, rest) = word.split_at(at);
+    let position = word.find(['.', '[']).unwrap_or(word.len());
+    let (name, rest) = word.split_at(position);
     let rest = rest.strip_prefix('.').unwrap_or(rest);
     let name = name.to_ascii_lowercase();
     match (name.as_str(), rest) {
@@ -155,21 +158,21 @@ pub(in crate::behalf) fn part_of(word: &str) -> Option<Part> {
 }
 
 fn steps(path: &str) -> Option<Vec<Step>> {
-    let mut found = Vec::new();
-    for part in path.split('.').filter(|_| !path.is_empty()) {
-        let mut parts = part.split('[');
+    let mut segments = Vec::new();
+    for component in path.split('.').filter(|_| !path.is_empty()) {
+        let mut parts = component.split('[');
         let name = parts.next().unwrap_or_default();
         if !name.is_empty() {
-            found.push(Step::Field(name.to_owned()));
+            segments.push(Step::Field(name.to_owned()));
         }
         for index in parts {
-            found.push(Step::At(index.strip_suffix(']')?.parse().ok()?));
+            segments.push(Step::At(index.strip_suffix(']')?.parse().ok()?));
         }
-        if part.is_empty() {
+        if component.is_empty() {
             return None;
         }
     }
-    Some(found)
+    Some(segments)
 }
 
 struct Parser {
@@ -180,66 +183,66 @@ struct Parser {
 }
 
 impl Parser {
-    fn mistake<T>(&self, why: impl Into<String>) -> Result<T, Mistake> {
-        let at = self.tokens.get(self.at).map_or(self.end, |(at, _)| *at);
-        Err(Mistake { at, why: why.into() })
+    fn error<T>(&self, message: impl Into<String>) -> Result<T, Mistake> {
+        let position = self.tokens.get(self.at).map_or(self.end, |(position, _)| *position);
+        Err(Mistake { at: position, why: message.into() })
     }
 
-    /// Steps over the next token if it is this word or sign.
-    fn takes(&mut self, wanted: &str) -> bool {
-        let is_it = match self.tokens.get(self.at) {
-            Some((_, Token::Word(word))) => word.eq_ignore_ascii_case(wanted),
-            Some((_, Token::Sign(sign))) => *sign == wanted,
+    /// Consumes the next token if it is this keyword or symbol.
+    fn consume(&mut self, expected: &str) -> bool {
+        let matched = match self.tokens.get(self.at) {
+            Some((_, Token::Word(word))) => word.eq_ignore_ascii_case(expected),
+            Some((_, Token::Sign(sign))) => *sign == expected,
             _ => false,
         };
-        self.at += usize::from(is_it);
-        is_it
+        self.at += usize::from(matched);
+        matched
     }
 
     fn any(&mut self) -> Result<Test, Mistake> {
-        let mut tests = vec![self.all()?];
-        while self.takes("or") || self.takes("||") {
-            tests.push(self.all()?);
+        let mut conditions = vec![self.all()?];
+        while self.consume("or") || self.consume("||") {
+            conditions.push(self.all()?);
         }
-        Ok(Test::Any(tests))
+        Ok(Test::Any(conditions))
     }
 
     fn all(&mut self) -> Result<Test, Mistake> {
-        let mut tests = vec![self.one()?];
-        while self.takes("and") || self.takes("&&") {
-            tests.push(self.one()?);
+        let mut conditions = vec![self.one()?];
+        while self.consume("and") || self.consume("&&") {
+            conditions.push(self.one()?);
         }
-        Ok(Test::All(tests))
+        Ok(Test::All(conditions))
     }
 
     fn one(&mut self) -> Result<Test, Mistake> {
         self.depth += 1;
-        if self.depth > DEEPEST {
-            return self.mistake("too many parentheses inside each other");
+        if self.depth > MAX_DEPTH {
+            return self.error("too many nested parentheses");
         }
-        let test = if self.takes("not") {
+        let condition = if self.consume("not") {
             Test::Not(Box::new(self.one()?))
-        } else if self.takes("(") {
-            let test = self.any()?;
-            if !self.takes(")") {
-                return self.mistake("expected a closing parenthesis");
+        } else if self.consume("(") {
+            let condition = self.any()?;
+            if !self.consume(")") {
+                return self.error("expected a closing parenthesis");
             }
-            test
+            condition
         } else {
             self.test()?
         };
         self.depth -= 1;
-        Ok(test)
+        Ok(condition)
     }
 
     fn test(&mut self) -> Result<Test, Mistake> {
-        let part = match self.tokens.get(self.at) {
+        let selector = match self.tokens.get(self.at) {
             Some((_, Token::Word(word))) => part_of(word),
             _ => None,
         };
-        let Some(part) = part else { return self.mistake(format!("expected {PARTS}")) };
+        let Some(selector) = selector else { return self.error(format!("expected {SELECTORS}")) };
         self.at += 1;
-        for (spelled, sign) in [
+        for (symbol, sign) in [
             ("=", Sign::Equal),
             ("==", Sign::Equal),
             ("!=", Sign::NotEqual),
@@ -248,68 +251,68 @@ impl Parser {
             (">", Sign::Greater),
             (">=", Sign::GreaterOrEqual),
         ] {
-            if self.takes(spelled) {
-                let literal = self.literal(&part)?;
-                return Ok(Test::Compare(part, sign, literal));
+            if self.consume(symbol) {
+                let literal = self.literal(&selector)?;
+                return Ok(Test::Compare(selector, sign, literal));
             }
         }
-        if self.takes("contains") {
-            let literal = self.literal(&part)?;
-            return Ok(Test::Contains(part, literal));
+        if self.consume("contains") {
+            let literal = self.literal(&selector)?;
+            return Ok(Test::Contains(selector, literal));
         }
-        if self.takes("~") {
-            let (at, pattern) = (self.at, self.literal(&part)?.text);
-            let made = regex::bytes::RegexBuilder::new(&pattern).size_limit(1 << 20).build();
-            return made.map(|made| Test::Matches(part, made)).or_else(|_| {
-                self.at = at;
-                self.mistake("this is no regular expression, or one that is too large")
+        if self.consume("~") {
+            let (position, pattern) = (self.at, self.literal(&selector)?.text);
+            let compiled = regex::bytes::RegexBuilder::new(&pattern).size_limit(1 << 20).build();
+            return compiled.map(|compiled| Test::Matches(selector, compiled)).or_else(|_| {
+                self.at = position;
+                self.error("invalid or too large regular expression")
             });
         }
-        if self.takes("is") {
-            let is_not = self.takes("not");
-            if !self.takes("null") {
-                return self.mistake("expected null");
+        if self.consume("is") {
+            let is_not = self.consume("not");
+            if !self.consume("null") {
+                return self.error("expected null");
             }
-            let test = Test::IsNull(part);
-            return Ok(if is_not { Test::Not(Box::new(test)) } else { test });
+            let condition = Test::IsNull(selector);
+            return Ok(if is_not { Test::Not(Box::new(condition)) } else { condition });
         }
-        if self.takes("in") {
-            let mut literals = vec![self.literal(&part)?];
-            while self.takes(",") {
-                literals.push(self.literal(&part)?);
+        if self.consume("in") {
+            let mut literals = vec![self.literal(&selector)?];
+            while self.consume(",") {
+                literals.push(self.literal(&selector)?);
             }
-            return Ok(Test::In(part, literals));
+            return Ok(Test::In(selector, literals));
         }
         let ends = ["and", "or", "&&", "||", ")"];
-        let at = self.at;
-        let is_over = at == self.tokens.len() || ends.iter().any(|end| self.takes(end));
-        self.at = at;
-        match is_over {
-            true => Ok(Test::Holds(part)),
-            false => self.mistake(format!("expected {TESTS}")),
+        let position = self.at;
+        let at_end = position == self.tokens.len() || ends.iter().any(|end| self.consume(end));
+        self.at = position;
+        match at_end {
+            true => Ok(Test::Holds(selector)),
+            false => self.error(format!("expected {OPERATORS}")),
         }
     }
 
-    fn literal(&mut self, part: &Part) -> Result<Literal, Mistake> {
+    fn literal(&mut self, selector: &Part) -> Result<Literal, Mistake> {
         let literal = match self.tokens.get(self.at) {
             Some((_, Token::Quoted(text))) => Literal { text: text.clone(), number: None },
             Some((_, Token::Word(text))) => {
-                let number = if *part == Part::Size { size(text) } else { Number::read(text) };
+                let number = if *selector == Part::Size { size(text) } else { Number::read(text) };
                 Literal { text: text.clone(), number }
             }
-            _ => return self.mistake("expected a value to compare with"),
+            _ => return self.error("expected a value to compare with"),
         };
         let needs_number =
-            matches!(part, Part::Partition | Part::Offset | Part::Size | Part::Schema);
+            matches!(selector, Part::Partition | Part::Offset | Part::Size | Part::Schema);
         if needs_number && literal.number.is_none() {
-            return self.mistake("expected a number");
+            return self.error("expected a number");
         }
         self.at += 1;
         Ok(literal)
     }
 }
 
-/// `100kB`
+/// Parses a size such as `100kB`.
 fn size(text: &str) -> Option<Number> {
     let text = text.to_ascii_lowercase();
     let unit = UNITS.iter().find_map(|(unit, bytes)| Some((text.strip_suffix(unit)?, *bytes)));

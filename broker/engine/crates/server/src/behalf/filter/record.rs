@@ -1,4 +1,4 @@
-//! A record, as conditions look at it.
+//! Record field access for filters.
 
 use std::cell::OnceCell;
 
@@ -7,26 +7,26 @@ use serde_json::Value;
 
 use super::{Number, Part, Step, Unreadable};
 
-/// The first byte, and the schema's id behind it, of what a schema registry's clients write.
+/// The schema registry wire format starts with this byte, followed by the schema ID.
 const MAGIC: u8 = 0;
-const HEAD_BYTES: usize = 5;
-/// Headers that name the schema instead.
+const PREFIX_BYTES: usize = 5;
+/// Headers that identify the schema in place of that prefix.
 const KEY_HEADER: &str = "__key_schema_id";
 const VALUE_HEADER: &str = "__value_schema_id";
 
-/// A record that is looked at.
+/// A borrowed record that filters evaluate.
 pub(in crate::behalf) struct Looked<'r> {
     pub partition: i32,
     pub offset: i64,
     pub key: Option<&'r [u8]>,
     pub value: Option<&'r [u8]>,
     pub headers: Vec<(&'r str, Option<&'r [u8]>)>,
-    /// What others have read of it by its schemas.
+    /// The decoded key and value: parsed lazily, or supplied by a caller that has the schema.
     pub key_read: OnceCell<Option<Value>>,
     pub value_read: OnceCell<Option<Value>>,
 }
 
-/// What a part of a record is.
+/// The value of a selected field.
 #[derive(Debug)]
 pub(super) enum Data<'r> {
     Absent,
@@ -36,53 +36,55 @@ pub(super) enum Data<'r> {
 }
 
 impl Data<'_> {
-    /// Asks its text, if it has one.
-    pub fn text(&self, ask: impl FnOnce(&[u8]) -> bool) -> bool {
+    /// Applies `predicate` to the value's text. Returns false if it is absent or null.
+    pub fn text(&self, predicate: impl FnOnce(&[u8]) -> bool) -> bool {
         match self {
             Data::Absent | Data::Json(Value::Null) => false,
-            Data::Bytes(bytes) => ask(bytes),
-            Data::Json(Value::String(text)) => ask(text.as_bytes()),
-            Data::Json(value) => ask(value.to_string().as_bytes()),
-            Data::Number(Number::Whole(number)) => ask(number.to_string().as_bytes()),
-            Data::Number(Number::Float(number)) => ask(number.to_string().as_bytes()),
+            Data::Bytes(bytes) => predicate(bytes),
+            Data::Json(Value::String(text)) => predicate(text.as_bytes()),
+            Data::Json(value) => predicate(value.to_string().as_bytes()),
+            Data::Number(Number::Whole(number)) => predicate(number.to_string().as_bytes()),
+            Data::Number(Number::Float(number)) => predicate(number.to_string().as_bytes()),
         }
     }
 }
 
-/// The schema's id, if there may be one.
-fn schema(data: &[u8]) -> Option<u32> {
+/// Returns the schema ID if the data appears to have a schema prefix.
+fn schema_id(data: &[u8]) -> Option<u32> {
     let (&magic, rest) = data.split_first()?;
     let id = rest.first_chunk().filter(|_| magic == MAGIC)?;
     Some(u32::from_be_bytes(*id))
 }
 
-/// Where JSON would lie: behind a schema's id, if there is one.
+/// Strips the schema ID prefix, if present.
 pub(in crate::behalf) fn json_in(data: &[u8]) -> &[u8] {
-    schema(data).and_then(|_| data.get(HEAD_BYTES..)).unwrap_or(data)
+    schema_id(data).and_then(|_| data.get(PREFIX_BYTES..)).unwrap_or(data)
 }
 
 impl<'r> Looked<'r> {
-    /// Whether `fits` holds for one of its texts.
-    pub fn has(&self, fits: impl Fn(&[u8]) -> bool) -> bool {
+    /// Returns whether `predicate` matches the key, the value, or any header name or value.
+    pub fn has(&self, predicate: impl Fn(&[u8]) -> bool) -> bool {
         let headers = self.headers.iter();
         let mut headers = headers.flat_map(|(name, value)| [Some(name.as_bytes()), *value]);
-        [self.key, self.value].into_iter().flatten().any(&fits)
-            || headers.any(|h| h.is_some_and(&fits))
+        [self.key, self.value].into_iter().flatten().any(&predicate)
+            || headers.any(|h| h.is_some_and(&predicate))
     }
 
-    pub(super) fn part(&self, part: &Part) -> Result<Data<'_>, Unreadable> {
-        let whole = |data: Option<&'r [u8]>| data.map_or(Data::Absent, Data::Bytes);
+    pub(super) fn part(&self, selector: &Part) -> Result<Data<'_>, Unreadable> {
+        let raw = |data: Option<&'r [u8]>| data.map_or(Data::Absent, Data::Bytes);
         let number = |number: i128| Data::Number(Number::Whole(number));
-        Ok(match part {
-            Part::Key(steps) if steps.is_empty() => whole(self.key),
-            Part::Value(steps) if steps.is_empty() => whole(self.value),
-            Part::Key(steps) => walk(self.read(self.key, KEY_HEADER, &self.key_read)?, steps),
+        Ok(match selector {
+            Part::Key(steps) if steps.is_empty() => raw(self.key),
+            Part::Value(steps) if steps.is_empty() => raw(self.value),
+            Part::Key(steps) => {
+                walk(self.decode_json(self.key, KEY_HEADER, &self.key_read)?, steps)
+            }
             Part::Value(steps) => {
-                walk(self.read(self.value, VALUE_HEADER, &self.value_read)?, steps)
+                walk(self.decode_json(self.value, VALUE_HEADER, &self.value_read)?, steps)
             }
             Part::Header(name) => {
-                let found = self.headers.iter().rev().find(|(known, _)| known == name);
-                found.map_or(Data::Absent, |(_, value)| whole(*value))
+                let header = self.headers.iter().rev().find(|(key, _)| key == name);
+                header.map_or(Data::Absent, |(_, value)| raw(*value))
             }
             Part::Partition => number(self.partition.into()),
             Part::Offset => number(self.offset.into()),
@@ -91,21 +93,22 @@ impl<'r> Looked<'r> {
                 number((size(self.key) + size(self.value)) as i128)
             }
             Part::Schema => {
-                let id = self.value.and_then(schema);
+                let id = self.value.and_then(schema_id);
                 id.map_or(Data::Absent, |id| number(id.into()))
             }
         })
     }
 
-    /// The JSON in a key or value: parsed here, or decoded by the console and put into `cell`.
-    fn read<'c>(
+    /// Returns the JSON in a key or value: parsed here, or decoded by the console and put into
+    /// `cell`.
+    fn decode_json<'c>(
         &self,
         data: Option<&[u8]>,
         schema_header: &str,
         cell: &'c OnceCell<Option<Value>>,
     ) -> Result<Option<&'c Value>, Unreadable> {
-        if let Some(known) = cell.get() {
-            return Ok(known.as_ref());
+        if let Some(cached) = cell.get() {
+            return Ok(cached.as_ref());
         }
         let Some(data) = data else { return Ok(None) };
         // Only containers have fields, and short Avro data can look like a JSON scalar.
@@ -116,7 +119,7 @@ impl<'r> Looked<'r> {
             // `Value` cannot hold all valid JSON: unpaired surrogates, 1e400, deep nesting.
             let is_container = matches!(data.trim_ascii_start().first(), Some(b'{' | b'['))
                 && serde_json::from_slice::<IgnoredAny>(data).is_ok();
-            if has_header || is_container || schema(data).is_some() {
+            if has_header || is_container || schema_id(data).is_some() {
                 return Err(Unreadable);
             }
         }
@@ -125,12 +128,12 @@ impl<'r> Looked<'r> {
 }
 
 fn walk<'v>(value: Option<&'v Value>, steps: &[Step]) -> Data<'v> {
-    let mut at = value;
+    let mut current = value;
     for step in steps {
-        at = at.and_then(|value| match step {
+        current = current.and_then(|value| match step {
             Step::Field(name) => value.get(name),
             Step::At(index) => value.get(index),
         });
     }
-    at.map_or(Data::Absent, Data::Json)
+    current.map_or(Data::Absent, Data::Json)
 }

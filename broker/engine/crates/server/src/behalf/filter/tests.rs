@@ -18,14 +18,14 @@ const ORDER: &str = r#"{"id": 9223372036854775807, "total": 100.5, "test": false
     "name": "O'Neil & sons", "items": [{"sku": "a"}, {"sku": "b"}], "tags": ["red", 7], "at": null,
     "when": "2026-01-31T14:00:00Z"}"#;
 
-fn fits(typed: &str) -> bool {
-    let filter = Filter::parse(typed).unwrap_or_else(|mistake| panic!("{typed}: {mistake}"));
+fn is_match(input: &str) -> bool {
+    let filter = Filter::parse(input).unwrap_or_else(|error| panic!("{input}: {error}"));
     filter.fits(&record(Some(ORDER))).expect("plain JSON")
 }
 
 #[test]
-fn conditions_hold_or_not() {
-    for typed in [
+fn conditions_evaluate_correctly() {
+    for input in [
         "",
         r#"key = "c-17""#,
         "KEY = c-17",
@@ -52,9 +52,9 @@ fn conditions_hold_or_not() {
         "(value.test or value.paid) and not (value.test and value.paid)",
         "value contains total",
     ] {
-        assert!(fits(typed), "{typed}");
+        assert!(is_match(input), "{input}");
     }
-    for typed in [
+    for input in [
         "key = c-18",
         "value.id = 9223372036854775806",
         "value.total < 100",
@@ -67,25 +67,25 @@ fn conditions_hold_or_not() {
         "partition in 1, 2",
         "schema = 17",
     ] {
-        assert!(!fits(typed), "{typed}");
+        assert!(!is_match(input), "{input}");
     }
 }
 
 #[test]
-fn what_is_no_condition_is_a_text_to_find() {
-    for typed in ["c-17", "\"sku\"", "sku\": \"b", "7f03", "trace-id", "total\": 100.5"] {
-        assert!(fits(typed), "{typed}");
+fn other_input_is_a_substring_search() {
+    for input in ["c-17", "\"sku\"", "sku\": \"b", "7f03", "trace-id", "total\": 100.5"] {
+        assert!(is_match(input), "{input}");
     }
-    // Words of the grammar alone are texts, too.
-    for typed in ["value", "size matters", "key west", "not there", "(", "offset"] {
-        assert!(matches!(Filter::parse(typed), Ok(Filter(Kind::Text(_)))), "{typed}");
-        assert!(!fits(typed), "{typed}");
+    // A keyword on its own is a substring search.
+    for input in ["value", "size matters", "key west", "not there", "(", "offset"] {
+        assert!(matches!(Filter::parse(input), Ok(Filter(Kind::Text(_)))), "{input}");
+        assert!(!is_match(input), "{input}");
     }
 }
 
 #[test]
-fn mistakes_have_their_place() {
-    for (typed, at, why) in [
+fn parse_errors_report_position() {
+    for (input, position, reason) in [
         ("value.total >> 5", 13, "a value"),
         ("value.total = ", 13, "a value"),
         ("value.total 5", 12, "expected ="),
@@ -97,8 +97,8 @@ fn mistakes_have_their_place() {
         ("key ~ \"(\"", 6, "regular expression"),
         ("value.a is 5", 11, "null"),
     ] {
-        let mistake = Filter::parse(typed).expect_err(typed);
-        assert!(mistake.at == at && mistake.why.contains(why), "{typed}: {mistake}");
+        let error = Filter::parse(input).expect_err(input);
+        assert!(error.at == position && error.why.contains(reason), "{input}: {error}");
     }
     let deep = format!("{}value.a = 1", "(".repeat(400));
     assert!(Filter::parse(&deep).expect_err("deep").why.contains("too many"));
@@ -106,17 +106,17 @@ fn mistakes_have_their_place() {
 }
 
 #[test]
-fn what_a_schema_encodes_is_left_to_those_who_have_it() {
-    let by_schema = |typed: &str, value: &'static [u8]| {
+fn schema_encoded_data_must_be_decoded_by_caller() {
+    let by_schema = |input: &str, value: &'static [u8]| {
         let record = Looked { value: Some(value), ..record(None) };
-        Filter::parse(typed).expect("a condition").fits(&record)
+        Filter::parse(input).expect("a condition").fits(&record)
     };
     assert_eq!(by_schema("value.a = 1", b"\0\0\0\0\x11\x02"), Err(Unreadable));
     assert_eq!(by_schema("schema = 17", b"\0\0\0\0\x11\x02"), Ok(true));
     assert_eq!(by_schema("value.a = 1", b"\0\0\0\0\x11{\"a\": 1}"), Ok(true), "JSON Schema");
     assert_eq!(by_schema("key = x and value.a = 1", b"\0\0\0\0\x11\x02"), Ok(false));
     assert_eq!(by_schema("value.a = 1", b"no JSON"), Ok(false));
-    let read = record(Some("\0\0\0\0\x11\x02"));
-    read.value_read.set(Some(serde_json::json!({"a": 1}))).expect("empty");
-    assert_eq!(Filter::parse("value.a = 1").expect("one").fits(&read), Ok(true));
+    let decoded = record(Some("\0\0\0\0\x11\x02"));
+    decoded.value_read.set(Some(serde_json::json!({"a": 1}))).expect("empty");
+    assert_eq!(Filter::parse("value.a = 1").expect("a condition").fits(&decoded), Ok(true));
 }

@@ -1,5 +1,5 @@
-//! Lanes against a model of the cluster, in which anything fails at any moment, before it has an
-//! effect or after, and leaders that were replaced go on for a while.
+//! Runs processors against a cluster model in which any operation can fail before or after taking
+//! effect, and deposed leaders keep running for a while.
 
 use std::sync::{Arc, Mutex, MutexGuard};
 
@@ -9,7 +9,7 @@ use super::*;
 
 const RECORDS: i64 = 60;
 
-/// What the transform makes of a record: nothing, one or two results.
+/// The test transform, which maps a record to zero, one or two outputs.
 fn results(record: i64) -> Vec<i64> {
     match record % 5 {
         0 => vec![],
@@ -21,9 +21,9 @@ fn results(record: i64) -> Vec<i64> {
 #[derive(Default)]
 struct State {
     random: u64,
-    /// The producer's epoch that counts.
+    /// The current producer epoch.
     epoch: i16,
-    /// Whether an older one is refused.
+    /// Whether older epochs are rejected.
     fences: bool,
     /// Results and offset of the open transaction.
     open: (Vec<i64>, Option<i64>),
@@ -50,16 +50,16 @@ impl State {
 struct Model {
     state: Arc<Mutex<State>>,
     number: usize,
-    /// Turns for which it goes on after it was replaced.
+    /// Iterations that this leader keeps running after it is deposed.
     grace: Mutex<u64>,
 }
 
 impl Model {
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().expect("no panic")
+        self.state.lock().expect("not poisoned")
     }
 
-    /// Does something that may fail, also after it has had its effect.
+    /// Runs an operation that may fail before or after taking effect.
     async fn may_fail<T>(
         &self,
         act: impl FnOnce(&mut State) -> Result<T, Trouble>,
@@ -72,18 +72,18 @@ impl Model {
         if self.state().draw(12) == 0 {
             return lost();
         }
-        let done = act(&mut self.state());
+        let outcome = act(&mut self.state());
         yield_now().await;
         if self.state().draw(12) == 0 {
             lost()
         } else {
-            done
+            outcome
         }
     }
 
     fn is_replaced(&self) -> bool {
         let is_old = self.state().leader != self.number;
-        let mut grace = self.grace.lock().expect("no panic");
+        let mut grace = self.grace.lock().expect("not poisoned");
         *grace -= u64::from(is_old && *grace > 0);
         is_old && *grace == 0
     }
@@ -114,14 +114,14 @@ impl Surroundings for Model {
             return Ok(None);
         }
         let end = RECORDS.min(next + 1 + self.state().draw(7) as i64);
-        let all = (next..end).flat_map(results).collect();
-        self.may_fail(|_| Ok(Some(Outcome { next: end, stopped: None, results: all }))).await
+        let outputs = (next..end).flat_map(results).collect();
+        self.may_fail(|_| Ok(Some(Outcome { next: end, stopped: None, results: outputs }))).await
     }
 
-    async fn write(&self, producer: Option<Producer>, all: &Vec<i64>) -> Result<(), Trouble> {
+    async fn write(&self, producer: Option<Producer>, outputs: &Vec<i64>) -> Result<(), Trouble> {
         self.may_fail(|state| {
             state.check(producer)?;
-            state.open.0.extend(all);
+            state.open.0.extend(outputs);
             Ok(())
         })
         .await
@@ -165,30 +165,30 @@ impl Surroundings for Model {
     }
 }
 
-/// The results that a reader of committed records sees in the end.
+/// Returns the output that a `read_committed` consumer finally sees.
 async fn outcome(seed: u64, fences: bool) -> Vec<i64> {
     let state = State { random: seed, fences, ..State::default() };
     let state = Arc::new(Mutex::new(state));
-    let mut lanes = JoinSet::new();
+    let mut processors = JoinSet::new();
     for number in 0..5 {
-        let grace = Mutex::new(state.lock().expect("no panic").draw(4));
+        let grace = Mutex::new(state.lock().expect("not poisoned").draw(4));
         let model = Model { state: Arc::clone(&state), number, grace };
-        state.lock().expect("no panic").leader = number;
-        lanes.spawn(async move { run(&model).await });
-        let steps = state.lock().expect("no panic").draw(150);
+        state.lock().expect("not poisoned").leader = number;
+        processors.spawn(async move { run(&model).await });
+        let steps = state.lock().expect("not poisoned").draw(150);
         for _ in 0..steps {
             yield_now().await;
         }
     }
-    while let Some(ended) = lanes.join_next().await {
+    while let Some(ended) = processors.join_next().await {
         ended.expect("no panic");
     }
-    let state = state.lock().expect("no panic");
+    let state = state.lock().expect("not poisoned");
     state.committed.0.clone()
 }
 
 #[tokio::test]
-async fn committed_results_are_the_function_of_the_input() {
+async fn output_is_committed_exactly_once() {
     let expected: Vec<i64> = (0..RECORDS).flat_map(results).collect();
     for seed in 0..3_000 {
         assert_eq!(outcome(seed, true).await, expected, "seed {seed}");
@@ -197,5 +197,5 @@ async fn committed_results_are_the_function_of_the_input() {
     for seed in 0..300 {
         wrong += u32::from(outcome(seed, false).await != expected);
     }
-    assert!(wrong > 0, "without fences some leader writes twice, or this test sees nothing");
+    assert!(wrong > 0, "without fencing, the model must produce duplicates");
 }

@@ -1,4 +1,4 @@
-//! A node in a temporary folder, and a client of a few lines.
+//! Test nodes in temporary directories, and a minimal Kafka client.
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicI32, Ordering};
@@ -21,14 +21,14 @@ use tokio::runtime::Handle;
 use crate::ports::free_port;
 use crate::proxy::Network;
 
-/// Nothing here takes longer on a healthy machine; a busy one gets this long.
-pub const PATIENCE: Duration = Duration::from_secs(20);
+/// Generous enough for a heavily loaded machine.
+pub const TIMEOUT: Duration = Duration::from_secs(20);
 
-/// What a node keeps in memory: older records come from the disk.
+/// Older records are read from disk.
 pub const TAIL_CACHE_BYTES: usize = 64 << 10;
 
-/// A running node; its folder goes with it.
-pub struct World {
+/// A running node. Its data directory is deleted on drop.
+pub struct TestBroker {
     pub node: Node,
     pub server: Server,
     pub address: SocketAddr,
@@ -41,44 +41,43 @@ fn local(port: u16) -> HostPort {
     HostPort { host: "127.0.0.1".to_owned(), port }
 }
 
-impl World {
-    pub async fn start() -> World {
+impl TestBroker {
+    pub async fn start() -> TestBroker {
         Self::start_with(ServerConfig::default()).await
     }
 
-    /// Listeners of `config` come beside the one that clients here use; they are advertised as
-    /// `outside.example:19092`.
-    pub async fn start_with(config: ServerConfig) -> World {
+    /// Adds the listeners in `config` to the default one, advertised as `outside.example:19092`.
+    pub async fn start_with(config: ServerConfig) -> TestBroker {
         let seeds = [local(free_port())];
         Self::start_at(0, &seeds, &seeds[0], config, headrace_env::real()).await
     }
 
-    /// Two nodes of one cluster.
-    pub async fn start_pair() -> (World, World) {
+    /// Starts two nodes of one cluster.
+    pub async fn start_pair() -> (TestBroker, TestBroker) {
         Self::start_pair_in(&headrace_env::real()).await
     }
 
-    /// Two nodes of one cluster, with a disk of the test's choice.
-    pub async fn start_pair_in(env: &Env) -> (World, World) {
+    /// Starts two nodes of one cluster, with a disk of the test's choice.
+    pub async fn start_pair_in(env: &Env) -> (TestBroker, TestBroker) {
         let seeds = [local(free_port()), local(free_port())];
-        let node = |place: usize| {
-            Self::start_at(place, &seeds, &seeds[place], ServerConfig::default(), env.clone())
+        let node = |index: usize| {
+            Self::start_at(index, &seeds, &seeds[index], ServerConfig::default(), env.clone())
         };
         tokio::join!(node(0), node(1))
     }
 
-    /// Three nodes of one cluster that reach each other through `network`.
-    pub async fn start_three(network: &Network) -> [World; 3] {
+    /// Starts three nodes of one cluster that reach each other through `network`.
+    pub async fn start_three(network: &Network) -> [TestBroker; 3] {
         let listening = [(); 3].map(|()| local(free_port()));
         let mut seeds = Vec::new();
         for (id, address) in (0..).zip(&listening) {
             seeds.push(network.way_to(id, address).await);
         }
-        let node = |place: usize| {
+        let node = |index: usize| {
             Self::start_at(
-                place,
+                index,
                 &seeds,
-                &listening[place],
+                &listening[index],
                 ServerConfig::default(),
                 headrace_env::real(),
             )
@@ -86,15 +85,15 @@ impl World {
         tokio::join!(node(0), node(1), node(2)).into()
     }
 
-    /// The node that has this place among the seeds.
+    /// Starts the node at `index` in the seed list.
     async fn start_at(
-        place: usize,
+        index: usize,
         seeds: &[HostPort],
         rpc_listen: &HostPort,
         config: ServerConfig,
         env: Env,
-    ) -> World {
-        let dir = tempfile::tempdir().expect("a temporary folder");
+    ) -> TestBroker {
+        let dir = tempfile::tempdir().expect("a temporary directory");
         let kafka = free_port();
         let name = "internal".to_owned();
         let host = "127.0.0.1".to_owned();
@@ -107,11 +106,11 @@ impl World {
         let node_config = NodeConfig {
             data_dir: dir.path().to_owned(),
             rpc_listen: rpc_listen.clone(),
-            rpc_advertised: seeds[place].clone(),
+            rpc_advertised: seeds[index].clone(),
             kafka_advertised: [inside].into_iter().chain(others).collect(),
             seeds: seeds.to_vec(),
             shards: 1,
-            // Of several, none must take another for dead because the machine is busy.
+            // Longer timeouts prevent spurious elections on a busy machine.
             election_timeout_ms: match seeds.len() {
                 1 => 200,
                 2 => 3_000,
@@ -124,23 +123,27 @@ impl World {
         };
         let mut listeners = vec![ListenerConfig::open(name, host, kafka)];
         listeners.extend(config.listeners);
-        Self::begin((node_config, ServerConfig { listeners, ..config }), env, dir).await
+        Self::launch((node_config, ServerConfig { listeners, ..config }), env, dir).await
     }
 
-    async fn begin(configs: (NodeConfig, ServerConfig), env: Env, dir: tempfile::TempDir) -> World {
-        let node = Node::start(configs.0.clone(), env.clone()).expect("a sound folder");
-        node.wait_ready(PATIENCE).await.expect("a cluster");
+    async fn launch(
+        configs: (NodeConfig, ServerConfig),
+        env: Env,
+        dir: tempfile::TempDir,
+    ) -> TestBroker {
+        let node = Node::start(configs.0.clone(), env.clone()).expect("the node starts");
+        node.wait_ready(TIMEOUT).await.expect("a cluster");
         let server = Server::start(configs.1.clone(), node.clone(), env.clone(), Handle::current())
             .expect("a free port");
         let address = server.addresses()[0].1;
-        World { node, server, address, configs, env, dir }
+        TestBroker { node, server, address, configs, env, dir }
     }
 
-    /// The same node again, from what it has on disk.
-    pub async fn restart(self) -> World {
+    /// Restarts the node from its data directory.
+    pub async fn restart(self) -> TestBroker {
         self.server.shutdown().await;
         self.node.shutdown().await;
-        Self::begin(self.configs, self.env, self.dir).await
+        Self::launch(self.configs, self.env, self.dir).await
     }
 
     pub async fn client(&self) -> Client {
@@ -148,7 +151,7 @@ impl World {
     }
 
     pub async fn client_at(&self, address: SocketAddr) -> Client {
-        // the listener opens a moment after the node is ready
+        // The listener opens shortly after the node is ready.
         let connect = async {
             loop {
                 match TcpStream::connect(address).await {
@@ -157,7 +160,7 @@ impl World {
                 }
             }
         };
-        tokio::time::timeout(PATIENCE, connect).await.expect("listening")
+        tokio::time::timeout(TIMEOUT, connect).await.expect("listening")
     }
 
     pub async fn stop(self) {
@@ -166,17 +169,16 @@ impl World {
     }
 }
 
-static NEXT: AtomicI32 = AtomicI32::new(1);
+static NEXT_CORRELATION_ID: AtomicI32 = AtomicI32::new(1);
 
-/// A connection.
 pub struct Client {
     pub stream: TcpStream,
 }
 
 impl Client {
-    /// Sends a request; returns its correlation id.
+    /// Sends a request; returns its correlation ID.
     pub async fn send<Q: Request>(&mut self, version: i16, request: &Q) -> i32 {
-        let correlation_id = NEXT.fetch_add(1, Ordering::Relaxed);
+        let correlation_id = NEXT_CORRELATION_ID.fetch_add(1, Ordering::Relaxed);
         let header = RequestHeader {
             request_api_key: Q::KEY as i16,
             request_api_version: version,
@@ -192,7 +194,7 @@ impl Client {
         correlation_id
     }
 
-    /// The next frame, or `None` when the server closed.
+    /// Returns the next frame, or `None` when the server closed.
     pub async fn receive_bytes(&mut self) -> Option<Bytes> {
         let read = async {
             let length = self.stream.read_u32().await.ok()?;
@@ -200,11 +202,11 @@ impl Client {
             self.stream.read_exact(&mut body).await.ok()?;
             Some(Bytes::from(body))
         };
-        tokio::time::timeout(PATIENCE, read).await.expect("an answer in time")
+        tokio::time::timeout(TIMEOUT, read).await.expect("a response in time")
     }
 
     pub async fn receive<Q: Request>(&mut self, version: i16) -> (i32, Q::Response) {
-        let frame = self.receive_bytes().await.expect("an answer, not a closed connection");
+        let frame = self.receive_bytes().await.expect("a response, not a closed connection");
         let mut body = Reader::new(frame);
         let header_version = api::response_header_version(Q::KEY, version);
         let header = ResponseHeader::decode(&mut body, header_version).expect("a header");
@@ -278,7 +280,7 @@ pub fn produce_request(topic: &str, index: i32, batch: Bytes, acks: i16) -> Prod
     ProduceRequest { acks, timeout_ms: 10_000, topic_data: vec![data], ..Default::default() }
 }
 
-/// A fetch that does not wait.
+/// Returns a fetch that does not wait.
 pub fn fetch_request(topic: &str, partition: i32, fetch_offset: i64) -> FetchRequest {
     let partition = fetch::FetchPartition {
         partition,
@@ -291,12 +293,12 @@ pub fn fetch_request(topic: &str, partition: i32, fetch_offset: i64) -> FetchReq
     FetchRequest { max_bytes: 10 << 20, min_bytes: 1, topics: vec![topic], ..Default::default() }
 }
 
-/// One batch with these values, stamped with now.
+/// Builds a batch with the current timestamp.
 pub fn batch(values: &[&str]) -> Bytes {
     batch_at(headrace_env::real().clock.now_ms(), values)
 }
 
-/// One batch whose records are a millisecond apart.
+/// Returns one batch whose records are a millisecond apart.
 pub fn batch_at(start_ms: i64, values: &[&str]) -> Bytes {
     let mut builder = BatchBuilder::new();
     for (value, time) in values.iter().zip(start_ms..) {
@@ -307,10 +309,10 @@ pub fn batch_at(start_ms: i64, values: &[&str]) -> Bytes {
 
 pub fn records(data: &fetch::PartitionData) -> Vec<Record> {
     let bytes = data.records.clone().unwrap_or_default().into_bytes();
-    read_all(bytes).expect("sound records")
+    read_all(bytes).expect("valid records")
 }
 
-/// Offsets and values of fetched records.
+/// Returns the offsets and values of fetched records.
 pub fn values(data: &fetch::PartitionData) -> Vec<(i64, String)> {
     let text = |record: Record| {
         let value = record.value.expect("a value");
@@ -319,7 +321,6 @@ pub fn values(data: &fetch::PartitionData) -> Vec<(i64, String)> {
     records(data).into_iter().map(text).collect()
 }
 
-/// The id of a topic.
 pub async fn topic_id(client: &mut Client, name: &str) -> uuid::Uuid {
     use headrace_wire::messages::{metadata::MetadataRequestTopic, MetadataRequest};
     let topic = MetadataRequestTopic { name: Some(Str::from(name)), ..Default::default() };

@@ -1,4 +1,4 @@
-//! Readers that hardly read, and what they leave for others.
+//! Fairness of response memory with slow readers.
 
 use std::time::Duration;
 
@@ -6,12 +6,12 @@ use headrace_server::ServerConfig;
 use headrace_wire::messages::FetchRequest;
 use tokio::io::AsyncReadExt;
 
-use crate::world::*;
+use crate::harness::*;
 
 const BATCHES: i64 = 24;
 const MEMORY_BYTES: usize = 32 << 20;
 
-/// Asks for everything.
+/// Builds a fetch without size limits.
 fn greedy(offset: i64) -> FetchRequest {
     let mut request = fetch_request("t", 0, offset);
     request.max_bytes = i32::MAX;
@@ -20,14 +20,14 @@ fn greedy(offset: i64) -> FetchRequest {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn slow_readers_stop_nobody_else() {
+async fn slow_readers_do_not_block_others() {
     let config = ServerConfig {
         queued_max_response_bytes: MEMORY_BYTES,
         fetch_max_bytes: MEMORY_BYTES,
         ..ServerConfig::default()
     };
-    let world = World::start_with(config).await;
-    let mut client = world.client().await;
+    let broker = TestBroker::start_with(config).await;
+    let mut client = broker.client().await;
     client.create_topic("t", 1, &[]).await;
     let large = "x".repeat(900_000);
     for _ in 0..BATCHES {
@@ -35,11 +35,11 @@ async fn slow_readers_stop_nobody_else() {
     }
     let mut readers = Vec::new();
     for _ in 0..10 {
-        let mut reader = world.client().await;
+        let mut reader = broker.client().await;
         reader.send(11, &greedy(0)).await;
         readers.push(reader);
     }
-    readers[0].stream.read_u32().await.expect("the first answer is on its way");
+    readers[0].stream.read_u32().await.expect("the first response has started");
     let slow = readers.into_iter().map(|mut reader| {
         tokio::spawn(async move {
             // 128 KiB a second
@@ -57,5 +57,5 @@ async fn slow_readers_stop_nobody_else() {
     }
     assert_eq!(next, BATCHES);
     slow.iter().for_each(tokio::task::JoinHandle::abort);
-    world.stop().await;
+    broker.stop().await;
 }
