@@ -1,4 +1,4 @@
-"""Where a node's own login counts."""
+"""The local node's client credentials are sent only to its own cluster."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from headrace.cli.clients.config import client_settings
 
 @pytest.fixture(autouse=True)
 def node(tmp_path, monkeypatch):
-    """A node whose file names two brokers."""
+    """Configure a local node whose client file lists two brokers."""
     (tmp_path / "headrace.yaml").write_text("headrace: {}\n")
     brokers = "bootstrap.servers=10.0.0.1:9093,[fd00::2]:9093\n"
     (tmp_path / "client.properties").write_text(f"{brokers}sasl.username=admin\n")
@@ -18,16 +18,16 @@ def node(tmp_path, monkeypatch):
 
 
 @pytest.mark.parametrize(
-    ("address", "counts"),
+    ("address", "uses_credentials"),
     [
         ("10.0.0.1:9093", True),
         ("https://10.0.0.1:8081", True),
         ("https://[fd00::2]:8081", True),
-        # Others would read the password on its way.
+        # These would expose the password.
         ("http://10.0.0.1:8081", False),
         ("10.0.0.1:9092", False),
         ("https://10.0.0.3:8081", False),
     ],
 )
-def test_a_login_is_for_its_cluster_s_encrypted_ports(address, counts):
-    assert (client_settings([address]) == {"sasl.username": "admin"}) is counts
+def test_credentials_are_used_only_for_tls_ports_of_the_same_cluster(address, uses_credentials):
+    assert (client_settings([address]) == {"sasl.username": "admin"}) is uses_credentials

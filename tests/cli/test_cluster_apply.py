@@ -1,4 +1,4 @@
-"""`headrace cluster apply`: properties and topics as a file says, changed once, never deleted."""
+"""`headrace cluster apply` against a live cluster."""
 
 from __future__ import annotations
 
@@ -10,21 +10,21 @@ from devcluster import DevCluster, headrace
 
 @pytest.fixture
 def apply(tmp_path):
-    """Applies a text to a cluster of its own; returns what has changed."""
+    """Yield a function that applies a manifest to a new cluster and returns the changes."""
     cluster = DevCluster.up(tmp_path / "cluster", 1)
-    file = tmp_path / "wanted.yaml"
-    at = ("--admin", cluster.node(0)["admin"], "--brokers", cluster.bootstrap)
+    file = tmp_path / "manifest.yaml"
+    addresses = ("--admin", cluster.node(0)["admin"], "--brokers", cluster.bootstrap)
 
     def run(text: str, *options: str) -> list[str]:
         file.write_text(text)
-        told = headrace("cluster", "apply", str(file), *options, *at, "--format", "json")
-        return json.loads(told)["changes"]
+        output = headrace("cluster", "apply", str(file), *options, *addresses, "--format", "json")
+        return json.loads(output)["changes"]
 
     yield run
     cluster.down()
 
 
-WANTED = """
+MANIFEST = """
 properties:
   log_retention_ms: 2d
   min.insync.replicas: 1
@@ -40,31 +40,31 @@ CHANGES = [
 ]
 
 
-def test_a_file_is_applied_once(apply):
-    assert apply(WANTED, "--dry-run") == CHANGES
-    assert apply(WANTED) == CHANGES
-    assert apply(WANTED) == []
-    # what is left out stays, and numbers need no quotes
-    more = "topics: {orders: {partitions: 5, config: {retention.ms: 1000}}}"
-    changes = ["topic orders: 5 partitions (had 3)", "topic orders: retention.ms=1000"]
-    assert apply(more, "--dry-run") == changes
-    assert apply(more) == changes
-    assert apply(more) == []
+def test_apply_is_idempotent(apply):
+    assert apply(MANIFEST, "--dry-run") == CHANGES
+    assert apply(MANIFEST) == CHANGES
+    assert apply(MANIFEST) == []
+    # Omitted settings are kept, and numbers need no quotes.
+    update = "topics: {orders: {partitions: 5, config: {retention.ms: 1000}}}"
+    changes = ["topic orders: 5 partitions (was 3)", "topic orders: retention.ms=1000"]
+    assert apply(update, "--dry-run") == changes
+    assert apply(update) == changes
+    assert apply(update) == []
     assert apply("properties: {log.retention.ms: 48h}") == []
 
 
 @pytest.mark.parametrize(
-    ("text", "why"),
+    ("text", "message"),
     [
-        ("topics: {orders: {partitions: 1}}", "cannot lose any"),
-        ("properties: {log.retention.sm: 5}", "no property log.retention.sm"),
+        ("topics: {orders: {partitions: 1}}", "cannot be reduced"),
+        ("properties: {log.retention.sm: 5}", "unknown cluster property: log.retention.sm"),
         ("properties: {log.retention.ms: soon}", "'soon'"),
         ("topic: {orders: {}}", "topic"),
         ("topics: [orders]", "topics"),
         ("topics: {", "line 1"),
     ],
 )
-def test_what_cannot_be_is_named(apply, text, why):
+def test_invalid_manifest_is_rejected(apply, text, message):
     apply("topics: {orders: {partitions: 2}}")
-    with pytest.raises(AssertionError, match=why):
+    with pytest.raises(AssertionError, match=message):
         apply(text)

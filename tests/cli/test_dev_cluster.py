@@ -1,4 +1,4 @@
-"""`headrace dev` with a stand-in for the node: a script that serves the two paths it asks for."""
+"""`headrace dev` with fake nodes, which start quickly and can simulate failures."""
 
 from __future__ import annotations
 
@@ -19,22 +19,22 @@ from headrace.cli.app import run
 from headrace.cli.dev import commands as dev
 from headrace.cli.dev.cluster import DevCluster
 from headrace.cli.dev.ports import choose_base_port, claim, is_free, port_plan
-from headrace.cli.dev.processes import Identity, end_all, wait_gone
+from headrace.cli.dev.processes import ProcessIdentity, terminate_all, wait_for_exit
 from headrace.cli.errors import CliError
 from headrace.settings import load
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-# Called as the interpreter is: `-m headrace start --config FILE`.
-STAND_IN = """#!{python}
+# Replaces the interpreter, so its arguments are `-m headrace start --config FILE`.
+FAKE_NODE = """#!{python}
 import http.server, json, os, signal, sys, time
 from pathlib import Path
 config = Path(sys.argv[-1])
 if (config.parent.parent / "die").exists():
-    print("cannot open the data folder: made up")
+    print("cannot open the data directory: simulated")
     sys.exit(1)
-if (config.parent.parent / "stubborn").exists():
+if (config.parent.parent / "ignore-sigterm").exists():
     signal.signal(signal.SIGTERM, signal.SIG_IGN)
 else:
     signal.signal(signal.SIGTERM, lambda *_: os._exit(0))
@@ -58,31 +58,31 @@ http.server.ThreadingHTTPServer(("127.0.0.1", port), Handler).serve_forever()
 
 
 @pytest.fixture
-def folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
-    """A folder for a cluster whose nodes are stand-ins; ends what is left of them."""
-    script = tmp_path / "stand-in"
-    script.write_text(STAND_IN.format(python=sys.executable))
+def directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
+    """Yield a directory for a cluster of fake nodes, and stop them afterward."""
+    script = tmp_path / "fake-node"
+    script.write_text(FAKE_NODE.format(python=sys.executable))
     script.chmod(0o755)
     monkeypatch.setattr("headrace.cli.dev.cluster.sys.executable", str(script))
     monkeypatch.setattr(dev, "_require_engine", lambda: None)
-    # `dev up` handles SIGTERM in its own process only.
-    monkeypatch.setattr("headrace.cli.dev.cluster.interrupt_guard", lambda: None)
-    place = tmp_path / "cluster"
-    yield place
-    found = DevCluster.load(place)
-    if found is not None:
-        end_all([node.process for node in found.nodes if node.process], 1)
+    # Do not install a SIGTERM handler in the test process.
+    monkeypatch.setattr("headrace.cli.dev.cluster.interrupt_on_sigterm", lambda: None)
+    path = tmp_path / "cluster"
+    yield path
+    cluster = DevCluster.load(path)
+    if cluster is not None:
+        terminate_all([node.process for node in cluster.nodes if node.process], 1)
 
 
-def up(folder: Path, capsys: pytest.CaptureFixture[str], *more: str) -> dict[str, Any]:
-    status = run(["dev", "up", "--dir", str(folder), "--format", "json", *more])
+def up(directory: Path, capsys: pytest.CaptureFixture[str], *options: str) -> dict[str, Any]:
+    status = run(["dev", "up", "--dir", str(directory), "--format", "json", *options])
     captured = capsys.readouterr()
     assert status == 0, captured.err
-    result: dict[str, Any] = json.loads(captured.out)
-    return result
+    cluster: dict[str, Any] = json.loads(captured.out)
+    return cluster
 
 
-def call(capsys: pytest.CaptureFixture[str], *arguments: str) -> tuple[int, str, str]:
+def run_dev(capsys: pytest.CaptureFixture[str], *arguments: str) -> tuple[int, str, str]:
     status = run(["dev", *arguments])
     captured = capsys.readouterr()
     return status, captured.out, captured.err
@@ -90,8 +90,8 @@ def call(capsys: pytest.CaptureFixture[str], *arguments: str) -> tuple[int, str,
 
 def test_ports_do_not_overlap() -> None:
     plan = port_plan(20000, 5)
-    every = [port for ports in plan for port in asdict(ports).values()]
-    assert len(set(every)) == len(every) == 30
+    all_ports = [port for ports in plan for port in asdict(ports).values()]
+    assert len(set(all_ports)) == len(all_ports) == 30
     assert plan[0].kafka == 20000
     assert plan[4].console == 20045
     assert port_plan(65535 - 5, 1)[0].console == 65535
@@ -100,9 +100,10 @@ def test_ports_do_not_overlap() -> None:
             port_plan(base, nodes)
 
 
-def test_two_that_choose_at_once_choose_differently(tmp_path: Path) -> None:
+def test_concurrent_commands_choose_different_ports(tmp_path: Path) -> None:
     code = (
-        "import sys; from pathlib import Path; from headrace.cli.dev.ports import choose_base_port\n"
+        "import sys; from pathlib import Path\n"
+        "from headrace.cli.dev.ports import choose_base_port\n"
         f"print(choose_base_port(Path({str(tmp_path)!r}), 3), flush=True); sys.stdin.read()"
     )
     environment = {**os.environ, "PYTHONPATH": str(Path(__file__).parents[2] / "broker")}
@@ -120,18 +121,17 @@ def test_two_that_choose_at_once_choose_differently(tmp_path: Path) -> None:
             process.communicate()
 
 
-def test_a_cluster_whose_nodes_are_down_keeps_its_ports(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """Also when another folder's search begins at the same place."""
+def test_stopped_cluster_keeps_its_ports(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The ports are kept even if another directory hashes to the same block."""
     monkeypatch.setattr("headrace.cli.dev.ports.CLAIMS", tmp_path / "claims")
     monkeypatch.setattr("headrace.cli.dev.ports.zlib.crc32", lambda _: 700)
-    # In a process of its own, whose end gives up what it has reserved.
+    # Use a subprocess, so that its reservations are released when it exits.
     code = (
-        "import zlib; from pathlib import Path; from headrace.cli.dev.ports import choose_base_port\n"
+        "import zlib; from pathlib import Path\n"
+        "from headrace.cli.dev.ports import choose_base_port\n"
         f"zlib.crc32 = lambda _: 700; print(choose_base_port(Path({str(tmp_path / 'a')!r}), 3))"
     )
-    # Claims of this machine's own clusters lie in its folder for temporary files.
+    # Set TMPDIR to hide the port claims of real clusters on this machine.
     environment = {
         **os.environ,
         "PYTHONPATH": str(Path(__file__).parents[2] / "broker"),
@@ -140,14 +140,14 @@ def test_a_cluster_whose_nodes_are_down_keeps_its_ports(
     command = [sys.executable, "-c", code]
     first = int(subprocess.check_output(command, env=environment, text=True))
     (tmp_path / "a").mkdir()
-    down = DevCluster.plan(tmp_path / "a", first, 3, 0)
-    down.save()
+    stopped = DevCluster.plan(tmp_path / "a", first, 3, 0)
+    stopped.save()
     assert choose_base_port(tmp_path / "b", 3) >= first + 30
-    down.wipe()
+    stopped.wipe()
     assert choose_base_port(tmp_path / "c", 3) < first + 30
 
 
-def test_claims_of_forgotten_folders_leave_room(
+def test_claimed_ports_are_reused_when_none_are_left(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("headrace.cli.dev.ports.CLAIMS", tmp_path / "claims")
@@ -156,114 +156,127 @@ def test_claims_of_forgotten_folders_leave_room(
     assert 19092 <= choose_base_port(tmp_path / "other", 3) < 32000
 
 
-def test_a_free_block_is_found_around_a_taken_port(tmp_path: Path) -> None:
+def test_block_with_a_port_in_use_is_skipped(tmp_path: Path) -> None:
     first = choose_base_port(tmp_path / "a", 2)
-    with socket.socket() as taken:
-        taken.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        taken.bind(("127.0.0.1", first + 12))
-        taken.listen()
+    with socket.socket() as listener:
+        listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        listener.bind(("127.0.0.1", first + 12))
+        listener.listen()
         assert not is_free(first + 12)
         assert choose_base_port(tmp_path / "a", 2) != first
 
 
-def test_up_status_down_and_up_again(folder: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    made = up(folder, capsys, "--nodes", "3", "--base-port", "0")
-    assert [node["id"] for node in made["nodes"]] == [0, 1, 2]
-    assert made["bootstrap"] == ",".join(node["kafka"] for node in made["nodes"])
+def test_up_status_down_and_up_again(directory: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    cluster = up(directory, capsys, "--nodes", "3", "--base-port", "0")
+    assert [node["id"] for node in cluster["nodes"]] == [0, 1, 2]
+    assert cluster["bootstrap"] == ",".join(node["kafka"] for node in cluster["nodes"])
     assert {"id", "kafka", "admin", "registry", "proxy", "console", "pid", "dir"} == set(
-        made["nodes"][0]
+        cluster["nodes"][0]
     )
-    for node in made["nodes"]:
+    for node in cluster["nodes"]:
         settings = load(Path(node["dir"]) / "headrace.yaml").headrace
         assert settings.developer_mode
         assert settings.empty_seed_starts_cluster is False
         assert len(settings.seed_servers) == 3
         assert settings.kafka_api[0].address == settings.admin.address == "127.0.0.1"
-    assert call(capsys, "status", "--dir", str(folder))[0] == 0
+    assert run_dev(capsys, "status", "--dir", str(directory))[0] == 0
 
-    # One node dies: status says so, up brings back that one only, on its ports.
-    os.kill(made["nodes"][1]["pid"], signal.SIGKILL)
-    wait_gone([Identity(made["nodes"][1]["pid"], 0)], 5)
+    # `status` reports a dead node, and `up` restarts only that node, on the same ports.
+    os.kill(cluster["nodes"][1]["pid"], signal.SIGKILL)
+    wait_for_exit([ProcessIdentity(cluster["nodes"][1]["pid"], 0)], 5)
     time.sleep(0.2)
-    status, out, _ = call(capsys, "status", "--dir", str(folder), "--format", "json")
+    status, out, _ = run_dev(capsys, "status", "--dir", str(directory), "--format", "json")
     assert status == 3
     assert [node["running"] for node in json.loads(out)["nodes"]] == [True, False, True]
-    again = up(folder, capsys)
-    assert [node["kafka"] for node in again["nodes"]] == [node["kafka"] for node in made["nodes"]]
-    kept = [a["pid"] == b["pid"] for a, b in zip(made["nodes"], again["nodes"], strict=True)]
-    assert kept == [True, False, True]
+    restarted = up(directory, capsys)
+    assert [node["kafka"] for node in restarted["nodes"]] == [
+        node["kafka"] for node in cluster["nodes"]
+    ]
+    same_pid = [
+        a["pid"] == b["pid"] for a, b in zip(cluster["nodes"], restarted["nodes"], strict=True)
+    ]
+    assert same_pid == [True, False, True]
 
-    (folder / "node-0" / "data").mkdir()
-    status, out, _ = call(capsys, "down", "--dir", str(folder), "--format", "json")
+    (directory / "node-0" / "data").mkdir()
+    status, out, _ = run_dev(capsys, "down", "--dir", str(directory), "--format", "json")
     assert (status, json.loads(out)["ended"]) == (0, [0, 1, 2])
-    assert not any(Identity.of(node["pid"]) for node in again["nodes"])
-    assert (folder / "node-0" / "data").is_dir()
-    status, out, _ = call(capsys, "down", "--dir", str(folder), "--wipe", "--format", "json")
+    assert not any(ProcessIdentity.of(node["pid"]) for node in restarted["nodes"])
+    assert (directory / "node-0" / "data").is_dir()
+    status, out, _ = run_dev(capsys, "down", "--dir", str(directory), "--wipe", "--format", "json")
     assert (status, json.loads(out)["ended"]) == (0, [])
-    assert not folder.exists()
+    assert not directory.exists()
 
 
-def test_an_early_death_shows_the_end_of_the_log(
-    folder: Path, capsys: pytest.CaptureFixture[str]
+def test_startup_failure_shows_the_log_tail(
+    directory: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    folder.mkdir()
-    (folder / "die").touch()
-    status, out, errors = call(
-        capsys, "up", "--dir", str(folder), "--nodes", "2", "--base-port", "0"
+    directory.mkdir()
+    (directory / "die").touch()
+    status, out, errors = run_dev(
+        capsys, "up", "--dir", str(directory), "--nodes", "2", "--base-port", "0"
     )
     assert (status, out) == (1, "")
-    assert "ended" in errors
-    assert "cannot open the data folder: made up" in errors
-    found = DevCluster.load(folder)
-    assert found is not None
-    assert not any(node.is_running() for node in found.nodes)
+    assert "exited" in errors
+    assert "cannot open the data directory: simulated" in errors
+    cluster = DevCluster.load(directory)
+    assert cluster is not None
+    assert not any(node.is_running() for node in cluster.nodes)
 
 
-def test_not_ready_is_bounded_and_leaves_the_nodes(
-    folder: Path, capsys: pytest.CaptureFixture[str]
+def test_readiness_timeout_leaves_nodes_running(
+    directory: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    folder.mkdir()
-    (folder / "unready").touch()
-    status, _, errors = call(
-        capsys, "up", "--dir", str(folder), "--nodes", "1", "--base-port", "0", "--timeout", "1.5"
+    directory.mkdir()
+    (directory / "unready").touch()
+    status, _, errors = run_dev(
+        capsys,
+        "up",
+        "--dir",
+        str(directory),
+        "--nodes",
+        "1",
+        "--base-port",
+        "0",
+        "--timeout",
+        "1.5",
     )
     assert status == 1
     assert "not ready after 1.5 s" in errors
-    assert "answers 503" in errors
-    (folder / "unready").unlink()
-    assert up(folder, capsys)["nodes"][0]["pid"]
+    assert "returned HTTP 503" in errors
+    (directory / "unready").unlink()
+    assert up(directory, capsys)["nodes"][0]["pid"]
 
 
-def test_a_stubborn_node_is_killed_and_named(
-    folder: Path, capsys: pytest.CaptureFixture[str]
+def test_node_that_ignores_sigterm_is_killed(
+    directory: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    folder.mkdir()
-    (folder / "stubborn").touch()
-    up(folder, capsys, "--nodes", "1", "--base-port", "0")
-    status, out, errors = call(
-        capsys, "down", "--dir", str(folder), "--timeout", "0.3", "--format", "json"
+    directory.mkdir()
+    (directory / "ignore-sigterm").touch()
+    up(directory, capsys, "--nodes", "1", "--base-port", "0")
+    status, out, errors = run_dev(
+        capsys, "down", "--dir", str(directory), "--timeout", "0.3", "--format", "json"
     )
     assert (status, json.loads(out)["killed"]) == (0, [0])
     assert "was killed" in errors
 
 
-def test_a_port_in_use_is_named(folder: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    base = choose_base_port(folder, 1)
-    with socket.socket() as taken:
-        taken.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        taken.bind(("127.0.0.1", base + 2))
-        taken.listen()
-        status, _, errors = call(
-            capsys, "up", "--dir", str(folder), "--nodes", "1", "--base-port", str(base)
+def test_port_in_use_is_reported(directory: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    base = choose_base_port(directory, 1)
+    with socket.socket() as listener:
+        listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        listener.bind(("127.0.0.1", base + 2))
+        listener.listen()
+        status, _, errors = run_dev(
+            capsys, "up", "--dir", str(directory), "--nodes", "1", "--base-port", str(base)
         )
     assert status == 1
     assert f"port {base + 2} (node 0, admin) is in use" in errors
-    assert not folder.exists()
+    assert not directory.exists()
 
 
-def test_settings_of_all_nodes_can_be_set(folder: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    made = up(
-        folder,
+def test_set_applies_to_all_nodes(directory: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    cluster = up(
+        directory,
         capsys,
         "--nodes",
         "2",
@@ -274,90 +287,93 @@ def test_settings_of_all_nodes_can_be_set(folder: Path, capsys: pytest.CaptureFi
         "--set",
         "headrace.log_segment_bytes=2097152",
     )
-    for node in made["nodes"]:
+    for node in cluster["nodes"]:
         settings = load(Path(node["dir"]) / "headrace.yaml").headrace
         assert (settings.shards, settings.log_segment_bytes) == (1, 2097152)
-    status, _, errors = call(capsys, "up", "--dir", str(folder), "--set", "headrace.shrads=1")
+    status, _, errors = run_dev(capsys, "up", "--dir", str(directory), "--set", "headrace.shrads=1")
     assert status == 1
     assert "did you mean headrace.shards?" in errors
 
 
 def test_ids_racks_and_addresses_may_differ_between_nodes(
-    folder: Path, capsys: pytest.CaptureFixture[str]
+    directory: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    made = up(
-        folder,
+    cluster = up(
+        directory,
         capsys,
         *("--nodes", "2", "--base-port", "0", "--first-id", "1"),
         *("--set", "headrace.rack=rack-{id}"),
         *("--set", 'headrace.advertised_kafka_api=[{address: "127.0.0.1", port: 2909{id}}]'),
     )
-    assert [(node["id"], Path(node["dir"]).name) for node in made["nodes"]] == [
+    assert [(node["id"], Path(node["dir"]).name) for node in cluster["nodes"]] == [
         (1, "node-1"),
         (2, "node-2"),
     ]
-    for node in made["nodes"]:
+    for node in cluster["nodes"]:
         settings = load(Path(node["dir"]) / "headrace.yaml").headrace
         assert (settings.node_id, settings.rack) == (node["id"], f"rack-{node['id']}")
         assert settings.kafka_advertised()[0].port == 29090 + node["id"]
-    assert up(folder, capsys)["nodes"] == made["nodes"]
-    there = ("--dir", str(folder))
-    assert call(capsys, "logs", "2", *there)[0] == 0
-    assert "there are 1 to 2" in call(capsys, "logs", "0", *there)[2]
-    assert "whose first id is 1" in call(capsys, "up", *there, "--first-id", "0")[2]
+    assert up(directory, capsys)["nodes"] == cluster["nodes"]
+    dir_option = ("--dir", str(directory))
+    assert run_dev(capsys, "logs", "2", *dir_option)[0] == 0
+    assert "valid IDs are 1 to 2" in run_dev(capsys, "logs", "0", *dir_option)[2]
+    assert "whose first ID is 1" in run_dev(capsys, "up", *dir_option, "--first-id", "0")[2]
 
 
-def test_another_shape_needs_another_folder(
-    folder: Path, capsys: pytest.CaptureFixture[str]
+def test_layout_of_existing_cluster_cannot_change(
+    directory: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    up(folder, capsys, "--nodes", "1", "--base-port", "0")
+    up(directory, capsys, "--nodes", "1", "--base-port", "0")
     assert (
-        "holds a cluster of 1 nodes" in call(capsys, "up", "--dir", str(folder), "--nodes", "3")[2]
+        "contains a cluster of 1 nodes"
+        in run_dev(capsys, "up", "--dir", str(directory), "--nodes", "3")[2]
     )
-    assert "on base port" in call(capsys, "up", "--dir", str(folder), "--base-port", "5")[2]
+    assert "on base port" in run_dev(capsys, "up", "--dir", str(directory), "--base-port", "5")[2]
 
 
-def test_no_cluster_is_an_error(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_missing_or_corrupt_state_is_an_error(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
     for command in ("down", "status"):
-        status, _, errors = call(capsys, command, "--dir", str(tmp_path))
+        status, _, errors = run_dev(capsys, command, "--dir", str(tmp_path))
         assert status == 1
-        assert "no cluster here" in errors
+        assert "no dev cluster in" in errors
     (tmp_path / "cluster.json").write_text("[")
-    assert "not written by" in call(capsys, "status", "--dir", str(tmp_path))[2]
+    assert "not a valid" in run_dev(capsys, "status", "--dir", str(tmp_path))[2]
 
 
 # -- processes ----------------------------------------------------------------------------------
 
 
-def test_a_reused_process_id_is_not_ours() -> None:
+def test_reused_pid_is_not_signaled() -> None:
     process = subprocess.Popen(["sleep", "60"])
     try:
-        identity = Identity.of(process.pid)
+        identity = ProcessIdentity.of(process.pid)
         assert identity is not None
         assert identity.is_running()
-        imposter = Identity(process.pid, identity.start_ticks - 1)
-        assert not imposter.is_running()
-        assert not imposter.send(signal.SIGKILL)
-        assert end_all([imposter], 1) == []
+        stale = ProcessIdentity(process.pid, identity.start_ticks - 1)
+        assert not stale.is_running()
+        assert not stale.send(signal.SIGKILL)
+        assert terminate_all([stale], 1) == []
         assert process.poll() is None
-        assert end_all([identity], 5) == []
+        assert terminate_all([identity], 5) == []
     finally:
         process.kill()
         process.wait()
-    assert Identity.of(process.pid) is None
+    assert ProcessIdentity.of(process.pid) is None
 
 
-def test_a_zombie_counts_as_ended() -> None:
+def test_zombie_is_not_running() -> None:
     process = subprocess.Popen(["true"])
     deadline = time.monotonic() + 10
-    while Identity.of(process.pid) is not None and time.monotonic() < deadline:
+    while ProcessIdentity.of(process.pid) is not None and time.monotonic() < deadline:
         time.sleep(0.02)
-    assert Identity.of(process.pid) is None
+    assert ProcessIdentity.of(process.pid) is None
     process.wait()
 
 
-def test_names_with_brackets_and_blanks_are_parsed(tmp_path: Path) -> None:
+def test_process_name_with_parentheses_and_spaces_is_parsed(tmp_path: Path) -> None:
     fields = " ".join(["S", *map(str, range(1, 40))])
     (tmp_path / "7").mkdir()
     (tmp_path / "7" / "stat").write_text(f"7 (a) b (c)) {fields}\n")
-    assert Identity.of(7, tmp_path) == Identity(7, 19)
+    assert ProcessIdentity.of(7, tmp_path) == ProcessIdentity(7, 19)

@@ -1,11 +1,12 @@
-"""Values of topic configurations as people write them, and how lines are parted."""
+"""Parsing and formatting of sizes, durations, delimiters and sample records."""
 
 from __future__ import annotations
 
 import pytest
 
-from headrace.cli.topic.produce import _Parting, _unescaped
-from headrace.units import InvalidValueError, config_value
+from headrace.cli.topic.produce import _LineSplitter, _unescape
+from headrace.cli.transform.local_run import read_samples
+from headrace.units import InvalidValueError, config_value, format_duration, format_size
 
 
 @pytest.mark.parametrize(
@@ -25,17 +26,17 @@ from headrace.units import InvalidValueError, config_value
         ("retention.ms", "soon", "soon"),
     ],
 )
-def test_times_and_sizes(key: str, text: str, value: str) -> None:
+def test_durations_and_sizes_are_parsed(key: str, text: str, value: str) -> None:
     assert config_value(key, text) == value
 
 
-def test_a_unit_of_another_kind_is_named() -> None:
+def test_wrong_unit_is_rejected() -> None:
     with pytest.raises(InvalidValueError, match=r"retention\.ms=10GB: expected a number .* 7d"):
         config_value("retention.ms", "10GB")
 
 
 @pytest.mark.parametrize(
-    ("typed", "delimiter"),
+    ("argument", "delimiter"),
     [
         ("\\t", b"\t"),
         ("\\", b"\\"),
@@ -45,11 +46,34 @@ def test_a_unit_of_another_kind_is_named() -> None:
         ("", b""),
     ],
 )
-def test_delimiters(typed: str, delimiter: bytes) -> None:
-    assert _unescaped(typed) == delimiter
+def test_delimiter_escapes_are_expanded(argument: str, delimiter: bytes) -> None:
+    assert _unescape(argument) == delimiter
 
 
-def test_an_empty_value_deletes_its_key_when_asked_to() -> None:
-    assert _Parting(b"\t", None, tombstones=True).split(b"k\t") == (b"k", None)
-    assert _Parting(b"\t", None, tombstones=False).split(b"k\t") == (b"k", b"")
-    assert _Parting(b"\t", "k", tombstones=True).split(b"") == (b"k", None)
+def test_empty_value_is_a_tombstone_only_if_enabled() -> None:
+    assert _LineSplitter(b"\t", None, tombstones=True).split(b"k\t") == (b"k", None)
+    assert _LineSplitter(b"\t", None, tombstones=False).split(b"k\t") == (b"k", b"")
+    assert _LineSplitter(b"\t", "k", tombstones=True).split(b"") == (b"k", None)
+
+
+@pytest.mark.parametrize(
+    ("size", "text"),
+    [(0, "0 B"), (1023, "1023 B"), (1536, "1.5 KiB"), (2**20 - 1, "1.0 MiB"), (2**41, "2.0 TiB")],
+)
+def test_sizes_are_formatted_in_binary_units(size: int, text: str) -> None:
+    assert format_size(size) == text
+
+
+@pytest.mark.parametrize(
+    ("seconds", "text"),
+    [(-1, "0 s"), (59.9, "59 s"), (60, "1 min"), (12_000, "3 h 20 min"), (90_000, "1 d 1 h")],
+)
+def test_durations_are_formatted(seconds: float, text: str) -> None:
+    assert format_duration(seconds) == text
+
+
+@pytest.mark.parametrize("headers", ['{"a": "b"}', '[["a", "b"]]', '[{"key": "a", "value": "b"}]'])
+def test_sample_headers_are_parsed_in_every_form(headers, tmp_path):
+    file = tmp_path / "samples.jsonl"
+    file.write_text(f'{{"value": "v", "headers": {headers}}}')
+    assert read_samples(file)[0].headers == [("a", b"b")]

@@ -1,4 +1,4 @@
-"""Puts the commands together and turns exceptions into one line and an exit status."""
+"""Assemble the command tree and map exceptions to error messages and exit statuses."""
 
 import io
 import os
@@ -12,7 +12,7 @@ from headrace.cli import group
 from headrace.cli.cluster import commands as cluster
 from headrace.cli.cluster import kube, partition
 from headrace.cli.dev import commands as dev
-from headrace.cli.errors import DONE, FAILED, INTERRUPTED, USAGE, CliError
+from headrace.cli.errors import FAILED, INTERRUPTED, SUCCESS, USAGE
 from headrace.cli.node import commands as node
 from headrace.cli.node import config, debug, mode, start, tune
 from headrace.cli.options import Format, FormatOption
@@ -22,6 +22,7 @@ from headrace.cli.security import acl, quota, role, user
 from headrace.cli.security import commands as security
 from headrace.cli.topic import commands as topic
 from headrace.cli.transform import commands as transform
+from headrace.errors import HeadraceError
 
 TRACEBACK_VARIABLE = "HEADRACE_TRACEBACK"
 
@@ -55,16 +56,16 @@ app.add_typer(dev.app, name="dev")
 
 
 @app.command("version")
-def version(form: FormatOption = Format.TEXT) -> None:
-    """Print the version of this installation."""
-    emit(form, {"version": __version__}, f"headrace {__version__}")
+def version(fmt: FormatOption = Format.TEXT) -> None:
+    """Print the Headrace version."""
+    emit(fmt, {"version": __version__}, f"headrace {__version__}")
 
 
 def run(arguments: list[str]) -> int:
-    """Runs one command line and returns its exit status. Errors are one line on standard error."""
+    """Run a command line, print any error to standard error, and return the exit status."""
     for stream in (sys.stdout, sys.stderr):
         if isinstance(stream, io.TextIOWrapper):
-            # What a terminal's encoding lacks is shown by its number.
+            # Escape characters that the terminal's encoding cannot represent.
             stream.reconfigure(errors="backslashreplace")
     try:
         status = app(args=arguments, prog_name="headrace", standalone_mode=False)
@@ -72,62 +73,44 @@ def run(arguments: list[str]) -> int:
     except KeyboardInterrupt:
         status = INTERRUPTED
     except BrokenPipeError:
-        # The reader went away (`| head`). Python would complain again when it flushes at exit.
+        # The reader closed the pipe (`| head`). Avoid a second error when Python flushes at exit.
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
         return FAILED
-    except Exception as error:  # noqa: BLE001 - the one place where a command's errors end
-        return _report(error)
+    except Exception as error:  # noqa: BLE001 - top-level error handler
+        return _report_error(error)
     if status == INTERRUPTED:
         print("interrupted", file=sys.stderr)
-    return status if isinstance(status, int) else DONE
+    return status if isinstance(status, int) else SUCCESS
 
 
-def _report(error: Exception) -> int:  # noqa: PLR0911 - one a kind of error
-    """Prints an error for the user and returns the exit status that goes with it."""
+def _report_error(error: Exception) -> int:
+    """Print an error and return its exit status."""
     if os.environ.get(TRACEBACK_VARIABLE):
         traceback.print_exception(error)
-    if isinstance(error, CliError):
+    if isinstance(error, HeadraceError):
         _print_error(str(error))
-        return error.status
+        return error.exit_status
     if isinstance(error, typer.TyperException):
         context = getattr(error, "ctx", None)
         message = error.format_message()
         if message.lstrip().startswith("Usage:"):
             print(message, file=sys.stderr)
             return USAGE
-        where = context.command_path if context is not None else "headrace"
-        _print_error(f"{message.rstrip('.')} (see `{where} --help`)")
+        command_path = context.command_path if context is not None else "headrace"
+        _print_error(f"{message.rstrip('.')} (see `{command_path} --help`)")
         return error.exit_code
     if isinstance(error, typer.Abort):
         print("interrupted", file=sys.stderr)
         return INTERRUPTED
-    if _is_ours(error):
-        _print_error(str(error))
-        return int(getattr(error, "exit_status", FAILED))
     if isinstance(error, OSError):
         name = f"{error.filename}: " if error.filename else ""
         _print_error(f"{name}{error.strerror or error}")
         return FAILED
     _print_error(
         f"internal error: {type(error).__name__}: {error} "
-        f"(set {TRACEBACK_VARIABLE}=1 for a traceback to report)"
+        f"(set {TRACEBACK_VARIABLE}=1 to print a traceback for a bug report)"
     )
     return FAILED
-
-
-def _is_ours(error: Exception) -> bool:
-    """Whether the message was written for users.
-
-    The modules are looked up, not imported: an exception of theirs can only come from a loaded one.
-    """
-    for module, name in (
-        ("headrace.settings.errors", "ConfigError"),
-        ("headrace.errors", "HeadraceError"),
-    ):
-        kind = getattr(sys.modules.get(module), name, None)
-        if isinstance(kind, type) and isinstance(error, kind):
-            return True
-    return False
 
 
 def _print_error(message: str) -> None:

@@ -1,15 +1,17 @@
-"""Exit statuses, and the exception that ends a command with one line and one of them."""
+"""Exit statuses and the CLI's exception type."""
 
-DONE = 0
-FAILED = 1
-USAGE = 2
-REFUSED = 3
+from headrace import errors
+
+SUCCESS = 0
+FAILED = errors.EXIT_FAILED
+USAGE = errors.EXIT_USAGE
+REJECTED = errors.EXIT_REFUSED
 INTERRUPTED = 130
 
 
-class CliError(Exception):
-    """Ends a command: `message` goes to standard error, `status` is the exit status."""
+class CliError(errors.HeadraceError):
+    """Aborts a command with a message on standard error and the given exit status."""
 
-    def __init__(self, message: str, status: int = FAILED) -> None:
+    def __init__(self, message: str, exit_status: int = FAILED) -> None:
         super().__init__(message)
-        self.status = status
+        self.exit_status = exit_status

@@ -4,83 +4,81 @@ from typing import Annotated, Any
 
 import typer
 
-from headrace.cli.clients.kafka import Session, offsets
-from headrace.cli.errors import REFUSED, CliError
-from headrace.cli.options import BrokersOption, Format, FormatOption, TimeoutOption
+from headrace.cli.clients.kafka import Session, list_offsets
+from headrace.cli.errors import REJECTED, CliError
+from headrace.cli.options import BrokersOption, Format, FormatOption, TimeoutOption, command_group
 from headrace.cli.output import emit, pairs, table
 
-app = typer.Typer(
-    help="List consumer groups and show their members, offsets and lag.",
-    no_args_is_help=True,
-    rich_markup_mode=None,
-)
+app = command_group("Inspect consumer groups.")
 
 
 @app.command("list")
 def list_(
     brokers: BrokersOption = None,
     timeout: TimeoutOption = 10,
-    form: FormatOption = Format.TEXT,
+    fmt: FormatOption = Format.TEXT,
 ) -> None:
     """List consumer groups and their states."""
     session = Session(brokers, timeout)
     future = session.call(lambda: session.admin().list_consumer_groups(request_timeout=timeout))
-    result = session.call(future.result)
-    if result.errors:
-        session.fail(result.errors[0])
+    listing = session.call(future.result)
+    if listing.errors:
+        session.fail(listing.errors[0])
     groups = [
         {"group": entry.group_id, "state": entry.state.name.lower()}
-        for entry in sorted(result.valid, key=lambda entry: entry.group_id)
+        for entry in sorted(listing.valid, key=lambda entry: entry.group_id)
     ]
     rows = [(entry["group"], entry["state"]) for entry in groups]
-    emit(form, {"groups": groups}, table(("GROUP", "STATE"), rows))
+    emit(fmt, {"groups": groups}, table(("GROUP", "STATE"), rows))
 
 
 @app.command("describe")
 def describe(
-    group: Annotated[str, typer.Argument(metavar="GROUP", help="Group id.")],
+    group: Annotated[str, typer.Argument(metavar="GROUP", help="Consumer group ID.")],
     brokers: BrokersOption = None,
     timeout: TimeoutOption = 10,
-    form: FormatOption = Format.TEXT,
+    fmt: FormatOption = Format.TEXT,
 ) -> None:
-    """Show a group's state, its members, and per partition the committed offset and the lag."""
+    """Show a group's state, members, committed offsets and lag."""
     session = Session(brokers, timeout)
     admin = session.admin()
     futures = session.call(lambda: admin.describe_consumer_groups([group], request_timeout=timeout))
-    found = session.call(futures[group].result, group)
+    description = session.call(futures[group].result, group)
     members = [
         {
             "member_id": member.member_id,
             "client_id": member.client_id,
             "host": member.host,
             "partitions": [
-                {"topic": place.topic, "partition": place.partition}
-                for place in (member.assignment.topic_partitions if member.assignment else [])
+                {"topic": partition.topic, "partition": partition.partition}
+                for partition in (member.assignment.topic_partitions if member.assignment else [])
             ],
         }
-        for member in found.members
+        for member in description.members
     ]
-    partitions = _lag(session, admin, group, members)
-    state = found.state.name.lower()
+    partitions = _partition_lag(session, admin, group, members)
+    state = description.state.name.lower()
     if state == "dead" and not partitions:
-        raise CliError(f"{group}: there is no such group", REFUSED)
-    total = sum(entry["lag"] or 0 for entry in partitions)
+        raise CliError(
+            f"consumer group '{group}' not found; list groups with: headrace group list", REJECTED
+        )
+    total_lag = sum(entry["lag"] or 0 for entry in partitions)
     data: dict[str, Any] = {
         "group": group,
         "state": state,
-        "coordinator": found.coordinator.id if found.coordinator else None,
-        "assignor": found.partition_assignor or None,
+        "coordinator": description.coordinator.id if description.coordinator else None,
+        "assignor": description.partition_assignor or None,
         "members": members,
         "partitions": partitions,
-        "total_lag": total,
+        "total_lag": total_lag,
     }
-    head = pairs(
+    summary = pairs(
         [
             ("group", group),
             ("state", state),
             ("coordinator", data["coordinator"]),
             ("members", len(members)),
-            ("total lag", total),
+            ("total lag", total_lag),
         ]
     )
     rows = [
@@ -95,37 +93,37 @@ def describe(
         for p in partitions
     ]
     headers = ("TOPIC", "PARTITION", "COMMITTED", "END", "LAG", "MEMBER")
-    emit(form, data, f"{head}\n\n{table(headers, rows)}" if rows else head)
+    emit(fmt, data, f"{summary}\n\n{table(headers, rows)}" if rows else summary)
 
 
-def _lag(
+def _partition_lag(
     session: Session, admin: Any, group: str, members: list[dict[str, Any]]
 ) -> list[dict[str, Any]]:
-    """Committed offsets, ends and lag of all partitions that the group has committed or owns."""
+    """Return offsets and lag for every partition that is assigned or has a committed offset."""
     from confluent_kafka import ConsumerGroupTopicPartitions
 
-    asked = [ConsumerGroupTopicPartitions(group)]
+    request = [ConsumerGroupTopicPartitions(group)]
     futures = session.call(
-        lambda: admin.list_consumer_group_offsets(asked, request_timeout=session.timeout_s)
+        lambda: admin.list_consumer_group_offsets(request, request_timeout=session.timeout_s)
     )
     committed: dict[tuple[str, int], int | None] = {
-        (place.topic, place.partition): place.offset if place.offset >= 0 else None
-        for place in session.call(futures[group].result, group).topic_partitions
+        (partition.topic, partition.partition): partition.offset if partition.offset >= 0 else None
+        for partition in session.call(futures[group].result, group).topic_partitions
     }
     owners: dict[tuple[str, int], str] = {}
     for member in members:
-        for place in member["partitions"]:
-            key = (place["topic"], place["partition"])
+        for partition in member["partitions"]:
+            key = (partition["topic"], partition["partition"])
             owners[key] = member["member_id"]
             committed.setdefault(key, None)
-    ends: dict[tuple[str, int], int | None] = {}
+    end_offsets: dict[tuple[str, int], int | None] = {}
     for topic in {topic for topic, _ in committed}:
         numbers = [number for name, number in committed if name == topic]
-        for number, end in offsets(session, admin, topic, numbers, "latest").items():
-            ends[topic, number] = end
+        for number, end in list_offsets(session, admin, topic, numbers, "latest").items():
+            end_offsets[topic, number] = end
     rows = []
     for topic, number in sorted(committed):
-        offset, end = committed[topic, number], ends.get((topic, number))
+        offset, end = committed[topic, number], end_offsets.get((topic, number))
         lag = max(0, end - offset) if end is not None and offset is not None else None
         rows.append(
             {

@@ -1,4 +1,4 @@
-"""Files that say how something is to be: YAML, read as it is written."""
+"""Parse YAML manifests into pydantic models."""
 
 from typing import Any, TypeVar
 
@@ -12,32 +12,35 @@ from headrace.settings.source import compose
 M = TypeVar("M", bound=BaseModel)
 
 
-def read_as(model: type[M], text: str, name: str) -> M:
-    """What a file says. Raises CliError, which names the place and never a value."""
+def parse_manifest(model: type[M], text: str, name: str) -> M:
+    """Parse and validate a manifest.
+
+    Errors omit values, which may be secret.
+    """
     try:
-        found = _as_written(compose(text))
-        return model.model_validate({} if found is None else found)
+        document = _to_untyped(compose(text))
+        return model.model_validate({} if document is None else document)
     except MarkedYAMLError as error:
         line = error.problem_mark.line + 1 if error.problem_mark else 1
-        raise CliError(f"{name}, line {line}: not YAML: {error.problem}", USAGE) from None
+        raise CliError(f"{name}, line {line}: invalid YAML: {error.problem}", USAGE) from None
     except (YAMLError, RecursionError):
-        raise CliError(f"{name}: not YAML", USAGE) from None
+        raise CliError(f"{name}: invalid YAML", USAGE) from None
     except ValidationError as error:
-        first = error.errors(include_input=False, include_url=False)[0]
-        place = ".".join(str(part) for part in first["loc"]) or "the file"
-        raise CliError(f"{name}: {place}: {first['msg']}", USAGE) from None
+        problem = error.errors(include_input=False, include_url=False)[0]
+        location = ".".join(str(part) for part in problem["loc"]) or "top level"
+        raise CliError(f"{name}: {location}: {problem['msg']}", USAGE) from None
 
 
-def _as_written(node: Node | None) -> Any:
-    """The file's text without YAML's types: 0815 is a password, and `on` no truth."""
+def _to_untyped(node: Node | None) -> Any:
+    """Convert a YAML node, keeping scalars as strings: `0815` is not a number, nor `on` a boolean."""
     if isinstance(node, MappingNode):
-        pairs = [(_as_written(key), _as_written(value)) for key, value in node.value]
+        pairs = [(_to_untyped(key), _to_untyped(value)) for key, value in node.value]
         if len(dict(pairs)) < len(pairs):
             line = node.start_mark.line + 1
-            raise CliError(f"the mapping on line {line} has one key twice", USAGE)
+            raise CliError(f"duplicate key in the mapping on line {line}", USAGE)
         return dict(pairs)
     if isinstance(node, SequenceNode):
-        return [_as_written(item) for item in node.value]
+        return [_to_untyped(item) for item in node.value]
     if isinstance(node, ScalarNode) and not str(node.tag).endswith(":null"):
         return node.value
     return None

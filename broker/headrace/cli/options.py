@@ -1,8 +1,8 @@
-"""Options that many commands take."""
+"""Options shared by many commands, and discovery of the default cluster."""
 
 from enum import StrEnum
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
@@ -12,30 +12,23 @@ if TYPE_CHECKING:
     from headrace.cli.dev.cluster import DevCluster
     from headrace.settings.table import Settings
 
-# Where `headrace dev up` puts a cluster unless it is told otherwise.
-DEV_FOLDER = "headrace-dev"
-# Where `make dev` does.
-MAKE_DEV_FOLDER = "build/dev"
+# Default cluster directories of `headrace dev up` and `make dev`.
+DEV_DIR = "headrace-dev"
+MAKE_DEV_DIR = "build/dev"
 
 
 class Format(StrEnum):
-    """How a command prints its result."""
-
     TEXT = "text"
     JSON = "json"
 
 
-FormatOption = Annotated[
-    Format, typer.Option("--format", help="text for people, json for programs.")
-]
+FormatOption = Annotated[Format, typer.Option("--format", help="Output format.")]
 ConfigOption = Annotated[
     Path | None,
     typer.Option(
         "--config",
         "-c",
-        help="The node's configuration file. Default: $HEADRACE_CONFIG, else "
-        "/etc/headrace/headrace.yaml.",
-        show_default=False,
+        help="Node configuration file. Default: $HEADRACE_CONFIG or /etc/headrace/headrace.yaml.",
         dir_okay=False,
     ),
 ]
@@ -45,9 +38,8 @@ BrokersOption = Annotated[
         "--brokers",
         "-b",
         envvar="HEADRACE_BROKERS",
-        help="Kafka addresses HOST:PORT,… to start from. Default: those of `headrace dev up` in "
-        "this folder, else this node's, from its configuration.",
-        show_default=False,
+        metavar="HOST:PORT,...",
+        help="Kafka bootstrap servers. Default: the running dev cluster or the local node.",
     ),
 ]
 AdminOption = Annotated[
@@ -56,37 +48,59 @@ AdminOption = Annotated[
         "--admin",
         "-a",
         envvar="HEADRACE_ADMIN",
-        help="Admin API addresses HOST:PORT,…; the first that answers is asked. Default: those of "
-        "`headrace dev up` in this folder, else this node's, from its configuration.",
-        show_default=False,
+        metavar="HOST:PORT,...",
+        help="Admin API addresses, tried in order. Default: the running dev cluster or the "
+        "local node.",
     ),
 ]
 TimeoutOption = Annotated[
-    float, typer.Option("--timeout", help="Seconds to wait for the cluster.", min=0.1, max=3600)
+    float,
+    typer.Option(
+        "--timeout", metavar="SECONDS", help="How long to wait for the cluster.", min=0.1, max=3600
+    ),
+]
+RegistryOption = Annotated[
+    str | None,
+    typer.Option(
+        "--registry",
+        "-r",
+        envvar="HEADRACE_REGISTRY",
+        metavar="HOST:PORT,...",
+        help="Schema registry addresses, tried in order. Default: the running dev cluster or the "
+        "local node.",
+    ),
 ]
 
 
+def command_group(description: str) -> typer.Typer:
+    return typer.Typer(help=description, no_args_is_help=True, rich_markup_mode=None)
+
+
+def option_aliases(**aliases: str) -> dict[str, Any]:
+    """Return context settings that accept `--OLD` as a hidden alias for each `OLD="new"`."""
+    return {"token_normalize_func": lambda name: aliases.get(name, name)}
+
+
 def dev_cluster() -> "DevCluster | None":
-    """The cluster that `headrace dev up` or `make dev` has started here or in a folder above."""
-    here = Path.cwd()
-    for folder in (
-        above / name for above in (here, *here.parents) for name in (DEV_FOLDER, MAKE_DEV_FOLDER)
+    """Return the running dev cluster in the current directory or one of its parents, if any."""
+    cwd = Path.cwd()
+    for directory in (
+        parent / name for parent in (cwd, *cwd.parents) for name in (DEV_DIR, MAKE_DEV_DIR)
     ):
-        if not (folder / "cluster.json").exists():
+        if not (directory / "cluster.json").exists():
             continue
         from headrace.cli.dev.cluster import DevCluster
 
-        found = DevCluster.load(folder)
-        if found is not None and any(node.is_running() for node in found.nodes):
-            return found
+        cluster = DevCluster.load(directory)
+        if cluster is not None and any(node.is_running() for node in cluster.nodes):
+            return cluster
     return None
 
 
-def this_node(option: str, variable: str) -> "Settings":
-    """The settings of this machine's node, for who did not say which cluster is meant.
+def local_node_settings(option: str, variable: str) -> "Settings":
+    """Load the local node's settings, for commands that were not given an address.
 
-    Raises CliError, which names the option and the environment variable, where there is no node or
-    its file is not for this user.
+    If the file is missing or unreadable, raise a CliError that suggests `option` and `variable`.
     """
     from headrace.settings import find_config, load
 
@@ -94,11 +108,15 @@ def this_node(option: str, variable: str) -> "Settings":
     try:
         file.open("rb").close()
     except FileNotFoundError as error:
-        raise _which(option, variable, f"there is no {file}") from error
+        raise _no_cluster_error(option, variable, f"{file} does not exist") from error
     except PermissionError as error:
-        raise _which(option, variable, f"this user may not read {file}; sudo may") from error
+        raise _no_cluster_error(
+            option, variable, f"permission denied reading {file}; try sudo"
+        ) from error
     return load(file)
 
 
-def _which(option: str, variable: str, why: str) -> CliError:
-    return CliError(f"which cluster? Give {option} HOST:PORT or set {variable} ({why})", USAGE)
+def _no_cluster_error(option: str, variable: str, reason: str) -> CliError:
+    return CliError(
+        f"no cluster specified: pass {option} HOST:PORT or set {variable} ({reason})", USAGE
+    )

@@ -1,4 +1,4 @@
-"""What commands print: one JSON value for programs, aligned columns for people."""
+"""Command output as JSON or aligned text."""
 
 import json
 import sys
@@ -8,19 +8,19 @@ from typing import Any
 from headrace.cli.options import Format
 
 
-def emit(form: Format, data: Any, text: str) -> None:
-    """Prints `data` as one line of JSON, or `text`, on standard output."""
-    print(json.dumps(data, ensure_ascii=False) if form is Format.JSON else text)
+def emit(fmt: Format, data: Any, text: str) -> None:
+    """Print `data` as one line of JSON, or `text`, depending on the format."""
+    print(json.dumps(data, ensure_ascii=False) if fmt is Format.JSON else text)
 
 
 def note(message: str) -> None:
-    """A remark for people, on standard error, so that it never mixes with data."""
+    """Print a diagnostic to standard error, so that it never mixes with data."""
     print(message, file=sys.stderr)
 
 
 def table(headers: Sequence[str], rows: Sequence[Sequence[Any]]) -> str:
-    """Columns padded to their widest cell; numbers to the right. `-` stands for no value."""
-    cells = [[_cell(cell) for cell in row] for row in rows]
+    """Format rows as a table. Numbers are right-aligned and missing values are shown as `-`."""
+    cells = [[_format_cell(cell) for cell in row] for row in rows]
     widths = [len(header) for header in headers]
     for row in cells:
         widths = [max(width, len(cell)) for width, cell in zip(widths, row, strict=True)]
@@ -29,23 +29,23 @@ def table(headers: Sequence[str], rows: Sequence[Sequence[Any]]) -> str:
         for i in range(len(headers))
     ]
 
-    def line(row: Sequence[str]) -> str:
+    def format_row(row: Sequence[str]) -> str:
         padded = (
-            cell.rjust(width) if right else cell.ljust(width)
-            for cell, width, right in zip(row, widths, numeric, strict=True)
+            cell.rjust(width) if is_numeric else cell.ljust(width)
+            for cell, width, is_numeric in zip(row, widths, numeric, strict=True)
         )
         return "  ".join(padded).rstrip()
 
-    return "\n".join([line(headers), *(line(row) for row in cells)])
+    return "\n".join([format_row(headers), *(format_row(row) for row in cells)])
 
 
 def pairs(items: Sequence[tuple[str, Any]]) -> str:
-    """`name: value` lines with the values aligned."""
+    """Format `name: value` lines with aligned values."""
     width = max((len(name) for name, _ in items), default=0) + 1
-    return "\n".join(f"{name + ':':<{width}} {_cell(value)}" for name, value in items)
+    return "\n".join(f"{name + ':':<{width}} {_format_cell(value)}" for name, value in items)
 
 
-def _cell(value: Any) -> str:
+def _format_cell(value: Any) -> str:
     if value is None:
         return "-"
     if isinstance(value, bool):

@@ -1,4 +1,4 @@
-"""The admin API as commands use it."""
+"""HTTP client for the admin API and the schema registry."""
 
 import os
 import re
@@ -9,14 +9,14 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from headrace.cli.clients.config import client_settings, requires_tls
-from headrace.cli.errors import FAILED, REFUSED, CliError
-from headrace.cli.options import dev_cluster, this_node
+from headrace.cli.errors import FAILED, REJECTED, CliError
+from headrace.cli.options import dev_cluster, local_node_settings
 
 if TYPE_CHECKING:
     from headrace.settings.table import NodeSettings
 
 UNAUTHORIZED = 401
-# What OpenSSL reports when the server answers a handshake in plain text.
+# OpenSSL errors that mean the server responded to the handshake in plaintext.
 NOT_TLS = re.compile("wrong version number|record layer failure|packet length too long")
 # "." and ".." are valid names of users, roles and subjects, which URL normalization would drop.
 DOT_SEGMENT = re.compile(r"(?<=/)\.\.?(?=[/?]|$)")
@@ -25,47 +25,53 @@ USERINFO = re.compile(r"^(\w+://)?.*@")
 
 @dataclass(frozen=True)
 class Target:
-    """Where to ask, and how to log in there."""
+    """The endpoints that a client connects to."""
 
     addresses: list[str]
-    # The data directory of this machine's node: its own door is there, which needs no login.
+    # Data directory of the local node, whose Unix socket requires no authentication.
     local: Path | None = None
-    # Not part of this cluster: it never receives the cluster's credentials.
+    # An external server never receives this cluster's credentials.
     is_foreign: bool = False
 
 
-def admin_addresses(given: str | None) -> Target:
-    """The addresses that were given, a dev cluster's, or this node's. Raises CliError."""
-    if given:
-        return Target([part.strip() for part in given.split(",") if part.strip()])
+def admin_addresses(addresses: str | None) -> Target:
+    """Resolve the admin API from `addresses`, the dev cluster or the local node, in that order."""
+    if addresses:
+        return Target([part.strip() for part in addresses.split(",") if part.strip()])
     if (dev := dev_cluster()) is not None:
-        return Target([str(node["admin"]) for node in dev.public()["nodes"]])
-    return target_of(this_node("--admin", "HEADRACE_ADMIN").headrace)
+        return Target([str(node["admin"]) for node in dev.describe()["nodes"]])
+    return node_target(local_node_settings("--admin", "HEADRACE_ADMIN").headrace)
 
 
-def target_of(node: "NodeSettings") -> Target:
-    """The admin API of a node with these settings, on this machine."""
+def node_target(node: "NodeSettings") -> Target:
+    """Return the admin API target for a node that runs on this machine."""
     from headrace.settings import local_socket
 
     scheme = "https://" if node.admin.tls else ""
-    door = node.data_directory / local_socket.NAME
-    is_mine = (node.admin.login or node.admin.tls) and os.access(door, os.W_OK)
-    return Target([f"{scheme}{node.admin_advertised()}"], node.data_directory if is_mine else None)
+    socket_path = node.data_directory / local_socket.NAME
+    use_socket = (node.admin.login or node.admin.tls) and os.access(socket_path, os.W_OK)
+    return Target(
+        [f"{scheme}{node.admin_advertised()}"], node.data_directory if use_socket else None
+    )
 
 
-def own_node(given: str | None) -> Target:
-    """This machine's node and no other, by its own door where there is one. Raises CliError."""
-    if given:
-        return admin_addresses(given)
+def local_node_target(addresses: str | None) -> Target:
+    """Resolve `addresses` or the local node, preferring its Unix socket. Ignore dev clusters."""
+    if addresses:
+        return admin_addresses(addresses)
     from headrace.settings import local_socket
 
-    node = this_node("--admin", "HEADRACE_ADMIN").headrace
-    door = node.data_directory / local_socket.NAME
-    return Target([], node.data_directory) if os.access(door, os.W_OK) else target_of(node)
+    node = local_node_settings("--admin", "HEADRACE_ADMIN").headrace
+    socket_path = node.data_directory / local_socket.NAME
+    return Target([], node.data_directory) if os.access(socket_path, os.W_OK) else node_target(node)
 
 
 class AdminApi:
-    """The admin API of the first node that answers, or another HTTP port of its."""
+    """HTTP client that tries the target's addresses in order.
+
+    Requests raise CliError with exit status 1 if no node is reachable, or 3 for an error response.
+    A write that times out is not retried on another node, because it may have been applied.
+    """
 
     def __init__(self, target: Target, timeout_s: float, name: str = "the admin API") -> None:
         import httpx
@@ -74,118 +80,120 @@ class AdminApi:
 
         self._httpx = httpx
         self._name = name
-        self._login: tuple[str, str] | None = None
-        self._login_needs_tls = False
-        self._plaintext: set[str] = set()
+        self._credentials: tuple[str, str] | None = None
+        self._credentials_need_tls = False
+        self._plaintext_addresses: set[str] = set()
         if target.local is not None:
             from headrace.settings import local_socket
 
-            self._door = ExitStack()
-            path = self._door.enter_context(local_socket.short_path(target.local))
+            self._exit_stack = ExitStack()
+            path = self._exit_stack.enter_context(local_socket.short_path(target.local))
             self._addresses = ["localhost"]
-            self._plaintext.add("localhost")
+            self._plaintext_addresses.add("localhost")
             transport = httpx.HTTPTransport(uds=path)
             self._client = httpx.Client(timeout=timeout_s, trust_env=False, transport=transport)
             return
         self._addresses = target.addresses
-        login = client_settings(target.addresses)
-        trusted = login.get("ssl.ca.location")
-        context = trust(trusted or None)
-        if (user := login.get("sasl.username")) and not target.is_foreign:
-            self._login = (user, login.get("sasl.password", ""))
-            self._login_needs_tls = requires_tls(login)
+        properties = client_settings(target.addresses)
+        ca_file = properties.get("ssl.ca.location")
+        context = trust(ca_file or None)
+        if (user := properties.get("sasl.username")) and not target.is_foreign:
+            self._credentials = (user, properties.get("sasl.password", ""))
+            self._credentials_need_tls = requires_tls(properties)
         self._client = httpx.Client(timeout=timeout_s, trust_env=False, verify=context)
         weakref.finalize(self, self._client.close)
 
     def get(self, path: str, **query: Any) -> Any:
-        """The JSON body of a GET. Raises CliError: 1 where nobody answers, 3 for a refusal."""
         return self._request("GET", path, params=query or None)
 
     def text(self, path: str) -> str:
-        """As `get`, of what is no JSON."""
-        return str(self._ask("GET", path).text)
+        """Send a GET request and return the body without parsing it."""
+        return str(self._send_with_failover("GET", path).text)
 
     def post(self, path: str, body: Any = None) -> Any:
-        """As `get`, of a POST. No other node is asked once one may have begun."""
         return self._request("POST", path, json=body)
 
     def upload(self, path: str, content: bytes) -> Any:
-        """As `post`, of bytes."""
+        """Send a POST request with a binary body."""
         return self._request("POST", path, content=content)
 
     def put(self, path: str, body: Any) -> Any:
-        """As `post`, of a PUT."""
         return self._request("PUT", path, json=body)
 
     def delete(self, path: str, **query: Any) -> Any:
-        """As `post`, of a DELETE."""
         return self._request("DELETE", path, params=query or None)
 
     def _request(self, method: str, path: str, **options: Any) -> Any:
-        response = self._ask(method, path, **options)
+        response = self._send_with_failover(method, path, **options)
         return response.json() if response.content else None
 
     def _send(self, address: str, method: str, path: str, **options: Any) -> Any:
-        """Send one request. To HOST:PORT, passwords go over TLS unless the port has none."""
+        """Send one request.
+
+        If it carries a password and the address has no scheme, try TLS first.
+        """
         body = options.get("json")
         has_password = (
-            self._login or "@" in address or (isinstance(body, dict) and "password" in body)
+            self._credentials or "@" in address or (isinstance(body, dict) and "password" in body)
         )
-        if "://" not in address and has_password and address not in self._plaintext:
+        if "://" not in address and has_password and address not in self._plaintext_addresses:
             try:
                 return self._send(f"https://{address}", method, path, **options)
             except self._httpx.ConnectError as error:
                 if not NOT_TLS.search(str(error)):
                     raise
-                self._plaintext.add(address)
+                self._plaintext_addresses.add(address)
         url = self._httpx.URL((address if "://" in address else f"http://{address}") + path)
-        may_log_in = not url.userinfo and (url.scheme == "https" or not self._login_needs_tls)
+        send_credentials = not url.userinfo and (
+            url.scheme == "https" or not self._credentials_need_tls
+        )
         return self._client.request(
-            method, url, auth=self._login if may_log_in else None, **options
+            method, url, auth=self._credentials if send_credentials else None, **options
         )
 
-    def _ask(self, method: str, path: str, **options: Any) -> Any:
+    def _send_with_failover(self, method: str, path: str, **options: Any) -> Any:
         failures: list[str] = []
         path = DOT_SEGMENT.sub(lambda dots: "%2E" * len(dots[0]), path)
-        for given in self._addresses:
-            address = USERINFO.sub(r"\1", given)
+        for endpoint in self._addresses:
+            address = USERINFO.sub(r"\1", endpoint)
             try:
-                response = self._send(given, method, path, **options)
+                response = self._send(endpoint, method, path, **options)
             except (self._httpx.HTTPError, self._httpx.InvalidURL) as error:
                 if method != "GET" and isinstance(error, self._httpx.ReadTimeout):
                     raise CliError(
-                        f"{address}{path}: no answer in time; it may yet happen"
+                        f"{address}{path}: request timed out; it may still be applied"
                     ) from error
-                is_cut = isinstance(error, self._httpx.RemoteProtocolError | self._httpx.ReadError)
-                may_need_tls = is_cut and not address.startswith("https://")
-                hint = " (if the port uses TLS, write https://HOST:PORT)" if may_need_tls else ""
+                was_disconnected = isinstance(
+                    error, self._httpx.RemoteProtocolError | self._httpx.ReadError
+                )
+                may_need_tls = was_disconnected and not address.startswith("https://")
+                hint = " (if the port uses TLS, specify https://HOST:PORT)" if may_need_tls else ""
                 failures.append(f"{address}: {error}{hint}")
                 continue
             if response.is_success:
                 return response
-            detail = _detail(response)
+            detail = _error_detail(response)
             if response.status_code == UNAUTHORIZED:
-                if self._login_needs_tls and response.url.scheme == "http":
+                if self._credentials_need_tls and response.url.scheme == "http":
                     raise CliError(
-                        f"{address} requires a login but has no TLS, so the password was not sent; "
-                        "enable tls there, or use a client file with "
-                        "security.protocol=SASL_PLAINTEXT",
-                        REFUSED,
+                        f"{address} requires authentication but has no TLS, so the password was "
+                        "not sent; enable tls on that listener, or set "
+                        "security.protocol=SASL_PLAINTEXT in the client configuration",
+                        REJECTED,
                     )
                 raise CliError(
-                    f"{address}: {detail}; run this as root on a node, or name a file with "
-                    "sasl.username=… and sasl.password=… in HEADRACE_CLIENT_CONFIG",
-                    REFUSED,
+                    f"{address}: {detail}; run this command as root on a node, or point "
+                    "HEADRACE_CLIENT_CONFIG at a file that sets sasl.username and sasl.password",
+                    REJECTED,
                 )
             if response.is_client_error and detail != response.reason_phrase:
-                # The cluster has said what is wrong with the request: that is all a reader needs.
-                raise CliError(detail, REFUSED)
-            raise CliError(f"{address}{path}: {response.status_code} {detail}", REFUSED)
-        raise CliError(f"{self._name} does not answer: {'; '.join(failures)}", FAILED)
+                # The server's message explains the problem, so omit the URL and status code.
+                raise CliError(detail, REJECTED)
+            raise CliError(f"{address}{path}: {response.status_code} {detail}", REJECTED)
+        raise CliError(f"{self._name} is unreachable: {'; '.join(failures)}", FAILED)
 
 
-def _detail(response: Any) -> str:
-    """What an error response says."""
+def _error_detail(response: Any) -> str:
     try:
         body = response.json()
     except ValueError:

@@ -1,4 +1,4 @@
-"""Files that tell clients how to log in, with librdkafka's settings, one KEY=VALUE a line."""
+"""Client configuration files: librdkafka properties, one KEY=VALUE per line."""
 
 import os
 from pathlib import Path
@@ -7,43 +7,49 @@ from urllib.parse import urlsplit
 
 from headrace.cli.errors import USAGE, CliError
 
-# Names the file that counts for every command.
-VARIABLE = "HEADRACE_CLIENT_CONFIG"
-# Beside a node's configuration: who may read it needs no variable there.
-NAME = "client.properties"
+CLIENT_CONFIG_VARIABLE = "HEADRACE_CLIENT_CONFIG"
+# Used automatically if it is next to the node's configuration file and readable.
+CLIENT_FILE = "client.properties"
 BOOTSTRAP = "bootstrap.servers"
 MECHANISM = "SCRAM-SHA-512"
 JAAS = "org.apache.kafka.common.security.scram.ScramLoginModule required"
 
 
-def brokers_to_ask() -> str | None:
-    """The brokers that $HEADRACE_CLIENT_CONFIG names, if any."""
-    named = os.environ.get(VARIABLE)
-    return _read(Path(named)).get(BOOTSTRAP) if named else None
+def configured_brokers() -> str | None:
+    """Return the bootstrap servers from the $HEADRACE_CLIENT_CONFIG file, if any."""
+    path = os.environ.get(CLIENT_CONFIG_VARIABLE)
+    return _read_properties(Path(path)).get(BOOTSTRAP) if path else None
 
 
-def brokers_of_this_node() -> str | None:
-    """The brokers that the node's own file names, where there is one for this user."""
-    return _of_this_node().get(BOOTSTRAP)
+def local_node_brokers() -> str | None:
+    """Return the bootstrap servers from the local node's client file, if it is readable."""
+    return _local_node_properties().get(BOOTSTRAP)
 
 
 def client_settings(addresses: list[str]) -> dict[str, str]:
-    """How to log in there: as the file says that $HEADRACE_CLIENT_CONFIG names.
+    """Return the client properties for connecting to `addresses`.
 
-    A dev cluster's file and a node's count by themselves, for their own cluster only.
+    $HEADRACE_CLIENT_CONFIG takes precedence. The client file of a dev cluster or of the local node
+    is used only for addresses in that cluster.
     """
     from headrace.cli.options import dev_cluster
 
-    if named := os.environ.get(VARIABLE):
-        return _login(_read(Path(named)))
+    if path := os.environ.get(CLIENT_CONFIG_VARIABLE):
+        return _without_bootstrap(_read_properties(Path(path)))
     dev = dev_cluster()
-    public = dev.public() if dev is not None else {"nodes": []}
-    own = {node[port] for node in public["nodes"] for port in ("kafka", "admin", "registry")}
-    if own.issuperset(addresses) and "client" in public:
-        return _login(_read(Path(public["client"])))
-    found = _of_this_node()
-    brokers = found.get(BOOTSTRAP, "").split(",")
-    return _login(found) if all(_is_of(brokers, address) for address in addresses) else {}
+    description = dev.describe() if dev is not None else {"nodes": []}
+    dev_addresses = {
+        node[port] for node in description["nodes"] for port in ("kafka", "admin", "registry")
+    }
+    if dev_addresses.issuperset(addresses) and "client" in description:
+        return _without_bootstrap(_read_properties(Path(description["client"])))
+    settings = _local_node_properties()
+    brokers = settings.get(BOOTSTRAP, "").split(",")
+    return (
+        _without_bootstrap(settings)
+        if all(_belongs_to_cluster(brokers, address) for address in addresses)
+        else {}
+    )
 
 
 def requires_tls(settings: dict[str, str]) -> bool:
@@ -53,53 +59,52 @@ def requires_tls(settings: dict[str, str]) -> bool:
     return any(key.startswith("ssl.") for key in settings)
 
 
-def _is_of(brokers: list[str], address: str) -> bool:
-    """Whether a login for these brokers is good there: at other ports of theirs under TLS only."""
+def _belongs_to_cluster(brokers: list[str], address: str) -> bool:
+    """Return whether `address` is one of the brokers or an HTTPS port on a broker's host."""
     hosts = {urlsplit(f"//{broker}").hostname for broker in brokers}
     return address in brokers or (
         address.startswith("https://") and urlsplit(address).hostname in hosts
     )
 
 
-def write_client_files(folder: Path, brokers: str, user: str, password: str) -> None:
-    """Writes how `user` logs in, for librdkafka and for Java; `ca.crt` lies in the same folder."""
+def write_client_files(directory: Path, brokers: str, user: str, password: str) -> None:
+    """Write librdkafka and Java client files for `user`. `directory` must contain `ca.crt`."""
     from headrace.settings.edit import write_atomically
 
-    trusted = folder / "ca.crt"
+    ca_file = directory / "ca.crt"
     shared = {BOOTSTRAP: brokers, "security.protocol": "SASL_SSL", "sasl.mechanism": MECHANISM}
-    for name, own in {
+    for name, specific in {
         "client-java.properties": {
             "sasl.jaas.config": f'{JAAS} username="{user}" password="{password}";',
             "ssl.truststore.type": "PEM",
-            "ssl.truststore.location": trusted,
+            "ssl.truststore.location": ca_file,
         },
-        NAME: {"sasl.username": user, "sasl.password": password, "ssl.ca.location": trusted},
+        CLIENT_FILE: {"sasl.username": user, "sasl.password": password, "ssl.ca.location": ca_file},
     }.items():
-        lines = [f"{key}={value}\n" for key, value in {**shared, **own}.items()]
-        write_atomically(folder / name, "".join(lines), new_file_mode=0o600)
+        lines = [f"{key}={value}\n" for key, value in {**shared, **specific}.items()]
+        write_atomically(directory / name, "".join(lines), new_file_mode=0o600)
 
 
-def _of_this_node() -> dict[str, str]:
+def _local_node_properties() -> dict[str, str]:
     from headrace.settings import find_config
 
     try:
-        return _read(find_config().with_name(NAME))
+        return _read_properties(find_config().with_name(CLIENT_FILE))
     except OSError:
         return {}
 
 
-def _login(settings: dict[str, str]) -> dict[str, Any]:
+def _without_bootstrap(settings: dict[str, str]) -> dict[str, Any]:
     return {key: value for key, value in settings.items() if key != BOOTSTRAP}
 
 
-def _read(file: Path) -> dict[str, str]:
-    """The file's settings. Raises OSError, CliError."""
+def _read_properties(file: Path) -> dict[str, str]:
     settings = {}
     for number, line in enumerate(file.read_text(encoding="utf-8-sig").splitlines(), 1):
-        key, sign, value = line.strip().partition("=")
+        key, separator, value = line.strip().partition("=")
         if not key or key.startswith("#"):
             continue
-        if not sign:
-            raise CliError(f"{file}, line {number}: write KEY=VALUE", USAGE)
+        if not separator:
+            raise CliError(f"{file}, line {number}: expected KEY=VALUE", USAGE)
         settings[key.strip()] = value.strip()
     return settings

@@ -1,4 +1,4 @@
-"""confluent-kafka for the commands: addresses, clients, and its errors in our words."""
+"""Broker discovery, confluent-kafka clients and translation of their errors."""
 
 import logging
 from collections.abc import Callable
@@ -6,13 +6,13 @@ from typing import TYPE_CHECKING, Any, Literal, NoReturn, TypeVar
 
 from headrace.cli.clients.config import (
     BOOTSTRAP,
-    VARIABLE,
-    brokers_of_this_node,
-    brokers_to_ask,
+    CLIENT_CONFIG_VARIABLE,
     client_settings,
+    configured_brokers,
+    local_node_brokers,
 )
-from headrace.cli.errors import FAILED, REFUSED, USAGE, CliError
-from headrace.cli.options import dev_cluster, this_node
+from headrace.cli.errors import FAILED, REJECTED, USAGE, CliError
+from headrace.cli.options import dev_cluster, local_node_settings
 
 if TYPE_CHECKING:
     from confluent_kafka import Consumer, KafkaError, Producer
@@ -21,24 +21,28 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 
 
-def broker_list(given: str | None) -> str:
-    """The addresses that were given, a dev cluster's, or this node's. Raises CliError."""
-    if given := given or brokers_to_ask():
-        return given
+def broker_list(brokers: str | None) -> str:
+    """Resolve brokers from the option, the client file, the dev cluster or the local node."""
+    if brokers := brokers or configured_brokers():
+        return brokers
     if (dev := dev_cluster()) is not None:
-        return str(dev.public()["bootstrap"])
-    if own := brokers_of_this_node():
-        return own
-    node = this_node("--brokers", "HEADRACE_BROKERS").headrace
-    asking = {each.name for each in node.kafka_api if each.security_protocol != "PLAINTEXT"}
-    listeners = [each for each in node.kafka_advertised() if each.name not in asking]
+        return str(dev.describe()["bootstrap"])
+    if local_brokers := local_node_brokers():
+        return local_brokers
+    node = local_node_settings("--brokers", "HEADRACE_BROKERS").headrace
+    secured_listeners = {
+        listener.name for listener in node.kafka_api if listener.security_protocol != "PLAINTEXT"
+    }
+    listeners = [
+        listener for listener in node.kafka_advertised() if listener.name not in secured_listeners
+    ]
     if not listeners:
         raise CliError(
-            "this node asks clients for a login: name a file with sasl.username=…, "
-            f"sasl.password=… and {BOOTSTRAP}=… in {VARIABLE}",
+            f"this node requires authentication: point {CLIENT_CONFIG_VARIABLE} at a file that sets "
+            f"{BOOTSTRAP}, sasl.username and sasl.password",
             USAGE,
         )
-    return ",".join(f"{_bracketed(each.address)}:{each.port}" for each in listeners)
+    return ",".join(f"{_bracketed(listener.address)}:{listener.port}" for listener in listeners)
 
 
 def _bracketed(host: str) -> str:
@@ -46,7 +50,7 @@ def _bracketed(host: str) -> str:
 
 
 class Session:
-    """Clients for one list of brokers; remembers why the last connection failed."""
+    """Creates clients for one cluster and keeps the last connection error for diagnostics."""
 
     def __init__(self, brokers: str | None, timeout_s: float) -> None:
         self.brokers = broker_list(brokers)
@@ -55,28 +59,25 @@ class Session:
         self._admin: AdminClient | None = None
 
     def conf(self, **extra: Any) -> dict[str, Any]:
-        """Librdkafka's configuration. Its own log lines are not for users."""
+        """Return the librdkafka configuration, with the library's logging suppressed."""
         logger = logging.getLogger("headrace.cli.clients.kafka")
         logger.addHandler(logging.NullHandler())
         logger.propagate = False
         return {
             "bootstrap.servers": self.brokers,
             "client.id": "headrace-cli",
-            "error_cb": self._remember,
+            "error_cb": self._record_error,
             "logger": logger,
             "socket.connection.setup.timeout.ms": 5000,
             **client_settings(self.brokers.split(",")),
             **extra,
         }
 
-    def _remember(self, error: "KafkaError") -> None:
+    def _record_error(self, error: "KafkaError") -> None:
         self._last_error = error.str()
 
     def admin(self) -> "AdminClient":
-        """The session's client for topics and groups.
-
-        The session keeps it: its futures fail when nobody holds the client any longer.
-        """
+        """Return the admin client, cached because its futures fail if it is garbage collected."""
         from confluent_kafka.admin import AdminClient
 
         if self._admin is None:
@@ -85,70 +86,68 @@ class Session:
         return self._admin
 
     def producer(self, **conf: Any) -> "Producer":
-        """A producer."""
         from confluent_kafka import Producer
 
         return Producer(self.conf(**conf))
 
     def consumer(self, **conf: Any) -> "Consumer":
-        """A consumer."""
         from confluent_kafka import Consumer
 
         return Consumer(self.conf(**conf))
 
-    def call(self, action: Callable[[], T], what: str = "") -> T:
-        """Runs a call and turns its error into CliError: status 3 where the cluster refused."""
+    def call(self, action: Callable[[], T], context: str = "") -> T:
+        """Run a client call and convert its errors to CliError, prefixed with `context`."""
         from confluent_kafka import KafkaException
 
         try:
             return action()
         except KafkaException as error:
-            self.fail(error.args[0], what)
+            self.fail(error.args[0], context)
         except (ValueError, TypeError) as error:
-            # The client refuses a bad argument before it asks the cluster.
-            raise CliError(f"{what}: {error}" if what else str(error), USAGE) from error
+            # The client rejected an argument without contacting the cluster.
+            raise CliError(f"{context}: {error}" if context else str(error), USAGE) from error
 
-    def fail(self, error: "KafkaError", what: str = "") -> NoReturn:
-        """Raises the CliError for a Kafka error."""
-        prefix = f"{what}: " if what else ""
+    def fail(self, error: "KafkaError", context: str = "") -> NoReturn:
+        """Raise CliError with exit status 3 for a broker error or 1 for a client-side error."""
+        prefix = f"{context}: " if context else ""
         if error.code() > 0:
-            raise CliError(f"{prefix}{refusal(error)}", REFUSED)
+            raise CliError(f"{prefix}{format_broker_error(error)}", REJECTED)
         reason = self._last_error or error.str()
-        raise CliError(f"{prefix}no answer from {self.brokers}: {reason}", FAILED)
+        raise CliError(f"{prefix}no response from {self.brokers}: {reason}", FAILED)
 
 
-def offsets(
-    current: Session,
+def list_offsets(
+    session: Session,
     admin: Any,
     topic: str,
     partitions: list[int],
-    which: Literal["earliest", "latest"],
+    position: Literal["earliest", "latest"],
 ) -> dict[int, int | None]:
-    """Earliest or latest offset of each partition; None where it has no leader now."""
+    """Return the earliest or latest offset of each partition, or None if it is unavailable."""
     from confluent_kafka import KafkaException, TopicPartition
     from confluent_kafka.admin import OffsetSpec  # type: ignore[attr-defined]
 
     if not partitions:
         return {}
-    spec: Any = getattr(OffsetSpec, which)()
-    asked = {TopicPartition(topic, number): spec for number in partitions}
-    futures = current.call(lambda: admin.list_offsets(asked, request_timeout=current.timeout_s))
-    found: dict[int, int | None] = {}
+    spec: Any = getattr(OffsetSpec, position)()
+    request = {TopicPartition(topic, number): spec for number in partitions}
+    futures = session.call(lambda: admin.list_offsets(request, request_timeout=session.timeout_s))
+    by_partition: dict[int, int | None] = {}
     for partition, future in futures.items():
         try:
-            found[partition.partition] = int(future.result().offset)
+            by_partition[partition.partition] = int(future.result().offset)
         except KafkaException:
-            found[partition.partition] = None
-    return found
+            by_partition[partition.partition] = None
+    return by_partition
 
 
-def refusal(error: "KafkaError") -> str:
-    """What the cluster said, with Kafka's name of the error."""
+def format_broker_error(error: "KafkaError") -> str:
+    """Format a broker error with its Kafka error name."""
     return f"{error.str().removeprefix('Broker: ')} ({error.name()})"
 
 
-def text_of(data: bytes | None) -> Any:
-    """Bytes for JSON: text where it is UTF-8, else `{"base64": …}`."""
+def bytes_to_json(data: bytes | None) -> Any:
+    """Represent bytes in JSON: a string if they are valid UTF-8, otherwise `{"base64": ...}`."""
     if data is None:
         return None
     try:

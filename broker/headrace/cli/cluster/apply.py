@@ -1,6 +1,6 @@
-"""`headrace cluster apply`: the cluster's properties and its topics as one file says.
+"""`headrace cluster apply`: reconcile cluster properties and topics with a manifest.
 
-What the file leaves out stays as it is, and nothing is ever deleted.
+Anything that the manifest omits is left unchanged. Nothing is deleted.
 """
 
 from pathlib import Path
@@ -10,8 +10,8 @@ from pydantic import BaseModel, ConfigDict, Field
 
 from headrace.cli.clients.admin import AdminApi
 from headrace.cli.clients.kafka import Session
-from headrace.cli.errors import REFUSED, USAGE, CliError
-from headrace.cli.manifest import read_as
+from headrace.cli.errors import REJECTED, USAGE, CliError
+from headrace.cli.manifest import parse_manifest
 from headrace.units import config_value
 
 CONFIG = "/v1/cluster_config"
@@ -23,155 +23,164 @@ class _Strict(BaseModel):
 
 
 class Topic(_Strict):
-    """What a topic is to have. What is left out stays, or is the cluster's default."""
+    """Desired state of a topic. Omitted fields keep their current or default value."""
 
     partitions: int | None = Field(default=None, ge=1)
     replicas: int | None = Field(default=None, ge=1)
     config: dict[str, str] = {}
 
 
-class Wanted(_Strict):
-    """All that the file may say."""
-
+class ClusterManifest(_Strict):
     properties: dict[str, str] = {}
     topics: dict[str, Topic | None] = {}
 
 
-def read(text: str, name: str) -> Wanted:
-    """Reads the file. Raises CliError, which names the place."""
-    return read_as(Wanted, text, name)
+def read(text: str, name: str) -> ClusterManifest:
+    """Parse a manifest. `name` identifies the file in error messages."""
+    return parse_manifest(ClusterManifest, text, name)
 
 
 def property_name(name: str) -> str:
-    """Kafka's name for a property that may be written as in headrace.yaml."""
+    """Translate a headrace.yaml key to its Kafka property name; other names pass through."""
     from headrace.node.properties import CLUSTER_KEYS
 
     return CLUSTER_KEYS.get(name, name)
 
 
-def _missing(wanted: dict[str, str], known: list[dict[str, Any]], of: str) -> dict[str, str]:
-    """What is not set there yet: a default that happens to be the same may change one day."""
-    has = {one["name"]: one["value"] for one in known if one["source"] == of}
-    return {name: value for name, value in wanted.items() if has.get(name) != value}
+def _pending_updates(
+    desired: dict[str, str], entries: list[dict[str, Any]], source: str
+) -> dict[str, str]:
+    """Return the values that are not yet set explicitly at `source`.
+
+    A matching default is not enough, because defaults can change.
+    """
+    overrides = {entry["name"]: entry["value"] for entry in entries if entry["source"] == source}
+    return {name: value for name, value in desired.items() if overrides.get(name) != value}
 
 
-class Changes:
-    """Brings the cluster to what a file says, and remembers what that took."""
+class Reconciler:
+    """Applies a manifest and records a description of each change."""
 
-    def __init__(self, api: AdminApi, brokers: str | None, timeout: float, *, dry: bool) -> None:
+    def __init__(
+        self, api: AdminApi, brokers: str | None, timeout: float, *, dry_run: bool
+    ) -> None:
         self._api = api
         self._brokers = brokers
         self._timeout = timeout
-        self._dry = dry
-        self.made: list[str] = []
+        self._dry_run = dry_run
+        self.changes: list[str] = []
 
-    def apply(self, wanted: Wanted) -> None:
-        """Properties come first: new topics begin with them. Raises CliError."""
-        named = {property_name(name): value for name, value in wanted.properties.items()}
-        self._properties({name: config_value(name, value) for name, value in named.items()})
-        known = {topic["name"]: topic for topic in self._api.get(TOPICS)} if wanted.topics else {}
-        refused = []
-        for name, given in wanted.topics.items():
-            topic = given or Topic()
+    def apply(self, manifest: ClusterManifest) -> None:
+        """Apply cluster properties first, so that new topics inherit them."""
+        properties = {property_name(name): value for name, value in manifest.properties.items()}
+        self._apply_properties(
+            {name: config_value(name, value) for name, value in properties.items()}
+        )
+        existing = (
+            {topic["name"]: topic for topic in self._api.get(TOPICS)} if manifest.topics else {}
+        )
+        errors = []
+        for name, declared in manifest.topics.items():
+            topic = declared or Topic()
             config = {key: config_value(key, value) for key, value in topic.config.items()}
-            if name not in known:
-                self._create(name, topic, config)
+            if name not in existing:
+                self._create_topic(name, topic, config)
                 continue
-            refused += self._grow(name, topic, known[name])
-            self._configure(name, config)
-        if refused:
-            raise CliError("\n".join([*self.made, *refused]), REFUSED)
+            errors += self._add_partitions(name, topic, existing[name])
+            self._apply_topic_config(name, config)
+        if errors:
+            raise CliError("\n".join([*self.changes, *errors]), REJECTED)
 
-    def _properties(self, wanted: dict[str, str]) -> None:
-        if not wanted:
+    def _apply_properties(self, desired: dict[str, str]) -> None:
+        if not desired:
             return
-        known = {one["name"]: one for one in self._api.get(f"{CONFIG}/schema")}
-        if unknown := sorted(wanted.keys() - known.keys()):
-            raise CliError(f"the cluster has no property {', '.join(unknown)}", USAGE)
-        new = _missing(wanted, list(known.values()), "cluster")
-        if new:
-            # a value that makes no sense is refused by a dry run, too
-            query = "?dry_run=true" if self._dry else ""
-            self._api.put(f"{CONFIG}{query}", {"upsert": new})
-            self.made += [
-                f"{name}={value} (was {known[name]['value']})" for name, value in new.items()
+        current = {entry["name"]: entry for entry in self._api.get(f"{CONFIG}/schema")}
+        if unknown := sorted(desired.keys() - current.keys()):
+            raise CliError(f"unknown cluster property: {', '.join(unknown)}", USAGE)
+        updates = _pending_updates(desired, list(current.values()), "cluster")
+        if updates:
+            # A dry run still has the cluster validate the values.
+            query = "?dry_run=true" if self._dry_run else ""
+            self._api.put(f"{CONFIG}{query}", {"upsert": updates})
+            self.changes += [
+                f"{name}={value} (was {current[name]['value']})" for name, value in updates.items()
             ]
 
-    def _create(self, name: str, topic: Topic, config: dict[str, str]) -> None:
+    def _create_topic(self, name: str, topic: Topic, config: dict[str, str]) -> None:
         from confluent_kafka.admin import NewTopic  # type: ignore[attr-defined]
 
         session = Session(self._brokers, self._timeout)
-        new = NewTopic(
+        new_topic = NewTopic(
             name,
             num_partitions=topic.partitions or -1,
             replication_factor=topic.replicas or -1,
             config=config,
         )
-        made = session.call(
+        futures = session.call(
             lambda: session.admin().create_topics(
-                [new], operation_timeout=self._timeout, validate_only=self._dry
+                [new_topic], operation_timeout=self._timeout, validate_only=self._dry_run
             )
         )
-        session.call(made[name].result, name)
-        self.made.append(f"created topic {name}")
+        session.call(futures[name].result, name)
+        self.changes.append(f"created topic {name}")
 
-    def _grow(self, name: str, topic: Topic, known: dict[str, Any]) -> list[str]:
-        """Adds partitions; what cannot be done, in words."""
-        refused = []
-        has, replicas = known["partitions"], known["replication_factor"]
+    def _add_partitions(self, name: str, topic: Topic, current: dict[str, Any]) -> list[str]:
+        """Increase the partition count if needed. Return errors for unsupported changes."""
+        errors = []
+        partition_count, replicas = current["partitions"], current["replication_factor"]
         if topic.replicas not in {None, replicas}:
-            why = f"topic {name} has {replicas} replicas, not {topic.replicas}"
-            refused.append(f"{why}: move them with kafka-reassign-partitions")
-        if topic.partitions is None or topic.partitions == has:
-            return refused
-        if topic.partitions < has:
-            why = f"topic {name} has {has} partitions, not {topic.partitions}"
-            return [*refused, f"{why}: a topic cannot lose any"]
+            mismatch = f"topic {name} has replication factor {replicas}, not {topic.replicas}"
+            errors.append(f"{mismatch}; change it with kafka-reassign-partitions")
+        if topic.partitions is None or topic.partitions == partition_count:
+            return errors
+        if topic.partitions < partition_count:
+            mismatch = f"topic {name} has {partition_count} partitions, not {topic.partitions}"
+            return [*errors, f"{mismatch}; the partition count cannot be reduced"]
         from confluent_kafka.admin import NewPartitions  # type: ignore[attr-defined]
 
         session = Session(self._brokers, self._timeout)
-        new = NewPartitions(name, topic.partitions)
-        grown = session.call(
+        request = NewPartitions(name, topic.partitions)
+        futures = session.call(
             lambda: session.admin().create_partitions(
-                [new], operation_timeout=self._timeout, validate_only=self._dry
+                [request], operation_timeout=self._timeout, validate_only=self._dry_run
             )
         )
-        session.call(grown[name].result, name)
-        self.made.append(f"topic {name}: {topic.partitions} partitions (had {has})")
-        return refused
+        session.call(futures[name].result, name)
+        self.changes.append(f"topic {name}: {topic.partitions} partitions (was {partition_count})")
+        return errors
 
-    def _configure(self, name: str, wanted: dict[str, str]) -> None:
+    def _apply_topic_config(self, name: str, desired: dict[str, str]) -> None:
         from confluent_kafka.admin import (  # type: ignore[attr-defined]
             AlterConfigOpType,
             ConfigEntry,
             ConfigResource,
         )
 
-        if not wanted:
+        if not desired:
             return
-        new = _missing(wanted, self._api.get(f"{TOPICS}/{name}")["configs"], "topic")
-        if not new:
+        updates = _pending_updates(desired, self._api.get(f"{TOPICS}/{name}")["configs"], "topic")
+        if not updates:
             return
         session = Session(self._brokers, self._timeout)
         entries = [
             ConfigEntry(key, value, incremental_operation=AlterConfigOpType.SET)
-            for key, value in new.items()
+            for key, value in updates.items()
         ]
         resource = ConfigResource(ConfigResource.Type.TOPIC, name, incremental_configs=entries)
-        altered = session.call(
+        futures = session.call(
             lambda: session.admin().incremental_alter_configs(
-                [resource], validate_only=self._dry, request_timeout=self._timeout
+                [resource], validate_only=self._dry_run, request_timeout=self._timeout
             )
         )
-        session.call(next(iter(altered.values())).result, name)
-        text = ", ".join(f"{key}={value}" for key, value in new.items())
-        self.made.append(f"topic {name}: {text}")
+        session.call(next(iter(futures.values())).result, name)
+        text = ", ".join(f"{key}={value}" for key, value in updates.items())
+        self.changes.append(f"topic {name}: {text}")
 
 
 def apply(
-    api: AdminApi, brokers: str | None, file: Path, text: str, timeout: float, *, dry: bool
+    api: AdminApi, brokers: str | None, file: Path, text: str, timeout: float, *, dry_run: bool
 ) -> list[str]:
-    """Does what the file's text says; what that changed, a line each. Raises CliError."""
-    changes = Changes(api, brokers, timeout, dry=dry)
-    changes.apply(read(text, str(file)))
-    return changes.made
+    """Apply the manifest in `text` and return one line per change."""
+    reconciler = Reconciler(api, brokers, timeout, dry_run=dry_run)
+    reconciler.apply(read(text, str(file)))
+    return reconciler.changes

@@ -1,7 +1,7 @@
-"""`headrace cluster backup` and `restore`: what a cluster is set to, without its records.
+"""Back up and restore cluster metadata. Records are not included.
 
-The file is YAML: properties and topics as `cluster apply` reads them, rules, roles and quotas as
-the admin API has them, schemas with their ids, and how far groups have read.
+The backup is a YAML file. It holds properties and topics in the `cluster apply` format; ACLs, roles
+and quotas in the admin API format; schemas with their IDs; and committed offsets.
 """
 
 from functools import partial
@@ -13,19 +13,17 @@ from pydantic.types import JsonValue
 
 from headrace.cli.clients.admin import AdminApi
 from headrace.cli.clients.kafka import Session
-from headrace.cli.cluster import apply as clusterapply
+from headrace.cli.cluster.apply import ClusterManifest, Reconciler, Topic
 from headrace.cli.errors import USAGE, CliError
 from headrace.cli.registry import commands as registry
-from headrace.cli.registry import importer as registryimport
-from headrace.cli.security.role import ROLES, path_of
+from headrace.cli.registry import importer
+from headrace.cli.security.role import ROLES, role_path
 from headrace.words import plural
 
 Json = dict[str, JsonValue]
 
 
 class Backup(BaseModel):
-    """All that the file holds."""
-
     model_config = ConfigDict(extra="forbid")
 
     format: Literal[1] = 1
@@ -41,7 +39,6 @@ class Backup(BaseModel):
 
 
 def read(text: str, name: str) -> Backup:
-    """A saved file. Raises CliError."""
     from pydantic import ValidationError
     from ruamel.yaml.error import YAMLError
 
@@ -50,121 +47,117 @@ def read(text: str, name: str) -> Backup:
     try:
         return Backup.model_validate(load_plain(text))
     except (YAMLError, ValidationError) as error:
-        first = str(error).splitlines()[0]
+        reason = str(error).splitlines()[0]
         raise CliError(
-            f"{name}: not written by `headrace cluster backup`: {first}", USAGE
+            f"{name}: not a valid `headrace cluster backup` file: {reason}", USAGE
         ) from None
 
 
-def save(api: AdminApi, registries: str | None, brokers: str | None, timeout: float) -> Backup:
-    """Asks the cluster for all of it. Raises CliError."""
-    schemas, levels = _schemas(registries, timeout)
+def collect(api: AdminApi, registries: str | None, brokers: str | None, timeout: float) -> Backup:
+    schemas, levels = _export_schemas(registries, timeout)
     names = [role["name"] for role in api.get(ROLES)["roles"]]
     return Backup(
         cluster=api.get("/v1/cluster/uuid")["cluster_uuid"],
-        properties=_set_here(api.get("/v1/cluster_config/schema"), "cluster"),
+        properties=_overrides(api.get("/v1/cluster_config/schema"), "cluster"),
         topics={
             topic["name"]: {
                 "partitions": topic["partitions"],
                 "replicas": topic["replication_factor"],
-                "config": _set_here(api.get(f"/v1/topics/{topic['name']}")["configs"], "topic"),
+                "config": _overrides(api.get(f"/v1/topics/{topic['name']}")["configs"], "topic"),
             }
             for topic in api.get("/v1/topics")
             if not topic["internal"]
         },
         rules=api.get("/v1/security/acls"),
-        roles={name: api.get(path_of(name))["members"] for name in names},
+        roles={name: api.get(role_path(name))["members"] for name in names},
         quotas=api.get("/v1/security/quotas"),
         schemas=schemas,
         levels=levels,
-        groups=_offsets(Session(brokers, timeout)),
+        groups=_committed_offsets(Session(brokers, timeout)),
     )
 
 
-def _set_here(entries: list[dict[str, Any]], source: str) -> dict[str, str]:
-    return {one["name"]: one["value"] for one in entries if one["source"] == source}
+def _overrides(entries: list[dict[str, Any]], source: str) -> dict[str, str]:
+    return {entry["name"]: entry["value"] for entry in entries if entry["source"] == source}
 
 
-def _schemas(registries: str | None, timeout: float) -> tuple[list[Json], dict[str, Json]]:
+def _export_schemas(registries: str | None, timeout: float) -> tuple[list[Json], dict[str, Json]]:
     try:
-        return registryimport.read(registry.api(registries, timeout))
-    except CliError as error:
-        if "serves no schema registry" in str(error):
-            return [], {}
-        raise
+        return importer.read(registry.registry_client(registries, timeout))
+    except registry.RegistryDisabledError:
+        return [], {}
 
 
-def _offsets(session: Session) -> dict[str, dict[str, dict[int, int]]]:
-    """What each group has committed, by topic and partition."""
+def _committed_offsets(session: Session) -> dict[str, dict[str, dict[int, int]]]:
+    """Return committed offsets by group, topic and partition."""
     from confluent_kafka import ConsumerGroupTopicPartitions
 
     admin = session.admin()
     listing = session.call(lambda: admin.list_consumer_groups(request_timeout=session.timeout_s))
-    found: dict[str, dict[str, dict[int, int]]] = {}
-    for group in sorted(one.group_id for one in session.call(listing.result).valid):
-        asked = ConsumerGroupTopicPartitions(group)
-        answer = session.call(partial(admin.list_consumer_group_offsets, [asked]))
-        places = session.call(answer[group].result, group).topic_partitions
-        for place in places:
-            if place.offset >= 0:
-                topics = found.setdefault(group, {})
-                topics.setdefault(place.topic, {})[place.partition] = place.offset
-    return found
+    committed: dict[str, dict[str, dict[int, int]]] = {}
+    for group in sorted(listed.group_id for listed in session.call(listing.result).valid):
+        request = ConsumerGroupTopicPartitions(group)
+        futures = session.call(partial(admin.list_consumer_group_offsets, [request]))
+        partitions = session.call(futures[group].result, group).topic_partitions
+        for partition in partitions:
+            if partition.offset >= 0:
+                topics = committed.setdefault(group, {})
+                topics.setdefault(partition.topic, {})[partition.partition] = partition.offset
+    return committed
 
 
 def restore(
     backup: Backup, api: AdminApi, registries: str | None, brokers: str | None, timeout: float
 ) -> list[str]:
-    """Brings a cluster to what was saved; what the file does not have stays. Raises CliError."""
-    topics: dict[str, clusterapply.Topic | None] = {
-        name: clusterapply.Topic(**topic) for name, topic in backup.topics.items()
+    """Apply a backup without deleting anything, and return one line per change."""
+    topics: dict[str, Topic | None] = {
+        name: Topic(**topic) for name, topic in backup.topics.items()
     }
-    changes = clusterapply.Changes(api, brokers, timeout, dry=False)
-    changes.apply(clusterapply.Wanted(properties=backup.properties, topics=topics))
-    made = changes.made
+    reconciler = Reconciler(api, brokers, timeout, dry_run=False)
+    reconciler.apply(ClusterManifest(properties=backup.properties, topics=topics))
+    changes = reconciler.changes
     for name, members in backup.roles.items():
-        api.post(f"{path_of(name)}/members?create=true", {"add": members})
+        api.post(f"{role_path(name)}/members?create=true", {"add": members})
     if backup.rules:
         api.post("/v1/security/acls", {"rules": backup.rules})
-        made.append(f"{len(backup.rules)} access rules")
+        changes.append(f"{len(backup.rules)} {plural('ACL', len(backup.rules))}")
     for quota in backup.quotas:
         api.put("/v1/security/quotas", quota)
     if backup.groups:
-        _commit(Session(brokers, timeout), backup.groups)
-        made.append(f"offsets of {len(backup.groups)} {plural('group', len(backup.groups))}")
+        _commit_offsets(Session(brokers, timeout), backup.groups)
+        changes.append(f"offsets of {len(backup.groups)} {plural('group', len(backup.groups))}")
     # Last, so that a rejected schema does not prevent the rest from being restored.
     if backup.schemas:
-        target = registry.api(registries, timeout)
-        done = registryimport.write(backup.schemas, backup.levels, target)
-        made.append(f"{done['schemas']} schemas")
-    return made
+        target = registry.registry_client(registries, timeout)
+        counts = importer.write(backup.schemas, backup.levels, target)
+        changes.append(f"{counts['schemas']} schemas")
+    return changes
 
 
-def _commit(session: Session, groups: dict[str, dict[str, dict[int, int]]]) -> None:
-    """Offsets beyond a topic's end are kept: its records may be restored later."""
+def _commit_offsets(session: Session, groups: dict[str, dict[str, dict[int, int]]]) -> None:
+    """Commit offsets even if they exceed the log end offset: records may be restored later."""
     from confluent_kafka import ConsumerGroupTopicPartitions, TopicPartition
 
     admin = session.admin()
     for group, topics in groups.items():
-        places = [
+        partitions = [
             TopicPartition(topic, partition, offset)
             for topic, offsets in topics.items()
             for partition, offset in offsets.items()
         ]
-        wanted = ConsumerGroupTopicPartitions(group, places)
-        answer = session.call(partial(admin.alter_consumer_group_offsets, [wanted]))
-        session.call(answer[group].result, group)
+        request = ConsumerGroupTopicPartitions(group, partitions)
+        futures = session.call(partial(admin.alter_consumer_group_offsets, [request]))
+        session.call(futures[group].result, group)
 
 
-def text_of(backup: Backup) -> str:
-    """The file."""
+def to_yaml(backup: Backup) -> str:
     from headrace.settings.yamltext import block
 
     return "\n".join(block(backup.model_dump(mode="json"), 0)) + "\n"
 
 
 def write(file: Path, text: str) -> None:
-    """For its owner alone: rules and addresses are nobody else's business."""
+    """Write the backup with mode 0600, because ACLs and addresses are sensitive."""
     from headrace.settings.edit import write_atomically
 
     file.parent.mkdir(parents=True, exist_ok=True)

@@ -1,4 +1,4 @@
-"""`headrace cluster`: what the cluster knows about itself, through the admin API."""
+"""`headrace cluster`: status, configuration, backup and restore."""
 
 import sys
 import time
@@ -8,38 +8,35 @@ from typing import Annotated, Any
 import typer
 
 from headrace.cli.clients.admin import AdminApi, admin_addresses
-from headrace.cli.cluster import reassignments as moves
-from headrace.cli.errors import REFUSED
+from headrace.cli.cluster import reassignments
+from headrace.cli.errors import REJECTED
 from headrace.cli.options import (
     AdminOption,
     BrokersOption,
     Format,
     FormatOption,
+    RegistryOption,
     TimeoutOption,
+    command_group,
 )
 from headrace.cli.output import emit, pairs, table
-from headrace.cli.registry.commands import RegistryOption
 
-app = typer.Typer(
-    help="Show the cluster's nodes and its health; let nodes come and go; set its properties.",
-    no_args_is_help=True,
-    rich_markup_mode=None,
-)
+app = command_group("Inspect, configure, resize and back up the cluster.")
 WATCH_INTERVAL_S = 1.0
 BELOW_TARGET = (
     "{topic} has replication factor {replication_factor}, below its target of "
     "{target_replication_factor}; if this persists, run: headrace cluster rebalance"
 )
-moves.register(app)
+reassignments.register(app)
 
 
 @app.command("info")
 def info(
     admin: AdminOption = None,
     timeout: TimeoutOption = 5,
-    form: FormatOption = Format.TEXT,
+    fmt: FormatOption = Format.TEXT,
 ) -> None:
-    """Show the cluster's id and its nodes."""
+    """Show the cluster ID, controller and nodes."""
     api = AdminApi(admin_addresses(admin), timeout)
     uuid = api.get("/v1/cluster/uuid").get("cluster_uuid")
     nodes = api.get("/v1/brokers")
@@ -55,9 +52,9 @@ def info(
         for node in nodes
     ]
     data = {"cluster_uuid": uuid, "controller_id": health.get("controller_id"), "nodes": nodes}
-    head = pairs([("cluster", uuid), ("controller", health.get("controller_id"))])
+    summary = pairs([("cluster", uuid), ("controller", health.get("controller_id"))])
     body = table(("ID", "ALIVE", "RPC", "RACK", "VERSION"), rows)
-    emit(form, data, f"{head}\n\n{body}")
+    emit(fmt, data, f"{summary}\n\n{body}")
 
 
 @app.command("health")
@@ -67,33 +64,38 @@ def health(
         typer.Option(
             "--watch",
             "-w",
-            help="Print again on every change, until healthy with --exit-code, else until Ctrl-C.",
+            help="Print every change until the cluster is healthy (with --no-exit-code, "
+            "until Ctrl-C).",
         ),
     ] = False,
     exit_code: Annotated[
         bool,
         typer.Option(
-            "--exit-code/--no-exit-code", help="Exit status 3 when the cluster is not healthy."
+            "--exit-code/--no-exit-code", help="Exit with status 3 if the cluster is unhealthy."
         ),
     ] = True,
     admin: AdminOption = None,
     timeout: TimeoutOption = 5,
-    form: FormatOption = Format.TEXT,
+    fmt: FormatOption = Format.TEXT,
 ) -> None:
-    """Show whether all nodes serve, every partition has a leader, and every replica is in sync."""
+    """Show cluster health.
+
+    In a healthy cluster, all nodes are up, every partition has a leader and all replicas are in
+    sync.
+    """
     api = AdminApi(admin_addresses(admin), timeout)
     overview: dict[str, Any] = {}
     previous: dict[str, Any] | None = None
     while True:
         overview = api.get("/v1/cluster/health_overview")
         if overview != previous:
-            emit(form, overview, _health_text(overview))
+            emit(fmt, overview, _format_health(overview))
             previous = overview
         if not watch or (exit_code and overview.get("is_healthy")):
             break
         time.sleep(WATCH_INTERVAL_S)
     if exit_code and not overview.get("is_healthy"):
-        raise typer.Exit(REFUSED)
+        raise typer.Exit(REJECTED)
 
 
 @app.command("apply")
@@ -102,24 +104,29 @@ def apply(
         Path,
         typer.Argument(
             metavar="FILE",
-            help="YAML with the cluster's properties and topics; -: standard input.",
+            help="YAML manifest of cluster properties and topics, or - for standard input.",
             allow_dash=True,
             dir_okay=False,
         ),
     ],
-    dry_run: Annotated[bool, typer.Option("--dry-run", help="Only say what would change.")] = False,
+    dry_run: Annotated[
+        bool, typer.Option("--dry-run", help="Show the changes without applying them.")
+    ] = False,
     admin: AdminOption = None,
     brokers: BrokersOption = None,
     timeout: TimeoutOption = 30,
-    form: FormatOption = Format.TEXT,
+    fmt: FormatOption = Format.TEXT,
 ) -> None:
-    """Bring properties and topics to what a file says; what it leaves out stays."""
-    from headrace.cli.cluster import apply as clusterapply
+    """Apply cluster properties and topics from a manifest.
+
+    Anything that the manifest omits is left unchanged.
+    """
+    from headrace.cli.cluster import apply as cluster_apply
 
     text = sys.stdin.read() if str(file) == "-" else file.read_text(encoding="utf-8-sig")
     api = AdminApi(admin_addresses(admin), timeout)
-    made = clusterapply.apply(api, brokers, file, text, timeout, dry=dry_run)
-    emit(form, {"changes": made}, "\n".join(made) or "nothing to change")
+    changes = cluster_apply.apply(api, brokers, file, text, timeout, dry_run=dry_run)
+    emit(fmt, {"changes": changes}, "\n".join(changes) or "nothing to change")
 
 
 @app.command("backup")
@@ -127,33 +134,36 @@ def backup(
     file: Annotated[
         Path,
         typer.Argument(
-            metavar="FILE", help="The file to write; -: standard output.", allow_dash=True
+            metavar="FILE", help="Output file, or - for standard output.", allow_dash=True
         ),
     ],
     admin: AdminOption = None,
     brokers: BrokersOption = None,
     registry: RegistryOption = None,
     timeout: TimeoutOption = 30,
-    form: FormatOption = Format.TEXT,
+    fmt: FormatOption = Format.TEXT,
 ) -> None:
-    """Save what the cluster is set to: properties, topics, rules, quotas, schemas, groups' offsets.
+    """Back up cluster metadata to a file.
 
-    Records and passwords are not in it.
+    The backup contains cluster properties, topics, ACLs, roles, quotas, schemas and committed
+    offsets. It does not contain records or passwords.
     """
-    from headrace.cli.cluster import backup as saved
+    from headrace.cli.cluster import backup as backups
 
-    found = saved.save(AdminApi(admin_addresses(admin), timeout), registry, brokers, timeout)
+    snapshot = backups.collect(
+        AdminApi(admin_addresses(admin), timeout), registry, brokers, timeout
+    )
     if str(file) == "-":
-        print(saved.text_of(found), end="")
+        print(backups.to_yaml(snapshot), end="")
         return
-    saved.write(file, saved.text_of(found))
+    backups.write(file, backups.to_yaml(snapshot))
     counts = {
-        "topics": len(found.topics),
-        "schemas": len(found.schemas),
-        "groups": len(found.groups),
+        "topics": len(snapshot.topics),
+        "schemas": len(snapshot.schemas),
+        "groups": len(snapshot.groups),
     }
     text = ", ".join(f"{count} {name}" for name, count in counts.items())
-    emit(form, {"file": str(file), **counts}, f"{file}: {text}")
+    emit(fmt, {"file": str(file), **counts}, f"{file}: {text}")
 
 
 @app.command("restore")
@@ -161,43 +171,49 @@ def restore(
     file: Annotated[
         Path,
         typer.Argument(
-            metavar="FILE", help="What `backup` has written; -: standard input.", allow_dash=True
+            metavar="FILE", help="Backup file, or - for standard input.", allow_dash=True
         ),
     ],
     admin: AdminOption = None,
     brokers: BrokersOption = None,
     registry: RegistryOption = None,
     timeout: TimeoutOption = 30,
-    form: FormatOption = Format.TEXT,
+    fmt: FormatOption = Format.TEXT,
 ) -> None:
-    """Bring a cluster to what was saved. Nothing is deleted; users need new passwords."""
-    from headrace.cli.cluster import backup as saved
+    """Restore cluster metadata from a backup.
+
+    Nothing is deleted. Backups contain no passwords, so users must be recreated.
+    """
+    from headrace.cli.cluster import backup as backups
 
     text = sys.stdin.read() if str(file) == "-" else file.read_text(encoding="utf-8-sig")
-    found = saved.read(text, str(file))
+    snapshot = backups.read(text, str(file))
     api = AdminApi(admin_addresses(admin), timeout)
-    made = saved.restore(found, api, registry, brokers, timeout)
-    emit(form, {"changes": made}, "\n".join(made) or "nothing to change")
+    changes = backups.restore(snapshot, api, registry, brokers, timeout)
+    emit(fmt, {"changes": changes}, "\n".join(changes) or "nothing to change")
 
 
 @app.command("finalize")
 def finalize(
-    admin: AdminOption = None, timeout: TimeoutOption = 30, form: FormatOption = Format.TEXT
+    admin: AdminOption = None, timeout: TimeoutOption = 30, fmt: FormatOption = Format.TEXT
 ) -> None:
-    """Take up what all nodes' release can do; afterwards no older one can join.
+    """Finalize an upgrade by raising the feature level.
 
-    The cluster does so by itself unless its property feature.level.auto.raise is false.
+    Enables the features that all nodes support. Afterward, nodes that run an older release cannot
+    join. This happens automatically unless the cluster property feature.level.auto.raise is false.
     """
     level = AdminApi(admin_addresses(admin), timeout).post("/v1/features/finalize")["level"]
-    emit(form, {"feature_level": level}, f"the cluster is at feature level {level}")
+    emit(fmt, {"feature_level": level}, f"the cluster is at feature level {level}")
 
 
-def _health_text(overview: dict[str, Any]) -> str:
-    def some(key: str) -> str:
-        listed = overview.get(f"{key}_partitions", [])
-        count = overview.get(f"{key}_count", len(listed))
-        more = ", …" if count > len(listed) > 0 else ""
-        return f"{count} ({', '.join(map(str, listed))}{more})" if listed else str(count)
+def _format_health(overview: dict[str, Any]) -> str:
+    def summarize(key: str) -> str:
+        partitions = overview.get(f"{key}_partitions", [])
+        count = overview.get(f"{key}_count", len(partitions))
+        ellipsis = ", ..." if count > len(partitions) > 0 else ""
+        return (
+            f"{count} ({', '.join(map(str, partitions))}{ellipsis})" if partitions else str(count)
+        )
 
     return pairs(
         [
@@ -210,9 +226,9 @@ def _health_text(overview: dict[str, Any]) -> str:
                 (f"node {node['node_id']}", node["why"])
                 for node in overview.get("nodes_out_of_service", [])
             ),
-            ("nodes with a wrong clock", overview.get("nodes_with_wrong_clock", [])),
-            ("leaderless partitions", some("leaderless")),
-            ("under-replicated partitions", some("under_replicated")),
+            ("nodes with clock skew", overview.get("nodes_with_wrong_clock", [])),
+            ("leaderless partitions", summarize("leaderless")),
+            ("under-replicated partitions", summarize("under_replicated")),
             *(
                 ("warning", BELOW_TARGET.format_map(topic))
                 for topic in overview.get("internal_topics_below_target", [])

@@ -1,4 +1,4 @@
-"""`headrace kube`: what the Helm chart has done before Kubernetes changes a cluster's pods."""
+"""`headrace kube`: the Helm chart's pre-upgrade hook."""
 
 import os
 import time
@@ -8,37 +8,32 @@ from typing import Annotated, Any
 import typer
 
 from headrace.cli.clients.admin import AdminApi, Target
-from headrace.cli.cluster.reassignments import until_left
-from headrace.cli.errors import REFUSED, CliError
-from headrace.cli.options import Format, FormatOption
+from headrace.cli.cluster.reassignments import wait_for_decommission
+from headrace.cli.errors import REJECTED, CliError
+from headrace.cli.options import Format, FormatOption, command_group
 from headrace.cli.output import emit, note
 
-app = typer.Typer(
-    help="Prepare a cluster on Kubernetes for a change; the Helm chart does.",
-    no_args_is_help=True,
-    rich_markup_mode=None,
-)
-ACCOUNT = Path("/var/run/secrets/kubernetes.io/serviceaccount")
+app = command_group("Run Kubernetes hooks (used by the Helm chart).")
+SERVICE_ACCOUNT = Path("/var/run/secrets/kubernetes.io/serviceaccount")
 NEXT_CONFIG = "HEADRACE_NEXT_CONFIG"
 NOT_FOUND = 404
 TIMEOUT_S = 30.0
-GONE_WITHIN_S = 60.0
-# Binary and decimal powers, as Kubernetes writes sizes.
-POWERS = {"": 1, "k": 10**3, **{unit: 1000 ** (i + 2) for i, unit in enumerate("MGTPE")}}
-POWERS |= {f"{unit}i": 1024 ** (i + 1) for i, unit in enumerate("KMGTPE")}
+DELETE_TIMEOUT_S = 60.0
+# Decimal and binary suffixes of Kubernetes quantities.
+MULTIPLIERS = {"": 1, "k": 10**3, **{unit: 1000 ** (i + 2) for i, unit in enumerate("MGTPE")}}
+MULTIPLIERS |= {f"{unit}i": 1024 ** (i + 1) for i, unit in enumerate("KMGTPE")}
 
 
 def size(text: str) -> int:
-    """`50Gi` in bytes."""
+    """Convert a Kubernetes quantity such as `50Gi` to bytes."""
     number = text.rstrip("kKMGTPEi")
-    return int(float(number) * POWERS[text.removeprefix(number)])
+    return int(float(number) * MULTIPLIERS[text.removeprefix(number)])
 
 
 class Kubernetes:
-    """The API server, with the rights of this pod's account."""
+    """Kubernetes API client that authenticates with the pod's service account."""
 
     def __init__(self, namespace: str) -> None:
-        """Connects at the first request."""
         import httpx
 
         from headrace.web.trust import trust
@@ -47,50 +42,45 @@ class Kubernetes:
         self._namespace = namespace
         self._client = httpx.Client(
             base_url=f"https://[{host}]:{port}" if ":" in host else f"https://{host}:{port}",
-            headers={"Authorization": f"Bearer {(ACCOUNT / 'token').read_text()}"},
-            verify=trust(ACCOUNT / "ca.crt"),
+            headers={"Authorization": f"Bearer {(SERVICE_ACCOUNT / 'token').read_text()}"},
+            verify=trust(SERVICE_ACCOUNT / "ca.crt"),
             trust_env=False,
             timeout=TIMEOUT_S,
         )
 
-    def ask(self, method: str, what: str, body: Any = None, **query: str) -> Any:
-        """An answer; None: there is no such object."""
-        group = "apis/apps/v1" if what.startswith("statefulsets") else "api/v1"
-        kind = "application/merge-patch+json" if method == "PATCH" else "application/json"
+    def request(self, method: str, resource: str, body: Any = None, **query: str) -> Any:
+        """Return the response body, or None if the resource does not exist."""
+        group = "apis/apps/v1" if resource.startswith("statefulsets") else "api/v1"
+        content_type = "application/merge-patch+json" if method == "PATCH" else "application/json"
         response = self._client.request(
             method,
-            f"/{group}/namespaces/{self._namespace}/{what}",
+            f"/{group}/namespaces/{self._namespace}/{resource}",
             json=body,
             params=query,
-            headers={"Content-Type": kind},
+            headers={"Content-Type": content_type},
         )
         if response.status_code == NOT_FOUND:
             return None
         if response.is_error:
-            why = response.json().get("message", response.reason_phrase)
-            raise CliError(f"Kubernetes refuses: {why}", REFUSED)
+            reason = response.json().get("message", response.reason_phrase)
+            raise CliError(f"Kubernetes rejected the request: {reason}", REJECTED)
         return response.json()
-
-
-@app.callback()
-def kube() -> None:
-    """Prepare a cluster on Kubernetes for a change; the Helm chart does."""
 
 
 @app.command("prepare")
 def prepare(
-    name: Annotated[str, typer.Option(help="The StatefulSet.")],
-    namespace: Annotated[str, typer.Option(help="Its namespace.")],
-    replicas: Annotated[int, typer.Option(help="Nodes that there shall be.", min=1)],
-    storage: Annotated[str, typer.Option(help="The size of each node's volume, such as 50Gi.")],
-    admin: Annotated[str, typer.Option(help="The admin API of a node that stays.")],
-    form: FormatOption = Format.TEXT,
+    name: Annotated[str, typer.Option(help="StatefulSet name.")],
+    namespace: Annotated[str, typer.Option(help="Namespace of the StatefulSet.")],
+    replicas: Annotated[int, typer.Option(help="Desired number of nodes.", min=1)],
+    storage: Annotated[str, typer.Option(metavar="SIZE", help="Volume size, such as 50Gi.")],
+    admin: Annotated[str, typer.Option(metavar="HOST:PORT", help="Admin API of a remaining node.")],
+    fmt: FormatOption = Format.TEXT,
 ) -> None:
-    """Have what a StatefulSet cannot do itself done before it changes.
+    """Prepare the cluster for a StatefulSet update.
 
-    The nodes' new configuration, in $HEADRACE_NEXT_CONFIG, is checked. Nodes that are to go hand
-    their replicas to others first, and volumes grow. It does nothing where nothing is to be done,
-    and goes on where it was broken off.
+    Validates the new node configuration in $HEADRACE_NEXT_CONFIG, decommissions the nodes that a
+    scale-down removes, and expands volumes. The command is idempotent and resumes after an
+    interruption.
     """
     if text := os.environ.get(NEXT_CONFIG):
         from headrace.settings import ConfigError, check, parse
@@ -98,46 +88,48 @@ def prepare(
         try:
             check(parse(text, Path("config")))
         except ConfigError as error:
-            # No other try would help.
-            raise CliError(str(error), REFUSED) from error
+            # Retrying cannot fix an invalid configuration.
+            raise CliError(str(error), REJECTED) from error
     kubernetes = Kubernetes(namespace)
-    present = kubernetes.ask("GET", f"statefulsets/{name}")
-    if present is None:
-        emit(form, {"nodes": 0}, "there is no cluster yet: nothing to do")
+    stateful_set = kubernetes.request("GET", f"statefulsets/{name}")
+    if stateful_set is None:
+        emit(fmt, {"nodes": 0}, "the cluster does not exist yet; nothing to do")
         return
-    (claim,) = present["spec"]["volumeClaimTemplates"]
-    held = claim["spec"]["resources"]["requests"]["storage"]
-    if size(storage) < size(held):
-        raise CliError(f"volumes cannot shrink: they have {held}, not {storage}", REFUSED)
-    for ordinal in reversed(range(replicas, present["spec"]["replicas"])):
-        _empty(kubernetes, f"{name}-{ordinal}", admin)
-    if size(storage) > size(held):
-        _grow(kubernetes, name, min(replicas, present["spec"]["replicas"]), storage)
-    emit(form, {"nodes": replicas}, "ready for the change")
+    (claim,) = stateful_set["spec"]["volumeClaimTemplates"]
+    current_storage = claim["spec"]["resources"]["requests"]["storage"]
+    if size(storage) < size(current_storage):
+        raise CliError(f"volumes cannot shrink from {current_storage} to {storage}", REJECTED)
+    for ordinal in reversed(range(replicas, stateful_set["spec"]["replicas"])):
+        _decommission_pod(kubernetes, f"{name}-{ordinal}", admin)
+    if size(storage) > size(current_storage):
+        _expand_volumes(kubernetes, name, min(replicas, stateful_set["spec"]["replicas"]), storage)
+    emit(fmt, {"nodes": replicas}, "the cluster is ready for the update")
 
 
-def _empty(kubernetes: Kubernetes, pod: str, admin: str) -> None:
-    """Takes a pod's node out of the cluster, and gives its empty volume away with the pod."""
+def _decommission_pod(kubernetes: Kubernetes, pod: str, admin: str) -> None:
+    """Decommission a pod's node and delete its volume claim."""
     api = AdminApi(Target([admin]), TIMEOUT_S)
     nodes = api.get("/v1/brokers")
     for node in nodes:
         if node["internal_rpc_address"].partition(".")[0] == pod:
-            note(f"{pod} is node {node['node_id']}, which leaves")
+            note(f"decommissioning node {node['node_id']} (pod {pod})")
             api.put(f"/v1/brokers/{node['node_id']}/decommission", None)
-            until_left(api, node["node_id"])
-    # A node that has left for good does not start on its old data.
-    kubernetes.ask("DELETE", f"persistentvolumeclaims/data-{pod}")
+            wait_for_decommission(api, node["node_id"])
+    # A decommissioned node cannot start with its old data directory.
+    kubernetes.request("DELETE", f"persistentvolumeclaims/data-{pod}")
 
 
-def _grow(kubernetes: Kubernetes, name: str, replicas: int, storage: str) -> None:
-    """Raises each volume, then has the StatefulSet made anew around its pods, which run on."""
-    wanted = {"spec": {"resources": {"requests": {"storage": storage}}}}
+def _expand_volumes(kubernetes: Kubernetes, name: str, replicas: int, storage: str) -> None:
+    """Expand each volume, then delete the StatefulSet but not its pods, so Helm recreates it."""
+    patch = {"spec": {"resources": {"requests": {"storage": storage}}}}
     for ordinal in range(replicas):
-        kubernetes.ask("PATCH", f"persistentvolumeclaims/data-{name}-{ordinal}", wanted)
-    kubernetes.ask("DELETE", f"statefulsets/{name}", propagationPolicy="Orphan")
-    until = time.monotonic() + GONE_WITHIN_S
-    while kubernetes.ask("GET", f"statefulsets/{name}") is not None:
-        if time.monotonic() > until:
-            raise CliError(f"the StatefulSet {name} is still there; run this again", REFUSED)
+        kubernetes.request("PATCH", f"persistentvolumeclaims/data-{name}-{ordinal}", patch)
+    kubernetes.request("DELETE", f"statefulsets/{name}", propagationPolicy="Orphan")
+    deadline = time.monotonic() + DELETE_TIMEOUT_S
+    while kubernetes.request("GET", f"statefulsets/{name}") is not None:
+        if time.monotonic() > deadline:
+            raise CliError(
+                f"timed out deleting StatefulSet {name}; run the command again", REJECTED
+            )
         time.sleep(1)
-    note(f"volumes grow to {storage}")
+    note(f"expanding volumes to {storage}")

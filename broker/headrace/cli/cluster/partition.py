@@ -1,4 +1,4 @@
-"""`headrace partition`: single partitions, through the admin API."""
+"""`headrace partition`: forced recovery of offline partitions."""
 
 from datetime import UTC, datetime
 from typing import Annotated, Any
@@ -8,20 +8,11 @@ import typer
 
 from headrace.cli.clients.admin import AdminApi, admin_addresses
 from headrace.cli.errors import USAGE, CliError
-from headrace.cli.options import AdminOption, Format, FormatOption, TimeoutOption
+from headrace.cli.options import AdminOption, Format, FormatOption, TimeoutOption, command_group
 from headrace.cli.output import emit, table
 
-app = typer.Typer(
-    help="Recover a partition that has lost its leader for good.",
-    no_args_is_help=True,
-    rich_markup_mode=None,
-)
+app = command_group("Recover offline partitions.")
 CONTROLLER = "headrace/controller"
-
-
-@app.callback()
-def partition() -> None:
-    """Recover a partition that has lost its leader for good."""
 
 
 @app.command("recover")
@@ -29,116 +20,117 @@ def recover(
     topic: Annotated[
         str,
         typer.Argument(
-            metavar="TOPIC", help="Topic name; headrace/controller for the cluster's own metadata."
+            metavar="TOPIC", help="Topic name, or headrace/controller for the cluster metadata."
         ),
     ],
     number: Annotated[
         int | None,
         typer.Argument(
-            metavar="PARTITION",
-            help="The partition's number; headrace/controller needs none.",
-            min=0,
-            show_default=False,
+            metavar="PARTITION", help="Partition number. Not needed for headrace/controller.", min=0
         ),
     ] = None,
     source: Annotated[
         int | None,
         typer.Option(
             "--from",
-            help="The node whose copy counts from now on. Without it nothing is changed.",
+            metavar="NODE",
+            help="ID of the node whose replica to recover from. If omitted, nothing is changed.",
             min=0,
-            show_default=False,
         ),
     ] = None,
     admin: AdminOption = None,
     timeout: TimeoutOption = 600,
-    form: FormatOption = Format.TEXT,
+    fmt: FormatOption = Format.TEXT,
 ) -> None:
-    """Show what is left of a partition without a leader, or go on with one node's copy of it.
+    """Inspect an offline partition or force its recovery.
 
-    For the cases that no rule can decide: most of its replicas are gone for good, or all are
-    damaged. Records that only other nodes have are given up, also those of nodes that come back.
+    Use this when a majority of the replicas is permanently lost or all replicas are damaged.
+    Recovery keeps one replica. Records that exist only on other nodes are discarded, even if those
+    nodes return.
     """
-    name, number = _place(topic, number)
+    name, number = _parse_partition(topic, number)
     api = AdminApi(admin_addresses(admin), timeout)
     path = f"/v1/partitions/{quote(name)}/{number}"
     if source is None:
-        found = api.get(f"{path}/copies")
+        status = api.get(f"{path}/copies")
         has_controller = (
             name == CONTROLLER
-            or found["leader_id"] is not None
+            or status["leader_id"] is not None
             or api.get("/v1/cluster/health_overview")["controller_id"] is not None
         )
-        emit(form, found, _preview(found, name, number, has_controller=has_controller))
+        emit(fmt, status, _preview(status, name, number, has_controller=has_controller))
         return
-    done = api.post(f"{path}/recover?source={source}")
-    replicas = ", ".join(map(str, done["replicas"]))
-    text = f"node {done['leader_id']} leads it; it has replicas on: {replicas}"
-    emit(form, done, f"{_copies([done['copy']])}\n\n{text}")
+    recovery = api.post(f"{path}/recover?source={source}")
+    replicas = ", ".join(map(str, recovery["replicas"]))
+    text = f"node {recovery['leader_id']} is the leader; replicas: {replicas}"
+    emit(fmt, recovery, f"{_replica_table([recovery['copy']])}\n\n{text}")
 
 
-def _place(given: str, number: int | None) -> tuple[str, int]:
-    """A partition as the admin API names it: `kafka/flights` and 0.
+def _parse_partition(argument: str, number: int | None) -> tuple[str, int]:
+    """Return the admin API name and number of a partition, such as `("kafka/flights", 0)`.
 
-    `headrace cluster health` prints such names, so `kafka/flights/0` is understood as well.
+    Also accept the form `kafka/flights/0`, which `headrace cluster health` prints.
     """
-    name, slash, last = given.rpartition("/")
-    if number is None and slash and last.isdecimal():
-        number = int(last)
+    name, slash, suffix = argument.rpartition("/")
+    if number is None and slash and suffix.isdecimal():
+        number = int(suffix)
     else:
-        name = given
+        name = argument
     if name == CONTROLLER:
         return name, number or 0
     topic = name.removeprefix("kafka/")
     if not topic or "/" in topic:
-        raise CliError(f"'{given}' is not a topic; write TOPIC PARTITION or {CONTROLLER}", USAGE)
+        raise CliError(
+            f"invalid topic '{argument}': expected TOPIC PARTITION or {CONTROLLER}", USAGE
+        )
     if number is None:
         raise CliError(
-            f"which partition of {topic}? For the first: headrace partition recover {topic} 0",
+            f"missing partition number; for example: headrace partition recover {topic} 0",
             USAGE,
         )
     return f"kafka/{topic}", number
 
 
-def _preview(found: dict[str, Any], name: str, number: int, *, has_controller: bool) -> str:
-    copies = _copies(found["copies"])
-    if found["leader_id"] is not None:
-        return f"{copies}\n\nnode {found['leader_id']} leads it: there is nothing to recover"
+def _preview(status: dict[str, Any], name: str, number: int, *, has_controller: bool) -> str:
+    replicas = _replica_table(status["copies"])
+    if status["leader_id"] is not None:
+        return (
+            f"{replicas}\n\nnode {status['leader_id']} is the leader; there is nothing to recover"
+        )
     if not has_controller:
         return (
-            f"{copies}\n\nnobody leads it, and the cluster has no controller. "
-            f"Recover that first:\n  headrace partition recover {CONTROLLER}"
+            f"{replicas}\n\nThe partition has no leader and the cluster has no controller. Recover "
+            f"the controller first:\n  headrace partition recover {CONTROLLER}"
         )
-    advice = "If what is missing will not come back, go on with one copy:"
-    what = name if name == CONTROLLER else f"{name.removeprefix('kafka/')} {number}"
-    command = f"headrace partition recover {what} --from NODE"
-    return f"{copies}\n\nnobody leads it. {advice}\n  {command}"
+    advice = "If the missing replicas are permanently lost, recover from a remaining one:"
+    arguments = name if name == CONTROLLER else f"{name.removeprefix('kafka/')} {number}"
+    command = f"headrace partition recover {arguments} --from NODE"
+    return f"{replicas}\n\nThe partition has no leader. {advice}\n  {command}"
 
 
-def _copies(copies: list[dict[str, Any]]) -> str:
-    """What each node would go on with."""
+def _replica_table(replicas: list[dict[str, Any]]) -> str:
     headers = ("NODE", "START", "END", "LOST", "NEWEST RECORD", "")
     rows = [
         (
-            copy["node_id"],
-            copy["log_start"],
-            copy["log_end"],
-            _lost(copy),
-            _time(copy["newest_ms"]),
-            copy["error"] or ("" if copy["log_end"] is not None else "no records"),
+            replica["node_id"],
+            replica["log_start"],
+            replica["log_end"],
+            _lost_offsets(replica),
+            _format_timestamp(replica["newest_ms"]),
+            replica["error"] or ("" if replica["log_end"] is not None else "no records"),
         )
-        for copy in sorted(copies, key=lambda copy: int(copy["node_id"]))
+        for replica in sorted(replicas, key=lambda replica: int(replica["node_id"]))
     ]
     return table(headers, rows)
 
 
-def _lost(copy: dict[str, Any]) -> int | None:
-    if copy["log_end"] is None:
+def _lost_offsets(replica: dict[str, Any]) -> int | None:
+    if replica["log_end"] is None:
         return None
-    return sum(int(after) - int(first) for first, after in copy["missing"])
+    return sum(int(end) - int(start) for start, end in replica["missing"])
 
 
-def _time(unix_ms: int | None) -> str | None:
+def _format_timestamp(unix_ms: int | None) -> str | None:
     if unix_ms is None or unix_ms < 0:
         return None
     return datetime.fromtimestamp(unix_ms / 1000, UTC).isoformat(" ", "seconds")

@@ -1,4 +1,4 @@
-"""`headrace cluster decommission`, `moves` and others: nodes come and go, partitions move."""
+"""`headrace cluster` commands for decommissioning, reassignment and maintenance."""
 
 import time
 from typing import Annotated, Any
@@ -7,26 +7,22 @@ from urllib.parse import quote
 import typer
 
 from headrace.cli.clients.admin import AdminApi, admin_addresses
-from headrace.cli.errors import REFUSED, USAGE, CliError
-from headrace.cli.options import AdminOption, Format, FormatOption, TimeoutOption
+from headrace.cli.errors import REJECTED, USAGE, CliError
+from headrace.cli.options import AdminOption, Format, FormatOption, TimeoutOption, option_aliases
 from headrace.cli.output import emit, note, table
+from headrace.units import format_duration, format_size
 from headrace.words import plural
 
 POLL_INTERVAL_S = 2.0
-# How long a node that leaves may make no progress before a command that waits for it gives up.
-STALL_S = 600.0
-KIB = 1024
-UNITS = ("B", "KiB", "MiB", "GiB", "TiB")
-MINUTE_S = 60
+# Stop waiting for a decommission after this long without progress.
+STALL_TIMEOUT_S = 600.0
 
 NodeArgument = Annotated[
     str,
-    typer.Argument(
-        metavar="NODE", help="A node's id, or its address as in `headrace cluster info`."
-    ),
+    typer.Argument(metavar="NODE", help="Node ID or address, as shown by `headrace cluster info`."),
 ]
 WaitOption = Annotated[
-    bool, typer.Option("--wait/--no-wait", help="Show progress until the node has left.")
+    bool, typer.Option("--wait/--no-wait", help="Show progress until the node is decommissioned.")
 ]
 
 
@@ -35,252 +31,279 @@ def decommission(
     wait: WaitOption = True,
     admin: AdminOption = None,
     timeout: TimeoutOption = 30,
-    form: FormatOption = Format.TEXT,
+    fmt: FormatOption = Format.TEXT,
 ) -> None:
-    """Take a node out of the cluster for good; its replicas go to others first.
+    """Permanently remove a node from the cluster.
 
-    Its process ends by itself when it has left. `recommission` keeps it after all.
+    The node's replicas are reassigned first, and then its process exits. To cancel, run `headrace
+    cluster recommission`.
     """
     api = AdminApi(admin_addresses(admin), timeout)
-    _take_out(api, node_of(api, node), wait, form)
+    _decommission(api, find_node(api, node), wait, fmt)
 
 
-def _take_out(api: AdminApi, leaving: dict[str, Any], wait: bool, form: Format) -> None:
-    node_id = leaving["node_id"]
+def _decommission(api: AdminApi, node: dict[str, Any], wait: bool, fmt: Format) -> None:
+    node_id = node["node_id"]
     api.put(f"/v1/brokers/{node_id}/decommission", None)
     if wait:
-        until_left(api, node_id)
-        emit(form, {"node_id": node_id, "left": True}, f"node {node_id} has left the cluster")
+        wait_for_decommission(api, node_id)
+        emit(fmt, {"node_id": node_id, "left": True}, f"node {node_id} has left the cluster")
         return
-    text = f"node {node_id} is on its way out; `headrace cluster moves` shows how far it is"
-    emit(form, {"node_id": node_id, "left": False}, text)
+    text = f"decommissioning node {node_id}; check progress with `headrace cluster reassignments`"
+    emit(fmt, {"node_id": node_id, "left": False}, text)
 
 
-def until_left(api: AdminApi, node_id: int) -> None:
-    """Until the node has left. Raises CliError when it does not get further."""
-    last, moved_at, told = None, time.monotonic(), ""
-    begun: tuple[float, int] | None = None
+def wait_for_decommission(api: AdminApi, node_id: int) -> None:
+    """Report progress until the node has left. Raise CliError if this stalls or is canceled."""
+    last_remaining, last_progress, last_message = None, time.monotonic(), ""
+    baseline: tuple[float, int] | None = None
     while any(node["node_id"] == node_id for node in api.get("/v1/brokers")):
         state = next(
-            (one for one in api.get("/v1/moves")["leaving"] if one["node_id"] == node_id), None
+            (
+                leaving
+                for leaving in api.get("/v1/moves")["leaving"]
+                if leaving["node_id"] == node_id
+            ),
+            None,
         )
         if state is None:
             time.sleep(POLL_INTERVAL_S / 10)
             if any(node["node_id"] == node_id for node in api.get("/v1/brokers")):
-                raise CliError(f"somebody has decided to keep node {node_id}", REFUSED)
+                raise CliError(f"decommissioning of node {node_id} was canceled", REJECTED)
             return
         now = time.monotonic()
-        if (seen := (state["replicas"], state["left_bytes"])) != last:
-            last, moved_at = seen, now
-        begun = begun or (now, state["left_bytes"])
-        if (text := _progress(state, now - begun[0], begun[1])) != told:
-            told = text
+        if (remaining := (state["replicas"], state["left_bytes"])) != last_remaining:
+            last_remaining, last_progress = remaining, now
+        baseline = baseline or (now, state["left_bytes"])
+        if (text := _format_progress(state, now - baseline[0], baseline[1])) != last_message:
+            last_message = text
             note(text)
-        if now - moved_at > STALL_S:
+        if now - last_progress > STALL_TIMEOUT_S:
             raise CliError(
-                f"nothing has moved for {STALL_S:.0f} s: {_obstacle(state)}. Node {node_id} stays "
-                "on its way out; `headrace cluster recommission` keeps it",
-                REFUSED,
+                f"no progress for {STALL_TIMEOUT_S:.0f} s: {_stall_reason(state)}. Node {node_id} is still "
+                "being decommissioned; cancel with `headrace cluster recommission`",
+                REJECTED,
             )
         time.sleep(POLL_INTERVAL_S)
 
 
-def _obstacle(state: dict[str, Any]) -> str:
+def _stall_reason(state: dict[str, Any]) -> str:
     if state["leaderless"]:
         return f"{state['leaderless']} of its partitions have no leader (see `cluster health`)"
-    return "no other node can take what is left (see `cluster health`)"
+    return "no other node can host the remaining replicas (see `cluster health`)"
 
 
-def _progress(state: dict[str, Any], seconds: float, first_bytes: int) -> str:
-    left = state["left_bytes"]
-    text = f"{state['replicas']} replicas left, {in_bytes(left)}"
-    if seconds > POLL_INTERVAL_S and 0 < left < first_bytes:
-        text += f", about {in_time(left * seconds / (first_bytes - left))}"
+def _format_progress(state: dict[str, Any], elapsed_s: float, initial_bytes: int) -> str:
+    remaining_bytes = state["left_bytes"]
+    text = f"{state['replicas']} replicas left, {format_size(remaining_bytes)}"
+    if elapsed_s > POLL_INTERVAL_S and 0 < remaining_bytes < initial_bytes:
+        remaining_s = remaining_bytes * elapsed_s / (initial_bytes - remaining_bytes)
+        text += f", about {format_duration(max(1, remaining_s))}"
     return text
 
 
-def in_bytes(count: float) -> str:
-    """`3.2 GiB`."""
-    unit = UNITS[0]
-    for unit in UNITS:
-        if count < KIB or unit == UNITS[-1]:
-            break
-        count /= KIB
-    return f"{count:.0f} {unit}" if unit == UNITS[0] else f"{count:.1f} {unit}"
-
-
-def in_time(seconds: float) -> str:
-    """`40 s`, `5 min`, `3 h`."""
-    if seconds < 2 * MINUTE_S:
-        return f"{max(seconds, 1):.0f} s"
-    minutes = seconds / MINUTE_S
-    return f"{minutes:.0f} min" if minutes < 2 * MINUTE_S else f"{minutes / MINUTE_S:.0f} h"
-
-
-def node_of(api: AdminApi, wanted: str) -> dict[str, Any]:
-    """The node with this id or address. Raises CliError."""
+def find_node(api: AdminApi, selector: str) -> dict[str, Any]:
+    """Return the node with the given ID or address, or raise CliError."""
     nodes: list[dict[str, Any]] = api.get("/v1/brokers")
-    host, _, port = wanted.rpartition(":") if wanted.count(":") == 1 else (wanted, "", "")
+    host, _, port = selector.rpartition(":") if selector.count(":") == 1 else (selector, "", "")
 
-    def is_meant(node: dict[str, Any]) -> bool:
-        if wanted.isdecimal():
-            return bool(node["node_id"] == int(wanted))
-        ports = {str(node["internal_rpc_port"]), *(str(one["port"]) for one in node["kafka"])}
-        hosts = {node["internal_rpc_address"], *(one["address"] for one in node["kafka"])}
+    def is_match(node: dict[str, Any]) -> bool:
+        if selector.isdecimal():
+            return bool(node["node_id"] == int(selector))
+        ports = {
+            str(node["internal_rpc_port"]),
+            *(str(listener["port"]) for listener in node["kafka"]),
+        }
+        hosts = {node["internal_rpc_address"], *(listener["address"] for listener in node["kafka"])}
         return host.strip("[]") in hosts and (not port or port in ports)
 
-    found = [node for node in nodes if is_meant(node)]
-    if len(found) == 1:
-        return found[0]
-    known = ", ".join(f"{node['node_id']} ({node['internal_rpc_address']})" for node in nodes)
-    what = "is more than one node" if found else "is no node of this cluster"
-    raise CliError(f"{wanted} {what}; it has {known}", USAGE if found else REFUSED)
+    matches = [node for node in nodes if is_match(node)]
+    if len(matches) == 1:
+        return matches[0]
+    node_list = ", ".join(f"{node['node_id']} ({node['internal_rpc_address']})" for node in nodes)
+    if matches:
+        raise CliError(f"{selector} matches more than one node; nodes: {node_list}", USAGE)
+    # Released decommission playbooks match "is no node of this cluster".
+    raise CliError(
+        f"there is no node of this cluster with ID or address {selector}; nodes: {node_list}",
+        REJECTED,
+    )
 
 
 def recommission(
     node: NodeArgument,
     admin: AdminOption = None,
     timeout: TimeoutOption = 30,
-    form: FormatOption = Format.TEXT,
+    fmt: FormatOption = Format.TEXT,
 ) -> None:
-    """Keep a node that was on its way out."""
+    """Cancel the decommissioning of a node."""
     api = AdminApi(admin_addresses(admin), timeout)
-    node_id = node_of(api, node)["node_id"]
+    node_id = find_node(api, node)["node_id"]
     api.put(f"/v1/brokers/{node_id}/recommission", None)
-    emit(form, {"node_id": node_id}, f"node {node_id} stays")
+    emit(fmt, {"node_id": node_id}, f"recommissioned node {node_id}")
 
 
 def replace(
-    old: Annotated[str, typer.Argument(metavar="OLD", help="The lost node's id or address.")],
+    old: Annotated[str, typer.Argument(metavar="OLD", help="ID or address of the failed node.")],
     new: Annotated[
-        str, typer.Argument(metavar="NEW", help="The id or address of the node in its place.")
+        str, typer.Argument(metavar="NEW", help="ID or address of the replacement node.")
     ],
     wait: WaitOption = True,
     admin: AdminOption = None,
     timeout: TimeoutOption = 30,
-    form: FormatOption = Format.TEXT,
+    fmt: FormatOption = Format.TEXT,
 ) -> None:
-    """Take a lost node out of the cluster, once another one is there in its place.
+    """Remove a failed node after its replacement joins.
 
-    A machine that comes back under the same address needs no command: what the cluster had on the
-    lost one goes there by itself.
+    This is not needed if the replacement has the same address as the failed node. In that case the
+    replicas are reassigned automatically.
     """
     api = AdminApi(admin_addresses(admin), timeout)
-    lost, successor = node_of(api, old), node_of(api, new)
-    if lost["node_id"] == successor["node_id"]:
-        raise CliError("a node cannot take its own place", USAGE)
-    if lost["is_alive"]:
+    failed, replacement = find_node(api, old), find_node(api, new)
+    if failed["node_id"] == replacement["node_id"]:
+        raise CliError("a node cannot replace itself", USAGE)
+    if failed["is_alive"]:
         raise CliError(
-            f"node {lost['node_id']} lives: `headrace cluster decommission {lost['node_id']}` "
-            "takes out a node that still works",
-            REFUSED,
+            f"node {failed['node_id']} is still running; remove it with `headrace cluster "
+            f"decommission {failed['node_id']}`",
+            REJECTED,
         )
-    if not successor["is_alive"]:
-        raise CliError(f"node {successor['node_id']} does not answer", REFUSED)
-    _take_out(api, lost, wait, form)
+    if not replacement["is_alive"]:
+        raise CliError(f"replacement node {replacement['node_id']} is down", REJECTED)
+    _decommission(api, failed, wait, fmt)
 
 
 def rebalance(
-    admin: AdminOption = None, timeout: TimeoutOption = 30, form: FormatOption = Format.TEXT
+    admin: AdminOption = None, timeout: TimeoutOption = 30, fmt: FormatOption = Format.TEXT
 ) -> None:
-    """Let the cluster spread all partitions, also those that somebody has placed.
+    """Rebalance all partitions across the nodes.
 
-    It does so by itself, but for partitions whose nodes a person has chosen.
+    Automatic balancing skips partitions that were assigned manually. This command includes them.
     """
     AdminApi(admin_addresses(admin), timeout).post("/v1/partitions/rebalance")
-    emit(form, {}, "all partitions may move; `headrace cluster moves` shows which do")
+    emit(fmt, {}, "rebalance requested; check progress with `headrace cluster reassignments`")
 
 
 def reassign(
     topic: Annotated[str, typer.Argument(metavar="TOPIC", help="Topic name.")],
-    partition: Annotated[int, typer.Argument(metavar="PARTITION", help="Its number.", min=0)],
+    partition: Annotated[int, typer.Argument(metavar="PARTITION", help="Partition number.", min=0)],
     nodes: Annotated[
-        str, typer.Argument(metavar="NODE,…", help="Who shall hold it, preferred leader first.")
+        str, typer.Argument(metavar="NODE,...", help="New replica nodes, preferred leader first.")
     ],
     admin: AdminOption = None,
     timeout: TimeoutOption = 30,
-    form: FormatOption = Format.TEXT,
+    fmt: FormatOption = Format.TEXT,
 ) -> None:
-    """Move one partition to nodes of your choice, where it then stays."""
+    """Reassign a partition to specific nodes.
+
+    Automatic balancing then skips the partition until you run `headrace cluster rebalance`.
+    """
     api = AdminApi(admin_addresses(admin), timeout)
-    wanted = [node_of(api, one.strip())["node_id"] for one in nodes.split(",") if one.strip()]
+    replicas = [
+        find_node(api, node.strip())["node_id"] for node in nodes.split(",") if node.strip()
+    ]
     path = f"/v1/partitions/kafka/{quote(topic, safe='')}/{partition}/replicas"
-    api.post(path, [{"node_id": node_id} for node_id in wanted])
-    emit(form, {"replicas": wanted}, f"{topic} {partition} goes to {', '.join(map(str, wanted))}")
+    api.post(path, [{"node_id": node_id} for node_id in replicas])
+    emit(
+        fmt,
+        {"replicas": replicas},
+        f"reassigning {topic}/{partition} to nodes {', '.join(map(str, replicas))}",
+    )
 
 
-def moves(
+def reassignments(
     watch: Annotated[
-        bool, typer.Option("--watch", "-w", help="Print again on every change, until none is left.")
+        bool,
+        typer.Option("--watch", "-w", help="Print every change until all reassignments finish."),
     ] = False,
     cancel: Annotated[
-        bool, typer.Option("--cancel", help="End all moves; partitions stay where they were.")
+        bool,
+        typer.Option("--cancel", help="Cancel all reassignments and keep the original replicas."),
     ] = False,
     admin: AdminOption = None,
     timeout: TimeoutOption = 30,
-    form: FormatOption = Format.TEXT,
+    fmt: FormatOption = Format.TEXT,
 ) -> None:
-    """Show the partitions that move and the nodes that leave, and how much is left to copy."""
+    """Show reassignment and decommissioning progress."""
     api = AdminApi(admin_addresses(admin), timeout)
     if cancel:
-        ended = api.delete("/v1/moves")
-        emit(form, ended, f"{ended['cancelled']} moves ended")
+        response = api.delete("/v1/moves")
+        emit(
+            fmt,
+            response,
+            f"canceled {response['cancelled']} {plural('reassignment', response['cancelled'])}",
+        )
         return
-    before = None
+    previous = None
     while True:
         state = api.get("/v1/moves")
-        if state != before:
-            emit(form, state, _moves_text(state))
-            before = state
+        if state != previous:
+            emit(fmt, state, _format_reassignments(state))
+            previous = state
         if not watch or not (state["moves"] or state["leaving"]):
             return
         time.sleep(POLL_INTERVAL_S)
 
 
-def _moves_text(state: dict[str, Any]) -> str:
+def _format_reassignments(state: dict[str, Any]) -> str:
     lines = [
-        f"node {one['node_id']} leaves: {one['replicas']} replicas left, "
-        f"{in_bytes(one['left_bytes'])}"
-        + (f"; {one['leaderless']} wait for a leader" if one["leaderless"] else "")
-        for one in state["leaving"]
+        f"node {node['node_id']} is being decommissioned: {node['replicas']} replicas left, "
+        f"{format_size(node['left_bytes'])}"
+        + (f"; {node['leaderless']} waiting for a leader" if node["leaderless"] else "")
+        for node in state["leaving"]
     ]
     rows = [
-        (one["topic"], one["partition_id"], one["from"], one["to"], in_bytes(one["left_bytes"]))
-        for one in state["moves"]
+        (
+            reassignment["topic"],
+            reassignment["partition_id"],
+            reassignment["from"],
+            reassignment["to"],
+            format_size(reassignment["left_bytes"]),
+        )
+        for reassignment in state["moves"]
     ]
     if rows:
-        lines.append(table(("TOPIC", "PARTITION", "FROM", "TO", "LEFT"), rows))
+        lines.append(table(("TOPIC", "PARTITION", "FROM", "TO", "REMAINING"), rows))
     if not lines:
-        at_rest = "nothing moves"
-        return at_rest if state["balancer"] else f"{at_rest}; partition.balancer.enable is false"
+        idle = "no reassignments in progress"
+        return idle if state["balancer"] else f"{idle}; partition.balancer.enable is false"
     return "\n".join(lines)
 
 
 def maintenance(
     node: NodeArgument,
-    end: Annotated[bool, typer.Option("--end", help="Let it lead again.")] = False,
+    exit_mode: Annotated[bool, typer.Option("--exit", help="Exit maintenance mode.")] = False,
     admin: AdminOption = None,
     timeout: TimeoutOption = 30,
-    form: FormatOption = Format.TEXT,
+    fmt: FormatOption = Format.TEXT,
 ) -> None:
-    """Move leadership off a node, for example to restart its machine."""
+    """Enter or exit maintenance mode on a node.
+
+    A node in maintenance mode transfers its partition leadership to other nodes, for example before
+    a reboot.
+    """
     api = AdminApi(admin_addresses(admin), timeout)
-    node_id = node_of(api, node)["node_id"]
+    node_id = find_node(api, node)["node_id"]
     path = f"/v1/brokers/{node_id}/maintenance"
-    if end:
+    if exit_mode:
         api.delete(path)
-        emit(form, {"node_id": node_id, "maintenance": False}, f"node {node_id} may lead again")
+        emit(
+            fmt,
+            {"node_id": node_id, "maintenance": False},
+            f"node {node_id} exited maintenance mode",
+        )
         return
     api.put(path, None)
-    until = time.monotonic() + timeout
-    while (leads := api.get(f"/v1/brokers/{node_id}/restart_probe")["leaders"]) > 0:
-        if time.monotonic() > until:
+    deadline = time.monotonic() + timeout
+    while (leader_count := api.get(f"/v1/brokers/{node_id}/restart_probe")["leaders"]) > 0:
+        if time.monotonic() > deadline:
             raise CliError(
-                f"node {node_id} still leads {leads} {plural('partition', leads)}", REFUSED
+                f"node {node_id} still leads {leader_count} {plural('partition', leader_count)}",
+                REJECTED,
             )
         time.sleep(POLL_INTERVAL_S / 10)
-    text = f"node {node_id} leads nothing; `--end` lets it lead again"
-    emit(form, {"node_id": node_id, "maintenance": True}, text)
+    text = f"node {node_id} is in maintenance mode and leads no partitions; undo with --exit"
+    emit(fmt, {"node_id": node_id, "maintenance": True}, text)
 
 
 def restart_permit(
@@ -288,59 +311,57 @@ def restart_permit(
         str | None,
         typer.Argument(
             metavar="HOLDER",
-            help="Who asks, for people: 'ann, kernel update'. Without it: show who has it.",
-            show_default=False,
+            help="Name of the permit holder, such as 'ann, kernel update'. If omitted, show "
+            "the current holder.",
         ),
     ] = None,
     node: Annotated[
         str | None,
-        typer.Option("--node", "-n", help="The node that is to stop now.", show_default=False),
+        typer.Option("--node", "-n", metavar="NODE", help="ID or address of the node to stop."),
     ] = None,
-    seconds: Annotated[
-        int, typer.Option(help="How long it holds unless asked for again.", min=1, max=86400)
+    ttl_s: Annotated[
+        int,
+        typer.Option(
+            "--ttl", metavar="SECONDS", help="Permit lifetime unless renewed.", min=1, max=86400
+        ),
     ] = 600,
     accept: Annotated[
         list[str] | None,
-        typer.Option(help="A topic that may suffer meanwhile. May be given several times."),
+        typer.Option(metavar="TOPIC", help="Accept downtime for this topic. Can be repeated."),
     ] = None,
-    end: Annotated[bool, typer.Option("--end", help="Give it back.")] = False,
+    release: Annotated[bool, typer.Option("--release", help="Release the permit.")] = False,
     admin: AdminOption = None,
     timeout: TimeoutOption = 30,
-    form: FormatOption = Format.TEXT,
+    fmt: FormatOption = Format.TEXT,
 ) -> None:
-    """Ask whether you may restart nodes now, and with --node whether this one may stop.
+    """Acquire, release or show the restart permit.
 
-    One holder at a time gets the permission, for one node at a time, which goes into maintenance.
-    Exit status 3 and the reason if not.
+    The permit has one holder and covers one node at a time. With --node, the cluster checks that
+    the node can stop safely and puts it in maintenance mode. If the permit is denied, the command
+    prints the reason and exits with status 3.
     """
     api = AdminApi(admin_addresses(admin), timeout)
     if holder is None:
-        held = api.get("/v1/restart_permit")
-    elif end:
+        permit = api.get("/v1/restart_permit")
+    elif release:
         api.delete("/v1/restart_permit", holder=holder)
-        held = None
+        permit = None
     else:
-        wish = {"holder": holder, "seconds": seconds, "accepted_topics": accept or []}
+        request = {"holder": holder, "seconds": ttl_s, "accepted_topics": accept or []}
         if node is not None:
-            wish["node_id"] = node_of(api, node)["node_id"]
-        held = api.put("/v1/restart_permit", wish)
-    if held is None:
-        emit(form, held, "nobody is restarting nodes")
+            request["node_id"] = find_node(api, node)["node_id"]
+        permit = api.put("/v1/restart_permit", request)
+    if permit is None:
+        emit(fmt, permit, "the restart permit is not held")
         return
-    which = "" if held["node_id"] is None else f", node {held['node_id']} now"
-    emit(form, held, f"{held['holder']} may restart nodes{which}, until {held['until']}")
+    scope = "" if permit["node_id"] is None else f" for node {permit['node_id']}"
+    emit(fmt, permit, f"{permit['holder']} holds the restart permit{scope} until {permit['until']}")
 
 
 def register(app: typer.Typer) -> None:
-    """Puts the commands into `headrace cluster`."""
-    for name, command in (
-        ("decommission", decommission),
-        ("recommission", recommission),
-        ("replace", replace),
-        ("rebalance", rebalance),
-        ("reassign", reassign),
-        ("moves", moves),
-        ("maintenance", maintenance),
-        ("restart-permit", restart_permit),
-    ):
-        app.command(name)(command)
+    """Add this module's commands to `headrace cluster`."""
+    for command in (decommission, recommission, replace, rebalance, reassign, reassignments):
+        app.command()(command)
+    app.command("moves", hidden=True)(reassignments)
+    app.command(context_settings=option_aliases(end="exit"))(maintenance)
+    app.command(context_settings=option_aliases(end="release", seconds="ttl"))(restart_permit)

@@ -1,9 +1,9 @@
-"""A cluster of plain processes on 127.0.0.1, for development and for tests.
+"""A cluster of local processes on 127.0.0.1, for development and tests.
 
-DIR/cluster.json  which processes were started, with their start times
-DIR/lock          held while `up` or `down` works
-DIR/secured/      certificates and clients' settings of a cluster that asks for a login
-DIR/node-N/       headrace.yaml, data/, log (the standard streams of the process); N: the id
+DIR/cluster.json  PIDs and start times of the node processes
+DIR/lock          held while `up` or `down` runs
+DIR/secured/      certificates and client configuration of a secured cluster
+DIR/node-ID/      headrace.yaml, data/ and log (standard output and standard error)
 """
 
 import contextlib
@@ -22,42 +22,42 @@ from pathlib import Path
 from typing import Any
 
 from headrace.cli.dev.ports import HOST, PORT_ROLES, Ports, claim, is_free, port_plan
-from headrace.cli.dev.processes import Identity, end_all
-from headrace.cli.dev.security import SECURED, client_files, is_secured, secured
+from headrace.cli.dev.processes import ProcessIdentity, terminate_all
+from headrace.cli.dev.security import SECURED_DIR, client_files, is_secured, with_security
 from headrace.cli.errors import CliError
 from headrace.settings import local_socket
 
 HTTP_OK = 200
 LOG_TAIL_BYTES = 4096
 LOG_TAIL_LINES = 15
-# Partitions or nodes that an error names.
-NAMED = 5
+# Maximum number of partitions or nodes listed in an error message.
+MAX_LISTED = 5
 PROBE_TIMEOUT_S = 2.0
 PROBE_INTERVAL_S = 0.1
 MIB = 1024 * 1024
 
-# Where a property is, and its value in the node with the given id.
+# A property path and a function that returns its value for a node ID.
 Override = tuple[tuple[str | int, ...], Callable[[int], Any]]
+
+
+class ReadinessTimeoutError(CliError):
+    """All nodes are running, but the cluster did not become ready in time."""
 
 
 @dataclass
 class Node:
-    """One node of the cluster; `process` is None when it was not started or has ended."""
+    """A dev cluster node. `process` is None if the node was never started or has been stopped."""
 
     id: int
     ports: Ports
     dir: Path
-    process: Identity | None
+    process: ProcessIdentity | None
 
     def is_running(self) -> bool:
-        """Whether the process that was started still runs."""
         return self.process is not None and self.process.is_running()
 
-    def public(self) -> dict[str, Any]:
-        """The node's entry in the JSON that other programs rely on.
-
-        Addresses of services that this version does not have are null.
-        """
+    def describe(self) -> dict[str, Any]:
+        """Return the node's entry in the stable JSON output. Disabled services are null."""
         return {
             "id": self.id,
             "kafka": f"{HOST}:{self.ports.kafka}",
@@ -70,7 +70,7 @@ class Node:
         }
 
     def _url(self, service: str) -> str | None:
-        """Where the node's configuration has it serve this; None: it does not."""
+        """Return the URL of a service, or None if it is not configured."""
         from headrace.settings.source import load_plain
 
         try:
@@ -87,7 +87,7 @@ class Node:
         return "https://" if is_secured(self.dir.parent) else ""
 
     def get(self, path: str) -> tuple[int, Any]:
-        """Status and JSON body of a GET at the admin API; status 0 when nothing answers."""
+        """Return the status and JSON body of an admin API GET, or status 0 if the request fails."""
         connection = HTTPConnection(HOST, self.ports.admin, timeout=PROBE_TIMEOUT_S)
         try:
             if is_secured(self.dir.parent):
@@ -102,7 +102,6 @@ class Node:
             connection.close()
 
     def log_tail(self) -> str:
-        """The last lines that the process wrote."""
         try:
             with (self.dir / "log").open("rb") as log:
                 log.seek(0, os.SEEK_END)
@@ -114,40 +113,40 @@ class Node:
 
 
 class DevCluster:
-    """The cluster in one folder."""
-
-    def __init__(self, folder: Path, nodes: list[Node]) -> None:
-        self.folder = folder
+    def __init__(self, directory: Path, nodes: list[Node]) -> None:
+        self.directory = directory
         self.nodes = nodes
 
     @classmethod
-    def load(cls, folder: Path) -> "DevCluster | None":
-        """The cluster that the folder describes; None when there is none."""
+    def load(cls, directory: Path) -> "DevCluster | None":
+        """Load the cluster state from `directory`, or return None if there is none."""
         try:
-            state = json.loads((folder / "cluster.json").read_text(encoding="utf-8"))
+            state = json.loads((directory / "cluster.json").read_text(encoding="utf-8"))
         except FileNotFoundError:
             return None
         except ValueError as error:
             raise CliError(
-                f"{folder}/cluster.json: not written by `headrace dev`: {error}"
+                f"{directory}/cluster.json: not a valid `headrace dev` state file: {error}"
             ) from error
         nodes = []
         for index, (entry, ports) in enumerate(
             zip(state["nodes"], port_plan(state["base_port"], len(state["nodes"])), strict=True)
         ):
-            process = Identity(entry["pid"], entry["start_ticks"]) if entry["pid"] else None
+            process = ProcessIdentity(entry["pid"], entry["start_ticks"]) if entry["pid"] else None
             node_id = state.get("first_id", 0) + index
-            nodes.append(Node(node_id, ports, folder / f"node-{node_id}", process))
-        return cls(folder, nodes)
+            nodes.append(Node(node_id, ports, directory / f"node-{node_id}", process))
+        return cls(directory, nodes)
 
     @classmethod
-    def plan(cls, folder: Path, base_port: int, nodes: int, first_id: int) -> "DevCluster":
-        """A new cluster; nothing is written yet."""
+    def plan(cls, directory: Path, base_port: int, nodes: int, first_id: int) -> "DevCluster":
+        """Lay out a new cluster without writing anything."""
         numbered = enumerate(port_plan(base_port, nodes), first_id)
-        return cls(folder, [Node(i, ports, folder / f"node-{i}", None) for i, ports in numbered])
+        return cls(
+            directory, [Node(i, ports, directory / f"node-{i}", None) for i, ports in numbered]
+        )
 
     def save(self) -> None:
-        """Writes which processes belong to the cluster."""
+        """Persist the process list and claim the cluster's ports."""
         state = {
             "base_port": self.nodes[0].ports.kafka,
             "first_id": self.nodes[0].id,
@@ -159,32 +158,34 @@ class DevCluster:
                 for node in self.nodes
             ],
         }
-        temporary = self.folder / "cluster.json.new"
+        temporary = self.directory / "cluster.json.new"
         temporary.write_text(json.dumps(state), encoding="utf-8")
-        temporary.replace(self.folder / "cluster.json")
-        claim([node.ports for node in self.nodes], self.folder)
+        temporary.replace(self.directory / "cluster.json")
+        claim([node.ports for node in self.nodes], self.directory)
 
-    def public(self) -> dict[str, Any]:
-        """`{"bootstrap": "HOST:PORT,…", "nodes": […]}`, and clients' files if it is secured."""
+    def describe(self) -> dict[str, Any]:
+        """Return the bootstrap servers, the nodes and, if secured, the client file paths."""
         return {
             "bootstrap": ",".join(f"{HOST}:{node.ports.kafka}" for node in self.nodes),
-            "nodes": [node.public() for node in self.nodes],
-            **client_files(self.folder),
+            "nodes": [node.describe() for node in self.nodes],
+            **client_files(self.directory),
         }
 
     @contextlib.contextmanager
     def locked(self) -> Iterator[None]:
-        """Keeps two commands from working on one folder at once."""
-        self.folder.mkdir(parents=True, exist_ok=True)
-        with (self.folder / "lock").open("w", encoding="ascii") as lock:
+        """Hold an exclusive lock on the cluster directory."""
+        self.directory.mkdir(parents=True, exist_ok=True)
+        with (self.directory / "lock").open("w", encoding="ascii") as lock:
             try:
                 fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
             except BlockingIOError as error:
-                raise CliError(f"{self.folder}: another `headrace dev` is at work here") from error
+                raise CliError(
+                    f"{self.directory} is locked by another `headrace dev` command"
+                ) from error
             yield
 
     def check_ports(self) -> None:
-        """Refuses to start on ports that somebody else listens on."""
+        """Raise CliError if a port of a stopped node is in use."""
         for node in self.nodes:
             if node.is_running():
                 continue
@@ -197,22 +198,22 @@ class DevCluster:
                     )
 
     def settings(self, node: Node) -> dict[str, Any]:
-        """A node's configuration: small enough for a laptop, durable as any other."""
+        """Return a node configuration that is sized for a laptop but keeps full durability."""
 
-        def own(port: int) -> dict[str, Any]:
+        def listener(port: int) -> dict[str, Any]:
             return {"address": HOST, "port": port}
 
         section = {
             "node_id": node.id,
             "data_directory": str(node.dir / "data"),
-            "seed_servers": [{"host": HOST, "port": other.ports.rpc} for other in self.nodes],
+            "seed_servers": [{"host": HOST, "port": peer.ports.rpc} for peer in self.nodes],
             "empty_seed_starts_cluster": False,
-            "rpc_server": own(node.ports.rpc),
-            "kafka_api": [{"name": "internal", **own(node.ports.kafka)}],
-            "admin": own(node.ports.admin),
-            "schema_registry": own(node.ports.registry),
-            "http_proxy": own(node.ports.proxy),
-            "console": own(node.ports.console),
+            "rpc_server": listener(node.ports.rpc),
+            "kafka_api": [{"name": "internal", **listener(node.ports.kafka)}],
+            "admin": listener(node.ports.admin),
+            "schema_registry": listener(node.ports.registry),
+            "http_proxy": listener(node.ports.proxy),
+            "console": listener(node.ports.console),
             "data_transforms_enabled": True,
             "developer_mode": True,
             "auto_create_topics_enable": True,
@@ -221,10 +222,10 @@ class DevCluster:
             "offsets_topic_num_partitions": 8,
             "group_initial_rebalance_delay_ms": 0,
         }
-        return secured(self.folder, section)
+        return with_security(self.directory, section)
 
     def write_settings(self, overrides: Sequence[Override]) -> None:
-        """Writes each node's headrace.yaml, with the overrides put in. Raises ConfigError."""
+        """Write each node's headrace.yaml with the overrides applied, or raise ConfigError."""
         from headrace.settings import check, parse
         from headrace.settings.edit import ConfigFile, write_atomically
         from headrace.settings.yamltext import block
@@ -236,13 +237,13 @@ class DevCluster:
             check(parse(text, file))
             write_atomically(file, text)
             if overrides:
-                edited = ConfigFile(file)
-                for path, value_of in overrides:
-                    edited.set(path, value_of(node.id))
-                edited.save()
+                config_file = ConfigFile(file)
+                for path, value_for_node in overrides:
+                    config_file.set(path, value_for_node(node.id))
+                config_file.save()
 
     def start(self, node: Node) -> None:
-        """Starts a node's process, apart from this one: own session, no terminal."""
+        """Start a node as a detached process in its own session."""
         with (node.dir / "log").open("ab") as log:
             process = subprocess.Popen(
                 [
@@ -260,102 +261,107 @@ class DevCluster:
                 env=_environment(),
                 start_new_session=True,
             )
-        node.process = Identity.of(process.pid)
-        # The process is not ours to wait for: it lives on when this command ends.
+        node.process = ProcessIdentity.of(process.pid)
+        # The node outlives this command, so Popen must not expect to reap it.
         process.returncode = 0
         self.save()
         if node.process is None:
-            raise died(node)
+            raise node_exit_error(node)
 
     def wait_ready(self, timeout_s: float) -> None:
-        """Waits until every node is ready and the cluster is whole. Raises CliError."""
+        """Wait until all nodes are ready and the cluster is healthy, or raise CliError."""
         deadline = time.monotonic() + timeout_s
-        waiting_for = "nothing answered yet"
         while True:
             for node in self.nodes:
                 if not node.is_running():
-                    raise died(node)
-            waiting_for = self.not_ready()
+                    raise node_exit_error(node)
+            waiting_for = self.not_ready_reason()
             if not waiting_for:
                 return
             if time.monotonic() >= deadline:
-                raise CliError(
-                    f"not ready after {timeout_s:g} s: {waiting_for}; the logs are in "
-                    f"{self.folder}/node-*/log, and the nodes still run (`headrace dev down` ends "
-                    "them; --timeout waits longer)"
+                raise ReadinessTimeoutError(
+                    f"not ready after {timeout_s:g} s: {waiting_for}; see "
+                    f"{self.directory}/node-*/log. The nodes are still running: stop them with "
+                    "`headrace dev down`, or retry with a longer --timeout"
                 )
             time.sleep(PROBE_INTERVAL_S)
 
-    def not_ready(self) -> str:
-        """What keeps the cluster from being ready; empty when it is."""
+    def not_ready_reason(self) -> str:
+        """Return why the cluster is not ready, or an empty string if it is."""
         for node in self.nodes:
             status, _ = node.get("/v1/status/ready")
             if status != HTTP_OK:
-                answer = f"answers {status}" if status else "does not answer"
-                return f"node {node.id} {answer} on {HOST}:{node.ports.admin}"
+                problem = f"returned HTTP {status}" if status else "is unreachable"
+                return f"node {node.id} {problem} on {HOST}:{node.ports.admin}"
         for node in self.nodes:
             status, health = node.get("/v1/cluster/health_overview")
             if status != HTTP_OK or not isinstance(health, dict):
-                return f"node {node.id} does not tell the cluster's health"
-            known = len(health.get("all_nodes", []))
-            if known != len(self.nodes):
-                return f"node {node.id} sees {known} of {len(self.nodes)} nodes"
+                return f"node {node.id} did not report cluster health"
+            node_count = len(health.get("all_nodes", []))
+            if node_count != len(self.nodes):
+                return f"node {node.id} sees {node_count} of {len(self.nodes)} nodes"
             if not health.get("is_healthy"):
-                reasons = [reason(health, name) for name in health.get("unhealthy_reasons", [])]
-                return f"node {node.id} says: {', '.join(reasons)}"
+                reasons = [
+                    format_unhealthy_reason(health, name)
+                    for name in health.get("unhealthy_reasons", [])
+                ]
+                return f"node {node.id} reports: {', '.join(reasons)}"
         return ""
 
     def stop(self, timeout_s: float) -> tuple[list[int], list[int]]:
-        """Ends the processes of this cluster. Returns the ids ended, and which had to be killed."""
+        """Stop the cluster.
+
+        Return the IDs of all stopped nodes and of those that needed SIGKILL.
+        """
         running = [node for node in self.nodes if node.is_running()]
         processes = [node.process for node in running if node.process is not None]
-        killed = {process.pid for process in end_all(processes, timeout_s)}
-        ended = [node.id for node in running]
+        killed = {process.pid for process in terminate_all(processes, timeout_s)}
+        stopped = [node.id for node in running]
         forced = [node.id for node in running if node.process and node.process.pid in killed]
         for node in self.nodes:
             if not node.is_running():
                 node.process = None
         self.save()
-        return ended, forced
+        return stopped, forced
 
     def wipe(self) -> None:
-        """Deletes what `dev up` made in the folder, and the folder if nothing else is in it."""
-        for folder in (*(node.dir for node in self.nodes), self.folder / SECURED):
-            shutil.rmtree(folder, ignore_errors=True)
+        """Delete the files that `dev up` created, and the directory itself if it is then empty."""
+        for directory in (*(node.dir for node in self.nodes), self.directory / SECURED_DIR):
+            shutil.rmtree(directory, ignore_errors=True)
         for name in ("cluster.json", "lock"):
-            (self.folder / name).unlink(missing_ok=True)
+            (self.directory / name).unlink(missing_ok=True)
         with contextlib.suppress(OSError):
-            self.folder.rmdir()
+            self.directory.rmdir()
 
 
-def reason(health: dict[str, Any], name: str) -> str:
-    """Why the cluster is not healthy, with the first nodes or partitions that it is about."""
+def format_unhealthy_reason(health: dict[str, Any], name: str) -> str:
+    """Format an unhealthy reason with the first few affected nodes or partitions."""
     affected = health.get(name) or []
-    more = ", …" if len(affected) > NAMED else ""
-    named = ", ".join(map(str, affected[:NAMED]))
-    return f"{name} ({named}{more})" if named else name
+    ellipsis = ", ..." if len(affected) > MAX_LISTED else ""
+    listed = ", ".join(map(str, affected[:MAX_LISTED]))
+    return f"{name} ({listed}{ellipsis})" if listed else name
 
 
-def died(node: Node) -> CliError:
-    """The error for a node that ended by itself, with the end of its log."""
+def node_exit_error(node: Node) -> CliError:
+    """Build the error for a node that exited unexpectedly, including the tail of its log."""
     tail = node.log_tail()
-    shown = f"; the end of {node.dir}/log:\n{tail}" if tail else f"; {node.dir}/log is empty"
-    return CliError(f"node {node.id} ended{shown}")
+    detail = f"; last lines of {node.dir}/log:\n{tail}" if tail else f"; {node.dir}/log is empty"
+    return CliError(f"node {node.id} exited{detail}")
 
 
 def _environment() -> dict[str, str]:
-    """This process's environment with the path that `headrace` was imported from."""
+    """Return the environment for a node process, with this `headrace` package on PYTHONPATH."""
     package_parent = str(Path(__file__).resolve().parents[3])
     environment = dict(os.environ)
     path = environment.get("PYTHONPATH", "")
     if package_parent not in path.split(os.pathsep):
         environment["PYTHONPATH"] = os.pathsep.join(filter(None, [package_parent, path]))
-    # What this user set for another node is not meant for these.
+    # These variables refer to another node or service and must not be inherited.
     environment.pop("HEADRACE_CONFIG", None)
     environment.pop("NOTIFY_SOCKET", None)
     return environment
 
 
-def interrupt_guard() -> None:
-    """Makes SIGTERM end `dev up` as Ctrl-C does, so that it cleans up after itself."""
+def interrupt_on_sigterm() -> None:
+    """Treat SIGTERM like Ctrl-C, so that `dev up` cleans up before it exits."""
     signal.signal(signal.SIGTERM, signal.default_int_handler)

@@ -1,4 +1,4 @@
-"""`headrace dev`: a cluster of plain processes on this machine."""
+"""`headrace dev`: start, stop and inspect a local development cluster."""
 
 from functools import partial
 from pathlib import Path
@@ -6,22 +6,18 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
-from headrace.cli.errors import FAILED, REFUSED, USAGE, CliError
-from headrace.cli.options import DEV_FOLDER, MAKE_DEV_FOLDER, Format, FormatOption
+from headrace.cli.errors import FAILED, REJECTED, USAGE, CliError
+from headrace.cli.options import DEV_DIR, MAKE_DEV_DIR, Format, FormatOption, command_group
 from headrace.cli.output import emit, note, table
 
 if TYPE_CHECKING:
     from headrace.cli.dev.cluster import DevCluster, Override
 
-app = typer.Typer(
-    help="A cluster of plain processes on 127.0.0.1, without root.",
-    no_args_is_help=True,
-    rich_markup_mode=None,
-)
+app = command_group("Run a local development cluster (no root needed).")
 
 DirOption = Annotated[
     Path,
-    typer.Option("--dir", "-d", help="Folder of the cluster: configuration, data and logs."),
+    typer.Option("--dir", "-d", help="Directory for the cluster's configuration, data and logs."),
 ]
 FirstIdOption = Annotated[
     int | None,
@@ -29,22 +25,25 @@ FirstIdOption = Annotated[
         "--first-id",
         min=0,
         max=1_000_000,
-        help="Id of the first node; the others count on from it. [default: 0]",
-        show_default=False,
+        help="ID of the first node; the rest are numbered consecutively. Default: 0.",
     ),
 ]
 SecuredOption = Annotated[
     bool,
     typer.Option(
         "--secured",
-        help="A new cluster with TLS, logins and access rules; `client` in the JSON is a file "
-        "with a superuser's settings for librdkafka, `client_java` one for Java.",
+        help="Create the cluster with TLS, authentication and ACLs. In the JSON output, "
+        "`client` and `client_java` are superuser configuration files for librdkafka "
+        "and Java.",
     ),
 ]
 UpTimeoutOption = Annotated[
-    float, typer.Option("--timeout", min=1, max=3600, help="Seconds to wait until ready.")
+    float,
+    typer.Option(
+        "--timeout", metavar="SECONDS", min=1, max=3600, help="How long to wait for readiness."
+    ),
 ]
-DEFAULT_DIR = Path(DEV_FOLDER)
+DEFAULT_DIR = Path(DEV_DIR)
 
 
 def _nodes_table(cluster: "DevCluster") -> str:
@@ -66,17 +65,14 @@ def _nodes_table(cluster: "DevCluster") -> str:
 def up(
     nodes: Annotated[
         int | None,
-        typer.Option(
-            "--nodes", "-n", min=1, max=15, help="How many nodes. [default: 3]", show_default=False
-        ),
+        typer.Option("--nodes", "-n", min=1, max=15, help="Number of nodes. Default: 3."),
     ] = None,
-    folder: DirOption = DEFAULT_DIR,
+    directory: DirOption = DEFAULT_DIR,
     base_port: Annotated[
         int | None,
         typer.Option(
             "--base-port",
-            help="First port; each node takes the next ten. 0: a free block. [default: 19092]",
-            show_default=False,
+            help="First port; each node uses a block of ten. 0 picks free ports. Default: 19092.",
         ),
     ] = None,
     assignments: Annotated[
@@ -84,35 +80,34 @@ def up(
         typer.Option(
             "--set",
             metavar="KEY=VALUE",
-            help="A property of every node, e.g. headrace.shards=1; {id} in VALUE stands for the "
-            "node's id, e.g. headrace.rack=rack-{id}. May be given several times.",
-            show_default=False,
+            help="Set a property on every node, such as headrace.shards=1. {id} in VALUE "
+            "expands to the node ID, as in headrace.rack=rack-{id}. Can be repeated.",
         ),
     ] = None,
     first_id: FirstIdOption = None,
     secured: SecuredOption = False,
     timeout: UpTimeoutOption = 90,
-    form: FormatOption = Format.TEXT,
+    fmt: FormatOption = Format.TEXT,
 ) -> None:
-    """Start a cluster, or those of its nodes that do not run, and wait until it is ready.
+    """Start a dev cluster and wait until it is ready.
 
-    Run again on the same folder it starts what has ended, on the same ports, with the same data.
-    When a new cluster does not become ready because a node ends, all its processes are ended again.
+    If the directory already contains a cluster, its stopped nodes restart with the same ports and
+    data. If a node exits during startup, all nodes that this command started are stopped.
     """
     from headrace.cli.dev import security
-    from headrace.cli.dev.cluster import interrupt_guard
+    from headrace.cli.dev.cluster import ReadinessTimeoutError, interrupt_on_sigterm
 
-    interrupt_guard()
-    folder = folder.resolve()
-    overrides = _overrides(assignments or [])
-    cluster, is_new = _cluster_for(folder, nodes, base_port, first_id)
-    if secured and not is_new and not security.is_secured(folder):
-        raise CliError(f"{folder} holds a cluster that is not secured; use another --dir")
+    interrupt_on_sigterm()
+    directory = directory.resolve()
+    overrides = _parse_overrides(assignments or [])
+    cluster, is_new = _load_or_plan(directory, nodes, base_port, first_id)
+    if secured and not is_new and not security.is_secured(directory):
+        raise CliError(f"{directory} contains a cluster that is not secured; use another --dir")
     _require_engine()
     cluster.check_ports()
     with cluster.locked():
         if is_new and secured:
-            security.make_certificates(folder)
+            security.create_certificates(directory)
         if is_new or overrides:
             cluster.write_settings(overrides)
         if is_new:
@@ -122,174 +117,181 @@ def up(
             for node in started:
                 cluster.start(node)
             cluster.wait_ready(timeout)
-            if security.is_secured(folder) and not security.client_files(folder):
-                brokers = cluster.public()["bootstrap"]
-                security.make_first_user(folder, cluster.nodes[0].dir / "data", brokers)
-        except BaseException as error:
-            # A cluster that waits may still come up; one that lost a node, or that the user gave up
-            # on, leaves nothing behind that this command started.
-            timed_out = isinstance(error, CliError) and "not ready after" in str(error)
-            if not timed_out:
-                _stop_started(cluster, {node.id for node in started})
+            if security.is_secured(directory) and not security.client_files(directory):
+                brokers = cluster.describe()["bootstrap"]
+                security.bootstrap_superuser(directory, cluster.nodes[0].dir / "data", brokers)
+        except ReadinessTimeoutError:
+            # Leave the nodes running, because a slow cluster may still become ready.
             raise
-    emit(form, cluster.public(), _addresses(cluster))
+        except BaseException:
+            _stop_started(cluster, {node.id for node in started})
+            raise
+    emit(fmt, cluster.describe(), _format_endpoints(cluster))
 
 
-def _addresses(cluster: "DevCluster") -> str:
-    """What people need to use the cluster."""
-    public = cluster.public()
-    client = f"\nclient settings: {public['client']}" if "client" in public else ""
-    lines = [f"bootstrap: {public['bootstrap']}"]
+def _format_endpoints(cluster: "DevCluster") -> str:
+    description = cluster.describe()
+    client = f"\nclient settings: {description['client']}" if "client" in description else ""
+    lines = [f"bootstrap: {description['bootstrap']}"]
     for service in ("registry", "proxy", "console"):
-        found = [node[service] for node in public["nodes"] if node[service]]
-        lines += [f"{service}: {','.join(found)}"] if found else []
+        urls = [node[service] for node in description["nodes"] if node[service]]
+        lines += [f"{service}: {','.join(urls)}"] if urls else []
     return "\n".join([_nodes_table(cluster), *lines]) + client
 
 
 def _stop_started(cluster: "DevCluster", ids: set[int]) -> None:
-    from headrace.cli.dev.processes import end_all
+    from headrace.cli.dev.processes import terminate_all
 
     processes = [node.process for node in cluster.nodes if node.id in ids and node.process]
-    end_all(processes, 10)
+    terminate_all(processes, 10)
     for node in cluster.nodes:
         if node.id in ids:
             node.process = None
     cluster.save()
 
 
-def _overrides(assignments: list[str]) -> "list[Override]":
+def _parse_overrides(assignments: list[str]) -> "list[Override]":
     if not assignments:
         return []
     from ruamel.yaml.error import YAMLError
 
     from headrace.settings.loader import split_key
 
-    found: list[Override] = []
+    overrides: list[Override] = []
     for assignment in assignments:
-        key, sign, text = assignment.partition("=")
-        if not sign:
-            raise CliError(f"--set {assignment}: write KEY=VALUE", USAGE)
+        key, separator, text = assignment.partition("=")
+        if not separator:
+            raise CliError(f"--set {assignment}: expected KEY=VALUE", USAGE)
         try:
-            _value_of_node(text, 0)
-            found.append((split_key(key), partial(_value_of_node, text)))
+            _value_for_node(text, 0)
+            overrides.append((split_key(key), partial(_value_for_node, text)))
         except (YAMLError, ValueError) as error:
             raise CliError(f"--set {assignment}: {error}", USAGE) from error
-    return found
+    return overrides
 
 
-def _value_of_node(text: str, node_id: int) -> Any:
+def _value_for_node(text: str, node_id: int) -> Any:
     from headrace.settings.source import load_plain
 
     return load_plain(text.replace("{id}", str(node_id)))
 
 
-def _cluster_for(
-    folder: Path, nodes: int | None, base_port: int | None, first_id: int | None
+def _load_or_plan(
+    directory: Path, nodes: int | None, base_port: int | None, first_id: int | None
 ) -> tuple["DevCluster", bool]:
-    """The folder's cluster, or a new one; and whether it is new."""
+    """Load the cluster in `directory` or plan a new one. Return it and whether it is new."""
     from headrace.cli.dev.cluster import DevCluster
     from headrace.cli.dev.ports import DEFAULT_BASE_PORT, choose_base_port
 
-    found = DevCluster.load(folder)
-    if found is not None:
-        has = len(found.nodes)
-        if nodes is not None and nodes != has:
+    cluster = DevCluster.load(directory)
+    if cluster is not None:
+        node_count = len(cluster.nodes)
+        if nodes is not None and nodes != node_count:
             raise CliError(
-                f"{folder} holds a cluster of {has} nodes, not {nodes}; use another --dir"
+                f"{directory} contains a cluster of {node_count} nodes, not {nodes}; "
+                "use another --dir"
             )
-        first = found.nodes[0].ports.kafka
-        if base_port not in (None, 0, first):
-            raise CliError(f"{folder} holds a cluster on base port {first}; use another --dir")
-        if first_id not in (None, found.nodes[0].id):
+        first_port = cluster.nodes[0].ports.kafka
+        if base_port not in (None, 0, first_port):
             raise CliError(
-                f"{folder} holds a cluster whose first id is {found.nodes[0].id}; use another --dir"
+                f"{directory} contains a cluster on base port {first_port}; use another --dir"
             )
-        return found, False
+        if first_id not in (None, cluster.nodes[0].id):
+            raise CliError(
+                f"{directory} contains a cluster whose first ID is {cluster.nodes[0].id}; "
+                "use another --dir"
+            )
+        return cluster, False
     count = nodes if nodes is not None else 3
     if base_port == 0:
-        base_port = choose_base_port(folder, count)
-    return DevCluster.plan(folder, base_port or DEFAULT_BASE_PORT, count, first_id or 0), True
+        base_port = choose_base_port(directory, count)
+    return DevCluster.plan(directory, base_port or DEFAULT_BASE_PORT, count, first_id or 0), True
 
 
 def _require_engine() -> None:
-    """Fails early, once, instead of once in each node's log."""
+    """Report a missing engine once, before every node fails with the same error."""
     from headrace.cli.node.start import ENGINE_MISSING, engine_is_built
 
     if not engine_is_built():
         raise CliError(ENGINE_MISSING)
 
 
-def _existing(folder: Path) -> "DevCluster":
+def _load_cluster(directory: Path) -> "DevCluster":
     from headrace.cli.dev.cluster import DevCluster
 
-    found = DevCluster.load(folder.resolve())
-    if found is None and folder == DEFAULT_DIR:
-        found = DevCluster.load(Path(MAKE_DEV_FOLDER).resolve())
-    if found is None:
-        raise CliError(f"{folder.resolve()}: no cluster here (`headrace dev up --dir` starts one)")
-    return found
+    cluster = DevCluster.load(directory.resolve())
+    if cluster is None and directory == DEFAULT_DIR:
+        cluster = DevCluster.load(Path(MAKE_DEV_DIR).resolve())
+    if cluster is None:
+        raise CliError(f"no dev cluster in {directory.resolve()}; start one with `headrace dev up`")
+    return cluster
 
 
 @app.command("down")
 def down(
-    folder: DirOption = DEFAULT_DIR,
+    directory: DirOption = DEFAULT_DIR,
     wipe: Annotated[
-        bool, typer.Option("--wipe", help="Delete configuration, data and logs as well.")
+        bool, typer.Option("--wipe", help="Also delete the configuration, data and logs.")
     ] = False,
     timeout: Annotated[
         float,
         typer.Option(
             "--timeout",
+            metavar="SECONDS",
             min=0,
             max=600,
-            help="Seconds for a clean stop before the processes are killed.",
+            help="How long to wait for a graceful shutdown before killing the nodes.",
         ),
     ] = 40,
-    form: FormatOption = Format.TEXT,
+    fmt: FormatOption = Format.TEXT,
 ) -> None:
-    """End exactly the processes that `dev up` started here. The data stays."""
-    cluster = _existing(folder)
+    """Stop a dev cluster.
+
+    Only processes started by `dev up` are stopped. Data is kept unless you pass --wipe.
+    """
+    cluster = _load_cluster(directory)
     with cluster.locked():
-        cluster = _existing(folder)
-        ended, killed = cluster.stop(timeout)
+        cluster = _load_cluster(directory)
+        stopped, killed = cluster.stop(timeout)
         if wipe:
             cluster.wipe()
     for node in killed:
         note(f"warning: node {node} did not stop within {timeout:g} s and was killed")
-    data = {"ended": ended, "killed": killed, "wiped": wipe}
-    what = f"ended {len(ended)} of {len(cluster.nodes)} nodes"
-    emit(form, data, f"{what}, deleted {cluster.folder}" if wipe else what)
+    data = {"ended": stopped, "killed": killed, "wiped": wipe}
+    summary = f"stopped {len(stopped)} of {len(cluster.nodes)} nodes"
+    emit(fmt, data, f"{summary}, deleted {cluster.directory}" if wipe else summary)
 
 
 @app.command("status")
-def status(folder: DirOption = DEFAULT_DIR, form: FormatOption = Format.TEXT) -> None:
-    """Show the nodes. Exit status 0 when all run and the cluster is healthy, 3 when not."""
-    cluster = _existing(folder)
-    data = cluster.public()
+def status(directory: DirOption = DEFAULT_DIR, fmt: FormatOption = Format.TEXT) -> None:
+    """Show the status of a dev cluster.
+
+    Exits with status 3 unless all nodes are running and the cluster is healthy.
+    """
+    cluster = _load_cluster(directory)
+    data = cluster.describe()
     for entry, node in zip(data["nodes"], cluster.nodes, strict=True):
         entry["running"] = node.is_running()
         entry["pid"] = entry["pid"] if entry["running"] else None
     running = all(entry["running"] for entry in data["nodes"])
-    reason = cluster.not_ready() if running else "a node does not run"
+    reason = cluster.not_ready_reason() if running else "a node is not running"
     data["ready"], data["reason"] = not reason, reason or None
-    emit(
-        form, data, f"{_nodes_table(cluster)}\n{'ready' if not reason else f'not ready: {reason}'}"
-    )
+    emit(fmt, data, f"{_nodes_table(cluster)}\n{'ready' if not reason else f'not ready: {reason}'}")
     if reason:
-        raise typer.Exit(REFUSED)
+        raise typer.Exit(REJECTED)
 
 
 @app.command("logs")
 def logs(
-    node: Annotated[int, typer.Argument(metavar="NODE", help="The node's id.", min=0)],
-    folder: DirOption = DEFAULT_DIR,
-    form: FormatOption = Format.TEXT,
+    node_id: Annotated[int, typer.Argument(metavar="NODE", help="Node ID.", min=0)],
+    directory: DirOption = DEFAULT_DIR,
+    fmt: FormatOption = Format.TEXT,
 ) -> None:
-    """Print the last lines that a node logged."""
-    cluster = _existing(folder)
-    found = next((each for each in cluster.nodes if each.id == node), None)
-    if found is None:
+    """Print the last lines of a node's log."""
+    cluster = _load_cluster(directory)
+    node = next((node for node in cluster.nodes if node.id == node_id), None)
+    if node is None:
         first, last = cluster.nodes[0].id, cluster.nodes[-1].id
-        raise CliError(f"no node {node}: there are {first} to {last}", FAILED)
-    tail = found.log_tail()
-    emit(form, {"node": node, "file": str(found.dir / "log"), "lines": tail.splitlines()}, tail)
+        raise CliError(f"node {node_id} not found; valid IDs are {first} to {last}", FAILED)
+    tail = node.log_tail()
+    emit(fmt, {"node": node_id, "file": str(node.dir / "log"), "lines": tail.splitlines()}, tail)

@@ -1,7 +1,7 @@
-"""Ports of a dev cluster.
+"""Port allocation for dev clusters.
 
-Node N (from 0) has the ten from base + 10 N on: Kafka, RPC, admin, schema registry, HTTP proxy and
-console.
+Node N (counting from 0) gets a block of ten ports starting at base + 10 * N. The first six are
+Kafka, RPC, admin API, schema registry, HTTP proxy and console.
 """
 
 import os
@@ -15,19 +15,17 @@ from headrace.cli.errors import USAGE, CliError
 
 HOST = "127.0.0.1"
 DEFAULT_BASE_PORT = 19092
-# Above this the kernel hands ports out to outgoing connections by default.
-AUTO_PORT_LAST = 32000
-PORT_LAST = 65535
+# Stay below the kernel's default ephemeral port range.
+MAX_AUTO_PORT = 32000
+MAX_PORT = 65535
 PORTS_PER_NODE = 10
-# Whose each block is, by its first port.
+# One file per block, named after its first port, that contains the owning cluster's directory.
 CLAIMS = Path(tempfile.gettempdir()) / f"headrace-dev-ports-{os.getuid()}"
 PORT_ROLES = ("kafka", "rpc", "admin", "registry", "proxy", "console")
 
 
 @dataclass(frozen=True)
 class Ports:
-    """The ports of one node."""
-
     kafka: int
     rpc: int
     admin: int
@@ -37,12 +35,12 @@ class Ports:
 
 
 def port_plan(base_port: int, nodes: int) -> list[Ports]:
-    """The ports of each node. Raises CliError when they would not fit below 65536."""
+    """Return each node's ports, or raise CliError if any is out of range."""
     last = base_port + PORTS_PER_NODE * (nodes - 1) + len(PORT_ROLES) - 1
-    if base_port < 1 or last > PORT_LAST:
+    if base_port < 1 or last > MAX_PORT:
         raise CliError(
-            f"--base-port {base_port}: {nodes} nodes need the ports up to {last}, and they must "
-            f"lie between 1 and {PORT_LAST}",
+            f"--base-port {base_port}: {nodes} nodes need ports up to {last}, but ports must be "
+            f"between 1 and {MAX_PORT}",
             USAGE,
         )
     starts = range(base_port, base_port + PORTS_PER_NODE * nodes, PORTS_PER_NODE)
@@ -50,9 +48,8 @@ def port_plan(base_port: int, nodes: int) -> list[Ports]:
 
 
 def is_free(port: int) -> bool:
-    """Whether nobody listens on the port."""
     with socket.socket(socket.AF_INET, socket.SOCK_STREAM) as probe:
-        # As the node's listeners do: connections of a predecessor in TIME_WAIT do not count.
+        # Ignore connections in TIME_WAIT, as the node's listeners do.
         probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         try:
             probe.bind((HOST, port))
@@ -61,26 +58,29 @@ def is_free(port: int) -> bool:
     return True
 
 
-def choose_base_port(folder: Path, nodes: int) -> int:
-    """A base port whose whole block is free.
+def choose_base_port(directory: Path, nodes: int) -> int:
+    """Return a base port with a free block for every node.
 
-    Another cluster's is left alone, whose nodes may be down for a while. Blocks are reserved until
-    this process ends, so that two that start at once do not choose the same.
+    Blocks claimed by another cluster are avoided, because its nodes may restart. The chosen blocks
+    stay reserved until this process exits, so concurrent commands cannot pick the same ones.
     """
-    steps = (AUTO_PORT_LAST - DEFAULT_BASE_PORT) // PORTS_PER_NODE - nodes
-    # Claims do not outlive a restart of the machine: those clusters' ports are seldom hit.
-    first = zlib.crc32(str(folder).encode()) % steps
-    bases = [DEFAULT_BASE_PORT + PORTS_PER_NODE * ((first + n) % steps) for n in range(steps)]
-    # Where every block is claimed, by folders that nobody has deleted, they are shared.
-    for shares in (False, True):
+    block_count = (MAX_AUTO_PORT - DEFAULT_BASE_PORT) // PORTS_PER_NODE - nodes
+    # Claims are lost on reboot. Hashing the path makes collisions with older clusters unlikely.
+    first_block = zlib.crc32(str(directory).encode()) % block_count
+    bases = [
+        DEFAULT_BASE_PORT + PORTS_PER_NODE * ((first_block + n) % block_count)
+        for n in range(block_count)
+    ]
+    # If abandoned cluster directories have claimed every block, reuse a claimed one.
+    for reuse_claimed in (False, True):
         for base in bases:
             plan = port_plan(base, nodes)
-            if not shares and any(_is_claimed(ports, folder) for ports in plan):
+            if not reuse_claimed and any(_is_claimed(ports, directory) for ports in plan):
                 continue
             if _is_unused(plan) and _reserve(plan):
                 return base
     raise CliError(
-        f"no {nodes} blocks of free ports between {DEFAULT_BASE_PORT} and {AUTO_PORT_LAST}"
+        f"cannot find {nodes} free port blocks between {DEFAULT_BASE_PORT} and {MAX_AUTO_PORT}"
     )
 
 
@@ -88,39 +88,39 @@ def _is_unused(plan: list[Ports]) -> bool:
     return all(is_free(port) for ports in plan for port in asdict(ports).values())
 
 
-def claim(plan: list[Ports], folder: Path) -> None:
-    """Writes down that the blocks are the folder's, for as long as it holds a cluster."""
+def claim(plan: list[Ports], directory: Path) -> None:
+    """Record `directory` as the owner of the blocks for as long as it contains a cluster."""
     CLAIMS.mkdir(mode=0o700, exist_ok=True)
     for ports in plan:
-        (CLAIMS / str(ports.kafka)).write_text(str(folder), encoding="utf-8")
+        (CLAIMS / str(ports.kafka)).write_text(str(directory), encoding="utf-8")
 
 
-def _is_claimed(ports: Ports, folder: Path) -> bool:
-    """Whether the block is that of another folder's cluster, running or not."""
+def _is_claimed(ports: Ports, directory: Path) -> bool:
+    """Return whether another cluster owns the block, even if that cluster is stopped."""
     try:
         owner = Path((CLAIMS / str(ports.kafka)).read_text(encoding="utf-8"))
     except FileNotFoundError:
         return False
-    return owner != folder and (owner / "cluster.json").exists()
+    return owner != directory and (owner / "cluster.json").exists()
 
 
 def _reserve(plan: list[Ports]) -> bool:
-    """Takes the blocks for this process. False when another process has one of them.
+    """Reserve the blocks for this process. Return False if another process holds any of them.
 
-    A name in the abstract namespace of Unix sockets belongs to one process of this network
-    namespace and is given up when that ends, however it ends.
+    Abstract Unix socket names are unique per network namespace, and the kernel releases them when
+    the process exits, even after a crash.
     """
-    taken: list[socket.socket] = []
+    locks: list[socket.socket] = []
     for ports in plan:
-        holder = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
-        taken.append(holder)
+        lock = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
+        locks.append(lock)
         try:
-            holder.bind(f"\0headrace-dev-ports-{ports.kafka}")
+            lock.bind(f"\0headrace-dev-ports-{ports.kafka}")
         except OSError:
-            for each in taken:
-                each.close()
+            for held_lock in locks:
+                held_lock.close()
             return False
-    # Only the end of this process closes them.
-    for each in taken:
-        each.detach()
+    # Keep the sockets open until the process exits.
+    for held_lock in locks:
+        held_lock.detach()
     return True

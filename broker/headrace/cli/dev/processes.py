@@ -1,8 +1,7 @@
-"""Processes that outlive the command that started them: found again, and ended, without mistakes.
+"""Track and stop detached processes safely despite PID reuse.
 
-A process id alone may have been given to somebody else since. A process is known by its id and its
-start time (proc(5), field 22 of stat), and signalled through a pidfd that was opened before the
-start time was compared, so that nothing can slip in between.
+A process is identified by its PID and start time (field 22 of /proc/PID/stat). Signals go through a
+pidfd that is opened before the start time is checked, so they cannot reach a different process.
 """
 
 import os
@@ -14,47 +13,46 @@ from pathlib import Path
 PROC = Path("/proc")
 STATE_FIELD = 0
 START_TIME_FIELD = 19  # field 22 of stat(5), counted after the command name
-POLL_SECONDS = 0.05
+POLL_INTERVAL_S = 0.05
 
 
 @dataclass(frozen=True)
-class Identity:
-    """A process: its id, and when it started in clock ticks since boot."""
+class ProcessIdentity:
+    """A PID and the process's start time in clock ticks since boot."""
 
     pid: int
     start_ticks: int
 
     @classmethod
-    def of(cls, pid: int, proc: Path = PROC) -> "Identity | None":
-        """The process that has this id now; None when there is none or it has ended (zombies)."""
+    def of(cls, pid: int, proc: Path = PROC) -> "ProcessIdentity | None":
+        """Identify the process with this PID. Return None if there is none or it is a zombie."""
         fields = _stat_fields(pid, proc)
         if fields is None or fields[STATE_FIELD] in "ZX":
             return None
         return cls(pid, int(fields[START_TIME_FIELD]))
 
     def is_running(self, proc: Path = PROC) -> bool:
-        """Whether this very process still runs."""
-        return Identity.of(self.pid, proc) == self
+        return ProcessIdentity.of(self.pid, proc) == self
 
-    def send(self, number: signal.Signals) -> bool:
-        """Signals this very process. False when it is gone."""
+    def send(self, signum: signal.Signals) -> bool:
+        """Send a signal. Return False if the process has exited."""
         try:
-            descriptor = os.pidfd_open(self.pid)
+            pidfd = os.pidfd_open(self.pid)
         except ProcessLookupError:
             return False
         try:
             if not self.is_running():
                 return False
-            signal.pidfd_send_signal(descriptor, number)
+            signal.pidfd_send_signal(pidfd, signum)
         except ProcessLookupError:
             return False
         finally:
-            os.close(descriptor)
+            os.close(pidfd)
         return True
 
 
 def _stat_fields(pid: int, proc: Path) -> list[str] | None:
-    """Fields of /proc/PID/stat behind the command name, which may itself hold blanks and `)`."""
+    """Return the /proc/PID/stat fields after the command name, which can contain spaces and `)`."""
     try:
         text = (proc / str(pid) / "stat").read_text(encoding="utf-8", errors="replace")
     except (FileNotFoundError, ProcessLookupError):
@@ -62,23 +60,23 @@ def _stat_fields(pid: int, proc: Path) -> list[str] | None:
     return text.rpartition(")")[2].split()
 
 
-def end_all(processes: list[Identity], timeout_s: float) -> list[Identity]:
-    """Asks all to stop (SIGTERM), waits, then kills what is left. Returns what had to be killed."""
+def terminate_all(processes: list[ProcessIdentity], timeout_s: float) -> list[ProcessIdentity]:
+    """Send SIGTERM, then SIGKILL after `timeout_s`. Return the processes that were killed."""
     for process in processes:
         process.send(signal.SIGTERM)
-    left = wait_gone(processes, timeout_s)
-    for process in left:
+    running = wait_for_exit(processes, timeout_s)
+    for process in running:
         process.send(signal.SIGKILL)
-    # SIGKILL cannot be refused, but a process in the middle of disk I/O goes when that is done.
-    wait_gone(left, 10)
-    return left
+    # A process in uninterruptible disk I/O exits only when the I/O completes.
+    wait_for_exit(running, 10)
+    return running
 
 
-def wait_gone(processes: list[Identity], timeout_s: float) -> list[Identity]:
-    """Waits until all have ended, at most `timeout_s`. Returns those that still run."""
+def wait_for_exit(processes: list[ProcessIdentity], timeout_s: float) -> list[ProcessIdentity]:
+    """Wait up to `timeout_s` for the processes to exit. Return those that are still running."""
     deadline = time.monotonic() + timeout_s
-    left = [process for process in processes if process.is_running()]
-    while left and time.monotonic() < deadline:
-        time.sleep(POLL_SECONDS)
-        left = [process for process in left if process.is_running()]
-    return left
+    running = [process for process in processes if process.is_running()]
+    while running and time.monotonic() < deadline:
+        time.sleep(POLL_INTERVAL_S)
+        running = [process for process in running if process.is_running()]
+    return running

@@ -1,4 +1,4 @@
-"""`headrace node`: this machine's node."""
+"""`headrace node`: drain the local node before it stops."""
 
 import sys
 import time
@@ -6,68 +6,73 @@ from typing import Annotated
 
 import typer
 
-from headrace.cli.clients.admin import AdminApi, own_node
-from headrace.cli.errors import REFUSED, CliError
-from headrace.cli.options import Format, FormatOption
+from headrace.cli.clients.admin import AdminApi, local_node_target
+from headrace.cli.errors import REJECTED, CliError
+from headrace.cli.options import Format, FormatOption, command_group, option_aliases
 from headrace.cli.output import emit
 
-app = typer.Typer(
-    help="Ask whether this machine's node may stop.", no_args_is_help=True, rich_markup_mode=None
-)
-# More than the node takes to ask all others.
-ANSWER_WAIT_S = 30
-ASK_EVERY_S = 1.0
+app = command_group("Prepare the local node for shutdown.")
+# Must exceed the time that the node needs to query all its peers.
+REQUEST_TIMEOUT_S = 30
+POLL_INTERVAL_S = 1.0
+DRAIN_ALIASES = option_aliases(cancel="cancel", ttl_s="ttl")
 
 
-@app.callback()
-def node() -> None:
-    """Keeps `leave` a command of its own, also while it is the only one."""
-
-
-@app.command("leave")
-def leave(
-    end: Annotated[bool, typer.Option("--end", help="It stays after all.")] = False,
+@app.command("drain", context_settings=DRAIN_ALIASES)
+@app.command("leave", context_settings=DRAIN_ALIASES, hidden=True)
+def drain(
+    cancel: Annotated[bool, typer.Option("--cancel", help="Cancel the drain.")] = False,
     timeout: Annotated[
-        float, typer.Option(help="Seconds to wait for the cluster's permission.", min=0, max=86400)
+        float,
+        typer.Option(metavar="SECONDS", help="How long to wait for the permit.", min=0, max=86400),
     ] = 280,
-    seconds: Annotated[
+    ttl_s: Annotated[
         int,
-        typer.Option(help="How long no other node may stop unless it is back.", min=1, max=86400),
+        typer.Option(
+            "--ttl",
+            metavar="SECONDS",
+            help="Maximum time for which other nodes are blocked from stopping.",
+            min=1,
+            max=86400,
+        ),
     ] = 900,
     admin: Annotated[
         str | None,
         typer.Option(
             "--admin",
             "-a",
-            help="The node's admin API, HOST:PORT. Default: this machine's node.",
-            show_default=False,
+            metavar="HOST:PORT",
+            help="Admin API address of the node. Default: the local node.",
         ),
     ] = None,
-    form: FormatOption = Format.TEXT,
+    fmt: FormatOption = Format.TEXT,
 ) -> None:
-    """Wait until this node may stop without harm, and hand over what it leads.
+    """Transfer leadership and wait until the node can stop safely.
 
-    Stop it afterwards: the command leaves the process alone. No other node may stop until it is
-    back and has caught up. Where all nodes of a cluster ask, all may stop at once.
+    The command acquires the restart permit but does not stop the process. No other node can get the
+    permit until this one has restarted and caught up. If all nodes drain at the same time, they may
+    all stop together.
 
-    Exit status 3 and the reason if it may not stop in time.
+    On timeout, the command prints the reason and exits with status 3.
     """
-    api = AdminApi(own_node(admin), ANSWER_WAIT_S)
-    if end:
+    api = AdminApi(local_node_target(admin), REQUEST_TIMEOUT_S)
+    if cancel:
         api.delete("/v1/leave")
-        emit(form, {"may_stop": False}, "this node stays")
+        emit(fmt, {"may_stop": False}, "drain canceled")
         return
-    until, told = time.monotonic() + timeout, None
-    while not (answer := api.put("/v1/leave", {"seconds": seconds}))["may_stop"]:
-        if time.monotonic() > until:
-            raise CliError(f"this node may not stop yet: {answer['reason']}", REFUSED)
-        if answer["reason"] != told:
-            told = answer["reason"]
-            print(told, file=sys.stderr)
-        time.sleep(ASK_EVERY_S)
-    text = "this node may stop now"
-    if answer["reason"]:
-        text += f": {answer['reason']}"
-    if answer["suffering"]:
-        text += f"; too few replicas to go on without it: {', '.join(answer['suffering'])}"
-    emit(form, answer, text)
+    deadline, last_reason = time.monotonic() + timeout, None
+    while not (response := api.put("/v1/leave", {"seconds": ttl_s}))["may_stop"]:
+        if time.monotonic() > deadline:
+            raise CliError(f"this node cannot stop safely yet: {response['reason']}", REJECTED)
+        if response["reason"] != last_reason:
+            last_reason = response["reason"]
+            print(last_reason, file=sys.stderr)
+        time.sleep(POLL_INTERVAL_S)
+    text = "this node can stop now"
+    if response["reason"]:
+        text += f": {response['reason']}"
+    if response["suffering"]:
+        text += (
+            f"; too few replicas to stay available without it: {', '.join(response['suffering'])}"
+        )
+    emit(fmt, response, text)

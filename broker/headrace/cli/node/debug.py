@@ -1,4 +1,4 @@
-"""`headrace debug bundle`: what helps to find out what a node does, in one file to send."""
+"""`headrace debug bundle`: collect diagnostics into one archive."""
 
 import io
 import json
@@ -14,19 +14,15 @@ import typer
 
 from headrace.cli.clients.admin import AdminApi, admin_addresses
 from headrace.cli.errors import CliError
-from headrace.cli.options import AdminOption, Format, FormatOption, TimeoutOption
+from headrace.cli.options import AdminOption, Format, FormatOption, TimeoutOption, command_group
 from headrace.cli.output import emit
 from headrace.settings.errors import ConfigError
 
-app = typer.Typer(
-    help="Collect what helps to find out what a node does.",
-    no_args_is_help=True,
-    rich_markup_mode=None,
-)
-COMMAND_SECONDS = 60
+app = command_group("Collect diagnostics.")
+COMMAND_TIMEOUT_S = 60
 LOG_LINES = 20_000
-# Of the admin API: file in the bundle, path. None of them has a password or a record.
-ANSWERS = {
+# Admin API paths by file name in the bundle. No response contains passwords or records.
+ADMIN_ENDPOINTS = {
     "health": "/v1/cluster/health_overview?limit=10000",
     "info": "/v1/cluster/info",
     "nodes": "/v1/brokers",
@@ -60,11 +56,6 @@ FILES = (
 )
 
 
-@app.callback()
-def debug() -> None:
-    """Collect what helps to find out what a node does."""
-
-
 @app.command("bundle")
 def bundle(
     output: Annotated[
@@ -72,42 +63,44 @@ def bundle(
         typer.Option(
             "--output",
             "-o",
-            help="The file to write, .tar.gz. Default: headrace-bundle-TIME.tar.gz here.",
-            show_default=False,
+            help="Output file. Default: headrace-bundle-TIME.tar.gz in the current directory.",
             dir_okay=False,
         ),
     ] = None,
     admin: AdminOption = None,
     timeout: TimeoutOption = 10,
-    form: FormatOption = Format.TEXT,
+    fmt: FormatOption = Format.TEXT,
 ) -> None:
-    """Write settings, logs, health, metrics and the host's state into one file.
+    """Write a diagnostics archive.
 
-    There is no record in it, no password and no key. What cannot be had is named in `missing`.
+    The archive contains configuration, logs, health, metrics and host information, but no records,
+    passwords or keys. Anything that could not be collected is listed in missing.json.
     """
     file = output or Path(
         f"headrace-bundle-{time.strftime('%Y%m%dT%H%M%SZ', time.gmtime())}.tar.gz"
     )
     missing: dict[str, str] = {}
-    parts = dict(_parts(admin, timeout, missing))
-    parts["missing.json"] = json.dumps(missing, indent=1)
-    # Nobody else's before there is something in it.
+    files = dict(_collect(admin, timeout, missing))
+    files["missing.json"] = json.dumps(missing, indent=1)
+    # Restrict permissions before writing any content.
     file.touch(mode=0o600)
     file.chmod(0o600)
     with tarfile.open(file, "w:gz") as archive:
-        for name, text in parts.items():
+        for name, text in files.items():
             content = text.encode()
             entry = tarfile.TarInfo(f"headrace-bundle/{name}")
             entry.size, entry.mtime, entry.mode = len(content), int(time.time()), 0o600
             archive.addfile(entry, io.BytesIO(content))
-    text = f"{file}: {len(parts)} parts" + (f", without {', '.join(missing)}" if missing else "")
-    emit(form, {"file": str(file), "parts": sorted(parts), "missing": missing}, text)
+    text = f"{file}: {len(files)} files" + (f"; missing: {', '.join(missing)}" if missing else "")
+    emit(fmt, {"file": str(file), "parts": sorted(files), "missing": missing}, text)
 
 
-def _parts(admin: str | None, timeout: float, missing: dict[str, str]) -> Iterator[tuple[str, str]]:
-    def attempt(name: str, ask: Callable[[], str]) -> Iterator[tuple[str, str]]:
+def _collect(
+    admin: str | None, timeout: float, missing: dict[str, str]
+) -> Iterator[tuple[str, str]]:
+    def attempt(name: str, collect: Callable[[], str]) -> Iterator[tuple[str, str]]:
         try:
-            yield name, ask()
+            yield name, collect()
         except (CliError, ConfigError, OSError, subprocess.SubprocessError) as error:
             missing[name] = " ".join(str(error).split())
 
@@ -117,17 +110,17 @@ def _parts(admin: str | None, timeout: float, missing: dict[str, str]) -> Iterat
     except CliError as error:
         missing["admin API"] = str(error)
     else:
-        for name, path in ANSWERS.items():
-            yield from attempt(f"{name}.json", partial(_answer, api, path))
+        for name, path in ADMIN_ENDPOINTS.items():
+            yield from attempt(f"{name}.json", partial(_fetch_json, api, path))
         yield from attempt("metrics.txt", lambda: api.text("/metrics"))
     for name, command in COMMANDS.items():
-        yield from attempt(f"{name}.txt", partial(_said, command))
+        yield from attempt(f"{name}.txt", partial(_command_output, command))
     for path in FILES:
-        yield from attempt(path.strip("/").replace("/", "-"), partial(_content, path))
+        yield from attempt(path.strip("/").replace("/", "-"), partial(_read_file, path))
 
 
 def _configuration() -> str:
-    """The node's settings. They hold no password; files with keys are named, not read."""
+    """Return the node's settings as YAML. They contain key file paths but no secrets."""
     from headrace.settings import find_config, load
     from headrace.settings.yamltext import block
 
@@ -135,16 +128,16 @@ def _configuration() -> str:
     return "\n".join(block(settings, 0)) + "\n"
 
 
-def _answer(api: AdminApi, path: str) -> str:
+def _fetch_json(api: AdminApi, path: str) -> str:
     return json.dumps(api.get(path), indent=1)
 
 
-def _said(command: tuple[str, ...]) -> str:
-    done = subprocess.run(
-        command, check=False, capture_output=True, text=True, timeout=COMMAND_SECONDS
+def _command_output(command: tuple[str, ...]) -> str:
+    process = subprocess.run(
+        command, check=False, capture_output=True, text=True, timeout=COMMAND_TIMEOUT_S
     )
-    return done.stdout + done.stderr
+    return process.stdout + process.stderr
 
 
-def _content(path: str) -> str:
+def _read_file(path: str) -> str:
     return Path(path).read_text(encoding="utf-8", errors="replace")

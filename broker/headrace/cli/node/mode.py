@@ -14,63 +14,64 @@ if TYPE_CHECKING:
 
 def mode(
     name: Annotated[
-        str, typer.Argument(metavar="MODE", help="development or production; any prefix will do.")
+        str,
+        typer.Argument(metavar="MODE", help="development or production, or a prefix of either."),
     ],
     config: ConfigOption = None,
-    form: FormatOption = Format.TEXT,
+    fmt: FormatOption = Format.TEXT,
 ) -> None:
-    """Switch this node between development and production mode.
+    """Switch the node to development or production mode.
 
-    Development mode leaves the host's settings alone and does not check them; production mode lets
-    the tuner work and `start` look at the host. Neither changes durability: an acknowledged record
-    is on disk in both. The file's comments and order stay. Restart the node afterwards.
+    Production mode enables the tuner and the host checks at startup; development mode disables
+    both. Durability is the same in both modes: acknowledged records are on disk. Comments and key
+    order in the configuration file are preserved. Restart the node to apply the change.
     """
     from headrace.settings import find_config
     from headrace.settings.edit import ConfigFile
     from headrace.settings.modes import MODES, apply_mode, parse_mode
 
-    chosen = parse_mode(name)
-    if chosen is None:
-        raise CliError(f"{name!r} is no mode; write {' or '.join(MODES)}", USAGE)
+    new_mode = parse_mode(name)
+    if new_mode is None:
+        raise CliError(f"invalid mode {name!r}: expected {' or '.join(MODES)}", USAGE)
     file = find_config(config)
-    edited = ConfigFile(file)
-    apply_mode(edited, chosen)
-    edited.save()
+    config_file = ConfigFile(file)
+    apply_mode(config_file, new_mode)
+    config_file.save()
 
-    from headrace.cli.node.config import change_lines
+    from headrace.cli.node.config import format_changes
     from headrace.settings import load
 
     settings = load(file)
     data: dict[str, Any] = {
         "file": str(file),
-        "mode": chosen,
-        "changes": [change.as_json() for change in edited.changes],
+        "mode": new_mode,
+        "changes": [change.as_json() for change in config_file.changes],
     }
-    lines = [f"{file}: {chosen} mode", *change_lines(edited.changes)]
-    if chosen == "production":
-        more, more_lines = _tuner_report(settings)
-        data["tuner"] = more
-        lines += more_lines
-    emit(form, data, "\n".join(lines))
+    lines = [f"{file}: {new_mode} mode", *format_changes(config_file.changes)]
+    if new_mode == "production":
+        tuner_data, tuner_lines = _tuner_report(settings)
+        data["tuner"] = tuner_data
+        lines += tuner_lines
+    emit(fmt, data, "\n".join(lines))
 
 
 def _tuner_report(settings: "Settings") -> tuple[dict[str, list[str]], list[str]]:
-    """Which tuners production mode turns on, which the file leaves off, which have work to do."""
+    """Report the enabled, disabled and not yet applied tuners, as JSON data and as text lines."""
     from headrace.tuner import enabled_tuners, host, tuners
 
-    on = enabled_tuners(settings)
-    names = [tuner.name for tuner in on]
-    off = [tuner.name for tuner in tuners() if tuner.name not in names]
+    enabled = enabled_tuners(settings)
+    names = [tuner.name for tuner in enabled]
+    disabled = [tuner.name for tuner in tuners() if tuner.name not in names]
     machine = host(settings)
-    todo = [tuner.name for tuner in on if not tuner.check(machine).is_tuned]
-    lines = [f"tuners on: {', '.join(names) or 'none'}"]
-    if off:
-        lines.append(f"tuners left off by the file: {', '.join(off)} (tuner.tune_… is false)")
-    if todo:
+    untuned = [tuner.name for tuner in enabled if not tuner.check(machine).is_tuned]
+    lines = [f"enabled tuners: {', '.join(names) or 'none'}"]
+    if disabled:
+        lines.append(f"disabled tuners: {', '.join(disabled)} (tuner.tune_* is false)")
+    if untuned:
         lines.append(
-            f"not tuned yet: {', '.join(todo)}; run `headrace tune --from-config` as root, or "
+            f"not tuned yet: {', '.join(untuned)}; run `headrace tune --from-config` as root, or "
             "start headrace-tuner.service"
         )
     else:
         lines.append("the host is tuned")
-    return {"on": names, "off": off, "not_tuned": todo}, lines
+    return {"on": names, "off": disabled, "not_tuned": untuned}, lines

@@ -15,12 +15,12 @@ if TYPE_CHECKING:
 ENGINE_MISSING = "the engine (headrace._engine) is not built; run `make build` in the source tree"
 
 
-def start(config: ConfigOption = None, form: FormatOption = Format.TEXT) -> None:
-    """Run this node in the foreground until SIGTERM or Ctrl-C.
+def start(config: ConfigOption = None, fmt: FormatOption = Format.TEXT) -> None:
+    """Run the node in the foreground.
 
-    Checks the configuration first, then opens the data directory and the listeners. Under systemd
-    it reports when it is ready. --format json makes the log JSON, whatever `log_format` says. Exit
-    status 2: the configuration cannot work as it is.
+    Validates the configuration, opens the data directory and listeners, and runs until SIGTERM or
+    Ctrl-C. Notifies systemd when ready. --format json selects JSON logs regardless of `log_format`.
+    Exits with status 2 if the configuration is invalid.
     """
     from headrace.settings import ConfigError, find_config, load
 
@@ -28,9 +28,9 @@ def start(config: ConfigOption = None, form: FormatOption = Format.TEXT) -> None
     try:
         settings = load(file)
     except ConfigError as error:
-        # Its own status, so that systemd does not try again what cannot work.
+        # systemd does not restart the node after this exit status.
         raise CliError(str(error), USAGE) from error
-    if form is Format.JSON:
+    if fmt is Format.JSON:
         node = settings.headrace.model_copy(update={"log_format": "json"})
         settings = settings.model_copy(update={"headrace": node})
     if not settings.headrace.developer_mode:
@@ -47,7 +47,7 @@ def start(config: ConfigOption = None, form: FormatOption = Format.TEXT) -> None
 
 
 def engine_error(error: ImportError) -> Exception:
-    """A clear error when the engine is missing or cannot be loaded; other errors as they are."""
+    """Translate a failure to import the engine into a CliError. Return other errors unchanged."""
     if "_engine" not in f"{error.name} {error}":
         return error
     if not engine_is_built():
@@ -56,18 +56,20 @@ def engine_error(error: ImportError) -> Exception:
 
 
 def engine_is_built() -> bool:
-    """Whether there is an engine to load, without loading it."""
+    """Return whether the engine module exists, without loading it."""
     return importlib.util.find_spec("headrace._engine") is not None
 
 
 def _warn_about_host(settings: "Settings") -> None:
-    """Says on standard error what is not tuned. It never keeps a node from starting."""
+    """Warn about untuned host settings. They never prevent startup."""
     from headrace.tuner import enabled_tuners, host
 
     machine = host(settings)
-    todo = [tuner.name for tuner in enabled_tuners(settings) if not tuner.check(machine).is_tuned]
-    if todo:
+    untuned = [
+        tuner.name for tuner in enabled_tuners(settings) if not tuner.check(machine).is_tuned
+    ]
+    if untuned:
         note(
-            f"warning: this host is not tuned: {', '.join(todo)} "
+            f"warning: this host is not tuned: {', '.join(untuned)} "
             "(see `headrace tune --from-config --check`)"
         )

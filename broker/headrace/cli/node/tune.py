@@ -1,4 +1,4 @@
-"""`headrace tune`: check and change this host's settings."""
+"""`headrace tune`: check and apply host settings."""
 
 import textwrap
 from pathlib import Path
@@ -13,7 +13,7 @@ from headrace.cli.output import emit, note, table
 if TYPE_CHECKING:
     from headrace.tuner import Report, Tuner
 
-SHOWN_VALUE_MAX_CHARS = 24
+MAX_VALUE_CHARS = 24
 TEXT_WIDTH = 88
 
 
@@ -21,89 +21,94 @@ def tune(
     names: Annotated[
         list[str] | None,
         typer.Argument(
-            metavar="[NAME…|all|list|undo|help NAME]",
-            help="Tuners by name, or all; list shows them, help NAME explains one, undo puts back "
-            "what was there before.",
-            show_default=False,
+            metavar="[NAME...|all|list|undo|help NAME]",
+            help="Tuners to run, or `all`. `list` lists the tuners, `help NAME` explains "
+            "one, and `undo` restores the previous settings.",
         ),
     ] = None,
     from_config: Annotated[
         bool,
         typer.Option(
             "--from-config",
-            help="The tuners that the configuration turns on; none in "
-            "development mode. What headrace-tuner.service runs.",
+            help="Run the tuners enabled in the configuration, as headrace-tuner.service "
+            "does. None are enabled in development mode.",
         ),
     ] = False,
     check: Annotated[
         bool,
-        typer.Option("--check", help="Change nothing; exit status 1 if something is not tuned."),
+        typer.Option("--check", help="Only check; exit with status 1 if a setting is not tuned."),
     ] = False,
     dry_run: Annotated[
-        bool, typer.Option("--dry-run", help="Change nothing; show what would be written.")
+        bool, typer.Option("--dry-run", help="Show the changes without applying them.")
     ] = False,
     report: Annotated[
         Path | None,
         typer.Option(
-            "--report",
-            help="Also write the result as JSON to this file.",
-            dir_okay=False,
-            show_default=False,
+            "--report", help="Also write the result as JSON to this file.", dir_okay=False
         ),
     ] = None,
     output_script: Annotated[
         Path | None,
         typer.Option(
             "--output-script",
-            help="Change nothing; write a shell script that does.",
+            help="Write the changes to a shell script instead of applying them.",
             dir_okay=False,
-            show_default=False,
         ),
     ] = None,
     config: ConfigOption = None,
-    form: FormatOption = Format.TEXT,
+    fmt: FormatOption = Format.TEXT,
 ) -> None:
-    """Check and change this host's settings: needs root to change them.
+    """Check and tune host settings.
 
-    Settings last until the next boot; headrace-tuner.service sets them at each. What cannot be
-    changed here (a container, a kernel without the setting) is reported as unsupported with the
-    reason and does not count as a failure. Exit status 1: a setting failed, or
-    with --check is not tuned.
+    Applying changes requires root. They last until the next reboot; headrace-tuner.service
+    reapplies them at boot. Settings that cannot be changed on this host, for example in a
+    container, are reported as unsupported and are not failures. Exits with status 1 if a change
+    fails or --check finds an untuned setting.
     """
-    words = names or []
-    if words[:1] == ["list"]:
-        _list(words, form)
+    arguments = names or []
+    if arguments[:1] == ["list"]:
+        _list(arguments, fmt)
         return
-    if words[:1] == ["help"]:
-        _help(words, form)
+    if arguments[:1] == ["help"]:
+        _help(arguments, fmt)
         return
-    if words == ["undo"]:
-        _undo(form)
+    if arguments == ["undo"]:
+        _undo(fmt)
         return
     if check and dry_run:
-        raise CliError("--check and --dry-run exclude each other", USAGE)
-    if bool(words) == from_config:
-        raise CliError("name tuners, or all, or give --from-config (`headrace tune list`)", USAGE)
-    _run(words, config, form, check=check, dry_run=dry_run, report_file=report, to=output_script)
+        raise CliError("--check and --dry-run are mutually exclusive", USAGE)
+    if bool(arguments) == from_config:
+        raise CliError(
+            "specify either tuner names, `all` or --from-config (see `headrace tune list`)", USAGE
+        )
+    _run(
+        arguments,
+        config,
+        fmt,
+        check=check,
+        dry_run=dry_run,
+        report_file=report,
+        script_file=output_script,
+    )
 
 
-def _undo(form: Format) -> None:
+def _undo(fmt: Format) -> None:
     from headrace.tuner import Host, undo
 
-    known = undo(Host())
-    text = "\n".join(f"{target}: {value}" for target, value in known.items())
-    emit(form, {"restored": known}, text or "nothing was changed since the last boot")
+    restored = undo(Host())
+    text = "\n".join(f"{target}: {value}" for target, value in restored.items())
+    emit(fmt, {"restored": restored}, text or "no settings have been changed since the last boot")
 
 
 def _run(
-    words: list[str],
+    arguments: list[str],
     config: Path | None,
-    form: Format,
+    fmt: Format,
     *,
     check: bool,
     dry_run: bool,
     report_file: Path | None,
-    to: Path | None,
+    script_file: Path | None,
 ) -> None:
     from headrace.settings import find_config, load
     from headrace.tuner import Action, Host, enabled_tuners, host, run, script, write
@@ -111,99 +116,106 @@ def _run(
     file = find_config(config)
     mode: str | None = None
     machine = Host()
-    if not words or config is not None or file.exists():
+    if not arguments or config is not None or file.exists():
         settings = load(file)
         machine = host(settings)
         mode = "development" if settings.headrace.developer_mode else "production"
-    chosen = _chosen(words) if words else enabled_tuners(settings)
-    if to is not None:
-        to.write_text(script(chosen, machine), encoding="utf-8")
-        to.chmod(0o755)
-        emit(form, {"script": str(to)}, f"{to}: read it, then run it as root")
+    selected = _select_tuners(arguments) if arguments else enabled_tuners(settings)
+    if script_file is not None:
+        script_file.write_text(script(selected, machine), encoding="utf-8")
+        script_file.chmod(0o755)
+        emit(
+            fmt,
+            {"script": str(script_file)},
+            f"wrote {script_file}; review it, then run it as root",
+        )
         return
     action = Action.CHECK if check else Action.DRY_RUN if dry_run else Action.APPLY
-    outcome = run(chosen, machine, action, mode)
+    report = run(selected, machine, action, mode)
     if report_file is not None:
-        write(outcome, report_file)
-    if not chosen:
-        why = "development mode" if mode == "development" else "all switches are off"
-        note(f"no tuner is on ({file}: {why})")
-    for conflict in outcome.conflicts:
+        write(report, report_file)
+    if not selected:
+        reason = "development mode" if mode == "development" else "all tuners are disabled"
+        note(f"no tuners are enabled ({file}: {reason})")
+    for conflict in report.conflicts:
         note(f"warning: {conflict}")
-    emit(form, outcome.as_json(), _text(outcome))
-    if not outcome.ok:
+    emit(fmt, report.as_json(), _format_report(report))
+    if not report.ok:
         raise typer.Exit(FAILED)
 
 
-def _chosen(words: list[str]) -> list["Tuner"]:
+def _select_tuners(arguments: list[str]) -> list["Tuner"]:
     from headrace.tuner import tuners
 
-    every = {tuner.name: tuner for tuner in tuners()}
-    if words == ["all"]:
-        return list(every.values())
-    for word in words:
-        if word not in every:
-            raise CliError(f"no tuner {word!r}; there are {', '.join(every)}{_near(word)}", USAGE)
-    return [every[word] for word in dict.fromkeys(words)]
+    by_name = {tuner.name: tuner for tuner in tuners()}
+    if arguments == ["all"]:
+        return list(by_name.values())
+    for name in arguments:
+        if name not in by_name:
+            raise CliError(
+                f"unknown tuner {name!r} (available: {', '.join(by_name)}){_suggestion(name)}",
+                USAGE,
+            )
+    return [by_name[name] for name in dict.fromkeys(arguments)]
 
 
-def _near(word: str) -> str:
+def _suggestion(name: str) -> str:
     import difflib
 
     from headrace.tuner import tuners
 
-    close = difflib.get_close_matches(word, [tuner.name for tuner in tuners()], n=1)
-    return f"; did you mean {close[0]}?" if close else ""
+    matches = difflib.get_close_matches(name, [tuner.name for tuner in tuners()], n=1)
+    return f"; did you mean {matches[0]}?" if matches else ""
 
 
-def _text(report: "Report") -> str:
+def _format_report(report: "Report") -> str:
     from headrace.tuner import Action, State
 
     rows = []
     for finding in report.findings:
-        for item in finding.items:
-            state = item.state.value
-            if item.changed:
+        for setting in finding.items:
+            state = setting.state.value
+            if setting.changed:
                 state = "changed"
-            elif report.action is Action.DRY_RUN and item.state is State.NOT_TUNED:
+            elif report.action is Action.DRY_RUN and setting.state is State.NOT_TUNED:
                 state = "would change"
             rows.append(
                 (
                     finding.tuner,
-                    item.target,
-                    _short(item.current),
-                    item.wanted,
+                    setting.target,
+                    _truncate(setting.current),
+                    setting.wanted,
                     state,
-                    item.reason or None,
+                    setting.reason or None,
                 )
             )
-    headers = ("TUNER", "SETTING", "CURRENT", "WANTED", "STATE", "REASON")
+    headers = ("TUNER", "SETTING", "CURRENT", "DESIRED", "STATE", "REASON")
     return table(headers, rows) if rows else "nothing to do"
 
 
-def _short(value: str | None) -> str | None:
-    if value is None or len(value) <= SHOWN_VALUE_MAX_CHARS:
+def _truncate(value: str | None) -> str | None:
+    if value is None or len(value) <= MAX_VALUE_CHARS:
         return value
-    return f"{value[: SHOWN_VALUE_MAX_CHARS - 3]}..."
+    return f"{value[: MAX_VALUE_CHARS - 3]}..."
 
 
-def _list(words: list[str], form: Format) -> None:
+def _list(arguments: list[str], fmt: Format) -> None:
     from headrace.tuner import tuners
 
-    if len(words) > 1:
-        raise CliError("`tune list` takes no names", USAGE)
+    if len(arguments) > 1:
+        raise CliError("`tune list` takes no arguments", USAGE)
     entries: list[dict[str, Any]] = [
         {"name": tuner.name, "switch": f"tuner.{tuner.switch}", "summary": tuner.summary}
         for tuner in tuners()
     ]
     rows = [(entry["name"], entry["summary"]) for entry in entries]
-    emit(form, {"tuners": entries}, table(("NAME", "WHAT IT SETS"), rows))
+    emit(fmt, {"tuners": entries}, table(("NAME", "DESCRIPTION"), rows))
 
 
-def _help(words: list[str], form: Format) -> None:
-    if len(words) != len(("help", "NAME")):
-        raise CliError("write `tune help NAME`", USAGE)
-    tuner = _chosen([words[1]])[0]
+def _help(arguments: list[str], fmt: Format) -> None:
+    if len(arguments) != len(("help", "NAME")):
+        raise CliError("usage: headrace tune help NAME", USAGE)
+    tuner = _select_tuners([arguments[1]])[0]
     wrapped = textwrap.fill(tuner.explain(), TEXT_WIDTH)
     data = {
         "name": tuner.name,
@@ -212,8 +224,7 @@ def _help(words: list[str], form: Format) -> None:
         "explanation": tuner.explain(),
     }
     emit(
-        form,
+        fmt,
         data,
-        f"{tuner.name}: {tuner.summary}\n\n{wrapped}\n\n"
-        f"Switch in the configuration: tuner.{tuner.switch}",
+        f"{tuner.name}: {tuner.summary}\n\n{wrapped}\n\nConfiguration key: tuner.{tuner.switch}",
     )

@@ -1,4 +1,4 @@
-"""`headrace registry`: schemas of records."""
+"""`headrace registry`: manage subjects, schemas, compatibility levels and modes."""
 
 import json
 import re
@@ -11,29 +11,34 @@ from urllib.parse import quote
 import typer
 
 from headrace.cli.clients.admin import AdminApi, Target
-from headrace.cli.errors import REFUSED, USAGE, CliError
-from headrace.cli.options import Format, FormatOption, TimeoutOption, dev_cluster, this_node
+from headrace.cli.errors import REJECTED, USAGE, CliError
+from headrace.cli.options import (
+    Format,
+    FormatOption,
+    RegistryOption,
+    TimeoutOption,
+    command_group,
+    dev_cluster,
+    local_node_settings,
+)
 from headrace.cli.output import emit, table
 
-
-def _group(text: str) -> typer.Typer:
-    return typer.Typer(help=text, no_args_is_help=True, rich_markup_mode=None)
-
-
-app = _group("Schemas of records: register, read, compare, copy from another registry.")
-subjects = _group("List and delete subjects.")
-schemas = _group("Register, read, compare and delete schemas.")
-levels = _group("What a new schema must get on with.")
-modes = _group("Whether schemas can be registered.")
+app = command_group("Manage the schema registry.")
+subjects = command_group("List and delete subjects.")
+schemas = command_group("Register, get, check and delete schemas.")
+levels = command_group("Get or set the compatibility level.")
+modes = command_group("Get or set the registry mode.")
 app.add_typer(subjects, name="subject")
 app.add_typer(schemas, name="schema")
 app.add_typer(levels, name="compatibility")
 app.add_typer(modes, name="mode")
 
 
-class SchemaType(StrEnum):
-    """The formats, as people write them."""
+class RegistryDisabledError(CliError):
+    """The dev cluster or local node has no schema registry listener."""
 
+
+class SchemaType(StrEnum):
     AVRO = "avro"
     PROTOBUF = "protobuf"
     JSON = "json"
@@ -41,21 +46,14 @@ class SchemaType(StrEnum):
 
 REASON = re.compile(r"description:'(.*?)', additionalInfo:")
 LEVEL = re.compile(r"\{compatibility: '(\w+)'\}")
-ENDINGS = {".avsc": SchemaType.AVRO, ".proto": SchemaType.PROTOBUF, ".json": SchemaType.JSON}
+TYPE_BY_EXTENSION = {
+    ".avsc": SchemaType.AVRO,
+    ".proto": SchemaType.PROTOBUF,
+    ".json": SchemaType.JSON,
+}
 
-RegistryOption = Annotated[
-    str | None,
-    typer.Option(
-        "--registry",
-        "-r",
-        envvar="HEADRACE_REGISTRY",
-        help="Addresses HOST:PORT,… of the schema registry; the first that answers is asked. "
-        "Default: those of `headrace dev up` in this folder, else this node's.",
-        show_default=False,
-    ),
-]
 SubjectArgument = Annotated[
-    str, typer.Argument(metavar="SUBJECT", help="Such as orders-value, for a topic's values.")
+    str, typer.Argument(metavar="SUBJECT", help="Subject name, such as orders-value.")
 ]
 ScopeArgument = Annotated[
     str | None,
@@ -63,21 +61,22 @@ ScopeArgument = Annotated[
         metavar="[SUBJECT]",
         help="A subject, :.NAME: for a context, or :.__GLOBAL: for all contexts. "
         "Default: the default context.",
-        show_default=False,
     ),
 ]
 FileArgument = Annotated[
     Path,
     typer.Argument(
-        metavar="FILE", help="The schema; -: standard input.", allow_dash=True, dir_okay=False
+        metavar="FILE",
+        help="Schema file, or - for standard input.",
+        allow_dash=True,
+        dir_okay=False,
     ),
 ]
 TypeOption = Annotated[
     SchemaType | None,
     typer.Option(
         "--type",
-        help="Default: by the file's ending (.avsc, .proto, .json), else avro.",
-        show_default=False,
+        help="Schema type. Default: inferred from the extension (.avsc, .proto, .json), or avro.",
     ),
 ]
 ReferenceOption = Annotated[
@@ -85,88 +84,96 @@ ReferenceOption = Annotated[
     typer.Option(
         "--reference",
         metavar="NAME=SUBJECT[:VERSION]",
-        help="What another schema is called in this one. May be given several times.",
-        show_default=False,
+        help="Reference to another schema, which this schema calls NAME. Can be repeated.",
     ),
 ]
-VersionOption = Annotated[str, typer.Option("--version", help="A number, or latest.")]
+VersionOption = Annotated[
+    str, typer.Option("--version", metavar="N|latest", help="Schema version.")
+]
 PermanentOption = Annotated[
-    bool, typer.Option("--permanent", help="For good: its records cannot be read any more.")
+    bool,
+    typer.Option("--permanent", help="Hard-delete. Affected records can no longer be decoded."),
 ]
 
 
-def registry_addresses(given: str | None) -> Target:
-    """The addresses that were given, a dev cluster's, or this node's. Raises CliError."""
-    if given:
-        return Target([part.strip().rstrip("/") for part in given.split(",") if part.strip()])
+def registry_addresses(addresses: str | None) -> Target:
+    """Resolve the registry from `addresses`, the dev cluster or the local node, in that order."""
+    if addresses:
+        return Target([part.strip().rstrip("/") for part in addresses.split(",") if part.strip()])
     if (dev := dev_cluster()) is not None:
-        found = [node["registry"] for node in dev.public()["nodes"] if node["registry"]]
-        if not found:
-            raise CliError("this dev cluster serves no schema registry", REFUSED)
-        return Target(found)
+        urls = [node["registry"] for node in dev.describe()["nodes"] if node["registry"]]
+        if not urls:
+            raise RegistryDisabledError("this dev cluster has no schema registry", REJECTED)
+        return Target(urls)
     from headrace.settings.addresses import is_wildcard
 
-    node = this_node("--registry", "HEADRACE_REGISTRY").headrace
+    node = local_node_settings("--registry", "HEADRACE_REGISTRY").headrace
     if node.schema_registry is None:
-        raise CliError("this node serves no schema registry: set headrace.schema_registry", REFUSED)
-    own = node.schema_registry
-    host = node.admin_advertised().host if is_wildcard(own.address) else own.address
-    return Target([f"{'https' if own.tls else 'http'}://{host}:{own.port}"])
+        raise RegistryDisabledError(
+            "this node has no schema registry; set headrace.schema_registry", REJECTED
+        )
+    listener = node.schema_registry
+    host = node.admin_advertised().host if is_wildcard(listener.address) else listener.address
+    return Target([f"{'https' if listener.tls else 'http'}://{host}:{listener.port}"])
 
 
-def api(given: str | None, timeout: float) -> AdminApi:
-    """The registry of the first node that answers."""
-    return AdminApi(registry_addresses(given), timeout, "the schema registry")
+def registry_client(addresses: str | None, timeout: float) -> AdminApi:
+    return AdminApi(registry_addresses(addresses), timeout, "the schema registry")
 
 
-def at(subject: str) -> str:
-    """A subject's path."""
+def subject_path(subject: str) -> str:
     return f"/subjects/{quote(subject, safe='')}"
 
 
-def body_of(file: Path, type_: SchemaType | None, references: list[str] | None) -> dict[str, Any]:
-    """A schema's file as the registry takes it. Raises CliError."""
+def schema_request(
+    file: Path, type_: SchemaType | None, references: list[str] | None
+) -> dict[str, Any]:
+    """Build a registry request body from a schema file, or raise CliError."""
     try:
         raw = sys.stdin.buffer.read() if str(file) == "-" else file.read_bytes()
         text = raw.decode("utf-8-sig")
     except OSError as error:
         raise CliError(f"{file}: {error.strerror}", USAGE) from error
     except UnicodeDecodeError as error:
-        raise CliError(f"{file}: not in UTF-8", USAGE) from error
-    kind = type_ or ENDINGS.get(file.suffix.lower(), SchemaType.AVRO)
-    found = []
+        raise CliError(f"{file}: not valid UTF-8", USAGE) from error
+    schema_type = type_ or TYPE_BY_EXTENSION.get(file.suffix.lower(), SchemaType.AVRO)
+    parsed_references = []
     for reference in references or []:
-        name, sign, target = reference.partition("=")
+        name, separator, target = reference.partition("=")
         subject, colon, version = target.rpartition(":")
         if not colon or not version.isdecimal():
             subject, version = target, "-1"
-        if not sign or not name or not subject:
-            raise CliError(f"--reference {reference}: write NAME=SUBJECT or NAME=SUBJECT:3", USAGE)
-        found.append({"name": name, "subject": subject, "version": int(version)})
-    return {"schema": text, "schemaType": kind.value.upper(), "references": found}
+        if not separator or not name or not subject:
+            raise CliError(f"--reference {reference}: expected NAME=SUBJECT[:VERSION]", USAGE)
+        parsed_references.append({"name": name, "subject": subject, "version": int(version)})
+    return {
+        "schema": text,
+        "schemaType": schema_type.value.upper(),
+        "references": parsed_references,
+    }
 
 
 @subjects.command("list")
 def list_subjects(
-    prefix: Annotated[str, typer.Argument(metavar="[PREFIX]", help="Their beginning.")] = "",
+    prefix: Annotated[str, typer.Argument(metavar="[PREFIX]", help="Subject name prefix.")] = "",
     deleted: Annotated[
-        bool, typer.Option("--deleted", help="With those that were deleted, but not for good.")
+        bool, typer.Option("--deleted", help="Include soft-deleted subjects.")
     ] = False,
     registry: RegistryOption = None,
     timeout: TimeoutOption = 30,
-    form: FormatOption = Format.TEXT,
+    fmt: FormatOption = Format.TEXT,
 ) -> None:
-    """List subjects with their latest schemas."""
+    """List subjects and their latest versions."""
     query = {"subjectPrefix": f":*:{prefix}", "latestOnly": True, "deleted": deleted}
-    client = api(registry, timeout)
-    found: list[dict[str, Any]] = []
-    while page := client.get("/schemas", offset=len(found), **query):
-        found += page
-    lines = [(s["subject"], s["version"], s["id"], s.get("schemaType", "AVRO")) for s in found]
+    client = registry_client(registry, timeout)
+    latest: list[dict[str, Any]] = []
+    while page := client.get("/schemas", offset=len(latest), **query):
+        latest += page
+    rows = [(s["subject"], s["version"], s["id"], s.get("schemaType", "AVRO")) for s in latest]
     names = ("subject", "version", "id", "type")
-    data = [dict(zip(names, line, strict=True)) for line in lines]
+    data = [dict(zip(names, row, strict=True)) for row in rows]
     headers = ("SUBJECT", "LATEST", "ID", "TYPE")
-    emit(form, data, table(headers, lines) if lines else "no subjects")
+    emit(fmt, data, table(headers, rows) if rows else "no subjects")
 
 
 @subjects.command("delete")
@@ -175,13 +182,20 @@ def delete_subject(
     permanent: PermanentOption = False,
     registry: RegistryOption = None,
     timeout: TimeoutOption = 30,
-    form: FormatOption = Format.TEXT,
+    fmt: FormatOption = Format.TEXT,
 ) -> None:
-    """Delete a subject. Its schemas can still be read by id, until it is deleted for good."""
-    client = api(registry, timeout)
-    versions = client.delete(at(subject), permanent=permanent)
-    shown = ", ".join(map(str, versions))
-    emit(form, {"subject": subject, "deleted": versions}, f"deleted {subject}: versions {shown}")
+    """Delete a subject.
+
+    Its schemas remain available by ID until you also delete it with --permanent.
+    """
+    client = registry_client(registry, timeout)
+    versions = client.delete(subject_path(subject), permanent=permanent)
+    version_list = ", ".join(map(str, versions))
+    emit(
+        fmt,
+        {"subject": subject, "deleted": versions},
+        f"deleted {subject}: versions {version_list}",
+    )
 
 
 @schemas.command("register")
@@ -191,47 +205,63 @@ def register(
     type_: TypeOption = None,
     reference: ReferenceOption = None,
     normalize: Annotated[
-        bool, typer.Option("--normalize", help="What is in another order is the same schema.")
+        bool,
+        typer.Option("--normalize", help="Normalize the schema, ignoring differences in ordering."),
     ] = False,
     registry: RegistryOption = None,
     timeout: TimeoutOption = 30,
-    form: FormatOption = Format.TEXT,
+    fmt: FormatOption = Format.TEXT,
 ) -> None:
-    """Register a schema. What is there already keeps its id and version."""
-    body = body_of(file, type_, reference)
-    flag = f"?normalize={str(normalize).lower()}"
+    """Register a schema.
+
+    A schema that is already registered keeps its ID and version.
+    """
+    body = schema_request(file, type_, reference)
+    query = f"?normalize={str(normalize).lower()}"
     try:
-        done = api(registry, timeout).post(f"{at(subject)}/versions{flag}", body)
+        response = registry_client(registry, timeout).post(
+            f"{subject_path(subject)}/versions{query}", body
+        )
     except CliError as error:
         if "is incompatible with an earlier schema" in str(error):
-            raise CliError(_incompatible(file, subject, str(error)), error.status) from None
+            raise CliError(
+                _format_incompatibility(file, subject, str(error)), error.exit_status
+            ) from None
         raise
-    found = {"subject": subject, "version": done["version"], "id": done["id"]}
-    emit(form, found, f"{subject} version {done['version']} is schema {done['id']}")
+    registered = {"subject": subject, "version": response["version"], "id": response["id"]}
+    emit(
+        fmt,
+        registered,
+        f"registered {subject} version {response['version']} with schema ID {response['id']}",
+    )
 
 
 @schemas.command("get")
 def get(
     subject: Annotated[
-        str | None, typer.Argument(metavar="[SUBJECT]", help="Or --id.", show_default=False)
+        str | None, typer.Argument(metavar="[SUBJECT]", help="Subject name. Omit it with --id.")
     ] = None,
     version: VersionOption = "latest",
     id_: Annotated[
-        int | None, typer.Option("--id", help="As records carry it.", show_default=False)
+        int | None, typer.Option("--id", help="Schema ID, as embedded in records.")
     ] = None,
     registry: RegistryOption = None,
     timeout: TimeoutOption = 30,
-    form: FormatOption = Format.TEXT,
+    fmt: FormatOption = Format.TEXT,
 ) -> None:
     """Print a schema."""
     if (subject is None) == (id_ is None):
-        raise CliError("name a subject, or a schema by --id", USAGE)
-    path = f"/schemas/ids/{id_}" if subject is None else f"{at(subject)}/versions/{quote(version)}"
-    found = api(registry, timeout).get(path)
-    text = found["schema"]
-    if found.get("schemaType") != "PROTOBUF":
+        raise CliError("specify either a subject or --id", USAGE)
+    path = (
+        f"/schemas/ids/{id_}"
+        if subject is None
+        else f"{subject_path(subject)}/versions/{quote(version)}"
+    )
+    response = registry_client(registry, timeout).get(path)
+    text = response["schema"]
+    if response.get("schemaType") != "PROTOBUF":
         text = json.dumps(json.loads(text), indent=2, ensure_ascii=False)
-    emit(form, found, text.rstrip())
+    emit(fmt, response, text.rstrip())
 
 
 @schemas.command("check")
@@ -242,97 +272,104 @@ def check(
     reference: ReferenceOption = None,
     version: Annotated[
         str | None,
-        typer.Option(
-            "--version", help="Only beside this one: a number, or latest.", show_default=False
-        ),
+        typer.Option("--version", metavar="N|latest", help="Check against this version only."),
     ] = None,
     registry: RegistryOption = None,
     timeout: TimeoutOption = 30,
-    form: FormatOption = Format.TEXT,
+    fmt: FormatOption = Format.TEXT,
 ) -> None:
-    """Say whether a schema could be registered. Exit status 3 if not, with the reasons."""
-    path = f"/compatibility{at(subject)}/versions"
+    """Check whether a schema is compatible with a subject.
+
+    If it is not, the command prints the reasons and exits with status 3.
+    """
+    path = f"/compatibility{subject_path(subject)}/versions"
     path += f"/{quote(version)}" if version else ""
-    found = api(registry, timeout).post(f"{path}?verbose=true", body_of(file, type_, reference))
-    if not found["is_compatible"]:
-        if form is Format.JSON:
-            emit(form, found, "")
-        raise CliError(_incompatible(file, subject, "".join(found["messages"])), REFUSED)
-    emit(form, found, f"{file} gets on with {subject}")
+    response = registry_client(registry, timeout).post(
+        f"{path}?verbose=true", schema_request(file, type_, reference)
+    )
+    if not response["is_compatible"]:
+        if fmt is Format.JSON:
+            emit(fmt, response, "")
+        raise CliError(
+            _format_incompatibility(file, subject, "".join(response["messages"])), REJECTED
+        )
+    emit(fmt, response, f"{file} is compatible with {subject}")
 
 
 @schemas.command("delete")
 def delete_schema(
     subject: SubjectArgument,
-    version: Annotated[str, typer.Argument(metavar="VERSION", help="A number, or latest.")],
+    version: Annotated[str, typer.Argument(metavar="VERSION", help="Version number or `latest`.")],
     permanent: PermanentOption = False,
     registry: RegistryOption = None,
     timeout: TimeoutOption = 30,
-    form: FormatOption = Format.TEXT,
+    fmt: FormatOption = Format.TEXT,
 ) -> None:
     """Delete one version of a subject."""
-    path = f"{at(subject)}/versions/{quote(version)}"
-    number = api(registry, timeout).delete(path, permanent=permanent)
-    emit(form, {"subject": subject, "deleted": number}, f"deleted {subject} version {number}")
+    path = f"{subject_path(subject)}/versions/{quote(version)}"
+    number = registry_client(registry, timeout).delete(path, permanent=permanent)
+    emit(fmt, {"subject": subject, "deleted": number}, f"deleted {subject} version {number}")
 
 
-def _incompatible(file: Path, subject: str, answer: str) -> str:
-    """The reasons in an answer that is meant for programs, for people."""
-    reasons = REASON.findall(answer) or [answer]
-    level = LEVEL.search(answer)
-    under = f" ({level[1]})" if level else ""
-    return "\n  ".join([f"{file} does not get on with {subject}{under}:", *reasons])
+def _format_incompatibility(file: Path, subject: str, response: str) -> str:
+    """Format the registry's incompatibility response as a readable list of reasons."""
+    reasons = REASON.findall(response) or [response]
+    level = LEVEL.search(response)
+    suffix = f" ({level[1]})" if level else ""
+    return "\n  ".join([f"{file} is incompatible with {subject}{suffix}:", *reasons])
 
 
-def _path(kind: str, subject: str | None) -> str:
+def _setting_path(kind: str, subject: str | None) -> str:
     return f"/{kind}/{quote(subject, safe='')}" if subject else f"/{kind}"
 
 
-def _settings(group: typer.Typer, kind: str, sent: str, given: str, words: str) -> None:
-    """`get` and `set` of a setting: `sent` and `given` are its names in requests and answers."""
+def _add_setting_commands(
+    group: typer.Typer, resource: str, request_field: str, response_field: str, value_help: str
+) -> None:
+    """Add the `get` and `set` commands for a registry setting."""
 
-    @group.command("get", help="Print what counts.")
+    @group.command("get", help=f"Print the effective {request_field} setting.")
     def get(
         subject: ScopeArgument = None,
         registry: RegistryOption = None,
         timeout: TimeoutOption = 30,
-        form: FormatOption = Format.TEXT,
+        fmt: FormatOption = Format.TEXT,
     ) -> None:
         query = {"defaultToGlobal": True} if subject else {}
-        found = api(registry, timeout).get(_path(kind, subject), **query)
-        emit(form, found, found[given])
+        response = registry_client(registry, timeout).get(_setting_path(resource, subject), **query)
+        emit(fmt, response, response[response_field])
 
-    @group.command("set", help="Change it for a subject or a context.")
+    @group.command("set", help=f"Set the {request_field} of a subject or context.")
     def set_(
-        value: Annotated[str, typer.Argument(metavar=sent.upper(), help=words)],
+        value: Annotated[str, typer.Argument(metavar=request_field.upper(), help=value_help)],
         subject: ScopeArgument = None,
         registry: RegistryOption = None,
         timeout: TimeoutOption = 30,
-        form: FormatOption = Format.TEXT,
+        fmt: FormatOption = Format.TEXT,
     ) -> None:
-        client, path = api(registry, timeout), _path(kind, subject)
+        client, path = registry_client(registry, timeout), _setting_path(resource, subject)
         if value.lower() == "default":
             client.delete(path)
         else:
-            client.put(path, {sent: value})
-        done = {"subject": subject, sent: value.upper()}
-        emit(form, done, f"{subject or 'default context'}: {value.upper()}")
+            client.put(path, {request_field: value})
+        setting = {"subject": subject, request_field: value.upper()}
+        emit(fmt, setting, f"{subject or 'default context'}: {value.upper()}")
 
 
-_settings(
+_add_setting_commands(
     levels,
     "config",
     "compatibility",
     "compatibilityLevel",
-    "NONE, or BACKWARD, FORWARD or FULL, each also with _TRANSITIVE; default: take back what was "
-    "set.",
+    "NONE, BACKWARD, FORWARD, FULL, BACKWARD_TRANSITIVE, FORWARD_TRANSITIVE or FULL_TRANSITIVE. "
+    "`default` removes the override.",
 )
-_settings(
+_add_setting_commands(
     modes,
     "mode",
     "mode",
     "mode",
-    "READWRITE, READONLY, or IMPORT: schemas bring their ids; default: take back what was set.",
+    "READWRITE, READONLY or IMPORT (clients supply schema IDs). `default` removes the override.",
 )
 
 
@@ -343,26 +380,32 @@ def import_from(
         typer.Option(
             "--from",
             metavar="URL",
-            help="The other registry, as http://USER:PASSWORD@HOST:PORT where it asks for a login.",
+            help="Source registry. For basic authentication, use `http://USER:PASSWORD@HOST:PORT`.",
         ),
     ],
     prefix: Annotated[
-        str, typer.Option("--prefix", help="Only subjects that begin so.", show_default=False)
+        str, typer.Option("--prefix", help="Import only subjects with this prefix.")
     ] = "",
     registry: RegistryOption = None,
     timeout: TimeoutOption = 30,
-    form: FormatOption = Format.TEXT,
+    fmt: FormatOption = Format.TEXT,
 ) -> None:
-    """Copy schemas from another registry, such as Confluent's or Redpanda's.
+    """Import schemas from another registry.
 
-    They keep their ids and versions, so that records that were copied can be read. What is here
-    already stays; run it again to bring what came since. Levels come along.
+    Works with Confluent, Redpanda and compatible registries. Schema IDs and versions are preserved,
+    so mirrored records stay readable. Subject compatibility levels are imported too. Existing
+    versions are skipped, so you can rerun the command to pick up new ones.
     """
     from headrace.cli.registry.importer import copy
 
     if "://" not in source:
-        raise CliError("--from: write http://HOST:PORT", USAGE)
-    other = AdminApi(Target([source.rstrip("/")], is_foreign=True), timeout, "the other registry")
-    done = copy(other, api(registry, timeout), prefix)
-    text = f"{done['schemas']} schemas of {done['subjects']} subjects copied, {done['there']} there"
-    emit(form, done, text)
+        raise CliError("--from: expected http://HOST:PORT", USAGE)
+    source_registry = AdminApi(
+        Target([source.rstrip("/")], is_foreign=True), timeout, "the source registry"
+    )
+    counts = copy(source_registry, registry_client(registry, timeout), prefix)
+    text = (
+        f"imported {counts['schemas']} schemas in {counts['subjects']} subjects; {counts['there']} "
+        "already present"
+    )
+    emit(fmt, counts, text)

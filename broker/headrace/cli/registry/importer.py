@@ -1,4 +1,4 @@
-"""Copies schemas from registry to registry, with their ids."""
+"""Copy schemas between registries, preserving their IDs."""
 
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
@@ -7,43 +7,44 @@ from urllib.parse import quote
 
 from headrace import __version__
 from headrace.cli.clients.admin import AdminApi
-from headrace.cli.errors import REFUSED, CliError
+from headrace.cli.errors import REJECTED, CliError
 from headrace.registry import names
 
 Schema = dict[str, Any]
-FAILURES_SHOWN_MAX = 20
+MAX_REPORTED_FAILURES = 20
 
 
 def copy(source: AdminApi, target: AdminApi, prefix: str = "") -> dict[str, int]:
-    """Copies all versions of the subjects that begin so. Returns how many. Raises CliError."""
+    """Copy all versions of the subjects that start with `prefix`, and return the counts."""
     return write(*read(source, prefix), target, prefix)
 
 
 def read(source: AdminApi, prefix: str = "") -> tuple[list[Schema], dict[str, Schema]]:
-    """All versions of the subjects that begin so, and what was set for single subjects."""
-    found = list(_all(source, prefix))
-    return found, _levels(source, {schema["subject"] for schema in found})
+    """Return all versions and subject-level configuration of the subjects matching `prefix`."""
+    schemas = list(_all_versions(source, prefix))
+    return schemas, _subject_configs(source, {schema["subject"] for schema in schemas})
 
 
 def write(
-    found: list[Schema], levels: dict[str, Schema], target: AdminApi, prefix: str = ""
+    schemas: list[Schema], levels: dict[str, Schema], target: AdminApi, prefix: str = ""
 ) -> dict[str, int]:
     """Add missing versions, then apply soft deletions and subject settings. Return the counts.
 
     Raises:
-        CliError: A version has another id in the target, in which case nothing is changed. Or the
-            target rejected some requests, in which case all others have been applied.
+        CliError: A version has a different ID in the target (nothing is changed), or the
+            target rejected some requests (all others are applied).
     """
-    existing = {_key(schema): schema for schema in _all(target, prefix)}
-    for schema in found:
+    existing = {_key(schema): schema for schema in _all_versions(target, prefix)}
+    for schema in schemas:
         id_ = existing.get(_key(schema), schema)["id"]
         if id_ != schema["id"]:
             raise CliError(
-                f"{schema['subject']} version {schema['version']} is schema {id_} here and "
-                f"{schema['id']} there: delete the subject for good, or import into a context",
-                REFUSED,
+                f"{schema['subject']} version {schema['version']} has schema ID {id_} in the "
+                f"target but {schema['id']} in the source; permanently delete the subject or "
+                "import into a context",
+                REJECTED,
             )
-    ordered = list(_in_order(found))
+    ordered = list(_dependency_order(schemas))
     missing = [schema for schema in ordered if _key(schema) not in existing]
     with _Importer(
         target, {s["subject"] for s in existing.values() if s.get("deleted")}
@@ -59,7 +60,7 @@ def write(
                 with importer.step(f"deletion of {subject} version {version}"):
                     importer.enter_import_mode(subject)
                     target.delete(f"{_versions_path(subject)}/{version}")
-        current = _levels(target, set(levels))
+        current = _subject_configs(target, set(levels))
         for subject, config in levels.items():
             if config != current.get(subject):
                 with importer.step(f"configuration of {subject}"):
@@ -67,9 +68,9 @@ def write(
                     target.put(f"/config/{quote(subject, safe='')}", config)
     if importer.failures:
         summary = f"{len(importer.failures)} of the changes failed; all others were applied:"
-        raise CliError("\n  ".join([summary, *importer.failures[:FAILURES_SHOWN_MAX]]), REFUSED)
+        raise CliError("\n  ".join([summary, *importer.failures[:MAX_REPORTED_FAILURES]]), REJECTED)
     subjects = len({schema["subject"] for schema in missing})
-    return {"schemas": len(missing), "subjects": subjects, "there": len(found) - len(missing)}
+    return {"schemas": len(missing), "subjects": subjects, "there": len(schemas) - len(missing)}
 
 
 class _Importer(ExitStack):
@@ -87,7 +88,7 @@ class _Importer(ExitStack):
         try:
             yield
         except CliError as error:
-            if error.status != REFUSED:
+            if error.exit_status != REJECTED:
                 raise
             self.failures.append(f"{description}: {error}")
 
@@ -99,11 +100,11 @@ class _Importer(ExitStack):
             release = target.get("/v1/metadata/version")["version"]
             if release != __version__ and release.startswith("0.2."):
                 reason = f"release {release} would purge soft-deleted versions; upgrade the node"
-                raise CliError(reason, REFUSED)
-        previous = _own_setting(target, path)
+                raise CliError(reason, REJECTED)
+        previous = _subject_override(target, path)
         target.put(f"{path}?force=true", {"mode": "IMPORT"})
         self._importing.add(subject)
-        # IMPORT is what an interrupted run leaves behind.
+        # An interrupted run leaves the subject in IMPORT mode, which must not be restored.
         if previous is None or previous["mode"] == "IMPORT":
             self.callback(target.delete, path)
         else:
@@ -118,8 +119,8 @@ def _versions_path(subject: str) -> str:
     return f"/subjects/{quote(subject, safe='')}/versions"
 
 
-def _all(registry: AdminApi, prefix: str) -> Iterator[Schema]:
-    """Every version, deleted ones too: records may need them."""
+def _all_versions(registry: AdminApi, prefix: str) -> Iterator[Schema]:
+    """Yield every version, including soft-deleted ones, which records may still use."""
     subjects = registry.get("/subjects", subjectPrefix=f":*:{prefix}", deleted=True)
     live_subjects = set(registry.get("/subjects", subjectPrefix=f":*:{prefix}"))
     for subject in subjects:
@@ -129,59 +130,58 @@ def _all(registry: AdminApi, prefix: str) -> Iterator[Schema]:
         live = set(registry.get(path)) if subject in live_subjects else set()
         for version in versions:
             schema = registry.get(f"{path}/{version}", deleted=True)
-            # An alias answers with the versions of its target.
+            # An alias returns the versions of its target.
             is_deleted = version not in live and schema["subject"] == subject
             yield {**schema, "deleted": True} if is_deleted else schema
 
 
-def _in_order(schemas: list[Schema]) -> Iterator[Schema]:
-    """What others refer to comes first."""
+def _dependency_order(schemas: list[Schema]) -> Iterator[Schema]:
+    """Yield each schema after the schemas that it references."""
     by_key = {_key(schema): schema for schema in schemas}
-    waiting = dict(by_key)
+    pending = dict(by_key)
     in_progress: set[tuple[str, int]] = set()
 
-    def targets(key: tuple[str, int], parent: str) -> list[tuple[str, int]]:
+    def dependencies(key: tuple[str, int], parent: str) -> list[tuple[str, int]]:
         references = by_key.get(key, {}).get("references") or ()
-        return [(names.relative_to(parent, to["subject"]), to["version"]) for to in references]
+        return [(names.relative_to(parent, ref["subject"]), ref["version"]) for ref in references]
 
-    def has_to_wait(key: tuple[str, int], seen: set[tuple[str, int]]) -> bool:
+    def is_blocked(key: tuple[str, int], seen: set[tuple[str, int]]) -> bool:
         seen.add(key)
-        unseen = (to for to in targets(key, key[0]) if to not in seen)
-        return key in in_progress or any(has_to_wait(to, seen) for to in unseen)
+        unseen = (dependency for dependency in dependencies(key, key[0]) if dependency not in seen)
+        return key in in_progress or any(is_blocked(dependency, seen) for dependency in unseen)
 
-    def take(key: tuple[str, int]) -> Iterator[Schema]:
-        schema = waiting.pop(key, None)
+    def visit(key: tuple[str, int]) -> Iterator[Schema]:
+        schema = pending.pop(key, None)
         if schema is not None:
             in_progress.add(key)
-            for target in targets(key, key[0]):
-                yield from take(target)
+            for target in dependencies(key, key[0]):
+                yield from visit(target)
             # Release 0.2 resolved references in the default context.
-            for target in targets(key, ""):
-                if target in waiting and not has_to_wait(target, set()):
-                    yield from take(target)
+            for target in dependencies(key, ""):
+                if target in pending and not is_blocked(target, set()):
+                    yield from visit(target)
             in_progress.remove(key)
             yield schema
 
     for key in by_key:
-        yield from take(key)
+        yield from visit(key)
 
 
-def _levels(source: AdminApi, subjects: set[str]) -> dict[str, Schema]:
-    """What was set for single subjects."""
-    found = {}
+def _subject_configs(source: AdminApi, subjects: set[str]) -> dict[str, Schema]:
+    configs = {}
     for subject in subjects:
-        config = _own_setting(source, f"/config/{quote(subject, safe='')}")
+        config = _subject_override(source, f"/config/{quote(subject, safe='')}")
         if config is not None:
-            found[subject] = {"compatibility": config.pop("compatibilityLevel", None), **config}
-    return found
+            configs[subject] = {"compatibility": config.pop("compatibilityLevel", None), **config}
+    return configs
 
 
-def _own_setting(registry: AdminApi, path: str) -> Schema | None:
+def _subject_override(registry: AdminApi, path: str) -> Schema | None:
     """Return a subject's configuration or mode, or None if it inherits it."""
     try:
         setting: Schema = registry.get(path)
     except CliError as error:
-        if error.status != REFUSED:
+        if error.exit_status != REJECTED:
             raise
         return None
     return setting

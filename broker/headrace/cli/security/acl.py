@@ -1,4 +1,4 @@
-"""`headrace acl`: who may do what, through the admin API."""
+"""`headrace acl`: manage ACLs through the admin API."""
 
 import re
 from typing import Annotated, Any
@@ -6,156 +6,187 @@ from typing import Annotated, Any
 import typer
 
 from headrace.cli.clients.admin import AdminApi, admin_addresses
-from headrace.cli.errors import REFUSED, USAGE, CliError
-from headrace.cli.options import AdminOption, Format, FormatOption, TimeoutOption
+from headrace.cli.errors import REJECTED, USAGE, CliError
+from headrace.cli.options import AdminOption, Format, FormatOption, TimeoutOption, command_group
 from headrace.cli.output import emit, table
 
-app = typer.Typer(
-    help="Create, list, delete and try access rules.",
-    no_args_is_help=True,
-    rich_markup_mode=None,
-)
+app = command_group("Manage and test ACLs.")
 ACLS = "/v1/security/acls"
-# What there is one of, and its name in rules.
-ONLY = {"cluster": "kafka-cluster", "registry": "registry"}
-# What may stand before a name, and what the stored rules call it.
-KINDS = {"user": "User", "group": "Group", "role": "RedpandaRole"}
-BECAUSE = {
-    "super_user": "a superuser may do everything",
-    "no_rule": "rules are about it, and none allows this",
-    "uncovered": "no rule is about it, so allow.everyone.if.no.acl.found decides",
+# Resource types with a single instance, and the resource name that ACLs use for it.
+SINGLETON_RESOURCES = {"cluster": "kafka-cluster", "registry": "registry"}
+# Principal prefixes on the command line and the corresponding types in stored ACLs.
+PRINCIPAL_TYPES = {"user": "User", "group": "Group", "role": "RedpandaRole"}
+DECISION_REASONS = {
+    "super_user": "the principal is a superuser",
+    "no_rule": "the resource has ACLs, but none allows this operation",
+    "uncovered": "the resource has no ACLs, so allow.everyone.if.no.acl.found applies",
 }
 
-UserArgument = Annotated[
+PrincipalArgument = Annotated[
     str,
     typer.Argument(
-        metavar="USER", help="A user's name; *: everybody; role:NAME; group:NAME as tokens name it."
+        metavar="PRINCIPAL",
+        help="User name, role:NAME, group:NAME (a token group), or * for all users.",
     ),
 ]
 OperationArgument = Annotated[
-    str, typer.Argument(metavar="OPERATION", help="all, read, write, create, delete, describe, …")
+    str,
+    typer.Argument(
+        metavar="OPERATION", help="Operation, such as all, read, write, create or describe."
+    ),
 ]
 ResourceArgument = Annotated[
     str,
     typer.Argument(
         metavar="RESOURCE",
-        help="topic:NAME, group:NAME, transactional_id:NAME, subject:NAME (of the schema "
-        "registry), cluster or registry. A * at the end of NAME: all names that begin so.",
+        help="topic:NAME, group:NAME, transactional_id:NAME, subject:NAME, cluster or "
+        "registry. A trailing * makes NAME a prefix.",
     ),
 ]
-HostOption = Annotated[str, typer.Option("--host", help="Only from this address; *: from any.")]
+HostOption = Annotated[
+    str, typer.Option("--host", metavar="IP", help="Client address, or * for any.")
+]
 
 
 @app.command("create")
 def create(
-    user: UserArgument,
+    principal: PrincipalArgument,
     operation: OperationArgument,
     resource: ResourceArgument,
     deny: Annotated[
-        bool, typer.Option("--deny", help="Forbid it; this beats every allow.")
+        bool, typer.Option("--deny", help="Create a deny ACL, which overrides allow ACLs.")
     ] = False,
     host: HostOption = "*",
     admin: AdminOption = None,
     timeout: TimeoutOption = 30,
-    form: FormatOption = Format.TEXT,
+    fmt: FormatOption = Format.TEXT,
 ) -> None:
-    """Allow a user to do something, e.g. `headrace acl create ann read topic:orders`."""
-    rule = rule_of(user, operation, resource, host, deny=deny)
-    AdminApi(admin_addresses(admin), timeout).post(ACLS, {"rules": [rule]})
-    emit(form, rule, _table([rule]))
+    """Create an ACL.
+
+    Example: `headrace acl create ann read topic:orders`
+    """
+    acl = build_acl(principal, operation, resource, host, deny=deny)
+    AdminApi(admin_addresses(admin), timeout).post(ACLS, {"rules": [acl]})
+    emit(fmt, acl, _table([acl]))
 
 
 @app.command("list")
-def list_rules(
-    user: Annotated[str | None, typer.Option("--user", "-u", help="Only this user's.")] = None,
+def list_acls(
+    principal: Annotated[
+        str | None, typer.Option("--user", "-u", help="Filter by principal.")
+    ] = None,
     resource: Annotated[
-        str | None, typer.Option("--resource", "-r", help="Only rules written for it.")
+        str | None,
+        typer.Option("--resource", "-r", help="Filter by resource, such as topic:orders."),
     ] = None,
     admin: AdminOption = None,
     timeout: TimeoutOption = 30,
-    form: FormatOption = Format.TEXT,
+    fmt: FormatOption = Format.TEXT,
 ) -> None:
-    """List the access rules."""
-    query = {"principal": principal_of(user)} if user else {}
-    query |= _resource(resource) if resource else {}
-    rules = AdminApi(admin_addresses(admin), timeout).get(ACLS, **query)
-    emit(form, rules, _table(rules) if rules else "no rules")
+    """List ACLs."""
+    query = {"principal": qualify_principal(principal)} if principal else {}
+    query |= _parse_resource(resource) if resource else {}
+    acls = AdminApi(admin_addresses(admin), timeout).get(ACLS, **query)
+    emit(fmt, acls, _table(acls) if acls else "no ACLs")
 
 
 @app.command("delete")
 def delete(
-    user: UserArgument,
+    principal: PrincipalArgument,
     operation: OperationArgument,
     resource: ResourceArgument,
-    deny: Annotated[bool, typer.Option("--deny", help="The rule that forbids it.")] = False,
+    deny: Annotated[bool, typer.Option("--deny", help="Delete a deny ACL.")] = False,
     host: HostOption = "*",
     admin: AdminOption = None,
     timeout: TimeoutOption = 30,
-    form: FormatOption = Format.TEXT,
+    fmt: FormatOption = Format.TEXT,
 ) -> None:
-    """Delete a rule, written as for `create`."""
-    rule = rule_of(user, operation, resource, host, deny=deny)
-    deleted = AdminApi(admin_addresses(admin), timeout).delete(ACLS, **rule)
-    emit(form, deleted, f"deleted:\n{_table([deleted])}")
+    """Delete an ACL.
+
+    Pass the same arguments that created it.
+    """
+    acl = build_acl(principal, operation, resource, host, deny=deny)
+    deleted = AdminApi(admin_addresses(admin), timeout).delete(ACLS, **acl)
+    emit(fmt, deleted, f"deleted:\n{_table([deleted])}")
 
 
 @app.command("test")
-def decide(
-    user: UserArgument,
+def check_access(
+    principal: PrincipalArgument,
     operation: OperationArgument,
     resource: ResourceArgument,
-    host: Annotated[str, typer.Option("--host", help="Where from.")] = "127.0.0.1",
+    host: Annotated[
+        str, typer.Option("--host", metavar="IP", help="Client address.")
+    ] = "127.0.0.1",
     admin: AdminOption = None,
     timeout: TimeoutOption = 30,
-    form: FormatOption = Format.TEXT,
+    fmt: FormatOption = Format.TEXT,
 ) -> None:
-    """Say whether a user may do something, and which rule decides. Exit status 3 if not."""
-    found = _resource(resource)
-    if found.pop("pattern") == "prefixed":
-        raise CliError("try one name, without a * at its end", USAGE)
-    question = {"principal": principal_of(user), "host": host, "operation": operation, **found}
-    verdict = AdminApi(admin_addresses(admin), timeout).post(f"{ACLS}/test", question)
-    rule = verdict["rule"]
-    lines = ["allowed" if verdict["allowed"] else "refused"]
-    lines.append(f"by this rule:\n{_table([rule])}" if rule else BECAUSE[verdict["because"]])
-    if verdict["authorization"] != "on":
-        lines.append("rules are not heeded yet: the cluster property authorization is not on")
-    emit(form, verdict, "\n".join(lines))
-    if not verdict["allowed"]:
-        raise typer.Exit(REFUSED)
+    """Test whether a principal is authorized for an operation.
+
+    Prints the deciding ACL. Exits with status 3 if access is denied.
+    """
+    target = _parse_resource(resource)
+    if target.pop("pattern") == "prefixed":
+        raise CliError("specify a literal resource name, without a trailing *", USAGE)
+    request = {
+        "principal": qualify_principal(principal),
+        "host": host,
+        "operation": operation,
+        **target,
+    }
+    decision = AdminApi(admin_addresses(admin), timeout).post(f"{ACLS}/test", request)
+    acl = decision["rule"]
+    lines = ["allowed" if decision["allowed"] else "denied"]
+    lines.append(f"by this ACL:\n{_table([acl])}" if acl else DECISION_REASONS[decision["because"]])
+    if decision["authorization"] != "on":
+        lines.append("ACLs are not enforced yet: the cluster property `authorization` is not `on`")
+    emit(fmt, decision, "\n".join(lines))
+    if not decision["allowed"]:
+        raise typer.Exit(REJECTED)
 
 
-def rule_of(user: str, operation: str, resource: str, host: str, *, deny: bool) -> dict[str, str]:
-    """A rule as the admin API has it. Raises CliError."""
-    # DescribeConfigs and describe-configs are describe_configs
-    parted = re.sub(r"(?<=[a-z])(?=[A-Z])", "_", operation)
+def build_acl(
+    principal: str, operation: str, resource: str, host: str, *, deny: bool
+) -> dict[str, str]:
+    """Build an ACL in the admin API format, or raise CliError."""
+    # Normalize DescribeConfigs and describe-configs to describe_configs.
+    snake_case = re.sub(r"(?<=[a-z])(?=[A-Z])", "_", operation)
     return {
-        "principal": principal_of(user),
+        "principal": qualify_principal(principal),
         "host": host,
         "permission": "deny" if deny else "allow",
-        "operation": parted.replace("-", "_").lower(),
-        **_resource(resource),
+        "operation": snake_case.replace("-", "_").lower(),
+        **_parse_resource(resource),
     }
 
 
-def principal_of(user: str) -> str:
-    """`User:ann` for `ann`."""
-    return ":".join(parted(user))
+def qualify_principal(principal: str) -> str:
+    """Qualify a name with its principal type: `ann` becomes `User:ann`."""
+    return ":".join(split_principal(principal))
 
 
-def parted(user: str) -> tuple[str, str]:
-    """`User` and `ann` for `ann`; `role:ops` is a role."""
-    kind, colon, name = user.partition(":")
-    return (KINDS.get(kind.lower(), kind), name) if colon else (KINDS["user"], user)
+def split_principal(principal: str) -> tuple[str, str]:
+    """Split a principal into its type and name. The default type is `User`."""
+    kind, colon, name = principal.partition(":")
+    return (
+        (PRINCIPAL_TYPES.get(kind.lower(), kind), name)
+        if colon
+        else (PRINCIPAL_TYPES["user"], principal)
+    )
 
 
-def _resource(text: str) -> dict[str, str]:
-    """`topic:orders*` as a rule has it. Raises CliError."""
+def _parse_resource(text: str) -> dict[str, str]:
+    """Parse a resource pattern such as `topic:orders*`, or raise CliError."""
     kind, colon, name = text.partition(":")
-    if kind.lower() in ONLY and not colon:
-        name = ONLY[kind.lower()]
+    if kind.lower() in SINGLETON_RESOURCES and not colon:
+        name = SINGLETON_RESOURCES[kind.lower()]
     if not name:
-        raise CliError(f"{text}: write topic:NAME, group:NAME, …, cluster or registry", USAGE)
+        raise CliError(
+            f"invalid resource {text}: expected TYPE:NAME (such as topic:orders), cluster or "
+            "registry",
+            USAGE,
+        )
     prefix = name.removesuffix("*")
     is_prefix = prefix not in ("", name)
     return {
@@ -165,22 +196,21 @@ def _resource(text: str) -> dict[str, str]:
     }
 
 
-def text_of(rule: dict[str, Any]) -> str:
-    """What a rule says, as files for `headrace security apply` have it."""
-    verb = "deny " if rule["permission"] == "deny" else ""
-    origin = "" if rule["host"] == "*" else f" from {rule['host']}"
-    return f"{verb}{rule['operation']} {_resource_text(rule)}{origin}"
+def format_acl(acl: dict[str, Any]) -> str:
+    """Format an ACL in the manifest syntax of `headrace security apply`."""
+    verb = "deny " if acl["permission"] == "deny" else ""
+    origin = "" if acl["host"] == "*" else f" from {acl['host']}"
+    return f"{verb}{acl['operation']} {_format_resource(acl)}{origin}"
 
 
-def _resource_text(rule: dict[str, Any]) -> str:
-    if rule["resource_type"] in ONLY:
-        return str(rule["resource_type"])
-    star = "*" if rule["pattern"] == "prefixed" else ""
-    return f"{rule['resource_type']}:{rule['resource']}{star}"
+def _format_resource(acl: dict[str, Any]) -> str:
+    if acl["resource_type"] in SINGLETON_RESOURCES:
+        return str(acl["resource_type"])
+    star = "*" if acl["pattern"] == "prefixed" else ""
+    return f"{acl['resource_type']}:{acl['resource']}{star}"
 
 
-def _table(rules: list[dict[str, Any]]) -> str:
-    """The rules, with resources written as commands take them."""
+def _table(acls: list[dict[str, Any]]) -> str:
     keys = ("principal", "permission", "operation")
-    rows = [(*(rule[key] for key in keys), _resource_text(rule), rule["host"]) for rule in rules]
-    return table(("PRINCIPAL", "RULE", "OPERATION", "RESOURCE", "FROM"), rows)
+    rows = [(*(acl[key] for key in keys), _format_resource(acl), acl["host"]) for acl in acls]
+    return table(("PRINCIPAL", "PERMISSION", "OPERATION", "RESOURCE", "HOST"), rows)

@@ -1,4 +1,4 @@
-"""`headrace security apply`: users, roles, rules and quotas as one file says, and nothing twice."""
+"""`headrace security apply`: reconcile users, roles, ACLs and quotas with a manifest."""
 
 import re
 from collections.abc import Callable
@@ -10,15 +10,22 @@ from pydantic import BaseModel, ConfigDict, Field
 
 from headrace.cli.clients.admin import AdminApi
 from headrace.cli.errors import USAGE, CliError
-from headrace.cli.manifest import read_as
-from headrace.cli.security.acl import ACLS, KINDS, parted, principal_of, rule_of, text_of
+from headrace.cli.manifest import parse_manifest
+from headrace.cli.security.acl import (
+    ACLS,
+    PRINCIPAL_TYPES,
+    build_acl,
+    format_acl,
+    qualify_principal,
+    split_principal,
+)
 from headrace.cli.security.quota import QUOTAS
-from headrace.cli.security.role import ROLES, member_of, path_of, text_of_member
+from headrace.cli.security.role import ROLES, format_member, parse_member, role_path
 from headrace.cli.security.user import USERS
 from headrace.quota_syntax import format_entity, parse_entity, parse_limits
 
 CONFIG = "/v1/cluster_config"
-RULE = re.compile(r"(?:(allow|deny)\s+)?(\S+)\s+(.+?)(?:\s+from\s+(\S+))?", re.IGNORECASE)
+ACL_SYNTAX = re.compile(r"(?:(allow|deny)\s+)?(\S+)\s+(.+?)(?:\s+from\s+(\S+))?", re.IGNORECASE)
 T = TypeVar("T")
 
 
@@ -27,21 +34,17 @@ class _Strict(BaseModel):
 
 
 class User(_Strict):
-    """What a user is to have. What is left out stays as it is."""
-
     password: str | None = Field(default=None, min_length=1)
     rules: list[str] | None = None
 
 
 class Role(_Strict):
-    """What a role is to be. What is left out stays as it is."""
-
     members: list[str] | None = None
     rules: list[str] | None = None
 
 
-class Access(_Strict):
-    """All that the file may say. What is left out stays as it is."""
+class SecurityManifest(_Strict):
+    """Desired security state. Omitted fields are left unchanged, at every level."""
 
     authorization: Literal["off", "report", "on"] | None = None
     audit: Literal["off", "on"] | None = None
@@ -52,148 +55,162 @@ class Access(_Strict):
     quotas: dict[str, dict[str, Any] | None] = {}
 
 
-def read(text: str, name: str) -> Access:
-    """Reads the file. Raises CliError, which names the place and never a password."""
-    return read_as(Access, text, name)
+def read(text: str, name: str) -> SecurityManifest:
+    """Parse a manifest. Error messages never include passwords."""
+    return parse_manifest(SecurityManifest, text, name)
 
 
-class Changes:
-    """Brings the cluster to what a file says, and remembers what that took."""
+class Reconciler:
+    """Applies a manifest and records a description of each change."""
 
-    def __init__(self, api: AdminApi, *, dry: bool) -> None:
+    def __init__(self, api: AdminApi, *, dry_run: bool) -> None:
         self._api = api
-        self._dry = dry
-        self.made: list[str] = []
+        self._dry_run = dry_run
+        self.changes: list[str] = []
 
-    def apply(self, wanted: Access) -> None:
-        """Users and their rules come first: nobody is kept out who is to get in."""
-        # all words are read before anything is changed
-        named = {f"role:{name}": role for name, role in wanted.roles.items()}
-        rules = {
-            principal_of(name): [_rule(name, text) for text in one.rules]
-            for name, one in (wanted.users | named).items()
-            if one is not None and one.rules is not None
+    def apply(self, manifest: SecurityManifest) -> None:
+        """Apply users and ACLs before enabling enforcement, so that no valid client is locked out."""
+        # Parse everything before making the first change.
+        role_principals = {f"role:{name}": role for name, role in manifest.roles.items()}
+        acls = {
+            qualify_principal(name): [_parse_acl(name, text) for text in spec.rules]
+            for name, spec in (manifest.users | role_principals).items()
+            if spec is not None and spec.rules is not None
         }
         members = {
-            name: [member_of(text) for text in role.members]
+            name: [parse_member(text) for text in role.members]
             if role and role.members is not None
             else None
-            for name, role in wanted.roles.items()
+            for name, role in manifest.roles.items()
         }
-        absent = [parted(name) for name in wanted.absent]
+        absent = [split_principal(name) for name in manifest.absent]
         quotas = [
-            (parse_entity(name.split()), parse_limits(of or {}))
-            for name, of in wanted.quotas.items()
+            (parse_entity(name.split()), parse_limits(limits or {}))
+            for name, limits in manifest.quotas.items()
         ]
-        passwords = {name: user.password for name, user in wanted.users.items() if user}
-        known = self._api.get(USERS)
+        passwords = {name: user.password for name, user in manifest.users.items() if user}
+        existing_users = self._api.get(USERS)
         for name, password in passwords.items():
             if password is not None:
-                self._password(name, password, is_new=name not in known)
-        has_roles = bool(members) or any(kind == KINDS["role"] for kind, _ in absent)
-        known_roles = [one["name"] for one in self._api.get(ROLES)["roles"]] if has_roles else []
-        self._roles(members, known_roles)
-        self._rules(rules | {principal_of(name): [] for name in wanted.absent})
+                self._apply_password(name, password, is_new=name not in existing_users)
+        has_roles = bool(members) or any(kind == PRINCIPAL_TYPES["role"] for kind, _ in absent)
+        existing_roles = (
+            [role["name"] for role in self._api.get(ROLES)["roles"]] if has_roles else []
+        )
+        self._apply_roles(members, existing_roles)
+        self._apply_acls(acls | {qualify_principal(name): [] for name in manifest.absent})
         for kind, name in absent:
-            if kind == KINDS["role"] and name in known_roles:
-                self._do(f"deleted role {name}", self._api.delete, path_of(name))
-            elif kind == KINDS["user"] and name in known:
-                self._do(f"deleted {name}", self._api.delete, _path(name))
-        self._quotas(quotas)
-        self._properties(wanted)
+            if kind == PRINCIPAL_TYPES["role"] and name in existing_roles:
+                self._change(f"deleted role {name}", self._api.delete, role_path(name))
+            elif kind == PRINCIPAL_TYPES["user"] and name in existing_users:
+                self._change(f"deleted {name}", self._api.delete, _user_path(name))
+        self._apply_quotas(quotas)
+        self._apply_properties(manifest)
 
-    def _do(self, what: str, action: Callable[..., T], *arguments: Any, **query: Any) -> None:
-        if not self._dry:
+    def _change(
+        self, description: str, action: Callable[..., T], *arguments: Any, **query: Any
+    ) -> None:
+        if not self._dry_run:
             action(*arguments, **query)
-        self.made.append(what)
+        self.changes.append(description)
 
-    def _password(self, name: str, password: str, *, is_new: bool) -> None:
+    def _apply_password(self, name: str, password: str, *, is_new: bool) -> None:
         if is_new:
             user = {"username": name, "password": password}
-            self._do(f"created {name}", self._api.post, USERS, user)
-        # only setting a password tells whether it is another one
-        elif not self._dry and self._api.put(_path(name), {"password": password})["changed"]:
-            self.made.append(f"{name} has another password")
+            self._change(f"created {name}", self._api.post, USERS, user)
+        # The only way to learn whether a password differs is to set it.
+        elif (
+            not self._dry_run and self._api.put(_user_path(name), {"password": password})["changed"]
+        ):
+            self.changes.append(f"changed the password of {name}")
 
-    def _roles(self, wanted: dict[str, list[dict[str, str]] | None], known: list[str]) -> None:
-        """Members are exactly those that the file names."""
-        for name, new in wanted.items():
-            if name not in known:
-                self._do(f"created role {name}", self._api.post, ROLES, {"role": name})
-            if new is None:
+    def _apply_roles(
+        self, desired: dict[str, list[dict[str, str]] | None], existing: list[str]
+    ) -> None:
+        """Create missing roles and make their members match the manifest exactly."""
+        for name, members in desired.items():
+            if name not in existing:
+                self._change(f"created role {name}", self._api.post, ROLES, {"role": name})
+            if members is None:
                 continue
-            old = self._api.get(path_of(name))["members"] if name in known else []
+            current = self._api.get(role_path(name))["members"] if name in existing else []
             change = {
-                "add": [one for one in new if one not in old],
-                "remove": [one for one in old if one not in new],
+                "add": [member for member in members if member not in current],
+                "remove": [member for member in current if member not in members],
             }
             if any(change.values()):
-                text = " ".join(text_of_member(one) for one in new) or "no members"
-                self._do(f"role {name}: {text}", self._api.post, f"{path_of(name)}/members", change)
+                text = " ".join(format_member(member) for member in members) or "no members"
+                self._change(
+                    f"role {name}: {text}", self._api.post, f"{role_path(name)}/members", change
+                )
 
-    def _rules(self, wanted: dict[str, list[dict[str, str]]]) -> None:
-        if not wanted:
+    def _apply_acls(self, desired: dict[str, list[dict[str, str]]]) -> None:
+        if not desired:
             return
-        present = self._api.get(ACLS)
-        for principal, rules in wanted.items():
-            old = [rule for rule in present if rule["principal"] == principal]
-            new = [rule for rule in rules if rule not in old]
-            if new:
-                texts = ", ".join(text_of(rule) for rule in new)
-                self._do(f"{principal}: {texts}", self._api.post, ACLS, {"rules": new})
-            for rule in old:
-                if rule not in rules:
-                    text = f"{principal}: no longer {text_of(rule)}"
-                    self._do(text, self._api.delete, ACLS, **rule)
+        existing = self._api.get(ACLS)
+        for principal, acls in desired.items():
+            current = [acl for acl in existing if acl["principal"] == principal]
+            missing = [acl for acl in acls if acl not in current]
+            if missing:
+                texts = ", ".join(format_acl(acl) for acl in missing)
+                self._change(f"{principal}: {texts}", self._api.post, ACLS, {"rules": missing})
+            for acl in current:
+                if acl not in acls:
+                    text = f"{principal}: removed {format_acl(acl)}"
+                    self._change(text, self._api.delete, ACLS, **acl)
 
-    def _quotas(self, wanted: list[tuple[dict[str, str], dict[str, Any]]]) -> None:
-        present = {
-            format_entity(one): _given(one["limits"])
-            for one in (self._api.get(QUOTAS) if wanted else [])
+    def _apply_quotas(self, desired: list[tuple[dict[str, str], dict[str, Any]]]) -> None:
+        existing = {
+            format_entity(quota): _active_limits(quota["limits"])
+            for quota in (self._api.get(QUOTAS) if desired else [])
         }
-        for entity, new in wanted:
+        for entity, limits in desired:
             name = format_entity(entity)
-            if _given(new) != present.get(name, {}):
-                text = ", ".join(f"{key}={value}" for key, value in _given(new).items())
-                quota = {**entity, "limits": new}
-                self._do(f"{name}: {text or 'no quota'}", self._api.put, QUOTAS, quota)
+            if _active_limits(limits) != existing.get(name, {}):
+                text = ", ".join(f"{key}={value}" for key, value in _active_limits(limits).items())
+                quota = {**entity, "limits": limits}
+                self._change(f"{name}: {text or 'no quota'}", self._api.put, QUOTAS, quota)
 
-    def _properties(self, wanted: Access) -> None:
-        new = {}
-        if wanted.superusers is not None:
-            new["super.users"] = ";".join(
-                sorted({principal_of(name) for name in wanted.superusers})
+    def _apply_properties(self, manifest: SecurityManifest) -> None:
+        updates = {}
+        if manifest.superusers is not None:
+            updates["super.users"] = ";".join(
+                sorted({qualify_principal(name) for name in manifest.superusers})
             )
-        if wanted.authorization is not None:
-            new["authorization"] = wanted.authorization
-        if wanted.audit is not None:
-            new["audit.log.enable"] = "true" if wanted.audit == "on" else "false"
-        known = self._api.get(CONFIG) if new else {}
-        new = {key: value for key, value in new.items() if known[key] != value}
-        if new:
-            text = ", ".join(f"{key}={value}" for key, value in new.items())
-            self._do(text, self._api.put, CONFIG, {"upsert": new})
+        if manifest.authorization is not None:
+            updates["authorization"] = manifest.authorization
+        if manifest.audit is not None:
+            updates["audit.log.enable"] = "true" if manifest.audit == "on" else "false"
+        current = self._api.get(CONFIG) if updates else {}
+        updates = {key: value for key, value in updates.items() if current[key] != value}
+        if updates:
+            text = ", ".join(f"{key}={value}" for key, value in updates.items())
+            self._change(text, self._api.put, CONFIG, {"upsert": updates})
 
 
-def apply(api: AdminApi, file: Path, text: str, *, dry: bool) -> list[str]:
-    """Does what the file's text says; what that changed, a line each. Raises CliError."""
-    changes = Changes(api, dry=dry)
-    changes.apply(read(text, str(file)))
-    return changes.made
+def apply(api: AdminApi, file: Path, text: str, *, dry_run: bool) -> list[str]:
+    """Apply the manifest in `text` and return one line per change."""
+    reconciler = Reconciler(api, dry_run=dry_run)
+    reconciler.apply(read(text, str(file)))
+    return reconciler.changes
 
 
-def _path(name: str) -> str:
+def _user_path(name: str) -> str:
     return f"{USERS}/{quote(name, safe='')}"
 
 
-def _given(values: dict[str, Any]) -> dict[str, float]:
+def _active_limits(values: dict[str, Any]) -> dict[str, float]:
     return {key: float(value) for key, value in values.items() if value is not None}
 
 
-def _rule(name: str, text: str) -> dict[str, str]:
-    """`read topic:orders`, `deny write topic:orders from 10.0.0.1`. Raises CliError."""
-    found = RULE.fullmatch(text.strip())
-    if found is None:
-        raise CliError(f"{name}: {text!r}: write a rule as `read topic:orders`", USAGE)
-    verb, operation, resource, host = found.groups()
-    return rule_of(name, operation, resource, host or "*", deny=(verb or "").lower() == "deny")
+def _parse_acl(name: str, text: str) -> dict[str, str]:
+    """Parse an ACL such as `read topic:orders` or `deny write topic:orders from 10.0.0.1`."""
+    match = ACL_SYNTAX.fullmatch(text.strip())
+    if match is None:
+        raise CliError(
+            f"{name}: invalid ACL {text!r}: expected a form such as `read topic:orders`", USAGE
+        )
+    permission, operation, resource, host = match.groups()
+    return build_acl(
+        name, operation, resource, host or "*", deny=(permission or "").lower() == "deny"
+    )

@@ -1,4 +1,4 @@
-"""`headrace security`: from an open cluster to one that asks who comes."""
+"""`headrace security`: set up and check authentication, authorization and certificates."""
 
 import sys
 from pathlib import Path
@@ -7,16 +7,12 @@ from typing import Annotated
 import typer
 
 from headrace.cli.clients.admin import AdminApi, admin_addresses
-from headrace.cli.errors import REFUSED, USAGE, CliError
-from headrace.cli.options import AdminOption, Format, FormatOption, TimeoutOption
+from headrace.cli.errors import REJECTED, USAGE, CliError
+from headrace.cli.options import AdminOption, Format, FormatOption, TimeoutOption, command_group
 from headrace.cli.output import emit, note
-from headrace.cli.security.user import USERS, PasswordOption, password_from
+from headrace.cli.security.user import USERS, PasswordOption, read_or_generate_password
 
-app = typer.Typer(
-    help="Make the first user, and see what is open to strangers.",
-    no_args_is_help=True,
-    rich_markup_mode=None,
-)
+app = command_group("Set up and check cluster security.")
 CONFIG = "/v1/cluster_config"
 
 
@@ -26,39 +22,39 @@ def init(
     file: PasswordOption = None,
     admin: AdminOption = None,
     timeout: TimeoutOption = 30,
-    form: FormatOption = Format.TEXT,
+    fmt: FormatOption = Format.TEXT,
 ) -> None:
-    """Make a user who may do everything, and have access rules heeded from now on.
+    """Create a superuser and enable ACL enforcement.
 
-    Run it on a node, as root. Again with the same password it changes nothing.
+    Run this command as root on a node. Running it again with the same password changes nothing.
     """
     if ";" in user:
         raise CliError("--user must not contain ';', which separates super.users", USAGE)
     api = AdminApi(admin_addresses(admin), timeout)
-    password = password_from(file)
-    made = make_superuser(api, user, password)
-    shown = None if file else password
-    done = f"{user} may do everything, and access rules are heeded"
-    secret = f"\nits password, shown only now: {shown}" if shown else ""
-    emit(form, {"user": user, "password": shown, "changed": made}, done + secret)
+    password = read_or_generate_password(file)
+    changed = create_superuser(api, user, password)
+    generated = None if file else password
+    summary = f"{user} is a superuser, and ACLs are enforced"
+    password_line = f"\npassword (shown only once): {generated}" if generated else ""
+    emit(fmt, {"user": user, "password": generated, "changed": changed}, summary + password_line)
 
 
-def make_superuser(api: AdminApi, user: str, password: str) -> bool:
-    """Makes the user and switches access rules on; false if all was so already."""
+def create_superuser(api: AdminApi, user: str, password: str) -> bool:
+    """Create a superuser and enable ACL enforcement. Return whether anything changed."""
     try:
-        made = bool(api.post(USERS, {"username": user, "password": password})["changed"])
+        changed = bool(api.post(USERS, {"username": user, "password": password})["changed"])
     except CliError as error:
         if "already" not in str(error):
             raise
-        why = f"{error}, with another password; `headrace user password {user}` changes it"
-        raise CliError(why, error.status) from error
-    known = api.get(CONFIG)
+        message = f"{error}; the password differs, change it with `headrace user password {user}`"
+        raise CliError(message, error.exit_status) from error
+    current = api.get(CONFIG)
     principal = f"User:{user}"
-    names = [name for name in known["super.users"].split(";") if name]
-    wanted = {"authorization": "on", "super.users": ";".join(sorted({*names, principal}))}
-    if all(known[key] == value for key, value in wanted.items()):
-        return made
-    api.put(CONFIG, {"upsert": wanted})
+    superusers = [name for name in current["super.users"].split(";") if name]
+    desired = {"authorization": "on", "super.users": ";".join(sorted({*superusers, principal}))}
+    if all(current[key] == value for key, value in desired.items()):
+        return changed
+    api.put(CONFIG, {"upsert": desired})
     return True
 
 
@@ -68,36 +64,45 @@ def apply(
         Path,
         typer.Argument(
             metavar="FILE",
-            help="YAML with users, their rules, and quotas; -: standard input.",
+            help="YAML manifest of users, roles, ACLs and quotas, or - for standard input.",
             allow_dash=True,
             dir_okay=False,
         ),
     ],
     dry_run: Annotated[
-        bool, typer.Option("--dry-run", help="Only say what would change, passwords aside.")
+        bool,
+        typer.Option(
+            "--dry-run", help="Show the changes (except to passwords) without applying them."
+        ),
     ] = False,
     admin: AdminOption = None,
     timeout: TimeoutOption = 30,
-    form: FormatOption = Format.TEXT,
+    fmt: FormatOption = Format.TEXT,
 ) -> None:
-    """Bring users, rules and quotas to what a file says; what it leaves out stays."""
-    from headrace.cli.security import apply as access
+    """Apply users, roles, ACLs and quotas from a manifest.
+
+    Anything that the manifest omits is left unchanged.
+    """
+    from headrace.cli.security import apply as security_apply
 
     text = sys.stdin.read() if str(file) == "-" else file.read_text(encoding="utf-8-sig")
-    made = access.apply(AdminApi(admin_addresses(admin), timeout), file, text, dry=dry_run)
-    emit(form, {"changes": made}, "\n".join(made) or "nothing to change")
+    changes = security_apply.apply(
+        AdminApi(admin_addresses(admin), timeout), file, text, dry_run=dry_run
+    )
+    emit(fmt, {"changes": changes}, "\n".join(changes) or "nothing to change")
 
 
-@app.command("request")
-def request(
+@app.command("csr")
+@app.command("request", hidden=True)
+def csr(
     names: Annotated[
         list[str],
-        typer.Argument(metavar="NAME", help="Addresses and host names that others use."),
+        typer.Argument(metavar="NAME...", help="Host names and IP addresses for the certificate."),
     ],
     key: Annotated[
         Path,
         typer.Option(
-            "--key", help="The node's private key; made if there is none.", dir_okay=False
+            "--key", help="Private key file. Generated if it does not exist.", dir_okay=False
         ),
     ],
     cluster: Annotated[
@@ -105,36 +110,38 @@ def request(
         typer.Option(
             "--cluster",
             help="Mark the certificate as a node of this cluster. Omit it for client certificates.",
-            show_default=False,
         ),
     ] = None,
-    form: FormatOption = Format.TEXT,
+    fmt: FormatOption = Format.TEXT,
 ) -> None:
-    """Print a request for this node's certificate (PKCS #10), for an authority to sign."""
+    """Print a certificate signing request (PKCS #10)."""
     from headrace._engine import request_certificate
     from headrace.settings.addresses import host
     from headrace.settings.edit import write_atomically
 
-    known = key.read_text(encoding="ascii") if key.exists() else None
+    existing_key = key.read_text(encoding="ascii") if key.exists() else None
     try:
         names = [host(name) for name in names]
-        text, made = request_certificate(names[0], names, cluster, known)
+        csr_pem, key_pem = request_certificate(names[0], names, cluster, existing_key)
     except ValueError as error:
         raise CliError(f"{error} ({', '.join(names)}; --key {key})", USAGE) from error
-    if known is None:
-        write_atomically(key, made, new_file_mode=0o640)
-    if cluster is None and form is Format.TEXT:
-        note("this request is not marked as a node's; add --cluster NAME for a node certificate")
-    emit(form, {"request": text, "key": str(key)}, text.rstrip())
+    if existing_key is None:
+        write_atomically(key, key_pem, new_file_mode=0o640)
+    if cluster is None and fmt is Format.TEXT:
+        note("this is not a request for a node certificate; add --cluster NAME to make it one")
+    emit(fmt, {"request": csr_pem, "key": str(key)}, csr_pem.rstrip())
 
 
 @app.command("check")
 def check(
-    admin: AdminOption = None, timeout: TimeoutOption = 5, form: FormatOption = Format.TEXT
+    admin: AdminOption = None, timeout: TimeoutOption = 5, fmt: FormatOption = Format.TEXT
 ) -> None:
-    """Show what a node leaves open to other machines, and what closes it. Exit status 3 if any."""
+    """Check a node for insecure settings.
+
+    Lists each finding with its fix, and exits with status 3 if there are any.
+    """
     report = AdminApi(admin_addresses(admin), timeout).get("/v1/security/report")
-    texts = list(dict.fromkeys(alert["description"] for alert in report["alerts"]))
-    emit(form, report, "\n".join(texts) if texts else "nothing is open to strangers")
-    if texts:
-        raise typer.Exit(REFUSED)
+    findings = list(dict.fromkeys(alert["description"] for alert in report["alerts"]))
+    emit(fmt, report, "\n".join(findings) if findings else "no security issues found")
+    if findings:
+        raise typer.Exit(REJECTED)

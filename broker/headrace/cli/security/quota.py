@@ -1,4 +1,4 @@
-"""`headrace quota`: how much users, client ids and addresses may use, through the admin API."""
+"""`headrace quota`: manage client quotas through the admin API."""
 
 from typing import Annotated, Any
 
@@ -6,70 +6,73 @@ import typer
 
 from headrace.cli.clients.admin import AdminApi, admin_addresses
 from headrace.cli.errors import USAGE, CliError
-from headrace.cli.options import AdminOption, Format, FormatOption, TimeoutOption
+from headrace.cli.options import AdminOption, Format, FormatOption, TimeoutOption, command_group
 from headrace.cli.output import emit, table
 from headrace.quota_syntax import format_entity, parse_entity, parse_limits
 
-app = typer.Typer(help="Set, list and delete quotas.", no_args_is_help=True, rich_markup_mode=None)
+app = command_group("Manage client quotas.")
 QUOTAS = "/v1/security/quotas"
-WhoArgument = Annotated[
+EntityArgument = Annotated[
     list[str],
     typer.Argument(
-        metavar="WHO...",
-        help="user:NAME, client:ID, both, or ip:ADDRESS. With * as the name: everybody without a "
-        "quota of their own.",
+        metavar="ENTITY...",
+        help="user:NAME, client:ID, both, or ip:ADDRESS. The name * selects the default quota.",
     ),
 ]
 
 
 @app.command("set")
 def set_quota(
-    words: Annotated[
+    arguments: Annotated[
         list[str],
         typer.Argument(
-            metavar="WHO... LIMIT=VALUE...",
-            help="WHO: user:NAME, client:ID, both, or ip:ADDRESS; * as the name is everybody "
-            "without a quota of their own. LIMIT: producer_byte_rate or consumer_byte_rate "
-            "(10MiB), request_percentage, controller_mutation_rate; for an address "
-            "connection_creation_rate. An empty VALUE takes the limit away.",
+            metavar="ENTITY... LIMIT=VALUE...",
+            help="ENTITY is user:NAME, client:ID, both, or ip:ADDRESS; the name * selects "
+            "the default quota. LIMIT is producer_byte_rate, consumer_byte_rate, "
+            "request_percentage, controller_mutation_rate or, for an address, "
+            "connection_creation_rate. Byte rates accept units, such as 10MiB. An empty "
+            "VALUE removes the limit.",
         ),
     ],
     admin: AdminOption = None,
     timeout: TimeoutOption = 30,
-    form: FormatOption = Format.TEXT,
+    fmt: FormatOption = Format.TEXT,
 ) -> None:
-    """Limit what somebody uses of each node, e.g. `quota set user:ann producer_byte_rate=10MiB`."""
-    entity = parse_entity([word for word in words if "=" not in word])
-    pairs = dict(word.split("=", 1) for word in words if "=" in word)
-    if not pairs:
-        raise CliError("write what is limited, e.g. producer_byte_rate=10MiB", USAGE)
+    """Set a quota, which each broker enforces separately.
+
+    Example: `headrace quota set user:ann producer_byte_rate=10MiB`
+    """
+    entity = parse_entity([argument for argument in arguments if "=" not in argument])
+    limits = dict(argument.split("=", 1) for argument in arguments if "=" in argument)
+    if not limits:
+        raise CliError("specify at least one limit, such as producer_byte_rate=10MiB", USAGE)
     api = AdminApi(admin_addresses(admin), timeout)
-    known = [quota for quota in api.get(QUOTAS) if entity == _entity(quota)]
-    merged = {**(known[0]["limits"] if known else {}), **parse_limits(pairs)}
+    existing = [quota for quota in api.get(QUOTAS) if entity == _entity(quota)]
+    merged = {**(existing[0]["limits"] if existing else {}), **parse_limits(limits)}
     quota = api.put(QUOTAS, {**entity, "limits": merged})
-    emit(form, quota, _table([quota]))
+    emit(fmt, quota, _table([quota]))
 
 
 @app.command("list")
 def list_quotas(
-    admin: AdminOption = None, timeout: TimeoutOption = 30, form: FormatOption = Format.TEXT
+    admin: AdminOption = None, timeout: TimeoutOption = 30, fmt: FormatOption = Format.TEXT
 ) -> None:
-    """List the quotas."""
+    """List quotas."""
     quotas = AdminApi(admin_addresses(admin), timeout).get(QUOTAS)
-    emit(form, quotas, _table(quotas) if quotas else "no quotas")
+    emit(fmt, quotas, _table(quotas) if quotas else "no quotas")
 
 
 @app.command("delete")
 def delete(
-    of: WhoArgument,
+    components: EntityArgument,
     admin: AdminOption = None,
     timeout: TimeoutOption = 30,
-    form: FormatOption = Format.TEXT,
+    fmt: FormatOption = Format.TEXT,
 ) -> None:
-    """Take all limits of somebody away."""
-    entity = parse_entity(of)
+    """Delete all quotas of an entity."""
+    entity = parse_entity(components)
     AdminApi(admin_addresses(admin), timeout).put(QUOTAS, {**entity, "limits": {}})
-    emit(form, entity, f"no quota for {format_entity(entity)}")
+    emit(fmt, entity, f"deleted the quotas of {format_entity(entity)}")
 
 
 def _entity(quota: dict[str, Any]) -> dict[str, str]:
@@ -83,4 +86,4 @@ def _table(quotas: list[dict[str, Any]]) -> str:
         for key, value in quota["limits"].items()
         if value is not None
     ]
-    return table(("WHO", "LIMIT", "VALUE"), rows) if rows else "no limits"
+    return table(("ENTITY", "LIMIT", "VALUE"), rows) if rows else "no limits"

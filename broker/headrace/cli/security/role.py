@@ -7,21 +7,17 @@ import typer
 
 from headrace.cli.clients.admin import AdminApi, admin_addresses
 from headrace.cli.errors import USAGE, CliError
-from headrace.cli.options import AdminOption, Format, FormatOption, TimeoutOption
+from headrace.cli.options import AdminOption, Format, FormatOption, TimeoutOption, command_group
 from headrace.cli.output import emit, table
-from headrace.cli.security.acl import KINDS, parted
+from headrace.cli.security.acl import PRINCIPAL_TYPES, split_principal
 
-app = typer.Typer(
-    help="Create, list and delete roles, and say who has them.",
-    no_args_is_help=True,
-    rich_markup_mode=None,
-)
+app = command_group("Manage roles and their members.")
 ROLES = "/v1/security/roles"
 
-NameArgument = Annotated[str, typer.Argument(metavar="ROLE", help="The role's name.")]
+NameArgument = Annotated[str, typer.Argument(metavar="ROLE", help="Role name.")]
 MembersArgument = Annotated[
     list[str],
-    typer.Argument(metavar="MEMBER…", help="Users by name, or group:NAME as tokens name groups."),
+    typer.Argument(metavar="MEMBER...", help="User names, or group:NAME for a token group."),
 ]
 
 
@@ -30,34 +26,40 @@ def create(
     name: NameArgument,
     admin: AdminOption = None,
     timeout: TimeoutOption = 30,
-    form: FormatOption = Format.TEXT,
+    fmt: FormatOption = Format.TEXT,
 ) -> None:
-    """Create a role. Rules for it: `headrace acl create role:ops all cluster`."""
+    """Create a role.
+
+    Grant it permissions with ACLs, for example: `headrace acl create role:ops all cluster`
+    """
     AdminApi(admin_addresses(admin), timeout).post(ROLES, {"role": name})
-    emit(form, {"role": name}, f"created {name}")
+    emit(fmt, {"role": name}, f"created {name}")
 
 
 @app.command("list")
 def list_roles(
     member: Annotated[
-        str | None, typer.Option("--member", "-m", help="Only the roles of this user or group.")
+        str | None, typer.Option("--member", "-m", help="Filter by user or group:NAME.")
     ] = None,
     admin: AdminOption = None,
     timeout: TimeoutOption = 30,
-    form: FormatOption = Format.TEXT,
+    fmt: FormatOption = Format.TEXT,
 ) -> None:
-    """List the roles and who has them."""
+    """List roles and their members."""
     api = AdminApi(admin_addresses(admin), timeout)
-    wanted = member_of(member) if member else None
+    principal = parse_member(member) if member else None
     query = (
-        {"principal": wanted["name"], "principal_type": wanted["principal_type"]} if wanted else {}
+        {"principal": principal["name"], "principal_type": principal["principal_type"]}
+        if principal
+        else {}
     )
     names = [role["name"] for role in api.get(ROLES, **query)["roles"]]
-    roles = [api.get(path_of(name)) for name in names]
+    roles = [api.get(role_path(name)) for name in names]
     rows = [
-        (role["name"], " ".join(text_of_member(one) for one in role["members"])) for role in roles
+        (role["name"], " ".join(format_member(member) for member in role["members"]))
+        for role in roles
     ]
-    emit(form, roles, table(("ROLE", "MEMBERS"), rows) if rows else "no roles")
+    emit(fmt, roles, table(("ROLE", "MEMBERS"), rows) if rows else "no roles")
 
 
 @app.command("assign")
@@ -66,10 +68,10 @@ def assign(
     members: MembersArgument,
     admin: AdminOption = None,
     timeout: TimeoutOption = 30,
-    form: FormatOption = Format.TEXT,
+    fmt: FormatOption = Format.TEXT,
 ) -> None:
-    """Give users or groups a role."""
-    _change(AdminApi(admin_addresses(admin), timeout), name, form, add=members)
+    """Assign a role to users or groups."""
+    _update_members(AdminApi(admin_addresses(admin), timeout), name, fmt, add=members)
 
 
 @app.command("unassign")
@@ -78,10 +80,10 @@ def unassign(
     members: MembersArgument,
     admin: AdminOption = None,
     timeout: TimeoutOption = 30,
-    form: FormatOption = Format.TEXT,
+    fmt: FormatOption = Format.TEXT,
 ) -> None:
-    """Take a role from users or groups."""
-    _change(AdminApi(admin_addresses(admin), timeout), name, form, remove=members)
+    """Remove users or groups from a role."""
+    _update_members(AdminApi(admin_addresses(admin), timeout), name, fmt, remove=members)
 
 
 @app.command("delete")
@@ -89,45 +91,43 @@ def delete(
     name: NameArgument,
     admin: AdminOption = None,
     timeout: TimeoutOption = 30,
-    form: FormatOption = Format.TEXT,
+    fmt: FormatOption = Format.TEXT,
 ) -> None:
-    """Delete a role, and all rules for it."""
-    AdminApi(admin_addresses(admin), timeout).delete(path_of(name))
-    emit(form, {"deleted": name}, f"deleted {name}, and its rules")
+    """Delete a role and its ACLs."""
+    AdminApi(admin_addresses(admin), timeout).delete(role_path(name))
+    emit(fmt, {"deleted": name}, f"deleted {name} and its ACLs")
 
 
-def path_of(name: str) -> str:
-    """Where the admin API has a role."""
+def role_path(name: str) -> str:
     return f"{ROLES}/{quote(name, safe='')}"
 
 
-def member_of(text: str) -> dict[str, str]:
-    """`ann` or `group:sales` as the admin API has it. Raises CliError."""
-    kind, name = parted(text)
-    if kind not in (KINDS["user"], KINDS["group"]) or not name:
-        raise CliError(f"{text}: a role's member is a user or group:NAME", USAGE)
+def parse_member(text: str) -> dict[str, str]:
+    """Convert `ann` or `group:sales` to the admin API format, or raise CliError."""
+    kind, name = split_principal(text)
+    if kind not in (PRINCIPAL_TYPES["user"], PRINCIPAL_TYPES["group"]) or not name:
+        raise CliError(f"invalid role member {text}: expected a user name or group:NAME", USAGE)
     return {"name": name, "principal_type": kind}
 
 
-def text_of_member(member: dict[str, Any]) -> str:
-    """A member as commands take it."""
+def format_member(member: dict[str, Any]) -> str:
     prefix = "" if member["principal_type"] == "User" else "group:"
     return f"{prefix}{member['name']}"
 
 
-def _change(
+def _update_members(
     api: AdminApi,
     name: str,
-    form: Format,
+    fmt: Format,
     *,
     add: list[str] | None = None,
     remove: list[str] | None = None,
 ) -> None:
     body = {
-        "add": [member_of(one) for one in add or []],
-        "remove": [member_of(one) for one in remove or []],
+        "add": [parse_member(member) for member in add or []],
+        "remove": [parse_member(member) for member in remove or []],
     }
-    done = api.post(f"{path_of(name)}/members", body)
-    said = [f"{text_of_member(one)} has {name}" for one in done["added"]]
-    said += [f"{text_of_member(one)} no longer has {name}" for one in done["removed"]]
-    emit(form, done, "\n".join(said) or "nothing to change")
+    response = api.post(f"{role_path(name)}/members", body)
+    lines = [f"added {format_member(member)} to role {name}" for member in response["added"]]
+    lines += [f"removed {format_member(member)} from role {name}" for member in response["removed"]]
+    emit(fmt, response, "\n".join(lines) or "nothing to change")

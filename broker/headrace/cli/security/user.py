@@ -1,4 +1,4 @@
-"""`headrace user`: who may log in, through the admin API."""
+"""`headrace user`: manage SASL users through the admin API."""
 
 import secrets
 import sys
@@ -10,28 +10,23 @@ import typer
 
 from headrace.cli.clients.admin import AdminApi, admin_addresses
 from headrace.cli.errors import USAGE, CliError
-from headrace.cli.options import AdminOption, Format, FormatOption, TimeoutOption
+from headrace.cli.options import AdminOption, Format, FormatOption, TimeoutOption, command_group
 from headrace.cli.output import emit, table
 
-app = typer.Typer(
-    help="Create, list and delete the users that log in.",
-    no_args_is_help=True,
-    rich_markup_mode=None,
-)
+app = command_group("Manage SASL users.")
 USERS = "/v1/security/users"
-# 24 bytes: as hard to guess as the keys that are derived from it.
-MADE_BYTES = 24
+# Enough entropy that guessing a generated password is infeasible.
+PASSWORD_BYTES = 24
 
-NameArgument = Annotated[str, typer.Argument(metavar="NAME", help="The user's name.")]
+NameArgument = Annotated[str, typer.Argument(metavar="NAME", help="User name.")]
 PasswordOption = Annotated[
     Path | None,
     typer.Option(
         "--password-file",
-        help="File with the password in its first line; -: standard input. Without it, a password "
-        "is made and shown this once.",
+        help="File whose first line is the password, or - for standard input. If omitted, a "
+        "password is generated and shown once.",
         allow_dash=True,
         dir_okay=False,
-        show_default=False,
     ),
 ]
 
@@ -42,13 +37,13 @@ def create(
     file: PasswordOption = None,
     admin: AdminOption = None,
     timeout: TimeoutOption = 30,
-    form: FormatOption = Format.TEXT,
+    fmt: FormatOption = Format.TEXT,
 ) -> None:
-    """Create a user. Access rules call it User:NAME."""
-    password = password_from(file)
+    """Create a user, with the principal User:NAME."""
+    password = read_or_generate_password(file)
     api = AdminApi(admin_addresses(admin), timeout)
     api.post(USERS, {"username": name, "password": password})
-    _tell(form, f"created {name}", name, None if file else password)
+    _report(fmt, f"created {name}", name, None if file else password)
 
 
 @app.command("password")
@@ -57,23 +52,30 @@ def password(
     file: PasswordOption = None,
     admin: AdminOption = None,
     timeout: TimeoutOption = 30,
-    form: FormatOption = Format.TEXT,
+    fmt: FormatOption = Format.TEXT,
 ) -> None:
-    """Give a user another password. Its open connections stay open."""
-    new = password_from(file)
+    """Change a user's password.
+
+    Existing connections stay open.
+    """
+    new_password = read_or_generate_password(file)
     api = AdminApi(admin_addresses(admin), timeout)
-    done = api.put(f"{USERS}/{quote(name, safe='')}", {"password": new})
-    text = f"{name} has another password" if done["changed"] else f"{name} has that password"
-    _tell(form, text, name, None if file else new)
+    response = api.put(f"{USERS}/{quote(name, safe='')}", {"password": new_password})
+    text = (
+        f"changed the password of {name}"
+        if response["changed"]
+        else f"the password of {name} is unchanged"
+    )
+    _report(fmt, text, name, None if file else new_password)
 
 
 @app.command("list")
 def list_users(
-    admin: AdminOption = None, timeout: TimeoutOption = 30, form: FormatOption = Format.TEXT
+    admin: AdminOption = None, timeout: TimeoutOption = 30, fmt: FormatOption = Format.TEXT
 ) -> None:
-    """List the users."""
+    """List users."""
     names = AdminApi(admin_addresses(admin), timeout).get(USERS)
-    emit(form, names, table(("USER",), [(name,) for name in names]) if names else "no users")
+    emit(fmt, names, table(("USER",), [(name,) for name in names]) if names else "no users")
 
 
 @app.command("delete")
@@ -81,30 +83,33 @@ def delete(
     name: NameArgument,
     admin: AdminOption = None,
     timeout: TimeoutOption = 30,
-    form: FormatOption = Format.TEXT,
+    fmt: FormatOption = Format.TEXT,
 ) -> None:
-    """Delete a user. Its open connections end with their next request; its rules stay."""
+    """Delete a user.
+
+    The user's connections are closed on their next request. The user's ACLs are kept.
+    """
     AdminApi(admin_addresses(admin), timeout).delete(f"{USERS}/{quote(name, safe='')}")
-    emit(form, {"deleted": name}, f"deleted {name}")
+    emit(fmt, {"deleted": name}, f"deleted {name}")
 
 
-def password_from(file: Path | None) -> str:
-    """The first line of the file, or a new password. Raises CliError."""
+def read_or_generate_password(file: Path | None) -> str:
+    """Return the first line of `file`, or a generated password if `file` is None."""
     if file is None:
-        return secrets.token_urlsafe(MADE_BYTES)
+        return secrets.token_urlsafe(PASSWORD_BYTES)
     if str(file) == "-":
         text = sys.stdin.readline()
     else:
         try:
             text = file.read_text(encoding="utf-8-sig")
         except UnicodeDecodeError as error:
-            raise CliError(f"{file}: not in UTF-8", USAGE) from error
-    first = text.splitlines()[0] if text else ""
-    if not first:
+            raise CliError(f"{file}: not valid UTF-8", USAGE) from error
+    first_line = text.splitlines()[0] if text else ""
+    if not first_line:
         raise CliError(f"{file}: the first line is empty; it must be the password", USAGE)
-    return first
+    return first_line
 
 
-def _tell(form: Format, done: str, name: str, shown: str | None) -> None:
-    text = f"{done}; its password, shown only now: {shown}" if shown else done
-    emit(form, {"user": name, "password": shown}, text)
+def _report(fmt: Format, summary: str, name: str, generated: str | None) -> None:
+    text = f"{summary}; password (shown only once): {generated}" if generated else summary
+    emit(fmt, {"user": name, "password": generated}, text)

@@ -1,4 +1,4 @@
-"""`headrace topic consume`: records on standard output."""
+"""`headrace topic consume`: print records to standard output."""
 
 import sys
 import time
@@ -7,61 +7,56 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
-from headrace.cli.clients.kafka import Session, text_of
-from headrace.cli.errors import FAILED, REFUSED, USAGE, CliError
-from headrace.cli.options import BrokersOption, Format, FormatOption, TimeoutOption
+from headrace.cli.clients.kafka import Session, bytes_to_json
+from headrace.cli.errors import FAILED, REJECTED, USAGE, CliError
+from headrace.cli.options import BrokersOption, Format, FormatOption, RegistryOption, TimeoutOption
 from headrace.cli.output import note
-from headrace.cli.registry.commands import RegistryOption
 from headrace.codec import exactjson, wire
 
 if TYPE_CHECKING:
     from headrace.cli.topic.schema_codec import Codec
 
-POLL_SECONDS = 0.2
+POLL_INTERVAL_S = 0.2
 
 OffsetOption = Annotated[
     str,
     typer.Option(
         "--offset",
         "-o",
-        help="start, end, an offset, or -N for the last N of each partition. With --group: where a "
-        "group without offsets begins, start or end.",
+        metavar="start|end|N|-N",
+        help="Where to start in each partition: N is an offset and -N means the last N "
+        "records. With --group, only start and end are allowed, and committed offsets "
+        "take precedence.",
     ),
 ]
 CountOption = Annotated[
     int | None,
-    typer.Option("--num", "-n", min=1, help="Stop after so many records.", show_default=False),
+    typer.Option("--num", "-n", min=1, help="Stop after this many records."),
 ]
 GroupOption = Annotated[
     str | None,
-    typer.Option("--group", "-g", help="Join this consumer group and commit.", show_default=False),
+    typer.Option("--group", "-g", help="Join this consumer group and commit offsets."),
 ]
 PartitionsOption = Annotated[
     list[int] | None,
-    typer.Option(
-        "--partition",
-        "-p",
-        min=0,
-        help="Only this partition. May be given several times.",
-        show_default=False,
-    ),
+    typer.Option("--partition", "-p", min=0, help="Consume only this partition. Can be repeated."),
 ]
 UntilEndOption = Annotated[
     bool,
-    typer.Option("--until-end", "-e", help="Stop at the end that the topics had at the start."),
+    typer.Option("--until-end", "-e", help="Stop at the end offsets seen when the command starts."),
 ]
 
 DecodeOption = Annotated[
     bool,
     typer.Option(
         "--decode",
-        help="Print keys and values that were written by a schema of the registry as JSON.",
+        help="Decode keys and values with their registry schemas and print them as JSON.",
     ),
 ]
 
 
 def consume(
-    topics: Annotated[list[str], typer.Argument(metavar="TOPIC…", help="Topic names.")],
+    topics: Annotated[list[str], typer.Argument(metavar="TOPIC...", help="Topic names.")],
     offset: OffsetOption = "start",
     count: CountOption = None,
     group: GroupOption = None,
@@ -71,16 +66,17 @@ def consume(
     registry: RegistryOption = None,
     brokers: BrokersOption = None,
     timeout: TimeoutOption = 10,
-    form: FormatOption = Format.TEXT,
+    fmt: FormatOption = Format.TEXT,
 ) -> None:
-    """Print records as `KEY<TAB>VALUE`, or as one JSON object a line.
+    """Consume records and print them.
 
-    Without --num and --until-end it goes on until Ctrl-C. Keys and values that are not UTF-8 are
-    printed as they are in text, and as {"base64": …} in JSON.
+    Each record is printed as `KEY<TAB>VALUE`, or as one JSON object per line. Without --num or
+    --until-end, the command runs until Ctrl-C. Data that is not valid UTF-8 is printed unchanged in
+    text output and as `{"base64": ...}` in JSON.
     """
     if group is not None and (partitions or until_end or offset not in {"start", "end"}):
         raise CliError(
-            "--group goes with --offset start or end only, without --partition and --until-end",
+            "--group cannot be combined with --partition, --until-end or a numeric --offset",
             USAGE,
         )
     from_end = group is not None and offset == "end"
@@ -93,60 +89,60 @@ def consume(
     }
     session = Session(brokers, timeout)
     consumer = session.call(lambda: session.consumer(**conf))
-    reading = _Reading(session, consumer, form, count)
+    printer = _RecordPrinter(session, consumer, fmt, count)
     if decode:
         from headrace.cli.topic.schema_codec import Codec
 
-        reading.codec = Codec(registry, timeout)
+        printer.codec = Codec(registry, timeout)
     try:
         if group is not None:
             session.call(lambda: consumer.subscribe(topics))
-            reading.read_group()
+            printer.read_group()
         else:
-            ends = _assign(session, consumer, topics, partitions or [], offset)
-            reading.read(ends if until_end else None)
+            end_offsets = _assign(session, consumer, topics, partitions or [], offset)
+            printer.read(end_offsets if until_end else None)
     finally:
         consumer.close()
 
 
 def _assign(
-    session: Session, consumer: Any, topics: list[str], only: list[int], offset: str
+    session: Session, consumer: Any, topics: list[str], partitions: list[int], offset: str
 ) -> dict[tuple[str, int], int]:
-    """Places the consumer. Returns where each partition ends that has records to read."""
+    """Assign partitions. Return the end offsets of those that have records to read."""
     from confluent_kafka import TopicPartition
 
-    start_at: list[TopicPartition] = []
-    ends: dict[tuple[str, int], int] = {}
+    assignment: list[TopicPartition] = []
+    end_offsets: dict[tuple[str, int], int] = {}
     past_end: list[str] = []
     deadline = time.monotonic() + session.timeout_s
     for topic in topics:
         metadata = session.call(partial(consumer.list_topics, topic, timeout=session.timeout_s))
-        found = metadata.topics[topic]
-        if found.error is not None:
-            session.fail(found.error, topic)
-        missing = [number for number in only if number not in found.partitions]
+        description = metadata.topics[topic]
+        if description.error is not None:
+            session.fail(description.error, topic)
+        missing = [number for number in partitions if number not in description.partitions]
         if missing:
-            raise CliError(f"{topic} has no partition {missing[0]}", REFUSED)
-        for number in only or sorted(found.partitions):
-            left_s = max(0.1, deadline - time.monotonic())
-            place = TopicPartition(topic, number)
+            raise CliError(f"{topic} has no partition {missing[0]}", REJECTED)
+        for number in partitions or sorted(description.partitions):
+            remaining_s = max(0.1, deadline - time.monotonic())
+            partition = TopicPartition(topic, number)
             low, high = session.call(
-                partial(consumer.get_watermark_offsets, place, timeout=left_s), topic
+                partial(consumer.get_watermark_offsets, partition, timeout=remaining_s), topic
             )
-            first = _first_offset(offset, low, high)
+            start = _start_offset(offset, low, high)
             if offset.isdecimal() and int(offset) > high:
                 past_end.append(f"{topic}/{number}")
-            start_at.append(TopicPartition(topic, number, first))
-            if first < high:
-                ends[topic, number] = high
+            assignment.append(TopicPartition(topic, number, start))
+            if start < high:
+                end_offsets[topic, number] = high
     if past_end:
-        note(f"offset {offset} is past the end of {', '.join(past_end)}: read from the end on")
-    session.call(lambda: consumer.assign(start_at))
-    return ends
+        note(f"offset {offset} is past the end of {', '.join(past_end)}; starting at the end")
+    session.call(lambda: consumer.assign(assignment))
+    return end_offsets
 
 
-def _first_offset(offset: str, low: int, high: int) -> int:
-    """The offset that `--offset` means for a partition that holds `low` to `high`."""
+def _start_offset(offset: str, low: int, high: int) -> int:
+    """Resolve `--offset` against a partition's low and high watermarks."""
     if offset == "start":
         return low
     if offset == "end":
@@ -154,27 +150,27 @@ def _first_offset(offset: str, low: int, high: int) -> int:
     try:
         number = int(offset)
     except ValueError as error:
-        raise CliError(f"--offset {offset}: write start, end, N or -N", USAGE) from error
+        raise CliError(f"--offset {offset}: expected start, end, N or -N", USAGE) from error
     return max(low, high + number) if number < 0 else min(max(low, number), high)
 
 
-class _Reading:
-    """Reads from a placed consumer and prints."""
+class _RecordPrinter:
+    """Polls a consumer and prints its records."""
 
-    def __init__(self, session: Session, consumer: Any, form: Format, count: int | None) -> None:
+    def __init__(self, session: Session, consumer: Any, fmt: Format, count: int | None) -> None:
         self.session = session
         self.consumer = consumer
-        self.form = form
+        self.fmt = fmt
         self.count = count
-        self.seen = 0
+        self.printed = 0
         self.codec: Codec | None = None
 
-    def _wants_more(self) -> bool:
-        return self.count is None or self.seen < self.count
+    def _below_limit(self) -> bool:
+        return self.count is None or self.printed < self.count
 
-    def _next(self) -> Any:
-        """The next record; None when none came within POLL_SECONDS. Raises CliError."""
-        message = self.consumer.poll(POLL_SECONDS)
+    def _poll(self) -> Any:
+        """Return the next record, or None after a poll timeout or a retriable error."""
+        message = self.consumer.poll(POLL_INTERVAL_S)
         if message is None or message.error() is None:
             return message
         if not message.error().retriable():
@@ -182,65 +178,68 @@ class _Reading:
         return None
 
     def read_group(self) -> None:
-        """Prints what the group is given until `count`, then commits what was printed."""
+        """Print up to `count` records as a group member, then commit their offsets."""
         try:
-            while self._wants_more():
-                message = self._next()
+            while self._below_limit():
+                message = self._poll()
                 if message is not None:
                     self._print(message)
         finally:
             sys.stdout.flush()
-            if self.seen:
+            if self.printed:
                 commit = partial(self.consumer.commit, asynchronous=False)
                 self.session.call(commit, "commit")
 
-    def read(self, ends: dict[tuple[str, int], int] | None) -> None:
-        """Prints records until `count` or, with `ends`, until each partition is at its end."""
+    def read(self, end_offsets: dict[tuple[str, int], int] | None) -> None:
+        """Print up to `count` records, stopping at `end_offsets` if given."""
         last_progress = time.monotonic()
-        while self._wants_more() and (ends is None or ends):
-            message = self._next()
+        while self._below_limit() and (end_offsets is None or end_offsets):
+            message = self._poll()
             if message is not None:
                 last_progress = time.monotonic()
-                self._print_before(message, ends)
+                self._print_if_in_range(message, end_offsets)
                 continue
-            if ends is None:
+            if end_offsets is None:
                 continue
-            self._drop_finished(ends)
-            if ends and time.monotonic() - last_progress > self.session.timeout_s:
-                left = ", ".join(f"{topic}/{number}" for topic, number in ends)
+            self._drop_finished(end_offsets)
+            if end_offsets and time.monotonic() - last_progress > self.session.timeout_s:
+                unfinished = ", ".join(f"{topic}/{number}" for topic, number in end_offsets)
                 raise CliError(
-                    f"nothing came for {self.session.timeout_s:g} s, and {left} is not at its end",
+                    f"no records for {self.session.timeout_s:g} s before reaching the end of "
+                    f"{unfinished}",
                     FAILED,
                 )
 
-    def _print_before(self, message: Any, ends: dict[tuple[str, int], int] | None) -> None:
-        """Prints a record unless it came after the end that was seen at the start."""
-        if ends is None:
+    def _print_if_in_range(
+        self, message: Any, end_offsets: dict[tuple[str, int], int] | None
+    ) -> None:
+        """Print a record unless its partition has already reached its end offset."""
+        if end_offsets is None:
             self._print(message)
             return
         key = (message.topic(), message.partition())
-        if key not in ends:
+        if key not in end_offsets:
             return
         self._print(message)
-        if message.offset() + 1 >= ends[key]:
-            del ends[key]
+        if message.offset() + 1 >= end_offsets[key]:
+            del end_offsets[key]
 
-    def _drop_finished(self, ends: dict[tuple[str, int], int]) -> None:
-        """Forgets partitions read to their end: the last offsets may hold nothing to show."""
+    def _drop_finished(self, end_offsets: dict[tuple[str, int], int]) -> None:
+        """Drop partitions whose position is at the end. Trailing offsets may have no records."""
         from confluent_kafka import TopicPartition
 
-        for place in self.consumer.position([TopicPartition(*key) for key in ends]):
-            if place.offset >= ends[place.topic, place.partition]:
-                del ends[place.topic, place.partition]
+        for partition in self.consumer.position([TopicPartition(*key) for key in end_offsets]):
+            if partition.offset >= end_offsets[partition.topic, partition.partition]:
+                del end_offsets[partition.topic, partition.partition]
 
     def _print(self, message: Any) -> None:
-        self.seen += 1
+        self.printed += 1
         key, value = message.key(), message.value()
         if self.codec is not None:
             topic, headers = message.topic(), dict(message.headers() or ())
             key = self.codec.decoded(key, headers.get(wire.HEADERS["key"]), f"{topic}-key")
             value = self.codec.decoded(value, headers.get(wire.HEADERS["value"]), f"{topic}-value")
-        if self.form is Format.JSON:
+        if self.fmt is Format.JSON:
             print(exactjson.dumps(_as_json(message, key, value), exactjson.SPACED), flush=True)
             return
         out = sys.stdout.buffer
@@ -251,24 +250,24 @@ class _Reading:
 
 
 def _as_text(value: Any) -> bytes:
-    """Bytes as they are; what a schema has made readable as JSON."""
+    """Return raw bytes unchanged and decoded values as JSON."""
     if value is None or isinstance(value, bytes):
         return value or b""
     return exactjson.dumps(value.value, exactjson.SPACED).encode()
 
 
-def _shown(value: Any) -> Any:
-    return text_of(value) if value is None or isinstance(value, bytes) else value.value
+def _json_value(value: Any) -> Any:
+    return bytes_to_json(value) if value is None or isinstance(value, bytes) else value.value
 
 
 def _as_json(message: Any, key: Any, value: Any) -> dict[str, Any]:
-    kind, timestamp_ms = message.timestamp()
+    timestamp_type, timestamp_ms = message.timestamp()
     return {
         "topic": message.topic(),
         "partition": message.partition(),
         "offset": message.offset(),
-        "timestamp_ms": timestamp_ms if kind else None,
-        "key": _shown(key),
-        "value": _shown(value),
-        "headers": [{"key": k, "value": text_of(v)} for k, v in message.headers() or []],
+        "timestamp_ms": timestamp_ms if timestamp_type else None,
+        "key": _json_value(key),
+        "value": _json_value(value),
+        "headers": [{"key": k, "value": bytes_to_json(v)} for k, v in message.headers() or []],
     }

@@ -1,7 +1,7 @@
-"""Records by schemas of the registry: JSON into what other clients read, and back.
+"""Convert between JSON and the schema registry wire format.
 
-Byte 0, the schema's id in four bytes, then the data; or the data alone, with byte 1 and the
-schema's guid in a header. Protobuf has the message's place in its file before the data.
+The payload is preceded by magic byte 0 and a four-byte schema ID. Alternatively, a record header
+holds magic byte 1 and the schema GUID. Protobuf also has message indexes before the payload.
 """
 
 import contextlib
@@ -12,8 +12,8 @@ from typing import Any
 from urllib.parse import quote
 from uuid import UUID
 
-from headrace.cli.errors import REFUSED, CliError
-from headrace.cli.registry.commands import api
+from headrace.cli.errors import REJECTED, CliError
+from headrace.cli.registry.commands import registry_client
 from headrace.codec import wire
 from headrace.codec.serde import Schema, Style
 from headrace.registry import names
@@ -21,17 +21,17 @@ from headrace.registry.formats import AVRO, Referenced, Source
 
 
 @dataclass(frozen=True)
-class Readable:
-    """A value that was decoded."""
+class DecodedValue:
+    """Distinguishes a decoded value from raw bytes or a null."""
 
     value: Any
 
 
 class Codec:
-    """Writes and reads data by the registry's schemas."""
+    """Serializes and deserializes record data with schemas fetched from the registry."""
 
     def __init__(self, registry: str | None, timeout: float) -> None:
-        self._api = api(registry, timeout)
+        self._api = registry_client(registry, timeout)
         self._find = lru_cache(maxsize=1024)(self._find_uncached)
 
     def _fetch(self, path: str, **query: Any) -> Schema:
@@ -80,30 +80,32 @@ class Codec:
         try:
             if isinstance(identifier, UUID):
                 return self._fetch(f"/schemas/guids/{identifier}")
-            path, holders = f"/schemas/ids/{identifier}", [subject]
+            path, subjects = f"/schemas/ids/{identifier}", [subject]
             with contextlib.suppress(CliError):
-                holders = self._api.get(f"{path}/subjects", subject=subject, deleted=True)
+                subjects = self._api.get(f"{path}/subjects", subject=subject, deleted=True)
             # In a context without the topic's subject, the same ID is an unrelated schema.
-            return self._fetch(path, subject=holders[0]) if holders else self._fetch(path)
+            return self._fetch(path, subject=subjects[0]) if subjects else self._fetch(path)
         except CliError as error:
-            if error.status != REFUSED:
+            if error.exit_status != REJECTED:
                 raise
             return None
 
-    def encoder(self, wanted: str) -> Callable[[bytes], bytes]:
-        """Return the serializer for a schema ID or a subject's latest schema. Raise CliError."""
-        if wanted.isdecimal():
-            return Schema(int(wanted), self._fetch(f"/schemas/ids/{wanted}").source).encode
-        return self._fetch(f"/subjects/{quote(wanted, safe='')}/versions/latest").encode
+    def encoder(self, subject_or_id: str) -> Callable[[bytes], bytes]:
+        """Return the serializer for a schema ID or a subject's latest schema."""
+        if subject_or_id.isdecimal():
+            return Schema(
+                int(subject_or_id), self._fetch(f"/schemas/ids/{subject_or_id}").source
+            ).encode
+        return self._fetch(f"/subjects/{quote(subject_or_id, safe='')}/versions/latest").encode
 
     def decoded(self, data: bytes | None, header: bytes | None, subject: str) -> Any:
-        """What the data says, or the data itself where it names no schema."""
+        """Return a DecodedValue, or `data` unchanged if no registered schema can decode it."""
         if data is None or (framing := wire.framing(data, header)) is None:
             return data
         if (schema := self._find(framing.schema, subject)) is None:
             return data
         try:
-            return Readable(schema.decode(framing.payload(data), Style.CLI))
+            return DecodedValue(schema.decode(framing.payload(data), Style.CLI))
         except ValueError:
             # Other binary data can start with a zero byte too.
             return data

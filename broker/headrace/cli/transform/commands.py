@@ -1,4 +1,4 @@
-"""`headrace transform`: functions on records, run by the cluster."""
+"""`headrace transform`: manage data transforms."""
 
 import json
 import re
@@ -10,351 +10,369 @@ from typing import Annotated, Any
 import typer
 
 from headrace.cli.clients.admin import AdminApi, admin_addresses
-from headrace.cli.errors import FAILED, REFUSED, USAGE, CliError
-from headrace.cli.options import AdminOption, BrokersOption, Format, FormatOption, TimeoutOption
+from headrace.cli.errors import FAILED, REJECTED, USAGE, CliError
+from headrace.cli.options import (
+    AdminOption,
+    BrokersOption,
+    Format,
+    FormatOption,
+    TimeoutOption,
+    command_group,
+)
 from headrace.cli.output import emit, note, table
 from headrace.cli.transform.project import (
     FUNCTION,
-    SAMPLES,
-    SETTINGS,
-    SOURCE,
-    TEST,
+    SAMPLE_RECORDS,
+    SETTINGS_FILE,
+    SOURCE_FILE,
+    TEST_TEMPLATE,
     code_of,
+    environment_entries,
     read_settings,
     settings_text,
-    variables,
 )
 from headrace.transforms.logs import LOGS, WARNING
 from headrace.transforms.status import STATES
 from headrace.words import plural
 
-app = typer.Typer(
-    help="Mask, filter and route records inside the cluster: write, test and deploy functions.",
-    no_args_is_help=True,
-    rich_markup_mode=None,
-)
+app = command_group("Develop, deploy and manage data transforms.")
 TRANSFORMS = "/v1/transform"
 POLL_INTERVAL_S = 0.3
 
-NameArgument = Annotated[str, typer.Argument(metavar="NAME", help="The transform's name.")]
-WhereArgument = Annotated[
+NameArgument = Annotated[str, typer.Argument(metavar="NAME", help="Transform name.")]
+PathArgument = Annotated[
     Path,
     typer.Argument(
         metavar="[PATH]",
-        help=f"The folder of the transform, a Python file, or a WebAssembly module. Settings come "
-        f"from {SETTINGS} beside it.",
-        show_default="this folder",
+        help="Project directory, Python file or WebAssembly module. Settings are read from "
+        f"{SETTINGS_FILE} in the same directory.",
+        show_default="the current directory",
     ),
 ]
 
 
 @app.command("init")
 def init(
-    name: Annotated[str, typer.Argument(metavar="NAME", help="The transform's name.")],
-    source: Annotated[
-        str, typer.Option("--input-topic", "-i", help="The topic that it reads.")
+    name: NameArgument,
+    input_topic: Annotated[
+        str, typer.Option("--input-topic", "-i", help="Topic to read from.")
     ] = "orders",
-    target: Annotated[
-        str, typer.Option("--output-topic", "-o", help="The topic that it writes.")
+    output_topic: Annotated[
+        str, typer.Option("--output-topic", "-o", help="Topic to write to.")
     ] = "orders-clean",
-    form: FormatOption = Format.TEXT,
+    fmt: FormatOption = Format.TEXT,
 ) -> None:
-    """Begin a transform: a folder with a function, its settings, sample records and a test."""
+    """Create a transform project.
+
+    The new directory contains an example function, its settings, sample records and a test.
+    """
     if not re.fullmatch(r"[A-Za-z0-9._-]{1,128}", name) or set(name) == {"."}:
-        raise CliError(f"{name}: a name has letters, digits, '.', '_' and '-'", USAGE)
-    folder = Path(name)
+        raise CliError(f"invalid name {name}: use only letters, digits, '.', '_' and '-'", USAGE)
+    directory = Path(name)
     try:
-        folder.mkdir()
+        directory.mkdir()
     except FileExistsError as error:
-        raise CliError(f"{folder} exists already", USAGE) from error
+        raise CliError(f"{directory} already exists", USAGE) from error
     files = {
-        SOURCE: FUNCTION,
-        SETTINGS: settings_text(name, source, target),
-        "samples.jsonl": SAMPLES,
-        "test_transform.py": TEST,
+        SOURCE_FILE: FUNCTION,
+        SETTINGS_FILE: settings_text(name, input_topic, output_topic),
+        "samples.jsonl": SAMPLE_RECORDS,
+        "test_transform.py": TEST_TEMPLATE,
     }
     for file, text in files.items():
-        (folder / file).write_text(text, encoding="utf-8")
-    count = len(SAMPLES.splitlines())
-    steps = f"cd {name}\nheadrace transform test     # {count} samples, before and after\n"
+        (directory / file).write_text(text, encoding="utf-8")
+    count = len(SAMPLE_RECORDS.splitlines())
+    steps = f"cd {name}\nheadrace transform test     # run the {count} sample records\n"
     steps += "headrace transform deploy"
-    emit(form, {"folder": name, "files": sorted(files)}, f"made {name}/\n\n{steps}")
+    emit(fmt, {"folder": name, "files": sorted(files)}, f"created {name}/\n\n{steps}")
 
 
-def _settings(where: Path) -> dict[str, Any]:
-    """What stands beside the code; nothing where nothing stands."""
-    file = (where if where.is_dir() else where.parent) / SETTINGS
+def _project_settings(path: Path) -> dict[str, Any]:
+    """Read the project's transform.yaml, or return no settings if it does not exist."""
+    file = (path if path.is_dir() else path.parent) / SETTINGS_FILE
     return read_settings(file) if file.exists() else {}
 
 
 @app.command("test")
-def try_records(
-    where: WhereArgument = Path(),
+def run_locally(
+    path: PathArgument = Path(),
     samples: Annotated[
         Path | None,
         typer.Option(
             "--samples",
             "-s",
-            help="Records, one a line: a value, or an object with key, value and headers. "
-            "- is standard input.",
+            help="Sample file, or - for standard input. Each line is a value, or a JSON "
+            "object with key, value and headers.",
             show_default="samples.jsonl",
         ),
     ] = None,
     topic: Annotated[
         str | None,
-        typer.Option(
-            "--topic", "-t", help="Real records of this topic instead.", show_default=False
-        ),
+        typer.Option("--topic", "-t", help="Use the latest records of this topic as samples."),
     ] = None,
     last: Annotated[
-        int, typer.Option("--last", "-n", min=1, max=100_000, help="How many of them.")
+        int,
+        typer.Option(
+            "--last", "-n", min=1, max=100_000, help="Number of records to read from --topic."
+        ),
     ] = 100,
     brokers: BrokersOption = None,
     timeout: TimeoutOption = 10,
-    form: FormatOption = Format.TEXT,
+    fmt: FormatOption = Format.TEXT,
 ) -> None:
-    """Run records through the code and print them before and after. Nothing is written anywhere.
+    """Run a transform locally on sample records.
 
-    Exit status 1 if a record fails.
+    Prints each input and its output without producing anything. Exits with status 1 if a record
+    fails.
     """
-    from headrace.cli.transform.local_run import in_words, last_records, read_samples, run
+    from headrace.cli.transform.local_run import format_outcomes, last_records, read_samples, run
 
-    settings, code = _settings(where), code_of(where)
+    settings, code = _project_settings(path), code_of(path)
     if topic is not None:
         records = last_records(brokers, topic, last, timeout)
     else:
-        beside = (where if where.is_dir() else where.parent) / "samples.jsonl"
-        records = read_samples(None if samples == Path("-") else samples or beside)
-    tried = run(code, settings, records)
-    first = settings.get("output_topics", ["output"])[0]
-    emit(form, tried, in_words(tried, first) if tried else "no records")
-    failed = sum(1 for one in tried if one["error"])
+        default_samples = (path if path.is_dir() else path.parent) / "samples.jsonl"
+        records = read_samples(None if samples == Path("-") else samples or default_samples)
+    outcomes = run(code, settings, records)
+    default_topic = settings.get("output_topics", ["output"])[0]
+    emit(fmt, outcomes, format_outcomes(outcomes, default_topic) if outcomes else "no records")
+    failed = sum(1 for outcome in outcomes if outcome["error"])
     if failed:
-        raise CliError(f"{failed} of {len(tried)} {plural('record', len(tried))} failed", FAILED)
+        raise CliError(
+            f"{failed} of {len(outcomes)} {plural('record', len(outcomes))} failed", FAILED
+        )
 
 
 NameOption = Annotated[
     str | None,
-    typer.Option("--name", help="Instead of the name in the settings.", show_default=False),
+    typer.Option("--name", help="Transform name. Overrides transform.yaml."),
 ]
 InputOption = Annotated[
     str | None,
-    typer.Option("--input-topic", "-i", help="The topic that it reads.", show_default=False),
+    typer.Option("--input-topic", "-i", help="Topic to read from."),
 ]
 OutputOption = Annotated[
     list[str] | None,
-    typer.Option(
-        "--output-topic",
-        "-o",
-        help="A topic that it writes to. May be given several times.",
-        show_default=False,
-    ),
+    typer.Option("--output-topic", "-o", help="Topic to write to. Can be repeated."),
 ]
 VariableOption = Annotated[
     list[str] | None,
     typer.Option(
         "--var",
         metavar="KEY=VALUE",
-        help="A variable for its code. May be given several times.",
-        show_default=False,
+        help="Environment variable for the transform. Can be repeated.",
     ),
 ]
 
 
-def _asked(
-    where: Path,
+def _build_definition(
+    path: Path,
     name: str | None,
-    source: str | None,
-    targets: list[str] | None,
-    assigned: list[str] | None,
+    input_topic: str | None,
+    output_topics: list[str] | None,
+    assignments: list[str] | None,
 ) -> dict[str, Any]:
-    settings = _settings(where)
-    given = {"name": name, "input_topic": source, "output_topics": targets}
-    settings |= {key: value for key, value in given.items() if value}
-    own = {}
-    for assignment in assigned or []:
-        key, sign, value = assignment.partition("=")
-        if not sign or not key:
-            raise CliError(f"--var {assignment}: write KEY=VALUE", USAGE)
-        own[key] = value
-    if own:
-        known = {one["key"]: one["value"] for one in settings.get("environment", [])}
-        settings["environment"] = variables(known | own)
-    if where.suffix in {".wasm", ".py"}:
-        settings.setdefault("name", where.stem)
+    settings = _project_settings(path)
+    overrides = {"name": name, "input_topic": input_topic, "output_topics": output_topics}
+    settings |= {key: value for key, value in overrides.items() if value}
+    cli_variables = {}
+    for assignment in assignments or []:
+        key, separator, value = assignment.partition("=")
+        if not separator or not key:
+            raise CliError(f"--var {assignment}: expected KEY=VALUE", USAGE)
+        cli_variables[key] = value
+    if cli_variables:
+        file_variables = {
+            variable["key"]: variable["value"] for variable in settings.get("environment", [])
+        }
+        settings["environment"] = environment_entries(file_variables | cli_variables)
+    if path.suffix in {".wasm", ".py"}:
+        settings.setdefault("name", path.stem)
     for key, option in (("name", "--name"), ("input_topic", "--input-topic")):
         if key not in settings:
             raise CliError(
-                f"which {key.replace('_', ' ')}? Give {option}, or write {SETTINGS}", USAGE
+                f"missing {key.replace('_', ' ')}: pass {option} or set it in {SETTINGS_FILE}",
+                USAGE,
             )
     if "output_topics" not in settings:
-        raise CliError(f"which output topic? Give --output-topic, or write {SETTINGS}", USAGE)
+        raise CliError(
+            f"missing output topic: pass --output-topic or set it in {SETTINGS_FILE}", USAGE
+        )
     return settings
 
 
 @app.command("deploy")
 def deploy(
-    where: WhereArgument = Path(),
+    path: PathArgument = Path(),
     name: NameOption = None,
-    source: InputOption = None,
-    targets: OutputOption = None,
-    assigned: VariableOption = None,
+    input_topic: InputOption = None,
+    output_topics: OutputOption = None,
+    assignments: VariableOption = None,
     from_offset: Annotated[
         str | None,
         typer.Option(
             "--from-offset",
-            help="Where it begins: +N records behind the start of each partition (+0: with all "
-            "that is there), -N before its end, or @T, a time in milliseconds since 1970.",
-            show_default="with records that come from now on",
+            metavar="+N|-N|@T",
+            help="Where to start in each partition: N records after the start (+0 processes "
+            "all records), N records before the end, or at Unix time T in milliseconds.",
+            show_default="new records only",
         ),
     ] = None,
     admin: AdminOption = None,
     timeout: TimeoutOption = 60,
-    form: FormatOption = Format.TEXT,
+    fmt: FormatOption = Format.TEXT,
 ) -> None:
-    """Give a transform to the cluster, and wait until it runs on every partition."""
-    asked, api = (
-        _asked(where, name, source, targets, assigned),
-        AdminApi(admin_addresses(admin), timeout),
-    )
-    if any(one["name"] == asked["name"] for one in api.get(TRANSFORMS)):
+    """Deploy a transform and wait until it is running."""
+    definition = _build_definition(path, name, input_topic, output_topics, assignments)
+    api = AdminApi(admin_addresses(admin), timeout)
+    if any(transform["name"] == definition["name"] for transform in api.get(TRANSFORMS)):
         raise CliError(
-            f"{asked['name']} is deployed: `headrace transform upgrade` renews it", REFUSED
+            f"{definition['name']} is already deployed; use `headrace transform upgrade`", REJECTED
         )
     if from_offset is not None:
-        asked["from_offset"] = from_offset
-    _deploy(api, asked, code_of(where), timeout, form)
+        definition["from_offset"] = from_offset
+    _deploy(api, definition, code_of(path), timeout, fmt)
 
 
 @app.command("upgrade")
 def upgrade(
-    where: WhereArgument = Path(),
+    path: PathArgument = Path(),
     name: NameOption = None,
-    assigned: VariableOption = None,
-    to: Annotated[
+    assignments: VariableOption = None,
+    to_revision: Annotated[
         int | None,
-        typer.Option(
-            "--to", min=1, help="Go back to this revision; with --name.", show_default=False
-        ),
+        typer.Option("--to", metavar="REVISION", min=1, help="Roll back to this revision."),
     ] = None,
     admin: AdminOption = None,
     timeout: TimeoutOption = 60,
-    form: FormatOption = Format.TEXT,
+    fmt: FormatOption = Format.TEXT,
 ) -> None:
-    """Put new code in the place of the old, between two transactions. It goes on where it was.
+    """Deploy a new revision of a transform.
 
-    If the new code does not start, the old one goes on.
+    The switch happens between transactions, and processing continues from the same offsets. If the
+    new revision fails to start, the old one keeps running.
     """
     api = AdminApi(admin_addresses(admin), timeout)
-    if to is not None:
-        known = name or _settings(where).get("name")
-        if known is None:
-            raise CliError("which transform? Give --name", USAGE)
-        revision = api.post(f"{TRANSFORMS}/{known}/revert", {"revision": to})["revision"]
-        _wait(api, known, revision, timeout, form)
+    if to_revision is not None:
+        transform_name = name or _project_settings(path).get("name")
+        if transform_name is None:
+            raise CliError("missing transform name: pass --name", USAGE)
+        revision = api.post(f"{TRANSFORMS}/{transform_name}/revert", {"revision": to_revision})[
+            "revision"
+        ]
+        _wait_until_running(api, transform_name, revision, timeout, fmt)
         return
-    asked = _asked(where, name, None, None, assigned)
-    _find(api, asked["name"])
-    _deploy(api, asked, code_of(where), timeout, form)
+    definition = _build_definition(path, name, None, None, assignments)
+    _get_transform(api, definition["name"])
+    _deploy(api, definition, code_of(path), timeout, fmt)
 
 
 def _deploy(
-    api: AdminApi, asked: dict[str, Any], code: bytes, timeout: float, form: Format
+    api: AdminApi, definition: dict[str, Any], code: bytes, timeout: float, fmt: Format
 ) -> None:
-    body = json.dumps(asked).encode() + code
+    body = json.dumps(definition).encode() + code
     revision = api.upload(f"{TRANSFORMS}/deploy", body)["revision"]
-    _wait(api, asked["name"], revision, timeout, form)
+    _wait_until_running(api, definition["name"], revision, timeout, fmt)
 
 
-def _find(api: AdminApi, name: str) -> dict[str, Any]:
-    """Raises CliError if there is none."""
-    found = next((one for one in api.get(TRANSFORMS) if one["name"] == name), None)
-    if found is None:
-        raise CliError(f"there is no transform '{name}'", REFUSED)
-    return dict(found)
+def _get_transform(api: AdminApi, name: str) -> dict[str, Any]:
+    transform = next(
+        (candidate for candidate in api.get(TRANSFORMS) if candidate["name"] == name), None
+    )
+    if transform is None:
+        raise CliError(f"transform '{name}' not found", REJECTED)
+    return dict(transform)
 
 
-def _wait(api: AdminApi, name: str, revision: int, timeout: float, form: Format) -> None:
-    """Until each partition runs, or one has stopped. Raises CliError."""
+def _wait_until_running(
+    api: AdminApi, name: str, revision: int, timeout: float, fmt: Format
+) -> None:
+    """Wait until the revision runs on all partitions. Raise CliError on failure or timeout."""
     deadline = time.monotonic() + timeout
     while True:
-        found = _find(api, name)
-        if found["refused"]:
-            node, why = next(iter(found["refused"].items()))
-            raise CliError(f"revision {revision} does not start on node {node}: {why}")
-        renewed = [one for one in found["status"] if one["revision"] == revision]
-        running = [one for one in renewed if one["state"] == "running"]
-        waiting = [one for one in found["status"] if one not in running]
-        stopped = [one for one in renewed if one["state"] == "stopped"]
-        if not waiting or found["is_paused"]:
+        transform = _get_transform(api, name)
+        if transform["refused"]:
+            node, reason = next(iter(transform["refused"].items()))
+            raise CliError(f"revision {revision} failed to start on node {node}: {reason}")
+        upgraded = [status for status in transform["status"] if status["revision"] == revision]
+        running = [status for status in upgraded if status["state"] == "running"]
+        waiting = [status for status in transform["status"] if status not in running]
+        stopped = [status for status in upgraded if status["state"] == "stopped"]
+        if not waiting or transform["is_paused"]:
             break
         if stopped or time.monotonic() > deadline:
-            lines = [_about(found, one) for one in stopped or waiting]
+            lines = [_format_partition_status(transform, status) for status in stopped or waiting]
             raise CliError("\n".join(lines), FAILED)
         time.sleep(POLL_INTERVAL_S)
-    count = len(found["status"])
-    where = f"{found['input_topic']} → {', '.join(found['output_topics'])}"
+    count = len(transform["status"])
+    topics = f"{transform['input_topic']} → {', '.join(transform['output_topics'])}"
     partitions = f"{count} {plural('partition', count)}"
-    emit(form, found, f"{name}: revision {revision} runs on {partitions} of {where}")
+    emit(fmt, transform, f"{name}: revision {revision} is running on {partitions} of {topics}")
 
 
-def _about(found: dict[str, Any], one: dict[str, Any]) -> str:
-    """Why a partition does not go on."""
-    at = f" at offset {one['offset']}" if one["offset"] is not None else ""
-    place = f"{found['input_topic']}/{one['partition']}"
-    return f"{place} is {one['state']}{at}: {one['error'] or 'nothing is known yet'}"
+def _format_partition_status(transform: dict[str, Any], status: dict[str, Any]) -> str:
+    position = f" at offset {status['offset']}" if status["offset"] is not None else ""
+    partition = f"{transform['input_topic']}/{status['partition']}"
+    return (
+        f"{partition} is {status['state']}{position}: {status['error'] or 'no status reported yet'}"
+    )
 
 
 @app.command("list")
 def list_(
     name: Annotated[
         str | None,
-        typer.Argument(
-            metavar="[NAME]", help="Show each partition of this one.", show_default=False
-        ),
+        typer.Argument(metavar="[NAME]", help="Show per-partition status for this transform."),
     ] = None,
     admin: AdminOption = None,
     timeout: TimeoutOption = 10,
-    form: FormatOption = Format.TEXT,
+    fmt: FormatOption = Format.TEXT,
 ) -> None:
-    """List transforms, with what keeps them from going on."""
+    """List transforms with their state, lag and errors."""
     api = AdminApi(admin_addresses(admin), timeout)
     if name is not None:
-        found = _find(api, name)
-        lanes = [
+        transform = _get_transform(api, name)
+        partition_rows = [
             (
-                one["partition"],
-                one["node_id"],
-                one["state"],
-                one["offset"],
-                one["lag"],
-                one["error"],
+                status["partition"],
+                status["node_id"],
+                status["state"],
+                status["offset"],
+                status["lag"],
+                status["error"],
             )
-            for one in found["status"]
+            for status in transform["status"]
         ]
         columns = ("PARTITION", "NODE", "STATE", "OFFSET", "LAG", "ERROR")
-        emit(form, found, table(columns, lanes))
+        emit(fmt, transform, table(columns, partition_rows))
         return
     transforms = api.get(TRANSFORMS)
     rows = [
         (
-            one["name"],
-            one["revision"],
-            _state(one),
-            sum(each["lag"] or 0 for each in one["status"]),
-            one["input_topic"],
-            ", ".join(one["output_topics"]),
-            next((_about(one, each) for each in one["status"] if each["error"]), None),
+            transform["name"],
+            transform["revision"],
+            _overall_state(transform),
+            sum(status["lag"] or 0 for status in transform["status"]),
+            transform["input_topic"],
+            ", ".join(transform["output_topics"]),
+            next(
+                (
+                    _format_partition_status(transform, status)
+                    for status in transform["status"]
+                    if status["error"]
+                ),
+                None,
+            ),
         )
-        for one in transforms
+        for transform in transforms
     ]
     headers = ("NAME", "REVISION", "STATE", "LAG", "INPUT", "OUTPUT", "ERROR")
-    emit(form, transforms, table(headers, rows) if rows else "no transforms")
+    emit(fmt, transforms, table(headers, rows) if rows else "no transforms")
 
 
-def _state(one: dict[str, Any]) -> str:
-    """The worst state of its partitions, and of how many."""
-    states = [each["state"] for each in one["status"]]
+def _overall_state(transform: dict[str, Any]) -> str:
+    """Return the worst partition state, with a count unless all partitions share it."""
+    states = [status["state"] for status in transform["status"]]
     state = min(states, key=STATES.index, default="running")
     count = states.count(state)
     return state if count == len(states) else f"{state} ({count} of {len(states)})"
@@ -363,28 +381,32 @@ def _state(one: dict[str, Any]) -> str:
 @app.command("logs")
 def logs(
     name: NameArgument,
-    follow: Annotated[bool, typer.Option("--follow", "-f", help="Go on until Ctrl-C.")] = False,
-    last: Annotated[int, typer.Option("--last", "-n", min=1, help="How many lines.")] = 100,
+    follow: Annotated[
+        bool, typer.Option("--follow", "-f", help="Stream new lines until Ctrl-C.")
+    ] = False,
+    last: Annotated[int, typer.Option("--last", "-n", min=1, help="Number of lines.")] = 100,
     brokers: BrokersOption = None,
     timeout: TimeoutOption = 10,
-    form: FormatOption = Format.TEXT,
+    fmt: FormatOption = Format.TEXT,
 ) -> None:
-    """Print what a transform's code has printed and logged."""
+    """Print a transform's logs."""
     from headrace.cli.transform.logs import read_lines
 
     count = 0
     for line in read_lines(brokers, LOGS, name, last=last, follow=follow, timeout_s=timeout):
         count += 1
-        print(json.dumps(line, ensure_ascii=False) if form is Format.JSON else _line(line))
+        print(
+            json.dumps(line, ensure_ascii=False) if fmt is Format.JSON else _format_log_line(line)
+        )
         sys.stdout.flush()
     if not count:
-        note(f"{name} has said nothing")
+        note(f"no log lines from {name}")
 
 
-def _line(line: dict[str, Any]) -> str:
-    at = f"{line['partition']}:{line['offset']}" if line["offset"] is not None else "-"
+def _format_log_line(line: dict[str, Any]) -> str:
+    position = f"{line['partition']}:{line['offset']}" if line["offset"] is not None else "-"
     mark = "W" if line["severity"] >= WARNING else " "
-    return f"{line['time']} {mark} {at:>12}  {line['text']}"
+    return f"{line['time']} {mark} {position:>12}  {line['text']}"
 
 
 @app.command("pause")
@@ -392,48 +414,58 @@ def pause(
     name: NameArgument,
     admin: AdminOption = None,
     timeout: TimeoutOption = 30,
-    form: FormatOption = Format.TEXT,
+    fmt: FormatOption = Format.TEXT,
 ) -> None:
-    """Have a transform do nothing for now. It keeps its place, however long that takes."""
+    """Pause a transform.
+
+    Its offsets are kept for as long as it is paused.
+    """
     AdminApi(admin_addresses(admin), timeout).put(f"{TRANSFORMS}/{name}/meta", {"is_paused": True})
-    emit(form, {"name": name, "is_paused": True}, f"{name} is paused")
+    emit(fmt, {"name": name, "is_paused": True}, f"{name} is paused")
 
 
 @app.command("resume")
 def resume(
     name: NameArgument,
     skip: Annotated[
-        bool, typer.Option("--skip", help="Pass over the records at which partitions have stopped.")
+        bool, typer.Option("--skip", help="Skip the records that caused partitions to stop.")
     ] = False,
     admin: AdminOption = None,
     timeout: TimeoutOption = 30,
-    form: FormatOption = Format.TEXT,
+    fmt: FormatOption = Format.TEXT,
 ) -> None:
-    """Have a transform go on that was paused, or that has stopped at a record."""
+    """Resume a transform that is paused or stopped on an error."""
     api = AdminApi(admin_addresses(admin), timeout)
     skipped = api.post(f"{TRANSFORMS}/{name}/resume", {"skip": skip})["skipped"]
-    passed = ", ".join(f"partition {number} at {at}" for number, at in skipped.items())
+    positions = ", ".join(
+        f"partition {number} offset {offset}" for number, offset in skipped.items()
+    )
     emit(
-        form,
+        fmt,
         {"name": name, "skipped": skipped},
-        f"{name} goes on" + (f"; passed over: {passed}" if passed else ""),
+        f"resumed {name}" + (f"; skipped {positions}" if positions else ""),
     )
 
 
 @app.command("delete")
 def delete(
     name: NameArgument,
-    yes: Annotated[bool, typer.Option("--yes", "-y", help="Do not ask.")] = False,
+    yes: Annotated[bool, typer.Option("--yes", "-y", help="Skip the confirmation prompt.")] = False,
     admin: AdminOption = None,
     timeout: TimeoutOption = 60,
-    form: FormatOption = Format.TEXT,
+    fmt: FormatOption = Format.TEXT,
 ) -> None:
-    """End a transform and delete its code and its place in the input. What it wrote stays."""
+    """Delete a transform, its code and its offsets.
+
+    Records that it has already produced are kept.
+    """
     api = AdminApi(admin_addresses(admin), timeout)
-    found = _find(api, name)
+    transform = _get_transform(api, name)
     if not yes:
         if not sys.stdin.isatty():
-            raise CliError(f"give --yes to delete {name}", USAGE)
-        typer.confirm(f"Delete {name}, which reads {found['input_topic']}?", abort=True, err=True)
+            raise CliError(f"pass --yes to confirm deleting {name}", USAGE)
+        typer.confirm(
+            f"Delete {name}, which reads {transform['input_topic']}?", abort=True, err=True
+        )
     api.delete(f"{TRANSFORMS}/{name}")
-    emit(form, {"deleted": name}, f"deleted {name}")
+    emit(fmt, {"deleted": name}, f"deleted {name}")

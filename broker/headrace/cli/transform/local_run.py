@@ -1,4 +1,4 @@
-"""Records through a transform without a cluster's help: the same worker, under the same lock."""
+"""Run a transform locally, with the same worker and sandbox that the cluster uses."""
 
 import base64
 import json
@@ -8,15 +8,15 @@ from functools import partial
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from headrace.cli.clients.kafka import Session, text_of
+from headrace.cli.clients.kafka import Session, bytes_to_json
 from headrace.cli.errors import USAGE, CliError
 
-# Samples are looked at by people.
+# Samples are held in memory and printed in full.
 SAMPLES_BYTES_MAX = 64 << 20
 
 
 class Sample(NamedTuple):
-    """A record as `headrace._engine` takes it."""
+    """A record in the form that `headrace._engine` expects."""
 
     offset: int
     timestamp: int
@@ -26,40 +26,49 @@ class Sample(NamedTuple):
 
 
 def read_samples(file: Path | None) -> list[Sample]:
-    """Records of a file, or of standard input, one a line. Raises CliError, OSError."""
+    """Read one record per line from `file`, or from standard input if it is None."""
     with open(file or 0, "rb", closefd=file is not None) as source:
         raw = source.read(SAMPLES_BYTES_MAX + 1)
     if len(raw) > SAMPLES_BYTES_MAX:
-        most = SAMPLES_BYTES_MAX >> 20
-        raise CliError(f"{file or 'standard input'}: samples may have {most} MiB", USAGE)
+        limit_mib = SAMPLES_BYTES_MAX >> 20
+        raise CliError(
+            f"{file or 'standard input'}: samples exceed the limit of {limit_mib} MiB", USAGE
+        )
     try:
         lines = raw.decode("utf-8-sig").splitlines()
     except UnicodeDecodeError as error:
-        raise CliError(f"{file or 'standard input'}: it is not UTF-8: {error}", USAGE) from error
+        raise CliError(f"{file or 'standard input'}: not valid UTF-8: {error}", USAGE) from error
     now = int(time.time() * 1000)
-    return [_sample(line, number, now) for number, line in enumerate(filter(str.strip, lines))]
+    return [
+        _parse_sample(line, number, now) for number, line in enumerate(filter(str.strip, lines))
+    ]
 
 
-def _sample(line: str, number: int, now: int) -> Sample:
-    """`headrace topic consume --format json` writes such lines; any other line is a value."""
+def _parse_sample(line: str, offset: int, now_ms: int) -> Sample:
+    """Parse a JSON record with a `value` field. Treat any other line as a bare value."""
     try:
-        found = json.loads(line)
+        record = json.loads(line)
     except ValueError:
-        found = None
-    if not isinstance(found, dict) or "value" not in found:
-        return Sample(number, now, None, line.encode(), [])
-    headers = found.get("headers") or {}
-    pairs = headers.items() if isinstance(headers, dict) else headers
+        record = None
+    if not isinstance(record, dict) or "value" not in record:
+        return Sample(offset, now_ms, None, line.encode(), [])
+    headers = record.get("headers") or {}
+    pairs = headers.items() if isinstance(headers, dict) else map(_header, headers)
     return Sample(
-        number,
-        found.get("timestamp") or now,
-        _bytes(found.get("key")),
-        _bytes(found["value"]),
-        [(str(name), _bytes(value)) for name, value in pairs],
+        offset,
+        record.get("timestamp") or now_ms,
+        _to_bytes(record.get("key")),
+        _to_bytes(record["value"]),
+        [(str(name), _to_bytes(value)) for name, value in pairs],
     )
 
 
-def _bytes(value: Any) -> bytes | None:
+def _header(header: Any) -> Any:
+    """Accept a `[name, value]` pair or an object as printed by `topic consume --format json`."""
+    return (header["key"], header["value"]) if isinstance(header, dict) else header
+
+
+def _to_bytes(value: Any) -> bytes | None:
     if value is None:
         return None
     if isinstance(value, str):
@@ -70,7 +79,7 @@ def _bytes(value: Any) -> bytes | None:
 
 
 def last_records(brokers: str | None, topic: str, count: int, timeout_s: float) -> list[Sample]:
-    """The newest records of a topic; nothing is committed or written. Raises CliError."""
+    """Return the latest `count` records of a topic without committing offsets."""
     from confluent_kafka import TopicPartition
 
     session = Session(brokers, timeout_s)
@@ -79,39 +88,39 @@ def last_records(brokers: str | None, topic: str, count: int, timeout_s: float) 
         metadata = session.call(partial(consumer.list_topics, topic, timeout=timeout_s))
         if (error := metadata.topics[topic].error) is not None:
             session.fail(error, topic)
-        left: dict[int, int] = {}
-        places = []
+        end_offsets: dict[int, int] = {}
+        assignment = []
         for number in metadata.topics[topic].partitions:
-            place = TopicPartition(topic, number)
+            partition = TopicPartition(topic, number)
             low, high = session.call(
-                partial(consumer.get_watermark_offsets, place, timeout=timeout_s), topic
+                partial(consumer.get_watermark_offsets, partition, timeout=timeout_s), topic
             )
             if high > low:
-                left[number] = high
-                places.append(TopicPartition(topic, number, max(low, high - count)))
-        consumer.assign(places)
-        found = sorted(_read(session, consumer, left), key=lambda one: one.timestamp)
-        return found[-count:]
+                end_offsets[number] = high
+                assignment.append(TopicPartition(topic, number, max(low, high - count)))
+        consumer.assign(assignment)
+        samples = sorted(_read(session, consumer, end_offsets), key=lambda sample: sample.timestamp)
+        return samples[-count:]
     finally:
         consumer.close()
 
 
-def _read(session: Session, consumer: Any, left: dict[int, int]) -> Iterator[Sample]:
-    """Up to the ends that were seen."""
+def _read(session: Session, consumer: Any, end_offsets: dict[int, int]) -> Iterator[Sample]:
+    """Yield records until all partitions reach their end offsets or the timeout expires."""
     deadline = time.monotonic() + session.timeout_s
-    while left and time.monotonic() < deadline:
+    while end_offsets and time.monotonic() < deadline:
         message = consumer.poll(0.2)
         if message is None:
-            # the last offsets may hold nothing to show
-            for place in consumer.position(consumer.assignment()):
-                if place.offset >= left.get(place.partition, 0):
-                    left.pop(place.partition, None)
+            # Trailing offsets may have no records, for example transaction markers.
+            for partition in consumer.position(consumer.assignment()):
+                if partition.offset >= end_offsets.get(partition.partition, 0):
+                    end_offsets.pop(partition.partition, None)
             continue
         if message.error() is not None:
             session.fail(message.error(), "consume")
         number = message.partition()
-        if message.offset() + 1 >= left.get(number, 0):
-            left.pop(number, None)
+        if message.offset() + 1 >= end_offsets.get(number, 0):
+            end_offsets.pop(number, None)
         headers = message.headers() or []
         yield Sample(
             message.offset(), message.timestamp()[1], message.key(), message.value(), headers
@@ -119,7 +128,7 @@ def _read(session: Session, consumer: Any, left: dict[int, int]) -> Iterator[Sam
 
 
 def run(code: bytes, settings: dict[str, Any], samples: list[Sample]) -> list[dict[str, Any]]:
-    """Each record with its results. Raises CliError if the code cannot be run."""
+    """Return the outcome for each sample. Raise CliError if the code cannot be loaded."""
     import tempfile
 
     from headrace import _engine
@@ -128,39 +137,41 @@ def run(code: bytes, settings: dict[str, Any], samples: list[Sample]) -> list[di
     from headrace.transforms.code import language_of, unpack
 
     with tempfile.TemporaryDirectory(prefix="headrace-transform-") as root:
-        folder = Path(root) / "code"
+        directory = Path(root) / "code"
         try:
             language = language_of(code)
-            unpack(code, folder)
+            unpack(code, directory)
         except EngineError as error:
             raise CliError(str(error), USAGE) from error
         setup = {
             "name": settings.get("name", "test"),
             "revision": 0,
             "language": language,
-            "folder": str(folder),
+            "folder": str(directory),
             "input": settings.get("input_topic", "input"),
             "outputs": settings.get("output_topics", ["output"]),
             "dead_letters": None,
-            "environment": {one["key"]: one["value"] for one in settings.get("environment", [])},
+            "environment": {
+                outcome["key"]: outcome["value"] for outcome in settings.get("environment", [])
+            },
             "memory_bytes": settings.get("memory_bytes", 128 * 1024 * 1024),
             "on_error": "stop",
             "by_key": False,
             "compression": None,
         }
         try:
-            tried = _engine.try_transform(worker.command(), json.dumps(setup), samples)
+            outcomes = _engine.try_transform(worker.command(), json.dumps(setup), samples)
         except ValueError as error:
             raise CliError(str(error)) from error
-    return [_shown(*pair) for pair in zip(samples, tried, strict=True)]
+    return [_outcome_json(*pair) for pair in zip(samples, outcomes, strict=True)]
 
 
-def _shown(sample: Sample, tried: tuple[Any, ...]) -> dict[str, Any]:
-    results, error, lines = tried
+def _outcome_json(sample: Sample, outcome: tuple[Any, ...]) -> dict[str, Any]:
+    results, error, lines = outcome
     return {
-        "input": _record(sample.key, sample.value, sample.headers),
+        "input": _record_json(sample.key, sample.value, sample.headers),
         "results": [
-            {"topic": topic, **_record(key, value, headers)}
+            {"topic": topic, **_record_json(key, value, headers)}
             for topic, key, value, headers, _ in results
         ],
         "error": error,
@@ -168,38 +179,42 @@ def _shown(sample: Sample, tried: tuple[Any, ...]) -> dict[str, Any]:
     }
 
 
-def _record(key: bytes | None, value: bytes | None, headers: Any) -> dict[str, Any]:
-    shown = [(name, text_of(content)) for name, content in headers]
-    return {"key": text_of(key), "value": text_of(value), "headers": shown}
+def _record_json(key: bytes | None, value: bytes | None, headers: Any) -> dict[str, Any]:
+    json_headers = [(name, bytes_to_json(content)) for name, content in headers]
+    return {"key": bytes_to_json(key), "value": bytes_to_json(value), "headers": json_headers}
 
 
-def in_words(tried: list[dict[str, Any]], first_topic: str) -> str:
-    """Before and after, for people."""
-    out = []
-    for number, one in enumerate(tried, 1):
-        before = one["input"]
-        out.append(f"{number}  {_line(before)}")
-        out += [f"     log: {line}" for line in one["log"] if not line.startswith("stopped: ")]
-        if one["error"]:
-            out.append(f"   ✗ {one['error']}")
-        elif not one["results"]:
-            out.append("   → dropped")
-        for result in one["results"]:
-            to = f" to {result['topic']}" if result["topic"] != first_topic else ""
-            same = all(result[part] == before[part] for part in ("key", "value", "headers"))
-            out.append(f"   →{to} {'unchanged' if same else _line(result, before)}")
-    return "\n".join(out)
+def format_outcomes(outcomes: list[dict[str, Any]], default_topic: str) -> str:
+    """Format each input record followed by its log lines and output records."""
+    lines = []
+    for number, outcome in enumerate(outcomes, 1):
+        original = outcome["input"]
+        lines.append(f"{number}  {_format_record(original)}")
+        lines += [
+            f"     log: {line}" for line in outcome["log"] if not line.startswith("stopped: ")
+        ]
+        if outcome["error"]:
+            lines.append(f"   ✗ {outcome['error']}")
+        elif not outcome["results"]:
+            lines.append("   → dropped")
+        for output in outcome["results"]:
+            destination = f" to {output['topic']}" if output["topic"] != default_topic else ""
+            unchanged = all(output[part] == original[part] for part in ("key", "value", "headers"))
+            lines.append(
+                f"   →{destination} {'unchanged' if unchanged else _format_record(output, original)}"
+            )
+    return "\n".join(lines)
 
 
-def _line(record: dict[str, Any], before: dict[str, Any] | None = None) -> str:
-    """The value; key and headers where they are new."""
-    parts = [_text(record["value"])]
-    if before is not None and record["key"] != before["key"]:
-        parts.append(f"key: {_text(record['key'])}")
-    if before is not None and record["headers"] != before["headers"]:
-        parts.append("headers: " + ", ".join(f"{k}={_text(v)}" for k, v in record["headers"]))
+def _format_record(record: dict[str, Any], original: dict[str, Any] | None = None) -> str:
+    """Format a record's value, plus its key and headers if they differ from `original`."""
+    parts = [_to_text(record["value"])]
+    if original is not None and record["key"] != original["key"]:
+        parts.append(f"key: {_to_text(record['key'])}")
+    if original is not None and record["headers"] != original["headers"]:
+        parts.append("headers: " + ", ".join(f"{k}={_to_text(v)}" for k, v in record["headers"]))
     return "  ".join(parts)
 
 
-def _text(value: Any) -> str:
+def _to_text(value: Any) -> str:
     return value if isinstance(value, str) else json.dumps(value)

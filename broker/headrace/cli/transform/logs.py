@@ -1,4 +1,4 @@
-"""Lines that transforms have logged, from the topic in which the cluster keeps them."""
+"""Read a transform's log lines from the cluster's transform log topic."""
 
 import time
 from collections import deque
@@ -10,15 +10,15 @@ from typing import Any
 from headrace.cli.clients.kafka import Session
 from headrace.transforms.logs import line_of
 
-POLL_S = 0.2
-# Lines of others that are passed over for those of one.
-READ_MAX = 200_000
+POLL_INTERVAL_S = 0.2
+# All transforms share the topic, so limit how far back to scan.
+MAX_SCANNED_RECORDS = 200_000
 
 
 def read_lines(
     brokers: str | None, topic: str, name: str, *, last: int, follow: bool, timeout_s: float
 ) -> Iterator[dict[str, Any]]:
-    """The newest lines of a transform, and with `follow` those that come. Raises CliError."""
+    """Yield the last lines of a transform's log and, with `follow`, new lines as they arrive."""
     from confluent_kafka import TopicPartition
 
     session = Session(brokers, timeout_s)
@@ -26,33 +26,35 @@ def read_lines(
     try:
         metadata = session.call(partial(consumer.list_topics, topic, timeout=timeout_s))
         if metadata.topics[topic].error is not None:
-            # nothing was ever logged
+            # The topic does not exist until a transform logs something.
             return
-        place = TopicPartition(topic, 0)
-        low, high = session.call(partial(consumer.get_watermark_offsets, place, timeout=timeout_s))
-        consumer.assign([TopicPartition(topic, 0, max(low, high - READ_MAX))])
+        partition = TopicPartition(topic, 0)
+        low, high = session.call(
+            partial(consumer.get_watermark_offsets, partition, timeout=timeout_s)
+        )
+        consumer.assign([TopicPartition(topic, 0, max(low, high - MAX_SCANNED_RECORDS))])
         newest: deque[dict[str, Any]] = deque(maxlen=last)
         deadline = time.monotonic() + timeout_s
-        at = low
-        while at < high and time.monotonic() < deadline:
-            message = consumer.poll(POLL_S)
+        position = low
+        while position < high and time.monotonic() < deadline:
+            message = consumer.poll(POLL_INTERVAL_S)
             if message is None:
-                at = max(at, consumer.position([place])[0].offset)
+                position = max(position, consumer.position([partition])[0].offset)
             elif (error := message.error()) is not None:
                 session.fail(error, topic)
             else:
-                at = (message.offset() or 0) + 1
-                newest.extend(_lines(message, name))
+                position = (message.offset() or 0) + 1
+                newest.extend(_matching_lines(message, name))
         yield from newest
         while follow:
-            message = consumer.poll(POLL_S)
+            message = consumer.poll(POLL_INTERVAL_S)
             if message is not None and message.error() is None:
-                yield from _lines(message, name)
+                yield from _matching_lines(message, name)
     finally:
         consumer.close()
 
 
-def _lines(message: Any, name: str) -> Iterator[dict[str, Any]]:
+def _matching_lines(message: Any, name: str) -> Iterator[dict[str, Any]]:
     if (message.key() or b"").decode("utf-8", "replace") != name:
         return
     line = line_of(message.value())

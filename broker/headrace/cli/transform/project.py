@@ -1,4 +1,4 @@
-"""A transform on its author's machine: its folder, its settings, and the file that is deployed."""
+"""Transform projects: templates, settings and packaging."""
 
 import io
 import re
@@ -13,19 +13,19 @@ from typing import Any
 from headrace.cli.errors import USAGE, CliError
 from headrace.units import byte_count
 
-SETTINGS = "transform.yaml"
-SOURCE = "transform.py"
+SETTINGS_FILE = "transform.yaml"
+SOURCE_FILE = "transform.py"
 REQUIREMENTS = "requirements.txt"
 LIBRARIES = "lib"
-# What stays at home.
-LEFT_OUT = re.compile(
-    r"\..*|__pycache__|.*\.pyc|test_.*\.py|conftest\.py|samples.*\.jsonl|" + SETTINGS
+# Files that are not deployed.
+EXCLUDED_FILES = re.compile(
+    r"\..*|__pycache__|.*\.pyc|test_.*\.py|conftest\.py|samples.*\.jsonl|" + SETTINGS_FILE
 )
-# Zips of the same files are the same, byte by byte.
-LONG_AGO = (1980, 1, 1, 0, 0, 0)
+# A fixed timestamp makes archives reproducible.
+ZIP_TIMESTAMP = (1980, 1, 1, 0, 0, 0)
 
-# What else may stand there: for people, and for the tools that build modules.
-PASSED_OVER = {"description", "language"}
+# Keys of transform.yaml that are informational or used only by build tools.
+IGNORED_KEYS = {"description", "language"}
 
 FUNCTION = """\
 import re
@@ -40,9 +40,9 @@ def transform(record: Record):
     if order["state"] == "test":
         return None  # dropped
     order["card"] = CARD.sub(r"****\\1", order["card"])
-    return record.replace(json=order)  # key, headers and time stay
+    return record.replace(json=order)  # key, headers and timestamp are preserved
 """
-TEST = """\
+TEST_TEMPLATE = """\
 from headrace.transforms import Record
 from transform import transform
 
@@ -52,10 +52,10 @@ def test_cards_are_masked():
     assert paid.json() == {"state": "paid", "card": "****1234"}
 
 
-def test_tests_are_dropped():
+def test_orders_in_test_state_are_dropped():
     assert transform(Record('{"state": "test", "card": ""}')) is None
 """
-SAMPLES = """\
+SAMPLE_RECORDS = """\
 {"key": "1", "value": {"state": "paid", "card": "4111 1111 1111 1234", "total": 19.9}}
 {"key": "2", "value": {"state": "test", "card": "4000 0000 0000 0002", "total": 0}}
 {"key": "3", "value": {"state": "paid", "card": "5500-0000-0000-0004", "total": 250}}
@@ -64,135 +64,136 @@ SAMPLES = """\
 """
 
 
-def settings_text(name: str, source: str, target: str) -> str:
-    """A new transform's settings."""
+def settings_text(name: str, input_topic: str, output_topic: str) -> str:
+    """Return the transform.yaml for a new project."""
     return f"""\
 name: {name}
-input-topic: {source}
-output-topics: [{target}]
+input-topic: {input_topic}
+output-topics: [{output_topic}]
 
-# What becomes of a record at which the code fails: its partition stops there (stop), goes on
-# without it (skip), or lays it aside (dead-letter, with dead-letter-topic).
+# What to do when a record fails: stop its partition (stop), skip the record (skip), or send it
+# to dead-letter-topic (dead-letter).
 on-error: stop
 
-# Variables for the code: os.environ, and setup(env) if transform.py has that function.
+# Environment variables. Available in os.environ and passed to setup(env), if it is defined.
 env: {{}}
 """
 
 
 def read_settings(file: Path) -> dict[str, Any]:
-    """transform.yaml as the admin API wants it. Raises CliError, OSError."""
+    """Read transform.yaml and convert it to admin API fields."""
     from ruamel.yaml.error import YAMLError
 
     from headrace.settings.source import load_plain
 
     try:
-        found = load_plain(file.read_text(encoding="utf-8-sig"))
+        document = load_plain(file.read_text(encoding="utf-8-sig"))
     except (YAMLError, UnicodeDecodeError) as error:
         raise CliError(f"{file}: {' '.join(str(error).split())}", USAGE) from error
-    if not isinstance(found, dict):
-        raise CliError(f"{file}: write `name: …`, `input-topic: …` and so on", USAGE)
-    out: dict[str, Any] = {}
-    for key, value in found.items():
+    if not isinstance(document, dict):
+        raise CliError(f"{file}: expected a mapping with keys such as name and input-topic", USAGE)
+    buffer: dict[str, Any] = {}
+    for key, value in document.items():
         name = str(key).strip().lower().replace("_", "-")
-        if name in PASSED_OVER or value is None:
+        if name in IGNORED_KEYS or value is None:
             continue
-        if name not in SETTING_OF:
-            known = ", ".join(sorted(SETTING_OF))
-            raise CliError(f"{file}: {key}: there is no such setting ({known})", USAGE)
-        field, read = SETTING_OF[name]
+        if name not in SETTING_FIELDS:
+            valid_keys = ", ".join(sorted(SETTING_FIELDS))
+            raise CliError(f"{file}: {key}: unknown setting (valid settings: {valid_keys})", USAGE)
+        field, parse = SETTING_FIELDS[name]
         try:
-            out[field] = read(value)
+            buffer[field] = parse(value)
         except (TypeError, ValueError) as error:
             raise CliError(f"{file}: {key}: {error}", USAGE) from error
-    return out
+    return buffer
 
 
-def _topics(value: Any) -> list[str]:
+def _parse_topics(value: Any) -> list[str]:
     return [str(topic) for topic in (value if isinstance(value, list) else [value])]
 
 
-def _variables(value: Any) -> list[dict[str, str]]:
+def _parse_variables(value: Any) -> list[dict[str, str]]:
     if not isinstance(value, dict):
-        raise TypeError("write NAME: VALUE lines")
-    return variables(value)
+        raise TypeError("expected a mapping of NAME: VALUE")
+    return environment_entries(value)
 
 
-def _memory(value: Any) -> int:
+def _parse_memory(value: Any) -> int:
     return int(byte_count("memory", str(value)))
 
 
-# transform.yaml's names, the admin API's, and how a value is read.
-SETTING_OF: dict[str, tuple[str, Callable[[Any], Any]]] = {
+# Maps each transform.yaml key to its admin API field and its parser.
+SETTING_FIELDS: dict[str, tuple[str, Callable[[Any], Any]]] = {
     "name": ("name", str),
     "input-topic": ("input_topic", str),
-    "output-topics": ("output_topics", _topics),
-    "output-topic": ("output_topics", _topics),
-    "env": ("environment", _variables),
+    "output-topics": ("output_topics", _parse_topics),
+    "output-topic": ("output_topics", _parse_topics),
+    "env": ("environment", _parse_variables),
     "compression": ("compression", str),
     "on-error": ("on_error", str),
     "dead-letter-topic": ("dead_letter_topic", str),
     "delivery": ("delivery", str),
     "partition-by": ("partition_by", str),
-    "memory": ("memory_bytes", _memory),
+    "memory": ("memory_bytes", _parse_memory),
     "workers": ("workers", int),
 }
 
 
-def variables(values: dict[Any, Any]) -> list[dict[str, str]]:
-    """Variables as the admin API wants them."""
-    return [{"key": str(key), "value": _text(value)} for key, value in values.items()]
+def environment_entries(values: dict[Any, Any]) -> list[dict[str, str]]:
+    """Convert environment variables to the admin API format."""
+    return [{"key": str(key), "value": _scalar_text(value)} for key, value in values.items()]
 
 
-def _text(value: Any) -> str:
-    """As it was written: YAML makes `true` a truth value, and nothing a null."""
+def _scalar_text(value: Any) -> str:
+    """Convert a parsed YAML scalar back to text: booleans in lowercase, null as an empty string."""
     if value is None:
         return ""
     return str(value).lower() if isinstance(value, bool) else str(value)
 
 
-def code_of(where: Path) -> bytes:
-    """The file to deploy: a module as it is, a Python file or folder as a zip. Raises CliError."""
-    if where.suffix == ".wasm":
-        return where.read_bytes()
-    if where.is_file():
-        return _zip({SOURCE: where.read_bytes()})
-    if not (where / SOURCE).exists():
-        modules = sorted(where.glob("*.wasm"))
+def code_of(path: Path) -> bytes:
+    """Return the artifact to deploy: a WebAssembly module, or a zip of the Python code."""
+    if path.suffix == ".wasm":
+        return path.read_bytes()
+    if path.is_file():
+        return _zip({SOURCE_FILE: path.read_bytes()})
+    if not (path / SOURCE_FILE).exists():
+        modules = sorted(path.glob("*.wasm"))
         if len(modules) == 1:
             return modules[0].read_bytes()
         raise CliError(
-            f"{where}: there is no {SOURCE} here (`headrace transform init NAME` begins one)", USAGE
+            f"{path}: {SOURCE_FILE} not found; create one with `headrace transform init NAME`",
+            USAGE,
         )
     files = {
-        str(file.relative_to(where)): file.read_bytes()
-        for file in sorted(where.rglob("*"))
-        if file.is_file() and not any(map(LEFT_OUT.fullmatch, file.relative_to(where).parts))
+        str(file.relative_to(path)): file.read_bytes()
+        for file in sorted(path.rglob("*"))
+        if file.is_file() and not any(map(EXCLUDED_FILES.fullmatch, file.relative_to(path).parts))
     }
     if REQUIREMENTS in files:
-        files |= _libraries(where / REQUIREMENTS)
+        files |= _install_requirements(path / REQUIREMENTS)
     return _zip(files)
 
 
-def _libraries(requirements: Path) -> dict[str, bytes]:
-    """The packages that a transform needs, for this machine's kind of processor."""
-    with tempfile.TemporaryDirectory() as folder:
+def _install_requirements(requirements: Path) -> dict[str, bytes]:
+    """Install the requirements for this machine's architecture and return their files."""
+    with tempfile.TemporaryDirectory() as directory:
         command = [sys.executable, "-m", "pip", "install", "--quiet", "--no-compile"]
-        command += ["--target", folder, "--requirement", str(requirements)]
-        done = subprocess.run(command, capture_output=True, text=True, check=False)
-        if done.returncode:
-            why = (done.stderr.strip().splitlines() or ["pip failed"])[-1]
+        command += ["--target", directory, "--requirement", str(requirements)]
+        process = subprocess.run(command, capture_output=True, text=True, check=False)
+        if process.returncode:
+            reason = (process.stderr.strip().splitlines() or ["pip failed"])[-1]
             raise CliError(
-                f"{requirements}: {why} (or put the packages into the folder {LIBRARIES}/ yourself)"
+                f"{requirements}: {reason} (alternatively, install the packages into {LIBRARIES}/)"
             )
-        root = Path(folder)
+        root = Path(directory)
         files = (file for file in sorted(root.rglob("*")) if file.is_file())
         return {f"{LIBRARIES}/{file.relative_to(root)}": file.read_bytes() for file in files}
 
 
 def _zip(files: dict[str, bytes]) -> bytes:
-    out = io.BytesIO()
-    with zipfile.ZipFile(out, "w", zipfile.ZIP_DEFLATED) as archive:
+    buffer = io.BytesIO()
+    with zipfile.ZipFile(buffer, "w", zipfile.ZIP_DEFLATED) as archive:
         for name, content in files.items():
-            archive.writestr(zipfile.ZipInfo(name, LONG_AGO), content, zipfile.ZIP_DEFLATED)
-    return out.getvalue()
+            archive.writestr(zipfile.ZipInfo(name, ZIP_TIMESTAMP), content, zipfile.ZIP_DEFLATED)
+    return buffer.getvalue()
