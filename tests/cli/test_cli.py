@@ -459,8 +459,8 @@ def test_recover_accepts_every_partition_notation(arguments: tuple[str, ...]) ->
         "   2      -    -     -  -                          node is unreachable",
         "",
         (
-            "The partition has no leader. If the missing replicas are permanently lost, recover from "
-            "a remaining one:"
+            "The partition has no leader. If the missing replicas are permanently lost, "
+            "recover from a remaining one:"
         ),
         "  headrace partition recover flights 3 --from NODE",
     ]

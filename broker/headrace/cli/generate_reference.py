@@ -4,6 +4,7 @@ import inspect
 import re
 from collections.abc import Iterator
 from dataclasses import dataclass, field
+from enum import EnumType
 from pathlib import Path
 from typing import Any, get_args
 
@@ -155,19 +156,20 @@ def _syntax(parameter: Any) -> str:
 
 
 def _placeholder(option: Any) -> str:
-    if choices := getattr(option.type, "choices", None):
-        return "|".join(choices)
-    if option.type.name.startswith("int"):
+    value_type = option.type_descriptor.annotation
+    if value_type in (int, list[int]):
         return "N"
-    if option.type.name in {"file", "path"}:
-        return str(option.type.name).upper()
+    if value_type is Path:
+        return "PATH"
+    if isinstance(value_type, EnumType):
+        return "|".join(map(str, value_type))
     return str(option.opts[0]).rpartition("-")[2].upper()
 
 
 def _describe(parameter: Any, *, with_default: bool = True) -> str:
     text, default = str(parameter.help), parameter.default
-    if getattr(parameter.type, "max", None) is not None:
-        text += f" Range: {parameter.type.min} to {parameter.type.max}."
+    if parameter.max is not None:
+        text += f" Range: {parameter.min} to {parameter.max}."
     if isinstance(parameter.show_default, str):
         return f"{text} Default: {parameter.show_default}."
     if not with_default or default is False or default in (None, ""):

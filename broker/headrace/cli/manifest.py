@@ -32,7 +32,7 @@ def parse_manifest(model: type[M], text: str, name: str) -> M:
 
 
 def _to_untyped(node: Node | None) -> Any:
-    """Convert a YAML node, keeping scalars as strings: `0815` is not a number, nor `on` a boolean."""
+    """Convert a YAML node, keeping scalars as strings, so that `0815` and `on` survive."""
     if isinstance(node, MappingNode):
         pairs = [(_to_untyped(key), _to_untyped(value)) for key, value in node.value]
         if len(dict(pairs)) < len(pairs):

@@ -6,6 +6,7 @@ from typing import Any
 from urllib.parse import urlsplit
 
 from headrace.cli.errors import USAGE, CliError
+from headrace.files import write_atomically
 
 CLIENT_CONFIG_VARIABLE = "HEADRACE_CLIENT_CONFIG"
 # Used automatically if it is next to the node's configuration file and readable.
@@ -69,8 +70,6 @@ def _belongs_to_cluster(brokers: list[str], address: str) -> bool:
 
 def write_client_files(directory: Path, brokers: str, user: str, password: str) -> None:
     """Write librdkafka and Java client files for `user`. `directory` must contain `ca.crt`."""
-    from headrace.settings.edit import write_atomically
-
     ca_file = directory / "ca.crt"
     shared = {BOOTSTRAP: brokers, "security.protocol": "SASL_SSL", "sasl.mechanism": MECHANISM}
     for name, specific in {

@@ -13,6 +13,7 @@ from headrace.cli.clients.config import (
 )
 from headrace.cli.errors import FAILED, REJECTED, USAGE, CliError
 from headrace.cli.options import dev_cluster, local_node_settings
+from headrace.cluster.topic_spec import TopicSpec
 
 if TYPE_CHECKING:
     from confluent_kafka import Consumer, KafkaError, Producer
@@ -38,8 +39,8 @@ def broker_list(brokers: str | None) -> str:
     ]
     if not listeners:
         raise CliError(
-            f"this node requires authentication: point {CLIENT_CONFIG_VARIABLE} at a file that sets "
-            f"{BOOTSTRAP}, sasl.username and sasl.password",
+            f"this node requires authentication: point {CLIENT_CONFIG_VARIABLE} at a file that "
+            f"sets {BOOTSTRAP}, sasl.username and sasl.password",
             USAGE,
         )
     return ",".join(f"{_bracketed(listener.address)}:{listener.port}" for listener in listeners)
@@ -84,6 +85,28 @@ class Session:
             # Describing a misspelled topic must not create it.
             self._admin = AdminClient(self.conf() | {"allow.auto.create.topics": False})
         return self._admin
+
+    def create_topics(self, specs: list[TopicSpec], *, dry_run: bool) -> dict[str, Any]:
+        """Send a CreateTopics request and return a future for each topic name."""
+        from confluent_kafka.admin import NewTopic  # type: ignore[attr-defined]
+
+        new_topics = [
+            NewTopic(
+                spec.name,
+                spec.partitions,
+                spec.replication_factor,
+                config={key: value for key, value in spec.configs if value is not None},
+            )
+            for spec in specs
+        ]
+        return self.call(
+            lambda: self.admin().create_topics(
+                new_topics,
+                operation_timeout=self.timeout_s,
+                request_timeout=self.timeout_s,
+                validate_only=dry_run,
+            )
+        )
 
     def producer(self, **conf: Any) -> "Producer":
         from confluent_kafka import Producer

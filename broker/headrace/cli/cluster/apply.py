@@ -12,6 +12,7 @@ from headrace.cli.clients.admin import AdminApi
 from headrace.cli.clients.kafka import Session
 from headrace.cli.errors import REJECTED, USAGE, CliError
 from headrace.cli.manifest import parse_manifest
+from headrace.cluster.topic_spec import CLUSTER_DEFAULT, TopicSpec
 from headrace.units import config_value
 
 CONFIG = "/v1/cluster_config"
@@ -107,20 +108,13 @@ class Reconciler:
             ]
 
     def _create_topic(self, name: str, topic: Topic, config: dict[str, str]) -> None:
-        from confluent_kafka.admin import NewTopic  # type: ignore[attr-defined]
-
         session = Session(self._brokers, self._timeout)
-        new_topic = NewTopic(
-            name,
-            num_partitions=topic.partitions or -1,
-            replication_factor=topic.replicas or -1,
-            config=config,
+        partitions, replicas = (
+            topic.partitions or CLUSTER_DEFAULT,
+            topic.replicas or CLUSTER_DEFAULT,
         )
-        futures = session.call(
-            lambda: session.admin().create_topics(
-                [new_topic], operation_timeout=self._timeout, validate_only=self._dry_run
-            )
-        )
+        spec = TopicSpec(name, partitions, replicas, list(config.items()))
+        futures = session.create_topics([spec], dry_run=self._dry_run)
         session.call(futures[name].result, name)
         self.changes.append(f"created topic {name}")
 

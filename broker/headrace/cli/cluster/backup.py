@@ -18,6 +18,7 @@ from headrace.cli.errors import USAGE, CliError
 from headrace.cli.registry import commands as registry
 from headrace.cli.registry import importer
 from headrace.cli.security.role import ROLES, role_path
+from headrace.files import write_atomically
 from headrace.words import plural
 
 Json = dict[str, JsonValue]
@@ -158,8 +159,6 @@ def to_yaml(backup: Backup) -> str:
 
 def write(file: Path, text: str) -> None:
     """Write the backup with mode 0600, because ACLs and addresses are sensitive."""
-    from headrace.settings.edit import write_atomically
-
     file.parent.mkdir(parents=True, exist_ok=True)
     write_atomically(file, text, new_file_mode=0o600)
     file.chmod(0o600)

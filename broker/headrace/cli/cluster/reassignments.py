@@ -80,8 +80,9 @@ def wait_for_decommission(api: AdminApi, node_id: int) -> None:
             note(text)
         if now - last_progress > STALL_TIMEOUT_S:
             raise CliError(
-                f"no progress for {STALL_TIMEOUT_S:.0f} s: {_stall_reason(state)}. Node {node_id} is still "
-                "being decommissioned; cancel with `headrace cluster recommission`",
+                f"no progress for {STALL_TIMEOUT_S:.0f} s: {_stall_reason(state)}. "
+                f"Node {node_id} is still being decommissioned; "
+                "cancel with `headrace cluster recommission`",
                 REJECTED,
             )
         time.sleep(POLL_INTERVAL_S)

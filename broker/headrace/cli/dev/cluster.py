@@ -25,6 +25,7 @@ from headrace.cli.dev.ports import HOST, PORT_ROLES, Ports, claim, is_free, port
 from headrace.cli.dev.processes import ProcessIdentity, terminate_all
 from headrace.cli.dev.security import SECURED_DIR, client_files, is_secured, with_security
 from headrace.cli.errors import CliError
+from headrace.files import write_atomically
 from headrace.settings import local_socket
 
 HTTP_OK = 200
@@ -158,9 +159,7 @@ class DevCluster:
                 for node in self.nodes
             ],
         }
-        temporary = self.directory / "cluster.json.new"
-        temporary.write_text(json.dumps(state), encoding="utf-8")
-        temporary.replace(self.directory / "cluster.json")
+        write_atomically(self.directory / "cluster.json", json.dumps(state), new_file_mode=0o644)
         claim([node.ports for node in self.nodes], self.directory)
 
     def describe(self) -> dict[str, Any]:
@@ -227,7 +226,7 @@ class DevCluster:
     def write_settings(self, overrides: Sequence[Override]) -> None:
         """Write each node's headrace.yaml with the overrides applied, or raise ConfigError."""
         from headrace.settings import check, parse
-        from headrace.settings.edit import ConfigFile, write_atomically
+        from headrace.settings.edit import ConfigFile
         from headrace.settings.yamltext import block
 
         for node in self.nodes:

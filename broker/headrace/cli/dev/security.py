@@ -6,6 +6,7 @@ from typing import Any
 
 from headrace.cli.clients.config import write_client_files
 from headrace.cli.dev.ports import HOST
+from headrace.files import write_atomically
 
 SECURED_DIR = "secured"
 SUPERUSER = "admin"
@@ -70,6 +71,5 @@ def bootstrap_superuser(directory: Path, data_directory: Path, brokers: str) -> 
 
 
 def _write_private(file: Path, text: str) -> None:
-    from headrace.settings.edit import write_atomically
 
     write_atomically(file, text, new_file_mode=0o600)

@@ -69,7 +69,7 @@ class Reconciler:
         self.changes: list[str] = []
 
     def apply(self, manifest: SecurityManifest) -> None:
-        """Apply users and ACLs before enabling enforcement, so that no valid client is locked out."""
+        """Apply users and ACLs before enabling enforcement, to avoid locking out clients."""
         # Parse everything before making the first change.
         role_principals = {f"role:{name}": role for name, role in manifest.roles.items()}
         acls = {

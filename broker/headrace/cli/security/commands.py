@@ -11,6 +11,7 @@ from headrace.cli.errors import REJECTED, USAGE, CliError
 from headrace.cli.options import AdminOption, Format, FormatOption, TimeoutOption, command_group
 from headrace.cli.output import emit, note
 from headrace.cli.security.user import USERS, PasswordOption, read_or_generate_password
+from headrace.files import write_atomically
 
 app = command_group("Set up and check cluster security.")
 CONFIG = "/v1/cluster_config"
@@ -117,7 +118,6 @@ def csr(
     """Print a certificate signing request (PKCS #10)."""
     from headrace._engine import request_certificate
     from headrace.settings.addresses import host
-    from headrace.settings.edit import write_atomically
 
     existing_key = key.read_text(encoding="ascii") if key.exists() else None
     try:

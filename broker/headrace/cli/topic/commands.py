@@ -11,6 +11,7 @@ from headrace.cli.output import emit, pairs, table
 from headrace.cli.topic.consume import consume
 from headrace.cli.topic.produce import produce
 from headrace.cli.topic.trim import trim
+from headrace.cluster.topic_spec import TopicSpec
 from headrace.units import config_value
 
 app = command_group("Manage topics; produce and consume records.")
@@ -71,19 +72,14 @@ def create(
 ) -> None:
     """Create topics."""
     from confluent_kafka import KafkaError, KafkaException
-    from confluent_kafka.admin import NewTopic  # type: ignore[attr-defined]
 
     session = Session(brokers, timeout)
     config = parse_topic_configs(configs or [])
-    new_topics = [
-        NewTopic(name, num_partitions=partitions, replication_factor=replicas, config=config)
+    specs = [
+        TopicSpec(name, partitions, replicas, list(config.items()))
         for name in dict.fromkeys(topics)
     ]
-    futures = session.call(
-        lambda: session.admin().create_topics(
-            new_topics, operation_timeout=timeout, request_timeout=timeout, validate_only=dry_run
-        )
-    )
+    futures = session.create_topics(specs, dry_run=dry_run)
     created: list[str] = []
     existed: list[str] = []
     failed: list[tuple[str, KafkaError]] = []

@@ -200,9 +200,8 @@ def format_outcomes(outcomes: list[dict[str, Any]], default_topic: str) -> str:
         for output in outcome["results"]:
             destination = f" to {output['topic']}" if output["topic"] != default_topic else ""
             unchanged = all(output[part] == original[part] for part in ("key", "value", "headers"))
-            lines.append(
-                f"   →{destination} {'unchanged' if unchanged else _format_record(output, original)}"
-            )
+            text = "unchanged" if unchanged else _format_record(output, original)
+            lines.append(f"   →{destination} {text}")
     return "\n".join(lines)
 
 

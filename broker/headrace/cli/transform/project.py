@@ -92,7 +92,7 @@ def read_settings(file: Path) -> dict[str, Any]:
         raise CliError(f"{file}: {' '.join(str(error).split())}", USAGE) from error
     if not isinstance(document, dict):
         raise CliError(f"{file}: expected a mapping with keys such as name and input-topic", USAGE)
-    buffer: dict[str, Any] = {}
+    settings: dict[str, Any] = {}
     for key, value in document.items():
         name = str(key).strip().lower().replace("_", "-")
         if name in IGNORED_KEYS or value is None:
@@ -102,10 +102,10 @@ def read_settings(file: Path) -> dict[str, Any]:
             raise CliError(f"{file}: {key}: unknown setting (valid settings: {valid_keys})", USAGE)
         field, parse = SETTING_FIELDS[name]
         try:
-            buffer[field] = parse(value)
+            settings[field] = parse(value)
         except (TypeError, ValueError) as error:
             raise CliError(f"{file}: {key}: {error}", USAGE) from error
-    return buffer
+    return settings
 
 
 def _parse_topics(value: Any) -> list[str]:
