@@ -101,8 +101,8 @@ def test_version_and_help_import_no_heavy_libraries() -> None:
 
 
 def test_cli_works_without_rich(tmp_path: Path, closed_port: str) -> None:
-    for package in ("rich", "pygments", "markdown_it", "mdurl"):
-        (tmp_path / f"{package}.py").write_text("raise ModuleNotFoundError(__name__)")
+    missing = dict.fromkeys(("rich", "pygments", "markdown_it", "mdurl"))
+    (tmp_path / "sitecustomize.py").write_text(f"import sys; sys.modules.update({missing})")
     env = {"PYTHONPATH": f"{tmp_path}:{ROOT / 'broker'}", "TYPER_USE_RICH": "1"}
     assert "--partitions" in run("topic", "create", "--help", **env).stdout
     assert_error(run("topic", "craete", **env), 2, "craete")

@@ -15,7 +15,7 @@ app = command_group("Prepare the local node for shutdown.")
 # Must exceed the time that the node needs to query all its peers.
 REQUEST_TIMEOUT_S = 30
 POLL_INTERVAL_S = 1.0
-DRAIN_ALIASES = option_aliases(cancel="cancel", ttl_s="ttl")
+DRAIN_ALIASES = option_aliases(end="cancel", seconds="ttl")
 
 
 @app.command("drain", context_settings=DRAIN_ALIASES)

@@ -16,7 +16,7 @@ from headrace.cli.clients.admin import AdminApi, admin_addresses
 from headrace.cli.errors import CliError
 from headrace.cli.options import AdminOption, Format, FormatOption, TimeoutOption, command_group
 from headrace.cli.output import emit
-from headrace.settings.errors import ConfigError
+from headrace.errors import HeadraceError
 
 app = command_group("Collect diagnostics.")
 COMMAND_TIMEOUT_S = 60
@@ -101,7 +101,7 @@ def _collect(
     def attempt(name: str, collect: Callable[[], str]) -> Iterator[tuple[str, str]]:
         try:
             yield name, collect()
-        except (CliError, ConfigError, OSError, subprocess.SubprocessError) as error:
+        except (HeadraceError, OSError, subprocess.SubprocessError) as error:
             missing[name] = " ".join(str(error).split())
 
     yield from attempt("configuration.yaml", _configuration)
