@@ -173,7 +173,7 @@ def test_tuner_reports_applied_and_unsupported_settings(host):
     swappiness = items["/proc/sys/vm/swappiness"]
     if swappiness["state"] != "tuned":  # the test machine may already be tuned
         assert swappiness["state"] == "unsupported"
-        assert "belongs to its host" in swappiness["reason"]
+        assert "change this setting on the host" in swappiness["reason"]
     for item in items.values():
         assert item["state"] in ("tuned", "unsupported"), item
         assert item["changed"] is (item["target"] in (SOMAXCONN, SYN_BACKLOG)), item
@@ -231,7 +231,7 @@ def test_data_directory_is_not_created_if_its_disk_is_missing(host, inventory):
     host.run("sh", "-c", f"mkdir /lost; echo '{LOST_DISK}' > {unit}; systemctl daemon-reload")
     options = ("--tags=configure", "--extra-vars=headrace_data_directory=/lost/headrace")
     run = play("site.yml", inventory, *options).must_fail()
-    assert "headrace may not make it: if its disk is mounted" in run.said
+    assert "headrace cannot create it: if its disk is mounted" in run.said
     assert host.run("ls", "-A", "/lost") == ""
 
 

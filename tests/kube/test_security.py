@@ -66,7 +66,7 @@ def test_external_listener_requires_tls_and_authentication(kube, release, certif
         output = secured.headrace(
             "security", "init", "--password-file", mounted, expected=(0, 1, 2)
         )
-        return "admin may do everything" in output
+        return "admin is a superuser" in output
 
     # The Secret takes a while to appear in the running pod.
     eventually(has_user, "the first user", SECONDS)

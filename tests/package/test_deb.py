@@ -139,7 +139,7 @@ def test_data_directory_can_be_on_any_disk(host, directory):
 def test_lint_and_log_explain_paths_blocked_by_the_sandbox(host):
     set_data_directory(host, "/run/user/headrace")
     for text in startup_errors(host):
-        assert "can keep nothing below /run/user: choose another folder" in text
+        assert "cannot store data under /run/user: choose another directory" in text
         assert "change ProtectHome= with `systemctl edit headrace.service`" in text
 
 
