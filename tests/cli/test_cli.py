@@ -256,7 +256,7 @@ def test_invalid_set_is_explained_and_leaves_the_file_unchanged(file: Path) -> N
     before = file.read_bytes()
     env = {"HEADRACE_CONFIG": str(file)}
     for arguments, fragments in (
-        (("headrace.node_id", "x"), ["headrace.node_id", "a whole number"]),
+        (("headrace.node_id", "x"), ["headrace.node_id", "an integer"]),
         (("headrace.rakc", "x"), ["did you mean headrace.rack?"]),
         (("rack", "x"), ["did you mean headrace.rack?"]),
         (("headrace.kafka_api[7].port", "1"), ["the next index is 1"]),
