@@ -49,8 +49,10 @@ def test_deploy_pause_resume_delete(transform, make_topic, write, bootstrap):
     source, target = make_topic(partitions=3), make_topic(partitions=3)
     write(source, "before", partition=2)
     stdout = transform.deploy("life", UPPER, "-i", source, "-o", target)
-    assert "life: revision 1 runs on 3 partitions" in stdout
-    assert "is deployed" in transform("deploy", "life.py", "-i", source, "-o", target, status=3)
+    assert "life: revision 1 is running on 3 partitions" in stdout
+    assert "is already deployed" in transform(
+        "deploy", "life.py", "-i", source, "-o", target, status=3
+    )
     write(source, "a", "b", partition=2)
     write(source, "c", partition=0)
     eventually(lambda: results(bootstrap, target, 2) == [b"A", b"B"], "the output is written")
@@ -98,7 +100,7 @@ def test_a_bad_record_stops_its_partition_only(transform, make_topic, write, boo
     # A retry fails on the same record.
     transform("resume", name)
     eventually(stopped, "partition 0 stops again")
-    assert "passed over: partition 0 at 1" in transform("resume", name, "--skip")
+    assert "skipped partition 0 offset 1" in transform("resume", name, "--skip")
     eventually(lambda: results(bootstrap, target, 0) == [b"a", b"b"], "the record is skipped")
     log = eventually(lambda: transform("logs", name), "the log is written")
     eventually(lambda: "sees b" in transform("logs", name), "the log is complete")
