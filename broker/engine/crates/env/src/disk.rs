@@ -1,8 +1,8 @@
-//! The file system as the log needs it: positioned reads and writes, and explicit durability.
+//! File system traits with positioned I/O and explicit durability.
 //!
-//! Nothing here is durable until it is synced: a file's bytes and length by
-//! [`DiskFile::sync_data`], its name by [`Disk::sync_dir`] of its folder. Callers are written
-//! against that contract only, which is weaker than what ext4 or XFS happen to give.
+//! A file's contents and length are durable only after [`DiskFile::sync_data`], and its directory
+//! entry only after [`Disk::sync_dir`]. Callers must not rely on the stronger guarantees of ext4 or
+//! XFS.
 
 use std::io;
 use std::path::Path;
@@ -10,200 +10,133 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-/// How to open a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OpenMode {
     /// Read an existing file.
     Read,
     /// Read and write an existing file.
     ReadWrite,
-    /// Read and write; made empty when absent, kept as it is when present.
+    /// Read and write, creating the file if it is missing. Never truncates.
     Create,
-    /// As `Create`, for a file that is written once and hardly ever read: what is written goes
-    /// around the page cache where the file system lets it. Writes begin and end at multiples of
-    /// [`DIRECT_BLOCK_BYTES`].
+    /// Like `Create`, but bypasses the page cache where supported. For files that are rarely read.
+    /// Writes must be aligned to [`DIRECT_BLOCK_BYTES`].
     Direct,
 }
 
-/// What writes to a file opened with [`OpenMode::Direct`] are aligned to, in bytes.
+/// Required alignment of the position and length of [`OpenMode::Direct`] writes.
 pub const DIRECT_BLOCK_BYTES: u64 = 4096;
 
-/// The size of a volume.
+/// The size of a volume, in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Space {
-    /// All of it.
     pub total: u64,
-    /// What this process may still write.
+    /// Free space available to this process.
     pub usable: u64,
 }
 
 /// A file system.
 pub trait Disk: Send + Sync {
-    /// Opens a file.
-    ///
-    /// # Errors
-    /// `NotFound` unless `mode` is `Create` or `Direct`, and whatever the operating system says.
+    /// Fails with `NotFound` for a missing file unless `mode` is `Create` or `Direct`.
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn DiskFile>>;
 
-    /// Opens or makes `path` and takes an exclusive lock on it, held until the handle is dropped.
-    ///
-    /// # Errors
-    /// `WouldBlock` when another process (or handle) holds it.
+    /// Opens or creates `path` and locks it until the handle is dropped. Fails with `WouldBlock` if
+    /// another handle holds the lock.
     fn lock_exclusive(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>>;
 
-    /// Makes a folder and those above it. Not an error when it is there.
-    ///
-    /// # Errors
-    /// As the operating system says.
     fn create_dir_all(&self, dir: &Path) -> io::Result<()>;
 
-    /// The names in a folder, sorted, without `.` and `..`.
-    ///
-    /// # Errors
-    /// `NotFound` when there is no such folder; `InvalidData` for a name that is not UTF-8.
+    /// Returns the sorted entry names, without `.` and `..`. Fails with `InvalidData` if a name is
+    /// not UTF-8.
     fn list(&self, dir: &Path) -> io::Result<Vec<String>>;
 
-    /// Removes a file. Open handles go on working.
-    ///
-    /// # Errors
-    /// `NotFound` when there is no such file.
+    /// Removes a file. Open handles remain valid.
     fn remove_file(&self, path: &Path) -> io::Result<()>;
 
-    /// Removes a folder with all it holds.
-    ///
-    /// # Errors
-    /// `NotFound` when there is no such folder.
     fn remove_dir_all(&self, dir: &Path) -> io::Result<()>;
 
-    /// Renames a file, replacing the target at once and whole.
-    ///
-    /// # Errors
-    /// `NotFound` when `from` is not there.
+    /// Renames a file, atomically replacing the target.
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
 
-    /// Makes the names in a folder durable: creations, renames and removals so far.
-    ///
-    /// # Errors
-    /// As the operating system says; never retry and believe it.
+    /// Makes creations, renames and removals in `dir` durable. A failure must not be retried.
     fn sync_dir(&self, dir: &Path) -> io::Result<()>;
 
-    /// Whether a file or folder is there.
     fn exists(&self, path: &Path) -> bool;
 
-    /// How much the volume of `path` holds.
-    ///
-    /// # Errors
-    /// When the operating system cannot say.
+    /// Returns the size of the volume that contains `path`.
     fn space_bytes(&self, path: &Path) -> io::Result<Space>;
 
-    /// How many files this process has open, and how many it may; `None`: nobody can say.
+    /// Returns the process's open file count and its limit, if available.
     fn open_files(&self) -> Option<(u64, u64)> {
         None
     }
 
-    /// Names the time since when the operating system has kept what was written and not synced:
-    /// the same name as at an earlier start says that nothing of it was lost in between, however
-    /// the process ended. Another one: the host was restarted.
+    /// Identifies the current boot of the host. If it is unchanged since an earlier start, the page
+    /// cache has preserved all unsynced writes, however the process exited.
     fn boot_id(&self) -> String;
 }
 
-/// When a file was made and last written to, Unix ms by the clock of the host.
+/// File timestamps in Unix milliseconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FileTimes {
-    /// The time of the last write where the file system does not keep it.
+    /// Falls back to the modification time if the file system has no creation time.
     pub created_ms: i64,
-    /// The last write, or what [`DiskFile::set_modified`] said since.
     pub modified_ms: i64,
 }
 
-/// An open file. Shared between threads; positioned calls do not disturb each other.
+/// An open file. Positioned calls may run concurrently on several threads.
 pub trait DiskFile: Send + Sync {
-    /// Length in bytes.
-    ///
-    /// # Errors
-    /// As the operating system says.
     fn len(&self) -> io::Result<u64>;
 
-    /// When it was made and last written to.
-    ///
-    /// # Errors
-    /// As the operating system says.
     fn times(&self) -> io::Result<FileTimes>;
 
-    /// Has the file count as last written to at another time.
-    ///
-    /// # Errors
-    /// As the operating system says.
-    fn set_modified(&self, at_ms: i64) -> io::Result<()>;
+    fn set_modified(&self, time_ms: i64) -> io::Result<()>;
 
-    /// Whether the file holds no byte.
-    ///
-    /// # Errors
-    /// As [`DiskFile::len`].
     fn is_empty(&self) -> io::Result<bool> {
         Ok(self.len()? == 0)
     }
 
-    /// Cuts the file or extends it with zeros.
-    ///
-    /// # Errors
-    /// As the operating system says.
+    /// Truncates the file or extends it with zeros.
     fn set_len(&self, len: u64) -> io::Result<()>;
 
-    /// Reads up to `buf.len()` bytes; fewer only at the end of the file.
-    ///
-    /// # Errors
-    /// As the operating system says.
-    fn read_at(&self, buf: &mut [u8], at: u64) -> io::Result<usize>;
+    /// Reads up to `buf.len()` bytes. Reads are short only at the end of the file.
+    fn read_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize>;
 
-    /// Fills `buf`.
-    ///
-    /// # Errors
-    /// `UnexpectedEof` when the file ends first.
-    fn read_exact_at(&self, buf: &mut [u8], at: u64) -> io::Result<()> {
-        let mut done = 0;
-        while done < buf.len() {
-            let n = self.read_at(&mut buf[done..], at + done as u64)?;
+    /// Fills `buf`, or fails with `UnexpectedEof`.
+    fn read_exact_at(&self, buf: &mut [u8], position: u64) -> io::Result<()> {
+        let mut filled = 0;
+        while filled < buf.len() {
+            let n = self.read_at(&mut buf[filled..], position + filled as u64)?;
             if n == 0 {
                 return Err(io::ErrorKind::UnexpectedEof.into());
             }
-            done += n;
+            filled += n;
         }
         Ok(())
     }
 
-    /// `len` bytes in memory of their own.
-    ///
-    /// # Errors
-    /// As [`DiskFile::read_exact_at`].
-    fn read_new_at(&self, len: usize, at: u64) -> io::Result<Vec<u8>> {
+    /// Reads exactly `len` bytes into a new buffer.
+    fn read_new_at(&self, len: usize, position: u64) -> io::Result<Vec<u8>> {
         let mut data = vec![0; len];
-        self.read_exact_at(&mut data, at)?;
+        self.read_exact_at(&mut data, position)?;
         Ok(data)
     }
 
-    /// Writes all of `data`. On an error any part of it may have been written.
-    ///
-    /// # Errors
-    /// `StorageFull` and whatever else the operating system says.
-    fn write_all_at(&self, data: &[u8], at: u64) -> io::Result<()>;
+    /// Writes all of `data`. A failed write may have been partially applied.
+    fn write_all_at(&self, data: &[u8], position: u64) -> io::Result<()>;
 
-    /// Writes the parts one after another, with as few system calls as the platform allows.
-    ///
-    /// # Errors
-    /// As [`DiskFile::write_all_at`].
-    fn write_vectored_all_at(&self, parts: &[Bytes], at: u64) -> io::Result<()>;
+    /// Writes `parts` contiguously, with as few system calls as possible.
+    fn write_vectored_all_at(&self, parts: &[Bytes], position: u64) -> io::Result<()>;
 
-    /// Makes bytes and length durable (fdatasync).
+    /// Makes the contents and length durable (fdatasync).
     ///
     /// # Errors
-    /// After one, what was written since the last success may be lost although reads still show
-    /// it. Never retry and believe the retry.
+    /// After a failure, writes since the last successful sync may be lost even though reads still
+    /// return them. A successful retry proves nothing.
     fn sync_data(&self) -> io::Result<()>;
 
-    /// Hints that a range should be on its way to the disk. Gives no durability.
-    fn start_writeback(&self, at: u64, len: u64);
+    /// Starts asynchronous writeback of a range. Does not guarantee durability.
+    fn start_writeback(&self, position: u64, len: u64);
 
     /// Hints that a range will be read soon.
-    fn start_reading(&self, _at: u64, _len: u64) {}
+    fn start_reading(&self, _position: u64, _len: u64) {}
 }

@@ -1,9 +1,8 @@
-//! Clock, disk and randomness: the only door to the outside, so that sim can replace it.
+//! Clock, disk and randomness behind traits that the simulator can replace.
 //!
-//! Entry points: [`real`] for a node, [`sim`] for tests and the simulator. Everything that
-//! decides something from time, chance or stored bytes takes an [`Env`] and never calls the
-//! operating system itself; a test can then move the clock, replay a seed, or cut the power
-//! between two writes.
+//! Nodes use [`real`]; tests and the simulator use [`sim`]. Code that depends on time, randomness
+//! or stored data takes an [`Env`] instead of calling the operating system, so tests can advance
+//! the clock, replay a seed, or cut the power between two writes.
 
 mod direct;
 mod disk;
@@ -15,39 +14,38 @@ use std::sync::Arc;
 pub use disk::{Disk, DiskFile, FileTimes, OpenMode, Space, DIRECT_BLOCK_BYTES};
 pub use real::{RealClock, RealDisk, RealRandom};
 
-/// Wall time and elapsed time.
+/// Wall-clock and monotonic time.
 pub trait Clock: Send + Sync {
     /// Unix time in milliseconds. May jump when the host's clock is set.
     fn now_ms(&self) -> i64;
-    /// Nanoseconds since some fixed moment of this process; never goes backwards.
+    /// Nanoseconds since an arbitrary origin in this process. Never decreases.
     fn monotonic_ns(&self) -> u64;
 
-    /// This moment by both.
+    /// Reads both clocks.
     fn moment(&self) -> Moment {
         let monotonic_ms = i64::try_from(self.monotonic_ns() / 1_000_000).unwrap_or(i64::MAX);
         Moment { wall_ms: self.now_ms(), monotonic_ms }
     }
 }
 
-/// A moment by both of a host's clocks. How long something takes, and who is still heard of, goes
-/// by the one that nobody can set; the other is for what people and other hosts see.
+/// A reading of both clocks. Use monotonic time for durations and liveness, and wall-clock time for
+/// values that users or other hosts see.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Moment {
     /// Unix time.
     pub wall_ms: i64,
-    /// Since some fixed moment of this process.
+    /// Time since an arbitrary origin in this process.
     pub monotonic_ms: i64,
 }
 
 impl Moment {
-    /// What this host's wall clock would have shown at an earlier moment, by what it shows now.
+    /// Converts a monotonic time to wall-clock time, using this reading as the reference.
     pub fn wall_at(self, monotonic_ms: i64) -> i64 {
         self.wall_ms.saturating_sub(self.monotonic_ms.saturating_sub(monotonic_ms))
     }
 }
 
-/// Unix time that never jumps: what has waited for a while goes on waiting when the host's clock is
-/// set.
+/// Unix time that never jumps, so that setting the host clock does not affect timeouts.
 #[derive(Clone)]
 pub struct SteadyClock {
     clock: Arc<dyn Clock>,
@@ -55,7 +53,7 @@ pub struct SteadyClock {
 }
 
 impl SteadyClock {
-    /// Goes on from what the host's clock shows now.
+    /// Starts at the current wall-clock time.
     pub fn new(clock: Arc<dyn Clock>) -> SteadyClock {
         SteadyClock { start: clock.moment(), clock }
     }
@@ -66,20 +64,16 @@ impl SteadyClock {
     }
 }
 
-/// A source of uniformly distributed numbers (not for secrets: see the server's TLS and SASL).
+/// Uniformly distributed random numbers. Must not be used for secrets.
 pub trait Random: Send + Sync {
-    /// The next 64 bits.
     fn next_u64(&self) -> u64;
 }
 
-/// What one node sees of the outside world. Cheap to clone.
+/// A node's clock, random source and disk. Cheap to clone.
 #[derive(Clone)]
 pub struct Env {
-    /// Time.
     pub clock: Arc<dyn Clock>,
-    /// Chance.
     pub random: Arc<dyn Random>,
-    /// Files.
     pub disk: Arc<dyn Disk>,
 }
 

@@ -1,4 +1,4 @@
-//! The operating system behind the traits. Linux only, as the product is.
+//! Linux implementations of the environment traits.
 
 use std::ffi::CString;
 use std::fs::{self, File, OpenOptions};
@@ -18,7 +18,7 @@ use rustix::buffer::spare_capacity;
 use super::direct::DirectFile;
 use crate::{Clock, Disk, DiskFile, FileTimes, OpenMode, Random, Space};
 
-/// Parts that one `pwritev` takes (Linux's `UIO_MAXIOV`).
+/// Maximum number of buffers per `pwritev` (Linux's `UIO_MAXIOV`).
 const MAX_PARTS: usize = 1024;
 
 /// The host's clocks.
@@ -28,7 +28,7 @@ pub struct RealClock {
 }
 
 impl RealClock {
-    /// A clock whose monotonic time starts now.
+    /// Creates a clock whose monotonic time starts at zero.
     pub fn new() -> Self {
         RealClock { start: Instant::now() }
     }
@@ -51,11 +51,11 @@ impl Clock for RealClock {
 }
 
 fn unix_ms(time: SystemTime) -> i64 {
-    let since = time.duration_since(UNIX_EPOCH).unwrap_or_default();
-    i64::try_from(since.as_millis()).unwrap_or(i64::MAX)
+    let since_epoch = time.duration_since(UNIX_EPOCH).unwrap_or_default();
+    i64::try_from(since_epoch.as_millis()).unwrap_or(i64::MAX)
 }
 
-/// The thread's generator, seeded by the operating system.
+/// The thread-local generator, seeded by the operating system.
 #[derive(Debug)]
 pub struct RealRandom;
 
@@ -80,7 +80,7 @@ impl Disk for RealDisk {
 
     fn lock_exclusive(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
         let file = open(path, OpenMode::Create)?;
-        // SAFETY: flock takes any descriptor; `file` is open for the length of the call.
+        // SAFETY: flock accepts any descriptor, and `file` stays open during the call.
         let status = unsafe { libc::flock(file.as_raw_fd(), libc::LOCK_EX | libc::LOCK_NB) };
         if status != 0 {
             return Err(io::Error::last_os_error());
@@ -96,8 +96,8 @@ impl Disk for RealDisk {
         let mut names = Vec::new();
         for entry in fs::read_dir(dir)? {
             let name = entry?.file_name().into_string().map_err(|name| {
-                let text = format!("{}: the name {name:?} is not UTF-8", dir.display());
-                io::Error::new(io::ErrorKind::InvalidData, text)
+                let message = format!("{}: the name {name:?} is not UTF-8", dir.display());
+                io::Error::new(io::ErrorKind::InvalidData, message)
             })?;
             names.push(name);
         }
@@ -128,7 +128,7 @@ impl Disk for RealDisk {
     fn space_bytes(&self, path: &Path) -> io::Result<Space> {
         let path = CString::new(path.as_os_str().as_bytes())?;
         let mut stat = MaybeUninit::<libc::statvfs>::uninit();
-        // SAFETY: the path ends with a zero byte, and the buffer is of the right size.
+        // SAFETY: the path is NUL-terminated and the buffer has the correct size.
         if unsafe { libc::statvfs(path.as_ptr(), stat.as_mut_ptr()) } != 0 {
             return Err(io::Error::last_os_error());
         }
@@ -141,7 +141,7 @@ impl Disk for RealDisk {
     fn open_files(&self) -> Option<(u64, u64)> {
         let open = fs::read_dir("/proc/self/fd").ok()?.count() as u64;
         let mut limit = MaybeUninit::<libc::rlimit>::uninit();
-        // SAFETY: the buffer is of the right size.
+        // SAFETY: the buffer has the correct size.
         if unsafe { libc::getrlimit(libc::RLIMIT_NOFILE, limit.as_mut_ptr()) } != 0 {
             return None;
         }
@@ -152,7 +152,7 @@ impl Disk for RealDisk {
     fn boot_id(&self) -> String {
         match fs::read_to_string("/proc/sys/kernel/random/boot_id") {
             Ok(id) => id.trim().to_string(),
-            // Whoever cannot know must take it that all was lost: never the same name twice.
+            // A unique ID makes callers assume that the host rebooted.
             Err(_) => format!("unknown-{:016x}", rand::random::<u64>()),
         }
     }
@@ -178,59 +178,59 @@ impl DiskFile for RealFile {
     }
 
     fn times(&self) -> io::Result<FileTimes> {
-        let about = self.0.metadata()?;
-        let modified = about.modified()?;
-        let created = about.created().unwrap_or(modified);
+        let metadata = self.0.metadata()?;
+        let modified = metadata.modified()?;
+        let created = metadata.created().unwrap_or(modified);
         Ok(FileTimes { created_ms: unix_ms(created), modified_ms: unix_ms(modified) })
     }
 
-    fn set_modified(&self, at_ms: i64) -> io::Result<()> {
-        let since = Duration::from_millis(u64::try_from(at_ms).unwrap_or(0));
-        self.0.set_modified(UNIX_EPOCH + since)
+    fn set_modified(&self, time_ms: i64) -> io::Result<()> {
+        let since_epoch = Duration::from_millis(u64::try_from(time_ms).unwrap_or(0));
+        self.0.set_modified(UNIX_EPOCH + since_epoch)
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
         self.0.set_len(len)
     }
 
-    fn read_at(&self, buf: &mut [u8], at: u64) -> io::Result<usize> {
-        let mut done = 0;
-        while done < buf.len() {
-            match self.0.read_at(&mut buf[done..], at + done as u64) {
+    fn read_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize> {
+        let mut filled = 0;
+        while filled < buf.len() {
+            match self.0.read_at(&mut buf[filled..], position + filled as u64) {
                 Ok(0) => break,
-                Ok(n) => done += n,
+                Ok(n) => filled += n,
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
                 Err(error) => return Err(error),
             }
         }
-        Ok(done)
+        Ok(filled)
     }
 
-    // Not zeroed first: for large blocks that would be done by giving the pages back, and each of
-    // them would fault again.
-    fn read_new_at(&self, len: usize, at: u64) -> io::Result<Vec<u8>> {
+    // Avoids zeroing the buffer: the allocator zeroes large blocks by releasing their pages, and
+    // each page would then fault again.
+    fn read_new_at(&self, len: usize, position: u64) -> io::Result<Vec<u8>> {
         let mut data = Vec::with_capacity(len);
         while data.len() < len {
-            let from = at + data.len() as u64;
+            let from = position + data.len() as u64;
             match rustix::io::pread(&self.0, spare_capacity(&mut data), from) {
                 Ok(0) => return Err(io::ErrorKind::UnexpectedEof.into()),
                 Ok(_) | Err(rustix::io::Errno::INTR) => {}
                 Err(error) => return Err(error.into()),
             }
         }
-        // The allocation may be larger than what was asked for.
+        // The capacity may exceed `len`.
         data.truncate(len);
         Ok(data)
     }
 
-    fn write_all_at(&self, data: &[u8], at: u64) -> io::Result<()> {
-        self.0.write_all_at(data, at)
+    fn write_all_at(&self, data: &[u8], position: u64) -> io::Result<()> {
+        self.0.write_all_at(data, position)
     }
 
-    fn write_vectored_all_at(&self, parts: &[Bytes], at: u64) -> io::Result<()> {
-        let mut at = at;
+    fn write_vectored_all_at(&self, parts: &[Bytes], position: u64) -> io::Result<()> {
+        let mut position = position;
         for parts in parts.chunks(MAX_PARTS) {
-            at = write_parts(&self.0, parts, at)?;
+            position = write_parts(&self.0, parts, position)?;
         }
         Ok(())
     }
@@ -239,35 +239,35 @@ impl DiskFile for RealFile {
         self.0.sync_data()
     }
 
-    fn start_writeback(&self, at: u64, len: u64) {
-        let (Ok(at), Ok(len)) = (i64::try_from(at), i64::try_from(len)) else { return };
-        // SAFETY: the descriptor is open; the call touches no memory of ours. Its result is not
-        // looked at: it is a hint, and an error shows again in the sync that counts.
+    fn start_writeback(&self, position: u64, len: u64) {
+        let (Ok(position), Ok(len)) = (i64::try_from(position), i64::try_from(len)) else { return };
+        // SAFETY: the descriptor is open and the call accesses no user memory. The result is
+        // ignored because the next sync reports any error.
         unsafe {
-            libc::sync_file_range(self.0.as_raw_fd(), at, len, libc::SYNC_FILE_RANGE_WRITE);
+            libc::sync_file_range(self.0.as_raw_fd(), position, len, libc::SYNC_FILE_RANGE_WRITE);
         }
     }
 
-    fn start_reading(&self, at: u64, len: u64) {
+    fn start_reading(&self, position: u64, len: u64) {
         let Some(len) = NonZeroU64::new(len) else { return };
-        // A hint: without it the read itself fetches the bytes, and meets what is wrong.
-        let _ = rustix::fs::fadvise(&self.0, at, Some(len), rustix::fs::Advice::WillNeed);
+        // Only a hint: the actual read reports any error.
+        let _ = rustix::fs::fadvise(&self.0, position, Some(len), rustix::fs::Advice::WillNeed);
     }
 }
 
-/// Writes at most `MAX_PARTS` parts; a short write goes on where it stopped. Returns the end.
-fn write_parts(file: &File, parts: &[Bytes], at: u64) -> io::Result<u64> {
+/// Writes at most `MAX_PARTS` buffers, resuming after a short write. Returns the end position.
+fn write_parts(file: &File, parts: &[Bytes], position: u64) -> io::Result<u64> {
     let iov: Vec<libc::iovec> = parts
         .iter()
         .map(|part| libc::iovec { iov_base: part.as_ptr() as *mut _, iov_len: part.len() })
         .collect();
     let total: usize = parts.iter().map(Bytes::len).sum();
-    let offset = i64::try_from(at).map_err(|_| io::ErrorKind::InvalidInput)?;
+    let offset = i64::try_from(position).map_err(|_| io::ErrorKind::InvalidInput)?;
     let count = i32::try_from(iov.len()).map_err(|_| io::ErrorKind::InvalidInput)?;
     // SAFETY: every iovec points into a `Bytes` that `parts` keeps alive for the call, and
     // pwritev only reads from it.
-    let wrote = unsafe { libc::pwritev(file.as_raw_fd(), iov.as_ptr(), count, offset) };
-    let mut done = match usize::try_from(wrote) {
+    let status = unsafe { libc::pwritev(file.as_raw_fd(), iov.as_ptr(), count, offset) };
+    let mut written = match usize::try_from(status) {
         Ok(n) => n,
         Err(_) => {
             let error = io::Error::last_os_error();
@@ -277,18 +277,18 @@ fn write_parts(file: &File, parts: &[Bytes], at: u64) -> io::Result<u64> {
             0
         }
     };
-    if done < total {
-        let mut position = 0;
+    if written < total {
+        let mut part_start = 0;
         for part in parts {
-            if done < position + part.len() {
-                let rest = &part[done - position..];
-                file.write_all_at(rest, at + done as u64)?;
-                done = position + part.len();
+            if written < part_start + part.len() {
+                let rest = &part[written - part_start..];
+                file.write_all_at(rest, position + written as u64)?;
+                written = part_start + part.len();
             }
-            position += part.len();
+            part_start += part.len();
         }
     }
-    Ok(at + total as u64)
+    Ok(position + total as u64)
 }
 
 #[cfg(test)]
@@ -297,60 +297,60 @@ mod tests {
 
     #[test]
     fn vectored_writes_of_many_parts_land_in_order() {
-        let dir = tempfile::tempdir().expect("temp dir");
+        let dir = tempfile::tempdir().unwrap();
         let env = crate::real();
-        let file = env.disk.open(&dir.path().join("f"), OpenMode::Create).expect("open");
+        let file = env.disk.open(&dir.path().join("f"), OpenMode::Create).unwrap();
         let parts: Vec<Bytes> =
             (0..3000u32).map(|n| Bytes::from(n.to_le_bytes().to_vec())).collect();
-        file.write_vectored_all_at(&parts, 7).expect("write");
-        file.sync_data().expect("sync");
-        assert_eq!(file.len().expect("len"), 7 + 12_000);
-        let mut back = vec![0; 12_000];
-        file.read_exact_at(&mut back, 7).expect("read");
-        assert_eq!(back, parts.concat());
-        let mut one = [0; 8];
-        assert_eq!(file.read_at(&mut one, 12_005).expect("short read"), 2);
-        assert!(file.read_exact_at(&mut one, 12_005).is_err());
-        assert_eq!(file.read_new_at(5, 9).expect("read"), back[2..7]);
-        assert_eq!(file.read_new_at(0, 9).expect("nothing"), []);
-        let beyond = file.read_new_at(8, 12_005).expect_err("two bytes are there");
-        assert_eq!(beyond.kind(), io::ErrorKind::UnexpectedEof);
+        file.write_vectored_all_at(&parts, 7).unwrap();
+        file.sync_data().unwrap();
+        assert_eq!(file.len().unwrap(), 7 + 12_000);
+        let mut contents = vec![0; 12_000];
+        file.read_exact_at(&mut contents, 7).unwrap();
+        assert_eq!(contents, parts.concat());
+        let mut buf = [0; 8];
+        assert_eq!(file.read_at(&mut buf, 12_005).unwrap(), 2);
+        assert!(file.read_exact_at(&mut buf, 12_005).is_err());
+        assert_eq!(file.read_new_at(5, 9).unwrap(), contents[2..7]);
+        assert_eq!(file.read_new_at(0, 9).unwrap(), []);
+        let error = file.read_new_at(8, 12_005).expect_err("only two bytes remain");
+        assert_eq!(error.kind(), io::ErrorKind::UnexpectedEof);
     }
 
     #[test]
-    fn files_tell_their_times() {
-        let dir = tempfile::tempdir().expect("a folder");
+    fn file_times_can_be_read_and_set() {
+        let dir = tempfile::tempdir().unwrap();
         let before = RealClock::new().now_ms() - 2_000;
-        let file = RealDisk.open(&dir.path().join("f"), OpenMode::Create).expect("made");
-        let FileTimes { created_ms, modified_ms } = file.times().expect("known");
+        let file = RealDisk.open(&dir.path().join("f"), OpenMode::Create).unwrap();
+        let FileTimes { created_ms, modified_ms } = file.times().unwrap();
         assert!(created_ms >= before && modified_ms >= before);
-        file.set_modified(1_234_000).expect("ours");
-        assert_eq!(file.times().expect("known").modified_ms, 1_234_000);
+        file.set_modified(1_234_000).unwrap();
+        assert_eq!(file.times().unwrap().modified_ms, 1_234_000);
     }
 
     #[test]
-    fn names_come_sorted_and_locks_exclude() {
-        let dir = tempfile::tempdir().expect("temp dir");
+    fn listing_is_sorted_and_locks_are_exclusive() {
+        let dir = tempfile::tempdir().unwrap();
         let disk = RealDisk;
         for name in ["b", "a", "c"] {
-            disk.open(&dir.path().join(name), OpenMode::Create).expect("open");
+            disk.open(&dir.path().join(name), OpenMode::Create).unwrap();
         }
-        disk.rename(&dir.path().join("c"), &dir.path().join("a")).expect("rename");
-        disk.sync_dir(dir.path()).expect("sync");
-        assert_eq!(disk.list(dir.path()).expect("list"), ["a", "b"]);
-        let held = disk.lock_exclusive(&dir.path().join("lock")).expect("free");
+        disk.rename(&dir.path().join("c"), &dir.path().join("a")).unwrap();
+        disk.sync_dir(dir.path()).unwrap();
+        assert_eq!(disk.list(dir.path()).unwrap(), ["a", "b"]);
+        let lock = disk.lock_exclusive(&dir.path().join("lock")).unwrap();
         let Err(error) = disk.lock_exclusive(&dir.path().join("lock")) else {
-            panic!("a held lock was given twice")
+            panic!("the lock was acquired twice")
         };
         assert_eq!(error.kind(), io::ErrorKind::WouldBlock);
-        drop(held);
-        disk.lock_exclusive(&dir.path().join("lock")).expect("free again");
+        drop(lock);
+        disk.lock_exclusive(&dir.path().join("lock")).unwrap();
     }
 
     #[test]
-    fn a_volume_has_a_size() {
-        let dir = tempfile::tempdir().expect("a folder");
-        let space = RealDisk.space_bytes(dir.path()).expect("known");
+    fn volume_size_is_reported() {
+        let dir = tempfile::tempdir().unwrap();
+        let space = RealDisk.space_bytes(dir.path()).unwrap();
         assert!(space.total > 0 && space.usable <= space.total, "{space:?}");
         assert!(RealDisk.space_bytes(&dir.path().join("absent")).is_err());
     }

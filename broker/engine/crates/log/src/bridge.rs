@@ -1,6 +1,5 @@
-//! What is left of a damaged log when nobody else has what it lost: all that can be read of it goes
-//! back behind its sound first part ([`Store::bridge`]). [`Store::survey`] tells beforehand what
-//! that would be.
+//! Salvages a damaged log that no other replica can repair. [`Store::salvage`] appends all readable
+//! quarantined entries to the valid prefix; [`Store::inspect`] previews the result.
 
 use std::cmp::Reverse;
 use std::path::{Path, PathBuf};
@@ -15,9 +14,9 @@ use crate::log::Log;
 use crate::types::{HardState, LogEnd, LogEntry, Remaining};
 use crate::{LogId, LogReader, Store, StoreError};
 
-/// Entries that go behind a log's first part, with batches without records in the gaps.
-struct Bridge<'a> {
-    /// Of all that is put back: other replicas shall not take it for what they have there.
+/// Appends recovered entries and fills the gaps between them with empty batches.
+struct Salvager<'a> {
+    /// A new term for all salvaged entries, so that they never match another replica's entries.
     term: u64,
     write: &'a mut dyn FnMut(&[LogEntry]) -> Result<(), StoreError>,
     entries: Vec<LogEntry>,
@@ -27,18 +26,18 @@ struct Bridge<'a> {
     newest_ms: i64,
 }
 
-impl<'a> Bridge<'a> {
+impl<'a> Salvager<'a> {
     fn new(
         from: LogEnd,
         term: u64,
         write: &'a mut dyn FnMut(&[LogEntry]) -> Result<(), StoreError>,
-    ) -> Bridge<'a> {
+    ) -> Salvager<'a> {
         let (entries, missing) = (Vec::new(), Vec::new());
-        Bridge { term, write, entries, bytes: 0, end: from, missing, newest_ms: -1 }
+        Salvager { term, write, entries, bytes: 0, end: from, missing, newest_ms: -1 }
     }
 
-    /// Puts all of `dir` back that was set aside, up to where the log ended. Returns the files of
-    /// which nothing is lost when they go.
+    /// Restores the quarantined entries in `dir` and pads the log to `end`. Returns the files that
+    /// were fully readable and can be removed.
     fn build(
         &mut self,
         disk: &dyn Disk,
@@ -46,28 +45,30 @@ impl<'a> Bridge<'a> {
         end: LogEnd,
     ) -> Result<Vec<PathBuf>, StoreError> {
         let names = disk.list(dir).map_err(StoreError::io("list", dir))?;
-        let mut asides: Vec<_> =
+        let mut quarantined: Vec<_> =
             names.into_iter().filter_map(|name| Some((parts(&name)?, name))).collect();
-        // Of two that begin at the same place the later one counts.
-        asides.sort_by_key(|((offset, index, number), _)| (*offset, *index, Reverse(*number)));
-        let mut superfluous = Vec::new();
-        for ((offset, index, _), name) in asides {
-            let mut pieces = Pieces::open(disk, dir.join(name), (offset, index))?;
-            while let Some((index, header, batch)) = pieces.next() {
+        // If two files start at the same entry, the newer one wins.
+        quarantined.sort_by_key(|((offset, index, generation), _)| {
+            (*offset, *index, Reverse(*generation))
+        });
+        let mut obsolete = Vec::new();
+        for ((offset, index, _), name) in quarantined {
+            let mut reader = Pieces::open(disk, dir.join(name), (offset, index))?;
+            while let Some((index, header, batch)) = reader.next() {
                 self.put(index, &header, &batch)?;
             }
-            if pieces.whole {
-                superfluous.push(pieces.path);
+            if reader.whole {
+                obsolete.push(reader.path);
             }
         }
         self.fill(end.index + 1, end.offset)?;
         self.flush()?;
-        Ok(superfluous)
+        Ok(obsolete)
     }
 
     fn put(&mut self, index: u64, header: &BatchHeader, bytes: &[u8]) -> Result<(), StoreError> {
-        let known = header.takes_no_offset() && index <= self.end.index;
-        if known || header.base_offset < self.end.offset {
+        let duplicate = header.takes_no_offset() && index <= self.end.index;
+        if duplicate || header.base_offset < self.end.offset {
             return Ok(());
         }
         self.fill(index, header.base_offset)?;
@@ -75,7 +76,7 @@ impl<'a> Bridge<'a> {
         self.push(bytes.to_vec(), header.next_offset())
     }
 
-    /// Fills up to an entry that is there, or to the end.
+    /// Appends empty batches up to `index` and `offset`.
     fn fill(&mut self, index: u64, offset: i64) -> Result<(), StoreError> {
         if offset > self.end.offset {
             self.missing.push((self.end.offset, offset));
@@ -110,8 +111,7 @@ impl<'a> Bridge<'a> {
     }
 }
 
-/// A look at what is left of a log. It reads all that was set aside, so it is for a thread that may
-/// block.
+/// A dry run of a salvage. It reads all quarantined files, so it needs a thread that may block.
 pub struct Survey {
     disk: Arc<dyn Disk>,
     dir: PathBuf,
@@ -123,15 +123,12 @@ pub struct Survey {
 
 impl std::fmt::Debug for Survey {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "Survey({})", self.dir.display())
+        write!(f, "InspectJob({})", self.dir.display())
     }
 }
 
 impl Survey {
-    /// Changes nothing.
-    ///
-    /// # Errors
-    /// `Io`; `Corrupt` when not even the newest record can be found.
+    /// Returns what a salvage would keep. Fails if the files or the newest record cannot be read.
     pub fn run(self) -> Result<Remaining, StoreError> {
         let (start, end) = (self.log.start_offset(), self.log.end());
         let newest = self.log.max_timestamp(start, end.offset)?;
@@ -144,20 +141,20 @@ impl Survey {
             newest_ms: newest.map_or(-1, |newest| newest.timestamp_ms),
         };
         if let Some(damage) = self.damage {
-            let mut nowhere = |_: &[LogEntry]| Ok(());
-            let mut bridge = Bridge::new(end, end.term, &mut nowhere);
-            bridge.build(&*self.disk, &self.dir, damage)?;
-            remaining.end_offset = bridge.end.offset;
-            remaining.end_index = bridge.end.index;
-            remaining.newest_ms = remaining.newest_ms.max(bridge.newest_ms);
-            remaining.missing.append(&mut bridge.missing);
+            let mut discard = |_: &[LogEntry]| Ok(());
+            let mut salvager = Salvager::new(end, end.term, &mut discard);
+            salvager.build(&*self.disk, &self.dir, damage)?;
+            remaining.end_offset = salvager.end.offset;
+            remaining.end_index = salvager.end.index;
+            remaining.newest_ms = remaining.newest_ms.max(salvager.newest_ms);
+            remaining.missing.append(&mut salvager.missing);
         }
         Ok(remaining)
     }
 }
 
 impl Store {
-    /// Looks at what a log would keep if it had to go on by itself; none for an unknown log.
+    /// Returns a job that previews a salvage, or `None` for an unknown log.
     pub fn survey(&self, id: LogId) -> Option<Survey> {
         let log = self.logs.get(&id)?;
         Some(Survey {
@@ -170,23 +167,18 @@ impl Store {
         })
     }
 
-    /// Nobody else has what a damaged log lost: puts back all that can be read of what was set
-    /// aside. Records that are gone leave their offsets, which no other record gets
-    /// ([`Store::missing`]). Durable when this returns. Blocks for as long as it takes to write
-    /// that part of the log.
-    ///
-    /// # Errors
-    /// `UnknownGroup`, `Poisoned`, `Io`.
+    /// Restores all readable quarantined entries, blocking until they are durable. The offsets of
+    /// lost records are never reused; see [`Store::missing`].
     pub fn bridge(&mut self, id: LogId) -> Result<(), StoreError> {
         self.usable()?;
         let disk = self.disk.clone();
         let log = self.logs.get_mut(&id).ok_or(StoreError::UnknownLog(id))?;
         let Some(end) = log.damage else { return Ok(()) };
-        let known = if end.term == UNKNOWN_TERM { log.last_term() } else { end.term };
-        let term = log.hard.term.max(known) + 1;
-        let bridged = log.bridge(&*disk, end, term);
-        self.guard(bridged)?;
-        let log = self.logs.get_mut(&id).expect("it is there");
+        let last_term = if end.term == UNKNOWN_TERM { log.last_term() } else { end.term };
+        let term = log.hard.term.max(last_term) + 1;
+        let salvaged = log.bridge(&*disk, end, term);
+        self.guard(salvaged)?;
+        let log = self.logs.get_mut(&id).expect("looked up above");
         log.hard = HardState { term, vote: 0, ..log.hard };
         let hard = log.hard;
         self.push(id, Change::Hard(hard));
@@ -200,13 +192,13 @@ impl Log {
         let mut write = |entries: &[LogEntry]| {
             let headers = self.check(entries)?;
             self.append(disk, entries, &headers)?;
-            // They are on their way to the disk, not to readers.
+            // Keep salvaged entries out of the tail cache.
             entries.iter().for_each(|entry| _ = self.evict(entry.index));
             Ok(())
         };
-        let mut bridge = Bridge::new(from, term, &mut write);
-        let mut superfluous = bridge.build(disk, &dir, end)?;
-        let missing = bridge.missing;
+        let mut salvager = Salvager::new(from, term, &mut write);
+        let mut obsolete = salvager.build(disk, &dir, end)?;
+        let missing = salvager.missing;
         for segment in self.with(|state| state.segments.clone()) {
             if segment.is_dirty() {
                 segment.file.sync_data().map_err(StoreError::io("sync", &segment.path))?;
@@ -215,8 +207,8 @@ impl Log {
         disk.sync_dir(&dir).map_err(StoreError::io("sync", &dir))?;
         self.missing.extend(missing);
         self.side_file(MISSING_FILE, ranges(&self.missing)).write(disk)?;
-        superfluous.push(dir.join(DAMAGE_FILE));
-        for path in superfluous {
+        obsolete.push(dir.join(DAMAGE_FILE));
+        for path in obsolete {
             disk.remove_file(&path).map_err(StoreError::io("remove", &path))?;
         }
         self.damage = None;

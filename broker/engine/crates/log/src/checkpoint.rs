@@ -1,4 +1,4 @@
-//! Freeing journal files: what they protect is synced in the segments first.
+//! Checkpoints sync the segments so that full journal files can be recycled.
 
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -11,17 +11,17 @@ use crate::log::SmallFile;
 use crate::segment::{Body, Segment};
 use crate::{Store, StoreError};
 
-/// A checkpoint under way. [`CheckpointJob::run`] blocks and may run on any thread.
+/// A checkpoint in progress. [`CheckpointJob::run`] blocks and may run on any thread.
 pub struct CheckpointJob {
     disk: Arc<dyn Disk>,
-    /// What to sync, as it was when the job was made: content and count of truncations.
+    /// Segments to sync, with their state and generation when the job was created.
     segments: Vec<(Arc<Segment>, Body, u64)>,
     starts: Vec<SmallFile>,
     dirs: Vec<PathBuf>,
     retired: Vec<JournalFile>,
-    /// A file for the time after the present one.
+    /// The next journal file, to be preallocated.
     spare: Option<JournalFile>,
-    /// What journal files are prepared for, in bytes.
+    /// The size to preallocate.
     journal_bytes: u64,
     poisoned: Arc<AtomicBool>,
     result: Option<Result<(), StoreError>>,
@@ -42,15 +42,15 @@ impl CheckpointJob {
         let mut job = Self::preparing(store, None, poisoned);
         job.retired = retired;
         job.dirs.push(store.dir.join("groups"));
-        // Segments before a start that is not durable yet still count: the start may be lost.
+        // Sync segments pending removal too: a crash could still lose the new log start.
         for segment in store.leaving_segments() {
             if segment.take_dirty() {
-                let (body, cuts) = (segment.body(), segment.cuts());
-                job.segments.push((segment, body, cuts));
+                let (body, generation) = (segment.body(), segment.cuts());
+                job.segments.push((segment, body, generation));
             }
         }
         for id in store.log_ids() {
-            let log = store.logs.get_mut(&id).expect("listed");
+            let log = store.logs.get_mut(&id).expect("the ID came from log_ids");
             if std::mem::take(&mut log.start_dirty) {
                 job.starts.extend(log.start_files());
                 log.dirty = true;
@@ -69,7 +69,7 @@ impl CheckpointJob {
         job
     }
 
-    /// Nothing to sync: a spare file is made ready.
+    /// Creates a job that only preallocates a spare file.
     pub(crate) fn preparing(
         store: &Store,
         spare: Option<JournalFile>,
@@ -102,19 +102,19 @@ impl CheckpointJob {
             segment.file.sync_data().map_err(StoreError::io("sync", &segment.path))?;
         }
         for start in &self.starts {
-            self.unless_gone(start.write(&*self.disk), start.dir())?;
+            self.ignore_if_removed(start.write(&*self.disk), start.dir())?;
         }
         for dir in &self.dirs {
             let synced = self.disk.sync_dir(dir).map_err(StoreError::io("sync", dir));
-            self.unless_gone(synced, dir)?;
+            self.ignore_if_removed(synced, dir)?;
         }
-        // Only now may the journal forget.
+        // Journal files may be retired only after everything above is durable.
         self.retired.iter_mut().try_for_each(JournalFile::retire)?;
         self.spare.as_mut().map_or(Ok(()), |file| file.prepare(self.journal_bytes))
     }
 
-    /// A log may have been removed meanwhile, with its folder.
-    fn unless_gone(
+    /// Ignores the error if the log directory was removed while the job ran.
+    fn ignore_if_removed(
         &self,
         result: Result<(), StoreError>,
         dir: &std::path::Path,
@@ -125,11 +125,11 @@ impl CheckpointJob {
         result
     }
 
-    /// Writes the side files and hands the freed journal files back.
+    /// Writes the index files and returns the journal files that can be reused.
     pub(crate) fn finish(self, disk: &dyn Disk) -> Result<Vec<JournalFile>, StoreError> {
         self.result.unwrap_or(Err(StoreError::Poisoned))?;
-        for (segment, body, cuts) in self.segments {
-            if segment.cuts() == cuts && disk.exists(&segment.path) {
+        for (segment, body, generation) in self.segments {
+            if segment.cuts() == generation && disk.exists(&segment.path) {
                 segment.write_side(disk, &body)?;
             }
         }

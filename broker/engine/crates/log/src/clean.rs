@@ -1,8 +1,7 @@
-//! Compaction: of the records of one key only the newest stays. README.md has the rules.
+//! Log compaction, which keeps the latest record for each key. README.md lists the invariants.
 //!
-//! Entry points: [`Store::take_clean`] begins a pass over the closed segments of the log that
-//! needs it most, [`CleanJob::run`] takes one step of it on any thread, [`Store::clean_done`] puts
-//! what came of it in place and hands out the next step.
+//! [`Store::take_clean`] starts a pass over the dirtiest log, [`CleanJob::run`] cleans one segment
+//! on any thread, and [`Store::clean_done`] installs it and returns the next step.
 
 use std::collections::{HashMap, VecDeque};
 use std::path::Path;
@@ -17,28 +16,26 @@ use crate::segment::{Segment, REWRITE_SUFFIX};
 use crate::types::{Cleanable, Compaction, LogMeta};
 use crate::{LogId, Store, StoreError};
 
-/// Memory for keys in one pass; what does not fit waits for the next.
-const KEYS_BYTES: usize = 32 << 20;
-/// What a key costs beside its bytes.
-const KEY_BYTES: usize = 96;
-/// A read of a segment.
+/// Memory limit of the offset map. Keys that do not fit wait for the next pass.
+const OFFSET_MAP_BYTES: usize = 32 << 20;
+/// Per-key overhead in the offset map.
+const KEY_OVERHEAD_BYTES: usize = 96;
 const CHUNK_BYTES: usize = 1 << 20;
 
-/// Segments, oldest first, with the count of their truncations when the pass began.
-type Todo = VecDeque<(Arc<Segment>, u64)>;
+/// Segments, oldest first, with their generation at the start of the pass.
+type SegmentQueue = VecDeque<(Arc<Segment>, u64)>;
 
 /// One step of a pass. [`CleanJob::run`] blocks and may run on any thread.
 pub struct CleanJob {
     pub(crate) log_id: LogId,
     disk: Arc<dyn Disk>,
-    rules: Compaction,
+    config: Compaction,
     cleanable: Cleanable,
     now_ms: i64,
-    /// What is left to do.
-    todo: Todo,
-    /// Keys count from here on: those before were seen by an earlier pass.
+    pending: SegmentQueue,
+    /// First offset to map. Earlier passes covered everything before it.
     from_offset: i64,
-    /// Keys count up to here; what lies beyond is left alone.
+    /// End of the range to clean, exclusive.
     upto_offset: i64,
     latest: Option<HashMap<Bytes, i64>>,
     result: Option<Result<Option<Segment>, StoreError>>,
@@ -46,12 +43,12 @@ pub struct CleanJob {
 
 impl std::fmt::Debug for CleanJob {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "CleanJob(log {}, {} segments)", self.log_id, self.todo.len())
+        write!(f, "CleanJob(log {}, {} segments)", self.log_id, self.pending.len())
     }
 }
 
 impl CleanJob {
-    /// Cleans the next segment into a file beside it. The result is kept for
+    /// Cleans the next segment into a temporary file and keeps the result for
     /// [`Store::clean_done`].
     pub fn run(&mut self) {
         self.result = Some(self.step());
@@ -60,9 +57,9 @@ impl CleanJob {
     fn step(&mut self) -> Result<Option<Segment>, StoreError> {
         let latest = match self.latest.take() {
             Some(latest) => latest,
-            None => self.map_keys()?,
+            None => self.build_offset_map()?,
         };
-        let outcome = match self.todo.front() {
+        let outcome = match self.pending.front() {
             Some((segment, _)) => self.rewrite(segment, &latest),
             None => Ok(None),
         };
@@ -70,31 +67,32 @@ impl CleanJob {
         outcome
     }
 
-    /// The newest offset of every key, as far as memory allows: `upto_offset` is where it ended.
-    fn map_keys(&mut self) -> Result<HashMap<Bytes, i64>, StoreError> {
+    /// Maps each key to its latest offset. Lowers `upto_offset` if the map fills up.
+    fn build_offset_map(&mut self) -> Result<HashMap<Bytes, i64>, StoreError> {
         let mut latest: HashMap<Bytes, i64> = HashMap::new();
-        let mut taken_bytes = 0;
-        for (segment, _) in &self.todo {
+        let mut map_bytes = 0;
+        for (segment, _) in &self.pending {
             if segment.with(|body| body.next_offset) <= self.from_offset {
                 continue;
             }
             let (_, mut walker) = segment.walk(|m| m.offset <= self.from_offset, CHUNK_BYTES);
-            while let Some(found) = walker.next()? {
-                if found.header.base_offset >= self.upto_offset {
-                    // Written after the pass began: a cut has opened the segment again.
+            while let Some(entry) = walker.next()? {
+                if entry.header.base_offset >= self.upto_offset {
+                    // A truncation reopened the segment, and this batch was written after the pass
+                    // began.
                     return Ok(latest);
                 }
-                for record in self.keyed(&found.header, &found.batch) {
+                for record in self.live_records(&entry.header, &entry.batch) {
                     let Some(key) = record.key.filter(|_| record.offset >= self.from_offset) else {
                         continue;
                     };
-                    let known = latest.get_mut(&key);
-                    if let Some(offset) = known {
+                    let mapped = latest.get_mut(&key);
+                    if let Some(offset) = mapped {
                         *offset = record.offset;
                         continue;
                     }
-                    taken_bytes += key.len() + KEY_BYTES;
-                    if taken_bytes > KEYS_BYTES && !latest.is_empty() {
+                    map_bytes += key.len() + KEY_OVERHEAD_BYTES;
+                    if map_bytes > OFFSET_MAP_BYTES && !latest.is_empty() {
                         self.upto_offset = record.offset;
                         return Ok(latest);
                     }
@@ -105,8 +103,9 @@ impl CleanJob {
         Ok(latest)
     }
 
-    /// The records that may stand for their keys; none of a batch that cannot be read.
-    fn keyed(&self, header: &BatchHeader, batch: &Bytes) -> Vec<Record> {
+    /// Returns the records that can supersede older ones. Control, aborted and unreadable batches
+    /// have none.
+    fn live_records(&self, header: &BatchHeader, batch: &Bytes) -> Vec<Record> {
         if header.is_control() || self.is_aborted(header) {
             return Vec::new();
         }
@@ -118,7 +117,7 @@ impl CleanJob {
         header.is_transactional() && (self.cleanable.is_aborted)(header)
     }
 
-    /// `None` when nothing of the segment changes.
+    /// Returns the cleaned segment, or `None` if nothing changed.
     fn rewrite(
         &self,
         segment: &Arc<Segment>,
@@ -127,35 +126,36 @@ impl CleanJob {
         let cleaned_ms = segment.header.cleaned_ms;
         let covered = segment.with(|body| body.next_offset) <= self.upto_offset;
         let first_time = covered && cleaned_ms == 0;
-        let kept_for_ms = self.rules.delete_retention_ms;
+        let retention_ms = self.config.delete_retention_ms;
         let cleaned_at_ms = i64::try_from(cleaned_ms).unwrap_or(i64::MAX);
-        let marks_go = cleaned_ms > 0 && cleaned_at_ms.saturating_add(kept_for_ms) <= self.now_ms;
-        let stays = |record: &Record| {
+        let tombstones_expired =
+            cleaned_ms > 0 && cleaned_at_ms.saturating_add(retention_ms) <= self.now_ms;
+        let should_keep = |record: &Record| {
             if record.offset >= self.upto_offset {
                 return true;
             }
-            // As in Apache Kafka, a record without a key has no place here.
+            // Records without a key are dropped, as in Apache Kafka.
             let Some(key) = &record.key else { return false };
             let newest = latest.get(key).is_none_or(|&offset| offset <= record.offset);
-            let expired = marks_go && record.offset < self.cleanable.replicated_offset;
+            let expired = tombstones_expired && record.offset < self.cleanable.replicated_offset;
             newest && !(record.value.is_none() && expired)
         };
         let now_ms = u64::try_from(self.now_ms).unwrap_or(0).max(1);
         let mut out = segment.rewrite(&*self.disk, if first_time { now_ms } else { cleaned_ms })?;
         let mut changed = first_time;
         let (_, mut walker) = segment.walk(|_| false, CHUNK_BYTES);
-        while let Some(found) = walker.next()? {
-            let left = match found.header.is_control() {
+        while let Some(entry) = walker.next()? {
+            let cleaned = match entry.header.is_control() {
                 true => None,
                 false => {
-                    let aborted = self.is_aborted(&found.header);
-                    let keep = |record: &Record| !aborted && stays(record);
-                    // What cannot be read stays as it is.
-                    retain(&found.header, &found.batch, keep).unwrap_or_default()
+                    let aborted = self.is_aborted(&entry.header);
+                    let keep = |record: &Record| !aborted && should_keep(record);
+                    // Keep unreadable batches unchanged.
+                    retain(&entry.header, &entry.batch, keep).unwrap_or_default()
                 }
             };
-            changed |= left.is_some();
-            out.put(left.unwrap_or(found.batch))?;
+            changed |= cleaned.is_some();
+            out.put(cleaned.unwrap_or(entry.batch))?;
         }
         match changed {
             true => out.finish()?.dated_as(segment).map(Some),
@@ -165,8 +165,8 @@ impl CleanJob {
 }
 
 impl Store {
-    /// Begins a pass over the log that needs it most, if one does; only one is under way at a
-    /// time. `bounds` says what of a log may be cleaned.
+    /// Starts a pass over the dirtiest eligible log, unless a pass is already running. `bounds`
+    /// returns each log's cleanable range.
     pub fn take_clean(
         &mut self,
         now_ms: i64,
@@ -175,52 +175,54 @@ impl Store {
         if self.cleaning || self.is_poisoned() {
             return None;
         }
-        // While segments leave, a crash may bring them back: what was compacted without them would
-        // then lack the marks that keep their records deleted.
-        let leaving = self.leaving_segments();
+        // Skip logs with segments pending removal. A crash could restore those segments after
+        // compaction has dropped the tombstones for their records.
+        let removing = self.leaving_segments();
         let mut best: Option<(u64, CleanJob)> = None;
         for id in self.log_ids() {
-            if leaving.iter().any(|s| s.path.parent() == Some(&self.logs[&id].dir)) {
+            if removing.iter().any(|s| s.path.parent() == Some(&self.logs[&id].dir)) {
                 continue;
             }
-            let Some(rules) = self.logs[&id].config.compaction else { continue };
+            let Some(config) = self.logs[&id].config.compaction else { continue };
             let Some(cleanable) = bounds(id) else { continue };
-            let Some((need, todo)) = self.need(id, &rules, &cleanable, now_ms) else { continue };
-            if best.as_ref().is_none_or(|(most, _)| need > *most) {
-                let upto = todo.back().map_or(0, |(s, _)| s.with(|body| body.next_offset));
+            let Some((dirty_ratio, pending)) = self.dirty_ratio(id, &config, &cleanable, now_ms)
+            else {
+                continue;
+            };
+            if best.as_ref().is_none_or(|(highest, _)| dirty_ratio > *highest) {
+                let upto = pending.back().map_or(0, |(s, _)| s.with(|body| body.next_offset));
                 let job = CleanJob {
                     log_id: id,
                     disk: self.disk.clone(),
-                    rules,
+                    config,
                     cleanable,
                     now_ms,
-                    todo,
+                    pending,
                     from_offset: self.logs[&id].cleaned_before,
                     upto_offset: upto,
                     latest: None,
                     result: None,
                 };
-                best = Some((need, job));
+                best = Some((dirty_ratio, job));
             }
         }
         self.cleaning = best.is_some();
         best.map(|(_, job)| job)
     }
 
-    /// How much of a log is dirty, in millionths, and the segments that may be cleaned;
-    /// `None` if it is not time for a pass.
-    fn need(
+    /// Returns the dirty ratio in parts per million and the cleanable segments, if a pass is due.
+    fn dirty_ratio(
         &self,
         id: LogId,
-        rules: &Compaction,
+        config: &Compaction,
         cleanable: &Cleanable,
         now_ms: i64,
-    ) -> Option<(u64, Todo)> {
+    ) -> Option<(u64, SegmentQueue)> {
         let log = &self.logs[&id];
         let segments = log.with(|state| state.segments.clone());
         let closed = segments.len().saturating_sub(1);
         let (mut total, mut dirty, mut overdue) = (0u64, 0u64, false);
-        let mut todo = Todo::new();
+        let mut pending = SegmentQueue::new();
         for segment in &segments[..closed] {
             let (within, is_dirty) = segment.with(|body| {
                 let within = body.next_index <= cleanable.upto_index + 1
@@ -230,51 +232,52 @@ impl Store {
                     && body.next_offset > segment.header.base_offset;
                 (within, dirty)
             });
-            let rested = || segment.newest_ms() < now_ms.saturating_sub(rules.min_lag_ms);
-            if !within || (rules.min_lag_ms > 0 && !rested()) {
+            let past_min_lag = || segment.newest_ms() < now_ms.saturating_sub(config.min_lag_ms);
+            if !within || (config.min_lag_ms > 0 && !past_min_lag()) {
                 break;
             }
             total += segment.len();
             dirty += if is_dirty { segment.len() } else { 0 };
-            let late = || now_ms.saturating_sub(segment.begun_ms()) >= rules.max_lag_ms;
-            overdue = overdue || is_dirty && late();
-            todo.push_back((segment.clone(), segment.cuts()));
+            let past_max_lag = || now_ms.saturating_sub(segment.begun_ms()) >= config.max_lag_ms;
+            overdue = overdue || is_dirty && past_max_lag();
+            pending.push_back((segment.clone(), segment.cuts()));
         }
-        let need = dirty.saturating_mul(1_000_000) / total.max(1);
-        let due = dirty > 0 && (overdue || need >= u64::from(rules.min_dirty_ppm));
-        due.then_some((need, todo))
+        let dirty_ratio = dirty.saturating_mul(1_000_000) / total.max(1);
+        let due = dirty > 0 && (overdue || dirty_ratio >= u64::from(config.min_dirty_ppm));
+        due.then_some((dirty_ratio, pending))
     }
 
-    /// Puts a step's outcome in place. Returns the next step of the pass, if there is one.
+    /// Installs the cleaned segment and returns the next step, if any. A failed step aborts the
+    /// pass without changing the log.
     ///
     /// # Errors
-    /// `Io` when files could not be exchanged: the store is poisoned then. A step that failed
-    /// before that changed nothing; its pass is given up.
+    /// `Io` if the files cannot be swapped, which poisons the store.
     pub fn clean_done(&mut self, mut job: CleanJob) -> Result<Option<CleanJob>, StoreError> {
         self.cleaning = false;
         self.usable()?;
         let disk = self.disk.clone();
         let outcome = job.result.take().unwrap_or(Err(StoreError::Poisoned));
-        let (Some(log), Some((old, cuts))) = (self.logs.get_mut(&job.log_id), job.todo.pop_front())
+        let (Some(log), Some((old, generation))) =
+            (self.logs.get_mut(&job.log_id), job.pending.pop_front())
         else {
             return Ok(None);
         };
         match outcome {
             Ok(None) => {}
             Ok(Some(new)) => {
-                let replaced = log.replace(&*disk, &old, cuts, new);
+                let replaced = log.replace(&*disk, &old, generation, new);
                 if !self.guard(replaced)? {
                     return Ok(None);
                 }
             }
             Err(error) => {
                 let LogMeta { topic_id, partition } = log.meta;
-                tracing::warn!(%topic_id, partition, %error, "compaction is given up for now");
+                tracing::warn!(%topic_id, partition, %error, "compaction pass failed; will retry");
                 return Ok(None);
             }
         }
-        if job.todo.is_empty() {
-            let log = self.logs.get_mut(&job.log_id).expect("it was there");
+        if job.pending.is_empty() {
+            let log = self.logs.get_mut(&job.log_id).expect("looked up above");
             log.cleaned_before = job.upto_offset;
             return Ok(None);
         }
@@ -283,7 +286,7 @@ impl Store {
     }
 }
 
-/// What a crash left of a pass: files that were never put in place.
+/// Removes temporary files left by an interrupted pass.
 pub(crate) fn remove_leftovers(
     disk: &dyn Disk,
     dir: &Path,

@@ -1,11 +1,11 @@
-//! Reading and writing the small fixed records of headers, side files and journal frames.
+//! Binary encoding shared by headers, index files and journal frames.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use uuid::Uuid;
 
 use crate::types::{HardState, LogEnd, LogMeta, LogStart};
 
-/// The bytes ended, or say what cannot be.
+/// The input is truncated or invalid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Malformed;
 
@@ -29,13 +29,13 @@ take!(i32, i32, get_i32);
 take!(u64, u64, get_u64);
 take!(i64, i64, get_i64);
 
-/// A byte string with its length (u32) before it.
-pub(crate) fn bytes(from: &mut Bytes) -> Decoded<Bytes> {
-    let len = u32(from)? as usize;
-    if from.remaining() < len {
+/// Reads a byte string with a u32 length prefix.
+pub(crate) fn bytes(input: &mut Bytes) -> Decoded<Bytes> {
+    let len = u32(input)? as usize;
+    if input.remaining() < len {
         return Err(Malformed);
     }
-    Ok(from.split_to(len))
+    Ok(input.split_to(len))
 }
 
 pub(crate) fn put_bytes(out: &mut BytesMut, data: &[u8]) {
@@ -43,8 +43,8 @@ pub(crate) fn put_bytes(out: &mut BytesMut, data: &[u8]) {
     out.put_slice(data);
 }
 
-pub(crate) fn hard(from: &mut Bytes) -> Decoded<HardState> {
-    Ok(HardState { term: u64(from)?, vote: u64(from)?, commit: u64(from)? })
+pub(crate) fn hard(input: &mut Bytes) -> Decoded<HardState> {
+    Ok(HardState { term: u64(input)?, vote: u64(input)?, commit: u64(input)? })
 }
 
 pub(crate) fn put_hard(out: &mut BytesMut, hard: HardState) {
@@ -53,13 +53,13 @@ pub(crate) fn put_hard(out: &mut BytesMut, hard: HardState) {
     out.put_u64(hard.commit);
 }
 
-pub(crate) fn meta(from: &mut Bytes) -> Decoded<LogMeta> {
-    if from.remaining() < 16 {
+pub(crate) fn meta(input: &mut Bytes) -> Decoded<LogMeta> {
+    if input.remaining() < 16 {
         return Err(Malformed);
     }
     let mut id = [0; 16];
-    from.copy_to_slice(&mut id);
-    Ok(LogMeta { topic_id: Uuid::from_bytes(id), partition: i32(from)? })
+    input.copy_to_slice(&mut id);
+    Ok(LogMeta { topic_id: Uuid::from_bytes(id), partition: i32(input)? })
 }
 
 pub(crate) fn put_meta(out: &mut BytesMut, meta: LogMeta) {
@@ -67,9 +67,9 @@ pub(crate) fn put_meta(out: &mut BytesMut, meta: LogMeta) {
     out.put_i32(meta.partition);
 }
 
-/// A start without its owner's state.
-pub(crate) fn place(from: &mut Bytes) -> Decoded<LogStart> {
-    Ok(LogStart { index: u64(from)?, term: u64(from)?, offset: i64(from)?, app: Bytes::new() })
+/// Reads a log start without application state.
+pub(crate) fn place(input: &mut Bytes) -> Decoded<LogStart> {
+    Ok(LogStart { index: u64(input)?, term: u64(input)?, offset: i64(input)?, app: Bytes::new() })
 }
 
 pub(crate) fn put_place(out: &mut BytesMut, start: &LogStart) {
@@ -78,9 +78,9 @@ pub(crate) fn put_place(out: &mut BytesMut, start: &LogStart) {
     out.put_i64(start.offset);
 }
 
-pub(crate) fn start(from: &mut Bytes) -> Decoded<LogStart> {
-    let mut start = place(from)?;
-    start.app = bytes(from)?;
+pub(crate) fn start(input: &mut Bytes) -> Decoded<LogStart> {
+    let mut start = place(input)?;
+    start.app = bytes(input)?;
     Ok(start)
 }
 
@@ -89,8 +89,8 @@ pub(crate) fn put_start(out: &mut BytesMut, start: &LogStart) {
     put_bytes(out, &start.app);
 }
 
-pub(crate) fn end(from: &mut Bytes) -> Decoded<LogEnd> {
-    Ok(LogEnd { index: u64(from)?, term: u64(from)?, offset: i64(from)? })
+pub(crate) fn end(input: &mut Bytes) -> Decoded<LogEnd> {
+    Ok(LogEnd { index: u64(input)?, term: u64(input)?, offset: i64(input)? })
 }
 
 pub(crate) fn put_end(out: &mut BytesMut, end: LogEnd) {
@@ -99,15 +99,15 @@ pub(crate) fn put_end(out: &mut BytesMut, end: LogEnd) {
     out.put_i64(end.offset);
 }
 
-/// Closes a side file: its CRC-32C at the end.
+/// Appends a CRC-32C.
 pub(crate) fn sealed(mut out: BytesMut) -> Bytes {
     let crc = crc32c::crc32c(&out);
-    // Inverted, so that a run of zeros is no sound file.
+    // Inverted so that an all-zero file is invalid.
     out.put_u32(!crc);
     out.freeze()
 }
 
-/// Opens a side file: checks and removes the CRC-32C at the end.
+/// Verifies and strips the trailing CRC-32C.
 pub(crate) fn unsealed(mut data: Bytes) -> Decoded<Bytes> {
     let body = data.len().checked_sub(4).ok_or(Malformed)?;
     let stored = u32(&mut data.split_off(body))?;
@@ -122,26 +122,26 @@ mod tests {
     use super::*;
 
     #[test]
-    fn side_files_notice_any_damage() {
+    fn checksum_detects_corruption_and_truncation() {
         let mut out = BytesMut::new();
         let start = LogStart { index: 7, term: 3, offset: 90, app: Bytes::from_static(b"state") };
         put_start(&mut out, &start);
-        let whole = sealed(out);
-        let mut body = unsealed(whole.clone()).expect("sound");
+        let encoded = sealed(out);
+        let mut body = unsealed(encoded.clone()).unwrap();
         assert_eq!(self::start(&mut body), Ok(start));
-        for at in 0..whole.len() {
-            let mut bad = whole.to_vec();
-            bad[at] ^= 1;
-            assert_eq!(unsealed(Bytes::from(bad)), Err(Malformed), "byte {at}");
+        for position in 0..encoded.len() {
+            let mut bad = encoded.to_vec();
+            bad[position] ^= 1;
+            assert_eq!(unsealed(Bytes::from(bad)), Err(Malformed), "byte {position}");
         }
-        for len in 0..whole.len() {
-            assert_eq!(unsealed(whole.slice(..len)), Err(Malformed), "length {len}");
+        for len in 0..encoded.len() {
+            assert_eq!(unsealed(encoded.slice(..len)), Err(Malformed), "length {len}");
         }
     }
 
     #[test]
-    fn a_claimed_length_is_checked_first() {
-        let mut claims = Bytes::from_static(&[0xff, 0xff, 0xff, 0xff, 1]);
-        assert_eq!(bytes(&mut claims), Err(Malformed));
+    fn oversized_length_prefix_is_rejected() {
+        let mut input = Bytes::from_static(&[0xff, 0xff, 0xff, 0xff, 1]);
+        assert_eq!(bytes(&mut input), Err(Malformed));
     }
 }

@@ -1,10 +1,9 @@
-//! Logs that lack entries which were durable. Nothing that is left of them is deleted on suspicion.
+//! Quarantine for logs that have lost durable entries.
 //!
-//! Recovery keeps the sound first part of such a log, and its end is fetched again from another
-//! replica. Whatever else is there (a damaged file, the segments behind it, entries that only the
-//! journal has) is set aside in the same folder, and the file `damage` says where the log ended.
-//! All that stays until the log is whole again ([`Store::forget_damage`]), or until there is nobody
-//! left to fetch it from: then [`Store::bridge`] puts back all that can be read of it.
+//! Recovery keeps the valid prefix, and the rest is fetched from another replica. Corrupt files,
+//! later segments and journal-only entries are quarantined in the log directory, and the `damage`
+//! file records the previous log end. They remain until the log is repaired
+//! ([`Store::clear_damage`]) or salvaged ([`Store::salvage`]).
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -20,71 +19,71 @@ use crate::types::{LogEnd, LogEntry, LogMeta};
 use crate::walk::{Place, Walker};
 use crate::{LogId, Store, StoreError};
 
-/// Of a last entry of which no more is known than its index: no other log counts as so up to date.
+/// Placeholder for an unknown last term. No candidate's log compares as more up to date.
 pub(crate) const UNKNOWN_TERM: u64 = u64::MAX;
-/// Where the log ended before it was damaged.
+/// Records where the log ended before it was damaged.
 pub(crate) const DAMAGE_FILE: &str = "damage";
-/// Ranges of offsets whose records are gone for good.
+/// Records the offset ranges that are permanently lost.
 pub(crate) const MISSING_FILE: &str = "missing";
-/// The end of the name of a segment that was set aside. Before it stands a number of its own, since
-/// a log can be damaged again before it is whole.
-const ASIDE: &str = "aside";
-/// The same of its side file.
-const ASIDE_INDEX: &str = "aside-idx";
-/// Entries that are put back at once.
+/// Extension of quarantined segments. Their names include a generation number, because a log can be
+/// damaged again before it is repaired.
+const QUARANTINE_SUFFIX: &str = "aside";
+/// Extension of quarantined index files.
+const QUARANTINE_INDEX_SUFFIX: &str = "aside-idx";
+/// Size of each read and write during a salvage.
 pub(crate) const CHUNK_BYTES: usize = 1 << 20;
 
-/// Whether a file must outlive a log that is replaced.
+/// Whether a file must be kept when the log is reset.
 pub(crate) fn is_kept(name: &str) -> bool {
     [DAMAGE_FILE, MISSING_FILE].contains(&name)
-        || name.ends_with(ASIDE)
-        || name.ends_with(ASIDE_INDEX)
+        || name.ends_with(QUARANTINE_SUFFIX)
+        || name.ends_with(QUARANTINE_INDEX_SUFFIX)
 }
 
-/// What there is of a damaged log beside its first part.
+/// The parts of a damaged log beyond its valid prefix.
 #[derive(Debug, Default)]
 pub(crate) struct Remains {
-    /// Segments that were not taken in.
+    /// Segments that were not loaded.
     pub(crate) files: Vec<PathBuf>,
-    /// The last segment goes on behind its sound part.
+    /// Whether the last segment has invalid trailing bytes.
     pub(crate) torn: bool,
-    /// What the journal knows of entries behind the first part, in order.
+    /// Journal entries after the valid prefix, in order.
     pub(crate) entries: Vec<LogEntry>,
 }
 
 impl Log {
-    /// What the files say of earlier damage.
+    /// Loads the `damage` and `missing` files.
     pub(crate) fn read_damage(&mut self, disk: &dyn Disk) {
         let end = |mut data: Bytes| codec::end(&mut data).ok();
         self.damage = self.read_file(disk, DAMAGE_FILE).and_then(end);
-        let missing = |data: Bytes| read_ranges(data).ok();
+        let missing = |data: Bytes| decode_ranges(data).ok();
         self.missing = self.read_file(disk, MISSING_FILE).and_then(missing).unwrap_or_default();
     }
 
-    /// Sets `remains` aside, durably. The log ended at `end`.
+    /// Durably quarantines `remains` and records `end` as the previous log end.
     pub(crate) fn set_aside(
         &mut self,
         disk: &dyn Disk,
         end: LogEnd,
         remains: Remains,
     ) -> Result<LogEnd, StoreError> {
-        let end = self.complete(disk, end)?;
-        // A log that is damaged again, before it was whole, ended at the later of the two.
+        let end = self.resolve_last_term(disk, end)?;
+        // If earlier damage is still unrepaired, keep the later of the two ends.
         let end = self.damage.filter(|before| before.is_after(&end)).unwrap_or(end);
-        let aside = Aside::new(disk, &self.dir)?;
-        for run in remains.entries.chunk_by(|one, next| one.index + 1 == next.index) {
-            aside.write(self.meta, run)?;
+        let quarantine = Quarantine::new(disk, &self.dir)?;
+        for run in remains.entries.chunk_by(|previous, next| previous.index + 1 == next.index) {
+            quarantine.write(self.meta, run)?;
         }
         for path in &remains.files {
-            aside.take(path)?;
+            quarantine.take(path)?;
         }
         if let Some(last) = self.with(|state| state.segments.last().cloned()) {
-            // It may cover bytes that are written anew from now on.
+            // The index may cover bytes that are about to be overwritten.
             last.forget_side(disk)?;
             if remains.torn {
-                aside.take(&last.path)?;
-                let at = self.with(|state| state.segments.len() - 1);
-                self.swap(at, last.copy_sound_part(disk)?);
+                quarantine.take(&last.path)?;
+                let position = self.with(|state| state.segments.len() - 1);
+                self.swap(position, last.copy_sound_part(disk)?);
             }
         }
         let mut out = BytesMut::new();
@@ -95,20 +94,20 @@ impl Log {
         Ok(end)
     }
 
-    /// Sets aside all from `index` on, which cannot be read.
+    /// Quarantines the unreadable entry at `index` and everything after it.
     fn give_up(&mut self, disk: &dyn Disk, index: u64) -> Result<(), StoreError> {
         let end = self.end();
         let segments = self.with(|state| state.segments.clone());
         let from = segments.partition_point(|segment| segment.next_index() <= index);
-        // What is damaged may lie before, and keep a walk from coming to it.
+        // Corruption earlier in the segment may be what makes `index` unreachable.
         let index = segments.get(from).map_or(index, |s| Pieces::of(s).first_gap().min(index));
         if index <= self.first_index() {
             let remains = Remains { files: self.take_segments(), ..Remains::default() };
             return self.set_aside(disk, end, remains).map(|_| ());
         }
-        let aside = Aside::new(disk, &self.dir)?;
+        let quarantine = Quarantine::new(disk, &self.dir)?;
         for segment in &segments[from..] {
-            aside.take(&segment.path)?;
+            quarantine.take(&segment.path)?;
         }
         if let Some(segment) = segments.get(from) {
             self.swap(from, segment.copy_sound_part(disk)?);
@@ -117,15 +116,15 @@ impl Log {
         self.set_aside(disk, end, Remains::default()).map(|_| ())
     }
 
-    /// Journals of the first format do not say the last entry's term: side files may.
-    fn complete(&self, disk: &dyn Disk, end: LogEnd) -> Result<LogEnd, StoreError> {
+    /// Looks up the last term in the index files, because old baselines do not record it.
+    fn resolve_last_term(&self, disk: &dyn Disk, end: LogEnd) -> Result<LogEnd, StoreError> {
         if end.term != UNKNOWN_TERM || end.offset >= 0 {
             return Ok(end);
         }
         let names = disk.list(&self.dir).map_err(StoreError::io("list", &self.dir))?;
         for name in names.iter().rev().filter(|name| name.ends_with(".log")) {
-            let side = Segment::side_path(&self.dir.join(name));
-            let Some(body) = Segment::read_side(disk, &side) else { continue };
+            let index_path = Segment::side_path(&self.dir.join(name));
+            let Some(body) = Segment::read_side(disk, &index_path) else { continue };
             let term = body.terms.iter().rev().find(|mark| mark.index <= end.index);
             if let Some(mark) = term.filter(|_| body.next_index > end.index) {
                 let last = body.next_index == end.index + 1;
@@ -136,7 +135,7 @@ impl Log {
         Ok(end)
     }
 
-    /// Removes what was set aside, and forgets that anything was wrong.
+    /// Removes the quarantined files and the damage marker.
     fn forget_damage(&mut self, disk: &dyn Disk) -> Result<(), StoreError> {
         let names = disk.list(&self.dir).map_err(StoreError::io("list", &self.dir))?;
         for name in names.iter().filter(|name| is_kept(name) && *name != MISSING_FILE) {
@@ -148,7 +147,7 @@ impl Log {
     }
 }
 
-/// Marks a log's folder as one whose log may have had anything.
+/// Marks a log as damaged with an unknown end.
 pub(crate) fn distrust(disk: &dyn Disk, dir: &Path) -> Result<(), StoreError> {
     let mut out = BytesMut::new();
     codec::put_end(&mut out, LogEnd { index: 0, term: UNKNOWN_TERM, offset: 0 });
@@ -157,58 +156,58 @@ pub(crate) fn distrust(disk: &dyn Disk, dir: &Path) -> Result<(), StoreError> {
 }
 
 impl LogEnd {
-    /// Whether a vote counts this end as the more up to date one (Raft, 5.4.1).
+    /// Whether this log is more up to date than `other` (Raft, section 5.4.1).
     pub fn is_after(&self, other: &LogEnd) -> bool {
         (self.term, self.index) > (other.term, other.index)
     }
 }
 
-fn read_ranges(mut from: Bytes) -> Decoded<Vec<(i64, i64)>> {
+fn decode_ranges(mut from: Bytes) -> Decoded<Vec<(i64, i64)>> {
     let count = codec::u32(&mut from)?;
     (0..count).map(|_| Ok((codec::i64(&mut from)?, codec::i64(&mut from)?))).collect()
 }
 
-pub(crate) fn ranges(all: &[(i64, i64)]) -> Bytes {
+pub(crate) fn ranges(parts: &[(i64, i64)]) -> Bytes {
     let mut out = BytesMut::new();
-    out.put_u32(u32::try_from(all.len()).expect("a log is damaged a few times"));
-    for &(from, upto) in all {
+    out.put_u32(u32::try_from(parts.len()).expect("the range count fits in u32"));
+    for &(from, upto) in parts {
         out.put_i64(from);
         out.put_i64(upto);
     }
     codec::sealed(out)
 }
 
-/// Puts files out of the way, under a number of their own.
-struct Aside<'a> {
+/// Quarantines files under a new generation number.
+struct Quarantine<'a> {
     disk: &'a dyn Disk,
     dir: &'a Path,
-    number: u32,
+    generation: u32,
 }
 
-/// The parts of such a file's name: offset and index of its first entry, and its number.
+/// Parses a quarantined file's name into base offset, base index and generation.
 pub(crate) fn parts(name: &str) -> Option<(i64, u64, u32)> {
-    let mut parts = name.strip_suffix(ASIDE)?.strip_suffix('.')?.split('-');
+    let mut parts = name.strip_suffix(QUARANTINE_SUFFIX)?.strip_suffix('.')?.split('-');
     let parsed =
         (parts.next()?.parse().ok()?, parts.next()?.parse().ok()?, parts.next()?.parse().ok()?);
     parts.next().is_none().then_some(parsed)
 }
 
-impl<'a> Aside<'a> {
-    fn new(disk: &'a dyn Disk, dir: &'a Path) -> Result<Aside<'a>, StoreError> {
+impl<'a> Quarantine<'a> {
+    fn new(disk: &'a dyn Disk, dir: &'a Path) -> Result<Quarantine<'a>, StoreError> {
         let names = disk.list(dir).map_err(StoreError::io("list", dir))?;
-        let number = names.iter().filter_map(|name| parts(name)).map(|parts| parts.2).max();
-        Ok(Aside { disk, dir, number: number.unwrap_or(0) + 1 })
+        let generation = names.iter().filter_map(|name| parts(name)).map(|parts| parts.2).max();
+        Ok(Quarantine { disk, dir, generation: generation.unwrap_or(0) + 1 })
     }
 
     fn path(&self, stem: &str, kind: &str) -> PathBuf {
-        self.dir.join(format!("{stem}-{:03}.{kind}", self.number))
+        self.dir.join(format!("{stem}-{:03}.{kind}", self.generation))
     }
 
-    /// Renames a segment and its side file.
+    /// Quarantines a segment and its index file.
     fn take(&self, path: &Path) -> Result<(), StoreError> {
         let stem = path.file_stem().and_then(|stem| stem.to_str()).unwrap_or_default();
-        let side = Segment::side_path(path);
-        for (from, kind) in [(path, ASIDE), (&side, ASIDE_INDEX)] {
+        let index_path = Segment::side_path(path);
+        for (from, kind) in [(path, QUARANTINE_SUFFIX), (&index_path, QUARANTINE_INDEX_SUFFIX)] {
             if self.disk.exists(from) {
                 let renamed = self.disk.rename(from, &self.path(stem, kind));
                 renamed.map_err(StoreError::io("rename", from))?;
@@ -217,26 +216,26 @@ impl<'a> Aside<'a> {
         Ok(())
     }
 
-    /// Makes a segment of entries that were in the journal only.
+    /// Writes journal-only entries to a quarantined segment.
     fn write(&self, meta: LogMeta, run: &[LogEntry]) -> Result<(), StoreError> {
         let Some(first) = run.first() else { return Ok(()) };
         let Ok(head) = BatchHeader::parse(&first.batch) else { return Ok(()) };
         let (base_offset, base_index, base_term) = (head.base_offset, first.index, first.term);
         let header = Header { meta, base_offset, base_index, base_term, cleaned_ms: 0 };
         let name = Segment::name(base_offset, base_index);
-        let path = self.path(name.trim_end_matches(".log"), ASIDE);
+        let path = self.path(name.trim_end_matches(".log"), QUARANTINE_SUFFIX);
         let write = || {
             let file = self.disk.open(&path, OpenMode::Create)?;
-            let mut all = vec![header.encode()];
-            all.extend(run.iter().map(|entry| entry.batch.clone()));
-            file.write_vectored_all_at(&all, 0)?;
+            let mut parts = vec![header.encode()];
+            parts.extend(run.iter().map(|entry| entry.batch.clone()));
+            file.write_vectored_all_at(&parts, 0)?;
             file.sync_data()
         };
         write().map_err(StoreError::io("write", &path))
     }
 }
 
-/// Reads what is sound of a segment, and passes over what is not.
+/// Reads a segment's valid batches, skipping corrupt ones.
 pub(crate) struct Pieces {
     pub(crate) path: PathBuf,
     file: Arc<dyn DiskFile>,
@@ -244,16 +243,16 @@ pub(crate) struct Pieces {
     marks: Vec<Mark>,
     terms: Vec<TermMark>,
     walker: Walker,
-    /// Whether all of it could be read so far.
+    /// Whether nothing has been skipped so far.
     pub(crate) whole: bool,
-    /// It was compacted: a damaged batch may have been a pack of any number of entries.
+    /// In a compacted segment, a corrupt batch may be a pack with any number of entries.
     has_packs: bool,
-    /// An index that is too low does no harm.
+    /// Whether the caller tolerates underestimated indexes.
     may_guess: bool,
 }
 
 impl Pieces {
-    /// Those of a segment that was set aside.
+    /// Opens a quarantined segment.
     pub(crate) fn open(
         disk: &dyn Disk,
         path: PathBuf,
@@ -261,20 +260,21 @@ impl Pieces {
     ) -> Result<Pieces, StoreError> {
         let file = disk.open(&path, OpenMode::Read).map_err(StoreError::io("open", &path))?;
         let end = file.len().map_err(StoreError::io("read", &path))?;
-        let body = Segment::read_side(disk, &path.with_extension(ASIDE_INDEX));
+        let body = Segment::read_side(disk, &path.with_extension(QUARANTINE_INDEX_SUFFIX));
         let (marks, terms) = body.map_or_else(Default::default, |body| (body.marks, body.terms));
         let header = Segment::stored_header(disk, &path);
         let has_packs = header.is_none_or(|header| header.cleaned_ms > 0);
-        let pieces = Self::new(path, file, end, (marks, terms), base);
-        Ok(Pieces { has_packs, may_guess: true, ..pieces })
+        let reader = Self::new(path, file, end, (marks, terms), base);
+        Ok(Pieces { has_packs, may_guess: true, ..reader })
     }
 
-    /// Those of a segment in use, as far as it is written now.
+    /// Reads a live segment up to its current length.
     pub(crate) fn of(segment: &Segment) -> Pieces {
-        let known = segment.with(|body| (body.len, (body.marks.clone(), body.terms.clone())));
+        let snapshot = segment.with(|body| (body.len, (body.marks.clone(), body.terms.clone())));
         let base = (segment.header.base_offset, segment.header.base_index);
-        let pieces = Self::new(segment.path.clone(), segment.file.clone(), known.0, known.1, base);
-        Pieces { has_packs: segment.header.cleaned_ms > 0, ..pieces }
+        let reader =
+            Self::new(segment.path.clone(), segment.file.clone(), snapshot.0, snapshot.1, base);
+        Pieces { has_packs: segment.header.cleaned_ms > 0, ..reader }
     }
 
     fn new(
@@ -284,8 +284,8 @@ impl Pieces {
         (marks, terms): (Vec<Mark>, Vec<TermMark>),
         (offset, index): (i64, u64),
     ) -> Pieces {
-        let place = Place { index, offset: Some(offset), terms: terms.clone() };
-        let walker = Walker::new(&path, file.clone(), HEADER_BYTES, end, CHUNK_BYTES).at(place);
+        let cursor = Place { index, offset: Some(offset), terms: terms.clone() };
+        let walker = Walker::new(&path, file.clone(), HEADER_BYTES, end, CHUNK_BYTES).at(cursor);
         let (has_packs, may_guess) = (false, false);
         Pieces { path, file, end, marks, terms, walker, whole: true, has_packs, may_guess }
     }
@@ -294,31 +294,31 @@ impl Pieces {
         loop {
             let index = self.walker.index();
             match self.walker.next() {
-                Ok(found) => return found.map(|found| (index, found.header, found.batch)),
-                // Whether the bytes are wrong or the disk cannot read them.
+                Ok(entry) => return entry.map(|entry| (index, entry.header, entry.batch)),
+                // Corruption and I/O errors are handled alike.
                 Err(error) => {
-                    tracing::warn!(%error, "a part of a log is passed over");
+                    tracing::warn!(%error, "skipping unreadable log data");
                     self.whole = false;
-                    self.pass_over()?;
+                    self.skip_corrupt()?;
                 }
             }
         }
     }
 
-    /// The offset after the batch at `index`, by itself or by the one that follows.
+    /// Returns the end offset of the batch at `index`, using the next batch if it is unreadable.
     pub(crate) fn find(mut self, index: u64) -> Option<i64> {
-        while let Some((at, header, _)) = self.next() {
-            if at == index {
+        while let Some((entry_index, header, _)) = self.next() {
+            if entry_index == index {
                 return Some(header.next_offset());
             }
-            if at > index {
-                return (at == index + 1).then_some(header.base_offset);
+            if entry_index > index {
+                return (entry_index == index + 1).then_some(header.base_offset);
             }
         }
         None
     }
 
-    /// The first index that cannot be read; the one after the last when all can.
+    /// Returns the first unreadable index, or the end index if there is none.
     fn first_gap(mut self) -> u64 {
         let mut next = self.walker.index();
         while let Some((index, ..)) = self.next() {
@@ -330,9 +330,9 @@ impl Pieces {
         next
     }
 
-    /// Goes on behind a damaged batch: after its length, if a sound one is there and its index is
-    /// sure, else at the next mark of the index.
-    fn pass_over(&mut self) -> Option<()> {
+    /// Skips a corrupt batch by its length field, if that leads to a valid batch with a known
+    /// index. Otherwise resumes at the next sparse index entry.
+    fn skip_corrupt(&mut self) -> Option<()> {
         let next = match self.has_packs {
             false => self.after_length().or_else(|| self.at_next_mark()),
             true => self.at_next_mark().or_else(|| self.after_length().filter(|_| self.may_guess)),
@@ -342,52 +342,49 @@ impl Pieces {
     }
 
     fn after_length(&self) -> Option<Walker> {
-        let (at, index) = (self.walker.position(), self.walker.index());
-        let (next, _) = self.behind(at, index)?;
+        let (position, index) = (self.walker.position(), self.walker.index());
+        let (next, _) = self.behind(position, index)?;
         Some(self.walk(next, index + 1, None))
     }
 
-    /// Where the batch behind a damaged one lies, and its offset, if the damaged one's length leads
-    /// to a sound one.
+    /// Returns the position and offset of the batch after a corrupt one, if the length field leads
+    /// to a valid batch.
     pub(crate) fn behind(&self, damaged_at: u64, index: u64) -> Option<(u64, i64)> {
         let mut length = [0; 4];
         self.file.read_exact_at(&mut length, damaged_at + 8).ok()?;
         let length = u64::from(u32::from_be_bytes(length));
         let next = damaged_at + batch::PREFIX_BYTES as u64 + length;
-        let found = self.walk(next, index + 1, None).next().ok()??;
-        Some((next, found.header.base_offset))
+        let entry = self.walk(next, index + 1, None).next().ok()??;
+        Some((next, entry.header.base_offset))
     }
 
     fn at_next_mark(&self) -> Option<Walker> {
-        let at = self.walker.position();
-        let mark = self.marks.iter().find(|mark| mark.position > at && mark.position < self.end)?;
+        let position = self.walker.position();
+        let mark =
+            self.marks.iter().find(|mark| mark.position > position && mark.position < self.end)?;
         Some(self.walk(mark.position, mark.index, Some(mark.offset)))
     }
 
     fn walk(&self, from: u64, index: u64, offset: Option<i64>) -> Walker {
-        let place = Place { index, offset, terms: self.terms.clone() };
-        Walker::new(&self.path, self.file.clone(), from, self.end, CHUNK_BYTES).at(place)
+        let cursor = Place { index, offset, terms: self.terms.clone() };
+        Walker::new(&self.path, self.file.clone(), from, self.end, CHUNK_BYTES).at(cursor)
     }
 }
 
 impl Store {
-    /// Where a damaged log ended, until it is whole again.
+    /// Returns the previous end of a log that is damaged and not yet repaired.
     pub fn damage(&self, id: LogId) -> Option<LogEnd> {
         self.logs.get(&id)?.damage
     }
 
-    /// Ranges of offsets whose records were lost for good, as far as the log still begins before
-    /// them.
+    /// Returns the permanently lost offset ranges that end after the log start.
     pub fn missing(&self, id: LogId) -> Vec<(i64, i64)> {
         let Some(log) = self.logs.get(&id) else { return Vec::new() };
         let start = log.start_offset();
         log.missing.iter().copied().filter(|&(_, upto)| upto > start).collect()
     }
 
-    /// The log has again all that it lost: what was set aside goes.
-    ///
-    /// # Errors
-    /// `UnknownGroup`, `Poisoned`, `Io`.
+    /// Removes the quarantined files of a log that has been repaired.
     pub fn forget_damage(&mut self, id: LogId) -> Result<(), StoreError> {
         self.usable()?;
         let disk = self.disk.clone();
@@ -395,19 +392,16 @@ impl Store {
         if log.damage.is_none() {
             return Ok(());
         }
-        let done = log.forget_damage(&*disk);
-        self.guard(done)
+        let result = log.forget_damage(&*disk);
+        self.guard(result)
     }
 
-    /// A log cannot be read from `index` on: it counts as damaged, and keeps what lies before.
-    ///
-    /// # Errors
-    /// `UnknownGroup`, `Poisoned`, `Io`.
+    /// Marks a log as damaged and quarantines its entries from `index` onward.
     pub fn give_up(&mut self, id: LogId, index: u64) -> Result<(), StoreError> {
         self.usable()?;
         let disk = self.disk.clone();
         let log = self.logs.get_mut(&id).ok_or(StoreError::UnknownLog(id))?;
-        let done = log.give_up(&*disk, index);
-        self.guard(done)
+        let result = log.give_up(&*disk, index);
+        self.guard(result)
     }
 }

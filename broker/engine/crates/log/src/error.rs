@@ -1,4 +1,4 @@
-//! Errors: what happened and what to do, not which line failed.
+//! Storage errors.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -7,51 +7,27 @@ use headrace_wire::batch::BatchError;
 
 use crate::LogId;
 
-/// A store cannot do what was asked.
 #[derive(Debug, thiserror::Error)]
 pub enum StoreError {
-    /// The operating system failed a call. The store refuses everything from then on.
+    /// A file operation failed. On the write path, this poisons the store.
     #[error("cannot {action} {path}: {source}; check the disk, then restart the node")]
-    Io {
-        /// What was tried.
-        action: &'static str,
-        /// On which file.
-        path: PathBuf,
-        /// The answer.
-        source: io::Error,
-    },
-    /// An earlier write or fsync failed; what is on disk is unknown until a restart.
-    #[error("the store refuses writes since a write or fsync failed: check the disk and restart")]
+    Io { action: &'static str, path: PathBuf, source: io::Error },
+    /// An earlier write or fsync failed, so the on-disk state is unknown until a restart.
+    #[error("writes are disabled after a failed write or fsync; check the disk and restart")]
     Poisoned,
-    /// No such log here.
     #[error("log {0} is not in this store")]
     UnknownLog(LogId),
-    /// An entry is not a sound batch, or does not follow the one before.
+    /// An entry is not a valid batch or is not contiguous with the log.
     #[error("log {log_id}, index {index}: {reason}")]
-    BadEntry {
-        /// The log.
-        log_id: LogId,
-        /// The entry.
-        index: u64,
-        /// What is wrong with it.
-        reason: String,
-    },
-    /// Entries were asked for that lie before the log's start.
-    #[error("log {0}: the entries were removed from the start of the log")]
+    BadEntry { log_id: LogId, index: u64, reason: String },
+    /// The requested entries precede the log start.
+    #[error("log {0}: the requested entries precede the log start")]
     Compacted(LogId),
-    /// The journal was written by a later version.
-    #[error("{0} was written by a newer version of Headrace: start that one")]
+    #[error("{0} was written by a newer version of Headrace; upgrade this node")]
     NewerFormat(PathBuf),
-    /// Stored bytes contradict themselves.
-    #[error("{path} is damaged at byte {at}: {reason}")]
-    Corrupt {
-        /// The file.
-        path: PathBuf,
-        /// Where.
-        at: u64,
-        /// What was found.
-        reason: String,
-    },
+    /// Stored data failed validation.
+    #[error("{path} is damaged at byte {position}: {reason}")]
+    Corrupt { path: PathBuf, position: u64, reason: String },
 }
 
 impl StoreError {
@@ -60,20 +36,18 @@ impl StoreError {
         move |source| StoreError::Io { action, path, source }
     }
 
-    pub(crate) fn batch(path: &Path, at: u64, error: &BatchError) -> StoreError {
-        StoreError::Corrupt { path: path.to_path_buf(), at, reason: error.to_string() }
+    pub(crate) fn batch(path: &Path, position: u64, error: &BatchError) -> StoreError {
+        StoreError::Corrupt { path: path.to_path_buf(), position, reason: error.to_string() }
     }
 }
 
-/// A read cannot be served.
 #[derive(Debug, thiserror::Error)]
 pub enum ReadError {
-    /// The offset is not in the log.
-    #[error("the offset is outside of the log, which holds {start} to {end}")]
+    #[error("offset out of range: the log holds offsets {start} to {end}")]
     OutOfRange {
-        /// The first offset there is.
+        /// The log start offset.
         start: i64,
-        /// The offset after the last.
+        /// The log end offset.
         end: i64,
     },
     /// The stored bytes are damaged or cannot be read.

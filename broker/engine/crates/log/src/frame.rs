@@ -1,4 +1,4 @@
-//! What a journal round holds: one frame a change, and how frames are written.
+//! Journal frames. A round contains one frame per change.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
@@ -7,28 +7,30 @@ use crate::damage::UNKNOWN_TERM;
 use crate::types::{HardState, LogEnd, LogEntry, LogMeta, LogStart};
 use crate::LogId;
 
-/// A change of one log.
+/// A change to one log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Change {
-    /// The log exists from here on.
     Create(LogMeta),
-    /// It does not exist any more.
     Remove,
-    /// An entry; cuts the log there first when it reaches further.
+    /// Appends an entry, first truncating any entries at or after its index.
     Append(LogEntry),
-    /// Term, vote, commit.
     Hard(HardState),
-    /// The log is replaced by an empty one.
+    /// Replaces the log with an empty one.
     Reset(LogStart, HardState),
-    /// The start moves forward with a new owner's state.
+    /// Advances the log start and replaces the application state.
     Start(LogStart),
-    /// The start moves forward; its owner's state stays (retention).
+    /// Advances the log start for retention, keeping the application state.
     Retain(LogStart),
-    /// At the head of a journal file: what the log was when the file began.
-    Baseline { meta: LogMeta, hard: HardState, start: LogStart, end: LogEnd },
+    /// The state of the log at the beginning of a journal file.
+    Baseline {
+        meta: LogMeta,
+        hard: HardState,
+        start: LogStart,
+        end: LogEnd,
+    },
 }
 
-/// A baseline that names the last index only; it is read, never written.
+/// Legacy baseline that records only the last index. No longer written.
 const SHORT_BASELINE: u8 = 8;
 
 impl Change {
@@ -45,7 +47,7 @@ impl Change {
         }
     }
 
-    /// Writes the frame into `out`; an entry's batch is returned and belongs right after it.
+    /// Encodes the frame. For an append, returns the batch that the caller must write after it.
     pub(crate) fn encode(&self, log_id: LogId, out: &mut BytesMut) -> Option<Bytes> {
         out.put_u8(self.kind());
         out.put_u64(log_id);
@@ -75,30 +77,29 @@ impl Change {
         None
     }
 
-    /// Reads one frame.
-    pub(crate) fn decode(from: &mut Bytes) -> Decoded<(LogId, Change)> {
-        let kind = codec::u8(from)?;
-        let log_id = codec::u64(from)?;
+    pub(crate) fn decode(input: &mut Bytes) -> Decoded<(LogId, Change)> {
+        let kind = codec::u8(input)?;
+        let log_id = codec::u64(input)?;
         let change = match kind {
-            1 => Change::Create(codec::meta(from)?),
+            1 => Change::Create(codec::meta(input)?),
             2 => Change::Remove,
             3 => {
-                let (index, term) = (codec::u64(from)?, codec::u64(from)?);
-                Change::Append(LogEntry { index, term, batch: codec::bytes(from)? })
+                let (index, term) = (codec::u64(input)?, codec::u64(input)?);
+                Change::Append(LogEntry { index, term, batch: codec::bytes(input)? })
             }
-            4 => Change::Hard(codec::hard(from)?),
-            5 => Change::Reset(codec::start(from)?, codec::hard(from)?),
-            6 => Change::Start(codec::start(from)?),
-            7 => Change::Retain(codec::place(from)?),
+            4 => Change::Hard(codec::hard(input)?),
+            5 => Change::Reset(codec::start(input)?, codec::hard(input)?),
+            6 => Change::Start(codec::start(input)?),
+            7 => Change::Retain(codec::place(input)?),
             SHORT_BASELINE | 9 => Change::Baseline {
-                meta: codec::meta(from)?,
-                hard: codec::hard(from)?,
-                start: codec::place(from)?,
+                meta: codec::meta(input)?,
+                hard: codec::hard(input)?,
+                start: codec::place(input)?,
                 end: match kind {
                     SHORT_BASELINE => {
-                        LogEnd { index: codec::u64(from)?, term: UNKNOWN_TERM, offset: -1 }
+                        LogEnd { index: codec::u64(input)?, term: UNKNOWN_TERM, offset: -1 }
                     }
-                    _ => codec::end(from)?,
+                    _ => codec::end(input)?,
                 },
             },
             _ => return Err(Malformed),
@@ -106,7 +107,7 @@ impl Change {
         Ok((log_id, change))
     }
 
-    /// All frames of a round.
+    /// Decodes all frames of a round.
     pub(crate) fn decode_all(mut payload: Bytes) -> Decoded<Vec<(LogId, Change)>> {
         let mut out = Vec::new();
         while payload.has_remaining() {
@@ -121,45 +122,45 @@ mod tests {
     use super::*;
 
     #[test]
-    fn frames_survive_the_journal() {
+    fn frames_round_trip() {
         let start = LogStart { index: 4, term: 2, offset: 9, app: Bytes::from_static(b"app") };
-        let place = LogStart { app: Bytes::new(), ..start.clone() };
+        let position = LogStart { app: Bytes::new(), ..start.clone() };
         let hard = HardState { term: 3, vote: 1, commit: 4 };
         let entry = LogEntry { index: 5, term: 2, batch: Bytes::from_static(b"batch") };
         let meta = LogMeta { partition: 3, ..LogMeta::default() };
-        let all = vec![
+        let changes = vec![
             Change::Create(meta),
             Change::Append(entry),
             Change::Hard(hard),
             Change::Reset(start.clone(), hard),
             Change::Start(start),
-            Change::Retain(place.clone()),
+            Change::Retain(position.clone()),
             Change::Baseline {
                 meta,
                 hard,
-                start: place,
+                start: position,
                 end: LogEnd { index: 8, term: 3, offset: 20 },
             },
             Change::Remove,
         ];
         let mut payload = Vec::new();
-        for (log_id, change) in (1..).zip(&all) {
+        for (log_id, change) in (1..).zip(&changes) {
             let mut out = BytesMut::new();
             let batch = change.encode(log_id, &mut out);
             payload.extend_from_slice(&out);
             payload.extend_from_slice(&batch.unwrap_or_default());
         }
         let payload = Bytes::from(payload);
-        let back = Change::decode_all(payload.clone()).expect("sound");
-        assert_eq!(back, (1..).zip(all).collect::<Vec<_>>());
+        let decoded = Change::decode_all(payload.clone()).unwrap();
+        assert_eq!(decoded, (1..).zip(changes).collect::<Vec<_>>());
         for len in 1..payload.len() {
-            // A cut payload is either malformed or a shorter list; never a panic.
+            // A truncated payload must never cause a panic.
             let _ = Change::decode_all(payload.slice(..len));
         }
     }
 
     #[test]
-    fn baselines_of_the_first_format_are_read() {
+    fn legacy_baseline_is_decoded() {
         let mut out = BytesMut::new();
         out.put_u8(SHORT_BASELINE);
         out.put_u64(5);
@@ -167,9 +168,10 @@ mod tests {
         codec::put_hard(&mut out, HardState::default());
         codec::put_place(&mut out, &LogStart::default());
         out.put_u64(8);
-        let (log_id, change) = Change::decode(&mut out.freeze()).expect("sound");
+        let (log_id, change) = Change::decode(&mut out.freeze()).unwrap();
         let end = LogEnd { index: 8, term: UNKNOWN_TERM, offset: -1 };
-        let known = matches!(change, Change::Baseline { end: found, .. } if found == end);
-        assert!(log_id == 5 && known, "{change:?}");
+        let end_matches =
+            matches!(change, Change::Baseline { end: decoded_end, .. } if decoded_end == end);
+        assert!(log_id == 5 && end_matches, "{change:?}");
     }
 }

@@ -1,13 +1,12 @@
-//! The journal's files: preallocated, zero-filled, recycled; one write and one fdatasync a round.
+//! Preallocated, recycled journal files. Each round takes one write and one fdatasync.
 //!
-//! A file begins with a header (magic, version, sequence number, checksum) in a block of its own.
-//! Rounds follow, each from a block's boundary, with the file's sequence number and its own
-//! checksum, so that what a recycled file held before is never believed. One round is in flight at
-//! a time; therefore a damaged round with a sound one behind it was durable once, which is
-//! corruption and not a torn end.
+//! The first block holds the header (magic, version, sequence number, checksum). Block-aligned
+//! rounds follow. Each carries a checksum and the file's sequence number, so stale data in a
+//! recycled file is ignored. Only one round is in flight at a time, so an invalid round followed by
+//! a valid one means corruption rather than a torn write.
 //!
-//! Writes go around the page cache: nothing is read back before the next start, and a copy into
-//! fresh pages of the cache cost more than all the rest of a round (docs/decisions/0006).
+//! Writes bypass the page cache: the journal is read only at startup, and copying into fresh pages
+//! would cost more than the rest of the round (docs/decisions/0006).
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -21,18 +20,17 @@ use crate::frame::Change;
 use crate::{LogId, StoreError};
 
 const MAGIC: &[u8; 8] = b"HRJOURNL";
-/// Version 1 had a header of 512 bytes and rounds back to back; it is read, never written.
+/// Version 1, with a 512-byte header and unaligned rounds, is still readable.
 const VERSION: u16 = 2;
-/// The part of the header that is sealed.
+/// Size of the checksummed part of the header.
 const HEADER_BYTES: u64 = 512;
 const ROUND_MAGIC: u32 = 0x4852_4e44;
 const ROUND_HEADER_BYTES: u64 = 32;
-/// What is zeroed by one write.
+/// Size of each write during preallocation.
 const ZERO_STEP_BYTES: u64 = 1 << 20;
-/// What fills a round's last block.
 static PADDING: [u8; DIRECT_BLOCK_BYTES as usize] = [0; DIRECT_BLOCK_BYTES as usize];
 
-/// Where rounds may begin.
+/// Position of the first round, and round alignment.
 #[derive(Clone, Copy)]
 struct Layout {
     first: u64,
@@ -51,18 +49,17 @@ impl Layout {
     }
 }
 
-/// A journal file that is open.
 pub(crate) struct JournalFile {
     pub(crate) path: PathBuf,
     pub(crate) file: Arc<dyn DiskFile>,
     /// 0 while the file is spare.
     pub(crate) seq: u64,
     layout: Layout,
-    /// Where the next round goes.
+    /// Position of the next round.
     position: u64,
-    /// Up to here the file's blocks exist.
+    /// Bytes allocated on disk.
     allocated: u64,
-    /// The header says nothing.
+    /// Whether the header is corrupt.
     pub(crate) is_damaged: bool,
 }
 
@@ -84,7 +81,7 @@ impl JournalFile {
         JournalFile { path, file, seq: 0, layout, position, allocated, is_damaged: false }
     }
 
-    /// Makes an empty file. Its name is durable when this returns.
+    /// Creates an empty file and syncs its directory.
     pub(crate) fn create(disk: &dyn Disk, dir: &Path, name: &str) -> Result<Self, StoreError> {
         let path = dir.join(name);
         let file = disk.open(&path, OpenMode::Direct).map_err(StoreError::io("create", &path))?;
@@ -92,15 +89,14 @@ impl JournalFile {
         Ok(JournalFile::with(path, file, 0))
     }
 
-    /// Opens a file and reads its sequence number; 0 for a spare. Where the header is damaged, the
-    /// first round has the number, too.
+    /// Opens a file and reads its sequence number, from the first round if the header is corrupt.
     pub(crate) fn open(disk: &dyn Disk, path: PathBuf) -> Result<Self, StoreError> {
         let file = disk.open(&path, OpenMode::Direct).map_err(StoreError::io("open", &path))?;
         let allocated = file.len().map_err(StoreError::io("read", &path))?;
         let mut journal = JournalFile::with(path, file, allocated);
         let mut head = vec![0; HEADER_BYTES as usize];
-        let sound = journal.file.read_exact_at(&mut head, 0).is_ok();
-        if !sound || head.iter().all(|&byte| byte == 0) {
+        let readable = journal.file.read_exact_at(&mut head, 0).is_ok();
+        if !readable || head.iter().all(|&byte| byte == 0) {
             return Ok(journal);
         }
         if let Some((layout, seq)) = Self::read_header(Bytes::from(head)) {
@@ -126,7 +122,7 @@ impl JournalFile {
         Some((layout, codec::u64(&mut head).ok()?))
     }
 
-    /// Turns a spare file into the one that is written. Durable with the first round.
+    /// Makes a spare file active. The header becomes durable with the first round.
     pub(crate) fn activate(&mut self, seq: u64) -> Result<(), StoreError> {
         self.seq = seq;
         self.layout = Layout::NEWEST;
@@ -135,7 +131,7 @@ impl JournalFile {
         write.map_err(StoreError::io("write", &self.path))
     }
 
-    /// Takes a file out of the journal for good, durably, so that it can be recycled.
+    /// Durably clears the header so that the file can be recycled.
     pub(crate) fn retire(&mut self) -> Result<(), StoreError> {
         self.seq = 0;
         let blank = || {
@@ -145,37 +141,36 @@ impl JournalFile {
         blank().map_err(StoreError::io("write", &self.path))
     }
 
-    /// Whether no round was laid out in it yet.
+    /// Whether the file has no rounds yet.
     pub(crate) fn is_fresh(&self) -> bool {
         self.position == self.layout.first
     }
 
-    /// Bytes written into it.
     pub(crate) fn written_bytes(&self) -> u64 {
         self.position
     }
 
-    /// Whether rounds up to `limit` bytes go where blocks exist.
+    /// Whether at least `limit` bytes are preallocated.
     pub(crate) fn is_prepared(&self, limit: u64) -> bool {
         self.allocated >= limit
     }
 
-    /// Writes zeros up to `limit`, so that later syncs have no blocks to allocate. Takes a while:
-    /// for files that nobody writes to, on a thread that nobody waits for.
+    /// Zero-fills the file up to `limit` so that later syncs need not allocate blocks. This is
+    /// slow: call it only on spare files, from a background thread.
     pub(crate) fn prepare(&mut self, limit: u64) -> Result<(), StoreError> {
         let zeros = vec![0; ZERO_STEP_BYTES as usize];
-        let mut at = self.allocated / DIRECT_BLOCK_BYTES * DIRECT_BLOCK_BYTES;
-        while at < limit {
-            let step = (limit - at).next_multiple_of(DIRECT_BLOCK_BYTES).min(ZERO_STEP_BYTES);
-            let write = self.file.write_all_at(&zeros[..step as usize], at);
+        let mut position = self.allocated / DIRECT_BLOCK_BYTES * DIRECT_BLOCK_BYTES;
+        while position < limit {
+            let step = (limit - position).next_multiple_of(DIRECT_BLOCK_BYTES).min(ZERO_STEP_BYTES);
+            let write = self.file.write_all_at(&zeros[..step as usize], position);
             write.map_err(StoreError::io("write", &self.path))?;
-            at += step;
-            self.allocated = at;
+            position += step;
+            self.allocated = position;
         }
         self.file.sync_data().map_err(StoreError::io("sync", &self.path))
     }
 
-    /// Lays out a round at the end of the file.
+    /// Encodes a round and reserves its space at the end of the file.
     pub(crate) fn round(
         &mut self,
         number: u64,
@@ -183,14 +178,14 @@ impl JournalFile {
         poisoned: &Arc<AtomicBool>,
     ) -> Round {
         let mut parts = vec![Bytes::new()];
-        let mut small = BytesMut::with_capacity(64 * changes.len());
+        let mut frames = BytesMut::with_capacity(64 * changes.len());
         for (log_id, change) in changes {
-            if let Some(batch) = change.encode(*log_id, &mut small) {
-                parts.push(small.split().freeze());
+            if let Some(batch) = change.encode(*log_id, &mut frames) {
+                parts.push(frames.split().freeze());
                 parts.push(batch);
             }
         }
-        parts.push(small.freeze());
+        parts.push(frames.freeze());
         let len: usize = parts.iter().map(Bytes::len).sum();
         let mut head = BytesMut::with_capacity(ROUND_HEADER_BYTES as usize);
         head.put_u32(ROUND_MAGIC);
@@ -205,58 +200,55 @@ impl JournalFile {
         }
         head[4..8].copy_from_slice(&crc.to_be_bytes());
         parts[0] = head.freeze();
-        let (file, path, at) = (self.file.clone(), self.path.clone(), self.position);
-        let end = at + ROUND_HEADER_BYTES + len as u64;
+        let (file, path, position) = (self.file.clone(), self.path.clone(), self.position);
+        let end = position + ROUND_HEADER_BYTES + len as u64;
         self.position = end.next_multiple_of(self.layout.block);
         self.allocated = self.allocated.max(self.position);
         let padding = usize::try_from(self.position - end).expect("less than a block");
         parts.push(Bytes::from_static(&PADDING[..padding]));
-        Round { file, path, at, parts, number, poisoned: poisoned.clone() }
+        Round { file, path, position, parts, number, poisoned: poisoned.clone() }
     }
 
-    /// Hands every sound round of the file to `apply`, in order. What is damaged among them is
-    /// passed over if `search` says so: that reads the file to its end.
-    ///
-    /// # Errors
-    /// `NewerFormat`, `Io`, and what `apply` returns.
+    /// Calls `apply` for each valid round, in order. With `skip_corrupt`, scans the rest of the
+    /// file for valid rounds after an invalid one.
     pub(crate) fn replay(
         &self,
-        search: bool,
+        skip_corrupt: bool,
         mut apply: impl FnMut(Vec<(LogId, Change)>) -> Result<(), StoreError>,
     ) -> Result<Rounds, StoreError> {
         let len = self.file.len().map_err(StoreError::io("read", &self.path))?;
         let mut rounds = Rounds::default();
-        let mut at = self.layout.first;
+        let mut position = self.layout.first;
         loop {
-            let Some((number, payload)) = self.read_round(at, len)? else {
-                // Only one round is in flight at a time, so a sound one that follows tells damage
-                // from a torn end.
-                let next = if search { self.next_sound(at, len)? } else { None };
+            let Some((number, payload)) = self.read_round(position, len)? else {
+                // Only one round is in flight at a time, so a later valid round rules out a torn
+                // write.
+                let next = if skip_corrupt { self.next_valid_round(position, len)? } else { None };
                 let Some(next) = next else { return Ok(rounds) };
-                rounds.damaged_at.get_or_insert(at);
-                at = next;
+                rounds.damaged_at.get_or_insert(position);
+                position = next;
                 continue;
             };
             let size = payload.len() as u64;
             let changes = Change::decode_all(payload)
                 .map_err(|_| StoreError::NewerFormat(self.path.clone()))?;
             if rounds.next.is_some_and(|next| next != number) {
-                rounds.damaged_at.get_or_insert(at);
+                rounds.damaged_at.get_or_insert(position);
             }
             rounds.first.get_or_insert(number);
             rounds.next = Some(number + 1);
-            at = (at + ROUND_HEADER_BYTES + size).next_multiple_of(self.layout.block);
+            position = (position + ROUND_HEADER_BYTES + size).next_multiple_of(self.layout.block);
             apply(changes)?;
         }
     }
 
-    fn read_round(&self, at: u64, len: u64) -> Result<Option<(u64, Bytes)>, StoreError> {
-        if at + ROUND_HEADER_BYTES > len {
+    fn read_round(&self, position: u64, len: u64) -> Result<Option<(u64, Bytes)>, StoreError> {
+        if position + ROUND_HEADER_BYTES > len {
             return Ok(None);
         }
         let read = StoreError::io("read", &self.path);
         let mut head = vec![0; ROUND_HEADER_BYTES as usize];
-        if let Err(error) = self.file.read_exact_at(&mut head, at) {
+        if let Err(error) = self.file.read_exact_at(&mut head, position) {
             return Err(read(error));
         }
         let mut from = Bytes::from(head.clone());
@@ -265,65 +257,65 @@ impl JournalFile {
             let (seq, number) = (codec::u64(&mut from)?, codec::u64(&mut from)?);
             Ok::<_, codec::Malformed>((magic, crc, seq, number, codec::u32(&mut from)?))
         })();
-        let (magic, crc, seq, number, size) = fields.expect("32 bytes hold them");
-        let fits = at + ROUND_HEADER_BYTES + u64::from(size) <= len;
+        let (magic, crc, seq, number, size) = fields.expect("the round header is 32 bytes");
+        let fits = position + ROUND_HEADER_BYTES + u64::from(size) <= len;
         if magic != ROUND_MAGIC || seq != self.seq || !fits {
             return Ok(None);
         }
         let mut payload = vec![0; size as usize];
-        if let Err(error) = self.file.read_exact_at(&mut payload, at + ROUND_HEADER_BYTES) {
+        if let Err(error) = self.file.read_exact_at(&mut payload, position + ROUND_HEADER_BYTES) {
             return Err(read(error));
         }
-        let found = crc32c::crc32c_append(crc32c::crc32c(&head[8..]), &payload);
-        Ok((found == crc).then(|| (number, Bytes::from(payload))))
+        let actual_crc = crc32c::crc32c_append(crc32c::crc32c(&head[8..]), &payload);
+        Ok((actual_crc == crc).then(|| (number, Bytes::from(payload))))
     }
 
-    /// Where the next sound round of this file begins behind an unsound one.
-    fn next_sound(&self, from: u64, len: u64) -> Result<Option<u64>, StoreError> {
+    /// Returns the position of the next valid round after `from`.
+    fn next_valid_round(&self, from: u64, len: u64) -> Result<Option<u64>, StoreError> {
         const CHUNK_BYTES: u64 = 1 << 20;
         let magic = ROUND_MAGIC.to_be_bytes();
-        let step = usize::try_from(self.layout.block).expect("a block");
+        let step = usize::try_from(self.layout.block).expect("the block size fits in usize");
         let mut chunk = vec![0; (CHUNK_BYTES + ROUND_HEADER_BYTES) as usize];
-        let mut at = from;
-        while at < len {
-            let size = (len - at).min(chunk.len() as u64) as usize;
-            let read = self.file.read_exact_at(&mut chunk[..size], at);
+        let mut position = from;
+        while position < len {
+            let size = (len - position).min(chunk.len() as u64) as usize;
+            let read = self.file.read_exact_at(&mut chunk[..size], position);
             read.map_err(StoreError::io("read", &self.path))?;
             for offset in (0..size).step_by(step) {
-                let place = at + offset as u64;
-                let begins = place > from && chunk[offset..size].starts_with(&magic);
-                if begins && self.read_round(place, len)?.is_some() {
-                    return Ok(Some(place));
+                let candidate = position + offset as u64;
+                let has_magic = candidate > from && chunk[offset..size].starts_with(&magic);
+                if has_magic && self.read_round(candidate, len)?.is_some() {
+                    return Ok(Some(candidate));
                 }
             }
-            at += CHUNK_BYTES;
+            position += CHUNK_BYTES;
         }
         Ok(None)
     }
 
-    /// Keeps a damaged file out of the journal, for whoever wants to look into it.
+    /// Renames a corrupt file so that it is kept for inspection but never replayed.
     pub(crate) fn set_aside(&self, disk: &dyn Disk) -> Result<(), StoreError> {
         let renamed = disk.rename(&self.path, &self.path.with_extension("damaged"));
         renamed.map_err(StoreError::io("rename", &self.path))
     }
 }
 
-/// What a file's rounds are.
+/// Summary of a replayed file.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Rounds {
-    /// The first one's number.
+    /// Number of the first round.
     pub(crate) first: Option<u64>,
-    /// The number after the last one's.
+    /// One past the number of the last round.
     pub(crate) next: Option<u64>,
-    /// Where the first gap is, if sound rounds follow it.
+    /// Position of the first gap that is followed by valid rounds.
     pub(crate) damaged_at: Option<u64>,
 }
 
-/// Everything that the logs of a shard wrote in one turn, on its way to the disk.
+/// A shard's staged changes, encoded as one journal write.
 pub struct Round {
     file: Arc<dyn DiskFile>,
     path: PathBuf,
-    at: u64,
+    position: u64,
     parts: Vec<Bytes>,
     number: u64,
     poisoned: Arc<AtomicBool>,
@@ -336,24 +328,20 @@ impl std::fmt::Debug for Round {
 }
 
 impl Round {
-    /// Its number, for `Store::round_done`.
+    /// Returns the round number to pass to `Store::round_done`.
     pub fn seq(&self) -> u64 {
         self.number
     }
 
-    /// What it writes, in bytes.
     pub fn size_bytes(&self) -> usize {
         self.parts.iter().map(Bytes::len).sum()
     }
 
-    /// Writes the round and makes it durable: the point where an acknowledgement becomes true.
-    /// Blocks; runs on the journal's thread.
-    ///
-    /// # Errors
-    /// `Io`. The store is poisoned from then on: what the disk holds is unknown.
+    /// Writes and syncs the round, after which its changes may be acknowledged. Blocks the journal
+    /// thread. A failure poisons the store.
     pub fn write_and_sync(&self) -> Result<(), StoreError> {
         let write = || {
-            self.file.write_vectored_all_at(&self.parts, self.at)?;
+            self.file.write_vectored_all_at(&self.parts, self.position)?;
             self.file.sync_data()
         };
         write().map_err(|error| {
@@ -369,22 +357,22 @@ mod tests {
     use crate::types::HardState;
 
     #[test]
-    fn files_of_the_first_version_are_read() {
+    fn version_1_files_are_readable() {
         let sim = headrace_env::sim::SimEnv::new(1);
         let path = PathBuf::from("/000001.wal");
-        let file = sim.disk.open(&path, OpenMode::Create).expect("an empty disk");
+        let file = sim.disk.open(&path, OpenMode::Create).unwrap();
         let mut head = JournalFile::header(7)[..HEADER_BYTES as usize - 4].to_vec();
         head[MAGIC.len()..MAGIC.len() + 2].copy_from_slice(&1u16.to_be_bytes());
-        file.write_all_at(&codec::sealed(BytesMut::from(&head[..])), 0).expect("room");
+        file.write_all_at(&codec::sealed(BytesMut::from(&head[..])), 0).unwrap();
         let mut old = JournalFile::with(path.clone(), file, 0);
-        (old.seq, old.layout) = (7, Layout::of(1).expect("known"));
+        (old.seq, old.layout) = (7, Layout::of(1).unwrap());
         old.position = old.layout.first;
         let change = |n| (n, Change::Hard(HardState { term: n, vote: 0, commit: 0 }));
         let poisoned = Arc::new(AtomicBool::new(false));
         for number in 1..=3 {
-            old.round(number, &[change(number)], &poisoned).write_and_sync().expect("room");
+            old.round(number, &[change(number)], &poisoned).write_and_sync().unwrap();
         }
-        let opened = JournalFile::open(&sim.disk, path).expect("sound");
+        let opened = JournalFile::open(&sim.disk, path).unwrap();
         assert_eq!(opened.seq, 7);
         let mut seen = Vec::new();
         let rounds = opened.replay(true, |changes| {
@@ -392,7 +380,7 @@ mod tests {
             Ok(())
         });
         assert_eq!(seen, vec![change(1), change(2), change(3)]);
-        let whole = Rounds { first: Some(1), next: Some(4), damaged_at: None };
-        assert_eq!(rounds.expect("sound"), whole);
+        let expected = Rounds { first: Some(1), next: Some(4), damaged_at: None };
+        assert_eq!(rounds.unwrap(), expected);
     }
 }

@@ -1,8 +1,7 @@
-//! The journal and the segmented logs: what makes a record durable. README.md has the model, the
-//! rules and the reasoning about crashes.
+//! Durable storage: a write-ahead journal and segmented logs. README.md describes the invariants
+//! and crash recovery.
 //!
-//! Entry points: [`Store`] for the one thread that owns a shard's logs, [`LogReader`] for all that
-//! read them.
+//! One thread per shard writes through [`Store`]; any thread reads through [`LogReader`].
 
 mod bridge;
 mod checkpoint;

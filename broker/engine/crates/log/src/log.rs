@@ -1,4 +1,4 @@
-//! A log as its owner sees it: appending, cutting, closing segments.
+//! The write side of a log: appending, truncating and rolling segments.
 
 use std::ops::Deref;
 use std::path::{Path, PathBuf};
@@ -14,16 +14,16 @@ use crate::types::{HardState, LogConfig, LogEnd, LogEntry, LogMeta, LogStart};
 use crate::{clean, codec, damage};
 use crate::{LogId, StoreError};
 
-/// The start and its owner's state, once it has left the journal.
+/// Holds the log start and application state after a checkpoint.
 const START_FILE: &str = "start";
-/// The same once more, when there is such a state: nothing else in the folder could replace it.
+/// A second copy, written when there is application state, which cannot be rebuilt.
 const START_COPY_FILE: &str = "start-copy";
-/// The last cut; see [`CutMark`].
+/// Holds the latest [`TruncationMarker`].
 const CUT_FILE: &str = "cut";
 
-/// A conflict cuts the log from `index` on, and `round` makes it durable. It is written down before
-/// the first byte goes: entries from there on were never committed, so a crash that loses the round
-/// but not the cut has damaged nothing.
+/// Records that a conflict truncates the log at `index` in journal round `round`. It is synced
+/// before the truncation, so that recovery does not mistake the missing, uncommitted entries for
+/// damage if a crash loses the round.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct CutMark {
     pub(crate) index: u64,
@@ -31,13 +31,12 @@ pub(crate) struct CutMark {
 }
 
 impl CutMark {
-    /// The mark in a log's folder, if there is one.
     pub(crate) fn read(disk: &dyn Disk, dir: &Path) -> Option<CutMark> {
         let mut data = SmallFile::read(disk, &dir.join(CUT_FILE))?;
         Some(CutMark { index: codec::u64(&mut data).ok()?, round: codec::u64(&mut data).ok()? })
     }
 
-    /// Removes the mark, if there is one. The caller syncs the folder.
+    /// Removes the marker if it exists. The caller syncs the directory.
     pub(crate) fn remove(disk: &dyn Disk, dir: &Path) -> Result<(), StoreError> {
         let path = dir.join(CUT_FILE);
         match disk.exists(&path) {
@@ -47,27 +46,26 @@ impl CutMark {
     }
 }
 
-/// A log. Reads are those of [`LogReader`]; writes go through the store.
+/// A segmented log. Dereferences to [`LogReader`] for reads; writes go through the store.
 pub struct Log {
     reader: LogReader,
     pub(crate) dir: PathBuf,
     pub(crate) meta: LogMeta,
     pub(crate) config: LogConfig,
     pub(crate) hard: HardState,
-    /// Some segment, or the folder, has changes that no sync has covered.
+    /// Whether a segment or the directory has unsynced changes.
     pub(crate) dirty: bool,
     /// The start changed since it was last written to its file.
     pub(crate) start_dirty: bool,
-    /// Compaction has seen the keys of all records before this offset, beside those of segments
-    /// that say so themselves.
+    /// Compaction has mapped all keys below this offset. Segment headers may cover more.
     pub(crate) cleaned_before: i64,
     cut: Option<CutMark>,
-    /// Until this round is durable, a start anew may take back what was staged: the log may be
-    /// unknown to the journal, reset, or cut by a mark.
+    /// The round with the latest creation, reset or truncation. Until it is durable, a restart may
+    /// discard staged entries.
     pub(crate) settled_in: u64,
-    /// Where the log ended before it was damaged, until it is whole again.
+    /// The previous log end, while the log is damaged.
     pub(crate) damage: Option<LogEnd>,
-    /// Ranges of offsets whose records are gone for good.
+    /// Offset ranges that are permanently lost.
     pub(crate) missing: Vec<(i64, i64)>,
 }
 
@@ -85,19 +83,19 @@ impl Deref for Log {
     }
 }
 
-/// What opening found.
+/// Problems detected while opening a log.
 #[derive(Debug, Default)]
 pub(crate) struct OpenedLog {
     pub(crate) torn_bytes: u64,
-    /// Why reading stopped before the last file's end.
+    /// Why loading stopped early.
     pub(crate) reason: Option<String>,
-    /// Files that were not taken in because one before them stopped the reading.
+    /// Segments that were not loaded because loading stopped early.
     pub(crate) stale: Vec<PathBuf>,
     pub(crate) cut: Option<CutMark>,
 }
 
 impl Log {
-    /// An empty log in `dir`, which is made.
+    /// Creates `dir` and an empty log in it.
     pub(crate) fn create(
         disk: &dyn Disk,
         log_id: LogId,
@@ -135,8 +133,8 @@ impl Log {
         Ok(log)
     }
 
-    /// Opens what is on disk: the start file and every segment that follows without a gap. What
-    /// lies wholly before the start is removed unread; `choose_start` gets the file's.
+    /// Loads the start file and all contiguous segments, and removes segments entirely before the
+    /// start. `choose_start` receives the stored start and returns the one to use.
     pub(crate) fn open(
         disk: &dyn Disk,
         log_id: LogId,
@@ -156,29 +154,30 @@ impl Log {
         clean::remove_leftovers(disk, &log.dir, &names)?;
         let names: Vec<&String> = names.iter().filter(|name| name.ends_with(".log")).collect();
         let base = |name: &str| name.get(21..41).and_then(|digits| digits.parse::<u64>().ok());
-        let kept = names
+        let before_start = names
             .windows(2)
             .take_while(|pair| base(pair[1]).is_some_and(|next| next <= start_index + 1));
-        let (behind, names) = names.split_at(kept.count());
-        for name in behind {
+        let (obsolete, names) = names.split_at(before_start.count());
+        for name in obsolete {
             let path = log.dir.join(name);
             disk.remove_file(&path).map_err(StoreError::io("remove", &path))?;
         }
         let mut next_index = None;
-        for (at, name) in names.iter().enumerate() {
+        for (position, name) in names.iter().enumerate() {
             let path = log.dir.join(name);
             if opened.reason.is_some() {
                 opened.stale.push(path);
                 continue;
             }
             let interval = log.config.index_interval_bytes;
-            let next = names.get(at + 1).map(|name| log.dir.join(name));
-            let least = log.with(|state| state.terms.last().map_or(0, |mark| mark.term));
+            let next = names.get(position + 1).map(|name| log.dir.join(name));
+            let min_term = log.with(|state| state.terms.last().map_or(0, |mark| mark.term));
             let terms = || {
-                least..=next.and_then(|next| Segment::first_term(disk, &next)).unwrap_or(u64::MAX)
+                min_term
+                    ..=next.and_then(|next| Segment::first_term(disk, &next)).unwrap_or(u64::MAX)
             };
-            let found = match Segment::open(disk, &path, meta, interval, terms) {
-                Ok(found) => found,
+            let loaded = match Segment::open(disk, &path, meta, interval, terms) {
+                Ok(loaded) => loaded,
                 Err(error @ StoreError::Io { .. }) => return Err(error),
                 Err(error) => {
                     opened.reason = Some(error.to_string());
@@ -186,9 +185,9 @@ impl Log {
                     continue;
                 }
             };
-            let (segment, scan) = found;
+            let (segment, scan) = loaded;
             if next_index.is_some_and(|next| next != segment.header.base_index) {
-                let reason = format!("{} does not follow the segment before", path.display());
+                let reason = format!("{} does not follow the previous segment", path.display());
                 opened.reason = Some(reason);
                 opened.stale.push(path);
                 continue;
@@ -198,7 +197,7 @@ impl Log {
             opened.reason = scan.reason;
             log.push_segment(segment);
         }
-        // The last file's end is known only now: it too may lie before the start.
+        // Now that the last segment's end is known, it may turn out to precede the start too.
         for segment in log.advance(start) {
             segment.remove(disk)?;
         }
@@ -207,20 +206,20 @@ impl Log {
         Ok((log, opened))
     }
 
-    /// Puts a copy in a segment's place.
-    pub(crate) fn swap(&mut self, at: usize, copy: Segment) {
-        self.write().segments[at] = Arc::new(copy);
+    /// Replaces a segment with a copy.
+    pub(crate) fn swap(&mut self, position: usize, copy: Segment) {
+        self.write().segments[position] = Arc::new(copy);
         self.dirty = true;
     }
 
-    /// Takes all segments out of the log, which is empty then; their files stay.
+    /// Empties the log without deleting its segment files, and returns their paths.
     pub(crate) fn take_segments(&mut self) -> Vec<PathBuf> {
         let segments = self.with(|state| state.segments.clone());
         self.set_empty(self.start());
         segments.iter().map(|segment| segment.path.clone()).collect()
     }
 
-    /// Whose log lies in a folder, by its segments.
+    /// Reads the topic-partition from the segment headers in `dir`.
     pub(crate) fn stored_meta(disk: &dyn Disk, dir: &Path) -> Result<Option<LogMeta>, StoreError> {
         let names = disk.list(dir).map_err(StoreError::io("list", dir))?;
         let mut segments = names.iter().filter(|name| name.ends_with(".log"));
@@ -244,7 +243,7 @@ impl Log {
     }
 
     fn write(&mut self) -> std::sync::RwLockWriteGuard<'_, State> {
-        self.reader.state.write().expect("no panic holds this lock")
+        self.reader.state.write().expect("lock poisoned")
     }
 
     fn set_empty(&mut self, start: LogStart) {
@@ -257,7 +256,7 @@ impl Log {
         state.tail.clear();
     }
 
-    /// A reader for other threads.
+    /// Returns a reader that other threads can use.
     pub fn reader(&self) -> LogReader {
         self.reader.clone()
     }
@@ -267,7 +266,7 @@ impl Log {
         self.hard
     }
 
-    /// Checks that entries follow the log (or a part of it) and are sound batches.
+    /// Checks that `entries` are valid batches that extend the log or a prefix of it.
     pub(crate) fn check(&self, entries: &[LogEntry]) -> Result<Vec<BatchHeader>, StoreError> {
         let Some(first) = entries.first() else { return Ok(Vec::new()) };
         let bad =
@@ -281,7 +280,7 @@ impl Log {
         for (entry, index) in entries.iter().zip(first.index..) {
             let header = BatchHeader::parse(&entry.batch).map_err(|e| bad(index, e.to_string()))?;
             if entry.index != index || header.size_bytes != entry.batch.len() {
-                return Err(bad(entry.index, "entries or batches are not back to back".into()));
+                return Err(bad(entry.index, "entry index or batch size mismatch".into()));
             }
             if header.base_offset != offset || header.leader_epoch as u64 != entry.term {
                 let reason = format!(
@@ -296,7 +295,7 @@ impl Log {
         Ok(headers)
     }
 
-    /// Appends entries that [`Log::check`] has passed.
+    /// Appends entries validated by [`Log::check`].
     pub(crate) fn append(
         &mut self,
         disk: &dyn Disk,
@@ -331,7 +330,7 @@ impl Log {
         Ok(())
     }
 
-    /// The segment that takes the next batch; a new one when the last is full or there is none.
+    /// Returns the segment for the next batch, creating one if needed.
     fn segment_for(
         &mut self,
         disk: &dyn Disk,
@@ -343,10 +342,10 @@ impl Log {
             let (len, empty, next_offset) =
                 segment.with(|b| (b.len, b.next_index == segment.header.base_index, b.next_offset));
             let fits = empty || len + header.size_bytes as u64 <= self.config.segment_bytes;
-            // What is new was not compacted: a segment that was takes it no more.
-            let raw = segment.header.cleaned_ms == 0;
-            // Before the log's start a crash may have left entries of before a cut.
-            if fits && raw && next_offset == header.base_offset {
+            // Never append to a compacted segment: its header would mark the new batch as cleaned.
+            let uncompacted = segment.header.cleaned_ms == 0;
+            // Offsets can mismatch if a crash restored truncated entries before the log start.
+            if fits && uncompacted && next_offset == header.base_offset {
                 return Ok(segment);
             }
         }
@@ -369,13 +368,13 @@ impl Log {
         Ok(segment)
     }
 
-    /// Closes the active segment, so that retention can take it: the next batch opens a new one.
+    /// Closes the active segment and starts a new one.
     pub(crate) fn roll(&mut self, disk: &dyn Disk) -> Result<(), StoreError> {
         let (index, offset, term) = (self.last_index() + 1, self.end_offset(), self.last_term());
         self.new_segment(disk, offset, index, term).map(|_| ())
     }
 
-    /// Cuts the log so that `index` is the next entry. Nothing happens when it is.
+    /// Removes the entries from `index` onward.
     pub(crate) fn truncate(&mut self, disk: &dyn Disk, index: u64) -> Result<(), StoreError> {
         if index > self.last_index() {
             return Ok(());
@@ -387,7 +386,7 @@ impl Log {
             }
             last.remove(disk)?;
             segments.pop();
-            // Their names may be used again before the next checkpoint.
+            // The file name may be reused before the next checkpoint.
             disk.sync_dir(&self.dir).map_err(StoreError::io("sync", &self.dir))?;
         }
         let last = segments.last().expect("a log with entries has a segment");
@@ -408,11 +407,11 @@ impl Log {
         Ok(())
     }
 
-    /// Replaces the log by an empty one that begins at `start`.
+    /// Replaces the log with an empty one that begins at `start`.
     pub(crate) fn reset(&mut self, disk: &dyn Disk, start: LogStart) -> Result<(), StoreError> {
         let names = disk.list(&self.dir).map_err(StoreError::io("list", &self.dir))?;
-        let goes = |name: &&String| *name != START_FILE && !damage::is_kept(name);
-        for name in names.iter().filter(goes) {
+        let is_removable = |name: &&String| *name != START_FILE && !damage::is_kept(name);
+        for name in names.iter().filter(is_removable) {
             let path = self.dir.join(name);
             disk.remove_file(&path).map_err(StoreError::io("remove", &path))?;
         }
@@ -425,20 +424,21 @@ impl Log {
         Ok(())
     }
 
-    /// Puts a compacted file in the place of a closed segment's, durably; false if that is not
-    /// there any more as it was. Either file is a sound answer to recovery, so that the moment of
-    /// the rename does not matter; but the old side file must be gone for good before.
+    /// Durably replaces a closed segment with its rewritten version. Returns false if the segment
+    /// was truncated or removed in the meantime. Recovery accepts either file, provided the old
+    /// index file is durably removed first.
     pub(crate) fn replace(
         &mut self,
         disk: &dyn Disk,
         old: &Arc<Segment>,
-        cuts: u64,
+        generation: u64,
         new: Segment,
     ) -> Result<bool, StoreError> {
-        let at = self.with(|s| s.segments.iter().position(|segment| Arc::ptr_eq(segment, old)));
-        let at = at.filter(|_| old.cuts() == cuts);
-        let Some(at) = at else {
-            // After a reset the file is gone with the others.
+        let position =
+            self.with(|s| s.segments.iter().position(|segment| Arc::ptr_eq(segment, old)));
+        let position = position.filter(|_| old.cuts() == generation);
+        let Some(position) = position else {
+            // A reset has already removed the file.
             let _ = disk.remove_file(&Segment::rewrite_path(&new.path));
             return Ok(false);
         };
@@ -449,15 +449,15 @@ impl Log {
         new.write_side(disk, &new.body())?;
         let next_index = new.next_index();
         let mut state = self.write();
-        state.segments[at] = Arc::new(new);
-        // Readers of the newest batches in memory shall not find what is gone.
+        state.segments[position] = Arc::new(new);
+        // The tail cache must not serve records that were compacted away.
         while state.tail.front().is_some_and(|batch| batch.index < next_index) {
             state.tail.pop_front();
         }
         Ok(true)
     }
 
-    /// Before a cut: writes the mark durably. Nothing happens when nothing will be cut.
+    /// Durably records an upcoming truncation, if it removes any entries.
     pub(crate) fn mark_cut(
         &mut self,
         disk: &dyn Disk,
@@ -467,7 +467,7 @@ impl Log {
         if mark.index > self.last_index() {
             return Ok(());
         }
-        // One mark stands for all cuts that are not durable yet.
+        // One marker covers all truncations that are not yet durable.
         if let Some(before) = self.cut.filter(|before| before.round > done_round) {
             mark.index = mark.index.min(before.index);
         }
@@ -483,8 +483,8 @@ impl Log {
         Ok(())
     }
 
-    /// Moves the start forward and returns the segments that lie wholly before it. Their files
-    /// may be removed once the move is durable.
+    /// Advances the log start and returns the segments entirely before it. Their files may be
+    /// removed once the new start is durable.
     pub(crate) fn advance(&mut self, start: LogStart) -> Vec<Arc<Segment>> {
         self.start_dirty = true;
         let mut state = self.write();
@@ -492,7 +492,7 @@ impl Log {
             state.last_index = start.index;
             state.end_offset = start.offset;
             state.tail.clear();
-            // A crash may have left entries of before a cut there, with their terms.
+            // A crash may have restored truncated entries with stale terms.
             state.terms.clear();
             let (term, index, offset) = (start.term, start.index + 1, start.offset);
             state.terms.extend((term > 0).then_some(TermMark { term, index, offset }));
@@ -500,14 +500,15 @@ impl Log {
         while state.tail.front().is_some_and(|batch| batch.index <= start.index) {
             state.tail.pop_front();
         }
-        let behind = |segment: &Arc<Segment>| segment.next_index() <= start.index + 1;
-        let mut gone = state.segments.iter().take_while(|s| behind(s)).count();
-        let reaches = state.segments.last().is_some_and(|s| s.next_index() == start.index + 1);
-        if gone == state.segments.len() && reaches {
-            // The last one stays: the next entry goes there.
-            gone = gone.saturating_sub(1);
+        let before_start = |segment: &Arc<Segment>| segment.next_index() <= start.index + 1;
+        let mut removed = state.segments.iter().take_while(|s| before_start(s)).count();
+        let ends_at_start =
+            state.segments.last().is_some_and(|s| s.next_index() == start.index + 1);
+        if removed == state.segments.len() && ends_at_start {
+            // Keep the last segment for the next append.
+            removed = removed.saturating_sub(1);
         }
-        let gone = state.segments.drain(..gone).collect();
+        let removed = state.segments.drain(..removed).collect();
         let first = start.index + 1;
         let before = state.terms.partition_point(|term| term.index <= first);
         state.terms.drain(..before.saturating_sub(1));
@@ -516,15 +517,15 @@ impl Log {
             term.offset = start.offset;
         }
         state.start = start;
-        gone
+        removed
     }
 
-    /// Drops the oldest batch from memory if it is the one at `index`; returns its size.
+    /// Evicts the oldest cached batch if it is at `index`, and returns the bytes freed.
     pub(crate) fn evict(&mut self, index: u64) -> usize {
         let mut state = self.write();
         let oldest = state.tail.front().is_some_and(|batch| batch.index == index);
-        let gone = if oldest { state.tail.pop_front() } else { None };
-        gone.map_or(0, |batch| batch.batch.len())
+        let removed = if oldest { state.tail.pop_front() } else { None };
+        removed.map_or(0, |batch| batch.batch.len())
     }
 
     fn read_start(&self, disk: &dyn Disk) -> Option<LogStart> {
@@ -532,12 +533,12 @@ impl Log {
         read(START_FILE).or_else(|| read(START_COPY_FILE))
     }
 
-    /// A small file's content, if it is there and sound.
+    /// Reads a metadata file. Returns `None` if it is missing or corrupt.
     pub(crate) fn read_file(&self, disk: &dyn Disk, name: &str) -> Option<Bytes> {
         SmallFile::read(disk, &self.dir.join(name))
     }
 
-    /// The start as its files will hold it.
+    /// Encodes the start file and, if needed, its copy.
     pub(crate) fn start_files(&self) -> Vec<SmallFile> {
         let start = self.start();
         let mut out = BytesMut::new();
@@ -553,7 +554,7 @@ impl Log {
     }
 }
 
-/// A small file that waits to be written whole.
+/// A small metadata file that is written atomically.
 pub(crate) struct SmallFile {
     dir: PathBuf,
     name: &'static str,
@@ -576,7 +577,7 @@ impl SmallFile {
         &self.dir
     }
 
-    /// Writes, syncs and renames; the folder is synced by the caller.
+    /// Writes, syncs and renames the file. The caller syncs the directory.
     pub(crate) fn write(&self, disk: &dyn Disk) -> Result<(), StoreError> {
         let path = self.dir.join(self.name);
         let temporary = path.with_extension("tmp");
@@ -591,7 +592,6 @@ impl SmallFile {
     }
 }
 
-/// The folder of a log below a store's.
 pub(crate) fn log_dir(store: &Path, log_id: LogId) -> PathBuf {
     store.join("groups").join(format!("{log_id:016x}"))
 }

@@ -1,9 +1,10 @@
-//! Damage in the middle of a log that is in use. A reader that meets it raises the segment's alarm,
-//! and a slow scrub reads all closed segments again and again. What can't be read is taken from
-//! another replica, whose entry of the same index and term is the same (Raft's log matching), and
-//! the whole segment takes the damaged one's place.
+//! Online repair of corrupt segments.
 //!
-//! Entry points: [`Store::take_mend`], [`MendJob::run`] on any thread, [`Store::mend_done`].
+//! Readers flag segments that they cannot read, and a throttled scrubber verifies all closed
+//! segments. Unreadable entries are fetched from another replica, which is safe by Raft's log
+//! matching property, and the rewritten segment replaces the corrupt one.
+//!
+//! Entry points: [`Store::take_repair`], [`RepairJob::run`] (any thread), [`Store::repair_done`].
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -17,112 +18,115 @@ use crate::segment::{Rewrite, Segment};
 use crate::types::{LogEntry, LogMeta};
 use crate::{LogId, Store, StoreError};
 
-/// How much of a store is scrubbed in a second, on average.
+/// Average scrub rate per store.
 const SCRUB_BYTES_PER_S: u64 = 4 << 20;
-/// Between two looks that found no closed segment.
+/// Delay before retrying when there are no closed segments.
 const SCRUB_IDLE_MS: i64 = 60_000;
 
-/// Where the scrub is.
+/// Scrubber progress.
 #[derive(Debug, Default)]
 pub(crate) struct Scrub {
-    /// The segment that was looked at last: its log and first index.
+    /// Log ID and base index of the last scrubbed segment.
     last: (LogId, u64),
-    rests_until_ms: i64,
-    /// A segment is being looked at or mended.
+    paused_until_ms: i64,
+    /// Whether a job is in flight.
     busy: bool,
 }
 
-/// One segment that is looked at, and mended when there are entries for its gaps.
+/// Verifies one segment, and repairs it once replacement entries are available.
 pub struct MendJob {
     log_id: LogId,
     disk: Arc<dyn Disk>,
     segment: Arc<Segment>,
     cuts: u64,
-    /// What fills the gaps.
-    filling: Filling,
+    replacement: Replacement,
     result: Option<Result<Outcome, StoreError>>,
 }
 
-enum Filling {
-    /// Nothing yet: it is only looked for gaps.
+enum Replacement {
+    /// Only detect gaps.
     None,
-    /// Another replica's entries. It has none before the log's first one.
+    /// Entries from another replica, which has none before index `first`.
     Entries { entries: Vec<LogEntry>, first: u64 },
-    /// Nobody has them: batches without records keep their offsets.
-    Nothing,
+    /// No replica has the entries, so empty batches preserve their offsets.
+    EmptyBatches,
 }
 
 enum Outcome {
-    Sound,
-    /// Indices of entries that cannot be read.
+    Intact,
+    /// Index ranges of unreadable entries.
     Gaps(Vec<Range<u64>>),
     Mended(Box<Segment>),
 }
 
-/// What came of a look at a segment.
 #[derive(Debug)]
 pub enum Mended {
-    /// Nothing is left to do.
     Done,
-    /// These entries are needed: give them to [`MendJob::fill`], then run the job again.
+    /// Fetch these entries, pass them to [`RepairJob::fill`], and run the job again.
     Needs(Box<MendJob>, Vec<Range<u64>>),
 }
 
 impl std::fmt::Debug for MendJob {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "MendJob(log {}, {})", self.log_id, self.segment.path.display())
+        write!(f, "RepairJob(log {}, {})", self.log_id, self.segment.path.display())
     }
 }
 
 impl MendJob {
-    /// Whose log it is.
     pub fn log_id(&self) -> LogId {
         self.log_id
     }
 
-    /// Takes another replica's entries for the gaps, as far as they lie in the log: that begins at
-    /// `first`.
+    /// Supplies replacement entries from another replica. `first` is the log's first index.
     pub fn fill(&mut self, entries: Vec<LogEntry>, first: u64) {
-        self.filling = Filling::Entries { entries, first };
+        self.replacement = Replacement::Entries { entries, first };
     }
 
-    /// There is no other replica: the gaps keep their offsets, and no record.
+    /// Fills the gaps with empty batches, for use when there is no other replica.
     pub fn give_up(&mut self) {
-        self.filling = Filling::Nothing;
+        self.replacement = Replacement::EmptyBatches;
     }
 
-    /// Reads the segment, and writes a whole one beside it if there is something to fill its gaps
-    /// with. Blocks; the result is kept for [`Store::mend_done`].
+    /// Verifies the segment and, given replacements, writes a repaired copy. Blocks, and keeps the
+    /// result for [`Store::repair_done`].
     pub fn run(&mut self) {
         self.result = Some(self.step());
     }
 
     fn step(&mut self) -> Result<Outcome, StoreError> {
-        let mut pieces = Pieces::of(&self.segment);
+        let mut reader = Pieces::of(&self.segment);
         let header = self.segment.header;
-        let mut out = match &self.filling {
-            Filling::None => None,
+        let mut out = match &self.replacement {
+            Replacement::None => None,
             _ => Some(self.segment.rewrite(&*self.disk, header.cleaned_ms)?),
         };
-        let mut place =
-            Place { index: header.base_index, offset: header.base_offset, term: header.base_term };
+        let mut position = Position {
+            index: header.base_index,
+            offset: header.base_offset,
+            term: header.base_term,
+        };
         let mut gaps = Vec::new();
-        while let Some((index, found, batch)) = pieces.next() {
-            if index > place.index {
-                self.bridge(&mut place, (index, found.base_offset), out.as_mut(), &mut gaps)?;
+        while let Some((index, batch_header, batch)) = reader.next() {
+            if index > position.index {
+                self.fill_gap(
+                    &mut position,
+                    (index, batch_header.base_offset),
+                    out.as_mut(),
+                    &mut gaps,
+                )?;
             }
-            place = Place {
+            position = Position {
                 index: index + 1,
-                offset: found.next_offset(),
-                term: found.leader_epoch as u64,
+                offset: batch_header.next_offset(),
+                term: batch_header.leader_epoch as u64,
             };
             if let Some(out) = &mut out {
                 out.put(batch)?;
             }
         }
         let (index, offset) = self.segment.with(|body| (body.next_index, body.next_offset));
-        if index > place.index {
-            self.bridge(&mut place, (index, offset), out.as_mut(), &mut gaps)?;
+        if index > position.index {
+            self.fill_gap(&mut position, (index, offset), out.as_mut(), &mut gaps)?;
         }
         match out {
             Some(out) if gaps.is_empty() => {
@@ -130,30 +134,30 @@ impl MendJob {
                 Ok(Outcome::Mended(Box::new(new)))
             }
             Some(out) => out.abandon(&*self.disk).map(|()| Outcome::Gaps(gaps)),
-            None if gaps.is_empty() => Ok(Outcome::Sound),
+            None if gaps.is_empty() => Ok(Outcome::Intact),
             None => Ok(Outcome::Gaps(gaps)),
         }
     }
 
-    /// Fills the gap from `place` up to an index and its offset, or takes note of it.
-    fn bridge(
+    /// Fills the gap from `position` to `upto` (index, offset), or records it in `gaps`.
+    fn fill_gap(
         &self,
-        place: &mut Place,
+        position: &mut Position,
         upto: (u64, i64),
         out: Option<&mut Rewrite>,
         gaps: &mut Vec<Range<u64>>,
     ) -> Result<(), StoreError> {
-        let gap = place.index..upto.0;
-        let filling = match &self.filling {
-            Filling::None => None,
-            Filling::Entries { entries, first } => {
+        let gap = position.index..upto.0;
+        let replacement = match &self.replacement {
+            Replacement::None => None,
+            Replacement::Entries { entries, first } => {
                 let fits = |entry: &&LogEntry| gap.contains(&entry.index);
-                let found: Vec<&LogEntry> = entries.iter().filter(fits).collect();
-                place.filled(&found, *first, upto)
+                let in_gap: Vec<&LogEntry> = entries.iter().filter(fits).collect();
+                position.batches_until(&in_gap, *first, upto)
             }
-            Filling::Nothing => Some(place.without_records(upto)),
+            Replacement::EmptyBatches => Some(position.empty_batches(upto)),
         };
-        match (filling, out) {
+        match (replacement, out) {
             (Some(batches), Some(out)) => {
                 batches.into_iter().try_for_each(|batch| out.put(batch))?
             }
@@ -163,53 +167,58 @@ impl MendJob {
     }
 }
 
-/// Where the next entry of a segment belongs.
+/// The log position of the next entry.
 #[derive(Clone, Copy)]
-struct Place {
+struct Position {
     index: u64,
     offset: i64,
     term: u64,
 }
 
-impl Place {
-    /// The batches that lead from here to `upto`, if `entries` are enough for that. What lies
-    /// before the log's first entry keeps its offsets, and no record.
-    fn filled(&self, entries: &[&LogEntry], first: u64, upto: (u64, i64)) -> Option<Vec<Bytes>> {
+impl Position {
+    /// Returns the batches from here to `upto`, if `entries` cover the range. Entries before the
+    /// log start become empty batches.
+    fn batches_until(
+        &self,
+        entries: &[&LogEntry],
+        first: u64,
+        upto: (u64, i64),
+    ) -> Option<Vec<Bytes>> {
         let (index, offset) = match entries.first() {
             Some(entry) => (entry.index, BatchHeader::parse(&entry.batch).ok()?.base_offset),
             None => upto,
         };
-        let mut all = match index > self.index {
+        let mut filler = match index > self.index {
             true if index > first => return None,
-            true => self.without_records((index, offset)),
+            true => self.empty_batches((index, offset)),
             false => Vec::new(),
         };
         let batches: Vec<Bytes> = entries.iter().map(|entry| entry.batch.clone()).collect();
-        let found = Place { index, offset, term: self.term };
-        found.fits(&batches, upto).then(|| {
-            all.extend(batches);
-            all
+        let start = Position { index, offset, term: self.term };
+        start.fits(&batches, upto).then(|| {
+            filler.extend(batches);
+            filler
         })
     }
 
-    /// Whether these batches lead from here to `upto` without a gap.
+    /// Whether `batches` are valid and exactly cover the range from here to `upto`.
     fn fits(&self, batches: &[Bytes], upto: (u64, i64)) -> bool {
         let mut offset = self.offset;
-        let follow = batches.iter().all(|batch| {
+        let contiguous = batches.iter().all(|batch| {
             let Ok(header) = BatchHeader::parse(batch) else { return false };
             let fits = header.base_offset == offset && header.verify_crc(batch).is_ok();
             offset = header.next_offset();
             fits
         });
-        follow && (self.index + batches.len() as u64, offset) == upto
+        contiguous && (self.index + batches.len() as u64, offset) == upto
     }
 
-    fn without_records(&self, (index, offset): (u64, i64)) -> Vec<Bytes> {
+    fn empty_batches(&self, (index, offset): (u64, i64)) -> Vec<Bytes> {
         let epoch = i32::try_from(self.term).unwrap_or(i32::MAX);
         let count = index - self.index;
-        let taken = offset - self.offset;
+        let offset_count = offset - self.offset;
         let mut batches = Vec::new();
-        if let Ok(offsets @ 1..) = i32::try_from(taken) {
+        if let Ok(offsets @ 1..) = i32::try_from(offset_count) {
             batches.push(Bytes::from(batch::emptied(self.offset, epoch, offsets)));
         }
         while (batches.len() as u64) < count {
@@ -220,72 +229,73 @@ impl Place {
 }
 
 impl Store {
-    /// A segment to look at, if a reader gave alarm or it is time for the scrub; one at a time.
-    /// `now_ms`: by a clock that nobody sets.
+    /// Returns a job for a flagged segment or the next one due for scrubbing. Only one job runs at
+    /// a time. `now_ms` is monotonic.
     pub fn take_mend(&mut self, now_ms: i64) -> Option<MendJob> {
         if self.scrub.busy || self.cleaning || self.is_poisoned() {
             return None;
         }
-        let found = match self.alarmed_segment() {
-            Some(found) => found,
-            None if self.scrub.rests(now_ms) => return None,
+        let target = match self.suspect_segment() {
+            Some(target) => target,
+            None if self.scrub.is_paused(now_ms) => return None,
             None => {
-                let Some(found) = self.next_to_scrub() else {
-                    self.scrub.rests_until_ms = now_ms + SCRUB_IDLE_MS;
+                let Some(target) = self.next_to_scrub() else {
+                    self.scrub.paused_until_ms = now_ms + SCRUB_IDLE_MS;
                     return None;
                 };
-                let ms = found.1.len().saturating_mul(1_000) / SCRUB_BYTES_PER_S;
-                self.scrub.rests_until_ms = now_ms + i64::try_from(ms).unwrap_or(SCRUB_IDLE_MS);
-                found
+                let pause_ms = target.1.len().saturating_mul(1_000) / SCRUB_BYTES_PER_S;
+                self.scrub.paused_until_ms =
+                    now_ms + i64::try_from(pause_ms).unwrap_or(SCRUB_IDLE_MS);
+                target
             }
         };
-        let (log_id, segment) = found;
+        let (log_id, segment) = target;
         self.scrub.busy = true;
         let (disk, cuts) = (self.disk.clone(), segment.cuts());
-        Some(MendJob { log_id, disk, segment, cuts, filling: Filling::None, result: None })
+        Some(MendJob { log_id, disk, segment, cuts, replacement: Replacement::None, result: None })
     }
 
-    /// A closed segment of which a reader could not read all.
-    fn alarmed_segment(&mut self) -> Option<(LogId, Arc<Segment>)> {
+    /// Returns a segment flagged by a reader, rolling it first if it is active.
+    fn suspect_segment(&mut self) -> Option<(LogId, Arc<Segment>)> {
         let disk = self.disk.clone();
         let (&log_id, log) = self.logs.iter_mut().find(|(_, log)| log.gave_alarm())?;
-        let alarmed = |log: &crate::Log| {
+        let find_suspect = |log: &crate::Log| {
             log.with(|state| state.segments.iter().position(|segment| segment.gave_alarm()))
         };
-        let at = alarmed(log)?;
-        if at + 1 == log.with(|state| state.segments.len()) {
+        let ordinal = find_suspect(log)?;
+        if ordinal + 1 == log.with(|state| state.segments.len()) {
             let rolled = log.roll(&*disk);
             self.guard(rolled).ok()?;
         }
-        let segment = self.logs.get(&log_id)?.with(|state| state.segments.get(at).cloned())?;
+        let segment = self.logs.get(&log_id)?.with(|state| state.segments.get(ordinal).cloned())?;
         Some((log_id, segment))
     }
 
-    /// The closed segment after the one that was looked at last, and so round all logs.
+    /// Returns the next closed segment, cycling through all logs.
     fn next_to_scrub(&mut self) -> Option<(LogId, Arc<Segment>)> {
         let (log_id, index) = self.scrub.last;
         let ids = self.log_ids();
         let from = ids.partition_point(|&id| id < log_id);
-        let behind = |id: LogId, index: u64| {
+        let first_after = |id: LogId, index: u64| {
             self.logs[&id].with(|state| {
                 let closed = state.segments.len().saturating_sub(1);
-                let mut all = state.segments[..closed].iter();
-                all.find(|segment| segment.header.base_index > index).cloned()
+                let mut segments = state.segments[..closed].iter();
+                segments.find(|segment| segment.header.base_index > index).cloned()
             })
         };
-        let round = ids[from..].iter().chain(&ids[..from]).chain(ids.get(from));
-        let found = round.enumerate().find_map(|(at, &id)| {
-            let after = if at == 0 && id == log_id { index } else { 0 };
-            behind(id, after).map(|segment| (id, segment))
+        let cycle = ids[from..].iter().chain(&ids[..from]).chain(ids.get(from));
+        let target = cycle.enumerate().find_map(|(ordinal, &id)| {
+            let after = if ordinal == 0 && id == log_id { index } else { 0 };
+            first_after(id, after).map(|segment| (id, segment))
         })?;
-        self.scrub.last = (found.0, found.1.header.base_index);
-        Some(found)
+        self.scrub.last = (target.0, target.1.header.base_index);
+        Some(target)
     }
 
-    /// Takes a job back: a mended segment is put in the damaged one's place.
+    /// Completes a job and installs the repaired segment, if any.
     ///
     /// # Errors
-    /// `Io` when files could not be exchanged: the store is poisoned then.
+    /// `Io` if the files cannot be swapped, which poisons the store.
     pub fn mend_done(&mut self, mut job: Box<MendJob>) -> Result<Mended, StoreError> {
         self.scrub.busy = false;
         self.usable()?;
@@ -294,26 +304,26 @@ impl Store {
         let path = job.segment.path.display();
         let LogMeta { topic_id, partition } = job.segment.header.meta;
         match job.result.take().unwrap_or(Err(StoreError::Poisoned)) {
-            Ok(Outcome::Sound) => job.segment.end_alarm(),
+            Ok(Outcome::Intact) => job.segment.end_alarm(),
             Ok(Outcome::Gaps(gaps)) => {
-                tracing::error!(%topic_id, partition, %path, ?gaps, "entries cannot be read");
+                tracing::error!(%topic_id, partition, %path, ?gaps, "unreadable entries found");
                 self.scrub.busy = true;
                 return Ok(Mended::Needs(job, gaps));
             }
             Ok(Outcome::Mended(new)) => {
                 let replaced = log.replace(&*disk, &job.segment, job.cuts, *new);
                 if self.guard(replaced)? {
-                    tracing::warn!(%topic_id, partition, %path, "a damaged segment is whole again");
+                    tracing::warn!(%topic_id, partition, %path, "corrupt segment repaired");
                 }
             }
             Err(error) => {
-                tracing::warn!(%topic_id, partition, %error, "a segment is not mended");
+                tracing::warn!(%topic_id, partition, %error, "segment repair failed");
             }
         }
         Ok(Mended::Done)
     }
 
-    /// Nobody had what a job needs; it is tried again when a reader next gives alarm.
+    /// Abandons a job whose entries could not be fetched, and flags its segment for a retry.
     pub fn mend_failed(&mut self, job: &MendJob) {
         self.scrub.busy = false;
         if let Some(log) = self.logs.get(&job.log_id) {
@@ -323,7 +333,7 @@ impl Store {
 }
 
 impl Scrub {
-    fn rests(&self, now_ms: i64) -> bool {
-        now_ms < self.rests_until_ms
+    fn is_paused(&self, now_ms: i64) -> bool {
+        now_ms < self.paused_until_ms
     }
 }

@@ -1,11 +1,9 @@
-//! Batches without records, stored in a byte or less each.
+//! Compact storage for batches without records, at about one byte each.
 //!
-//! Compaction may take all records of a batch, and the log still needs its place: entries keep
-//! their index and their offsets, producers their sequence, transactions their end. Of a compacted
-//! segment neighbours without records are therefore stored as one Raft-only batch that counts them.
-//! What follows from the batch before is left out, and the rest repeats itself, so that it
-//! compresses to next to nothing. [`crate::walk::Walker`] hands them out one by one, as they were:
-//! nobody else knows of packs.
+//! A batch emptied by compaction must still preserve its index, offsets and producer sequence, and
+//! transaction markers must remain. Compacted segments store runs of such batches in a single
+//! Raft-only batch, a *pack*, delta-encoded and compressed. [`crate::walk::Walker`] unpacks them
+//! transparently.
 
 use std::collections::HashMap;
 
@@ -13,14 +11,14 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use headrace_wire::batch::{self, advance_sequence, BatchError, BatchHeader, HEADER_BYTES};
 use headrace_wire::compression::{self, Codec};
 
-/// A pack of fewer takes more than it saves.
+/// Smaller packs would not save space.
 const BATCHES_MIN: usize = 4;
-/// Bytes of the batches in one pack: they are all unpacked at once.
+/// Maximum unpacked size, since a pack is unpacked all at once.
 const BYTES_MAX: usize = 512 << 10;
-/// Larger ones are stored as they are.
+/// Larger batches are never packed.
 const BATCH_BYTES_MAX: usize = 1024;
 
-/// Neighbours that may become a pack.
+/// Accumulates consecutive batches for a pack.
 #[derive(Default)]
 pub(crate) struct Pack {
     batches: Vec<(Bytes, BatchHeader)>,
@@ -28,13 +26,13 @@ pub(crate) struct Pack {
 }
 
 impl Pack {
-    /// Takes a batch in, or gives it back when it does not belong here.
+    /// Adds a batch, or returns it if it cannot join this pack.
     pub(crate) fn take(&mut self, batch: Bytes, header: BatchHeader) -> Option<Bytes> {
-        let is_bare = header.is_emptied() || header.is_control();
+        let packable = header.is_emptied() || header.is_control();
         let same_term =
             self.batches.first().is_none_or(|(_, first)| first.leader_epoch == header.leader_epoch);
-        let has_room = self.bytes + batch.len() <= BYTES_MAX;
-        if !is_bare || !same_term || !has_room || batch.len() > BATCH_BYTES_MAX {
+        let fits = self.bytes + batch.len() <= BYTES_MAX;
+        if !packable || !same_term || !fits || batch.len() > BATCH_BYTES_MAX {
             return Some(batch);
         }
         self.bytes += batch.len();
@@ -42,7 +40,7 @@ impl Pack {
         None
     }
 
-    /// What was taken in, as it is to be stored.
+    /// Drains the batches, packing them if there are enough.
     pub(crate) fn finish(&mut self) -> Vec<Stored> {
         self.bytes = 0;
         let batches = std::mem::take(&mut self.batches);
@@ -53,7 +51,7 @@ impl Pack {
     }
 }
 
-/// What lies side by side in a segment's file: a batch, or several in a pack.
+/// The on-disk form of one batch or one pack.
 pub(crate) struct Stored {
     pub(crate) bytes: Bytes,
     pub(crate) headers: Vec<BatchHeader>,
@@ -65,17 +63,17 @@ impl Stored {
     }
 }
 
-/// What the batches before say of the next one.
+/// Delta-encoding state.
 #[derive(Default)]
 struct Context {
-    /// By producer, the sequence number that comes next.
+    /// Next expected sequence number, by producer ID.
     sequences: HashMap<i64, i32>,
-    /// The last control batch's time.
+    /// Timestamp of the last control batch.
     control_ms: i64,
 }
 
 impl Context {
-    fn note(&mut self, header: &BatchHeader) {
+    fn record(&mut self, header: &BatchHeader) {
         if header.is_control() {
             self.control_ms = header.max_timestamp_ms;
         } else if header.producer_id >= 0 {
@@ -85,17 +83,17 @@ impl Context {
     }
 
     fn sequence(&self, header: &BatchHeader) -> i32 {
-        let known = self.sequences.get(&header.producer_id).filter(|_| !header.is_control());
-        known.copied().unwrap_or(0)
+        let expected = self.sequences.get(&header.producer_id).filter(|_| !header.is_control());
+        expected.copied().unwrap_or(0)
     }
 }
 
 fn pack(batches: &[(Bytes, BatchHeader)]) -> Stored {
     let (mut plain, mut context) = (Vec::new(), Context::default());
     for (batch, header) in batches {
-        let at = plain.len();
+        let start = plain.len();
         plain.extend_from_slice(batch);
-        let out = &mut plain[at..];
+        let out = &mut plain[start..];
         out[..8].fill(0);
         out[12..16].fill(0);
         out[17..21].fill(0);
@@ -104,19 +102,19 @@ fn pack(batches: &[(Bytes, BatchHeader)]) -> Stored {
                 header.base_timestamp_ms.wrapping_sub(context.control_ms),
                 header.max_timestamp_ms.wrapping_sub(context.control_ms),
             ),
-            // Without records it has no time.
+            // An empty batch needs no timestamps.
             false => (0, 0),
         };
         out[27..35].copy_from_slice(&base_ms.to_be_bytes());
         out[35..43].copy_from_slice(&max_ms.to_be_bytes());
         let sequence = header.base_sequence.wrapping_sub(context.sequence(header));
         out[53..57].copy_from_slice(&sequence.to_be_bytes());
-        context.note(header);
+        context.record(header);
     }
     let mut payload = BytesMut::new();
     payload.put_u32(u32::try_from(plain.len()).expect("bounded by BYTES_MAX"));
     let packed = compression::compress(Codec::Zstd.into(), &mut &plain[..], payload.to_vec());
-    let payload = packed.expect("memory can be read and written");
+    let payload = packed.expect("in-memory compression cannot fail");
     let first = &batches[0].1;
     let mut bytes = batch::raft_only(first.base_offset, first.leader_epoch, -1, &payload);
     let count = i32::try_from(batches.len()).expect("bounded by BYTES_MAX");
@@ -125,10 +123,8 @@ fn pack(batches: &[(Bytes, BatchHeader)]) -> Stored {
     Stored { bytes: bytes.into(), headers: batches.iter().map(|(_, header)| *header).collect() }
 }
 
-/// The batches in a pack; none when `batch` is not one. Its CRC was checked.
-///
-/// # Errors
-/// When it does not hold what [`pack`] writes.
+/// Returns the batches in a pack, or `None` if `batch` is not a pack. The caller has verified its
+/// CRC.
 pub(crate) fn unpack(
     header: &BatchHeader,
     batch: &Bytes,
@@ -139,29 +135,29 @@ pub(crate) fn unpack(
     }
     let len = (payload.get_u32() as usize).min(BYTES_MAX);
     let plain = compression::expand(Codec::Zstd, payload, len)
-        .map_err(|_| BatchError::Inconsistent("a pack cannot be unpacked"))?;
-    let mut left = BytesMut::from(&plain[..]);
+        .map_err(|_| BatchError::Inconsistent("cannot decompress a pack"))?;
+    let mut remaining = BytesMut::from(&plain[..]);
     let (mut out, mut context) = (Vec::new(), Context::default());
     let mut offset = header.base_offset;
-    while !left.is_empty() {
-        let found = BatchHeader::parse(&left)?;
-        let mut one = left.split_to(found.size_bytes);
-        if found.is_control() {
-            let base_ms = found.base_timestamp_ms.wrapping_add(context.control_ms);
-            let max_ms = found.max_timestamp_ms.wrapping_add(context.control_ms);
-            one[27..35].copy_from_slice(&base_ms.to_be_bytes());
-            one[35..43].copy_from_slice(&max_ms.to_be_bytes());
+    while !remaining.is_empty() {
+        let inner_header = BatchHeader::parse(&remaining)?;
+        let mut inner = remaining.split_to(inner_header.size_bytes);
+        if inner_header.is_control() {
+            let base_ms = inner_header.base_timestamp_ms.wrapping_add(context.control_ms);
+            let max_ms = inner_header.max_timestamp_ms.wrapping_add(context.control_ms);
+            inner[27..35].copy_from_slice(&base_ms.to_be_bytes());
+            inner[35..43].copy_from_slice(&max_ms.to_be_bytes());
         } else {
-            one[27..43].fill(0xff);
+            inner[27..43].fill(0xff);
         }
-        let sequence = found.base_sequence.wrapping_add(context.sequence(&found));
-        one[53..57].copy_from_slice(&sequence.to_be_bytes());
-        batch::stamp(&mut one, offset, header.leader_epoch);
-        batch::seal(&mut one);
-        let found = BatchHeader::parse(&one)?;
-        context.note(&found);
-        offset = found.next_offset();
-        out.push((one.freeze(), found));
+        let sequence = inner_header.base_sequence.wrapping_add(context.sequence(&inner_header));
+        inner[53..57].copy_from_slice(&sequence.to_be_bytes());
+        batch::stamp(&mut inner, offset, header.leader_epoch);
+        batch::seal(&mut inner);
+        let inner_header = BatchHeader::parse(&inner)?;
+        context.record(&inner_header);
+        offset = inner_header.next_offset();
+        out.push((inner.freeze(), inner_header));
     }
     Ok(Some(out))
 }
@@ -171,46 +167,47 @@ mod tests {
     use super::*;
     use headrace_wire::records::{retain, BatchBuilder};
 
-    /// The `n`th batch of a producer, as compaction leaves it.
+    /// Builds a batch whose records were all removed by compaction.
     fn emptied(offset: i64, producer: i64, sequence: i32, records: i32) -> Bytes {
         let mut builder = BatchBuilder::new().producer(producer, 2, sequence);
         for n in 0..records {
             builder.push(1_000 + offset + i64::from(n), None, None, &[]);
         }
-        let mut batch = builder.build().expect("builds").to_vec();
+        let mut batch = builder.build().unwrap().to_vec();
         batch::stamp(&mut batch, offset, 7);
-        let header = BatchHeader::parse(&batch).expect("sound");
-        retain(&header, &batch.into(), |_| false).expect("readable").expect("changed")
+        let header = BatchHeader::parse(&batch).unwrap();
+        retain(&header, &batch.into(), |_| false).unwrap().unwrap()
     }
 
-    fn headers(of: &[Bytes]) -> Vec<BatchHeader> {
-        of.iter().map(|batch| BatchHeader::parse(batch).expect("sound")).collect()
+    fn headers(batches: &[Bytes]) -> Vec<BatchHeader> {
+        batches.iter().map(|batch| BatchHeader::parse(batch).unwrap()).collect()
     }
 
     #[test]
-    fn batches_come_back_as_they_were() {
-        let mut all = Vec::new();
+    fn packed_batches_round_trip() {
+        let mut batches = Vec::new();
         let (mut offset, mut sequences) = (40, [0, i32::MAX - 2]);
         for n in 0..3_000 {
-            let (at, records) = (n % 2, 1 + n as i32 % 3);
-            all.push(emptied(offset, at as i64, sequences[at], records));
-            sequences[at] = advance_sequence(sequences[at], records);
+            let (producer, records) = (n % 2, 1 + n as i32 % 3);
+            batches.push(emptied(offset, producer as i64, sequences[producer], records));
+            sequences[producer] = advance_sequence(sequences[producer], records);
             offset += i64::from(records);
             if n % 10 == 0 {
-                all.push(batch::raft_only(offset, 7, 1_000 + n as i64, &[1, 0, n as u8]).into());
+                batches
+                    .push(batch::raft_only(offset, 7, 1_000 + n as i64, &[1, 0, n as u8]).into());
             }
         }
         let mut pack = Pack::default();
-        for (batch, header) in all.iter().zip(headers(&all)) {
+        for (batch, header) in batches.iter().zip(headers(&batches)) {
             assert!(pack.take(batch.clone(), header).is_none());
         }
-        let [stored] = &pack.finish()[..] else { panic!("they are one pack") };
-        assert_eq!(stored.headers, headers(&all));
-        assert!(stored.bytes.len() < 2 * all.len(), "{} bytes", stored.bytes.len());
-        let header = BatchHeader::parse(&stored.bytes).expect("a batch to whoever passes it over");
-        let back = unpack(&header, &stored.bytes).expect("sound").expect("a pack");
-        for (n, (before, (after, header))) in all.iter().zip(&back).enumerate() {
-            header.verify_crc(after).expect("sealed");
+        let [stored] = &pack.finish()[..] else { panic!("expected one pack") };
+        assert_eq!(stored.headers, headers(&batches));
+        assert!(stored.bytes.len() < 2 * batches.len(), "{} bytes", stored.bytes.len());
+        let header = BatchHeader::parse(&stored.bytes).unwrap();
+        let unpacked = unpack(&header, &stored.bytes).unwrap().unwrap();
+        for (n, (before, (after, header))) in batches.iter().zip(&unpacked).enumerate() {
+            header.verify_crc(after).unwrap();
             let mut before = before.to_vec();
             if !header.is_control() {
                 before[27..43].fill(0xff);
@@ -218,14 +215,14 @@ mod tests {
             }
             assert_eq!(before, after[..], "batch {n}");
         }
-        assert_eq!(back.len(), all.len());
+        assert_eq!(unpacked.len(), batches.len());
     }
 
     #[test]
-    fn what_has_records_or_is_alone_stays_as_it_is() {
+    fn data_batches_and_short_runs_are_not_packed() {
         let mut builder = BatchBuilder::new();
         builder.push(5, Some(b"k"), Some(b"v"), &[]);
-        let full = builder.build().expect("builds");
+        let full = builder.build().unwrap();
         let mut pack = Pack::default();
         assert!(pack.take(full.clone(), headers(&[full])[0]).is_some());
         let few = [emptied(0, 1, 0, 1), emptied(1, 1, 1, 1)];
@@ -234,11 +231,11 @@ mod tests {
         }
         let stored = pack.finish();
         assert_eq!(
-            stored.iter().map(|one| &one.bytes).collect::<Vec<_>>(),
+            stored.iter().map(|inner| &inner.bytes).collect::<Vec<_>>(),
             few.iter().collect::<Vec<_>>()
         );
         let header = stored[0].headers[0];
-        assert!(unpack(&header, &few[0]).expect("sound").is_none());
+        assert!(unpack(&header, &few[0]).unwrap().is_none());
         assert!(pack.finish().is_empty());
     }
 }

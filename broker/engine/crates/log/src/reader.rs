@@ -1,4 +1,4 @@
-//! Reading a log, from any thread: the tail from memory, the rest from its segments.
+//! Thread-safe log reads, served from the tail cache or from segments.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -14,13 +14,13 @@ use crate::types::{LogEnd, LogSlice, LogStart, TimestampedOffset};
 use crate::walk::{Next, Walker};
 use crate::{LogEntry, LogId, ReadError, StoreError};
 
-/// Bytes a cold read takes from the disk at once: at least, and at most.
+/// Bounds on the size of one disk read.
 const CHUNK_BYTES_MIN: usize = 64 << 10;
 const CHUNK_BYTES_MAX: usize = 8 << 20;
-/// For walks that look for one batch.
+/// Read size when searching for a single batch.
 const SEEK_CHUNK_BYTES: usize = 64 << 10;
 
-/// A batch of the tail, in memory.
+/// A batch in the tail cache.
 #[derive(Clone)]
 pub(crate) struct TailBatch {
     pub(crate) index: u64,
@@ -28,10 +28,10 @@ pub(crate) struct TailBatch {
     pub(crate) batch: Bytes,
 }
 
-/// A log's content as its owner published it last.
+/// Log state shared between the writer and readers.
 pub(crate) struct State {
     pub(crate) start: LogStart,
-    /// In order; the last one is appended to.
+    /// Oldest first; the last one is active.
     pub(crate) segments: Vec<Arc<Segment>>,
     /// The first entry of each term that is still in a segment.
     pub(crate) terms: Vec<TermMark>,
@@ -53,8 +53,8 @@ impl State {
         if index < self.start.index || index > self.last_index {
             return None;
         }
-        let at = self.terms.partition_point(|t| t.index <= index);
-        Some(at.checked_sub(1).map_or(self.start.term, |at| self.terms[at].term))
+        let position = self.terms.partition_point(|t| t.index <= index);
+        Some(position.checked_sub(1).map_or(self.start.term, |position| self.terms[position].term))
     }
 
     fn tail_at(&self, index: u64) -> Option<&TailBatch> {
@@ -63,16 +63,16 @@ impl State {
     }
 
     /// The segments that may hold entries at or after an index.
-    fn since_index(&self, index: u64) -> Vec<Arc<Segment>> {
-        let at = self.segments.partition_point(|s| s.header.base_index <= index);
-        self.segments[at.saturating_sub(1)..].to_vec()
+    fn segments_from_index(&self, index: u64) -> Vec<Arc<Segment>> {
+        let position = self.segments.partition_point(|s| s.header.base_index <= index);
+        self.segments[position.saturating_sub(1)..].to_vec()
     }
 
-    fn since_offset(&self, offset: i64) -> Vec<Arc<Segment>> {
-        // Several segments may begin at one offset when some hold Raft-only batches alone.
-        let at = self.segments.partition_point(|s| s.header.base_offset < offset);
-        let exact = self.segments.get(at).is_some_and(|s| s.header.base_offset == offset);
-        self.segments[if exact { at } else { at.saturating_sub(1) }..].to_vec()
+    fn segments_from_offset(&self, offset: i64) -> Vec<Arc<Segment>> {
+        // Segments with only Raft-only batches share their base offset with the next segment.
+        let position = self.segments.partition_point(|s| s.header.base_offset < offset);
+        let exact = self.segments.get(position).is_some_and(|s| s.header.base_offset == offset);
+        self.segments[if exact { position } else { position.saturating_sub(1) }..].to_vec()
     }
 }
 
@@ -82,7 +82,7 @@ impl State {
 pub struct LogReader {
     pub(crate) log_id: LogId,
     pub(crate) state: Arc<RwLock<State>>,
-    /// Some segment gave alarm.
+    /// Whether any segment was flagged as suspect.
     pub(crate) alarm: Arc<AtomicBool>,
 }
 
@@ -94,21 +94,21 @@ impl std::fmt::Debug for LogReader {
 
 impl LogReader {
     pub(crate) fn with<T>(&self, read: impl FnOnce(&State) -> T) -> T {
-        read(&self.state.read().expect("no panic holds this lock"))
+        read(&self.state.read().expect("lock poisoned"))
     }
 
-    /// Takes note of a segment that could not be read: it will be looked at, and mended.
+    /// Flags an unreadable segment for verification and repair.
     pub(crate) fn raise_alarm(&self, segment: &Segment) {
         segment.raise_alarm();
         self.alarm.store(true, Ordering::Release);
     }
 
-    /// Whether a segment gave alarm since the last call.
+    /// Whether a segment was flagged since the last call.
     pub(crate) fn gave_alarm(&self) -> bool {
         self.alarm.load(Ordering::Relaxed) && self.alarm.swap(false, Ordering::AcqRel)
     }
 
-    fn read_from<T>(
+    fn flag_on_error<T>(
         &self,
         segment: &Segment,
         read: Result<T, StoreError>,
@@ -121,17 +121,16 @@ impl LogReader {
         self.with(|s| s.start.index + 1)
     }
 
-    /// The newest index; the start's when the log is empty.
+    /// The newest index, or the start index if the log is empty.
     pub fn last_index(&self) -> u64 {
         self.with(|s| s.last_index)
     }
 
-    /// The newest entry, or what is known of it at the start of an empty log.
     pub fn end(&self) -> LogEnd {
         self.with(|s| LogEnd { index: s.last_index, term: s.last_term(), offset: s.end_offset })
     }
 
-    /// The newest entry's term; the start's when the log is empty.
+    /// The newest entry's term, or the start term if the log is empty.
     pub fn last_term(&self) -> u64 {
         self.with(State::last_term)
     }
@@ -141,17 +140,15 @@ impl LogReader {
         self.with(|s| s.term_at(index))
     }
 
-    /// Where the log begins, with its owner's state.
     pub fn start(&self) -> LogStart {
         self.with(|s| s.start.clone())
     }
 
-    /// The first record's offset.
     pub fn start_offset(&self) -> i64 {
         self.with(|s| s.start.offset)
     }
 
-    /// The offset that the next record gets.
+    /// The log end offset, which the next record will receive.
     pub fn end_offset(&self) -> i64 {
         self.with(|s| s.end_offset)
     }
@@ -161,7 +158,6 @@ impl LogReader {
         self.with(|state| state.segments.last().map_or(0, |active| active.header.base_offset))
     }
 
-    /// Bytes of all segments.
     pub fn size_bytes(&self) -> u64 {
         self.with(|s| s.segments.iter().map(|segment| segment.len()).sum())
     }
@@ -169,35 +165,36 @@ impl LogReader {
     /// The offset after the batch at `index`, for `first_index() - 1 ..= last_index()`; clamped
     /// to what the log holds.
     pub fn end_offset_at(&self, index: u64) -> i64 {
-        // Unreadable bytes show as an error where they are read; here the start is the safe answer.
+        // Fall back to the start, which is safe. Reading the batch will report the error.
         self.known_end_offset_at(index).unwrap_or_else(|| self.start_offset())
     }
 
-    /// The same; none when it cannot be read.
+    /// Like [`LogReader::end_offset_at`], but returns `None` if the batch is unreadable.
     pub fn known_end_offset_at(&self, index: u64) -> Option<i64> {
-        let (known, segment) = self.with(|s| {
-            let known = if index >= s.last_index {
+        let (cached, segment) = self.with(|s| {
+            let cached = if index >= s.last_index {
                 Some(s.end_offset)
             } else if index <= s.start.index {
                 Some(s.start.offset)
             } else {
                 s.tail_at(index).map(|t| t.header.next_offset())
             };
-            let first = known
+            let first = cached
                 .is_none()
-                .then(|| s.since_index(index))
-                .and_then(|all| all.into_iter().next());
-            (known, first)
+                .then(|| s.segments_from_index(index))
+                .and_then(|segments| segments.into_iter().next());
+            (cached, first)
         });
-        let Some(segment) = segment else { return known };
-        let (mut at, mut walker) = segment.walk(|mark| mark.index <= index, SEEK_CHUNK_BYTES);
-        while let Ok(Some(found)) = self.read_from(&segment, walker.next()) {
-            if at == index {
-                return Some(found.header.next_offset());
+        let Some(segment) = segment else { return cached };
+        let (mut entry_index, mut walker) =
+            segment.walk(|mark| mark.index <= index, SEEK_CHUNK_BYTES);
+        while let Ok(Some(entry)) = self.flag_on_error(&segment, walker.next()) {
+            if entry_index == index {
+                return Some(entry.header.next_offset());
             }
-            at += 1;
+            entry_index += 1;
         }
-        // Something before it cannot be read, or it itself: then the next one tells.
+        // This batch or an earlier one is corrupt, so retry while skipping corrupt batches.
         let next = Pieces::of(&segment).find(index);
         next.or_else(|| segment.with(|b| (b.next_index == index + 1).then_some(b.next_offset)))
     }
@@ -206,15 +203,16 @@ impl LogReader {
     pub fn index_of_offset(&self, offset: i64) -> Option<u64> {
         let segments = self.with(|s| {
             let inside = offset >= s.start.offset && offset < s.end_offset;
-            inside.then(|| s.since_offset(offset))
+            inside.then(|| s.segments_from_offset(offset))
         })?;
         for segment in segments {
-            let (mut at, mut walker) = segment.walk(|mark| mark.offset <= offset, SEEK_CHUNK_BYTES);
-            while let Some(found) = walker.next().ok()? {
-                if found.header.next_offset() > offset {
-                    return Some(at);
+            let (mut index, mut walker) =
+                segment.walk(|mark| mark.offset <= offset, SEEK_CHUNK_BYTES);
+            while let Some(entry) = walker.next().ok()? {
+                if entry.header.next_offset() > offset {
+                    return Some(index);
                 }
-                at += 1;
+                index += 1;
             }
         }
         None
@@ -247,14 +245,14 @@ impl LogReader {
         let (tail, segments) = self.with(|s| {
             let tail = s.tail_at(low).is_some();
             let mut index = low;
-            while let Some(found) = s.tail_at(index).filter(|_| tail) {
-                if !take(&mut out, index, &found.header, found.batch.clone()) {
+            while let Some(entry) = s.tail_at(index).filter(|_| tail) {
+                if !take(&mut out, index, &entry.header, entry.batch.clone()) {
                     break;
                 }
                 index += 1;
             }
             let cold = !tail && low <= s.last_index;
-            (tail, if cold { s.since_index(low) } else { Vec::new() })
+            (tail, if cold { s.segments_from_index(low) } else { Vec::new() })
         });
         if tail {
             return Ok(out);
@@ -262,21 +260,18 @@ impl LogReader {
         let chunk = usize::try_from(max_bytes).unwrap_or(usize::MAX);
         let chunk = chunk.clamp(CHUNK_BYTES_MIN, CHUNK_BYTES_MAX);
         for segment in segments {
-            let (mut at, mut walker) = segment.walk(|mark| mark.index <= low, chunk);
-            while let Some(found) = self.read_from(&segment, walker.next())? {
-                if at >= low && !take(&mut out, at, &found.header, found.batch) {
+            let (mut entry_index, mut walker) = segment.walk(|mark| mark.index <= low, chunk);
+            while let Some(entry) = self.flag_on_error(&segment, walker.next())? {
+                if entry_index >= low && !take(&mut out, entry_index, &entry.header, entry.batch) {
                     return Ok(out);
                 }
-                at += 1;
+                entry_index += 1;
             }
         }
         Ok(out)
     }
 
-    /// As [`LogReader::read`], as far as memory alone can answer: `None` when the disk has to.
-    ///
-    /// # Errors
-    /// `OutOfRange`.
+    /// Like [`LogReader::read`], but returns `None` instead of reading from disk.
     pub fn read_cached(
         &self,
         offset: i64,
@@ -284,24 +279,32 @@ impl LogReader {
         upto_offset: i64,
         min_one: bool,
     ) -> Result<Option<LogSlice>, ReadError> {
-        let mut slice = Slice::new(offset, max_bytes, upto_offset, min_one);
+        let mut slice = SliceBuilder::new(offset, max_bytes, upto_offset, min_one);
         let segments = self.take_cached(offset, &mut slice)?;
-        Ok(segments.is_empty().then(|| slice.done()))
+        Ok(segments.is_empty().then(|| slice.finish()))
     }
 
-    /// Fills `slice` from memory, or says which segments hold `offset`.
-    fn take_cached(&self, offset: i64, slice: &mut Slice) -> Result<Vec<Arc<Segment>>, ReadError> {
+    /// Fills `slice` from the tail cache. On a miss, returns the segments to read instead.
+    fn take_cached(
+        &self,
+        offset: i64,
+        slice: &mut SliceBuilder,
+    ) -> Result<Vec<Arc<Segment>>, ReadError> {
         self.with(|s| {
             if offset < s.start.offset || offset > s.end_offset {
                 return Err(ReadError::OutOfRange { start: s.start.offset, end: s.end_offset });
             }
             let hot = s.tail.front().is_some_and(|t| t.header.base_offset <= offset);
             if !hot {
-                return Ok(if offset < s.end_offset { s.since_offset(offset) } else { Vec::new() });
+                return Ok(if offset < s.end_offset {
+                    s.segments_from_offset(offset)
+                } else {
+                    Vec::new()
+                });
             }
-            let at = s.tail.partition_point(|t| t.header.next_offset() <= offset);
-            for found in s.tail.range(at..) {
-                if !slice.take(&found.header, &found.batch, None) {
+            let position = s.tail.partition_point(|t| t.header.next_offset() <= offset);
+            for entry in s.tail.range(position..) {
+                if !slice.take(&entry.header, &entry.batch, None) {
                     break;
                 }
             }
@@ -309,12 +312,9 @@ impl LogReader {
         })
     }
 
-    /// Batches from the one that holds `offset`, up to `max_bytes`, and none that reaches beyond
-    /// `upto_offset` (exclusive: the high watermark, or the end). With `min_one` the first batch
-    /// comes whatever its size (KIP-74). `offset == upto_offset` gives an empty slice.
-    ///
-    /// # Errors
-    /// [`ReadError`].
+    /// Reads up to `max_bytes` of batches, starting with the one that contains `offset`. No batch
+    /// extends past `upto_offset` (the high watermark or log end offset). With `min_one`, the first
+    /// batch is returned regardless of size (KIP-74).
     pub fn read(
         &self,
         offset: i64,
@@ -322,35 +322,33 @@ impl LogReader {
         upto_offset: i64,
         min_one: bool,
     ) -> Result<LogSlice, ReadError> {
-        let mut slice = Slice::new(offset, max_bytes, upto_offset, min_one);
+        let mut slice = SliceBuilder::new(offset, max_bytes, upto_offset, min_one);
         let segments = self.take_cached(offset, &mut slice)?;
         let chunk = max_bytes.clamp(CHUNK_BYTES_MIN, CHUNK_BYTES_MAX);
         for segment in segments {
             let (_, mut walker) = segment.walk(|mark| mark.offset <= offset, chunk);
             loop {
-                let taken =
-                    match self.read_from(&segment, walker.next_within(slice.room_bytes()))? {
-                        Next::End => break,
-                        Next::TooLarge => false,
-                        Next::Batch(found) if found.header.next_offset() <= offset => true,
-                        Next::Batch(found) => {
-                            slice.take(&found.header, &found.batch, Some(found.position))
-                        }
-                    };
+                let taken = match self
+                    .flag_on_error(&segment, walker.next_within(slice.remaining_bytes()))?
+                {
+                    Next::End => break,
+                    Next::TooLarge => false,
+                    Next::Batch(entry) if entry.header.next_offset() <= offset => true,
+                    Next::Batch(entry) => {
+                        slice.take(&entry.header, &entry.batch, Some(entry.position))
+                    }
+                };
                 if !taken {
                     walker.read_ahead();
-                    return Ok(slice.done());
+                    return Ok(slice.finish());
                 }
             }
             slice.end_run();
         }
-        Ok(slice.done())
+        Ok(slice.finish())
     }
 
-    /// The first record at or after a time, among those in `from_offset..upto_offset`.
-    ///
-    /// # Errors
-    /// `Corrupt` or `Io`.
+    /// Finds the first record in `from_offset..upto_offset` at or after `timestamp_ms`.
     pub fn offset_for_timestamp(
         &self,
         timestamp_ms: i64,
@@ -365,8 +363,8 @@ impl LogReader {
             }
             let (_, mut walker) =
                 segment.walk(|mark| mark.max_before_ms < timestamp_ms, SEEK_CHUNK_BYTES);
-            while let Some(found) = self.read_from(&segment, walker.next())? {
-                let header = found.header;
+            while let Some(entry) = self.flag_on_error(&segment, walker.next())? {
+                let header = entry.header;
                 let passed = header.base_offset >= upto_offset;
                 if passed && !header.takes_no_offset() {
                     return Ok(None);
@@ -375,7 +373,7 @@ impl LogReader {
                     && header.max_timestamp_ms >= timestamp_ms
                     && header.last_offset() >= start;
                 if candidate {
-                    let hit = first_record(&header, &found.batch, |record| {
+                    let hit = first_record(&header, &entry.batch, |record| {
                         record.timestamp_ms >= timestamp_ms && record.offset >= start
                     });
                     if hit.is_some() {
@@ -387,10 +385,7 @@ impl LogReader {
         Ok(None)
     }
 
-    /// The record with the largest timestamp in `from_offset..upto_offset` (the first of them).
-    ///
-    /// # Errors
-    /// `Corrupt` or `Io`.
+    /// Finds the earliest record with the maximum timestamp in `from_offset..upto_offset`.
     pub fn max_timestamp(
         &self,
         from_offset: i64,
@@ -401,66 +396,69 @@ impl LogReader {
         let mut best: Option<TimestampedOffset> = None;
         segments.sort_by_key(|s| -s.with(|body| body.max_timestamp_ms));
         for segment in segments {
-            let most = segment.with(|body| body.max_timestamp_ms);
-            if best.is_some_and(|best| best.timestamp_ms > most) {
+            let max_ms = segment.with(|body| body.max_timestamp_ms);
+            if best.is_some_and(|best| best.timestamp_ms > max_ms) {
                 break;
             }
-            let newest = self.read_from(&segment, newest_of(&segment, start, upto_offset))?;
+            let newest =
+                self.flag_on_error(&segment, max_timestamp_in(&segment, start, upto_offset))?;
             best = newer(best, newest);
         }
         Ok(best)
     }
 
-    /// The epoch of the record at `offset`, or of the last one before it, also if that was deleted;
-    /// -1 when there never was one.
+    /// Returns the leader epoch of the last record at or before `offset`, even if it was deleted,
+    /// or -1 if there never was one.
     pub fn epoch_at(&self, offset: i64) -> i32 {
         self.with(|s| {
             // An epoch that begins at the end has no records yet.
             let last = offset.min(s.end_offset - 1);
             let next = s.terms.partition_point(|t| t.offset <= last);
             let deleted = (s.start.offset > 0).then_some(s.start.term);
-            let found = next.checked_sub(1).map(|at| s.terms[at].term).or(deleted);
-            found.map_or(-1, |term| i32::try_from(term).unwrap_or(i32::MAX))
+            let last_term = next.checked_sub(1).map(|position| s.terms[position].term).or(deleted);
+            last_term.map_or(-1, |term| i32::try_from(term).unwrap_or(i32::MAX))
         })
     }
 
-    /// KIP-320's look-up: the largest epoch up to `epoch` that has records at or after
-    /// `from_offset`, and where the next one begins. The newest epoch ends with the log. An epoch
-    /// older than all that are known ends where those begin: its records are deleted, and whoever
-    /// has read them goes on there. (-1, -1) for an epoch above the newest.
+    /// Returns the largest epoch up to `epoch` with records at or after `from_offset`, and its end
+    /// offset (KIP-320).
+    ///
+    /// The latest epoch ends at the log end. An epoch whose records were all deleted ends at the
+    /// log start, where its consumers resume. A future epoch returns (-1, -1).
     pub fn epoch_end_offset(&self, epoch: i32, from_offset: i64) -> (i32, i64) {
         self.with(|s| {
-            let Some(asked) = u64::try_from(epoch).ok().filter(|&asked| asked <= s.last_term())
+            let Some(requested) =
+                u64::try_from(epoch).ok().filter(|&requested| requested <= s.last_term())
             else {
                 return (-1, -1);
             };
             let start = s.start.offset.max(from_offset);
-            if asked == s.last_term() {
+            if requested == s.last_term() {
                 return (epoch, s.end_offset.max(start));
             }
-            let begins = |mark: &TermMark| mark.offset.max(start);
-            let next = s.terms.partition_point(|mark| mark.term <= asked);
-            let end = s.terms.get(next).map_or(start, begins);
-            let has_records = |mark: &&TermMark| begins(mark) < end;
-            let found = s.terms[..next].iter().rev().find(has_records);
-            (found.map_or(epoch, |mark| i32::try_from(mark.term).unwrap_or(i32::MAX)), end)
+            let start_of = |mark: &TermMark| mark.offset.max(start);
+            let next = s.terms.partition_point(|mark| mark.term <= requested);
+            let end = s.terms.get(next).map_or(start, start_of);
+            let has_records = |mark: &&TermMark| start_of(mark) < end;
+            let latest = s.terms[..next].iter().rev().find(has_records);
+            (latest.map_or(epoch, |mark| i32::try_from(mark.term).unwrap_or(i32::MAX)), end)
         })
     }
 }
 
-/// The one with the larger time; of two with the same, the first in the log.
+/// Returns the record with the larger timestamp, or the lower offset on a tie.
 fn newer(
-    one: Option<TimestampedOffset>,
-    other: Option<TimestampedOffset>,
+    left: Option<TimestampedOffset>,
+    right: Option<TimestampedOffset>,
 ) -> Option<TimestampedOffset> {
-    one.into_iter().chain(other).max_by_key(|at| (at.timestamp_ms, -at.offset))
+    left.into_iter().chain(right).max_by_key(|record| (record.timestamp_ms, -record.offset))
 }
 
-/// The record with the largest time in a segment, among those in `start..upto`.
+/// Finds the record with the maximum timestamp in `start..upto` within a segment.
 ///
-/// Looks from the end, one stretch between two marks after another: time mostly grows, and a mark
-/// knows the largest before it, so the first stretch is mostly all that is read.
-fn newest_of(
+/// Scans backward one index interval at a time. Timestamps usually increase and each index entry
+/// stores the maximum before it, so one interval is usually enough.
+fn max_timestamp_in(
     segment: &Segment,
     start: i64,
     upto: i64,
@@ -469,18 +467,22 @@ fn newest_of(
     let mut best: Option<TimestampedOffset> = None;
     for mark in marks.iter().rev() {
         let (path, file) = (&segment.path, segment.file.clone());
-        let reaches = if mark.offset < upto { end } else { mark.position };
-        let mut walker = Walker::new(path, file, mark.position, reaches, SEEK_CHUNK_BYTES);
-        let mut here: Option<TimestampedOffset> = None;
-        while let Some(found) = walker.next()? {
-            let header = found.header;
+        let scan_end = if mark.offset < upto { end } else { mark.position };
+        let mut walker = Walker::new(path, file, mark.position, scan_end, SEEK_CHUNK_BYTES);
+        let mut interval_best: Option<TimestampedOffset> = None;
+        while let Some(entry) = walker.next()? {
+            let header = entry.header;
             let inside = header.base_offset < upto && header.last_offset() >= start;
-            let most = header.max_timestamp_ms;
-            if inside && here.is_none_or(|here| most > here.timestamp_ms) && !header.is_control() {
-                here = first_record(&header, &found.batch, |r| r.timestamp_ms >= most).or(here);
+            let max_ms = header.max_timestamp_ms;
+            if inside
+                && interval_best.is_none_or(|interval_best| max_ms > interval_best.timestamp_ms)
+                && !header.is_control()
+            {
+                interval_best = first_record(&header, &entry.batch, |r| r.timestamp_ms >= max_ms)
+                    .or(interval_best);
             }
         }
-        best = newer(best, here);
+        best = newer(best, interval_best);
         end = mark.position;
         let settled = best.is_some_and(|best| best.timestamp_ms > mark.max_before_ms);
         if settled || mark.offset <= start {
@@ -490,62 +492,60 @@ fn newest_of(
     Ok(best)
 }
 
-/// The first record of a batch that suits.
 fn first_record(
     header: &BatchHeader,
     batch: &[u8],
-    suits: impl Fn(&RecordHead) -> bool,
+    predicate: impl Fn(&RecordHead) -> bool,
 ) -> Option<TimestampedOffset> {
     let RecordHead { offset, timestamp_ms, .. } =
-        Scan::new(*header, batch).ok()?.flatten().find(suits)?;
+        Scan::new(*header, batch).ok()?.flatten().find(predicate)?;
     Some(TimestampedOffset { offset, timestamp_ms, epoch: header.leader_epoch })
 }
 
 /// Gathers batches into runs that share memory.
-struct Slice {
+struct SliceBuilder {
     out: LogSlice,
     max_bytes: usize,
     upto_offset: i64,
     min_one: bool,
-    /// Neighbours from one chunk: the first one's memory and where the run ends in the file.
+    /// Adjacent batches, and the file position at which they end.
     run: Option<(Vec<Bytes>, u64)>,
-    /// The last batch, if compaction has emptied it: of several only one is shown, and none before
-    /// a batch with records.
+    /// The last batch, if compaction emptied it. Only a trailing empty batch is returned.
     emptied: Option<Bytes>,
-    /// Emptied batches that were passed over.
-    passed_bytes: usize,
+    /// Bytes of empty batches skipped so far.
+    skipped_bytes: usize,
 }
 
-/// Emptied batches that one read passes over.
-const PASSED_BYTES_MAX: usize = 4 << 20;
+/// Maximum bytes of empty batches that one read skips.
+const SKIPPED_BYTES_MAX: usize = 4 << 20;
 
-impl Slice {
-    fn new(offset: i64, max_bytes: usize, upto_offset: i64, min_one: bool) -> Slice {
+impl SliceBuilder {
+    fn new(offset: i64, max_bytes: usize, upto_offset: i64, min_one: bool) -> SliceBuilder {
         let out = LogSlice { next_offset: offset, ..LogSlice::default() };
-        let (run, emptied, passed_bytes) = (None, None, 0);
-        Slice { out, max_bytes, upto_offset, min_one, run, emptied, passed_bytes }
+        let (run, emptied, skipped_bytes) = (None, None, 0);
+        SliceBuilder { out, max_bytes, upto_offset, min_one, run, emptied, skipped_bytes }
     }
 
-    /// The largest batch that is worth reading; any while there is none yet.
-    fn room_bytes(&self) -> usize {
+    /// Returns the remaining byte budget, which is unlimited for the first batch.
+    fn remaining_bytes(&self) -> usize {
         match self.out.size_bytes {
             0 => usize::MAX,
             taken => self.max_bytes.saturating_sub(taken),
         }
     }
 
-    /// Takes a batch; false when the slice is full or the limit is reached.
+    /// Adds a batch. Returns false once the size or offset limit is reached.
     fn take(&mut self, header: &BatchHeader, batch: &Bytes, position: Option<u64>) -> bool {
         if header.takes_no_offset() {
             self.end_run();
             return true;
         }
         if header.is_emptied() {
-            if header.next_offset() > self.upto_offset || self.passed_bytes >= PASSED_BYTES_MAX {
+            if header.next_offset() > self.upto_offset || self.skipped_bytes >= SKIPPED_BYTES_MAX {
                 return false;
             }
             self.end_run();
-            self.passed_bytes += batch.len();
+            self.skipped_bytes += batch.len();
             self.out.next_offset = header.next_offset();
             self.emptied = Some(batch.clone());
             return true;
@@ -559,20 +559,20 @@ impl Slice {
         self.out.size_bytes += batch.len();
         self.out.next_offset = header.next_offset();
         match (position, &mut self.run) {
-            (Some(at), Some((run, end))) if *end == at => {
+            (Some(start), Some((run, end))) if *end == start => {
                 run.push(batch.clone());
                 *end += batch.len() as u64;
             }
-            (Some(at), _) => {
+            (Some(start), _) => {
                 self.end_run();
-                self.run = Some((vec![batch.clone()], at + batch.len() as u64));
+                self.run = Some((vec![batch.clone()], start + batch.len() as u64));
             }
             (None, _) => self.out.batches.push(batch.clone()),
         }
         true
     }
 
-    /// Small batches that lie side by side are joined: one copy costs less than many writes.
+    /// Coalesces adjacent small batches, because one copy is cheaper than many writes.
     fn end_run(&mut self) {
         const JOIN_BELOW_BYTES: usize = 4096;
         let Some((run, _)) = self.run.take() else { return };
@@ -592,10 +592,10 @@ impl Slice {
         }
     }
 
-    fn done(mut self) -> LogSlice {
+    fn finish(mut self) -> LogSlice {
         self.end_run();
         if let Some(batch) = self.emptied {
-            // A reader gets ahead by its offsets.
+            // The empty batch lets the consumer advance past its offsets.
             self.out.size_bytes += batch.len();
             self.out.batches.push(batch);
         }

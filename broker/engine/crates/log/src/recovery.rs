@@ -1,16 +1,14 @@
-//! Opening a store: the journal over the segments.
+//! Crash recovery: replays the journal over the segments.
 //!
-//! 1. The oldest journal file begins with a baseline: every log and its last index. All entries
-//!    up to there had been synced to the segments before the file before it was freed.
-//! 2. Each frame is applied in order, but for entries that a later frame cuts again. An entry that
-//!    a segment holds already (same index, same term: Raft's log matching) is left alone.
-//! 3. Sound batches that a segment holds beyond that were written and not synced. They are kept,
-//!    and synced before the store is open: with write caching they may have been acknowledged, and
-//!    else they are what a replica may hold, uncommitted. They do follow what lies before them: a
-//!    cut is synced before anything is written in its place, and where its round was lost, all
-//!    from there on goes.
-//! 4. A log that ends before its last durable index, or has a gap, is damaged: it keeps its sound
-//!    first part, and the rest is set aside (`damage.rs`).
+//! 1. The oldest journal file begins with a baseline of each log's last index. Entries up to that
+//!    index were synced to the segments before the previous file was freed.
+//! 2. Frames are applied in order. Entries are skipped if a later frame truncates them or a segment
+//!    already has the same index and term (Raft's log matching property).
+//! 3. Valid batches beyond the journal are kept and synced, because write caching may have
+//!    acknowledged them. They are consistent with the prefix: a truncation is synced before new
+//!    entries are written, and is repeated if its round was lost.
+//! 4. A log that has a gap or ends before its last durable index is damaged. It keeps its valid
+//!    prefix, and the rest is quarantined (`damage.rs`).
 //! 5. A damaged journal may be older than the segments, so it never truncates them.
 
 use std::collections::{BTreeMap, HashMap};
@@ -26,15 +24,14 @@ use crate::log::{log_dir, CutMark, Log, OpenedLog};
 use crate::types::{Damage, HardState, LogConfig, LogEnd, LogEntry, LogMeta, LogStart};
 use crate::{LogId, RecoveryReport, StoreError};
 
-/// A store's parts after recovery.
 pub(crate) struct Recovered {
     pub(crate) logs: HashMap<LogId, Log>,
-    /// The file that the store goes on with.
+    /// The next active journal file.
     pub(crate) fresh: JournalFile,
     pub(crate) spare: Vec<JournalFile>,
     /// Replayed files; freed by the first checkpoint.
     pub(crate) old: Vec<JournalFile>,
-    /// Those of a damaged journal; to be set aside after it.
+    /// Files of a damaged journal; quarantined after the first checkpoint.
     pub(crate) broken: Vec<JournalFile>,
     pub(crate) next_journal_seq: u64,
     pub(crate) next_round: u64,
@@ -42,40 +39,40 @@ pub(crate) struct Recovered {
 }
 
 /// A log during replay.
-struct Replayed {
+struct ReplayedLog {
     log: Log,
     opened: OpenedLog,
-    /// The last entry that was durable, as far as the journal was read.
+    /// The last durable entry replayed so far.
     end: LogEnd,
-    /// The first and last index that the segments lack; moot when a later frame cuts the log
-    /// before them, or moves its start behind them.
+    /// First and last index missing from the segments. Harmless if a later frame truncates the
+    /// range or moves the start past it.
     missing: Option<(u64, u64)>,
-    /// The journal lacks rounds: what they had of this log is not known.
-    distrusted: bool,
-    /// From here on the log was cut, and the round that makes the cut durable is lost.
-    cut_from: Option<u64>,
+    /// Whether the journal lost rounds that may have changed this log.
+    journal_damaged: bool,
+    /// Index of a truncation whose journal round was lost.
+    truncated_from: Option<u64>,
 }
 
 struct Replay<'a> {
     disk: &'a dyn Disk,
     dir: &'a Path,
-    replayed: HashMap<LogId, Replayed>,
-    outlook: HashMap<LogId, Outlook>,
+    replayed: HashMap<LogId, ReplayedLog>,
+    plans: HashMap<LogId, ReplayPlan>,
     /// The round after the last durable one.
     next_round: u64,
-    /// Folders of logs that only a lost journal knew.
+    /// Empty logs with a directory but no record in the damaged journal.
     unknown: Vec<LogId>,
     report: RecoveryReport,
 }
 
-/// The journal's files as they were found.
+/// The journal files found at startup.
 struct Journal {
-    /// Those with rounds, in order.
+    /// Files with rounds, in order.
     live: Vec<JournalFile>,
     spare: Vec<JournalFile>,
-    /// Neither: damaged, and of no use.
+    /// Files too corrupt to use.
     broken: Vec<JournalFile>,
-    /// Where something is missing that was there once.
+    /// Describes the damage, if any.
     damage: Option<String>,
     /// The oldest file has a round. Without one, the journal does not list the logs.
     has_baseline: bool,
@@ -93,32 +90,32 @@ impl Journal {
         let (mut live, mut spare): (Vec<_>, Vec<_>) = files.into_iter().partition(|f| f.seq != 0);
         live.sort_by_key(|file| file.seq);
         let gap = live.windows(2).find(|pair| pair[1].seq != pair[0].seq + 1);
-        let gap = gap.map(|pair| format!("no file follows {}", pair[0].path.display()));
+        let gap = gap.map(|pair| format!("the file after {} is missing", pair[0].path.display()));
         let header = live.iter().chain(&broken).find(|file| file.is_damaged);
-        let header = header.map(|file| format!("{} has no header", file.path.display()));
-        // After a failed sync their names, and their blank headers, may be in the operating
-        // system's cache only.
+        let header = header.map(|file| format!("{} has a corrupt header", file.path.display()));
+        // After a failed sync, directory entries and cleared headers may exist only in the page
+        // cache.
         disk.sync_dir(dir).map_err(StoreError::io("sync", dir))?;
         spare.iter_mut().try_for_each(JournalFile::retire)?;
         Ok(Journal { live, spare, broken, damage: gap.or(header), has_baseline: false })
     }
 
-    /// The first pass: what becomes of each log, and the number of the next round.
-    fn look(&mut self, outlook: &mut HashMap<LogId, Outlook>) -> Result<u64, StoreError> {
+    /// First pass: builds each log's replay plan and returns the next round number.
+    fn scan(&mut self, plans: &mut HashMap<LogId, ReplayPlan>) -> Result<u64, StoreError> {
         let mut next = None;
         for (position, file) in self.live.iter().enumerate() {
             let rounds = file.replay(true, |changes| {
                 for (id, change) in &changes {
-                    outlook.entry(*id).or_default().note(change);
+                    plans.entry(*id).or_default().record(change);
                 }
                 Ok(())
             })?;
             self.has_baseline |= position == 0 && rounds.first.is_some();
             let follows = next.is_none() || rounds.first.is_none() || next == rounds.first;
             let gap = rounds.damaged_at.or((!follows).then_some(0));
-            if let Some(at) = gap.filter(|_| self.damage.is_none()) {
-                let why = format!("{} is damaged at byte {at}", file.path.display());
-                self.damage = Some(why);
+            if let Some(file_position) = gap.filter(|_| self.damage.is_none()) {
+                let reason = format!("{} is damaged at byte {file_position}", file.path.display());
+                self.damage = Some(reason);
             }
             next = rounds.next.or(next);
         }
@@ -130,36 +127,36 @@ pub(crate) fn recover(disk: &dyn Disk, dir: &Path) -> Result<Recovered, StoreErr
     let journal_dir = dir.join("journal");
     let mut journal = Journal::open(disk, &journal_dir)?;
     let logs_dir = dir.join("groups");
-    let folders = disk.list(&logs_dir).map_err(StoreError::io("list", &logs_dir))?;
-    let mut outlook: HashMap<LogId, Outlook> = HashMap::new();
-    let next_round = journal.look(&mut outlook)?;
-    if !journal.has_baseline && !folders.is_empty() {
+    let log_dirs = disk.list(&logs_dir).map_err(StoreError::io("list", &logs_dir))?;
+    let mut plans: HashMap<LogId, ReplayPlan> = HashMap::new();
+    let next_round = journal.scan(&mut plans)?;
+    if !journal.has_baseline && !log_dirs.is_empty() {
         journal.damage.get_or_insert_with(|| "there are logs but no journal".to_string());
     }
     // A crash loses two rounds at most: the one in flight and the one being staged.
-    let mut marks = folders.iter().filter_map(|name| CutMark::read(disk, &logs_dir.join(name)));
+    let mut marks = log_dirs.iter().filter_map(|name| CutMark::read(disk, &logs_dir.join(name)));
     if marks.any(|mark| mark.round > next_round + 1) {
         journal.damage.get_or_insert_with(|| "the journal is older than the logs".to_string());
     }
     let report = RecoveryReport { journal: journal.damage.clone(), ..RecoveryReport::default() };
     let (replayed, unknown) = (HashMap::new(), Vec::new());
-    let mut replay = Replay { disk, dir, replayed, outlook, next_round, unknown, report };
+    let mut replay = Replay { disk, dir, replayed, plans, next_round, unknown, report };
     let damaged = journal.damage.is_some();
-    for (at, file) in journal.live.iter().enumerate() {
-        file.replay(damaged, |changes| replay.round(at == 0 || damaged, changes))?;
+    for (file_position, file) in journal.live.iter().enumerate() {
+        file.replay(damaged, |changes| replay.round(file_position == 0 || damaged, changes))?;
     }
-    if let Some(why) = &journal.damage {
-        tracing::error!(dir = %dir.display(), why, "the journal is damaged");
-        replay.distrust(&folders)?;
+    if let Some(reason) = &journal.damage {
+        tracing::error!(dir = %dir.display(), reason, "the journal is damaged");
+        replay.distrust(&log_dirs)?;
     }
     let Journal { live, mut spare, broken, .. } = journal;
     let next_journal_seq = live.last().map_or(1, |file| file.seq + 1);
-    let (logs, report) = replay.finish(&folders, &live)?;
+    let (logs, report) = replay.finish(&log_dirs, &live)?;
     let fresh = match spare.pop() {
         Some(file) => file,
         None => JournalFile::create(disk, &journal_dir, &format!("{next_journal_seq:06}.wal"))?,
     };
-    // What is damaged is no more needed than the rest, once all is synced, but it is not reused.
+    // Damaged files are quarantined rather than recycled.
     let (old, broken) = match damaged {
         true => (Vec::new(), live.into_iter().chain(broken).collect()),
         false => (live, broken),
@@ -167,32 +164,32 @@ pub(crate) fn recover(disk: &dyn Disk, dir: &Path) -> Result<Recovered, StoreErr
     Ok(Recovered { logs, fresh, spare, old, broken, next_journal_seq, next_round, report })
 }
 
-/// What the first pass over the journal learns of a log: where its log begins after the last
-/// frame. What lies before that is not read (a segment there may be a leftover that was removed
-/// and never synced), and frames before the last reset are not applied.
+/// The result of the first pass for one log, chiefly its final start. Earlier segments are not
+/// read, since they may be leftovers of an unsynced removal. Frames before the last reset are
+/// skipped.
 #[derive(Default)]
-struct Outlook {
+struct ReplayPlan {
     start: Option<LogStart>,
-    /// Where it began when the oldest journal file did.
-    least: Option<LogStart>,
-    /// The owner's state came with a frame; else it is in the start file.
+    /// The log start in the oldest baseline.
+    baseline_start: Option<LogStart>,
+    /// Whether a frame supplied the application state. Otherwise the start file has it.
     has_app: bool,
     frames: usize,
     skip: usize,
-    /// Frames that were applied or left out, in the second pass.
+    /// Frames processed in the second pass.
     seen: usize,
-    /// The index of the last frame with an entry.
+    /// Index of the last appended entry.
     last_entry: Option<u64>,
-    /// Frames with an entry that cut the log: their number, and the index from where on.
-    cuts: Vec<(usize, u64)>,
+    /// Frame number and entry index of each append that truncated the log.
+    truncations: Vec<(usize, u64)>,
 }
 
-impl Outlook {
-    fn note(&mut self, change: &Change) {
+impl ReplayPlan {
+    fn record(&mut self, change: &Change) {
         match change {
             Change::Append(entry) => {
                 if self.last_entry.is_some_and(|last| entry.index <= last) {
-                    self.cuts.push((self.frames, entry.index));
+                    self.truncations.push((self.frames, entry.index));
                 }
                 self.last_entry = Some(entry.index);
             }
@@ -206,44 +203,44 @@ impl Outlook {
                 self.start = Some(start.clone());
                 self.has_app = true;
             }
-            Change::Retain(place) => {
+            Change::Retain(position) => {
                 let app = self.start.take().map(|start| start.app).unwrap_or_default();
-                self.start = Some(LogStart { app, ..place.clone() });
+                self.start = Some(LogStart { app, ..position.clone() });
             }
-            Change::Baseline { start, .. } if self.least.is_none() => {
-                self.least = Some(start.clone());
+            Change::Baseline { start, .. } if self.baseline_start.is_none() => {
+                self.baseline_start = Some(start.clone());
             }
             _ => {}
         }
         self.frames += 1;
     }
 
-    /// Takes note of the next frame of the second pass; whether it is of no account any more. An
-    /// entry that was cut later is not written again: that would cut what the segments hold of the
-    /// later entries, beyond what the journal knows of them.
-    fn is_past(&mut self, change: &Change) -> bool {
+    /// Counts a frame in the second pass and returns whether a later one supersedes it. Replaying a
+    /// truncated entry would remove newer entries that only the segments have.
+    fn is_superseded(&mut self, change: &Change) -> bool {
         let frame = self.seen;
         self.seen += 1;
         match change {
             Change::Append(_) | Change::Hard(_) if frame < self.skip => true,
-            Change::Append(entry) => {
-                self.cuts.iter().any(|&(at, from)| at > frame && from <= entry.index)
-            }
+            Change::Append(entry) => self
+                .truncations
+                .iter()
+                .any(|&(file_position, from)| file_position > frame && from <= entry.index),
             _ => false,
         }
     }
 }
 
 impl Replay<'_> {
-    /// The journal lacks rounds: nobody knows what else these logs had, nor whom they gave their
-    /// votes. What the logs hold themselves is kept.
-    fn distrust(&mut self, folders: &[String]) -> Result<(), StoreError> {
-        for name in folders {
+    /// Marks every log's end as unknown, because lost rounds may have held entries and votes.
+    /// Segment contents are kept.
+    fn distrust(&mut self, log_dirs: &[String]) -> Result<(), StoreError> {
+        for name in log_dirs {
             let Ok(id) = LogId::from_str_radix(name, 16) else { continue };
             if !self.replayed.contains_key(&id) {
                 let dir = log_dir(self.dir, id);
                 let Some(meta) = Log::stored_meta(self.disk, &dir)? else {
-                    // Nothing was written to it. Whoever makes it again finds the mark.
+                    // The log is empty. Leave a marker that takes effect when it is recreated.
                     CutMark::remove(self.disk, &dir)?;
                     damage::distrust(self.disk, &dir)?;
                     self.unknown.push(id);
@@ -251,8 +248,8 @@ impl Replay<'_> {
                 };
                 self.open(id, meta)?;
             }
-            let found = self.replayed.get_mut(&id).expect("just opened");
-            found.end = LogEnd { term: UNKNOWN_TERM, ..found.end };
+            let state = self.replayed.get_mut(&id).expect("just opened");
+            state.end = LogEnd { term: UNKNOWN_TERM, ..state.end };
         }
         Ok(())
     }
@@ -260,14 +257,14 @@ impl Replay<'_> {
     fn round(&mut self, baselines: bool, changes: Vec<(LogId, Change)>) -> Result<(), StoreError> {
         self.report.rounds_replayed += 1;
         for (id, change) in changes {
-            if self.outlook.entry(id).or_default().is_past(&change) {
+            if self.plans.entry(id).or_default().is_superseded(&change) {
                 continue;
             }
             match change {
                 Change::Baseline { meta, hard, end, .. } if baselines => {
                     self.baseline(id, meta, hard, end)?;
                 }
-                // Later files repeat what the frames before them have said.
+                // Later baselines only repeat state that was already replayed.
                 Change::Baseline { .. } => {}
                 Change::Create(meta) => self.open(id, meta)?,
                 Change::Remove => {
@@ -284,33 +281,36 @@ impl Replay<'_> {
             return Ok(());
         }
         let dir = log_dir(self.dir, id);
-        let outlook = self.outlook.entry(id).or_default();
-        let (start, has_app) = (outlook.start.take(), outlook.has_app);
-        let least = outlook.least.take().unwrap_or_default();
+        let plan = self.plans.entry(id).or_default();
+        let (start, has_app) = (plan.start.take(), plan.has_app);
+        let baseline_start = plan.baseline_start.take().unwrap_or_default();
         let config = LogConfig::default();
         let (log, opened) = Log::open(self.disk, id, dir, meta, config, |file| {
-            // Where it cannot be read, its owner's state is gone, but not the place.
-            let file = file.filter(|file| file.index >= least.index).unwrap_or(least);
-            // The frames are the truth. The file may be older, or newer than the last round that
-            // became durable; nothing was removed on the word of such a one.
+            // Without a valid start file, the baseline supplies the position but no application
+            // state.
+            let file =
+                file.filter(|file| file.index >= baseline_start.index).unwrap_or(baseline_start);
+            // Frames take precedence. The file may be stale or ahead of the last durable round, and
+            // in neither case were segments removed because of it.
             match start {
                 Some(start) if has_app => start,
-                Some(place) => LogStart { app: file.app, ..place },
+                Some(position) => LogStart { app: file.app, ..position },
                 None => file,
             }
         })?;
-        let distrusted = self.report.journal.is_some();
-        let cut = opened.cut.filter(|cut| !distrusted && cut.round >= self.next_round);
+        let journal_damaged = self.report.journal.is_some();
+        let cut = opened.cut.filter(|cut| !journal_damaged && cut.round >= self.next_round);
         let end = end_of(&log.start());
-        let cut_from = cut.map(|cut| cut.index);
-        let mut found = Replayed { log, opened, end, missing: None, distrusted, cut_from };
-        if let Some(index) = cut_from {
-            // The segments may hold any mixture of what was cut and what took its place. The
-            // frames bring back what follows without a gap.
-            found.drop_torn()?;
-            found.log.truncate(self.disk, index.max(end.index + 1))?;
+        let truncated_from = cut.map(|cut| cut.index);
+        let mut state =
+            ReplayedLog { log, opened, end, missing: None, journal_damaged, truncated_from };
+        if let Some(index) = truncated_from {
+            // The segments may mix truncated entries with their replacements. Truncate again and
+            // let replay restore the durable entries.
+            state.drop_torn()?;
+            state.log.truncate(self.disk, index.max(end.index + 1))?;
         }
-        self.replayed.insert(id, found);
+        self.replayed.insert(id, state);
         Ok(())
     }
 
@@ -322,36 +322,36 @@ impl Replay<'_> {
         end: LogEnd,
     ) -> Result<(), StoreError> {
         self.open(id, meta)?;
-        let found = self.replayed.get_mut(&id).expect("just opened");
-        found.log.hard = hard;
-        if end.index >= found.end.index {
-            found.end = end;
+        let state = self.replayed.get_mut(&id).expect("just opened");
+        state.log.hard = hard;
+        if end.index >= state.end.index {
+            state.end = end;
         }
         Ok(())
     }
 
     fn change(&mut self, id: LogId, change: Change) -> Result<(), StoreError> {
         let disk = self.disk;
-        // A frame of a log that was removed later, or whose creation is in a file long freed.
-        let Some(found) = self.replayed.get_mut(&id) else { return Ok(()) };
-        // Names in its folder may wait for their sync, if the one before this start failed.
-        found.log.dirty = true;
+        // Skip frames for a log that was removed or is not in the baseline.
+        let Some(state) = self.replayed.get_mut(&id) else { return Ok(()) };
+        // The directory may be unsynced if a sync failed before the restart.
+        state.log.dirty = true;
         match change {
             Change::Append(entry) => {
-                self.report.entries_replayed += u64::from(found.append(disk, entry)?);
+                self.report.entries_replayed += u64::from(state.append(disk, entry)?);
             }
-            Change::Hard(hard) => found.log.hard = hard,
-            // Where the log begins was settled when it was opened.
+            Change::Hard(hard) => state.log.hard = hard,
+            // The log start was already applied in `open`.
             Change::Reset(start, hard) => {
-                found.log.hard = hard;
+                state.log.hard = hard;
                 let start =
-                    if start.index > found.log.start().index { start } else { found.log.start() };
-                found.end = end_of(&start);
-                found.missing = None;
+                    if start.index > state.log.start().index { start } else { state.log.start() };
+                state.end = end_of(&start);
+                state.missing = None;
             }
             Change::Start(start) | Change::Retain(start) => {
-                if start.index > found.end.index {
-                    found.end = end_of(&start);
+                if start.index > state.end.index {
+                    state.end = end_of(&start);
                 }
             }
             Change::Baseline { .. } | Change::Create(_) | Change::Remove => {}
@@ -361,7 +361,7 @@ impl Replay<'_> {
 
     fn finish(
         mut self,
-        folders: &[String],
+        log_dirs: &[String],
         journal: &[JournalFile],
     ) -> Result<(HashMap<LogId, Log>, RecoveryReport), StoreError> {
         let mut logs = HashMap::new();
@@ -369,28 +369,28 @@ impl Replay<'_> {
         let mut ids: Vec<LogId> = self.replayed.keys().copied().collect();
         ids.sort_unstable();
         for id in ids {
-            let mut found = self.replayed.remove(&id).expect("listed");
-            self.report.torn_bytes += found.opened.torn_bytes;
-            if let Some(reason) = found.settle(self.disk)? {
-                damaged.push((id, reason, found));
+            let mut state = self.replayed.remove(&id).expect("the ID came from this map");
+            self.report.torn_bytes += state.opened.torn_bytes;
+            if let Some(reason) = state.finalize(self.disk)? {
+                damaged.push((id, reason, state));
                 continue;
             }
-            let kept = found.log.last_index().saturating_sub(found.end.index);
+            let kept = state.log.last_index().saturating_sub(state.end.index);
             self.report.entries_kept += kept;
-            logs.insert(id, found.log);
+            logs.insert(id, state.log);
         }
         let ids: Vec<LogId> = damaged.iter().map(|(id, ..)| *id).collect();
-        let mut known = entries_of(journal, &ids)?;
-        for (id, reason, mut found) in damaged {
-            let entries = known.remove(&id).unwrap_or_default();
-            let end = found.set_aside(self.disk, entries)?;
-            let LogMeta { topic_id, partition } = found.log.meta;
-            tracing::error!(%topic_id, partition, reason, "a log is damaged: its end is fetched");
+        let mut journal_entries = entries_of(journal, &ids)?;
+        for (id, reason, mut state) in damaged {
+            let entries = journal_entries.remove(&id).unwrap_or_default();
+            let end = state.set_aside(self.disk, entries)?;
+            let LogMeta { topic_id, partition } = state.log.meta;
+            tracing::error!(%topic_id, partition, reason, "log is damaged and needs repair");
             self.report.damaged.push(Damage { log_id: id, reason, end });
-            logs.insert(id, found.log);
+            logs.insert(id, state.log);
         }
-        // Folders of logs that were removed, or whose creation never became durable.
-        for name in folders {
+        // Delete the directories of logs that were removed or never durably created.
+        for name in log_dirs {
             let id = LogId::from_str_radix(name, 16).ok();
             if id.is_none_or(|id| !logs.contains_key(&id) && !self.unknown.contains(&id)) {
                 let dir = self.dir.join("groups").join(name);
@@ -411,16 +411,16 @@ fn end_of(start: &LogStart) -> LogEnd {
     LogEnd { index: start.index, term: start.term, offset: start.offset }
 }
 
-/// All that the journal knows of some logs' entries.
+/// Collects the journal's entries for the given logs.
 fn entries_of(
     journal: &[JournalFile],
     replayed: &[LogId],
 ) -> Result<HashMap<LogId, BTreeMap<u64, LogEntry>>, StoreError> {
-    let mut all: HashMap<LogId, BTreeMap<u64, LogEntry>> = HashMap::new();
+    let mut by_log: HashMap<LogId, BTreeMap<u64, LogEntry>> = HashMap::new();
     for file in journal.iter().filter(|_| !replayed.is_empty()) {
         file.replay(true, |changes| {
             for (id, change) in changes.into_iter().filter(|(id, _)| replayed.contains(id)) {
-                let entries = all.entry(id).or_default();
+                let entries = by_log.entry(id).or_default();
                 match change {
                     Change::Append(entry) => {
                         entries.split_off(&entry.index);
@@ -436,20 +436,20 @@ fn entries_of(
             Ok(())
         })?;
     }
-    Ok(all)
+    Ok(by_log)
 }
 
-impl Replayed {
+impl ReplayedLog {
     fn first_stored(&self) -> Option<u64> {
         self.log.with(|state| state.segments.first().map(|s| s.header.base_index))
     }
 
-    /// Applies an entry; true when it was written anew.
+    /// Applies an entry and returns whether it had to be written.
     fn append(&mut self, disk: &dyn Disk, entry: LogEntry) -> Result<bool, StoreError> {
         let index = entry.index;
         let start = self.log.start();
         self.end = if index > start.index { end_of_entry(&entry) } else { end_of(&start) };
-        // An entry cuts what was behind it.
+        // An append truncates all later entries.
         self.missing = self
             .missing
             .filter(|&(first, _)| first < index)
@@ -460,21 +460,21 @@ impl Replayed {
         let last = self.log.last_index();
         let before_first = self.first_stored().is_some_and(|first| index < first);
         if index > last + 1 || before_first {
-            // Fine if a later frame moves the start behind it: then its segment was removed.
-            return Ok(self.lacks(index));
+            // Harmless if a later frame moves the start past this entry.
+            return Ok(self.record_missing(index));
         }
         if index <= last && self.log.term_at(index) == Some(entry.term) {
             return Ok(false);
         }
-        if self.distrusted && entry.term < self.log.last_term() {
+        if self.journal_damaged && entry.term < self.log.last_term() {
             // A later leader has replaced this entry, in a round that the journal has lost.
             return Ok(false);
         }
         let entries = [entry];
         let headers = match self.log.check(&entries) {
             Ok(headers) => headers,
-            // The segments are from a later time, when this entry had been cut.
-            Err(StoreError::BadEntry { .. }) => return Ok(self.lacks(index)),
+            // The segments reflect a later truncation of this entry.
+            Err(StoreError::BadEntry { .. }) => return Ok(self.record_missing(index)),
             Err(error) => return Err(error),
         };
         self.drop_torn()?;
@@ -483,14 +483,14 @@ impl Replayed {
         Ok(true)
     }
 
-    /// Takes note that an entry cannot be stored; nothing was written.
-    fn lacks(&mut self, index: u64) -> bool {
+    /// Records that an entry cannot be stored. Always returns false (not written).
+    fn record_missing(&mut self, index: u64) -> bool {
         let first = self.missing.map_or(index, |(first, _)| first);
         self.missing = Some((first, index));
         false
     }
 
-    /// Before the first write behind a torn end, the torn bytes go.
+    /// Removes a torn tail before the first write.
     fn drop_torn(&mut self) -> Result<(), StoreError> {
         if self.opened.torn_bytes > 0 {
             self.opened.torn_bytes = 0;
@@ -501,17 +501,16 @@ impl Replayed {
         Ok(())
     }
 
-    /// A later leader's entries may have reached the segments before the journal: its term is known
-    /// all the same, and no vote was given in it, since a vote is durable before it is sent.
-    fn learn_term(&mut self) {
+    /// Raises the term to that of the last entry, which may have reached a segment but not the
+    /// journal. No vote was cast in that term, because votes are synced before they are sent.
+    fn adopt_last_term(&mut self) {
         let newest = self.log.last_term();
         if newest > self.log.hard.term {
             self.log.hard = HardState { term: newest, vote: 0, ..self.log.hard };
         }
     }
 
-    /// Keeps all that there is of a damaged log beside its sound first part. Returns where it
-    /// ended.
+    /// Quarantines everything after the valid prefix and returns the previous log end.
     fn set_aside(
         &mut self,
         disk: &dyn Disk,
@@ -526,15 +525,15 @@ impl Replayed {
             remains.files.extend((!used).then_some(path));
         }
         remains.entries = entries.split_off(&(self.log.last_index() + 1)).into_values().collect();
-        self.learn_term();
+        self.adopt_last_term();
         self.log.set_aside(disk, self.end, remains)
     }
 
-    /// After the last frame: drops what is not sound, or says what is missing.
-    fn settle(&mut self, disk: &dyn Disk) -> Result<Option<String>, StoreError> {
+    /// Discards invalid data after replay. Returns a reason instead if the log is damaged.
+    fn finalize(&mut self, disk: &dyn Disk) -> Result<Option<String>, StoreError> {
         let start = self.log.start();
         let last = self.log.last_index();
-        let why = self.opened.reason.take();
+        let reason = self.opened.reason.take();
         if self.opened.cut.is_some() {
             CutMark::remove(disk, &self.log.dir)?;
             self.log.dirty = true;
@@ -542,31 +541,32 @@ impl Replayed {
         if self.first_stored().is_some_and(|first| first > start.index + 1) {
             return Ok(Some("the first segments are missing".into()));
         }
-        let behind = (last < self.end.index).then_some((last + 1, self.end.index));
-        let missing = self.missing.filter(|&(_, upto)| upto > start.index).or(behind);
-        let superseded = |from: u64| self.cut_from.is_some_and(|cut| cut <= from.min(last + 1));
+        let missing_tail = (last < self.end.index).then_some((last + 1, self.end.index));
+        let missing = self.missing.filter(|&(_, upto)| upto > start.index).or(missing_tail);
+        let superseded =
+            |from: u64| self.truncated_from.is_some_and(|cut| cut <= from.min(last + 1));
         if let Some((from, upto)) = missing.filter(|&(from, _)| !superseded(from)) {
-            let why = why.unwrap_or_else(|| "the end of a segment is missing".into());
-            return Ok(Some(format!("{why} (entries {from} to {upto} are missing)")));
+            let reason = reason.unwrap_or_else(|| "the end of a segment is missing".into());
+            return Ok(Some(format!("{reason} (entries {from} to {upto} are missing)")));
         }
-        if self.distrusted {
-            return Ok(Some("what the journal had of it is not known".into()));
+        if self.journal_damaged {
+            return Ok(Some("the journal may have lost entries of this log".into()));
         }
         self.drop_torn()?;
         for path in std::mem::take(&mut self.opened.stale) {
             let used = self.log.with(|s| s.segments.iter().any(|segment| segment.path == path));
             if !used && disk.exists(&path) {
                 disk.remove_file(&path).map_err(StoreError::io("remove", &path))?;
-                // Its name may be used again: the removal is made durable with the checkpoint.
+                // The name may be reused, so the checkpoint must sync the removal.
                 self.log.dirty = true;
             }
         }
-        self.learn_term();
+        self.adopt_last_term();
         let count = self.log.with(|state| state.tail.len());
         for _ in 0..count {
-            // Replayed batches share the memory of whole rounds.
+            // Replayed batches would pin the buffers of entire rounds.
             let oldest = self.log.with(|state| state.tail.front().map(|batch| batch.index));
-            self.log.evict(oldest.expect("counted"));
+            self.log.evict(oldest.expect("the tail has `count` batches"));
         }
         Ok(None)
     }

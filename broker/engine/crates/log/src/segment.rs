@@ -1,8 +1,8 @@
-//! One segment: a file of batches, its sparse index in memory and its side file.
+//! A segment file and its sparse index.
 //!
-//! The file begins with a header (see [`Header`]); batches follow back to back. The entry at
-//! ordinal `n` has the Raft index `base_index + n`. The side file (`.idx`) holds the index for a
-//! prefix of the segment that was synced; without it, or with a damaged one, the file is scanned.
+//! The file holds a [`Header`] followed by contiguous batches. Batch `n` has Raft index `base_index
+//! + n`. The index file (`.idx`) covers a synced prefix; if it is missing or corrupt, the segment
+//! is scanned.
 
 use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
@@ -24,21 +24,20 @@ const INDEX_MAGIC: &[u8; 8] = b"HRSGINDX";
 const VERSION: u16 = 1;
 /// Bytes before the first batch.
 pub(crate) const HEADER_BYTES: u64 = 64;
-/// When an index has this many marks, every other one is dropped and the interval doubled.
+/// At this many index entries, every other one is dropped and the interval doubles.
 const MARKS_MAX: usize = 8192;
-/// Written bytes after which the kernel is asked to start writing back.
+/// Writeback is started each time this many bytes have been appended.
 const WRITEBACK_BYTES: u64 = 1 << 20;
 /// No timestamp (Raft-only batches, or none yet).
 pub(crate) const NO_TIMESTAMP_MS: i64 = -1;
 
-/// What the header of a segment file says.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Header {
     pub(crate) meta: LogMeta,
     pub(crate) base_offset: i64,
     pub(crate) base_index: u64,
     pub(crate) base_term: u64,
-    /// When all of the segment was first compacted, Unix ms; 0: not yet.
+    /// When the segment was first fully compacted, in Unix milliseconds, or 0.
     pub(crate) cleaned_ms: u64,
 }
 
@@ -55,7 +54,7 @@ impl Header {
         out.put_u64(self.base_index);
         out.put_u64(self.base_term);
         out.put_uint(self.cleaned_ms.min(CLEANED_MS_MAX), 6);
-        assert_eq!(out.len(), HEADER_BYTES as usize - 4, "the checksum fills it up");
+        assert_eq!(out.len(), HEADER_BYTES as usize - 4, "the checksum takes the last 4 bytes");
         codec::sealed(out)
     }
 
@@ -74,7 +73,7 @@ impl Header {
     }
 }
 
-/// Where a batch lies.
+/// A sparse index entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Mark {
     pub(crate) index: u64,
@@ -92,14 +91,14 @@ pub(crate) struct TermMark {
     pub(crate) offset: i64,
 }
 
-/// A segment's content, as far as it is known to be sound.
+/// The extent and index of a segment's valid data.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Body {
     pub(crate) len: u64,
     pub(crate) next_index: u64,
     pub(crate) next_offset: i64,
     pub(crate) max_timestamp_ms: i64,
-    /// The first timestamp that was seen, for closing by age.
+    /// Used for time-based rolling.
     pub(crate) first_timestamp_ms: i64,
     pub(crate) marks: Vec<Mark>,
     pub(crate) terms: Vec<TermMark>,
@@ -122,13 +121,13 @@ impl Body {
         }
     }
 
-    /// Takes note of a batch at the end.
+    /// Records an appended batch.
     pub(crate) fn note(&mut self, header: &BatchHeader) {
-        self.note_stored(header.size_bytes, std::slice::from_ref(header));
+        self.record_stored(header.size_bytes, std::slice::from_ref(header));
     }
 
-    /// Takes note of batches of one term that lie at the end in `bytes` all together.
-    fn note_stored(&mut self, bytes: usize, headers: &[BatchHeader]) {
+    /// Records appended batches of one term that together occupy `bytes`.
+    fn record_stored(&mut self, bytes: usize, headers: &[BatchHeader]) {
         let Some(first) = headers.first() else { return };
         let term = first.leader_epoch as u64;
         if self.terms.last().is_none_or(|last| last.term != term) {
@@ -167,7 +166,7 @@ impl Body {
         self.next_mark_at = self.len + self.interval_bytes;
     }
 
-    /// The last mark for which `before` holds; the segment's beginning when none does.
+    /// Returns the last index entry that satisfies `before`.
     pub(crate) fn seek(&self, before: impl Fn(&Mark) -> bool) -> Option<Mark> {
         let at = self.marks.partition_point(before);
         at.checked_sub(1).map(|at| self.marks[at])
@@ -190,7 +189,7 @@ impl Body {
             out.put_u64(mark.position);
             out.put_i64(mark.max_before_ms);
         }
-        out.put_u32(u32::try_from(self.terms.len()).expect("one entry a term"));
+        out.put_u32(u32::try_from(self.terms.len()).expect("the term count fits in u32"));
         for term in &self.terms {
             out.put_u64(term.term);
             out.put_u64(term.index);
@@ -241,38 +240,38 @@ impl Body {
     }
 }
 
-/// A segment file that is open. The owner appends; readers share it.
+/// An open segment, shared by one writer and many readers.
 pub(crate) struct Segment {
     pub(crate) path: PathBuf,
     pub(crate) file: Arc<dyn DiskFile>,
     pub(crate) header: Header,
     pub(crate) body: RwLock<Body>,
-    /// Written to since the last checkpoint took it.
+    /// Whether it was modified since the last checkpoint.
     dirty: AtomicBool,
-    /// Counts truncations: a side file is written only for a content that was not cut since.
+    /// Incremented on truncation, replacement and removal to invalidate jobs in flight.
     cuts: AtomicU64,
-    /// A reader met something that it could not read.
-    alarm: AtomicBool,
+    /// Whether a read failed.
+    suspect: AtomicBool,
 }
 
-/// What is written once more to where it was read.
-struct Again<'a> {
+/// Writes data back in place, so that the next sync covers it.
+struct InPlaceWriter<'a> {
     segment: &'a Segment,
     parts: Vec<Bytes>,
     bytes: usize,
     at: u64,
 }
 
-impl<'a> Again<'a> {
-    /// From the end of the synced part on; without one, the header goes first.
-    fn new(segment: &'a Segment, synced: &Body) -> Again<'a> {
-        let mut again = Again { segment, parts: Vec::new(), bytes: 0, at: synced.len };
+impl<'a> InPlaceWriter<'a> {
+    /// Starts after the synced prefix, or at the header if there is none.
+    fn new(segment: &'a Segment, synced: &Body) -> InPlaceWriter<'a> {
+        let mut writer = InPlaceWriter { segment, parts: Vec::new(), bytes: 0, at: synced.len };
         if synced.len == HEADER_BYTES {
-            again.at = 0;
-            again.bytes = HEADER_BYTES as usize;
-            again.parts.push(segment.header.encode());
+            writer.at = 0;
+            writer.bytes = HEADER_BYTES as usize;
+            writer.parts.push(segment.header.encode());
         }
-        again
+        writer
     }
 
     fn put(&mut self, batch: Bytes) -> Result<(), StoreError> {
@@ -294,14 +293,14 @@ impl<'a> Again<'a> {
     }
 }
 
-/// The end of the name of a file that a pass of compaction writes.
+/// Extension of the temporary file written by compaction or repair.
 pub(crate) const REWRITE_SUFFIX: &str = "cleaned";
-/// Batches that are written at once.
+/// Write buffer size.
 const REWRITE_BYTES: usize = 1 << 20;
 
-/// A segment's compacted content on its way to the disk.
+/// Writes the compacted or repaired version of a segment.
 pub(crate) struct Rewrite {
-    /// Its path is the one that it will have.
+    /// Has the final path, not the temporary one.
     segment: Segment,
     pending: Vec<Stored>,
     pending_bytes: usize,
@@ -309,14 +308,14 @@ pub(crate) struct Rewrite {
 }
 
 impl Rewrite {
-    /// Puts the next entry's batch behind those before.
+    /// Appends the next batch.
     pub(crate) fn put(&mut self, batch: Bytes) -> Result<(), StoreError> {
         let header = BatchHeader::parse(&batch);
         let header = header.map_err(|e| StoreError::batch(&self.segment.path, 0, &e))?;
-        if let Some(batch) = self.offer(batch, header) {
+        if let Some(batch) = self.try_pack(batch, header) {
             self.end_pack();
             // It may begin the next pack.
-            if let Some(batch) = self.offer(batch, header) {
+            if let Some(batch) = self.try_pack(batch, header) {
                 self.pending_bytes += batch.len();
                 self.pending.push(Stored::one(batch, header));
             }
@@ -327,8 +326,8 @@ impl Rewrite {
         Ok(())
     }
 
-    /// Gives back what belongs into no pack. Only what was compacted has any.
-    fn offer(&mut self, batch: Bytes, header: BatchHeader) -> Option<Bytes> {
+    /// Returns the batch if it cannot be packed. Only compacted segments use packs.
+    fn try_pack(&mut self, batch: Bytes, header: BatchHeader) -> Option<Bytes> {
         match self.segment.header.cleaned_ms {
             0 => Some(batch),
             _ => self.pack.take(batch, header),
@@ -346,7 +345,7 @@ impl Rewrite {
         self.segment.append_stored(&std::mem::take(&mut self.pending))
     }
 
-    /// The whole file, synced.
+    /// Flushes and syncs the file.
     pub(crate) fn finish(mut self) -> Result<Segment, StoreError> {
         self.end_pack();
         self.write()?;
@@ -356,17 +355,17 @@ impl Rewrite {
         Ok(self.segment)
     }
 
-    /// It is of no use.
+    /// Deletes the temporary file.
     pub(crate) fn abandon(self, disk: &dyn Disk) -> Result<(), StoreError> {
         let path = Segment::rewrite_path(&self.segment.path);
         disk.remove_file(&path).map_err(StoreError::io("remove", &path))
     }
 }
 
-/// What opening a segment found beyond its sound batches.
+/// The result of scanning a segment.
 #[derive(Debug, Default)]
 pub(crate) struct Opened {
-    /// Bytes behind the last sound batch.
+    /// Bytes after the last valid batch.
     pub(crate) torn_bytes: u64,
     /// Why the scan stopped before the end of the file.
     pub(crate) reason: Option<String>,
@@ -390,23 +389,23 @@ impl Segment {
         let path = dir.join(Self::name(header.base_offset, header.base_index));
         let file = disk.open(&path, OpenMode::Create).map_err(StoreError::io("create", &path))?;
         let write = || {
-            // A file of that name is a leftover of a truncation that a crash undid.
+            // A crash may have restored a truncated segment with the same name.
             file.set_len(0)?;
             file.write_all_at(&header.encode(), 0)
         };
         write().map_err(StoreError::io("write", &path))?;
-        let side = Self::side_path(&path);
-        if disk.exists(&side) {
-            disk.remove_file(&side).map_err(StoreError::io("remove", &side))?;
+        let index_file = Self::side_path(&path);
+        if disk.exists(&index_file) {
+            disk.remove_file(&index_file).map_err(StoreError::io("remove", &index_file))?;
             disk.sync_dir(dir).map_err(StoreError::io("sync", dir))?;
         }
         Ok(Segment::new(path, file, header, Body::empty(&header, interval_bytes)))
     }
 
     fn new(path: PathBuf, file: Arc<dyn DiskFile>, header: Header, body: Body) -> Segment {
-        let (dirty, cuts, alarm) =
+        let (dirty, cuts, suspect) =
             (AtomicBool::new(true), AtomicU64::new(0), AtomicBool::new(false));
-        Segment { path, file, header, body: RwLock::new(body), dirty, cuts, alarm }
+        Segment { path, file, header, body: RwLock::new(body), dirty, cuts, suspect }
     }
 
     /// Whether it was written to since the last call.
@@ -419,24 +418,23 @@ impl Segment {
     }
 
     pub(crate) fn gave_alarm(&self) -> bool {
-        self.alarm.load(Ordering::Acquire)
+        self.suspect.load(Ordering::Acquire)
     }
 
     pub(crate) fn raise_alarm(&self) {
-        self.alarm.store(true, Ordering::Release);
+        self.suspect.store(true, Ordering::Release);
     }
 
     pub(crate) fn end_alarm(&self) {
-        self.alarm.store(false, Ordering::Release);
+        self.suspect.store(false, Ordering::Release);
     }
 
     pub(crate) fn cuts(&self) -> u64 {
         self.cuts.load(Ordering::Acquire)
     }
 
-    /// Opens a file and finds out how much of it is sound: the part that its side file covers is
-    /// trusted, the rest is read and checked batch by batch. `terms` are those that lie between the
-    /// segments before and behind it.
+    /// Opens a segment and validates every batch that its index file does not cover. `terms`
+    /// returns the range allowed by the adjacent segments.
     pub(crate) fn open(
         disk: &dyn Disk,
         path: &Path,
@@ -453,15 +451,15 @@ impl Segment {
         };
         let corrupt = |reason: &str| StoreError::Corrupt {
             path: path.to_path_buf(),
-            at: 0,
+            position: 0,
             reason: reason.into(),
         };
-        let header = header.ok_or_else(|| corrupt("it does not begin with a segment header"))?;
+        let header = header.ok_or_else(|| corrupt("invalid segment header"))?;
         if header.meta != meta {
-            return Err(corrupt("it belongs to another partition"));
+            return Err(corrupt("the segment belongs to another partition"));
         }
-        let side = Self::side_path(path);
-        let covered = Self::read_side(disk, &side).filter(|body| body.len <= file_len);
+        let index_file = Self::side_path(path);
+        let covered = Self::read_side(disk, &index_file).filter(|body| body.len <= file_len);
         let synced = covered.as_ref().is_some_and(|body| body.len == file_len);
         let body = covered.unwrap_or_else(|| Body::empty(&header, interval_bytes));
         let segment = Segment::new(path.to_path_buf(), file, header, body);
@@ -473,7 +471,6 @@ impl Segment {
         Ok((segment, opened))
     }
 
-    /// Whose segment it is, if its header can be read.
     pub(crate) fn stored_meta(disk: &dyn Disk, path: &Path) -> Option<LogMeta> {
         Self::stored_header(disk, path).map(|header| header.meta)
     }
@@ -484,8 +481,8 @@ impl Segment {
         Header::decode(Bytes::from(head)).ok()
     }
 
-    /// The epoch of a segment's first batch; not of a pack, which has none. The header's may be
-    /// from before a cut that a crash has half undone.
+    /// Returns the term of the first batch of an uncompacted segment. The term in the header can be
+    /// stale if a crash partly undid a truncation.
     pub(crate) fn first_term(disk: &dyn Disk, path: &Path) -> Option<u64> {
         Self::stored_header(disk, path).filter(|header| header.cleaned_ms == 0)?;
         let file = disk.open(path, OpenMode::Read).ok()?;
@@ -494,27 +491,26 @@ impl Segment {
         u64::try_from(first.header.leader_epoch).ok()
     }
 
-    pub(crate) fn read_side(disk: &dyn Disk, side: &Path) -> Option<Body> {
-        let side = disk.open(side, OpenMode::Read).ok()?;
-        let mut data = vec![0; usize::try_from(side.len().ok()?).ok()?];
-        side.read_exact_at(&mut data, 0).ok()?;
+    pub(crate) fn read_side(disk: &dyn Disk, index_file: &Path) -> Option<Body> {
+        let index_file = disk.open(index_file, OpenMode::Read).ok()?;
+        let mut data = vec![0; usize::try_from(index_file.len().ok()?).ok()?];
+        index_file.read_exact_at(&mut data, 0).ok()?;
         Body::decode(Bytes::from(data)).ok()
     }
 
-    /// Reads and checks what lies behind the part that is known to be synced, and writes it once
-    /// more: after a failed sync the kernel counts pages as clean that the disk does not have, and
-    /// the next sync would pass them over.
+    /// Validates and rewrites the data after the synced prefix. After a failed sync the kernel
+    /// marks unwritten pages clean, so the next sync would otherwise skip them.
     ///
-    /// A batch's epoch is not under its CRC. It never goes down, nor leaves `terms`: of two that do
-    /// not fit each other, neither is trusted.
+    /// The CRC does not cover the leader epoch, so it must be nondecreasing and within `terms`. If
+    /// two epochs conflict, neither is trusted.
     fn scan(&self, file_len: u64, terms: &RangeInclusive<u64>) -> Result<Opened, StoreError> {
-        let mut body = self.body.write().expect("no panic holds this lock");
+        let mut body = self.body.write().expect("lock poisoned");
         let mut opened = Opened::default();
         let mut walker = Walker::new(&self.path, self.file.clone(), body.len, file_len, 1 << 20);
         let times = self.file.times().map_err(StoreError::io("read", &self.path))?;
-        let mut again = Again::new(self, &body);
-        // What there was before each term that begins here.
-        let mut begun: Vec<(u64, Body)> = Vec::new();
+        let mut writer = InPlaceWriter::new(self, &body);
+        // The segment state just before each new term, for rolling back.
+        let mut term_starts: Vec<(u64, Body)> = Vec::new();
         loop {
             match walker.next_stored() {
                 Ok(None) => break,
@@ -522,22 +518,23 @@ impl Segment {
                     let term = stored.headers[0].leader_epoch as u64;
                     let last = body.terms.last().map_or(0, |mark| mark.term);
                     if term < last || !terms.contains(&term) {
-                        let why = format!("the epoch of a batch at byte {} does not fit", body.len);
-                        opened.reason = Some(why);
-                        let wrong = begun.iter().position(|&(begun, _)| begun > term);
-                        if let Some(at) = wrong {
-                            *body = begun.swap_remove(at).1;
+                        let reason = format!("unexpected leader epoch at byte {}", body.len);
+                        opened.reason = Some(reason);
+                        let conflict =
+                            term_starts.iter().position(|&(term_starts, _)| term_starts > term);
+                        if let Some(slot) = conflict {
+                            *body = term_starts.swap_remove(slot).1;
                         }
                         break;
                     }
                     if body.terms.last().is_none_or(|mark| mark.term < term) {
-                        begun.push((term, body.clone()));
+                        term_starts.push((term, body.clone()));
                     }
-                    body.note_stored(stored.bytes.len(), &stored.headers);
-                    again.put(stored.bytes)?;
+                    body.record_stored(stored.bytes.len(), &stored.headers);
+                    writer.put(stored.bytes)?;
                 }
                 Ok(Some(_)) => {
-                    opened.reason = Some(format!("a batch at byte {} does not follow", body.len));
+                    opened.reason = Some(format!("unexpected base offset at byte {}", body.len));
                     break;
                 }
                 Err(error @ StoreError::Io { .. }) => return Err(error),
@@ -547,17 +544,17 @@ impl Segment {
                 }
             }
         }
-        again.write()?;
-        // The length, too, may be one that the disk does not have.
+        writer.write()?;
+        // The file length may be unsynced too.
         let written = self.file.set_len(file_len);
-        // Nothing is new, and so is no record without a timestamp.
+        // Preserve the modification time, which dates records that have no timestamp.
         let written = written.and_then(|()| self.file.set_modified(times.modified_ms));
         written.map_err(StoreError::io("write", &self.path))?;
         opened.torn_bytes = file_len - body.len;
         Ok(opened)
     }
 
-    /// Writes batches at the end. `parts` and `headers` belong together.
+    /// Appends batches. `headers[i]` describes `parts[i]`.
     pub(crate) fn append(
         &self,
         parts: &[Bytes],
@@ -569,52 +566,51 @@ impl Segment {
     fn append_stored(&self, stored: &[Stored]) -> Result<(), StoreError> {
         let parts: Vec<Bytes> = stored.iter().map(|stored| stored.bytes.clone()).collect();
         self.write_at_end(&parts, |body| {
-            stored.iter().for_each(|one| body.note_stored(one.bytes.len(), &one.headers));
+            stored.iter().for_each(|unit| body.record_stored(unit.bytes.len(), &unit.headers));
         })
     }
 
     fn write_at_end(
         &self,
         parts: &[Bytes],
-        note: impl FnOnce(&mut Body),
+        update: impl FnOnce(&mut Body),
     ) -> Result<(), StoreError> {
         self.dirty.store(true, Ordering::Release);
-        let at = self.len();
-        let write = self.file.write_vectored_all_at(parts, at);
+        let position = self.len();
+        let write = self.file.write_vectored_all_at(parts, position);
         write.map_err(StoreError::io("write", &self.path))?;
-        let mut body = self.body.write().expect("no panic holds this lock");
-        note(&mut body);
-        let (from, to) = (at / WRITEBACK_BYTES, body.len / WRITEBACK_BYTES);
+        let mut body = self.body.write().expect("lock poisoned");
+        update(&mut body);
+        let (from, to) = (position / WRITEBACK_BYTES, body.len / WRITEBACK_BYTES);
         if to > from {
             self.file.start_writeback(from * WRITEBACK_BYTES, (to - from) * WRITEBACK_BYTES);
         }
         Ok(())
     }
 
-    /// Removes the side file durably, and for good: who still has an older state of the segment
-    /// does not write it again.
+    /// Durably removes the index file and stops checkpoints in flight from recreating it.
     pub(crate) fn forget_side(&self, disk: &dyn Disk) -> Result<(), StoreError> {
         self.cuts.fetch_add(1, Ordering::AcqRel);
-        let side = Self::side_path(&self.path);
-        if disk.exists(&side) {
-            disk.remove_file(&side).map_err(StoreError::io("remove", &side))?;
-            let dir = self.path.parent().expect("segments lie in a folder");
+        let index_file = Self::side_path(&self.path);
+        if disk.exists(&index_file) {
+            disk.remove_file(&index_file).map_err(StoreError::io("remove", &index_file))?;
+            let dir = self.path.parent().expect("a segment has a parent directory");
             disk.sync_dir(dir).map_err(StoreError::io("sync", dir))?;
         }
         Ok(())
     }
 
-    /// A file in the place of this one, which was renamed: its sound part.
+    /// Copies the valid prefix of a quarantined segment back to its original path.
     pub(crate) fn copy_sound_part(&self, disk: &dyn Disk) -> Result<Segment, StoreError> {
         let body = self.body();
         let copy = || {
             let file = disk.open(&self.path, OpenMode::Create)?;
             file.set_len(0)?;
-            let mut at = 0;
-            while at < body.len {
-                let part = (body.len - at).min(REWRITE_BYTES as u64);
-                file.write_all_at(&self.file.read_new_at(part as usize, at)?, at)?;
-                at += part;
+            let mut position = 0;
+            while position < body.len {
+                let part = (body.len - position).min(REWRITE_BYTES as u64);
+                file.write_all_at(&self.file.read_new_at(part as usize, position)?, position)?;
+                position += part;
             }
             file.sync_data().map(|()| file)
         };
@@ -622,25 +618,24 @@ impl Segment {
         Segment::new(self.path.clone(), file, self.header, body).dated_as(self)
     }
 
-    /// It holds what another file held: records without timestamps are as old as they were.
+    /// Copies the modification time of `old`, so that records without timestamps keep their age.
     pub(crate) fn dated_as(self, old: &Segment) -> Result<Segment, StoreError> {
         let kept = old.file.times().and_then(|times| self.file.set_modified(times.modified_ms));
-        kept.map_err(StoreError::io("date", &self.path))?;
+        kept.map_err(StoreError::io("set the modification time of", &self.path))?;
         Ok(self)
     }
 
-    /// Where a segment's compacted content waits to take its place.
     pub(crate) fn rewrite_path(path: &Path) -> PathBuf {
         path.with_extension(REWRITE_SUFFIX)
     }
 
-    /// Begins a file beside this one that is to hold the same entries in fewer bytes.
+    /// Starts writing a replacement for this segment to a temporary file.
     pub(crate) fn rewrite(&self, disk: &dyn Disk, cleaned_ms: u64) -> Result<Rewrite, StoreError> {
         let path = Self::rewrite_path(&self.path);
         let header = Header { cleaned_ms, ..self.header };
         let file = disk.open(&path, OpenMode::Create).map_err(StoreError::io("create", &path))?;
-        let begun = file.set_len(0).and_then(|()| file.write_all_at(&header.encode(), 0));
-        begun.map_err(StoreError::io("write", &path))?;
+        let written = file.set_len(0).and_then(|()| file.write_all_at(&header.encode(), 0));
+        written.map_err(StoreError::io("write", &path))?;
         let interval = self.with(|body| body.interval_bytes);
         let interval = u32::try_from(interval).unwrap_or(u32::MAX);
         let body = Body::empty(&header, interval);
@@ -648,16 +643,16 @@ impl Segment {
         Ok(Rewrite { segment, pending: Vec::new(), pending_bytes: 0, pack: Pack::default() })
     }
 
-    /// Cuts the segment so that `index` is the next entry. The side file goes first: it must never
-    /// cover bytes that are written anew.
+    /// Removes the entries from `index` onward. The index file is removed first, so that it never
+    /// covers overwritten bytes.
     pub(crate) fn truncate(&self, disk: &dyn Disk, index: u64) -> Result<(), StoreError> {
         self.dirty.store(true, Ordering::Release);
         self.forget_side(disk)?;
-        let found = self.body().seek(|mark| mark.index <= index);
+        let entry = self.body().seek(|mark| mark.index <= index);
         let body = self.body();
         let mut kept = Body::empty(&self.header, 1);
         kept.interval_bytes = body.interval_bytes;
-        if let Some(mark) = found {
+        if let Some(mark) = entry {
             kept.len = mark.position;
             kept.next_index = mark.index;
             kept.next_offset = mark.offset;
@@ -667,7 +662,7 @@ impl Segment {
             kept.terms = body.terms.iter().filter(|t| t.index < mark.index).copied().collect();
         }
         let mut walker = Walker::new(&self.path, self.file.clone(), kept.len, body.len, 256 << 10);
-        // What is kept of a pack that the cut goes through.
+        // Batches to keep when the truncation splits a pack.
         let mut rest = Vec::new();
         while kept.next_index + (rest.len() as u64) < index {
             let next = match walker.next_frame(usize::MAX) {
@@ -679,65 +674,67 @@ impl Segment {
                 }
             };
             match next {
-                Next::Batch(Frame::Pack(_, all)) if kept.next_index + all.len() as u64 > index => {
-                    rest = all;
+                Next::Batch(Frame::Pack(_, batches))
+                    if kept.next_index + batches.len() as u64 > index =>
+                {
+                    rest = batches;
                     rest.truncate(usize::try_from(index - kept.next_index).unwrap_or(0));
                 }
                 Next::Batch(frame) => {
                     let stored = frame.stored();
-                    kept.note_stored(stored.bytes.len(), &stored.headers);
+                    kept.record_stored(stored.bytes.len(), &stored.headers);
                 }
-                Next::TooLarge | Next::End => panic!("index lies within the segment"),
+                Next::TooLarge | Next::End => panic!("index is beyond the segment"),
             }
         }
-        // As they were known: what was read may be wrong in a byte that no CRC covers.
+        // Keep the in-memory terms, because the epochs just read are not covered by a CRC.
         kept.terms = body.terms.iter().filter(|t| t.index < kept.next_index).copied().collect();
-        // Synced, or what was cut might show again behind what takes its place, after a loss of
-        // power: recovery keeps sound batches that the journal does not know.
-        let cut = self.file.set_len(kept.len).and_then(|()| self.file.sync_data());
-        cut.map_err(StoreError::io("truncate", &self.path))?;
-        *self.body.write().expect("no panic holds this lock") = kept;
-        let rest: Vec<_> = rest.into_iter().map(|found| (found.batch, found.header)).collect();
+        // Sync now. Recovery keeps valid batches beyond the journal, so a power loss could
+        // otherwise restore truncated batches after their replacements.
+        let truncated = self.file.set_len(kept.len).and_then(|()| self.file.sync_data());
+        truncated.map_err(StoreError::io("truncate", &self.path))?;
+        *self.body.write().expect("lock poisoned") = kept;
+        let rest: Vec<_> = rest.into_iter().map(|entry| (entry.batch, entry.header)).collect();
         let (parts, headers): (Vec<_>, Vec<_>) = rest.into_iter().unzip();
         self.append(&parts, &headers)
     }
 
-    /// Counts a batch that cannot be read as one entry, where that is sure: it is mended as any
-    /// other that a reader meets. Returns where the next one lies.
-    fn keep_damaged(&self, kept: &mut Body, all: &Body) -> Option<u64> {
+    /// Counts a corrupt batch as one entry and flags it for repair. Returns the position of the
+    /// next batch, or `None` if the batch cannot be skipped safely.
+    fn keep_damaged(&self, kept: &mut Body, original: &Body) -> Option<u64> {
         if self.header.cleaned_ms > 0 {
-            return None; // it may have been a pack of any number of entries
+            return None; // It may be a pack with any number of entries.
         }
         let (next, offset) = Pieces::of(self).behind(kept.len, kept.next_index)?;
         self.raise_alarm();
         (kept.len, kept.next_index, kept.next_offset) = (next, kept.next_index + 1, offset);
-        // Its own are not known, and retention must not think it older than it is.
-        kept.max_timestamp_ms = all.max_timestamp_ms;
-        kept.first_timestamp_ms = all.first_timestamp_ms;
+        // The batch's timestamps are unknown. Use the segment's so that retention is not early.
+        kept.max_timestamp_ms = original.max_timestamp_ms;
+        kept.first_timestamp_ms = original.first_timestamp_ms;
         Some(next)
     }
 
-    /// Cuts off what the scan found to be torn.
+    /// Truncates the torn tail found by the scan.
     pub(crate) fn drop_torn(&self) -> Result<(), StoreError> {
         self.file.set_len(self.len()).map_err(StoreError::io("truncate", &self.path))
     }
 
-    /// Writes the side file for `body`, a state that was synced. Not synced itself: a torn one is
-    /// noticed by its checksum.
+    /// Writes the index file for `body`, which must be synced. The index itself is not synced,
+    /// because its checksum detects a torn write.
     pub(crate) fn write_side(&self, disk: &dyn Disk, body: &Body) -> Result<(), StoreError> {
-        let side = Self::side_path(&self.path);
-        let temporary = side.with_extension("idx.tmp");
+        let index_file = Self::side_path(&self.path);
+        let temporary = index_file.with_extension("idx.tmp");
         let write = || {
-            // A crash may have left one. Written over, its old content, which was sound, might
-            // outlive the next crash under the new name.
+            // Do not overwrite a leftover file: after another crash, its stale but valid contents
+            // could appear under the final name.
             if disk.exists(&temporary) {
                 disk.remove_file(&temporary)?;
             }
             let file = disk.open(&temporary, OpenMode::Create)?;
             file.write_all_at(&body.encode(), 0)?;
-            disk.rename(&temporary, &side)
+            disk.rename(&temporary, &index_file)
         };
-        write().map_err(StoreError::io("write", &side))
+        write().map_err(StoreError::io("write", &index_file))
     }
 
     pub(crate) fn remove(&self, disk: &dyn Disk) -> Result<(), StoreError> {
@@ -754,12 +751,12 @@ impl Segment {
     }
 
     pub(crate) fn body(&self) -> Body {
-        self.body.read().expect("no panic holds this lock").clone()
+        self.body.read().expect("lock poisoned").clone()
     }
 
     /// Runs `read` on the body without copying it.
     pub(crate) fn with<T>(&self, read: impl FnOnce(&Body) -> T) -> T {
-        read(&self.body.read().expect("no panic holds this lock"))
+        read(&self.body.read().expect("lock poisoned"))
     }
 
     pub(crate) fn len(&self) -> u64 {
@@ -770,7 +767,7 @@ impl Segment {
         self.with(|body| body.next_index)
     }
 
-    /// Walks the batches from the last mark for which `before` holds, `chunk_bytes` a read.
+    /// Returns a walker and its starting index, at the last index entry that satisfies `before`.
     pub(crate) fn walk(&self, before: impl Fn(&Mark) -> bool, chunk_bytes: usize) -> (u64, Walker) {
         let (mark, len, terms) =
             self.with(|body| (body.seek(before), body.len, body.terms.clone()));

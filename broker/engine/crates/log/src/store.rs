@@ -1,7 +1,7 @@
-//! All durable state of one shard: one journal and many logs, owned by one thread.
+//! The durable state of one shard: a journal and its logs, owned by one thread.
 //!
-//! Entry points: [`Store::open`], then round after round [`Store::stage`], [`Store::take_round`],
-//! [`Round::write_and_sync`] (on the journal's thread) and [`Store::round_done`].
+//! After [`Store::open`], each journal round calls [`Store::stage`], [`Store::take_round`],
+//! [`Round::write_and_sync`] (on the journal thread) and [`Store::round_done`].
 
 use std::collections::{HashMap, VecDeque};
 use std::path::{Path, PathBuf};
@@ -20,17 +20,17 @@ use crate::segment::Segment;
 use crate::types::{HardState, LogConfig, LogEntry, LogMeta, LogStart, StoreConfig};
 use crate::{recovery, LogId, RecoveryReport, StoreError};
 
-/// Full journal files that may wait for a checkpoint; with one more it is made at once, which
-/// holds up the shard: back-pressure.
+/// Maximum number of full journal files awaiting a checkpoint. Beyond it, the shard blocks on the
+/// checkpoint, which applies backpressure.
 const RETIRED_MAX: usize = 3;
 
-/// Files that may go once a round is durable.
+/// Files to remove once a round is durable.
 enum Cleanup {
     Segment(Arc<Segment>),
-    Folder(PathBuf),
+    Directory(PathBuf),
 }
 
-/// The durable state of one shard. See the module.
+/// The durable state of one shard.
 pub struct Store {
     pub(crate) disk: Arc<dyn Disk>,
     pub(crate) dir: PathBuf,
@@ -48,15 +48,15 @@ pub struct Store {
     next_round: u64,
     /// The newest round that is known to be durable.
     done_round: u64,
-    /// The round at the head of the present journal file.
+    /// The first round of the active journal file.
     baseline_round: u64,
     cleanups: VecDeque<(u64, Cleanup)>,
-    checkpoint_out: bool,
-    /// A pass of compaction is under way.
+    checkpoint_in_flight: bool,
+    /// Whether a compaction pass is running.
     pub(crate) cleaning: bool,
     pub(crate) scrub: Scrub,
     poisoned: Arc<AtomicBool>,
-    /// (log, index, bytes) of every batch in memory, oldest first, over all logs.
+    /// Log ID, index and size of every cached batch, oldest first.
     tail: VecDeque<(LogId, u64, usize)>,
     tail_bytes: usize,
 }
@@ -67,19 +67,17 @@ impl std::fmt::Debug for Store {
     }
 }
 
-/// At least three quarters of `journal_bytes`, by chance.
+/// Returns a random size between 75% and 100% of `journal_bytes`.
 ///
-/// Replicas of the same partitions write the same amount. With journals of one size they would all
-/// sync their segments at the same moment, and no majority of disks would be free of it.
-fn staggered(journal_bytes: u64, chance: u64) -> u64 {
-    journal_bytes - chance % (journal_bytes / 4).max(1)
+/// Replicas write at the same rate. With equal journal sizes they would all checkpoint at once and
+/// slow down every quorum.
+fn staggered(journal_bytes: u64, random: u64) -> u64 {
+    journal_bytes - random % (journal_bytes / 4).max(1)
 }
 
 impl Store {
-    /// Opens `<dir>/shard-<shard>`, which is made when absent, and replays its journal.
-    ///
-    /// # Errors
-    /// `Io`, `NewerFormat`. Damage is no error: it is in the report.
+    /// Opens or creates `<dir>/shard-<shard>` and replays its journal. Damage is returned in the
+    /// report rather than as an error.
     pub fn open(
         env: &Env,
         dir: &Path,
@@ -89,13 +87,13 @@ impl Store {
         let disk = env.disk.clone();
         let fresh = !disk.exists(dir);
         let dir = dir.join(format!("shard-{shard}"));
-        for folder in [dir.join("groups"), dir.join("journal")] {
-            disk.create_dir_all(&folder).map_err(StoreError::io("create", &folder))?;
+        for path in [dir.join("groups"), dir.join("journal")] {
+            disk.create_dir_all(&path).map_err(StoreError::io("create", &path))?;
         }
-        // The names of what was just made, up to the data folder's own.
-        let made = dir.ancestors().take(if fresh { 3 } else { 2 });
-        for folder in made.filter(|folder| !folder.as_os_str().is_empty()) {
-            disk.sync_dir(folder).map_err(StoreError::io("sync", folder))?;
+        // Sync the new directory entries, including that of a new data directory.
+        let created = dir.ancestors().take(if fresh { 3 } else { 2 });
+        for path in created.filter(|path| !path.as_os_str().is_empty()) {
+            disk.sync_dir(path).map_err(StoreError::io("sync", path))?;
         }
         let recovered = recovery::recover(&*disk, &dir)?;
         let journal_bytes = staggered(config.journal_bytes, env.random.next_u64());
@@ -116,17 +114,16 @@ impl Store {
             done_round: recovered.next_round - 1,
             baseline_round: 0,
             cleanups: VecDeque::new(),
-            checkpoint_out: false,
+            checkpoint_in_flight: false,
             cleaning: false,
             scrub: Scrub::default(),
             poisoned: Arc::new(AtomicBool::new(false)),
             tail: VecDeque::new(),
             tail_bytes: 0,
         };
-        // A fresh file with the logs as they are now; then what was recovered is synced and the
-        // old files are free.
-        store.begin_journal()?;
-        let round = store.lay_out(Vec::new());
+        // Write a new baseline, then checkpoint to sync the recovered data and free the old files.
+        store.rotate_journal()?;
+        let round = store.build_round(Vec::new());
         round.write_and_sync()?;
         store.round_done(round.seq())?;
         store.checkpoint_now()?;
@@ -138,14 +135,13 @@ impl Store {
         Ok((store, recovered.report))
     }
 
-    /// The logs in this store.
+    /// Returns the log IDs in ascending order.
     pub fn log_ids(&self) -> Vec<LogId> {
-        let mut all: Vec<LogId> = self.logs.keys().copied().collect();
-        all.sort_unstable();
-        all
+        let mut ids: Vec<LogId> = self.logs.keys().copied().collect();
+        ids.sort_unstable();
+        ids
     }
 
-    /// A log.
     pub fn log(&self, id: LogId) -> Option<&Log> {
         self.logs.get(&id)
     }
@@ -155,12 +151,11 @@ impl Store {
         self.logs.get(&id).map(Log::hard_state).unwrap_or_default()
     }
 
-    /// Where a log begins.
     pub fn start(&self, id: LogId) -> LogStart {
         self.logs.get(&id).map(|log| log.start()).unwrap_or_default()
     }
 
-    /// Whether a write or fsync failed; everything is refused then.
+    /// Whether a write or fsync has failed. A poisoned store rejects all changes.
     pub fn is_poisoned(&self) -> bool {
         self.poisoned.load(Ordering::Acquire)
     }
@@ -172,7 +167,7 @@ impl Store {
         Ok(())
     }
 
-    /// Poisons the store when a file operation failed half way.
+    /// Poisons the store if `result` is an I/O error.
     pub(crate) fn guard<T>(&self, result: Result<T, StoreError>) -> Result<T, StoreError> {
         if matches!(result, Err(StoreError::Io { .. })) {
             self.poisoned.store(true, Ordering::Release);
@@ -180,11 +175,8 @@ impl Store {
         result
     }
 
-    /// Makes a log; when it is there, only takes its new configuration. Durable with the next
-    /// round.
-    ///
-    /// # Errors
-    /// `Poisoned`, `Io`; `BadEntry` when the log belongs to another partition.
+    /// Creates a log, or updates its configuration if it exists. Durable with the next round. Fails
+    /// with `BadEntry` if the existing log belongs to another partition.
     pub fn create_log(
         &mut self,
         id: LogId,
@@ -201,39 +193,35 @@ impl Store {
             return Ok(());
         }
         let dir = log_dir(&self.dir, id);
-        let mut made = self.guard(Log::create(&*self.disk, id, dir, meta, config))?;
-        made.settled_in = self.next_round;
-        self.logs.insert(id, made);
+        let mut created = self.guard(Log::create(&*self.disk, id, dir, meta, config))?;
+        created.settled_in = self.next_round;
+        self.logs.insert(id, created);
         self.push(id, Change::Create(meta));
         Ok(())
     }
 
-    /// Takes a log's new configuration. Nothing happens for an unknown log.
+    /// Updates a log's configuration. Ignores unknown logs.
     pub fn set_config(&mut self, id: LogId, config: LogConfig) {
         if let Some(log) = self.logs.get_mut(&id) {
             log.config = config;
         }
     }
 
-    /// Removes a log. Its files go when the next round is durable.
-    ///
-    /// # Errors
-    /// `Poisoned`, `UnknownGroup`.
+    /// Removes a log. Its files are deleted once the next round is durable.
     pub fn remove_log(&mut self, id: LogId) -> Result<(), StoreError> {
         self.usable()?;
         let log = self.logs.remove(&id).ok_or(StoreError::UnknownLog(id))?;
         self.staged.retain(|(log_id, _)| *log_id != id);
         self.push(id, Change::Remove);
-        self.cleanups.push_back((self.next_round, Cleanup::Folder(log.dir.clone())));
+        self.cleanups.push_back((self.next_round, Cleanup::Directory(log.dir.clone())));
         Ok(())
     }
 
-    /// Takes one log's writes of this round: visible to reads at once, durable when the round
-    /// is. Entries that begin at or below the last index cut the log there first (Raft's conflict
-    /// rule).
+    /// Stages entries and hard state. They are readable immediately and durable with the next
+    /// round. Overlapping entries first truncate the log (Raft's conflict rule).
     ///
     /// # Errors
-    /// `BadEntry` (nothing was taken), `UnknownGroup`, `Poisoned`, `Io` (poisons the store).
+    /// `BadEntry` (nothing is staged), `UnknownLog`, `Poisoned`, or `Io` (poisons the store).
     pub fn stage(
         &mut self,
         id: LogId,
@@ -253,7 +241,7 @@ impl Store {
             self.guard(written)?;
         }
         if let Some(hard) = hard {
-            self.logs.get_mut(&id).expect("it is there").hard = hard;
+            self.logs.get_mut(&id).expect("looked up above").hard = hard;
             self.push(id, Change::Hard(hard));
         }
         for entry in entries {
@@ -275,11 +263,8 @@ impl Store {
         }
     }
 
-    /// Replaces a log by an empty one that begins at `start` (a follower that is behind
-    /// the leader's start, or a damaged log).
-    ///
-    /// # Errors
-    /// `UnknownGroup`, `Poisoned`, `Io`.
+    /// Replaces a log with an empty one at `start`. Used for damaged logs and for followers that
+    /// are behind the leader's log start.
     pub fn reset_log(
         &mut self,
         id: LogId,
@@ -291,23 +276,20 @@ impl Store {
         let log = self.logs.get_mut(&id).ok_or(StoreError::UnknownLog(id))?;
         log.hard = hard;
         log.settled_in = self.next_round;
-        // Their names may be used again: what the reset removes must not be removed once more.
+        // Cancel pending removals, because new segments may reuse those names.
         let dir = log.dir.clone();
         self.cleanups.retain(|(_, cleanup)| match cleanup {
             Cleanup::Segment(segment) => segment.path.parent() != Some(&dir),
-            Cleanup::Folder(_) => true,
+            Cleanup::Directory(_) => true,
         });
-        let done = log.reset(&*disk, start.clone());
-        self.guard(done)?;
+        let result = log.reset(&*disk, start.clone());
+        self.guard(result)?;
         self.push(id, Change::Reset(start, hard));
         Ok(())
     }
 
-    /// Moves a log's start forward with its owner's new state; whole segments before it go.
-    /// Nothing happens when the log begins there or later already.
-    ///
-    /// # Errors
-    /// `BadEntry` for a start behind the last index, `UnknownGroup`, `Poisoned`.
+    /// Advances the log start, stores the new application state, and removes earlier segments.
+    /// Ignores an older start. Fails with `BadEntry` if `start` is past the last index.
     pub fn truncate_prefix(&mut self, id: LogId, start: LogStart) -> Result<(), StoreError> {
         self.usable()?;
         let log = self.logs.get(&id).ok_or(StoreError::UnknownLog(id))?;
@@ -325,10 +307,10 @@ impl Store {
 
     pub(crate) fn move_start(&mut self, id: LogId, start: LogStart, change: Change) {
         let log = self.logs.get_mut(&id).expect("checked by the caller");
-        let gone = log.advance(start);
+        let removed = log.advance(start);
         self.push(id, change);
         let round = self.next_round;
-        self.cleanups.extend(gone.into_iter().map(|s| (round, Cleanup::Segment(s))));
+        self.cleanups.extend(removed.into_iter().map(|s| (round, Cleanup::Segment(s))));
     }
 
     pub(crate) fn push(&mut self, id: LogId, change: Change) {
@@ -340,29 +322,24 @@ impl Store {
         self.staged.push((id, change));
     }
 
-    /// Whether a start anew brings back all that was staged of a log, as long as the operating
-    /// system has not lost what was written: its entries are in the segments, and no change that
-    /// only the journal knows stands before them.
+    /// Whether a log's staged entries would survive a process restart with the page cache intact.
+    /// This holds unless they depend on a creation, reset or truncation that is not yet durable.
     pub fn outlives_process(&self, id: LogId) -> bool {
         self.logs.get(&id).is_some_and(|log| log.settled_in <= self.done_round)
     }
 
-    /// Bytes that are staged or in the round in flight: what a loss of power may take.
+    /// Bytes staged or in flight, which a power loss could discard.
     pub fn unsynced_bytes(&self) -> u64 {
         self.staged_bytes + self.round_bytes
     }
 
-    /// Whether there is something for a round.
     pub fn has_staged(&self) -> bool {
         !self.staged.is_empty()
     }
 
-    /// Everything staged since the last call as one journal write; none also while the journal is
-    /// full and a checkpoint is out. Only one round may be in flight: call again after
-    /// `round_done`.
-    ///
-    /// # Errors
-    /// `Poisoned`, `Io` (a new journal file could not be made).
+    /// Collects all staged changes into one round. Returns `None` if nothing is staged or the
+    /// journal is full and waiting for a checkpoint. Only one round may be in flight, so call
+    /// `round_done` before calling this again.
     pub fn take_round(&mut self) -> Result<Option<Round>, StoreError> {
         self.usable()?;
         if self.staged.is_empty() {
@@ -370,34 +347,34 @@ impl Store {
         }
         let limit = self.config.journal_bytes;
         let full = self.journal.written_bytes() + self.staged_bytes > limit;
-        if full && self.checkpoint_out && self.retired.len() >= RETIRED_MAX {
-            // The disk is behind: rounds wait for the checkpoint, or the journal would grow on.
+        if full && self.checkpoint_in_flight && self.retired.len() >= RETIRED_MAX {
+            // Wait for the checkpoint, or the journal would grow without bound.
             return Ok(None);
         }
-        // The first file of a store's life is not prepared; it is left as soon as one is.
-        let better = !self.journal.is_prepared(limit)
+        // The first file is not preallocated. Switch as soon as a preallocated one is ready.
+        let spare_ready = !self.journal.is_prepared(limit)
             && self.retired.is_empty()
             && self.spare.last().is_some_and(|spare| spare.is_prepared(limit));
         let staged = std::mem::take(&mut self.staged);
         self.round_bytes = std::mem::take(&mut self.staged_bytes);
-        if full || better {
-            let begun = self.begin_journal();
-            self.guard(begun)?;
-            return Ok(Some(self.lay_out_with_baseline(staged)));
+        if full || spare_ready {
+            let rotated = self.rotate_journal();
+            self.guard(rotated)?;
+            return Ok(Some(self.build_baseline_round(staged)));
         }
-        Ok(Some(self.lay_out(staged)))
+        Ok(Some(self.build_round(staged)))
     }
 
-    fn lay_out(&mut self, staged: Vec<(LogId, Change)>) -> Round {
+    fn build_round(&mut self, staged: Vec<(LogId, Change)>) -> Round {
         if self.journal.is_fresh() {
-            return self.lay_out_with_baseline(staged);
+            return self.build_baseline_round(staged);
         }
         let round = self.journal.round(self.next_round, &staged, &self.poisoned);
         self.next_round += 1;
         round
     }
 
-    fn lay_out_with_baseline(&mut self, staged: Vec<(LogId, Change)>) -> Round {
+    fn build_baseline_round(&mut self, staged: Vec<(LogId, Change)>) -> Round {
         let mut changes: Vec<(LogId, Change)> = Vec::with_capacity(self.logs.len());
         for id in self.log_ids() {
             let log = &self.logs[&id];
@@ -413,10 +390,10 @@ impl Store {
     }
 
     /// Switches to a new journal file.
-    fn begin_journal(&mut self) -> Result<(), StoreError> {
+    fn rotate_journal(&mut self) -> Result<(), StoreError> {
         if self.journal.seq != 0 {
-            if self.retired.len() >= RETIRED_MAX && !self.checkpoint_out {
-                tracing::warn!(dir = %self.dir.display(), "journal full: checkpoint on the path");
+            if self.retired.len() >= RETIRED_MAX && !self.checkpoint_in_flight {
+                tracing::warn!(dir = %self.dir.display(), "journal full; blocking on a checkpoint");
                 self.checkpoint_now()?;
             }
             let next = match self.spare.pop() {
@@ -431,44 +408,40 @@ impl Store {
         Ok(())
     }
 
-    /// `what` keeps a spare's name apart from that of a file which is needed while the spare is
-    /// being prepared.
-    fn new_journal_file(&self, what: &str) -> Result<JournalFile, StoreError> {
-        let name = format!("{:06}{what}.wal", self.next_journal_seq);
+    /// `suffix` avoids a name collision with a spare that is still being preallocated.
+    fn new_journal_file(&self, suffix: &str) -> Result<JournalFile, StoreError> {
+        let name = format!("{:06}{suffix}.wal", self.next_journal_seq);
         JournalFile::create(&*self.disk, &self.dir.join("journal"), &name)
     }
 
-    /// The round is on the disk: files that it made superfluous go.
-    ///
-    /// # Errors
-    /// `Io` from removing files.
+    /// Marks a round as durable and removes the files that it made obsolete.
     pub fn round_done(&mut self, seq: u64) -> Result<(), StoreError> {
         self.done_round = seq;
         self.round_bytes = 0;
         while self.cleanups.front().is_some_and(|(round, _)| *round <= seq) {
-            let (_, cleanup) = self.cleanups.pop_front().expect("just seen");
-            let done = match cleanup {
+            let (_, cleanup) = self.cleanups.pop_front().expect("the queue is not empty");
+            let result = match cleanup {
                 Cleanup::Segment(segment) => segment.remove(&*self.disk),
-                Cleanup::Folder(dir) => {
-                    let gone = self.disk.remove_dir_all(&dir);
-                    gone.map_err(StoreError::io("remove", &dir))
+                Cleanup::Directory(dir) => {
+                    let removed = self.disk.remove_dir_all(&dir);
+                    removed.map_err(StoreError::io("remove", &dir))
                 }
             };
-            self.guard(done)?;
+            self.guard(result)?;
         }
         Ok(())
     }
 
-    /// Work that may run on another thread while rounds go on: syncs the segments, frees full
-    /// journal files and prepares the next one. None while there is nothing of that to do or one is
-    /// out already; files are freed when the baseline that takes their place is durable.
+    /// Returns a background job that syncs segments and frees full journal files, or preallocates
+    /// the next file. Returns `None` if there is no work or a job is in flight. Files are freed
+    /// only after the next baseline is durable.
     pub fn take_checkpoint(&mut self) -> Option<CheckpointJob> {
         let replaced = self.done_round >= self.baseline_round;
-        if self.checkpoint_out || self.is_poisoned() {
+        if self.checkpoint_in_flight || self.is_poisoned() {
             return None;
         }
         if !self.retired.is_empty() && replaced {
-            self.checkpoint_out = true;
+            self.checkpoint_in_flight = true;
             let retired = std::mem::take(&mut self.retired);
             return Some(CheckpointJob::new(self, retired, self.poisoned.clone()));
         }
@@ -485,32 +458,28 @@ impl Store {
         };
         match spare {
             Ok(spare) => {
-                self.checkpoint_out = true;
+                self.checkpoint_in_flight = true;
                 Some(CheckpointJob::preparing(self, Some(spare), self.poisoned.clone()))
             }
             Err(error) => {
-                // Nothing is lost by it: the next file is made when it is needed, or not.
-                tracing::warn!(%error, "cannot prepare a journal file");
+                // Not fatal: creation is retried when the file is needed.
+                tracing::warn!(%error, "cannot create a spare journal file");
                 None
             }
         }
     }
 
-    /// Whether a job of [`Store::take_checkpoint`] has not come back yet.
     pub fn checkpoint_is_out(&self) -> bool {
-        self.checkpoint_out
+        self.checkpoint_in_flight
     }
 
     pub(crate) fn journal_bytes(&self) -> u64 {
         self.config.journal_bytes
     }
 
-    /// Takes a finished checkpoint back.
-    ///
-    /// # Errors
-    /// What the checkpoint met; the store is poisoned then.
+    /// Completes a checkpoint. A failed checkpoint has poisoned the store and returns its error.
     pub fn checkpoint_done(&mut self, job: CheckpointJob) -> Result<(), StoreError> {
-        self.checkpoint_out = false;
+        self.checkpoint_in_flight = false;
         let freed = job.finish(&*self.disk)?;
         self.spare.extend(freed);
         while self.spare.len() > 1 {
@@ -521,9 +490,9 @@ impl Store {
         Ok(())
     }
 
-    /// A checkpoint on this thread. Never while another is out: files are freed in order only.
+    /// Runs a checkpoint inline. None may be in flight, because files must be freed in order.
     pub(crate) fn checkpoint_now(&mut self) -> Result<(), StoreError> {
-        assert!(!self.checkpoint_out, "one checkpoint at a time");
+        assert!(!self.checkpoint_in_flight, "one checkpoint at a time");
         let retired = std::mem::take(&mut self.retired);
         let mut job = CheckpointJob::new(self, retired, self.poisoned.clone());
         job.run();
@@ -534,25 +503,22 @@ impl Store {
     pub(crate) fn leaving_segments(&self) -> Vec<Arc<Segment>> {
         let segment = |cleanup: &(u64, Cleanup)| match &cleanup.1 {
             Cleanup::Segment(segment) => Some(segment.clone()),
-            Cleanup::Folder(_) => None,
+            Cleanup::Directory(_) => None,
         };
         self.cleanups.iter().filter_map(segment).collect()
     }
 
-    /// Ends in order: writes what is staged and syncs everything, so that the next start replays
-    /// nothing. No round may be in flight.
-    ///
-    /// # Errors
-    /// `Poisoned`, `Io`.
+    /// Writes staged changes and syncs everything, so that the next start has nothing to replay. No
+    /// round may be in flight.
     ///
     /// # Panics
-    /// When a checkpoint is out: give it back first.
+    /// If a checkpoint is in flight.
     pub fn flush_and_close(mut self) -> Result<(), StoreError> {
         self.usable()?;
         let staged = std::mem::take(&mut self.staged);
-        let begun = self.begin_journal();
-        self.guard(begun)?;
-        let round = self.lay_out_with_baseline(staged);
+        let rotated = self.rotate_journal();
+        self.guard(rotated)?;
+        let round = self.build_baseline_round(staged);
         round.write_and_sync()?;
         self.round_done(round.seq())?;
         self.checkpoint_now()
@@ -565,64 +531,64 @@ mod tests {
 
     use super::*;
 
-    /// After how many rounds, all of one size, a store begins each of its next journal files.
+    /// Returns the round numbers at which a store switches journal files.
     fn switches(seed: u64) -> Vec<u64> {
         let sim = SimEnv::new(seed);
         let config = StoreConfig { journal_bytes: 1 << 20, ..StoreConfig::default() };
-        let (mut store, _) = Store::open(&sim.env, Path::new("/d"), 0, config).expect("opens");
+        let (mut store, _) = Store::open(&sim.env, Path::new("/d"), 0, config).unwrap();
         let log_id = 1;
         let created = store.create_log(log_id, LogMeta::default(), LogConfig::default());
-        created.expect("creates");
-        let mut found = Vec::new();
+        created.unwrap();
+        let mut rounds = Vec::new();
         for number in 1..1_000 {
             let before = store.next_journal_seq;
             let hard = HardState { term: number, vote: 0, commit: 0 };
-            store.stage(log_id, Vec::new(), Some(hard)).expect("stages");
-            let round = store.take_round().expect("usable").expect("something");
-            round.write_and_sync().expect("no fault");
-            store.round_done(round.seq()).expect("no fault");
+            store.stage(log_id, Vec::new(), Some(hard)).unwrap();
+            let round = store.take_round().unwrap().unwrap();
+            round.write_and_sync().unwrap();
+            store.round_done(round.seq()).unwrap();
             if let Some(mut job) = store.take_checkpoint() {
                 job.run();
-                store.checkpoint_done(job).expect("no fault");
+                store.checkpoint_done(job).unwrap();
             }
             if store.next_journal_seq > before {
-                found.push(number);
+                rounds.push(number);
             }
         }
-        found
+        rounds
     }
 
     #[test]
-    fn a_checkpoint_that_takes_long_holds_the_journal_within_its_bound() {
+    fn journal_stays_bounded_during_slow_checkpoint() {
         let sim = SimEnv::new(1);
         let config = StoreConfig { journal_bytes: 64 << 10, ..StoreConfig::default() };
-        let (mut store, _) = Store::open(&sim.env, Path::new("/d"), 0, config).expect("opens");
-        store.create_log(1, LogMeta::default(), LogConfig::default()).expect("creates");
+        let (mut store, _) = Store::open(&sim.env, Path::new("/d"), 0, config).unwrap();
+        store.create_log(1, LogMeta::default(), LogConfig::default()).unwrap();
         let (mut slow, mut rounds) = (None, 0);
         loop {
             let hard = HardState { term: rounds, vote: 0, commit: 0 };
-            store.stage(1, Vec::new(), Some(hard)).expect("stages");
-            let Some(round) = store.take_round().expect("usable") else { break };
-            round.write_and_sync().expect("no fault");
-            store.round_done(round.seq()).expect("no fault");
+            store.stage(1, Vec::new(), Some(hard)).unwrap();
+            let Some(round) = store.take_round().unwrap() else { break };
+            round.write_and_sync().unwrap();
+            store.round_done(round.seq()).unwrap();
             slow = slow.or_else(|| store.take_checkpoint());
             rounds += 1;
-            assert!(rounds < 1_000, "the journal grows and grows");
+            assert!(rounds < 1_000, "the journal grew without bound");
         }
-        let files = sim.env.disk.list(Path::new("/d/shard-0/journal")).expect("there");
+        let files = sim.env.disk.list(Path::new("/d/shard-0/journal")).unwrap();
         assert!(files.len() <= RETIRED_MAX + 3, "{files:?}");
-        let mut job = slow.expect("one was out");
+        let mut job = slow.unwrap();
         job.run();
-        store.checkpoint_done(job).expect("no fault");
-        assert!(store.take_round().expect("usable").is_some(), "it goes on");
+        store.checkpoint_done(job).unwrap();
+        assert!(store.take_round().unwrap().is_some(), "rounds must resume");
     }
 
     #[test]
-    fn nodes_with_the_same_load_do_not_make_checkpoints_together() {
-        let (one, other) = (switches(1), switches(2));
-        assert!(one.len() > 3 && other.len() > 3, "{one:?}, {other:?}");
-        // The first file is left as soon as a prepared one is there.
-        let together = one[1..].iter().filter(|round| other[1..].contains(round)).count();
-        assert_eq!(together, 0, "{one:?}, {other:?}");
+    fn checkpoints_are_staggered_across_nodes() {
+        let (first, second) = (switches(1), switches(2));
+        assert!(first.len() > 3 && second.len() > 3, "{first:?}, {second:?}");
+        // Skip the first switch, which happens as soon as a spare is preallocated.
+        let simultaneous = first[1..].iter().filter(|round| second[1..].contains(round)).count();
+        assert_eq!(simultaneous, 0, "{first:?}, {second:?}");
     }
 }

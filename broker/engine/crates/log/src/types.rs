@@ -1,4 +1,4 @@
-//! What callers say to a store and get from it.
+//! Configuration and data types of the store's public API.
 
 use std::sync::Arc;
 
@@ -6,15 +6,14 @@ use bytes::Bytes;
 use headrace_wire::batch::BatchHeader;
 use uuid::Uuid;
 
-/// A Raft log; 0 is the controller, every partition has one of its own.
+/// Identifies a Raft log. The controller's is 0, and each partition has its own.
 pub type LogId = u64;
 
-/// A shard's store.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StoreConfig {
     /// Size of one journal file in bytes. Two to four of them exist; a checkpoint frees them.
     pub journal_bytes: u64,
-    /// Memory for the newest batches of all logs together, in bytes.
+    /// Size of the tail cache, which all logs share.
     pub tail_cache_bytes: usize,
 }
 
@@ -24,35 +23,32 @@ impl Default for StoreConfig {
     }
 }
 
-/// How one log is kept. Names and defaults are Kafka's topic settings.
+/// Per-log settings. Names and defaults follow Kafka's topic configuration.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogConfig {
-    /// A segment is closed before it would grow beyond this.
+    /// Approximate size at which a segment rolls. A multi-batch append can exceed it.
     pub segment_bytes: u64,
-    /// A segment is closed when its first batch is older than this.
+    /// A segment rolls when its first batch is older than this.
     pub segment_ms: i64,
-    /// Closed segments whose newest record is older are deleted; -1 never.
+    /// Segments whose newest record is older than this are deleted; -1 disables the limit.
     pub retention_ms: i64,
-    /// The oldest segments are deleted while the log is larger; -1 never.
+    /// The oldest segments are deleted while the log exceeds this size; -1 disables the limit.
     pub retention_bytes: i64,
-    /// Bytes between two marks of the sparse index (it gets sparser in large segments).
+    /// Initial spacing of sparse index entries. It grows in large segments.
     pub index_interval_bytes: u32,
-    /// Of the records of a key only the newest stays.
+    /// `None` disables compaction.
     pub compaction: Option<Compaction>,
 }
 
-/// How a log is compacted. Names are Kafka's topic settings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Compaction {
-    /// Share of bytes not compacted yet that starts a pass, in millionths
-    /// (`min.cleanable.dirty.ratio`).
+    /// `min.cleanable.dirty.ratio`, in parts per million.
     pub min_dirty_ppm: u32,
-    /// Segments with younger records are left alone (`min.compaction.lag.ms`).
+    /// Segments with newer records are not compacted (`min.compaction.lag.ms`).
     pub min_lag_ms: i64,
-    /// A pass begins when a record has waited for so long (`max.compaction.lag.ms`).
+    /// An uncompacted record this old forces a pass (`max.compaction.lag.ms`).
     pub max_lag_ms: i64,
-    /// How long a record without a value stays once those before it are gone
-    /// (`delete.retention.ms`).
+    /// How long tombstones are kept after their first compaction (`delete.retention.ms`).
     pub delete_retention_ms: i64,
 }
 
@@ -69,21 +65,19 @@ impl Default for LogConfig {
     }
 }
 
-/// Whose log it is; written into every segment, so that a stray file is noticed.
+/// The log's topic-partition, stored in every segment to detect misplaced files.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LogMeta {
-    /// The topic.
     pub topic_id: Uuid,
-    /// The partition.
     pub partition: i32,
 }
 
-/// Raft's state that must survive beside the log.
+/// Raft's persistent state.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct HardState {
     /// The highest term seen.
     pub term: u64,
-    /// Who got the vote in that term; 0 nobody.
+    /// The peer voted for in that term, or 0.
     pub vote: u64,
     /// The highest index known to be committed.
     pub commit: u64,
@@ -92,140 +86,127 @@ pub struct HardState {
 /// One entry: a whole record batch, stamped by its leader.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogEntry {
-    /// Its place in the log, from 1, without gaps.
+    /// Raft indexes are contiguous and start at 1.
     pub index: u64,
     /// The leader's term; equals the batch's leader epoch.
     pub term: u64,
-    /// The batch.
     pub batch: Bytes,
 }
 
 /// Where a log begins: just after `index`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LogStart {
-    /// The last index that is not in the log any more; 0 for a whole log.
+    /// The last index removed from the log, or 0.
     pub index: u64,
     /// That entry's term.
     pub term: u64,
     /// The offset of the first record after it.
     pub offset: i64,
-    /// The owner's state (a controller's snapshot, producers); opaque here.
+    /// Opaque application state, such as a controller snapshot or producer state.
     pub app: Bytes,
 }
 
-/// A look at what a log's retention gives up; see [`crate::Log::retained_from`].
+/// Inputs to [`crate::Log::retention_start`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RetentionLook {
-    /// Unix ms; `None` when nobody can say: then only the log's size counts.
+    /// Unix time. `None` if the clock is not trusted, in which case only size limits apply.
     pub now_ms: Option<i64>,
-    /// Whether long ages count in this look.
+    /// Whether to also apply a `retention.ms` of five minutes or more.
     pub by_age: bool,
-    /// Records below are deleted already.
+    /// Records below this offset are already deleted.
     pub deleted_before: i64,
-    /// What reaches beyond this offset stays: it may not be committed.
+    /// Segments that extend past this offset are kept, since they may be uncommitted.
     pub upto_offset: i64,
 }
 
-/// What of a log may be removed from its start.
+/// Bounds on removing a log's prefix.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Removable {
-    /// No entry behind this index is touched.
+    /// Entries after this index are kept.
     pub upto_index: u64,
-    /// Records below this offset are deleted; segments with nothing else go.
+    /// Segments entirely below this offset are removed.
     pub deleted_before: i64,
-    /// Whether a long `segment.ms` counts in this round.
+    /// Whether to also apply a `segment.ms` of five minutes or more.
     pub by_age: bool,
 }
 
-/// What of a log may be compacted.
+/// Bounds on compacting a log.
 #[derive(Clone)]
 pub struct Cleanable {
-    /// No entry behind this index: committed, and in the owner's saved state.
+    /// The last index that is both committed and covered by the saved application state.
     pub upto_index: u64,
-    /// No record at or behind this offset: what lies before is no part of an open transaction.
+    /// Exclusive offset limit. No open transaction has records below it.
     pub upto_offset: i64,
     /// Every replica has the records below this offset. Tombstones from here on are kept.
     pub replicated_offset: i64,
-    /// Whether a transactional batch before that was aborted.
+    /// Whether a transactional batch below `upto_offset` was aborted.
     pub is_aborted: Arc<dyn Fn(&BatchHeader) -> bool + Send + Sync>,
 }
 
 /// A log's last entry, and the offset after it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LogEnd {
-    /// The last entry's index.
     pub index: u64,
-    /// Its term; the largest number there is when it is not known.
+    /// `u64::MAX` if unknown.
     pub term: u64,
-    /// The offset after its last record; -1 when it is not known.
+    /// -1 if unknown.
     pub offset: i64,
 }
 
-/// A log that lacks entries which were durable once.
+/// A log that has lost durable entries.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Damage {
-    /// Whose log it is.
     pub log_id: LogId,
-    /// What is wrong, and which entries are missing.
     pub reason: String,
-    /// Where the log ended before.
+    /// The log end before the damage.
     pub end: LogEnd,
 }
 
-/// What a log would keep if nobody else had any of it.
+/// What a log would contain after a salvage.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Remaining {
-    /// Where it begins.
     pub start_offset: i64,
-    /// Where it would go on.
     pub end_offset: i64,
-    /// The index of its last entry; 0: it never had one.
+    /// The last index, or 0 if the log never had entries.
     pub end_index: u64,
     /// The highest term that its replica has seen.
     pub term: u64,
-    /// Ranges of offsets between the two whose records are gone.
+    /// Offset ranges whose records are lost.
     pub missing: Vec<(i64, i64)>,
-    /// The largest timestamp of its records, Unix ms; -1: none.
+    /// The maximum record timestamp, or -1.
     pub newest_ms: i64,
 }
 
 /// Batches read from a log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LogSlice {
-    /// Runs of whole batches, in order; Raft-only ones are left out.
+    /// Runs of complete batches, in order, excluding Raft-only batches.
     pub batches: Vec<Bytes>,
-    /// The offset after the last of them; the one asked for when there is none.
+    /// The offset after the last batch, or the requested offset if there are none.
     pub next_offset: i64,
-    /// Bytes in all.
     pub size_bytes: usize,
 }
 
 /// A record found by its timestamp.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TimestampedOffset {
-    /// The record's offset.
     pub offset: i64,
-    /// Its timestamp, Unix ms.
     pub timestamp_ms: i64,
     /// The epoch of the leader that appended it.
     pub epoch: i32,
 }
 
-/// What opening a store found.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RecoveryReport {
-    /// Journal rounds that were applied.
     pub rounds_replayed: u64,
-    /// Entries among them.
+    /// Entries rewritten from the journal.
     pub entries_replayed: u64,
-    /// Entries that the segments hold and the journal does not know: they were written and not
-    /// synced when the process ended.
+    /// Unsynced entries recovered from segments that the journal did not contain.
     pub entries_kept: u64,
-    /// Bytes behind the last whole batch that were cut off (never acknowledged).
+    /// Bytes of torn, unacknowledged writes that were truncated.
     pub torn_bytes: u64,
-    /// What is wrong with the journal, if anything is: all logs are damaged then, since nobody
-    /// knows what else they had.
+    /// Describes journal damage, if any. All logs are then considered damaged.
     pub journal: Option<String>,
-    /// Logs of which only a first part is left; see [`crate::Store::damage`].
+    /// Logs reduced to a prefix; see [`crate::Store::damage`].
     pub damaged: Vec<Damage>,
 }

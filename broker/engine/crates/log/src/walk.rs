@@ -1,4 +1,4 @@
-//! Reads batch after batch from a segment file in large chunks, checking each.
+//! Sequential, validated batch reads from a segment file.
 
 use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
@@ -12,78 +12,76 @@ use crate::pack::{self, Stored};
 use crate::segment::TermMark;
 use crate::StoreError;
 
-/// A batch in a chunk.
 pub(crate) struct Found {
     pub(crate) header: BatchHeader,
     /// The whole batch; shares the chunk's memory.
     pub(crate) batch: Bytes,
-    /// Where it lies in the file, or the pack that it is in.
+    /// File position of the batch or its enclosing pack.
     pub(crate) position: u64,
 }
 
-/// What lies at one place of a file.
+/// A unit of storage in a segment file.
 pub(crate) enum Frame {
     Batch(Found),
-    /// Batches without records, and the bytes that stand for them.
+    /// The encoded pack and its unpacked batches.
     Pack(Bytes, Vec<Found>),
 }
 
 impl Frame {
     pub(crate) fn stored(self) -> Stored {
         match self {
-            Frame::Batch(found) => Stored::one(found.batch, found.header),
-            Frame::Pack(bytes, all) => {
-                Stored { bytes, headers: all.into_iter().map(|found| found.header).collect() }
+            Frame::Batch(entry) => Stored::one(entry.batch, entry.header),
+            Frame::Pack(bytes, entries) => {
+                Stored { bytes, headers: entries.into_iter().map(|entry| entry.header).collect() }
             }
         }
     }
 }
 
-/// What a walk comes to.
 pub(crate) enum Next<T = Found> {
     Batch(T),
-    /// A batch that was not read, since it is larger than the room for it.
+    /// The next batch exceeds the size limit and was not read.
     TooLarge,
     End,
 }
 
-/// What a batch's CRC does not cover, as its place in the log tells it.
+/// Expected values for the batch fields that the CRC does not cover.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Place {
     /// The next batch's index.
     pub(crate) index: u64,
     /// Its offset, if that is known.
     pub(crate) offset: Option<i64>,
-    /// Where terms begin; none: not known.
+    /// The first entry of each term; empty if unknown.
     pub(crate) terms: Vec<TermMark>,
 }
 
 impl Place {
     fn check(&mut self, header: &BatchHeader) -> Result<(), BatchError> {
         if self.offset.is_some_and(|offset| offset != header.base_offset) {
-            return Err(BatchError::Inconsistent("offset does not follow"));
+            return Err(BatchError::Inconsistent("unexpected base offset"));
         }
         let term = self.terms.iter().rev().find(|mark| mark.index <= self.index);
         if term.is_some_and(|mark| i32::try_from(mark.term) != Ok(header.leader_epoch)) {
-            return Err(BatchError::Inconsistent("epoch does not fit its place"));
+            return Err(BatchError::Inconsistent("unexpected leader epoch"));
         }
         (self.index, self.offset) = (self.index + 1, Some(header.next_offset()));
         Ok(())
     }
 }
 
-/// Walks a file from `position` to `end`. Every batch is checked: header, bounds, CRC, place.
+/// Reads from `position` to `end`, validating each batch's header, CRC, offset and epoch.
 pub(crate) struct Walker {
     path: PathBuf,
     file: Arc<dyn DiskFile>,
     position: u64,
     end: u64,
     chunk_bytes: usize,
-    /// What was read and not yet handed out; begins at `position`.
+    /// Buffered bytes, starting at `position`.
     chunk: Bytes,
-    /// Those of a pack that were not handed out yet.
+    /// Remaining batches of the current pack.
     unpacked: VecDeque<Found>,
-    place: Place,
+    cursor: Place,
 }
 
 impl Walker {
@@ -95,39 +93,36 @@ impl Walker {
         chunk_bytes: usize,
     ) -> Walker {
         let path = path.to_path_buf();
-        let (chunk, unpacked, place) = Default::default();
-        Walker { path, file, position, end, chunk_bytes, chunk, unpacked, place }
+        let (chunk, unpacked, cursor) = Default::default();
+        Walker { path, file, position, end, chunk_bytes, chunk, unpacked, cursor }
     }
 
-    /// Says where in the log the first batch belongs.
-    pub(crate) fn at(self, place: Place) -> Walker {
-        Walker { place, ..self }
+    /// Sets the expected log position of the first batch.
+    pub(crate) fn at(self, cursor: Place) -> Walker {
+        Walker { cursor, ..self }
     }
 
-    /// The next batch's index, where the first one's was told.
+    /// Returns the next batch's index. Meaningful only after [`Walker::with_cursor`].
     pub(crate) fn index(&self) -> u64 {
-        self.place.index - self.unpacked.len() as u64
+        self.cursor.index - self.unpacked.len() as u64
     }
 
-    /// The next batch, or none at the end.
-    ///
-    /// # Errors
-    /// `Corrupt` for bytes that are no sound batch, `Io`.
+    /// Returns the next batch, or `None` at the end. Fails with `Corrupt` for an invalid batch.
     pub(crate) fn next(&mut self) -> Result<Option<Found>, StoreError> {
         match self.next_within(usize::MAX)? {
-            Next::Batch(found) => Ok(Some(found)),
+            Next::Batch(entry) => Ok(Some(entry)),
             Next::TooLarge | Next::End => Ok(None),
         }
     }
 
-    /// As [`Walker::next`], but reads no more than `room` bytes from the disk for it.
-    pub(crate) fn next_within(&mut self, room: usize) -> Result<Next, StoreError> {
+    /// Like [`Walker::next`], but reads at most `max_bytes` from disk.
+    pub(crate) fn next_within(&mut self, max_bytes: usize) -> Result<Next, StoreError> {
         loop {
-            if let Some(found) = self.unpacked.pop_front() {
-                return Ok(Next::Batch(found));
+            if let Some(entry) = self.unpacked.pop_front() {
+                return Ok(Next::Batch(entry));
             }
-            match self.next_frame(room)? {
-                Next::Batch(Frame::Batch(found)) => return Ok(Next::Batch(found)),
+            match self.next_frame(max_bytes)? {
+                Next::Batch(Frame::Batch(entry)) => return Ok(Next::Batch(entry)),
                 Next::Batch(Frame::Pack(_, batches)) => self.unpacked = batches.into(),
                 Next::TooLarge => return Ok(Next::TooLarge),
                 Next::End => return Ok(Next::End),
@@ -135,10 +130,7 @@ impl Walker {
         }
     }
 
-    /// The next batch or pack as it is stored, or none at the end.
-    ///
-    /// # Errors
-    /// As [`Walker::next`].
+    /// Returns the next batch or pack in its on-disk form.
     pub(crate) fn next_stored(&mut self) -> Result<Option<Stored>, StoreError> {
         match self.next_frame(usize::MAX)? {
             Next::Batch(frame) => Ok(Some(frame.stored())),
@@ -146,8 +138,7 @@ impl Walker {
         }
     }
 
-    /// What lies next in the file.
-    pub(crate) fn next_frame(&mut self, room: usize) -> Result<Next<Frame>, StoreError> {
+    pub(crate) fn next_frame(&mut self, max_bytes: usize) -> Result<Next<Frame>, StoreError> {
         if self.position >= self.end {
             return Ok(Next::End);
         }
@@ -155,16 +146,16 @@ impl Walker {
         let header = match BatchHeader::parse(&self.chunk) {
             Ok(header) => header,
             Err(BatchError::Truncated { need, .. }) => {
-                let left = self.end - self.position;
-                if need as u64 > left {
-                    let have = usize::try_from(left).unwrap_or(usize::MAX);
+                let remaining = self.end - self.position;
+                if need as u64 > remaining {
+                    let have = usize::try_from(remaining).unwrap_or(usize::MAX);
                     return Err(corrupt(BatchError::Truncated { have, need }));
                 }
-                if need > room {
+                if need > max_bytes {
                     return Ok(Next::TooLarge);
                 }
-                self.fill(need.max(HEADER_BYTES), room)?;
-                return self.next_frame(room);
+                self.fill(need.max(HEADER_BYTES), max_bytes)?;
+                return self.next_frame(max_bytes);
             }
             Err(error) => return Err(corrupt(error)),
         };
@@ -173,17 +164,18 @@ impl Walker {
         let position = self.position;
         let frame = match pack::unpack(&header, &batch).map_err(corrupt)? {
             None => {
-                self.place.check(&header).map_err(corrupt)?;
+                self.cursor.check(&header).map_err(corrupt)?;
                 Frame::Batch(Found { header, batch, position })
             }
             Some(batches) => {
-                let (mut place, mut all) = (self.place.clone(), Vec::with_capacity(batches.len()));
+                let (mut cursor, mut entries) =
+                    (self.cursor.clone(), Vec::with_capacity(batches.len()));
                 for (batch, header) in batches {
-                    place.check(&header).map_err(corrupt)?;
-                    all.push(Found { header, batch, position });
+                    cursor.check(&header).map_err(corrupt)?;
+                    entries.push(Found { header, batch, position });
                 }
-                self.place = place;
-                Frame::Pack(batch, all)
+                self.cursor = cursor;
+                Frame::Pack(batch, entries)
             }
         };
         self.position += header.size_bytes as u64;
@@ -191,12 +183,11 @@ impl Walker {
         Ok(Next::Batch(frame))
     }
 
-    /// Where the next batch lies.
     pub(crate) fn position(&self) -> u64 {
         self.position
     }
 
-    /// Asks for the next chunk: its reader will be back for it.
+    /// Prefetches the next chunk for the consumer's next fetch.
     pub(crate) fn read_ahead(&self) {
         let len = self.end.saturating_sub(self.position).min(self.chunk_bytes as u64);
         self.file.start_reading(self.position, len);
@@ -204,9 +195,9 @@ impl Walker {
 
     /// Reads a chunk that begins at `position` and holds at least `need` bytes, which the caller
     /// has checked to be within the file.
-    fn fill(&mut self, need: usize, room: usize) -> Result<(), StoreError> {
-        let left = usize::try_from(self.end - self.position).unwrap_or(usize::MAX);
-        let len = self.chunk_bytes.min(room).max(need).min(left);
+    fn fill(&mut self, need: usize, max_bytes: usize) -> Result<(), StoreError> {
+        let remaining = usize::try_from(self.end - self.position).unwrap_or(usize::MAX);
+        let len = self.chunk_bytes.min(max_bytes).max(need).min(remaining);
         let read = self.file.read_new_at(len, self.position);
         self.chunk = Bytes::from(read.map_err(StoreError::io("read", &self.path))?);
         Ok(())

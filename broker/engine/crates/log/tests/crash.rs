@@ -1,7 +1,7 @@
-//! Random writes, power cuts and restarts against a plain model: what a synced round held is there
-//! after recovery, and of what was written since (the round in flight, or staged only) a first part
-//! may be. When only the process dies, all of it is there, unless a change that only the journal
-//! knows stood before it (`Store::outlives_process`).
+//! Model-based crash tests with random writes, power losses and restarts.
+//!
+//! Synced rounds must survive, and a prefix of later writes may. After a process crash, all writes
+//! must survive if `Store::survives_restart` was true.
 
 #[path = "../../sim/tests/common/seeds.rs"]
 mod common;
@@ -21,9 +21,9 @@ use headrace_wire::batch::{raft_only, stamp, BatchHeader};
 use headrace_wire::records::{BatchBuilder, Record, RecordIter};
 use uuid::Uuid;
 
-const GROUPS: u64 = 3;
+const LOGS: u64 = 3;
 
-/// A log as it should be.
+/// The expected state of a log.
 #[derive(Clone, Default, PartialEq, Eq)]
 struct Model {
     start: LogStart,
@@ -47,72 +47,72 @@ impl Model {
         self.entries.get(usize::try_from(index.checked_sub(self.start.index + 1)?).ok()?)
     }
 
-    /// Whether this is what a crash may leave of a log that was `durable`, with changes in
-    /// flight. Unless those cut the log, it is the one or the other; a cut that did not become
-    /// durable may show in part (its entries are a later leader's, and valid).
-    fn follows(
+    /// Whether this is a valid post-crash state, given the durable and in-flight states. An
+    /// unsynced truncation may be partly visible, since its entries are a newer leader's.
+    fn is_valid_recovery(
         &self,
         durable: Option<&Model>,
-        flying: Option<&Model>,
-        cut: bool,
+        in_flight: Option<&Model>,
+        truncated: bool,
         staged: &Staged,
     ) -> bool {
-        // Without a cut, what was staged is in flight, unless a start in flight has passed it.
-        let passed = |index| flying.is_none_or(|flying| index <= flying.start.index);
+        // Without a truncation, the in-flight state has every staged entry after its start.
+        let passed = |index| in_flight.is_none_or(|in_flight| index <= in_flight.start.index);
         let was_staged = |index, (term, batch): &(u64, Bytes)| {
-            (cut || passed(index))
+            (truncated || passed(index))
                 && staged.entries.iter().any(|s| (s.0, s.1) == (index, *term) && s.2 == *batch)
         };
-        let sides = || [durable, flying].into_iter().flatten();
+        let states = || [durable, in_flight].into_iter().flatten();
         let last = self.last_index();
         let newest = self.entries.last().map_or(self.start.term, |entry| entry.0);
-        let known = (self.start.index + 1..=last).zip(&self.entries).all(|(index, entry)| {
-            let same = sides().any(|side| side.at(index) == Some(entry));
+        let expected = (self.start.index + 1..=last).zip(&self.entries).all(|(index, entry)| {
+            let same = states().any(|state| state.at(index) == Some(entry));
             same || was_staged(index, entry)
         });
         let start =
-            sides().any(|side| side.start == self.start) || staged.starts.contains(&self.start);
-        // A start in flight may be there already: it stands for entries that were committed.
-        let least = durable.map_or(0, Model::last_index);
-        let most = flying.map_or(0, Model::last_index);
-        let ends = match staged.least_cut {
-            Some(index) => last + 1 >= index.min(least + 1),
-            None => cut || (least..=most.max(least)).contains(&last),
+            states().any(|state| state.start == self.start) || staged.starts.contains(&self.start);
+        // An in-flight start may already be visible, because it covers only committed entries.
+        let lower = durable.map_or(0, Model::last_index);
+        let upper = in_flight.map_or(0, Model::last_index);
+        let ends = match staged.min_truncation {
+            Some(index) => last + 1 >= index.min(lower + 1),
+            None => truncated || (lower..=upper.max(lower)).contains(&last),
         };
         let in_order = self.entries.windows(2).all(|pair| pair[0].0 <= pair[1].0);
         let ahead = durable.is_none_or(|durable| durable.start != self.start);
-        // Entries outlive the hard state that was staged with them: it was in a lost round.
+        // Entries can survive in a segment even though the round with their hard state was lost.
         let later = durable.is_none_or(|durable| newest > durable.hard.term);
-        let bumped = (cut || ahead || later) && self.hard.term == newest && self.hard.vote == 0;
-        let hard = bumped || sides().any(|side| side.hard == self.hard);
-        known && start && ends && in_order && hard && self.hard.term >= newest
+        let bumped =
+            (truncated || ahead || later) && self.hard.term == newest && self.hard.vote == 0;
+        let hard = bumped || states().any(|state| state.hard == self.hard);
+        expected && start && ends && in_order && hard && self.hard.term >= newest
     }
 
     fn end_offset(&self, count: usize) -> i64 {
         match count.checked_sub(1) {
             None => self.start.offset,
-            Some(at) => BatchHeader::parse(&self.entries[at].1).expect("ours").next_offset(),
+            Some(index) => BatchHeader::parse(&self.entries[index].1).unwrap().next_offset(),
         }
     }
 }
 
-/// What was staged of a log since the last synced round: (index, term, batch), and starts.
+/// Entries (index, term, batch) and starts staged since the last synced round.
 #[derive(Default)]
 struct Staged {
     entries: Vec<(u64, u64, Bytes)>,
     starts: Vec<LogStart>,
-    /// From where on conflicts have cut the log, unless it was reset as well.
-    least_cut: Option<u64>,
+    /// The lowest index truncated by a conflict.
+    min_truncation: Option<u64>,
 }
 
-type World = BTreeMap<u64, Model>;
+type Models = BTreeMap<u64, Model>;
 
 fn below(random: &SimRandom, bound: u64) -> u64 {
     random.below(bound)
 }
 
 fn batch(random: &SimRandom, offset: i64, term: u64) -> Bytes {
-    let epoch = i32::try_from(term).expect("small");
+    let epoch = i32::try_from(term).unwrap();
     if below(random, 5) == 0 {
         return Bytes::from(raft_only(offset, epoch, -1, &random.next_u64().to_be_bytes()));
     }
@@ -122,9 +122,9 @@ fn batch(random: &SimRandom, offset: i64, term: u64) -> Bytes {
         let value = (below(random, 5) > 0).then_some(&value[..]);
         builder.push(1_000, Some(&[below(random, 7) as u8]), value, &[]);
     }
-    let mut made = builder.build().expect("small").to_vec();
-    stamp(&mut made, offset, epoch);
-    Bytes::from(made)
+    let mut batch = builder.build().unwrap().to_vec();
+    stamp(&mut batch, offset, epoch);
+    Bytes::from(batch)
 }
 
 fn config() -> LogConfig {
@@ -151,25 +151,26 @@ fn meta(id: u64) -> LogMeta {
 }
 
 fn records(batch: &Bytes) -> Vec<Record> {
-    let header = BatchHeader::parse(batch).expect("stored");
-    RecordIter::new(header, batch).and_then(Iterator::collect).expect("sound")
+    let header = BatchHeader::parse(batch).unwrap();
+    RecordIter::new(header, batch).and_then(Iterator::collect).unwrap()
 }
 
-/// Whether compaction may have made `left` of `whole`: the same place and fewer records.
-fn is_left_of(left: &Bytes, whole: &Bytes) -> bool {
-    let place = |batch: &Bytes| {
-        let h = BatchHeader::parse(batch).expect("stored");
+/// Whether `cleaned` has the same position as `original` and a subset of its records.
+fn is_compacted_from(cleaned: &Bytes, original: &Bytes) -> bool {
+    let position = |batch: &Bytes| {
+        let h = BatchHeader::parse(batch).unwrap();
         (h.base_offset, h.last_offset_delta, h.leader_epoch, h.is_control(), h.producer_id)
     };
-    let all = records(whole);
-    place(left) == place(whole) && records(left).iter().all(|record| all.contains(record))
+    let original_records = records(original);
+    position(cleaned) == position(original)
+        && records(cleaned).iter().all(|record| original_records.contains(record))
 }
 
-/// What a reader knows of each key at the end.
+/// Returns the final value of each key.
 fn newest(model: &Model) -> BTreeMap<Bytes, Bytes> {
     let mut state = BTreeMap::new();
     for record in model.entries.iter().flat_map(|(_, batch)| records(batch)) {
-        let key = record.key.expect("all have one");
+        let key = record.key.unwrap();
         match record.value {
             Some(value) => state.insert(key, value),
             None => state.remove(&key),
@@ -178,48 +179,48 @@ fn newest(model: &Model) -> BTreeMap<Bytes, Bytes> {
     state
 }
 
-/// A node's store beside its model.
+/// A store and its model.
 struct Run {
     sim: SimEnv,
     store: Option<Store>,
     /// After the last synced round.
-    durable: World,
-    /// As staged.
-    current: World,
-    /// Groups that were cut, reset or removed since the last synced round: a power cut then may
-    /// leave them shorter than what was durable.
-    cut: Vec<u64>,
-    /// Those that were reset or removed: being shorter is damage then, which must be reported.
+    durable: Models,
+    /// Including staged changes.
+    current: Models,
+    /// Logs truncated, reset or removed since the last synced round. A power loss may leave them
+    /// shorter than their durable state.
+    truncated: Vec<u64>,
+    /// Logs reset or removed since the last synced round. Only these may be reported as damaged.
     reset: Vec<u64>,
     staged: BTreeMap<u64, Staged>,
     job: Option<CheckpointJob>,
     clean: Option<CleanJob>,
-    /// Passes over the time: a pass of compaction sees its clock.
+    /// The clock passed to compaction.
     now_ms: i64,
-    /// Entries up to here are never cut, and may be cleaned.
+    /// Commit index per log. Committed entries are never truncated and may be compacted.
     committed: BTreeMap<u64, u64>,
-    /// The same as of the last synced round: a crash may undo a reset.
+    /// Commit indexes as of the last synced round, since a crash can undo a reset.
     durably_committed: BTreeMap<u64, u64>,
-    /// Batches that compaction has emptied, over all looks.
+    /// Total number of emptied batches observed.
     emptied: usize,
-    /// Group ids are never used again.
+    /// Log IDs are never reused.
     removed: Vec<u64>,
-    /// The largest term used, and the least that new entries may have: after a crash nobody leads
-    /// in a term of before, so an index and a term name one entry (Raft's log matching).
-    term_used: u64,
-    term_least: u64,
+    /// The highest term used and the minimum for new entries. Terms are not reused after a crash,
+    /// so an index and term identify one entry (Raft's log matching property).
+    max_term: u64,
+    min_term: u64,
 }
 
 impl Run {
     fn new(seed: u64) -> Run {
         let sim = SimEnv::new(seed);
-        let (durable, current) = (World::new(), World::new());
+        let (durable, current) = (Models::new(), Models::new());
         let mut run = Run {
             sim,
             store: None,
             durable,
             current,
-            cut: Vec::new(),
+            truncated: Vec::new(),
             reset: Vec::new(),
             staged: BTreeMap::new(),
             job: None,
@@ -229,8 +230,8 @@ impl Run {
             durably_committed: BTreeMap::new(),
             emptied: 0,
             removed: Vec::new(),
-            term_used: 0,
-            term_least: 1,
+            max_term: 0,
+            min_term: 1,
         };
         let opened = run.open();
         assert!(opened.is_empty());
@@ -239,20 +240,20 @@ impl Run {
 
     fn open(&mut self) -> Vec<u64> {
         let (mut store, report) =
-            Store::open(&self.sim.env, Path::new("/data"), 0, store_config()).expect("opens");
+            Store::open(&self.sim.env, Path::new("/data"), 0, store_config()).unwrap();
         for id in store.log_ids() {
             store.set_config(id, config());
         }
         self.store = Some(store);
         for damage in &report.damaged {
-            let known = self.reset.contains(&damage.log_id);
-            assert!(known, "nothing reset it: {damage:?} {:?}", report.journal);
+            let expected = self.reset.contains(&damage.log_id);
+            assert!(expected, "unexpected damage: {damage:?} {:?}", report.journal);
         }
         report.damaged.into_iter().map(|damage| damage.log_id).collect()
     }
 
     fn store(&mut self) -> &mut Store {
-        self.store.as_mut().expect("open")
+        self.store.as_mut().unwrap()
     }
 
     fn append(&mut self, id: u64, conflict: bool) -> bool {
@@ -270,16 +271,16 @@ impl Run {
         let keep = match conflict && !model.entries.is_empty() {
             true => {
                 let committed = self.committed.get(&id).copied().unwrap_or_default();
-                let least = committed.saturating_sub(model.start.index) as usize;
+                let lower = committed.saturating_sub(model.start.index) as usize;
                 let keep = below(&random, model.entries.len() as u64) as usize;
-                keep.max(least.min(model.entries.len()))
+                keep.max(lower.min(model.entries.len()))
             }
             false => model.entries.len(),
         };
         let last_term = model.entries.last().map_or(model.start.term, |e| e.0);
         let term = last_term + u64::from(conflict || below(&random, 6) == 0);
-        let term = term.max(self.term_least);
-        self.term_used = self.term_used.max(term);
+        let term = term.max(self.min_term);
+        self.max_term = self.max_term.max(term);
         let mut after = model.clone();
         after.entries.truncate(keep);
         let mut entries = Vec::new();
@@ -293,10 +294,11 @@ impl Run {
         let hard = HardState { term, vote: below(&random, 3), commit: after.start.index };
         after.hard = hard;
         if conflict {
-            self.cut.push(id);
+            self.truncated.push(id);
             let staged = self.staged.entry(id).or_default();
             let index = after.start.index + keep as u64 + 1;
-            staged.least_cut = Some(staged.least_cut.map_or(index, |least| least.min(index)));
+            staged.min_truncation =
+                Some(staged.min_truncation.map_or(index, |lower| lower.min(index)));
         }
         let staged = self.store().stage(id, entries, Some(hard));
         self.current.insert(id, after);
@@ -314,7 +316,7 @@ impl Run {
             after.start = LogStart { index, term, offset: offset + 7, app };
             after.entries.clear();
             self.committed.insert(id, index);
-            self.cut.push(id);
+            self.truncated.push(id);
             self.reset.push(id);
             let (start, hard) = (after.start.clone(), after.hard);
             self.staged.entry(id).or_default().starts.push(start.clone());
@@ -337,13 +339,13 @@ impl Run {
         if self.current.remove(&id).is_none() {
             return true;
         }
-        self.cut.push(id);
+        self.truncated.push(id);
         self.reset.push(id);
         self.removed.push(id);
         self.store().remove_log(id).is_ok()
     }
 
-    /// False when the power went away.
+    /// Runs a journal round. Returns false on a disk fault.
     fn round(&mut self) -> bool {
         let Ok(round) = self.store().take_round() else { return false };
         let Some(round) = round else { return true };
@@ -354,7 +356,7 @@ impl Run {
             return false;
         }
         self.durable = self.current.clone();
-        self.cut.clear();
+        self.truncated.clear();
         self.reset.clear();
         self.staged.clear();
         for (&id, model) in &self.durable {
@@ -366,7 +368,7 @@ impl Run {
         self.store().round_done(round.seq()).is_ok()
     }
 
-    /// A step of compaction, each at another time than the one before.
+    /// Advances the clock and runs one compaction step.
     fn clean(&mut self) -> bool {
         self.now_ms += 50;
         if let Some(mut job) = self.clean.take() {
@@ -402,7 +404,7 @@ impl Run {
 
     fn step(&mut self) -> bool {
         let random = self.sim.random.clone();
-        let id = 1 + below(&random, GROUPS);
+        let id = 1 + below(&random, LOGS);
         match below(&random, 56) {
             40.. => self.clean(),
             0..=14 => self.append(id, false),
@@ -416,27 +418,28 @@ impl Run {
         }
     }
 
-    /// The power goes.
+    /// Simulates a power loss.
     fn crash(&mut self) {
         let random = self.sim.random.clone();
         self.restart(|disk| disk.crash(&*random));
     }
 
-    /// The process dies between two calls; the last round may be taken and not written.
+    /// Simulates a process crash, possibly with a round taken but not written.
     fn kill(&mut self) {
         let staged = self.current.clone();
         let store = self.store();
-        let whole: Vec<u64> = (1..=GROUPS).filter(|&id| store.outlives_process(id)).collect();
+        let intact: Vec<u64> = (1..=LOGS).filter(|&id| store.outlives_process(id)).collect();
         if below(&self.sim.random.clone(), 2) == 0 {
             let _never_written = self.store().take_round();
         }
         self.restart(headrace_env::sim::SimDisk::kill);
-        for id in whole {
-            let (found, staged) = (&self.current[&id], &staged[&id]);
-            let first = found.start.index.max(staged.start.index) + 1;
-            let same = (first..=staged.last_index()).all(|at| found.at(at) == staged.at(at));
-            let whole = same && found.last_index() == staged.last_index();
-            assert!(whole, "{id}\nfound {found:?}\nstaged {staged:?}");
+        for id in intact {
+            let (recovered, staged) = (&self.current[&id], &staged[&id]);
+            let first = recovered.start.index.max(staged.start.index) + 1;
+            let same =
+                (first..=staged.last_index()).all(|index| recovered.at(index) == staged.at(index));
+            let intact = same && recovered.last_index() == staged.last_index();
+            assert!(intact, "{id}\nfound {recovered:?}\nstaged {staged:?}");
         }
     }
 
@@ -448,72 +451,79 @@ impl Run {
         self.committed = self.durably_committed.clone();
         end(&self.sim.disk);
         let damaged = self.open();
-        let sides = [&self.durable, &in_flight].map(Clone::clone);
-        let found = self.read_all(&sides);
-        for id in 1..=GROUPS {
+        let states = [&self.durable, &in_flight].map(Clone::clone);
+        let recovered = self.read_all(&states);
+        for id in 1..=LOGS {
             if damaged.contains(&id) {
                 continue;
             }
-            let (durable, flying) = (self.durable.get(&id), in_flight.get(&id));
-            let right = match found.get(&id) {
-                Some(found) => {
+            let (durable, pending) = (self.durable.get(&id), in_flight.get(&id));
+            let valid = match recovered.get(&id) {
+                Some(recovered) => {
                     let staged = self.staged.remove(&id).unwrap_or_default();
-                    found.follows(durable, flying, self.cut.contains(&id), &staged)
+                    recovered.is_valid_recovery(
+                        durable,
+                        pending,
+                        self.truncated.contains(&id),
+                        &staged,
+                    )
                 }
-                None => durable.is_none() || flying.is_none(),
+                None => durable.is_none() || pending.is_none(),
             };
-            let found = found.get(&id);
-            assert!(right, "{id}\nfound {found:?}\nsynced {durable:?}\nin flight {flying:?}");
+            let recovered = recovered.get(&id);
+            assert!(valid, "{id}\nfound {recovered:?}\nsynced {durable:?}\nin flight {pending:?}");
         }
-        self.term_least = self.term_used + 1;
-        self.removed.retain(|id| !found.contains_key(id));
-        self.current = found;
+        self.min_term = self.max_term + 1;
+        self.removed.retain(|id| !recovered.contains_key(id));
+        self.current = recovered;
         for id in damaged {
             let hard = self.store().hard_state(id);
             let start = LogStart::default();
-            self.store().forget_damage(id).expect("forgets");
-            self.store().reset_log(id, start.clone(), hard).expect("resets");
+            self.store().forget_damage(id).unwrap();
+            self.store().reset_log(id, start.clone(), hard).unwrap();
             self.current.insert(id, Model { start, entries: Vec::new(), hard });
             self.committed.insert(id, 0);
         }
-        self.cut.clear();
+        self.truncated.clear();
         self.reset.clear();
         self.staged.clear();
         assert!(self.round());
         self.durable = self.current.clone();
     }
 
-    /// Everything that the store holds, with what compaction has taken from its batches. They are
-    /// known by `sides` or were staged; nothing that counts may be gone.
-    fn read_all(&mut self, sides: &[World]) -> World {
-        let store = self.store.as_ref().expect("open");
-        let mut world = World::new();
+    /// Reads every log, substituting the original for each compacted batch. Asserts that compaction
+    /// preserved the final value of every key.
+    fn read_all(&mut self, states: &[Models]) -> Models {
+        let store = self.store.as_ref().unwrap();
+        let mut models = Models::new();
         for id in store.log_ids() {
-            let log = store.log(id).expect("listed");
+            let log = store.log(id).unwrap();
             let (first, last) = (log.first_index(), log.last_index());
-            let read = log.entries(first, last + 1, u64::MAX).expect("sound");
+            let read = log.entries(first, last + 1, u64::MAX).unwrap();
             let stored: Vec<_> = read.into_iter().map(|e| (e.term, e.batch)).collect();
-            let whole = |index: u64, (term, left): &(u64, Bytes)| {
-                let known = sides.iter().filter_map(|side| side.get(&id)?.at(index));
+            let original = |index: u64, (term, cleaned): &(u64, Bytes)| {
+                let modeled = states.iter().filter_map(|state| state.get(&id)?.at(index));
                 let staged = self.staged.get(&id).into_iter().flat_map(|s| &s.entries);
                 let staged = staged.filter(|s| s.0 == index).map(|s| (s.1, s.2.clone()));
-                let mut all = known.cloned().chain(staged).filter(|entry| entry.0 == *term);
-                let found = all.find(|entry| is_left_of(left, &entry.1));
-                found.unwrap_or_else(|| (*term, left.clone()))
+                let mut candidates =
+                    modeled.cloned().chain(staged).filter(|entry| entry.0 == *term);
+                let matching = candidates.find(|entry| is_compacted_from(cleaned, &entry.1));
+                matching.unwrap_or_else(|| (*term, cleaned.clone()))
             };
-            let entries = (first..).zip(&stored).map(|(index, left)| whole(index, left)).collect();
+            let entries =
+                (first..).zip(&stored).map(|(index, cleaned)| original(index, cleaned)).collect();
             let model = Model { start: log.start(), entries, hard: log.hard_state() };
-            let left = Model { entries: stored, ..model.clone() };
-            self.emptied += left.entries.iter().filter(|(_, b)| is_emptied(b)).count();
-            assert!(newest(&left) == newest(&model), "log {id} lost a record that counts");
-            world.insert(id, model);
+            let cleaned = Model { entries: stored, ..model.clone() };
+            self.emptied += cleaned.entries.iter().filter(|(_, b)| is_emptied(b)).count();
+            assert!(newest(&cleaned) == newest(&model), "log {id} lost a live record");
+            models.insert(id, model);
         }
-        world
+        models
     }
 }
 
 fn is_emptied(batch: &Bytes) -> bool {
-    BatchHeader::parse(batch).expect("stored").is_emptied()
+    BatchHeader::parse(batch).unwrap().is_emptied()
 }
 
 #[test]
@@ -532,13 +542,13 @@ fn synced_rounds_survive_power_cuts() {
         }
         emptied += run.emptied;
     }
-    assert!(emptied > 0, "compaction took place");
+    assert!(emptied > 0, "compaction never ran");
 }
 
-/// Process kills and power cuts by turns: what a killed process had written and not synced must
-/// be durable once the store is open again, and must not bring back what a conflict had cut.
+/// Interleaves process crashes and power losses. Unsynced writes must be durable after reopening,
+/// and truncated entries must not reappear.
 #[test]
-fn what_was_written_outlives_its_process() {
+fn staged_writes_survive_process_crashes() {
     for seed in seeds(150) {
         let mut run = Run::new(seed);
         for _ in 0..8 {
@@ -560,16 +570,16 @@ fn what_was_written_outlives_its_process() {
     }
 }
 
-/// The kernel counts pages as clean once their sync has failed, so that reads show what the disk
-/// does not have: a store that is opened anew on the same boot must not build on it.
+/// After a failed sync, reads return data that is not on disk. A store reopened without a reboot
+/// must not assume that it is durable.
 #[test]
-fn a_failed_sync_then_a_restart_then_a_power_cut() {
+fn recovery_after_failed_sync_survives_power_loss() {
     for seed in seeds(150) {
         let mut run = Run::new(seed);
         for _ in 0..4 {
             let random = run.sim.random.clone();
             for _ in 0..below(&random, 200) {
-                assert!(run.step(), "no fault was planned");
+                assert!(run.step(), "unexpected disk fault");
             }
             run.sim.disk.fail_sync_after(below(&random, 12));
             let mut steps = 0;
@@ -588,19 +598,19 @@ fn a_clean_close_loses_nothing_and_replays_nothing() {
     for seed in seeds(40) {
         let mut run = Run::new(seed);
         for _ in 0..120 {
-            assert!(run.step(), "no fault was planned");
+            assert!(run.step(), "unexpected disk fault");
         }
-        assert!(run.round(), "no fault was planned");
+        assert!(run.round(), "unexpected disk fault");
         if run.job.is_some() {
-            assert!(run.checkpoint(), "no fault was planned");
+            assert!(run.checkpoint(), "unexpected disk fault");
         }
         let before = run.current.clone();
-        run.store.take().expect("open").flush_and_close().expect("no fault was planned");
-        // Even a power cut right behind it changes nothing.
+        run.store.take().unwrap().flush_and_close().expect("unexpected disk fault");
+        // A power loss immediately afterward must not matter.
         let random = run.sim.random.clone();
         run.sim.disk.crash(&*random);
         let (store, report) =
-            Store::open(&run.sim.env, Path::new("/data"), 0, store_config()).expect("opens");
+            Store::open(&run.sim.env, Path::new("/data"), 0, store_config()).unwrap();
         assert_eq!((report.entries_replayed, report.torn_bytes), (0, 0));
         assert_eq!(report.damaged, Vec::new());
         run.store = Some(store);
@@ -609,7 +619,7 @@ fn a_clean_close_loses_nothing_and_replays_nothing() {
 }
 
 #[test]
-fn a_failed_fsync_is_never_believed() {
+fn failed_fsync_poisons_the_store() {
     let mut run = Run::new(1);
     assert!(run.append(1, false) && run.round());
     run.sim.disk.fail_sync_after(0);
@@ -617,13 +627,13 @@ fn a_failed_fsync_is_never_believed() {
     assert!(!run.round());
     run.sim.disk.heal();
     assert!(run.store().is_poisoned());
-    assert!(!run.append(1, false), "a poisoned store takes nothing");
+    assert!(!run.append(1, false), "a poisoned store must reject writes");
     assert!(!run.round());
     run.crash();
 }
 
 #[test]
-fn a_full_disk_stops_the_store_and_keeps_what_was_durable() {
+fn full_disk_stops_writes_and_keeps_durable_data() {
     let mut run = Run::new(2);
     assert!(run.append(1, false) && run.round());
     run.sim.disk.set_capacity_bytes(Some(run.sim.disk.used_bytes() + 200));

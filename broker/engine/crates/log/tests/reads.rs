@@ -1,4 +1,4 @@
-//! Reads by offset, index, time and epoch, from memory and disk, against what was written.
+//! Reads by offset, index, timestamp and epoch, from the tail cache and from disk.
 
 use std::path::Path;
 
@@ -17,11 +17,11 @@ const LOG: u64 = 9;
 
 fn data(offset: i64, term: u64, records: u32, timestamp_ms: i64) -> Bytes {
     let mut builder = BatchBuilder::new();
-    for at in 0..records {
-        builder.push(timestamp_ms + i64::from(at), None, Some(&[7; 50]), &[]);
+    for position in 0..records {
+        builder.push(timestamp_ms + i64::from(position), None, Some(&[7; 50]), &[]);
     }
-    let mut batch = builder.build().expect("small").to_vec();
-    stamp(&mut batch, offset, i32::try_from(term).expect("small"));
+    let mut batch = builder.build().unwrap().to_vec();
+    stamp(&mut batch, offset, i32::try_from(term).unwrap());
     Bytes::from(batch)
 }
 
@@ -31,19 +31,19 @@ struct Fixture {
     written: Vec<LogEntry>,
 }
 
-/// `plan`: for each entry its records (0: a Raft-only one), in terms of ten entries each, time
-/// stamps 100 ms apart.
+/// `plan` gives each entry's record count (0 for Raft-only). Entries are 100 ms apart, and the term
+/// increases every ten entries.
 fn fixture(plan: &[u32], tail_cache_bytes: usize, segment_bytes: u64) -> Fixture {
     let plan = plan.iter().zip(1..).map(|(&records, index)| (records, 100 * index));
     written(plan, tail_cache_bytes, segment_bytes)
 }
 
-/// An entry of one record for each time.
+/// Writes one single-record entry per timestamp.
 fn timed(times: &[i64], segment_bytes: u64) -> Fixture {
     written(times.iter().map(|&time| (1, time)), 0, segment_bytes)
 }
 
-/// `plan`: for each entry its records and the time of the first.
+/// `plan` gives each entry's record count and first timestamp.
 fn written(
     plan: impl Iterator<Item = (u32, i64)>,
     tail_cache_bytes: usize,
@@ -51,13 +51,13 @@ fn written(
 ) -> Fixture {
     let sim = SimEnv::new(5);
     let config = StoreConfig { tail_cache_bytes, ..StoreConfig::default() };
-    let (mut store, _) = Store::open(&sim.env, Path::new("/d"), 0, config).expect("opens");
+    let (mut store, _) = Store::open(&sim.env, Path::new("/d"), 0, config).unwrap();
     let log = LogConfig { segment_bytes, index_interval_bytes: 256, ..LogConfig::default() };
-    store.create_log(LOG, LogMeta::default(), log).expect("creates");
+    store.create_log(LOG, LogMeta::default(), log).unwrap();
     let (mut written, mut offset) = (Vec::new(), 0);
-    for (at, (records, time)) in plan.enumerate() {
-        let (index, term) = (at as u64 + 1, at as u64 / 10 + 1);
-        let epoch = i32::try_from(term).expect("small");
+    for (position, (records, time)) in plan.enumerate() {
+        let (index, term) = (position as u64 + 1, position as u64 / 10 + 1);
+        let epoch = i32::try_from(term).unwrap();
         let batch = match records {
             0 => Bytes::from(raft_only(offset, epoch, -1, b"x")),
             _ => data(offset, term, records, time),
@@ -65,42 +65,45 @@ fn written(
         offset += i64::from(records);
         let entry = LogEntry { index, term, batch };
         written.push(entry.clone());
-        store.stage(LOG, vec![entry], None).expect("stages");
+        store.stage(LOG, vec![entry], None).unwrap();
     }
-    let round = store.take_round().expect("usable").expect("something");
-    round.write_and_sync().expect("no fault");
-    store.round_done(round.seq()).expect("no fault");
+    let round = store.take_round().unwrap().unwrap();
+    round.write_and_sync().unwrap();
+    store.round_done(round.seq()).unwrap();
     Fixture { sim, store, written }
 }
 
 fn header(entry: &LogEntry) -> BatchHeader {
-    BatchHeader::parse(&entry.batch).expect("ours")
+    BatchHeader::parse(&entry.batch).unwrap()
 }
 
-/// What Apache Kafka keeps beside a log that starts at `from_offset`: where each epoch begins. One
-/// without records is forgotten when the next begins, or when all before it is deleted.
+/// Models Apache Kafka's leader epoch cache for a log that starts at `from_offset`. An epoch
+/// without remaining records is dropped when the next one begins.
 fn epochs(written: &[LogEntry], from_offset: i64) -> Vec<(i32, i64)> {
-    let mut known: Vec<(i32, i64)> = Vec::new();
+    let mut epoch_cache: Vec<(i32, i64)> = Vec::new();
     for entry in written {
         let header = header(entry);
-        if known.last().is_some_and(|&(epoch, _)| epoch == header.leader_epoch) {
+        if epoch_cache.last().is_some_and(|&(epoch, _)| epoch == header.leader_epoch) {
             continue;
         }
-        let begins = header.base_offset.max(from_offset);
-        known.retain(|&(_, before)| before < begins);
-        known.push((header.leader_epoch, begins));
+        let start = header.base_offset.max(from_offset);
+        epoch_cache.retain(|&(_, before)| before < start);
+        epoch_cache.push((header.leader_epoch, start));
     }
-    known
+    epoch_cache
 }
 
-fn end_of_epoch(known: &[(i32, i64)], asked: i32, log_end: i64) -> (i32, i64) {
-    let newest = known.last().expect("some").0;
-    if asked < 0 || asked > newest {
+fn end_of_epoch(epoch_cache: &[(i32, i64)], requested: i32, log_end: i64) -> (i32, i64) {
+    let newest = epoch_cache.last().unwrap().0;
+    if requested < 0 || requested > newest {
         return (-1, -1);
     }
-    let end = known.iter().find(|&&(epoch, _)| epoch > asked).map_or(log_end, |&(_, at)| at);
-    let found = known.iter().rev().find(|&&(epoch, _)| epoch <= asked);
-    (found.map_or(asked, |&(epoch, _)| epoch), end)
+    let end = epoch_cache
+        .iter()
+        .find(|&&(epoch, _)| epoch > requested)
+        .map_or(log_end, |&(_, position)| position);
+    let actual = epoch_cache.iter().rev().find(|&&(epoch, _)| epoch <= requested);
+    (actual.map_or(requested, |&(epoch, _)| epoch), end)
 }
 
 proptest! {
@@ -114,13 +117,13 @@ proptest! {
         max_bytes in 1usize..3_000,
     ) {
         let fixture = fixture(&plan, tail, segment);
-        let log = fixture.store.log(LOG).expect("there");
+        let log = fixture.store.log(LOG).unwrap();
         let expected: Vec<u8> = fixture.written.iter().filter(|e| !header(e).takes_no_offset())
             .flat_map(|e| e.batch.to_vec()).collect();
         let (mut offset, mut seen, end) = (0, Vec::new(), log.end_offset());
         prop_assert_eq!(end, plan.iter().map(|&n| i64::from(n)).sum::<i64>());
         while offset < end {
-            let slice = log.read(offset, max_bytes, end, true).expect("in range");
+            let slice = log.read(offset, max_bytes, end, true).unwrap();
             prop_assert!(slice.next_offset > offset, "no progress at {}", offset);
             prop_assert_eq!(slice.size_bytes, slice.batches.iter().map(Bytes::len).sum::<usize>());
             seen.extend(slice.batches.iter().flat_map(|b| b.to_vec()));
@@ -135,7 +138,7 @@ proptest! {
         tail in prop::sample::select(vec![0usize, 1 << 20]),
     ) {
         let fixture = fixture(&plan, tail, 900);
-        let log = fixture.store.log(LOG).expect("there");
+        let log = fixture.store.log(LOG).unwrap();
         for entry in &fixture.written {
             let h = header(entry);
             prop_assert_eq!(log.term_at(entry.index), Some(entry.term));
@@ -143,7 +146,7 @@ proptest! {
             if !h.takes_no_offset() {
                 prop_assert_eq!(log.index_of_offset(h.last_offset()), Some(entry.index));
                 let hit = log.offset_for_timestamp(h.max_timestamp_ms, 0, log.end_offset());
-                let hit = hit.expect("sound").expect("there is one");
+                let hit = hit.unwrap().unwrap();
                 prop_assert_eq!(hit.timestamp_ms, h.max_timestamp_ms);
                 prop_assert_eq!((hit.offset, hit.epoch), (h.last_offset(), h.leader_epoch));
                 prop_assert_eq!(log.epoch_at(h.base_offset), h.leader_epoch);
@@ -151,26 +154,26 @@ proptest! {
             }
         }
         for from_offset in [0, log.end_offset() / 2, log.end_offset()] {
-            let known = epochs(&fixture.written, from_offset);
+            let epoch_cache = epochs(&fixture.written, from_offset);
             for epoch in -1..9 {
-                let expected = end_of_epoch(&known, epoch, log.end_offset());
+                let expected = end_of_epoch(&epoch_cache, epoch, log.end_offset());
                 prop_assert_eq!(log.epoch_end_offset(epoch, from_offset), expected);
             }
         }
-        let all = log.entries(1, u64::MAX, u64::MAX).expect("sound");
+        let all = log.entries(1, u64::MAX, u64::MAX).unwrap();
         prop_assert_eq!(&all, &fixture.written);
     }
 }
 
 #[test]
-fn an_epoch_whose_records_are_deleted_ends_where_the_next_begins() {
+fn deleted_epoch_ends_at_log_start() {
     let mut fixture = fixture(&[1; 25], 0, 700);
-    let log = |fixture: &Fixture| fixture.store.log(LOG).expect("there").reader();
+    let log = |fixture: &Fixture| fixture.store.log(LOG).unwrap().reader();
     assert_eq!(log(&fixture).epoch_end_offset(1, 10), (1, 10), "deleted by request");
     assert_eq!(log(&fixture).epoch_end_offset(1, 15), (1, 15));
     for (index, term) in [(10, 1), (15, 2), (25, 3)] {
         let start = LogStart { index, term, offset: index as i64, app: Bytes::new() };
-        fixture.store.truncate_prefix(LOG, start).expect("inside");
+        fixture.store.truncate_prefix(LOG, start).unwrap();
         assert_eq!(log(&fixture).epoch_end_offset(1, 0), (1, index as i64));
     }
     assert_eq!(log(&fixture).epoch_end_offset(2, 0), (2, 25));
@@ -179,54 +182,54 @@ fn an_epoch_whose_records_are_deleted_ends_where_the_next_begins() {
 }
 
 #[test]
-fn offsets_outside_are_refused_and_the_end_is_empty() {
+fn out_of_range_reads_fail_and_log_end_is_empty() {
     let mut fixture = fixture(&[2; 30], 0, 700);
-    let log = fixture.store.log(LOG).expect("there");
-    assert!(log.read(60, 100, 60, true).expect("the end").batches.is_empty());
+    let log = fixture.store.log(LOG).unwrap();
+    assert!(log.read(60, 100, 60, true).unwrap().batches.is_empty());
     assert!(matches!(log.read(61, 100, 60, true), Err(ReadError::OutOfRange { .. })));
     let start = LogStart { index: 10, term: 1, offset: 20, app: Bytes::from_static(b"s") };
-    fixture.store.truncate_prefix(LOG, start.clone()).expect("inside");
-    let log = fixture.store.log(LOG).expect("there");
+    fixture.store.truncate_prefix(LOG, start.clone()).unwrap();
+    let log = fixture.store.log(LOG).unwrap();
     assert_eq!((log.first_index(), log.start_offset(), log.start()), (11, 20, start));
-    let refused = log.read(19, 100, 60, true);
-    assert!(matches!(refused, Err(ReadError::OutOfRange { start: 20, end: 60 })));
+    let result = log.read(19, 100, 60, true);
+    assert!(matches!(result, Err(ReadError::OutOfRange { start: 20, end: 60 })));
     assert!(matches!(log.entries(10, 12, 100), Err(StoreError::Compacted(LOG))));
-    assert_eq!(log.read(21, 1, 60, true).expect("inside").next_offset, 22);
+    assert_eq!(log.read(21, 1, 60, true).unwrap().next_offset, 22);
 }
 
 #[test]
-fn an_epoch_without_records_is_no_record_s() {
+fn epoch_at_ignores_empty_epochs() {
     let mut fixture = fixture(&[&[2; 10][..], &[0; 2]].concat(), 0, 700);
-    let log = fixture.store.log(LOG).expect("there");
+    let log = fixture.store.log(LOG).unwrap();
     assert_eq!((log.end_offset(), log.epoch_at(0), log.epoch_at(20)), (20, 1, 1));
     let start = LogStart { index: 10, term: 1, offset: 20, app: Bytes::new() };
-    fixture.store.truncate_prefix(LOG, start).expect("inside");
-    assert_eq!(fixture.store.log(LOG).expect("there").epoch_at(20), 1, "of the last that went");
+    fixture.store.truncate_prefix(LOG, start).unwrap();
+    assert_eq!(fixture.store.log(LOG).unwrap().epoch_at(20), 1, "epoch of the last deleted record");
     let empty = self::fixture(&[0; 3], 0, 700);
-    assert_eq!(empty.store.log(LOG).expect("there").epoch_at(0), -1);
+    assert_eq!(empty.store.log(LOG).unwrap().epoch_at(0), -1);
 }
 
 #[test]
 fn nothing_beyond_the_limit_is_served() {
     let fixture = fixture(&[3; 10], 1 << 20, 1 << 20);
-    let log = fixture.store.log(LOG).expect("there");
-    let slice = log.read(0, 1 << 20, 8, true).expect("in range");
+    let log = fixture.store.log(LOG).unwrap();
+    let slice = log.read(0, 1 << 20, 8, true).unwrap();
     assert_eq!(slice.next_offset, 6, "a batch that reaches beyond the limit stays hidden");
-    assert_eq!(log.offset_for_timestamp(0, 0, 0).expect("sound"), None);
-    let most = log.max_timestamp(0, 8).expect("sound").expect("some");
-    assert_eq!((most.offset, most.timestamp_ms), (8, 302));
+    assert_eq!(log.offset_for_timestamp(0, 0, 0).unwrap(), None);
+    let newest = log.max_timestamp(0, 8).unwrap().unwrap();
+    assert_eq!((newest.offset, newest.timestamp_ms), (8, 302));
 }
 
 #[test]
-fn a_cold_read_takes_no_more_from_the_disk_than_it_may_return() {
+fn disk_reads_stay_within_max_bytes() {
     let fixture = fixture(&[1_600; 12], 0, 64 << 20);
-    let log = fixture.store.log(LOG).expect("there");
+    let log = fixture.store.log(LOG).unwrap();
     // Two batches fit, and most of a third.
     let max_bytes = 3 * fixture.written[0].batch.len() - 1;
     let mut offset = 0;
     while offset < log.end_offset() {
         let before = fixture.sim.disk.stats().read_bytes;
-        let slice = log.read(offset, max_bytes, log.end_offset(), true).expect("in range");
+        let slice = log.read(offset, max_bytes, log.end_offset(), true).unwrap();
         let read = fixture.sim.disk.stats().read_bytes - before;
         assert!(read <= max_bytes as u64, "{read} bytes for {}", slice.size_bytes);
         assert_eq!(slice.next_offset, offset + 3_200);
@@ -238,84 +241,83 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(60))]
 
     #[test]
-    fn the_largest_time_is_the_first_record_s_that_has_it(
+    fn max_timestamp_returns_earliest_match(
         times in prop::collection::vec(0i64..12, 1..60),
         segment in prop::sample::select(vec![700u64, 3_000, 1 << 20]),
-        (one, other) in (0usize..60, 0usize..60),
+        (first, second) in (0usize..60, 0usize..60),
     ) {
         let fixture = timed(&times, segment);
-        let log = fixture.store.log(LOG).expect("there");
-        let (one, other) = (one.min(times.len()), other.min(times.len()));
-        let (from, upto) = (one.min(other), one.max(other));
-        let found = log.max_timestamp(from as i64, upto as i64).expect("sound");
-        let found = found.map(|found| (found.timestamp_ms, found.offset));
-        let inside = (from..upto).map(|at| (times[at], at as i64));
-        prop_assert_eq!(found, inside.max_by_key(|(time, at)| (*time, -at)));
+        let log = fixture.store.log(LOG).unwrap();
+        let (first, second) = (first.min(times.len()), second.min(times.len()));
+        let (from, upto) = (first.min(second), first.max(second));
+        let actual = log.max_timestamp(from as i64, upto as i64).unwrap();
+        let actual = actual.map(|actual| (actual.timestamp_ms, actual.offset));
+        let inside = (from..upto).map(|position| (times[position], position as i64));
+        prop_assert_eq!(actual, inside.max_by_key(|(time, position)| (*time, -position)));
     }
 }
 
 #[test]
-fn the_largest_time_is_found_without_reading_the_log() {
+fn max_timestamp_avoids_a_full_scan() {
     let times: Vec<i64> = (0..2_000).collect();
     let fixture = timed(&times, 64 << 20);
-    let log = fixture.store.log(LOG).expect("there");
+    let log = fixture.store.log(LOG).unwrap();
     for upto in [2_000, 1_001] {
         let before = fixture.sim.disk.stats().read_bytes;
-        let most = log.max_timestamp(0, upto).expect("sound").expect("some");
-        assert_eq!((most.offset, most.timestamp_ms), (upto - 1, upto - 1));
+        let newest = log.max_timestamp(0, upto).unwrap().unwrap();
+        assert_eq!((newest.offset, newest.timestamp_ms), (upto - 1, upto - 1));
         let read = fixture.sim.disk.stats().read_bytes - before;
         assert!(read < log.size_bytes() / 100, "{read} bytes of {}", log.size_bytes());
     }
 }
 
-/// A round in which the log starts where its retention says, with entries committed to
-/// `upto_index`.
+/// Applies retention with entries committed up to `upto_index`.
 fn retain(store: &mut Store, now_ms: i64, upto_index: u64, by_age: bool) {
-    let log = store.log(LOG).expect("there");
+    let log = store.log(LOG).unwrap();
     let upto_offset = log.end_offset_at(upto_index);
-    let look =
+    let check =
         RetentionLook { now_ms: Some(now_ms), by_age, upto_offset, ..RetentionLook::default() };
-    let removable = Removable { upto_index, deleted_before: log.retained_from(&look), by_age };
-    store.maintain(now_ms, &|_| removable).expect("usable");
+    let removable = Removable { upto_index, deleted_before: log.retained_from(&check), by_age };
+    store.maintain(now_ms, &|_| removable).unwrap();
 }
 
 #[test]
-fn deleted_records_go_by_whole_segments() {
+fn deletion_removes_whole_segments() {
     let mut fixture = fixture(&[1; 60], 1 << 20, 1_000);
     let bounds = Removable { upto_index: 40, deleted_before: 30, by_age: false };
-    fixture.store.maintain(0, &|_| bounds).expect("usable");
-    let log = fixture.store.log(LOG).expect("there");
+    fixture.store.maintain(0, &|_| bounds).unwrap();
+    let log = fixture.store.log(LOG).unwrap();
     assert!((20..=30).contains(&log.start_offset()), "{}", log.start_offset());
     let all = Removable { upto_index: 60, deleted_before: log.end_offset(), by_age: false };
-    fixture.store.maintain(0, &|_| all).expect("usable");
-    let log = fixture.store.log(LOG).expect("there");
+    fixture.store.maintain(0, &|_| all).unwrap();
+    let log = fixture.store.log(LOG).unwrap();
     assert_eq!((log.start_offset(), log.end_offset(), log.last_index()), (60, 60, 60));
 }
 
 #[test]
-fn a_record_that_arrives_too_old_stays_until_a_round_by_age() {
+fn expired_record_remains_until_next_age_check() {
     let mut fixture = fixture(&[1; 60], 1 << 20, 1_000);
     let config = LogConfig { retention_ms: 604_800_000, ..LogConfig::default() };
     fixture.store.set_config(LOG, config);
     let segments = |store: &Store| {
-        let log = store.log(LOG).expect("there");
+        let log = store.log(LOG).unwrap();
         (log.first_index(), log.last_index())
     };
     let before = segments(&fixture.store);
     let now_ms = 1_796_000_000_000;
     retain(&mut fixture.store, now_ms, 60, false);
-    assert_eq!(segments(&fixture.store), before, "nothing went");
+    assert_eq!(segments(&fixture.store), before, "nothing is removed");
     retain(&mut fixture.store, now_ms, 60, true);
-    assert_eq!(segments(&fixture.store), (61, 60), "all of it, the active segment too");
+    assert_eq!(segments(&fixture.store), (61, 60), "even the active segment is removed");
 }
 
 #[test]
-fn a_producer_of_old_records_does_not_close_a_segment_in_every_round() {
+fn old_timestamps_roll_segments_only_on_age_checks() {
     let mut fixture = fixture(&[1; 60], 1 << 20, 1 << 20);
     let config = LogConfig { retention_ms: -1, ..LogConfig::default() };
     fixture.store.set_config(LOG, config);
-    let folder = Path::new("/d/shard-0/groups/0000000000000009");
-    let files = |fixture: &Fixture| fixture.sim.disk.list(folder).expect("there").len();
+    let dir = Path::new("/d/shard-0/groups/0000000000000009");
+    let files = |fixture: &Fixture| fixture.sim.disk.list(dir).unwrap().len();
     let before = files(&fixture);
     let now_ms = 1_796_000_000_000;
     retain(&mut fixture.store, now_ms, 60, false);
@@ -324,7 +326,7 @@ fn a_producer_of_old_records_does_not_close_a_segment_in_every_round() {
     assert!(files(&fixture) > before, "closed by segment.ms");
 }
 
-/// As in Apache Kafka, the file's times stand in for those that the records lack.
+/// File times replace missing record timestamps, as in Apache Kafka.
 #[test]
 fn records_without_timestamps_are_as_old_as_their_file() {
     const HOUR_MS: u32 = 3_600_000;
@@ -340,122 +342,114 @@ fn records_without_timestamps_are_as_old_as_their_file() {
         for index in next_index..next_index + count {
             let batch = data(index as i64 - 1, 1, 1, -1);
             let entry = LogEntry { index, term: 1, batch };
-            store.stage(LOG, vec![entry], None).expect("stages");
+            store.stage(LOG, vec![entry], None).unwrap();
         }
         next_index += count;
-        let round = store.take_round().expect("usable").expect("something");
-        round.write_and_sync().expect("no fault");
-        store.round_done(round.seq()).expect("no fault");
+        let round = store.take_round().unwrap().unwrap();
+        round.write_and_sync().unwrap();
+        store.round_done(round.seq()).unwrap();
     };
-    let look = |store: &mut Store| {
+    let check = |store: &mut Store| {
         retain(store, sim.env.clock.now_ms(), u64::MAX, true);
-        let folder = Path::new("/d/shard-0/groups/0000000000000009");
-        let files = sim.disk.list(folder).expect("there");
+        let dir = Path::new("/d/shard-0/groups/0000000000000009");
+        let files = sim.disk.list(dir).unwrap();
         let segments = files.iter().filter(|name| name.ends_with(".log")).count();
-        (store.log(LOG).expect("there").start_offset(), segments)
+        (store.log(LOG).unwrap().start_offset(), segments)
     };
     store.set_config(LOG, config.clone());
     write(&mut store, 9);
-    let (start, segments) = look(&mut store);
+    let (start, segments) = check(&mut store);
     assert!(start == 0 && segments > 1, "{segments}");
     sim.clock.advance_ms(HOUR_MS / 2);
     write(&mut store, 1);
-    assert_eq!(look(&mut store), (0, segments));
+    assert_eq!(check(&mut store), (0, segments));
     drop(store);
-    let (mut store, _) =
-        Store::open(&sim.env, Path::new("/d"), 0, StoreConfig::default()).expect("opens");
+    let (mut store, _) = Store::open(&sim.env, Path::new("/d"), 0, StoreConfig::default()).unwrap();
     store.set_config(LOG, config);
-    assert_eq!(look(&mut store), (0, segments), "a start anew changes nothing");
+    assert_eq!(check(&mut store), (0, segments), "a restart preserves segment ages");
     sim.clock.advance_ms(HOUR_MS / 2);
-    assert_eq!(
-        look(&mut store),
-        (0, segments + 1),
-        "segment.ms counts from when the file was made"
-    );
+    assert_eq!(check(&mut store), (0, segments + 1), "segment.ms is measured from file creation");
     sim.clock.advance_ms(HOUR_MS + HOUR_MS / 4);
-    let (start, _) = look(&mut store);
-    assert!((1..10).contains(&start), "what was written half an hour later is there: {start}");
+    let (start, _) = check(&mut store);
+    assert!((1..10).contains(&start), "the later record must remain: {start}");
     sim.clock.advance_ms(HOUR_MS / 2);
-    assert_eq!(look(&mut store).0, 10);
+    assert_eq!(check(&mut store).0, 10);
 }
 
 #[test]
-fn retention_takes_whole_old_segments_and_nothing_uncommitted() {
+fn retention_removes_only_committed_expired_segments() {
     let mut fixture = fixture(&[1; 60], 1 << 20, 1_000);
     let config = LogConfig { retention_ms: 1_000, segment_bytes: 1_000, ..LogConfig::default() };
     fixture.store.set_config(LOG, config);
     // At 4,500 ms everything before the timestamp 3,500 (index 35) is too old.
     retain(&mut fixture.store, 4_500, 20, false);
-    let first = fixture.store.log(LOG).expect("there").first_index();
-    assert!((2..=21).contains(&first), "only committed entries go: {first}");
+    let first = fixture.store.log(LOG).unwrap().first_index();
+    assert!((2..=21).contains(&first), "only committed entries are removed: {first}");
     retain(&mut fixture.store, 4_500, 60, false);
-    let log = fixture.store.log(LOG).expect("there");
+    let log = fixture.store.log(LOG).unwrap();
     assert!((22..=36).contains(&log.first_index()), "{}", log.first_index());
     assert_eq!(log.last_index(), 60);
     let before = fixture.sim.disk.list(Path::new("/d/shard-0/groups/0000000000000009"));
-    let round = fixture.store.take_round().expect("usable").expect("the new start");
-    round.write_and_sync().expect("no fault");
-    fixture.store.round_done(round.seq()).expect("no fault");
+    let round = fixture.store.take_round().unwrap().unwrap();
+    round.write_and_sync().unwrap();
+    fixture.store.round_done(round.seq()).unwrap();
     let after = fixture.sim.disk.list(Path::new("/d/shard-0/groups/0000000000000009"));
-    assert!(after.expect("there").len() < before.expect("there").len(), "files are gone");
+    assert!(after.unwrap().len() < before.unwrap().len(), "files are deleted");
 }
 
 #[test]
-fn a_log_that_is_too_large_loses_its_oldest_segments_whatever_the_time() {
+fn size_retention_applies_without_a_clock() {
     let mut fixture = fixture(&[1; 60], 1 << 20, 1_000);
     let config = LogConfig { retention_bytes: 3_000, retention_ms: 1, ..LogConfig::default() };
     fixture.store.set_config(LOG, config);
-    let log = fixture.store.log(LOG).expect("there");
-    let look = RetentionLook { upto_offset: 60, ..RetentionLook::default() };
-    let start = log.retained_from(&look);
+    let log = fixture.store.log(LOG).unwrap();
+    let check = RetentionLook { upto_offset: 60, ..RetentionLook::default() };
+    let start = log.retained_from(&check);
     assert!((30..50).contains(&start), "{start}");
-    let again = RetentionLook { deleted_before: start, ..look };
-    assert_eq!(log.retained_from(&again), start, "what is deleted does not count");
-    let committed = RetentionLook { upto_offset: start - 1, ..look };
+    let again = RetentionLook { deleted_before: start, ..check };
+    assert_eq!(log.retained_from(&again), start, "deleted records do not add to the size");
+    let committed = RetentionLook { upto_offset: start - 1, ..check };
     assert!(log.retained_from(&committed) < start);
 }
 
 #[test]
-fn a_cut_or_flipped_segment_is_reported_and_other_groups_live() {
+fn corrupt_segment_is_reported_without_affecting_other_logs() {
     for flip in [false, true] {
         let Fixture { sim, mut store, .. } = fixture(&[2; 40], 0, 1_000);
-        store.create_log(10, LogMeta::default(), LogConfig::default()).expect("creates");
+        store.create_log(10, LogMeta::default(), LogConfig::default()).unwrap();
         let hard = HardState { term: 4, vote: 2, commit: 0 };
         let entry = LogEntry { index: 1, term: 4, batch: data(0, 4, 1, 5) };
-        store.stage(10, vec![entry.clone()], Some(hard)).expect("stages");
-        store.flush_and_close().expect("no fault");
+        store.stage(10, vec![entry.clone()], Some(hard)).unwrap();
+        store.flush_and_close().unwrap();
         let dir = Path::new("/d/shard-0/groups/0000000000000009");
-        let names = sim.disk.list(dir).expect("there");
-        let name = names.iter().filter(|n| n.ends_with(".log")).nth(2).expect("segments");
-        let file = sim.disk.open(&dir.join(name), OpenMode::ReadWrite).expect("there");
-        let len = file.len().expect("open");
+        let names = sim.disk.list(dir).unwrap();
+        let name = names.iter().filter(|n| n.ends_with(".log")).nth(2).unwrap();
+        let file = sim.disk.open(&dir.join(name), OpenMode::ReadWrite).unwrap();
+        let len = file.len().unwrap();
         if flip {
-            // The side file would vouch for it: without one the bytes are read.
-            file.write_all_at(&[0xff], len - 5).expect("open");
-            let side = dir.join(name.replace(".log", ".idx"));
-            sim.disk.remove_file(&side).expect("there");
+            // Remove the index file to force a scan.
+            file.write_all_at(&[0xff], len - 5).unwrap();
+            let index_path = dir.join(name.replace(".log", ".idx"));
+            sim.disk.remove_file(&index_path).unwrap();
         } else {
-            file.set_len(len - 10).expect("open");
+            file.set_len(len - 10).unwrap();
         }
         let (mut store, report) =
-            Store::open(&sim.env, Path::new("/d"), 0, StoreConfig::default()).expect("opens");
+            Store::open(&sim.env, Path::new("/d"), 0, StoreConfig::default()).unwrap();
         assert_eq!(report.damaged.len(), 1, "{report:?}");
         let reason = &report.damaged[0].reason;
         assert_eq!(report.damaged[0].log_id, LOG);
         assert!(reason.contains(name.as_str()), "the reason names the file: {reason}");
-        let other = store.log(10).expect("lives");
-        assert_eq!(
-            (other.entries(1, 2, 1).expect("sound"), other.hard_state()),
-            (vec![entry], hard)
-        );
-        store.reset_log(LOG, LogStart::default(), hard).expect("resets");
+        let second = store.log(10).unwrap();
+        assert_eq!((second.entries(1, 2, 1).unwrap(), second.hard_state()), (vec![entry], hard));
+        store.reset_log(LOG, LogStart::default(), hard).unwrap();
         let first = LogEntry { index: 1, term: 4, batch: data(0, 4, 1, 5) };
-        store.stage(LOG, vec![first], None).expect("goes on");
+        store.stage(LOG, vec![first], None).unwrap();
     }
 }
 
 #[test]
-fn entries_that_do_not_follow_are_refused_and_change_nothing() {
+fn invalid_entries_are_rejected_without_side_effects() {
     let mut fixture = fixture(&[1, 1, 1], 0, 1 << 20);
     let entry = |index, offset, term| LogEntry { index, term, batch: data(offset, 1, 1, 5) };
     let gap = vec![entry(5, 3, 1)];
@@ -463,9 +457,9 @@ fn entries_that_do_not_follow_are_refused_and_change_nothing() {
     let term = vec![entry(4, 3, 2)];
     let junk = vec![LogEntry { index: 4, term: 1, batch: Bytes::from_static(b"junk") }];
     for bad in [gap, offset, term, junk] {
-        let refused = fixture.store.stage(LOG, bad, None);
-        assert!(matches!(refused, Err(StoreError::BadEntry { .. })), "{refused:?}");
+        let result = fixture.store.stage(LOG, bad, None);
+        assert!(matches!(result, Err(StoreError::BadEntry { .. })), "{result:?}");
     }
-    assert_eq!(fixture.store.log(LOG).expect("there").last_index(), 3);
+    assert_eq!(fixture.store.log(LOG).unwrap().last_index(), 3);
     assert!(!fixture.store.is_poisoned());
 }

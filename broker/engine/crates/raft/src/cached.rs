@@ -1,14 +1,12 @@
-//! Write caching: what a group may promise on the strength of entries that are written and not
-//! synced, and who has a say after such entries were lost.
+//! Write caching: acknowledging unsynced entries, and electing safely after losing them.
 //!
-//! Raft's commit index rests on what is durable, with write caching too. Ahead of it a leader knows
-//! what a majority has in the cache of its operating system ([`Cached`]): no leader can be elected
-//! without it, since whoever has it votes for nobody who has not, as long as that cache is not
-//! lost.
+//! Raft's commit index covers only durable entries. A leader also tracks what a majority has in its
+//! page cache ([`CachedIndexes`]). While those caches survive, no candidate can win without these
+//! entries.
 //!
-//! A peer whose host lost its power may lack what it had acknowledged from the cache, and would
-//! vote as if it had never had it. It says so with its votes until a leader has told it how long
-//! its log must become ([`Doubt`]); candidates count such votes apart ([`Ballots`]).
+//! After a power loss, a peer may have lost entries that it acknowledged. It flags its votes until
+//! it has caught up with a leader ([`Doubt`]), and candidates count flagged votes separately
+//! ([`Ballots`]).
 
 use std::collections::BTreeMap;
 
@@ -17,7 +15,7 @@ use raft::StateRole;
 use crate::message::{Body, RaftMessage};
 use crate::{PeerId, RaftGroup};
 
-/// Up to where the peers have this term's log in their caches, as far as its leader knows.
+/// The last index that each peer has reported as cached in the current term.
 #[derive(Debug, Default)]
 pub(crate) struct Cached {
     term: u64,
@@ -25,7 +23,7 @@ pub(crate) struct Cached {
 }
 
 impl Cached {
-    /// `peer` has everything up to `index` of the leader's log of `term`.
+    /// Records that `peer` has cached the log up to `index` in `term`.
     pub fn note(&mut self, term: u64, peer: PeerId, index: u64) {
         if self.term != term {
             (self.term, self.upto) = (term, BTreeMap::new());
@@ -34,36 +32,34 @@ impl Cached {
         *upto = index.max(*upto);
     }
 
-    /// Up to where `peer` has the leader's log of `term`.
     pub fn of(&self, term: u64, peer: PeerId) -> u64 {
         let upto = (self.term == term).then(|| self.upto.get(&peer).copied());
         upto.flatten().unwrap_or(0)
     }
 }
 
-/// This peer may lack what it had acknowledged.
+/// State of a peer that may have lost acknowledged entries in a power loss.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Doubt {
-    /// Tells an answer to this run of the peer from one to an earlier run.
+    /// Identifies this process, so that responses to an earlier one are ignored.
     pub run: u64,
-    /// The term of the leader that answered, and where its log ended then: everything that this
-    /// peer can have acknowledged to leaders so far lies before.
+    /// The responding leader's term and last index, which bounds everything this peer may have
+    /// acknowledged.
     pub upto: Option<(u64, u64)>,
 }
 
-/// Votes for this peer in one candidacy. In a group of `n`, whose majority is `m`, what was
-/// promised is on `m` peers, and those among them that are in no doubt still have it: a candidate
-/// has it, too, if more than `n - m` peers in no doubt voted for it. When a majority is in doubt
-/// nothing was promised (its hosts have lost their power since it last had a leader), and any
-/// majority will do.
+/// The votes received in one election.
+///
+/// With `n` voters and a majority of `m`, each acknowledged entry was on `m` peers. More than `n -
+/// m` unflagged votes therefore include a peer that still has it. If a majority is in doubt, the
+/// write caching guarantee no longer applies and any majority suffices.
 #[derive(Debug, Default)]
 pub(crate) struct Ballots {
-    /// The term that is stood for, and whether peers are only asked whether they would.
+    /// The election's term, and whether it is a pre-vote.
     of: (u64, bool),
     held: BTreeMap<PeerId, RaftMessage>,
 }
 
-/// Who may vote, and how.
 pub(crate) struct Electorate {
     pub voters: Vec<PeerId>,
     /// The candidate itself, and whether it is in doubt.
@@ -71,16 +67,16 @@ pub(crate) struct Electorate {
 }
 
 impl Ballots {
-    /// Takes in a vote for the candidacy `of`; returns those that count by now.
+    /// Records a vote. Returns all held votes once it is safe to count them.
     pub fn take(
         &mut self,
-        of: (u64, bool),
+        election: (u64, bool),
         from: PeerId,
         vote: RaftMessage,
         electorate: &Electorate,
     ) -> Vec<(PeerId, RaftMessage)> {
-        if self.of != of {
-            (self.of, self.held) = (of, BTreeMap::new());
+        if self.of != election {
+            (self.of, self.held) = (election, BTreeMap::new());
         }
         self.held.insert(from, vote);
         let Electorate { voters, candidate } = electorate;
@@ -99,32 +95,30 @@ impl Ballots {
 }
 
 impl RaftGroup {
-    /// All that is staged is in the operating system's cache. `waiting` are the messages of a
-    /// [`GroupReady`] that wait for its sync; returned is what they say of that cache, to be sent
-    /// at once.
+    /// Reports that all staged entries are in the page cache. Returns a `Cached` message, to be
+    /// sent immediately, for each append response in `waiting` that awaits the sync.
     pub fn cached(&mut self, waiting: &[(PeerId, RaftMessage)]) -> Vec<(PeerId, RaftMessage)> {
         let (term, last) = (self.raw.raft.term, self.raw.raft.raft_log.last_index());
         if self.raw.raft.state == StateRole::Leader {
             self.cached.note(term, self.config.peer, last);
         }
-        let said = waiting.iter().filter_map(|(to, message)| match message.body {
+        let reports = waiting.iter().filter_map(|(to, message)| match message.body {
             Body::AppendResponse { index, reject: None, .. } => {
                 Some((*to, RaftMessage { term: message.term, body: Body::Cached { index } }))
             }
             _ => None,
         });
-        said.collect()
+        reports.collect()
     }
 
-    /// Up to where this peer has its log at least in its operating system's cache.
+    /// Returns the last index that this peer has cached or synced.
     pub fn cached_index(&self) -> u64 {
         let raft = &self.raw.raft;
         self.cached.of(raft.term, self.config.peer).max(raft.raft_log.persisted)
     }
 
-    /// Up to where a majority has this leader's log at least in the operating system's cache: what
-    /// every later leader has, unless the hosts of a majority lose their power. Not less than the
-    /// commit index.
+    /// Returns the last index that a majority has cached or synced, which is at least the commit
+    /// index. Every later leader has these entries unless a majority loses power.
     pub fn cached_commit(&self) -> u64 {
         let raft = &self.raw.raft;
         let committed = raft.raft_log.committed;
@@ -134,29 +128,32 @@ impl RaftGroup {
         let mut ends: Vec<u64> = self.peers().filter(|p| p.voter).map(|p| p.cached).collect();
         ends.sort_unstable_by_key(|&end| std::cmp::Reverse(end));
         let index = ends.get(ends.len() / 2).copied().unwrap_or(0).min(raft.raft_log.last_index());
-        // As with Raft's commit: an entry of an earlier term counts with one of this term only.
-        let own = index > committed && raft.raft_log.term(index).is_ok_and(|t| t == raft.term);
-        if own {
+        // As in Raft's commit rule, only an entry from the current term advances the index.
+        let in_current_term =
+            index > committed && raft.raft_log.term(index).is_ok_and(|t| t == raft.term);
+        if in_current_term {
             index
         } else {
             committed
         }
     }
 
-    /// The kinds of messages that raft-rs does not know.
+    /// Handles the write caching messages, which raft-rs does not know.
     pub(crate) fn take_own(&mut self, from: PeerId, message: &RaftMessage) {
         let raft = &self.raw.raft;
         let (term, last_index) = (raft.term, raft.raft_log.last_index());
-        let leads = raft.state == StateRole::Leader;
+        let is_leader = raft.state == StateRole::Leader;
         match message.body {
             _ if message.term != term => {}
-            Body::Cached { index } if leads => self.cached.note(term, from, index.min(last_index)),
-            Body::Doubt { run } if leads => {
+            Body::Cached { index } if is_leader => {
+                self.cached.note(term, from, index.min(last_index))
+            }
+            Body::Doubt { run } if is_leader => {
                 let body = Body::LogEnd { run, last_index };
                 self.own_messages.push((from, RaftMessage { term, body }));
             }
             Body::LogEnd { run, last_index } => {
-                // The first answer counts: the log's end goes on, and what follows is not in doubt.
+                // Keep the term's first response: entries appended after it cannot have been lost.
                 if let Some(doubt) = self.doubt.as_mut().filter(|doubt| doubt.run == run) {
                     doubt.upto =
                         doubt.upto.filter(|upto| upto.0 == term).or(Some((term, last_index)));
@@ -166,15 +163,16 @@ impl RaftGroup {
         }
     }
 
-    /// A peer in doubt asks each leader where its log ends.
+    /// Requests the leader's last index, if this peer is in doubt and has no response for `term`.
     pub(crate) fn ask_leader(&mut self, leader: PeerId, term: u64) {
-        let unanswered = |doubt: &Doubt| doubt.upto.is_none_or(|(answered, _)| answered != term);
-        if let Some(Doubt { run, .. }) = self.doubt.filter(unanswered) {
+        let is_pending =
+            |doubt: &Doubt| doubt.upto.is_none_or(|(response_term, _)| response_term != term);
+        if let Some(Doubt { run, .. }) = self.doubt.filter(is_pending) {
             self.own_messages.push((leader, RaftMessage { term, body: Body::Doubt { run } }));
         }
     }
 
-    /// Takes in a vote for this candidate; returns those that count by now.
+    /// Records a granted vote and returns those that can be passed to raft-rs.
     pub(crate) fn count_vote(
         &mut self,
         pre: bool,
@@ -205,7 +203,7 @@ mod tests {
         RaftMessage { term: 2, body }
     }
 
-    /// The candidate is peer 1 of `n`; how many votes count after each.
+    /// Returns how many votes are released after each vote for peer 1 of `n`.
     fn counted(n: u64, candidate_doubtful: bool, votes: &[(PeerId, bool)]) -> Vec<usize> {
         let electorate =
             Electorate { voters: (1..=n).collect(), candidate: (1, candidate_doubtful) };
@@ -216,14 +214,14 @@ mod tests {
     }
 
     #[test]
-    fn without_doubts_a_majority_wins_as_ever() {
+    fn majority_wins_when_no_peer_is_in_doubt() {
         assert_eq!(counted(3, false, &[(2, false)]), [1]);
         assert_eq!(counted(5, false, &[(2, false), (3, false)]), [0, 2]);
         assert_eq!(counted(2, false, &[(2, false)]), [1]);
     }
 
     #[test]
-    fn who_may_have_lost_entries_makes_no_leader_with_those_who_never_had_them() {
+    fn in_doubt_minority_cannot_complete_a_quorum() {
         assert_eq!(counted(3, false, &[(2, true)]), [0]);
         assert_eq!(counted(3, true, &[(2, false)]), [0]);
         assert_eq!(counted(3, true, &[(2, false), (3, false)]), [0, 2]);
@@ -232,7 +230,7 @@ mod tests {
     }
 
     #[test]
-    fn when_a_majority_lost_its_power_it_goes_on_with_what_it_has() {
+    fn in_doubt_majority_can_elect_a_leader() {
         assert_eq!(counted(3, true, &[(2, true)]), [1]);
         assert_eq!(counted(3, false, &[(2, true), (3, true)]), [0, 2]);
         assert_eq!(counted(5, true, &[(2, false), (3, true), (4, true)]), [0, 0, 3]);
@@ -247,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_known_of_caches_ends_with_the_term() {
+    fn cached_indexes_reset_on_new_term() {
         let mut cached = Cached::default();
         cached.note(1, 2, 7);
         cached.note(1, 2, 5);

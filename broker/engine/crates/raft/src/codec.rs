@@ -1,9 +1,9 @@
-//! Messages as bytes: compact, and bounds-checked on the way in.
+//! Compact, bounds-checked wire encoding of Raft messages.
 //!
-//! A message is `group, kind, term` and its fields; numbers are LEB128 varints, so that a
-//! heartbeat of a typical group takes seven bytes. Who sent it and to whom is the connection's
-//! business. Batches are written by reference and read as slices of the received frame.
-//! Terms and indices are bounded by `u64::MAX / 2`, so that arithmetic on them cannot overflow.
+//! A message is `group, kind, term` followed by its fields. Integers are LEB128 varints, so a
+//! typical heartbeat takes seven bytes. The connection identifies the sender and receiver. Large
+//! batches are encoded and decoded without copying. Terms and indexes are limited to `u64::MAX / 2`
+//! so that arithmetic on them cannot overflow.
 
 use bytes::{BufMut, Bytes, BytesMut};
 
@@ -11,30 +11,25 @@ use crate::entry::{Membership, Payload};
 use crate::message::{Body, RaftEntry, RaftMessage};
 use crate::source::ConfState;
 
-/// Byte strings from this size on are shared with the frame, not copied into it.
+/// Byte strings of at least this size are referenced instead of copied.
 const SHARED_FROM_BYTES: usize = 1024;
-/// Members of one group that a message may list.
 const MAX_MEMBERS: u64 = 1024;
-/// Terms and indices beyond this are refused.
+/// The largest accepted term or index.
 const MAX_NUMBER: u64 = u64::MAX / 2;
 /// The shortest entry: term, kind.
 const MIN_ENTRY_BYTES: usize = 2;
 
-/// Why received bytes are not a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DecodeError {
-    /// The bytes end too early.
-    #[error("the message is cut short")]
+    #[error("truncated message")]
     Truncated,
-    /// A number that no sender writes.
-    #[error("a number is out of bounds")]
+    #[error("number out of range")]
     Number,
-    /// A kind that this version does not know.
-    #[error("unknown kind {0}")]
+    #[error("unknown message or entry kind {0}")]
     Kind(u8),
 }
 
-/// A frame being written: small parts are gathered, large ones are shared.
+/// Builds a frame, copying small parts and referencing large ones.
 #[derive(Debug, Default)]
 pub struct FrameWriter {
     chunks: Vec<Bytes>,
@@ -43,22 +38,18 @@ pub struct FrameWriter {
 }
 
 impl FrameWriter {
-    /// An empty frame.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Bytes so far.
     pub fn len(&self) -> usize {
         self.shared + self.tail.len()
     }
 
-    /// Whether nothing was written yet.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// Writes one byte.
     pub fn put_u8(&mut self, value: u8) {
         self.tail.put_u8(value);
     }
@@ -72,7 +63,7 @@ impl FrameWriter {
         self.tail.put_u8(value as u8);
     }
 
-    /// Writes a length and the bytes.
+    /// Writes a length-prefixed byte string.
     pub fn put_bytes(&mut self, data: &Bytes) {
         self.put_varint(data.len() as u64);
         if data.len() < SHARED_FROM_BYTES {
@@ -91,54 +82,44 @@ impl FrameWriter {
         }
     }
 
-    /// The parts, in order.
     pub fn into_chunks(mut self) -> Vec<Bytes> {
         self.flush();
         self.chunks
     }
 }
 
-/// A received frame being read.
+/// Decodes values from a received frame.
 #[derive(Debug)]
 pub struct FrameReader {
     data: Bytes,
 }
 
 impl FrameReader {
-    /// Reads `data` from its start.
     pub fn new(data: Bytes) -> Self {
         FrameReader { data }
     }
 
-    /// Bytes left.
     pub fn remaining(&self) -> usize {
         self.data.len()
     }
 
-    /// Reads one byte.
-    ///
-    /// # Errors
-    /// `Truncated`.
     pub fn u8(&mut self) -> Result<u8, DecodeError> {
         let value = *self.data.first().ok_or(DecodeError::Truncated)?;
         let _ = self.data.split_to(1);
         Ok(value)
     }
 
-    /// Reads a LEB128 varint.
-    ///
-    /// # Errors
-    /// `Truncated`, or `Number` beyond 64 bits.
+    /// Reads a LEB128 varint of at most 64 bits.
     pub fn varint(&mut self) -> Result<u64, DecodeError> {
         let mut value = 0u64;
-        for (at, &byte) in self.data.iter().enumerate().take(10) {
+        for (position, &byte) in self.data.iter().enumerate().take(10) {
             let part = u64::from(byte & 0x7f);
-            if at == 9 && part > 1 {
+            if position == 9 && part > 1 {
                 return Err(DecodeError::Number);
             }
-            value |= part << (7 * at);
+            value |= part << (7 * position);
             if byte & 0x80 == 0 {
-                let _ = self.data.split_to(at + 1);
+                let _ = self.data.split_to(position + 1);
                 return Ok(value);
             }
         }
@@ -148,10 +129,7 @@ impl FrameReader {
         Err(DecodeError::Number)
     }
 
-    /// Reads a term or an index.
-    ///
-    /// # Errors
-    /// As [`FrameReader::varint`].
+    /// Reads a term or an index and checks its range.
     pub fn number(&mut self) -> Result<u64, DecodeError> {
         let value = self.varint()?;
         if value > MAX_NUMBER {
@@ -160,10 +138,7 @@ impl FrameReader {
         Ok(value)
     }
 
-    /// Reads a length and that many bytes, without a copy.
-    ///
-    /// # Errors
-    /// `Truncated` when the length is more than what is left.
+    /// Reads a length-prefixed byte string without copying it.
     pub fn bytes(&mut self) -> Result<Bytes, DecodeError> {
         let len = self.varint()?;
         if len > self.data.len() as u64 {
@@ -194,7 +169,7 @@ mod kind {
     pub const SNAPSHOT: u8 = 10;
     pub const TIMEOUT_NOW: u8 = 11;
     pub const LOST_LOG: u8 = 12;
-    pub const SLEEP: u8 = 13;
+    pub const QUIESCE: u8 = 13;
     pub const CACHED: u8 = 14;
     pub const DOUBT: u8 = 15;
     pub const LOG_END: u8 = 16;
@@ -205,7 +180,6 @@ mod kind {
     pub const ENTRY_START: u8 = 3;
 }
 
-/// Writes a message about `group`.
 pub fn encode_message(group: u64, message: &RaftMessage, out: &mut FrameWriter) {
     let mut head = |kind: u8, numbers: &[u64]| {
         out.put_varint(group);
@@ -240,7 +214,7 @@ pub fn encode_message(group: u64, message: &RaftMessage, out: &mut FrameWriter) 
             out.put_u8(u8::from(*doubtful));
         }
         Body::Heartbeat { commit } => head(kind::HEARTBEAT, &[*commit]),
-        Body::Sleep { commit } => head(kind::SLEEP, &[*commit]),
+        Body::Sleep { commit } => head(kind::QUIESCE, &[*commit]),
         Body::HeartbeatResponse { commit } => head(kind::HEARTBEAT_RESPONSE, &[*commit]),
         Body::Snapshot { index, log_term, members, data } => {
             head(kind::SNAPSHOT, &[*index, *log_term]);
@@ -277,10 +251,7 @@ fn encode_entry(entry: &RaftEntry, out: &mut FrameWriter) {
     }
 }
 
-/// Reads a message and the group that it is about.
-///
-/// # Errors
-/// [`DecodeError`]; the frame is then of no further use.
+/// Decodes a group ID and message. After an error, discard the rest of the frame.
 pub fn decode_message(input: &mut FrameReader) -> Result<(u64, RaftMessage), DecodeError> {
     let group = input.varint()?;
     let kind = input.u8()?;
@@ -311,7 +282,7 @@ pub fn decode_message(input: &mut FrameReader) -> Result<(u64, RaftMessage), Dec
             doubtful: input.flag()?,
         },
         kind::HEARTBEAT => Body::Heartbeat { commit: input.number()? },
-        kind::SLEEP => Body::Sleep { commit: input.number()? },
+        kind::QUIESCE => Body::Sleep { commit: input.number()? },
         kind::HEARTBEAT_RESPONSE => Body::HeartbeatResponse { commit: input.number()? },
         kind::SNAPSHOT => Body::Snapshot {
             index: input.number()?,
@@ -444,7 +415,7 @@ mod tests {
     }
 
     #[test]
-    fn every_kind_survives_the_wire() {
+    fn all_message_kinds_round_trip() {
         let mut out = FrameWriter::new();
         for (group, message) in samples().iter().enumerate() {
             encode_message(group as u64 * 1000, message, &mut out);
@@ -457,13 +428,13 @@ mod tests {
     }
 
     #[test]
-    fn every_cut_is_noticed() {
+    fn truncated_messages_are_rejected() {
         for message in samples() {
             let mut out = FrameWriter::new();
             encode_message(8, &message, &mut out);
-            let whole = joined(out);
-            for len in 0..whole.len() {
-                assert!(decode_message(&mut FrameReader::new(whole.slice(..len))).is_err());
+            let encoded = joined(out);
+            for len in 0..encoded.len() {
+                assert!(decode_message(&mut FrameReader::new(encoded.slice(..len))).is_err());
             }
         }
     }
@@ -477,7 +448,7 @@ mod tests {
     }
 
     #[test]
-    fn claimed_lengths_are_not_believed() {
+    fn oversized_entry_count_is_rejected() {
         let mut out = FrameWriter::new();
         for number in [1, u64::from(kind::APPEND), 1, 0, 0, 0, 1 << 40] {
             out.put_varint(number);
@@ -494,7 +465,7 @@ mod tests {
         }
 
         #[test]
-        fn varints_survive(value in any::<u64>()) {
+        fn varints_round_trip(value in any::<u64>()) {
             let mut out = FrameWriter::new();
             out.put_varint(value);
             prop_assert_eq!(FrameReader::new(joined(out)).varint(), Ok(value));

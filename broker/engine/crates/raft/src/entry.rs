@@ -1,9 +1,9 @@
-//! What an entry holds, and how Raft's own entries lie in a log of record batches.
+//! Entry payloads and their encoding as record batches.
 //!
-//! A client's entry is its batch. An election's empty entry and a membership change become a
-//! Raft-only batch (`wire::batch::raft_only`) whose payload is a kind byte and, for a membership
-//! change, an action byte, the peer's id and the goal's version (which older logs lack: 0), for a
-//! new start the offset (8 bytes each, big endian).
+//! Client entries are stored unchanged. Other entries become Raft-only batches
+//! (`wire::batch::raft_only`) that start with a kind byte. A membership change adds an action byte,
+//! the peer ID and the goal version (0 if absent). A log start change adds the offset. Integers are
+//! 8 bytes, big-endian.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use headrace_wire::batch::{self, BatchHeader, HEADER_BYTES};
@@ -17,30 +17,26 @@ const KIND_MEMBERSHIP: u8 = 1;
 const KIND_START: u8 = 2;
 const MEMBERSHIP_BYTES: usize = 17;
 const START_BYTES: usize = 8;
-/// Raft-only batches carry no time: -1, as Kafka writes "none".
+/// Kafka's value for "no timestamp".
 const NO_TIMESTAMP_MS: i64 = -1;
 
-/// One step of a group's membership.
+/// A single-peer membership change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Membership {
-    /// The peer may vote from now on (also: a learner becomes a voter).
+    /// Adds a voter or promotes a learner.
     AddVoter(PeerId),
-    /// The peer gets the log but does not vote.
+    /// Adds a non-voting member.
     AddLearner(PeerId),
-    /// The peer is no member any more.
     Remove(PeerId),
 }
 
 impl Membership {
-    /// The change as an entry of a log that ends at `offset`.
-    ///
-    /// # Errors
-    /// When the term is beyond what a batch can say.
+    /// Encodes the change for a log that ends at `offset`. Fails if `term` exceeds `i32::MAX`.
     pub fn into_batch(self, offset: i64, term: u64) -> Result<Bytes, SourceError> {
         Payload::Membership { change: self, goal: 0 }.into_batch(offset, term)
     }
 
-    /// The change that a stored entry is, if it is one.
+    /// Decodes a stored entry, if it is a membership change.
     pub fn from_batch(batch: &Bytes) -> Option<Membership> {
         match Payload::from_batch(batch) {
             Ok((Payload::Membership { change, .. }, _)) => Some(change),
@@ -48,7 +44,6 @@ impl Membership {
         }
     }
 
-    /// Whom it is about.
     pub fn peer(self) -> PeerId {
         let (Membership::AddVoter(peer) | Membership::AddLearner(peer) | Membership::Remove(peer)) =
             self;
@@ -99,28 +94,24 @@ impl Membership {
     }
 }
 
-/// What an entry carries.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Payload {
     /// The first entry of a term.
     Empty,
-    /// A change of the members.
     Membership {
-        /// The step.
         change: Membership,
-        /// The version of the goal that it was taken for.
+        /// Version of the replica goal that prompted the change.
         goal: u64,
     },
-    /// Records below the offset are deleted: the log starts there for its readers.
+    /// Advances the log start offset, deleting the records below it.
     Start(i64),
     /// A whole record batch, stamped with its offset and the term.
     Batch(Bytes),
 }
 
 impl Payload {
-    /// raft-rs parses the `data` of a membership change as protobuf when it is proposed, so ours
-    /// lies in `context`, as a new start does; nothing that came from the network is ever parsed
-    /// that way.
+    /// raft-rs parses a proposed membership change's `data` as protobuf, so membership and log
+    /// start payloads use `context` instead. Network input is never parsed as protobuf.
     pub(crate) fn of(entry: &Entry) -> Option<Payload> {
         if entry.get_entry_type() != EntryType::EntryNormal {
             return Membership::decode(&entry.context);
@@ -148,19 +139,20 @@ impl Payload {
         entry
     }
 
-    /// The batch as it lies in the log, given the offset after the entry before.
+    /// Encodes the payload for storage. `offset` is the previous entry's end offset.
     pub(crate) fn into_batch(self, offset: i64, term: u64) -> Result<Bytes, SourceError> {
-        let epoch = i32::try_from(term).map_err(|_| SourceError::corrupt("term beyond 2^31"))?;
+        let epoch = i32::try_from(term)
+            .map_err(|_| SourceError::corrupt("term exceeds the maximum leader epoch"))?;
         let payload = match self {
             Payload::Batch(batch) => {
                 let header = BatchHeader::parse(&batch)
                     .map_err(|_| SourceError::corrupt("an entry is not a batch"))?;
                 if header.base_offset != offset || header.takes_no_offset() {
-                    let why = format!(
-                        "a batch of term {term} says offset {}, but the log ends at {offset}",
+                    let reason = format!(
+                        "batch in term {term} has base offset {}, but the log ends at {offset}",
                         header.base_offset
                     );
-                    return Err(SourceError::Corrupt(why));
+                    return Err(SourceError::Corrupt(reason));
                 }
                 return Ok(batch);
             }
@@ -195,18 +187,17 @@ impl Payload {
             Some((&KIND_START, rest)) => start(rest),
             _ => None,
         };
-        let payload = parsed.ok_or(SourceError::corrupt("a Raft-only batch of no known kind"))?;
+        let payload = parsed.ok_or(SourceError::corrupt("unknown Raft-only batch kind"))?;
         Ok((payload, header))
     }
 }
 
-/// A new start, which is an offset.
 fn start(data: &[u8]) -> Option<Payload> {
     let offset = i64::from_be_bytes(data.try_into().ok()?);
     (offset >= 0).then_some(Payload::Start(offset))
 }
 
-/// Reads a membership change or an empty entry or a batch as raft-rs wants it.
+/// Converts a stored entry to a raft-rs entry.
 pub(crate) fn from_stored(stored: &StoredEntry) -> Result<Entry, SourceError> {
     let (payload, _) = Payload::from_batch(&stored.batch)?;
     Ok(payload.into_entry(stored.index, stored.term))
@@ -217,38 +208,38 @@ mod tests {
     use super::*;
 
     #[test]
-    fn raft_only_entries_survive_the_log() {
-        let all = [
+    fn raft_only_entries_round_trip() {
+        let payloads = [
             Payload::Empty,
             Payload::Membership { change: Membership::AddVoter(7), goal: 0 },
             Payload::Membership { change: Membership::AddLearner(u64::MAX), goal: u64::MAX },
             Payload::Membership { change: Membership::Remove(1), goal: 3 },
             Payload::Start(77),
         ];
-        for payload in all {
-            let batch = payload.clone().into_batch(55, 3).expect("encodes");
-            let (back, header) = Payload::from_batch(&batch).expect("decodes");
-            assert_eq!(back, payload);
+        for payload in payloads {
+            let batch = payload.clone().into_batch(55, 3).unwrap();
+            let (decoded, header) = Payload::from_batch(&batch).unwrap();
+            assert_eq!(decoded, payload);
             assert_eq!((header.next_offset(), header.leader_epoch), (55, 3));
         }
     }
 
     #[test]
-    fn a_batch_with_a_wrong_offset_is_refused() {
+    fn invalid_client_batch_is_rejected() {
         let batch = Bytes::from(batch::raft_only(10, 1, 0, b""));
         assert!(Payload::Batch(batch).into_batch(10, 1).is_err(), "takes no offset");
         assert!(Payload::Batch(Bytes::from_static(b"junk")).into_batch(0, 1).is_err());
     }
 
     #[test]
-    fn changes_of_older_logs_have_no_goal() {
+    fn legacy_membership_change_has_goal_zero() {
         let batch = Bytes::from(batch::raft_only(0, 1, 0, b"\x01\x02\0\0\0\0\0\0\0\x04"));
-        let (payload, _) = Payload::from_batch(&batch).expect("decodes");
+        let (payload, _) = Payload::from_batch(&batch).unwrap();
         assert_eq!(payload, Payload::Membership { change: Membership::Remove(4), goal: 0 });
     }
 
     #[test]
-    fn unknown_kinds_are_refused() {
+    fn unknown_kinds_are_rejected() {
         for payload in [
             &b""[..],
             b"\x09",

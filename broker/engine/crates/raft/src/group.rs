@@ -1,11 +1,9 @@
-//! [`RaftGroup`]: one peer of one group.
+//! [`RaftGroup`]: one peer of one Raft group.
 //!
-//! The owner's turn is: any number of inputs ([`RaftGroup::step`], [`RaftGroup::tick`],
-//! [`RaftGroup::propose`], …), then for as long as [`RaftGroup::ready`] returns something: send
-//! `messages_now`, stage the snapshot, the entries and the hard state so that the
-//! [`EntrySource`] shows them, apply `committed`, call [`RaftGroup::staged`]. When the sync that
-//! covers them has returned: [`RaftGroup::persisted`], and only then send what was in
-//! `messages_after_persist`. A ready that needs no sync still waits for those before it.
+//! In each iteration, the caller supplies inputs and then drains [`RaftGroup::ready`]. For each
+//! result it sends `messages_now`, stages the writes, applies `committed` and calls
+//! [`RaftGroup::staged`]. After the sync it calls [`RaftGroup::persisted`] and sends
+//! `messages_after_persist`. README.md has the full contract.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,183 +18,158 @@ use crate::message::{Body, RaftMessage};
 use crate::source::{Adapter, ConfState, EntrySource, HardState, SourceError, StoredEntry};
 use crate::{logger, timeout, PeerId};
 
-/// How a group behaves.
 #[derive(Clone, Debug)]
 pub struct GroupConfig {
-    /// The group's id: spreads election timeouts.
+    /// The group ID, used to randomize election timeouts.
     pub group: u64,
-    /// What the log calls it.
+    /// The name used in log messages.
     pub name: Arc<str>,
     /// This peer.
     pub peer: PeerId,
-    /// Ticks without a leader before an election: this to twice this.
+    /// Minimum election timeout. The actual timeout is up to twice as long.
     pub election_ticks: usize,
     /// Ticks between a leader's heartbeats.
     pub heartbeat_ticks: usize,
-    /// Spreads election timeouts between clusters and simulations.
+    /// Varies election timeouts across clusters and simulations.
     pub seed: u64,
-    /// Entries of one append message, in bytes (at least one entry goes).
+    /// Size limit of an append message. At least one entry is always sent.
     pub max_message_bytes: u64,
-    /// Append messages under way to one peer.
+    /// Maximum unacknowledged append messages per peer.
     pub max_inflight_messages: usize,
-    /// Committed entries of one [`GroupReady`], in bytes (at least one goes).
+    /// Size limit of [`GroupReady::committed`]. At least one entry is always returned.
     pub max_committed_bytes: u64,
-    /// Tell followers of a new commit index at once instead of with the next append or heartbeat.
+    /// Send a new commit index immediately instead of with the next append or heartbeat.
     pub broadcast_commit: bool,
-    /// This peer's log was damaged: it follows, but does not stand for election until it has
-    /// everything again that a leader of its time had committed.
+    /// Set if the log is damaged. The peer does not campaign until it has caught up.
     pub lost_log: Option<LostLog>,
-    /// This peer may lack entries that it had acknowledged from its operating system's cache: a
-    /// number that no other run of it has. It says so with its votes until it has them again.
+    /// Set to a unique incarnation number if a power loss may have discarded acknowledged entries.
+    /// The peer flags its votes until it has caught up.
     pub doubt: Option<u64>,
 }
 
-/// What is known of a log that lost entries which its peer had acknowledged.
+/// A log that lost acknowledged entries.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LostLog {
-    /// Term and index of its last entry before: the peer goes on voting as one that has them. When
-    /// they are not known it votes for nobody.
+    /// The previous last term and index, used for voting. If unknown, the peer does not vote.
     pub end: Option<(u64, u64)>,
 }
 
-/// What is durable when a group is opened.
+/// The persisted state from which a group is opened.
 #[derive(Clone, Debug)]
 pub struct Durable {
-    /// Term, vote, commit.
     pub hard_state: HardState,
     /// The members as of `applied`.
     pub members: ConfState,
-    /// The last entry whose effect the owner's state has; later ones are handed out again.
+    /// The last applied index. Later committed entries are delivered again.
     pub applied: u64,
 }
 
-/// A peer's part in its group.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Role {
-    /// Follows, or waits for a leader.
     #[default]
     Follower,
-    /// Stands for election (or asks whether it should).
+    /// Includes the pre-vote phase.
     Candidate,
-    /// Leads.
     Leader,
 }
 
-/// Names a [`GroupReady`] for [`RaftGroup::persisted`]; later ones cover earlier ones.
+/// Identifies a [`GroupReady`] for [`RaftGroup::persisted`]. A token covers all earlier ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Token(u64);
 
 /// A committed entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Committed {
-    /// Its index.
     pub index: u64,
-    /// Its term.
     pub term: u64,
-    /// What it carries.
     pub payload: Payload,
 }
 
 /// A snapshot that a follower must install in place of its log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct InstallSnapshot {
-    /// The index that it stands for.
+    /// The last index that the snapshot covers.
     pub index: u64,
-    /// That index's term.
     pub term: u64,
-    /// The group's members.
     pub members: ConfState,
-    /// What [`EntrySource::snapshot`] of the leader returned.
+    /// The data from the leader's [`EntrySource::snapshot`].
     pub data: Bytes,
 }
 
-/// What the owner must do now.
+/// Work that the caller must perform.
 #[derive(Debug)]
 pub struct GroupReady {
-    /// To send at once.
+    /// Send these immediately.
     pub messages_now: Vec<(PeerId, RaftMessage)>,
-    /// To install before the entries are staged.
+    /// Install this before staging the entries.
     pub snapshot: Option<InstallSnapshot>,
-    /// To stage; the first one's index may lie within the log, which ends before it then.
+    /// Stage these, first truncating the log if they overlap it.
     pub entries: Vec<StoredEntry>,
-    /// Term, vote and commit, to be staged when `must_sync`.
+    /// Stage this if `must_sync` is set.
     pub hard_state: HardState,
-    /// Whether something here must be durable before `messages_after_persist` may go.
+    /// Whether a sync is required before sending `messages_after_persist`.
     pub must_sync: bool,
-    /// To send after the sync.
     pub messages_after_persist: Vec<(PeerId, RaftMessage)>,
-    /// To apply, in order.
+    /// Apply these in order.
     pub committed: Vec<Committed>,
     /// For [`RaftGroup::persisted`].
     pub token: Token,
 }
 
-/// What a peer knows of its group.
+/// A peer's view of its group.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Status {
-    /// This peer's part.
     pub role: Role,
-    /// Its term.
     pub term: u64,
-    /// The leader that it knows of.
     pub leader: Option<PeerId>,
-    /// The commit index.
     pub commit: u64,
     /// The last applied index.
     pub applied: u64,
     /// The last durable index.
     pub persisted: u64,
-    /// The last index.
     pub last_index: u64,
-    /// Leads, and an entry of its own term is committed: it knows all that ever was.
+    /// Whether this peer is the leader and has committed an entry in its own term.
     pub established: bool,
 }
 
-/// What a leader knows of a member (itself included).
+/// A leader's view of a member, which may be itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PeerStatus {
-    /// The member.
     pub peer: PeerId,
-    /// The last index that it durably has, as far as is known.
+    /// The last index known to be durable on the member.
     pub matched: u64,
-    /// The last index that it has at least in its operating system's cache.
+    /// The last index known to be cached or durable on the member.
     pub cached: u64,
-    /// It takes entries as they come.
+    /// Whether appends are pipelined, rather than probing or waiting for a snapshot.
     pub replicating: bool,
-    /// It votes.
     pub voter: bool,
 }
 
-/// Why a group cannot be opened or used.
 #[derive(Debug, thiserror::Error)]
 pub enum RaftError {
-    /// raft-rs refuses.
     #[error("{0}")]
     Raft(#[from] raft::Error),
-    /// The log contradicts itself.
     #[error("{0}")]
     Source(#[from] SourceError),
 }
 
-/// Why nothing was proposed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ProposeError {
-    /// This peer does not lead (any more, or it is handing over).
-    #[error("this peer does not lead")]
+    /// Also returned during a leadership transfer.
+    #[error("this peer is not the leader")]
     NotLeader,
-    /// A membership change is still under way.
-    #[error("a membership change is under way")]
+    #[error("a membership change is in progress")]
     Busy,
 }
 
-/// How far a peer with a damaged log is on its way back. What it acknowledged and lost must count
-/// nowhere before it may vote again.
+/// Recovery progress of a damaged log. The leader must discard the peer's old acknowledgments
+/// before the peer can become a full member again.
 #[derive(Clone, Copy, Debug, Default)]
-struct Lost {
+struct LogRecovery {
     log: LostLog,
-    /// The term whose leader has forgotten what this peer had acknowledged to it.
-    forgotten_in: u64,
-    /// What that leader had committed then, perhaps by counting what was lost.
+    /// The term in which the leader reset this peer's match index.
+    reset_term: u64,
+    /// The leader's commit index at that time, which may rely on the lost entries.
     upto: Option<u64>,
 }
 
@@ -206,15 +179,15 @@ pub struct RaftGroup {
     pub(crate) config: GroupConfig,
     ready: Option<(raft::Ready, Vec<Membership>)>,
     applied_to: u64,
-    /// While the peer waits for what its damaged log lost.
-    lost: Option<Lost>,
+    /// Set while recovering from a damaged log.
+    lost: Option<LogRecovery>,
     pub(crate) cached: Cached,
     pub(crate) doubt: Option<Doubt>,
     pub(crate) ballots: Ballots,
     pub(crate) own_messages: Vec<(PeerId, RaftMessage)>,
-    /// Ticks since a snapshot went to a peer.
+    /// Ticks since a snapshot was sent, by peer.
     snapshot_ticks: BTreeMap<PeerId, usize>,
-    /// Entries could not be applied since they cannot be read: tried again at the next tick.
+    /// Set when committed entries are unreadable. Applying is retried on the next tick.
     paused: bool,
 }
 
@@ -225,10 +198,7 @@ impl std::fmt::Debug for RaftGroup {
 }
 
 impl RaftGroup {
-    /// Opens a group on what is durable of it.
-    ///
-    /// # Errors
-    /// [`RaftError`] when the configuration or the stored state makes no sense.
+    /// Opens a group from its persisted state. Fails if that or the configuration is invalid.
     pub fn new(
         config: GroupConfig,
         durable: Durable,
@@ -236,7 +206,7 @@ impl RaftGroup {
     ) -> Result<Self, RaftError> {
         let applied = durable.applied.max(source.first_index() - 1);
         let mut hard_state = durable.hard_state;
-        // The commit index is written with the next entries only, so it may lag behind.
+        // The commit index is persisted only along with entries, so it may be stale.
         hard_state.commit = hard_state.commit.max(applied);
         if hard_state.commit > source.last_index() {
             if config.lost_log.is_none() {
@@ -255,14 +225,14 @@ impl RaftGroup {
             pre_vote: true,
             read_only_option: ReadOnlyOption::LeaseBased,
             skip_bcast_commit: !config.broadcast_commit,
-            // It appends to an empty message without a look at that one's index.
+            // raft-rs would batch entries into an empty message without checking its index.
             batch_append: false,
             max_committed_size_per_ready: config.max_committed_bytes,
             ..Config::default()
         };
         let adapter = Adapter::new(source, hard_state, durable.members);
         let raw = RawNode::new(&raft_config, adapter, &logger::logger(config.name.clone()))?;
-        let lost = config.lost_log.map(|log| Lost { log, ..Lost::default() });
+        let lost = config.lost_log.map(|log| LogRecovery { log, ..LogRecovery::default() });
         let doubt = config.doubt.map(|run| Doubt { run, upto: None });
         Ok(RaftGroup {
             raw,
@@ -279,7 +249,6 @@ impl RaftGroup {
         })
     }
 
-    /// Where the peer and its group are.
     pub fn status(&self) -> Status {
         let raft = &self.raw.raft;
         let role = match raft.state {
@@ -299,7 +268,7 @@ impl RaftGroup {
         }
     }
 
-    /// The members as this leader sees them; on others, nothing in it but the names counts.
+    /// Returns each member's progress, which is meaningful only on the leader.
     pub fn peers(&self) -> impl Iterator<Item = PeerStatus> + '_ {
         let prs = self.raw.raft.prs();
         prs.iter().map(move |(&peer, progress)| PeerStatus {
@@ -316,7 +285,6 @@ impl RaftGroup {
         self.raw.store().members.borrow().clone()
     }
 
-    /// Term, vote and commit as they are now.
     pub fn hard_state(&self) -> HardState {
         let raft = &self.raw.raft;
         HardState { term: raft.term, vote: raft.vote, commit: raft.raft_log.committed }
@@ -327,58 +295,55 @@ impl RaftGroup {
         (self.raw.has_ready() && !self.paused) || !self.own_messages.is_empty()
     }
 
-    /// Whether nothing is under way here: all there is is durable, committed and applied, and, on
-    /// a leader, everywhere.
+    /// Whether every entry is durable, committed, applied and, on a leader, fully replicated.
     pub fn is_at_rest(&self) -> bool {
         let raft = &self.raw.raft;
         let (log, last) = (&raft.raft_log, raft.raft_log.last_index());
-        let everywhere = || {
-            let done =
+        let fully_replicated = || {
+            let caught_up =
                 |p: &raft::Progress| p.state == ProgressState::Replicate && p.matched == last;
             let others = raft.prs().iter().filter(|(&peer, _)| peer != self.config.peer);
             raft.lead_transferee.is_none()
                 && !raft.has_pending_conf()
-                && others.map(|(_, progress)| progress).all(done)
+                && others.map(|(_, progress)| progress).all(caught_up)
         };
         raft.leader_id != 0
             && !self.lost_log()
             && !self.in_doubt()
             && !self.has_ready()
             && (log.committed, log.persisted, self.applied_to) == (last, last, last)
-            && (raft.state != StateRole::Leader || everywhere())
+            && (raft.state != StateRole::Leader || fully_replicated())
     }
 
-    /// Whether this peer still waits for what its damaged log lost.
+    /// Whether this peer is still recovering from a damaged log.
     pub fn lost_log(&self) -> bool {
         self.lost.is_some()
     }
 
-    /// Whether this peer has all that a leader needs.
-    fn is_able(&self) -> bool {
+    fn can_campaign(&self) -> bool {
         !self.lost_log() && !self.raw.store().unreadable.get()
     }
 
-    /// Whether this peer may lack what it had acknowledged.
+    /// Whether a power loss may have discarded entries that this peer acknowledged.
     pub fn in_doubt(&self) -> bool {
         self.doubt.is_some()
     }
 
-    /// Whether leadership is being handed over.
+    /// Whether a leadership transfer is in progress.
     pub fn transferring(&self) -> bool {
         self.raw.raft.lead_transferee.is_some()
     }
 
-    /// Time passes by one tick.
     pub fn tick(&mut self) {
-        // An append that brought nothing new leaves nothing to persist.
-        self.note_whole();
+        // Check here too, because an append with no new entries never reaches `persisted`.
+        self.update_recovery();
         self.paused = false;
-        if !self.is_able() {
-            // It does not stand for election, but must notice that a leader is gone, to vote again.
+        if !self.can_campaign() {
+            // Do not campaign, but let the leader's lease expire so that this peer can vote.
             self.raw.raft.election_elapsed += 1;
             return;
         }
-        // raft-rs draws its timeouts from a thread's generator; ours must be there at each tick.
+        // Override raft-rs's nondeterministic timeout before every tick.
         let ticks = timeout::election_timeout_ticks(
             self.config.seed,
             self.config.group,
@@ -387,29 +352,29 @@ impl RaftGroup {
             self.config.election_ticks,
         );
         self.raw.raft.set_randomized_election_timeout(ticks);
-        let heir = self.heir_if_alone();
+        let successor = self.quorum_check_successor();
         self.raw.tick();
-        if let Some(heir) = heir.filter(|_| self.raw.raft.state != StateRole::Leader) {
+        if let Some(successor) = successor.filter(|_| self.raw.raft.state != StateRole::Leader) {
             let term = self.raw.raft.term;
-            self.own_messages.push((heir, RaftMessage { term, body: Body::TimeoutNow }));
+            self.own_messages.push((successor, RaftMessage { term, body: Body::TimeoutNow }));
         }
         self.retry_snapshots();
     }
 
-    /// Once an election timeout, a leader that has heard of no majority since the last time steps
-    /// down. What it sends may still arrive, and has kept the others from an election: at the tick
-    /// of that look, this is the one that shall stand at once.
-    fn heir_if_alone(&self) -> Option<PeerId> {
+    /// Returns the most up-to-date voter if this tick runs the quorum check. A leader that fails
+    /// the check may have suppressed elections with its heartbeats, so it asks that voter to
+    /// campaign immediately.
+    fn quorum_check_successor(&self) -> Option<PeerId> {
         let raft = &self.raw.raft;
-        let looks = raft.election_elapsed + 1 >= self.config.election_ticks;
-        if raft.state != StateRole::Leader || !looks {
+        let checks_quorum = raft.election_elapsed + 1 >= self.config.election_ticks;
+        if raft.state != StateRole::Leader || !checks_quorum {
             return None;
         }
         let others = self.peers().filter(|p| p.voter && p.peer != self.config.peer);
         others.max_by_key(|p| (p.matched, p.peer)).map(|p| p.peer)
     }
 
-    /// So many ticks have passed for a leader without a look at who is heard of.
+    /// Counts skipped ticks toward a leader's next quorum check.
     pub fn make_up(&mut self, ticks: usize) {
         let (raft, timeout) = (&mut self.raw.raft, self.config.election_ticks);
         if raft.state == StateRole::Leader {
@@ -417,7 +382,7 @@ impl RaftGroup {
         }
     }
 
-    /// A snapshot that got lost would pause its receiver for good: try again after a while.
+    /// Retries snapshots after a timeout, since a lost one would stall its follower forever.
     fn retry_snapshots(&mut self) {
         if self.raw.raft.state != StateRole::Leader {
             self.snapshot_ticks.clear();
@@ -441,19 +406,19 @@ impl RaftGroup {
         }
     }
 
-    /// Stands for election now.
+    /// Starts an election immediately, if this peer is eligible.
     pub fn campaign(&mut self) {
-        if self.is_able() {
-            // The only error is that a local message came from the network, which it did not.
+        if self.can_campaign() {
+            // Cannot fail: the only error is a local message arriving from the network.
             let _ = self.raw.campaign();
         }
     }
 
-    /// Takes in a peer's message.
+    /// Processes a message from a peer.
     pub fn step(&mut self, from: PeerId, message: RaftMessage) {
         match message.body {
             Body::LostLog { last_index } => {
-                return self.restart_peer(from, message.term, last_index);
+                return self.reset_progress(from, message.term, last_index);
             }
             Body::Cached { .. } | Body::Doubt { .. } | Body::LogEnd { .. } => {
                 return self.take_own(from, &message);
@@ -466,11 +431,12 @@ impl RaftGroup {
                 return;
             }
         }
-        if matches!(message.body, Body::TimeoutNow) && !self.is_able() {
+        if matches!(message.body, Body::TimeoutNow) && !self.can_campaign() {
             return;
         }
         if self.raw.snap().is_some() && matches!(message.body, Body::Append { .. }) {
-            // Its entries would have to be staged along with the snapshot; it will come again.
+            // Entries cannot be staged together with a pending snapshot. The leader will resend
+            // them.
             return;
         }
         match message.body {
@@ -486,61 +452,62 @@ impl RaftGroup {
     fn step_raft(&mut self, from: PeerId, message: RaftMessage) {
         if let Some(m) = message.into_raft(from, self.config.peer) {
             if let Err(error) = self.raw.step(m) {
-                tracing::debug!(partition = %self.config.name, %error, "message not taken");
+                tracing::debug!(partition = %self.config.name, %error, "Raft message dropped");
             }
         }
     }
 
-    /// With a damaged log: what would need an intact one is not taken.
-    fn admit_while_lost(&mut self, lost: Lost, from: PeerId, message: &RaftMessage) -> bool {
+    /// Whether a message is safe to process while the log is damaged.
+    fn admit_while_lost(&mut self, lost: LogRecovery, from: PeerId, message: &RaftMessage) -> bool {
         let term = message.term;
-        let forgotten = lost.forgotten_in == term;
+        let was_reset = lost.reset_term == term;
         match message.body {
-            // As if it still had all: whoever wins has what this peer once acknowledged.
+            // Compare against the previous log end, so the winner has every acknowledged entry.
             Body::Vote { index, log_term, .. } => {
                 lost.log.end.is_some_and(|end| (log_term, index) >= end)
             }
             Body::TimeoutNow => false,
-            // A leader's heartbeat names what is committed and, it believes, held by its receiver.
+            // A heartbeat's commit is capped at the receiver's match index, so 0 confirms the
+            // reset.
             Body::Heartbeat { commit: 0 } | Body::Sleep { commit: 0 }
-                if !forgotten && term >= self.raw.raft.term =>
+                if !was_reset && term >= self.raw.raft.term =>
             {
-                self.lost = Some(Lost { forgotten_in: term, upto: None, ..lost });
+                self.lost = Some(LogRecovery { reset_term: term, upto: None, ..lost });
                 true
             }
-            Body::Heartbeat { .. } | Body::Sleep { .. } if !forgotten => {
+            Body::Heartbeat { .. } | Body::Sleep { .. } if !was_reset => {
                 let last_index = self.raw.raft.raft_log.last_index();
                 let reply = RaftMessage { term, body: Body::LostLog { last_index } };
                 self.own_messages.push((from, reply));
                 false
             }
-            // Late, from before the leader forgot.
+            // Drop delayed heartbeats from before the reset.
             Body::Heartbeat { commit } | Body::Sleep { commit } => {
                 commit <= self.raw.raft.raft_log.last_index()
             }
-            Body::Append { commit, .. } if forgotten => {
-                self.lost = Some(Lost { upto: lost.upto.or(Some(commit)), ..lost });
+            Body::Append { commit, .. } if was_reset => {
+                self.lost = Some(LogRecovery { upto: lost.upto.or(Some(commit)), ..lost });
                 true
             }
-            Body::Append { .. } | Body::Snapshot { .. } => forgotten,
+            Body::Append { .. } | Body::Snapshot { .. } => was_reset,
             _ => true,
         }
     }
 
-    /// Whether a damaged log has again all that was ever committed: it matches that of a leader up
-    /// to an entry of its term, below which lies what earlier leaders had committed, and up to what
-    /// that leader had when it forgot what this peer had acknowledged.
-    fn is_whole_again(&self, lost: Lost) -> bool {
+    /// Whether a damaged log has recovered every committed entry. It must durably hold a committed
+    /// entry from the leader's term, which covers earlier terms, and the commit index as of the
+    /// reset.
+    fn is_recovered(&self, lost: LogRecovery) -> bool {
         let raft = &self.raw.raft;
         let log = &raft.raft_log;
-        lost.forgotten_in == raft.term
+        lost.reset_term == raft.term
             && lost.upto.is_some_and(|upto| log.persisted >= upto)
             && log.persisted >= log.committed
             && raft.commit_to_current_term()
     }
 
-    /// A follower lost what it had acknowledged: forget that it did, and probe from its end.
-    fn restart_peer(&mut self, peer: PeerId, term: u64, last_index: u64) {
+    /// Resets the match index of a follower that lost entries, and probes from its log end.
+    fn reset_progress(&mut self, peer: PeerId, term: u64, last_index: u64) {
         let raft = &mut self.raw.raft;
         if raft.state != StateRole::Leader || raft.term != term {
             return;
@@ -548,58 +515,50 @@ impl RaftGroup {
         let end = raft.raft_log.last_index();
         if let Some(progress) = raft.mut_prs().get_mut(peer) {
             let name = &self.config.name;
-            tracing::warn!(partition = %name, peer, last_index, "member lost entries");
+            tracing::warn!(partition = %name, peer, last_index, "follower lost entries");
             progress.matched = 0;
             progress.become_probe();
-            // What it still has need not be sent again.
+            // Do not resend the entries that it still has.
             progress.next_idx = last_index.min(end) + 1;
             progress.recent_active = true;
         }
     }
 
-    /// The connection to `peer` broke: stop sending ahead of its answers.
+    /// Stops pipelining appends to `peer` after its connection fails.
     pub fn report_unreachable(&mut self, peer: PeerId) {
         if self.raw.raft.state == StateRole::Leader {
             self.raw.report_unreachable(peer);
         }
     }
 
-    /// Sends a follower no more than so many messages ahead of its answers; 0: none at all.
+    /// Limits the append messages in flight to a follower; 0 pauses replication.
     pub fn set_window(&mut self, peer: PeerId, messages: usize) {
-        let most = self.config.max_inflight_messages;
+        let limit = self.config.max_inflight_messages;
         let raft = &mut self.raw.raft;
-        let waited = raft.prs().get(peer).is_some_and(raft::Progress::is_paused);
-        raft.adjust_max_inflight_msgs(peer, messages.min(most));
+        let was_paused = raft.prs().get(peer).is_some_and(raft::Progress::is_paused);
+        raft.adjust_max_inflight_msgs(peer, messages.min(limit));
         let last_index = raft.raft_log.last_index();
-        let lacks_some = |p: &raft::Progress| !p.is_paused() && p.next_idx <= last_index;
-        let leads = raft.state == StateRole::Leader;
-        if waited && leads && raft.prs().get(peer).is_some_and(lacks_some) {
+        let is_behind = |p: &raft::Progress| !p.is_paused() && p.next_idx <= last_index;
+        let is_leader = raft.state == StateRole::Leader;
+        if was_paused && is_leader && raft.prs().get(peer).is_some_and(is_behind) {
             raft.send_append(peer);
         }
     }
 
-    /// Appends batches, already stamped with this term and their offsets, to the leader's log.
-    /// Returns the first one's index.
-    ///
-    /// # Errors
-    /// [`ProposeError`]; none was appended then.
+    /// Proposes batches already stamped with the current term and their offsets, and returns the
+    /// first index. Nothing is appended on error.
     pub fn propose(&mut self, batches: Vec<Bytes>) -> Result<u64, ProposeError> {
         let entries = batches.into_iter().map(|data| Entry { data, ..Entry::default() });
         self.propose_entries(entries.collect())
     }
 
-    /// Appends a new start of the log for its readers. Returns its index.
-    ///
-    /// # Errors
-    /// [`ProposeError`].
+    /// Proposes a new log start offset and returns the entry's index.
     pub fn propose_start(&mut self, offset: i64) -> Result<u64, ProposeError> {
         self.propose_entries(vec![Payload::Start(offset).into_entry(0, 0)])
     }
 
-    /// Appends a membership change, taken for this version of the goal. Returns its index.
-    ///
-    /// # Errors
-    /// `Busy` while another one is not applied yet.
+    /// Proposes a membership change for goal version `goal` and returns the entry's index. Fails
+    /// with `Busy` until the previous change is applied.
     pub fn propose_membership(
         &mut self,
         change: Membership,
@@ -628,18 +587,18 @@ impl RaftGroup {
         Ok(first)
     }
 
-    /// Hands leadership to `to` as soon as it has the whole log; given up after an election
-    /// timeout. Proposals are refused meanwhile.
+    /// Transfers leadership once `to` has caught up, or aborts after an election timeout. Proposals
+    /// are rejected during the transfer.
     pub fn transfer_leader(&mut self, to: PeerId) {
         if self.raw.raft.state == StateRole::Leader {
             self.raw.transfer_leader(to);
         }
     }
 
-    /// What to do, if anything. Every result must be followed by [`RaftGroup::staged`].
+    /// Returns pending work, which must be followed by [`RaftGroup::staged`].
     ///
     /// # Errors
-    /// [`SourceError`] when entries do not fit the log: the group must be fenced.
+    /// If entries are inconsistent with the log. The caller must fence the group.
     pub fn ready(&mut self) -> Result<Option<GroupReady>, SourceError> {
         assert!(self.ready.is_none(), "staged() must follow ready()");
         if !self.has_ready() {
@@ -659,7 +618,7 @@ impl RaftGroup {
         let mut committed = Vec::with_capacity(ready.committed_entries().len());
         for entry in ready.take_committed_entries() {
             let payload = Payload::of(&entry)
-                .ok_or(SourceError::corrupt("a committed entry of no known kind"))?;
+                .ok_or(SourceError::corrupt("unknown kind of committed entry"))?;
             if let Payload::Membership { change, .. } = payload {
                 changes.push(change);
             }
@@ -691,14 +650,13 @@ impl RaftGroup {
     ) -> Result<Vec<StoredEntry>, SourceError> {
         let Some(first) = entries.first() else { return Ok(Vec::new()) };
         let mut offset = match snapshot {
-            // step() lets none in.
-            Some(_) => return Err(SourceError::corrupt("entries came along with a snapshot")),
+            // `step` drops appends while a snapshot is pending.
+            Some(_) => return Err(SourceError::corrupt("unexpected entries with a snapshot")),
             None => self.raw.store().source.end_offset_at(first.index - 1),
         };
         let mut stored = Vec::with_capacity(entries.len());
         for entry in entries {
-            let payload =
-                Payload::of(&entry).ok_or(SourceError::corrupt("an entry of no known kind"))?;
+            let payload = Payload::of(&entry).ok_or(SourceError::corrupt("unknown entry kind"))?;
             let batch = payload
                 .into_batch(offset, entry.term)
                 .map_err(|error| SourceError::Corrupt(format!("entry {}: {error}", entry.index)))?;
@@ -710,7 +668,7 @@ impl RaftGroup {
         Ok(stored)
     }
 
-    /// The last [`GroupReady`] is staged and its committed entries are applied.
+    /// Reports that the last [`GroupReady`] is staged and its committed entries are applied.
     pub fn staged(&mut self) {
         let (ready, changes) = self.ready.take().expect("staged() follows ready()");
         self.raw.advance_append_async(ready);
@@ -721,17 +679,17 @@ impl RaftGroup {
                 }
                 Err(error) => {
                     let name = &self.config.name;
-                    tracing::error!(partition = %name, %error, ?change, "not applied");
+                    tracing::error!(partition = %name, %error, ?change, "membership change failed");
                 }
             }
         }
         self.step_down_if_removed();
         self.raw.advance_apply_to(self.applied_up_to());
-        self.note_whole();
+        self.update_recovery();
     }
 
-    /// raft-rs lets a leader that was removed go on, but take in and count nothing any more (and
-    /// panics at its next persisted entry): better that the others elect one of them.
+    /// raft-rs keeps a removed leader in office, where it cannot make progress and panics on the
+    /// next persisted entry.
     fn step_down_if_removed(&mut self) {
         let raft = &mut self.raw.raft;
         if raft.state == StateRole::Leader && !raft.promotable() {
@@ -739,7 +697,7 @@ impl RaftGroup {
         }
     }
 
-    /// Leads no more, without anybody in its place.
+    /// Steps down without choosing a successor.
     pub fn resign(&mut self) {
         let raft = &mut self.raw.raft;
         if raft.state == StateRole::Leader {
@@ -747,26 +705,28 @@ impl RaftGroup {
         }
     }
 
-    /// A snapshot under way is not persisted yet, so raft-rs must not count it as applied.
+    /// Caps the applied index, because raft-rs must not treat an unsynced snapshot as applied.
     fn applied_up_to(&self) -> u64 {
         let log = &self.raw.raft.raft_log;
         self.applied_to.min(log.persisted).min(log.committed).max(log.applied)
     }
 
-    /// Everything up to this ready is durable.
+    /// Reports that all readies up to `token` are durable.
     pub fn persisted(&mut self, token: Token) {
         self.raw.on_persist_ready(token.0);
         self.raw.advance_apply_to(self.applied_up_to());
-        self.note_whole();
+        self.update_recovery();
     }
 
-    fn note_whole(&mut self) {
-        self.lost = self.lost.filter(|&lost| !self.is_whole_again(lost));
+    fn update_recovery(&mut self) {
+        self.lost = self.lost.filter(|&lost| !self.is_recovered(lost));
         let log = &self.raw.raft.raft_log;
-        let sure = log.committed.min(log.persisted);
-        // Whoever was elected has all that was promised: its votes were counted so.
-        let leads = self.raw.raft.state == StateRole::Leader;
-        self.doubt = self.doubt.filter(|d| !leads && d.upto.is_none_or(|(_, upto)| sure < upto));
+        let durable_commit = log.committed.min(log.persisted);
+        // `Ballots` guarantees that an elected leader has every acknowledged entry.
+        let is_leader = self.raw.raft.state == StateRole::Leader;
+        self.doubt = self
+            .doubt
+            .filter(|d| !is_leader && d.upto.is_none_or(|(_, upto)| durable_commit < upto));
     }
 
     fn out(&self, messages: Vec<Message>) -> Vec<(PeerId, RaftMessage)> {

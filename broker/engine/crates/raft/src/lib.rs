@@ -1,8 +1,7 @@
 //! Consensus as a pure state machine around raft-rs: messages in, messages and writes out.
 //!
-//! Entry point: [`RaftGroup`]. No clock, disk, socket or thread in here; the shard that owns a
-//! group ticks it, stages its writes, syncs them and carries its messages. See the README for the
-//! rules that the shard must keep.
+//! [`RaftGroup`] performs no I/O and has no clock. The owning shard ticks it, persists its writes
+//! and delivers its messages, following the contract in README.md.
 
 mod cached;
 mod codec;

@@ -1,4 +1,4 @@
-//! Our own message, and its translation to and from raft-rs'.
+//! Raft messages and their conversion to and from raft-rs types.
 
 use bytes::Bytes;
 use raft::eraftpb::{self, MessageType};
@@ -8,25 +8,20 @@ use crate::entry::Payload;
 use crate::source::ConfState;
 use crate::PeerId;
 
-/// An entry under way. Its index follows from its place in the message.
+/// An entry in an append message. Its position determines its index.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RaftEntry {
-    /// The term in which a leader made it.
     pub term: u64,
-    /// What it carries.
     pub payload: Payload,
 }
 
-/// What one peer says to another about one group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RaftMessage {
     /// The sender's term (a candidate's next term in a pre-vote).
     pub term: u64,
-    /// What it says.
     pub body: Body,
 }
 
-/// The kinds of messages.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Body {
     /// A leader sends entries that follow `index`.
@@ -37,21 +32,19 @@ pub enum Body {
         log_term: u64,
         /// The leader's commit index.
         commit: u64,
-        /// The entries.
         entries: Vec<RaftEntry>,
     },
-    /// A follower has (durably) everything up to `index`, or refuses.
+    /// Acknowledges durable entries up to `index`, or rejects an append.
     AppendResponse {
-        /// The last index it has, or the one that it refuses.
+        /// The last matching index, or the rejected one.
         index: u64,
-        /// Its commit index.
+        /// The follower's commit index.
         commit: u64,
-        /// Set when it refuses: where to try next, and that index's term.
+        /// On rejection, the index and term to try next.
         reject: Option<(u64, u64)>,
     },
-    /// A candidate asks for a vote.
     Vote {
-        /// Asks only whether it would win (Raft's thesis, 9.6).
+        /// Whether this is a pre-vote (Raft dissertation, section 9.6).
         pre: bool,
         /// The candidate's last index.
         index: u64,
@@ -61,71 +54,60 @@ pub enum Body {
         commit: u64,
         /// That index's term.
         commit_term: u64,
-        /// The leader asked it to stand, so its lease does not count.
+        /// Set for a leadership transfer, which overrides the leader's lease.
         transfer: bool,
     },
-    /// The answer to a candidate.
     VoteResponse {
-        /// To a pre-vote.
         pre: bool,
-        /// Not granted.
         reject: bool,
         /// The voter's commit index.
         commit: u64,
         /// That index's term.
         commit_term: u64,
-        /// The voter may lack what it had acknowledged before it was synced.
+        /// Whether the voter may have lost unsynced entries that it acknowledged.
         doubtful: bool,
     },
-    /// A leader is alive.
     Heartbeat {
-        /// What the follower may commit.
+        /// The index up to which the follower may commit.
         commit: u64,
     },
-    /// A leader is alive, and ends its heartbeats until something happens, since the group is
-    /// idle and the follower has everything up to `commit`.
+    /// A final heartbeat: the group is idle and the follower is caught up, so heartbeats stop until
+    /// there is new activity.
     Sleep {
-        /// What the follower may commit: the log's end.
+        /// The commit index, which equals the last index.
         commit: u64,
     },
-    /// A follower is alive.
     HeartbeatResponse {
-        /// Its commit index.
         commit: u64,
     },
-    /// The state before a leader's log, for a follower that needs older entries.
+    /// Sent to a follower that needs entries from before the leader's log start.
     Snapshot {
-        /// The index that it stands for.
+        /// The last index that the snapshot covers.
         index: u64,
         /// That index's term.
         log_term: u64,
-        /// The group's members.
         members: ConfState,
-        /// What the receiver's state machine needs.
+        /// The serialized application state.
         data: Bytes,
     },
-    /// The receiver shall stand for election at once.
+    /// Asks the receiver to start an election immediately.
     TimeoutNow,
-    /// The sender's log was damaged and ends at `last_index`: what it once acknowledged beyond
-    /// must be sent again.
+    /// The sender's log is damaged, and entries after `last_index` must be resent.
     LostLog {
-        /// What it still has.
         last_index: u64,
     },
-    /// A follower has everything up to `index` in its operating system's cache (write caching).
+    /// A follower has the entries up to `index` in its page cache (write caching).
     Cached {
-        /// The last index that it has.
         index: u64,
     },
-    /// The sender's host lost its power, and with it perhaps what was acknowledged from the cache:
-    /// where does the leader's log end?
+    /// Requests the leader's last index after a power loss on the sender.
     Doubt {
-        /// Tells this run of the sender from earlier ones.
+        /// Distinguishes the sender's current process from earlier ones.
         run: u64,
     },
-    /// The answer to [`Body::Doubt`].
+    /// The response to [`Body::Doubt`].
     LogEnd {
-        /// The number in the question.
+        /// Echoed from the request.
         run: u64,
         /// The leader's last index.
         last_index: u64,
@@ -138,7 +120,7 @@ impl RaftMessage {
         let (to, term) = (m.to, m.term);
         let body = match m.get_msg_type() {
             MessageType::MsgAppend => {
-                // Indices are not sent: they follow from the message's own.
+                // Entry indexes are not encoded, so they must be contiguous.
                 if m.entries.iter().zip(m.index + 1..).any(|(entry, index)| entry.index != index) {
                     return None;
                 }

@@ -1,4 +1,4 @@
-//! Where a group's log is read from: [`EntrySource`], and its adapter to raft-rs' storage.
+//! [`EntrySource`], the read interface to a group's log, and its raft-rs adapter.
 
 use std::cell::{Cell, RefCell};
 
@@ -9,13 +9,13 @@ use raft::{GetEntriesContext, RaftState, Storage, StorageError};
 use crate::entry;
 use crate::PeerId;
 
-/// What must survive beside the log (Raft's figure 2: currentTerm, votedFor; and the commit
-/// index, which saves a restart from waiting for a leader to tell it).
+/// Raft's persistent state (figure 2: currentTerm, votedFor), plus the commit index so that a
+/// restart can apply entries without waiting for a leader.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct HardState {
     /// The highest term seen.
     pub term: u64,
-    /// Who got this peer's vote in that term; 0 nobody.
+    /// The peer voted for in that term, or 0.
     pub vote: u64,
     /// The highest index known to be committed.
     pub commit: u64,
@@ -24,9 +24,9 @@ pub struct HardState {
 /// A group's members.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ConfState {
-    /// Those that vote, sorted.
+    /// Sorted.
     pub voters: Vec<PeerId>,
-    /// Those that only follow, sorted.
+    /// Non-voting members, sorted.
     pub learners: Vec<PeerId>,
 }
 
@@ -47,88 +47,77 @@ impl ConfState {
         }
     }
 
-    /// Whether `peer` votes or learns.
+    /// Whether `peer` is a voter or learner.
     pub fn contains(&self, peer: PeerId) -> bool {
         self.voters.contains(&peer) || self.learners.contains(&peer)
     }
 }
 
-/// An entry as it lies in the log.
+/// An entry in its stored form, a record batch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StoredEntry {
-    /// Its place in the log, from 1.
     pub index: u64,
-    /// The term in which a leader made it.
     pub term: u64,
-    /// Its bytes: a record batch.
     pub batch: Bytes,
 }
 
 /// The state at the start of a log, for a follower that is behind it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Snapshot {
-    /// The last index that the snapshot stands for.
+    /// The last index that the snapshot covers.
     pub index: u64,
     /// That entry's term.
     pub term: u64,
-    /// What the receiver needs beside the entries that follow.
+    /// The serialized application state.
     pub data: Bytes,
 }
 
-/// Why the log cannot be read.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SourceError {
-    /// The entries were removed from the start of the log.
-    #[error("the entries were removed from the start of the log")]
+    #[error("the requested entries precede the log start")]
     Compacted,
-    /// The bytes contradict each other.
     #[error("{0}")]
     Corrupt(String),
-    /// The disk failed.
+    /// An I/O error.
     #[error("{0}")]
     Failed(String),
 }
 
 impl SourceError {
-    /// Bytes that contradict each other.
-    pub fn corrupt(why: &str) -> Self {
-        SourceError::Corrupt(why.to_string())
+    pub fn corrupt(reason: &str) -> Self {
+        SourceError::Corrupt(reason.to_string())
     }
 }
 
-/// A group's log, read only. Reads see what was staged, durable or not.
+/// Read-only access to a group's log, including staged entries that are not yet durable.
 pub trait EntrySource {
-    /// The oldest index that is still there; one more than [`EntrySource::last_index`] when empty.
+    /// The oldest retained index, or [`EntrySource::last_index`] + 1 if the log is empty.
     fn first_index(&self) -> u64;
-    /// The newest index.
     fn last_index(&self) -> u64;
-    /// The term at `index`; must know `first_index - 1 ..= last_index`.
+    /// Must be defined for `first_index - 1 ..= last_index`.
     fn term(&self, index: u64) -> Option<u64>;
-    /// Entries `low..high`, at least one, then as many as fit into `max_bytes`.
+    /// Returns entries in `low..high`: at least one, then as many as fit in `max_bytes`.
     ///
     /// # Errors
-    /// [`SourceError`]. Entries that cannot be read are waited for, by followers and by whoever
-    /// applies them; elsewhere anything but `Compacted` fences the group.
+    /// Replication and apply retry unreadable entries. Elsewhere, any error other than `Compacted`
+    /// fences the group.
     fn entries(&self, low: u64, high: u64, max_bytes: u64)
         -> Result<Vec<StoredEntry>, SourceError>;
-    /// The offset after the batch at `index`; must know `first_index - 1 ..= last_index`.
+    /// Returns a batch's end offset. Must be defined for `first_index - 1 ..= last_index`.
     fn end_offset_at(&self, index: u64) -> i64;
-    /// The state just before `first_index`, made when a follower needs it.
-    ///
-    /// # Errors
-    /// [`SourceError`]; the follower is tried again later.
+    /// Builds a snapshot of the state just before `first_index`. Failures are retried later.
     fn snapshot(&self) -> Result<Snapshot, SourceError>;
 }
 
-/// raft-rs' view of an [`EntrySource`].
+/// Implements raft-rs's `Storage` for an [`EntrySource`].
 pub(crate) struct Adapter {
     pub(crate) source: Box<dyn EntrySource>,
     pub(crate) initial: HardState,
     /// The members as of the last applied entry.
     pub(crate) members: RefCell<ConfState>,
-    /// Committed entries are being taken to be applied.
+    /// Set while committed entries are being read for applying.
     pub(crate) applying: Cell<bool>,
-    /// Some of them could not be read at the last try.
+    /// Whether the last such read failed.
     pub(crate) unreadable: Cell<bool>,
 }
 
@@ -143,7 +132,7 @@ impl Adapter {
     }
 }
 
-fn failed(error: SourceError) -> raft::Error {
+fn storage_error(error: SourceError) -> raft::Error {
     match error {
         SourceError::Compacted => raft::Error::Store(StorageError::Compacted),
         other => raft::Error::Store(StorageError::Other(Box::new(other))),
@@ -170,18 +159,18 @@ impl Storage for Adapter {
     ) -> raft::Result<Vec<Entry>> {
         let max_bytes = max_size.into().unwrap_or(u64::MAX);
         let read = self.source.entries(low, high, max_bytes);
-        // A follower waits for them until they are mended; raft-rs knows no other error there.
+        // Pause replication until the entries are repaired. raft-rs handles no other error here.
         let wait = context.can_async() && !matches!(read, Ok(_) | Err(SourceError::Compacted));
         if wait {
             return Err(raft::Error::Store(StorageError::LogTemporarilyUnavailable));
         }
         if read.is_err() && self.applying.get() {
-            // They are applied when they are mended.
+            // Apply them after they are repaired.
             self.unreadable.set(true);
             return Ok(Vec::new());
         }
-        let stored = read.map_err(failed)?;
-        stored.iter().map(|e| entry::from_stored(e).map_err(failed)).collect()
+        let stored = read.map_err(storage_error)?;
+        stored.iter().map(|e| entry::from_stored(e).map_err(storage_error)).collect()
     }
 
     fn term(&self, index: u64) -> raft::Result<u64> {
@@ -200,13 +189,13 @@ impl Storage for Adapter {
     }
 
     fn snapshot(&self, request_index: u64, to: u64) -> raft::Result<eraftpb::Snapshot> {
-        let later = || raft::Error::Store(StorageError::SnapshotTemporarilyUnavailable);
-        let snapshot = self.source.snapshot().map_err(|_| later())?;
+        let unavailable = || raft::Error::Store(StorageError::SnapshotTemporarilyUnavailable);
+        let snapshot = self.source.snapshot().map_err(|_| unavailable())?;
         if snapshot.index < request_index || snapshot.index == 0 {
-            return Err(later());
+            return Err(unavailable());
         }
-        // The receiver refuses a snapshot that does not name it. The members are those of the
-        // last applied entry, so it is missing only while the entry that adds it is on its way.
+        // The receiver rejects a snapshot that does not list it, which happens until the entry that
+        // adds it has been applied.
         let mut members = self.members.borrow().clone();
         if !members.contains(to) {
             members.learners.push(to);

@@ -1,8 +1,7 @@
-//! Election timeouts that differ between peers and terms, yet are the same in every run.
+//! Deterministic election timeouts that vary by peer and term.
 
-/// Ticks without a leader after which `peer` stands for election, in
-/// `[election_ticks, 2 * election_ticks)`: a pure function of its arguments, so that a simulation
-/// can be replayed, and different in each term, so that a split vote does not repeat.
+/// Returns an election timeout in `[election_ticks, 2 * election_ticks)`. It is a pure function so
+/// that simulations can be replayed, and varies by term so that split votes do not repeat.
 pub fn election_timeout_ticks(
     seed: u64,
     group: u64,
@@ -15,10 +14,10 @@ pub fn election_timeout_ticks(
         state = mix(state ^ mix(part));
     }
     let spread = election_ticks as u64;
-    election_ticks + usize::try_from(state % spread).expect("smaller than a usize")
+    election_ticks + usize::try_from(state % spread).expect("the remainder fits in usize")
 }
 
-/// The finaliser of SplitMix64 (Steele, Lea, Flood 2014).
+/// The SplitMix64 finalizer (Steele, Lea, Flood 2014).
 fn mix(value: u64) -> u64 {
     let mut z = value.wrapping_add(0x9e37_79b9_7f4a_7c15);
     z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
@@ -42,7 +41,7 @@ mod tests {
     }
 
     #[test]
-    fn peers_of_a_group_rarely_agree() {
+    fn peer_timeouts_rarely_collide() {
         let same = (0..300)
             .filter(|&t| {
                 election_timeout_ticks(9, 1, 1, t, 30) == election_timeout_ticks(9, 1, 2, t, 30)

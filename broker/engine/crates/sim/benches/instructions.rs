@@ -1,11 +1,10 @@
-//! Instructions of fixed workloads, as Callgrind counts them: the same on a busy machine and on an
-//! idle one, so `make test` can hold them (bench/instructions.py).
+//! Callgrind instruction counts for fixed workloads. They do not depend on machine load, so `make
+//! test` can detect regressions (bench/instructions.py).
 //!
-//! `produce` drives three shards in this thread over a simulated disk and no network: each batch
-//! is replicated, written and acknowledged as `acks=all` asks. `fetch` reads it back on the
-//! leader. `codec` reads and writes the frames that carry batches.
+//! `produce` replicates batches with `acks=all` across three shards on one thread and a simulated
+//! disk. `fetch` reads them from the leader. `codec` encodes and decodes Kafka messages.
 
-// The macros make modules without a text.
+// The benchmark macros generate undocumented modules.
 #![allow(missing_docs)]
 
 use std::collections::VecDeque;
@@ -30,11 +29,11 @@ use headrace_wire::records::{BatchBuilder, Records};
 use tokio::sync::oneshot;
 use uuid::Uuid;
 
-// As in the product, but for what depends on the time.
+// The production allocator, with time-based decay disabled.
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
-/// What jemalloc reads when it starts.
+/// jemalloc's startup options.
 #[allow(non_upper_case_globals)]
 #[export_name = "_rjem_malloc_conf"]
 pub static malloc_conf: &[u8; 36] = b"dirty_decay_ms:-1,muzzy_decay_ms:-1\0";
@@ -43,7 +42,7 @@ const GROUP: RaftGroupId = 1;
 const NODES: NodeId = 3;
 const TICK_MS: i64 = 10;
 const BATCHES: usize = 200;
-/// A fetch of a consumer with defaults.
+/// The default `max.partition.fetch.bytes`.
 const FETCH_BYTES: usize = 1 << 20;
 const PARTITIONS: i32 = 64;
 const PRODUCE_VERSION: i16 = 12;
@@ -55,51 +54,52 @@ fn batch(records: i64) -> Bytes {
     for n in 0..records {
         builder.push(n, Some(&n.to_be_bytes()), Some(&[b'x'; 100]), &[]);
     }
-    builder.build().expect("it is small")
+    builder.build().unwrap()
 }
 
 /// Three replicas of one partition.
-struct Trio {
+struct Replicas {
     nodes: Vec<(SimEnv, Shard)>,
     now_ms: i64,
 }
 
-impl Trio {
-    fn new() -> Trio {
-        let mut trio = Trio { nodes: (0..NODES).map(open).collect(), now_ms: 0 };
-        while !trio.nodes[0].1.status(GROUP).is_some_and(|status| status.established) {
-            trio.now_ms += TICK_MS;
-            let now_ms = trio.now_ms;
-            trio.nodes.iter_mut().for_each(|(_, shard)| shard.tick(at(now_ms)));
-            trio.settle();
+impl Replicas {
+    fn new() -> Replicas {
+        let mut replicas = Replicas { nodes: (0..NODES).map(open).collect(), now_ms: 0 };
+        while !replicas.nodes[0].1.status(GROUP).is_some_and(|status| status.established) {
+            replicas.now_ms += TICK_MS;
+            let now_ms = replicas.now_ms;
+            replicas.nodes.iter_mut().for_each(|(_, shard)| shard.tick(moment(now_ms)));
+            replicas.run_until_idle();
         }
-        trio
+        replicas
     }
 
-    /// Turns, writes and messages, until nothing is left to do.
-    fn settle(&mut self) {
+    /// Runs the shards and delivers their messages until all are idle.
+    fn run_until_idle(&mut self) {
         let mut frames = VecDeque::new();
         loop {
-            let mut quiet = true;
+            let mut idle = true;
             for (from, (_, shard)) in (0..NODES).zip(&mut self.nodes) {
-                let turn = shard.turn();
-                quiet &= !turn.again;
-                frames.extend(turn.frames.into_iter().map(|(to, parts)| (from, to, parts)));
-                if let Some(mut job) = turn.checkpoint {
+                let output = shard.turn();
+                idle &= !output.again;
+                frames.extend(output.frames.into_iter().map(|(to, parts)| (from, to, parts)));
+                if let Some(mut job) = output.checkpoint {
                     job.run();
-                    shard.handle(Input::CheckpointDone(job), at(self.now_ms));
+                    shard.handle(Input::CheckpointDone(job), moment(self.now_ms));
                 }
-                if let Some(round) = turn.round {
-                    quiet = false;
+                if let Some(round) = output.round {
+                    idle = false;
                     let result = round.write_and_sync().map_err(|e| e.to_string());
-                    shard.handle(Input::RoundDone { seq: round.seq(), result }, at(self.now_ms));
+                    shard
+                        .handle(Input::RoundDone { seq: round.seq(), result }, moment(self.now_ms));
                 }
             }
             while let Some((from, to, parts)) = frames.pop_front() {
-                quiet = false;
+                idle = false;
                 self.deliver(from, to, Bytes::from(parts.concat()));
             }
-            if quiet {
+            if idle {
                 return;
             }
         }
@@ -108,40 +108,40 @@ impl Trio {
     fn deliver(&mut self, from: NodeId, to: NodeId, frame: Bytes) {
         let (bytes, mut input, mut messages) = (frame.len(), FrameReader::new(frame), Vec::new());
         while input.remaining() > 0 {
-            messages.push(decode_message(&mut input).expect("it was just written"));
+            messages.push(decode_message(&mut input).unwrap());
         }
-        let shard = &mut self.nodes[usize::try_from(to).expect("an id")].1;
-        shard.handle(Input::Peer { from, messages, bytes }, at(self.now_ms));
+        let shard = &mut self.nodes[usize::try_from(to).unwrap()].1;
+        shard.handle(Input::Peer { from, messages, bytes }, moment(self.now_ms));
     }
 
     fn append(&mut self, batch: Bytes) -> oneshot::Receiver<Result<Appended, PartitionError>> {
-        let (reply, answer) = oneshot::channel();
+        let (reply, response) = oneshot::channel();
         let options = AppendOptions::new(Acks::All);
         let input = Input::Append { group: GROUP, batch, options, reply };
-        self.nodes[0].1.handle(input, at(self.now_ms));
-        answer
+        self.nodes[0].1.handle(input, moment(self.now_ms));
+        response
     }
 
-    /// All batches at once, or each when the one before is acknowledged.
+    /// Produces the batches, either pipelined or waiting for each acknowledgment.
     fn produce(&mut self, batches: Vec<Bytes>, at_once: bool) {
-        let mut answers = Vec::with_capacity(batches.len());
+        let mut responses = Vec::with_capacity(batches.len());
         for batch in batches {
-            answers.push(self.append(batch));
+            responses.push(self.append(batch));
             if !at_once {
-                self.settle();
+                self.run_until_idle();
             }
         }
-        self.settle();
-        for mut answer in answers {
-            answer.try_recv().expect("an answer").expect("an acknowledgement");
+        self.run_until_idle();
+        for mut response in responses {
+            response.try_recv().unwrap().unwrap();
         }
     }
 }
 
 fn open(id: NodeId) -> (SimEnv, Shard) {
-    let env = SimEnv::new(u64::try_from(id).expect("an id"));
+    let env = SimEnv::new(u64::try_from(id).unwrap());
     let dir = PathBuf::from(format!("/node-{id}/shard-0"));
-    env.env.disk.create_dir_all(&dir).expect("an empty disk");
+    env.env.disk.create_dir_all(&dir).unwrap();
     let config = ShardConfig {
         node: id,
         dir,
@@ -161,7 +161,7 @@ fn open(id: NodeId) -> (SimEnv, Shard) {
     };
     let store = StoreConfig { journal_bytes: 8 << 20, tail_cache_bytes: 1 << 20 };
     let metrics = Arc::new(Metrics::default());
-    let (mut shard, _) = Shard::open(&env.env, config, 0, store, metrics).expect("a new store");
+    let (mut shard, _) = Shard::open(&env.env, config, 0, store, metrics).unwrap();
     let replica = NewReplica {
         group: GROUP,
         name: "bench".into(),
@@ -185,49 +185,49 @@ fn open(id: NodeId) -> (SimEnv, Shard) {
         alone: true,
         provisional: false,
     };
-    shard.open_now(replica, at(0)).expect("a new replica");
+    shard.open_now(replica, moment(0)).unwrap();
     (env, shard)
 }
 
-fn ready(records: i64) -> (Trio, Vec<Bytes>) {
-    (Trio::new(), vec![batch(records); BATCHES])
+fn ready(records: i64) -> (Replicas, Vec<Bytes>) {
+    (Replicas::new(), vec![batch(records); BATCHES])
 }
 
-fn filled(records: i64) -> Trio {
-    let (mut trio, batches) = ready(records);
-    trio.produce(batches, true);
-    trio
-}
-
-#[library_benchmark(setup = ready)]
-#[bench::of_one_record(1)]
-#[bench::of_100_records(100)]
-fn one_by_one((mut trio, batches): (Trio, Vec<Bytes>)) -> Trio {
-    trio.produce(batches, false);
-    trio
+fn filled(records: i64) -> Replicas {
+    let (mut replicas, batches) = ready(records);
+    replicas.produce(batches, true);
+    replicas
 }
 
 #[library_benchmark(setup = ready)]
 #[bench::of_one_record(1)]
 #[bench::of_100_records(100)]
-fn at_once((mut trio, batches): (Trio, Vec<Bytes>)) -> Trio {
-    trio.produce(batches, true);
-    trio
+fn one_by_one((mut replicas, batches): (Replicas, Vec<Bytes>)) -> Replicas {
+    replicas.produce(batches, false);
+    replicas
+}
+
+#[library_benchmark(setup = ready)]
+#[bench::of_one_record(1)]
+#[bench::of_100_records(100)]
+fn at_once((mut replicas, batches): (Replicas, Vec<Bytes>)) -> Replicas {
+    replicas.produce(batches, true);
+    replicas
 }
 
 #[library_benchmark(setup = filled)]
 #[bench::of_one_record(1)]
 #[bench::of_100_records(100)]
-fn everything(trio: Trio) -> Trio {
-    let shard = &trio.nodes[0].1;
-    let reader = shard.with_log(GROUP, Log::reader).expect("it is open");
-    let end = shard.shared(GROUP).expect("it is open").offsets().high_watermark;
+fn everything(replicas: Replicas) -> Replicas {
+    let shard = &replicas.nodes[0].1;
+    let reader = shard.with_log(GROUP, Log::reader).unwrap();
+    let end = shard.shared(GROUP).unwrap().offsets().high_watermark;
     let mut next = 0;
     while next < end {
-        let slice = reader.read(next, FETCH_BYTES, end, true).expect("it is there");
+        let slice = reader.read(next, FETCH_BYTES, end, true).unwrap();
         next = black_box(slice).next_offset;
     }
-    trio
+    replicas
 }
 
 fn produce_request() -> Bytes {
@@ -241,12 +241,12 @@ fn produce_request() -> Bytes {
         topic_data: vec![topic],
         ..Default::default()
     };
-    headrace_wire::Message::to_bytes(&request, PRODUCE_VERSION).expect("it is valid")
+    headrace_wire::Message::to_bytes(&request, PRODUCE_VERSION).unwrap()
 }
 
 #[library_benchmark(setup = produce_request)]
 fn read_a_produce_request(data: Bytes) -> ProduceRequest {
-    headrace_wire::Message::from_bytes(data, PRODUCE_VERSION).expect("it is valid")
+    headrace_wire::Message::from_bytes(data, PRODUCE_VERSION).unwrap()
 }
 
 fn fetch_response() -> FetchResponse {
@@ -265,18 +265,18 @@ fn fetch_response() -> FetchResponse {
 #[library_benchmark(setup = fetch_response)]
 fn write_a_fetch_response(response: FetchResponse) -> Vec<Bytes> {
     let mut out = headrace_wire::Writer::new();
-    response.encode(&mut out, FETCH_VERSION).expect("it is valid");
-    out.into_frame().expect("it is small")
+    response.encode(&mut out, FETCH_VERSION).unwrap();
+    out.into_frame().unwrap()
 }
 
-fn hundred() -> Bytes {
+fn hundred_records() -> Bytes {
     batch(100)
 }
 
-#[library_benchmark(setup = hundred)]
+#[library_benchmark(setup = hundred_records)]
 fn check_a_batch(data: Bytes) -> i32 {
-    let header = headrace_wire::batch::BatchHeader::parse(&data).expect("a header");
-    header.verify_crc(&data).expect("a sum");
+    let header = headrace_wire::batch::BatchHeader::parse(&data).unwrap();
+    header.verify_crc(&data).unwrap();
     header.record_count
 }
 
@@ -288,6 +288,6 @@ library_benchmark_group!(
 );
 main!(library_benchmark_groups = produce, fetch, codec);
 
-fn at(ms: i64) -> Moment {
+fn moment(ms: i64) -> Moment {
     Moment { wall_ms: ms, monotonic_ms: ms }
 }

@@ -1,11 +1,10 @@
-//! An idempotent producer of one partition, as a client library behaves.
+//! A simulated idempotent producer for one partition.
 //!
-//! It keeps a few batches under way, sends all that are open again, in order, when one fails, and
-//! never gives up. A gap that the partition reports for its oldest open batch means that an
-//! acknowledged batch was lost, since a producer has nothing older that is open.
+//! It keeps several batches in flight and, after any failure, resends all unacknowledged ones in
+//! order. A sequence gap reported for its oldest batch means that an acknowledged batch was lost.
 //!
-//! Some write in transactions and end each, by chance, with a commit or an abort marker, as their
-//! coordinator would; it answers every question about them with yes.
+//! Transactional producers also act as their own coordinator: they pass every verification and
+//! randomly write commit or abort markers.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -22,36 +21,32 @@ use tokio::sync::oneshot::error::TryRecvError;
 
 use crate::node::SimNode;
 
-/// Batches under way: Kafka allows five to an idempotent producer.
-const MAX_OPEN: usize = 5;
-/// A batch without an answer for so long is sent again.
-const PATIENCE_MS: i64 = 400;
+/// Kafka's in-flight limit for idempotent producers.
+const MAX_IN_FLIGHT: usize = 5;
+const REQUEST_TIMEOUT_MS: i64 = 400;
 
-type Answer = oneshot::Receiver<Result<Appended, PartitionError>>;
+type Response = oneshot::Receiver<Result<Appended, PartitionError>>;
 
 #[derive(Debug)]
-struct Open {
+struct PendingBatch {
     sequence: i32,
     records: i32,
-    made_ms: i64,
-    sent: Option<(Answer, i64)>,
+    created_ms: i64,
+    sent: Option<(Response, i64)>,
 }
 
-/// One producer.
 #[derive(Debug)]
 pub(crate) struct Client {
-    /// Without idempotence a batch may be there twice.
+    /// Without idempotence, retries may create duplicates.
     pub idempotent: bool,
-    /// Writes in transactions.
     transactional: bool,
-    /// Its records have keys.
     keyed: bool,
-    /// What the partition wants to see with the next transaction's first batch.
+    /// The verification guard to send with a transaction's first batch.
     guard: Option<u64>,
-    /// Something was acknowledged since the last marker.
+    /// Whether a batch was acknowledged since the last marker.
     in_transaction: bool,
-    /// The transaction is to end so, and how the marker is on its way.
-    ending: Option<(bool, Option<(Answer, i64)>)>,
+    /// The pending marker: whether it commits, and its request if one is in flight.
+    ending: Option<(bool, Option<(Response, i64)>)>,
     /// Markers that were acknowledged.
     pub markers: i64,
     /// Markers that were sent, including retries.
@@ -59,21 +54,21 @@ pub(crate) struct Client {
     id: i64,
     group: RaftGroupId,
     next_sequence: i32,
-    open: VecDeque<Open>,
+    pending: VecDeque<PendingBatch>,
     target: Option<NodeId>,
     resend: bool,
-    /// It makes nothing new before this time.
+    /// No new batches are created before this time.
     pub pause_until_ms: i64,
-    /// First sequence to base offset and number of records, of what was acknowledged.
+    /// Base offset and record count of each acknowledged batch, by base sequence.
     pub acknowledged: BTreeMap<i32, (i64, i32)>,
 }
 
-/// What a record holds, so that it can be found again.
+/// Returns a value that uniquely identifies a record.
 pub(crate) fn value(id: i64, sequence: i32) -> String {
     format!("{id}/{sequence}")
 }
 
-/// A record's key, if it has one: some keys are written all the time, and some only once.
+/// Returns a record's key. Some keys repeat constantly and others occur once.
 pub(crate) fn key_of(sequence: i32) -> i32 {
     match sequence % 5 {
         0 => sequence,
@@ -95,7 +90,7 @@ impl Client {
             id,
             group,
             next_sequence: 0,
-            open: VecDeque::new(),
+            pending: VecDeque::new(),
             target: None,
             resend: false,
             pause_until_ms: 0,
@@ -112,17 +107,16 @@ impl Client {
     }
 
     pub fn is_idle(&self) -> bool {
-        self.open.is_empty() && self.ending.is_none()
+        self.pending.is_empty() && self.ending.is_none()
     }
 
-    /// The number of records that were made.
     pub fn made(&self) -> i32 {
         self.next_sequence
     }
 
-    /// The same batch is the same bytes when it is sent again.
-    fn batch(&self, open: &Open) -> Bytes {
-        let Open { sequence, records, made_ms, .. } = *open;
+    /// Builds a batch deterministically, so that retries are identical.
+    fn batch(&self, pending: &PendingBatch) -> Bytes {
+        let PendingBatch { sequence, records, created_ms, .. } = *pending;
         let padding = usize::try_from(sequence % 7).unwrap_or(0) * 100;
         let mut builder = match self.idempotent {
             true => BatchBuilder::new().producer(self.id, 0, sequence),
@@ -137,54 +131,53 @@ impl Client {
             text.extend(std::iter::repeat_n('x', padding));
             let key = self.keyed.then(|| key_of(sequence + n).to_be_bytes());
             let key = key.as_ref().map(|key| &key[..]);
-            builder.push(made_ms, key, Some(text.as_bytes()), &[]);
+            builder.push(created_ms, key, Some(text.as_bytes()), &[]);
         }
         builder.build().expect("a small batch can be built")
     }
 
-    /// Makes a new batch, if there is room for it.
-    pub fn make(&mut self, made_ms: i64, random: &SimRandom) {
+    /// Queues a new batch if the in-flight limit allows it.
+    pub fn make(&mut self, created_ms: i64, random: &SimRandom) {
         if self.in_transaction && self.is_idle() && random.below(4) == 0 {
             self.ending = Some((random.below(2) == 0, None));
         }
-        if self.open.len() < MAX_OPEN && self.ending.is_none() {
+        if self.pending.len() < MAX_IN_FLIGHT && self.ending.is_none() {
             let records = 1 + i32::try_from(random.below(3)).unwrap_or(0);
             let sequence = self.next_sequence;
-            self.open.push_back(Open { sequence, records, made_ms, sent: None });
+            self.pending.push_back(PendingBatch { sequence, records, created_ms, sent: None });
             self.next_sequence += records;
         }
     }
 
-    /// Whom to send to; one that claims to lead.
+    /// Picks a target among the nodes that claim leadership.
     pub fn choose(&mut self, leaders: &[NodeId], random: &SimRandom) {
-        let known = self.target.is_some_and(|t| leaders.contains(&t));
-        if !known && !leaders.is_empty() {
-            let at = random.below(leaders.len() as u64) as usize;
-            self.target = leaders.get(at).copied();
+        let still_leads = self.target.is_some_and(|t| leaders.contains(&t));
+        if !still_leads && !leaders.is_empty() {
+            let slot = random.below(leaders.len() as u64) as usize;
+            self.target = leaders.get(slot).copied();
         }
     }
 
-    /// The node to which this client sends.
     pub fn target(&self) -> Option<NodeId> {
         self.target
     }
 
-    /// Sends what is not under way.
+    /// Sends batches that are not yet in flight.
     pub fn send(&mut self, node: &mut SimNode, now_ms: i64, random: &SimRandom) {
         if std::mem::take(&mut self.resend) {
-            self.open.iter_mut().for_each(|open| open.sent = None);
+            self.pending.iter_mut().for_each(|pending| pending.sent = None);
         }
         self.send_marker(node, now_ms);
-        for at in 0..self.open.len() {
-            if self.open[at].sent.is_some() {
+        for slot in 0..self.pending.len() {
+            if self.pending[slot].sent.is_some() {
                 continue;
             }
-            let batch = self.batch(&self.open[at]);
-            let (reply, answer) = oneshot::channel();
+            let batch = self.batch(&self.pending[slot]);
+            let (reply, response) = oneshot::channel();
             let producer = ProducerRules { verified: self.guard, ..ProducerRules::default() };
             let options = AppendOptions::new(Acks::All).with_rules(producer);
             node.handle(Input::Append { group: self.group, batch, options, reply });
-            self.open[at].sent = Some((answer, now_ms));
+            self.pending[slot].sent = Some((response, now_ms));
             if random.below(4) == 0 {
                 break;
             }
@@ -195,24 +188,24 @@ impl Client {
         let Some((commit, sent @ None)) = &mut self.ending else { return };
         let (commit, coordinator_epoch) = (*commit, 0);
         let marker = Marker { producer_id: self.id, producer_epoch: 0, commit, coordinator_epoch };
-        let (reply, answer) = oneshot::channel();
+        let (reply, response) = oneshot::channel();
         let (batch, options) = (marker.batch(now_ms), AppendOptions::new(Acks::All));
         node.handle(Input::Append { group: self.group, batch, options, reply });
-        *sent = Some((answer, now_ms));
+        *sent = Some((response, now_ms));
         self.markers_sent += 1;
     }
 
     fn collect_marker(&mut self, now_ms: i64) -> Result<(), String> {
         let Some((_, sent @ Some(_))) = &mut self.ending else { return Ok(()) };
-        let Some((answer, since_ms)) = sent else { return Ok(()) };
-        match answer.try_recv() {
-            Err(TryRecvError::Empty) if now_ms - *since_ms < PATIENCE_MS => {}
+        let Some((response, since_ms)) = sent else { return Ok(()) };
+        match response.try_recv() {
+            Err(TryRecvError::Empty) if now_ms - *since_ms < REQUEST_TIMEOUT_MS => {}
             Ok(Ok(_)) => {
                 self.ending = None;
                 (self.in_transaction, self.markers) = (false, self.markers + 1);
             }
             Ok(Err(PartitionError::InvalidProducerEpoch | PartitionError::CoordinatorFenced)) => {
-                return Err(format!("producer {}: its marker was refused for good", self.id));
+                return Err(format!("producer {}: marker permanently rejected", self.id));
             }
             Ok(Err(PartitionError::NotLeader { leader })) => (*sent, self.target) = (None, leader),
             Ok(Err(_)) | Err(_) => (*sent, self.target) = (None, None),
@@ -220,54 +213,52 @@ impl Client {
         Ok(())
     }
 
-    /// Takes answers in. Returns the last offsets of what was acknowledged, and when it was made.
-    ///
-    /// # Errors
-    /// When a promise is broken.
+    /// Processes responses and returns the last offset and creation time of each acknowledged
+    /// batch. Fails on an invariant violation.
     pub fn collect(&mut self, now_ms: i64) -> Result<Vec<(i64, i64)>, String> {
         self.collect_marker(now_ms)?;
         let mut acknowledged = Vec::new();
-        for at in 0..self.open.len() {
-            let open = &mut self.open[at];
-            let Some((answer, since_ms)) = &mut open.sent else { continue };
-            match answer.try_recv() {
-                Err(TryRecvError::Empty) if now_ms - *since_ms < PATIENCE_MS => {}
+        for slot in 0..self.pending.len() {
+            let pending = &mut self.pending[slot];
+            let Some((response, since_ms)) = &mut pending.sent else { continue };
+            match response.try_recv() {
+                Err(TryRecvError::Empty) if now_ms - *since_ms < REQUEST_TIMEOUT_MS => {}
                 Err(_) => {
-                    // Too slow, or the node is gone: what became of it is not known.
+                    // Timed out or disconnected, so the outcome is unknown.
                     self.resend = true;
                     self.target = None;
                 }
                 Ok(Ok(appended)) => {
-                    let entry = (appended.base_offset, open.records);
-                    let before = self.acknowledged.insert(open.sequence, entry);
+                    let entry = (appended.base_offset, pending.records);
+                    let before = self.acknowledged.insert(pending.sequence, entry);
                     if before.is_some_and(|b| b != entry) {
                         return Err(format!(
                             "producer {}, sequence {}: acknowledged at {before:?} and at {entry:?}",
-                            self.id, open.sequence
+                            self.id, pending.sequence
                         ));
                     }
-                    let last_offset = appended.base_offset + i64::from(open.records) - 1;
-                    acknowledged.push((last_offset, open.made_ms));
-                    open.records = 0;
+                    let last_offset = appended.base_offset + i64::from(pending.records) - 1;
+                    acknowledged.push((last_offset, pending.created_ms));
+                    pending.records = 0;
                     self.in_transaction = self.transactional;
                 }
-                Ok(Err(error)) => self.refused(at, &error)?,
+                Ok(Err(error)) => self.handle_error(slot, &error)?,
             }
         }
-        self.open.retain(|open| open.records > 0);
+        self.pending.retain(|pending| pending.records > 0);
         Ok(acknowledged)
     }
 
-    fn refused(&mut self, at: usize, error: &PartitionError) -> Result<(), String> {
+    fn handle_error(&mut self, slot: usize, error: &PartitionError) -> Result<(), String> {
         self.resend = true;
         match error {
             PartitionError::NotLeader { leader } => self.target = *leader,
             PartitionError::OutOfOrderSequence
-                if self.open.iter().take(at).all(|o| o.records == 0) =>
+                if self.pending.iter().take(slot).all(|o| o.records == 0) =>
             {
                 return Err(format!(
                     "producer {}, sequence {}: the partition has lost an acknowledged batch",
-                    self.id, self.open[at].sequence
+                    self.id, self.pending[slot].sequence
                 ));
             }
             PartitionError::Unverified { guard } => self.guard = Some(*guard),

@@ -1,9 +1,8 @@
-//! Deterministic simulation: whole nodes on a simulated disk, network and clock.
+//! Deterministic cluster simulation on a simulated disk, network and clock.
 //!
-//! [`World`] runs the shards of several nodes in one thread. A seed decides everything: message
-//! delays, losses and duplicates, partitions of the network, crashes with torn writes, how long a
-//! sync takes and what clients do. [`Plan`] says how rough it gets; [`World::run`] panics with the
-//! seed in its text when a promise is broken (see `checks`).
+//! [`World`] runs several nodes' shards on one thread. A seed determines all network faults,
+//! crashes, sync latencies and client actions. [`Plan`] sets the fault rates, and [`World::run`]
+//! panics with the seed if an invariant is violated.
 
 mod checks;
 mod client;

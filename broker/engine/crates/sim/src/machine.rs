@@ -1,4 +1,4 @@
-//! A state machine whose state names every entry that made it: a chain of hashes.
+//! A state machine whose state is a hash chain over all applied entries.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -7,16 +7,16 @@ use std::sync::{Arc, Mutex};
 use bytes::Bytes;
 use headrace_cluster::shard::StateMachine;
 
-/// The hash that every replica must come to at an index.
+/// The expected hash at each index, shared by all replicas.
 pub(crate) type Chain = Arc<Mutex<BTreeMap<u64, u64>>>;
 
 thread_local! {
-    static BROKEN: RefCell<Option<String>> = const { RefCell::new(None) };
+    static VIOLATION: RefCell<Option<String>> = const { RefCell::new(None) };
 }
 
-/// What a machine found wrong since the last call. A panic inside a replica would only fence it.
+/// Takes the latest violation. Panicking instead would only fence the replica.
 pub(crate) fn broken() -> Option<String> {
-    BROKEN.with(|b| b.borrow_mut().take())
+    VIOLATION.with(|b| b.borrow_mut().take())
 }
 
 pub(crate) struct HashMachine {
@@ -32,8 +32,8 @@ impl HashMachine {
 
     fn step(&mut self, index: u64, data: &[u8]) {
         if index != self.index + 1 {
-            let text = format!("entry {index} was applied after {}", self.index);
-            BROKEN.with(|b| *b.borrow_mut() = Some(text));
+            let message = format!("entry {index} was applied after {}", self.index);
+            VIOLATION.with(|b| *b.borrow_mut() = Some(message));
         }
         self.index = index;
         for &byte in data {
@@ -43,8 +43,8 @@ impl HashMachine {
         let mut chain = self.chain.lock().unwrap_or_else(|e| e.into_inner());
         let expected = *chain.entry(index).or_insert(self.hash);
         if expected != self.hash {
-            let text = format!("replicas' states differ at entry {index}");
-            BROKEN.with(|b| *b.borrow_mut() = Some(text));
+            let message = format!("replicas' states differ at entry {index}");
+            VIOLATION.with(|b| *b.borrow_mut() = Some(message));
         }
     }
 }
@@ -66,9 +66,10 @@ impl StateMachine for HashMachine {
     }
 
     fn restore(&mut self, data: &Bytes) -> Result<(), String> {
-        let part = |at: usize| -> Option<[u8; 8]> { data.get(at..at + 8)?.try_into().ok() };
+        let part =
+            |start: usize| -> Option<[u8; 8]> { data.get(start..start + 8)?.try_into().ok() };
         let (Some(index), Some(hash)) = (part(0), part(8)) else {
-            return Err("not a state of the hash machine".into());
+            return Err("invalid hash machine snapshot".into());
         };
         (self.index, self.hash) = (u64::from_be_bytes(index), u64::from_be_bytes(hash));
         Ok(())

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use headrace_cluster::NodeId;
 use headrace_env::sim::SimRandom;
 
-/// How bad the network is, in per mille and milliseconds.
+/// Loss and duplication rates per thousand messages, and the maximum delay.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Weather {
     pub loss: u64,
@@ -16,9 +16,9 @@ pub(crate) struct Weather {
 }
 
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Parcel {
-    at_ms: i64,
-    number: u64,
+struct Packet {
+    arrival_ms: i64,
+    sequence: u64,
     from: NodeId,
     to: NodeId,
     frame: Bytes,
@@ -26,9 +26,9 @@ struct Parcel {
 
 #[derive(Debug, Default)]
 pub(crate) struct Network {
-    parcels: BinaryHeap<Reverse<Parcel>>,
+    packets: BinaryHeap<Reverse<Packet>>,
     sent: u64,
-    /// From whom nothing reaches whom.
+    /// Blocked links, as (from, to).
     cuts: BTreeSet<(NodeId, NodeId)>,
 }
 
@@ -39,39 +39,39 @@ impl Network {
         from: NodeId,
         to: NodeId,
         frame: Bytes,
-        weather: Weather,
+        faults: Weather,
         random: &SimRandom,
     ) {
-        if self.is_cut(from, to) || random.below(1000) < weather.loss {
+        if self.is_cut(from, to) || random.below(1000) < faults.loss {
             return;
         }
-        let copies = 1 + u64::from(random.below(1000) < weather.duplicates);
+        let copies = 1 + u64::from(random.below(1000) < faults.duplicates);
         for _ in 0..copies {
-            let delay = 1 + random.below(weather.delay_ms + 1);
-            let at_ms = now_ms + i64::try_from(delay).unwrap_or(1);
+            let delay = 1 + random.below(faults.delay_ms + 1);
+            let arrival_ms = now_ms + i64::try_from(delay).unwrap_or(1);
             self.sent += 1;
-            let parcel = Parcel { at_ms, number: self.sent, from, to, frame: frame.clone() };
-            self.parcels.push(Reverse(parcel));
+            let packet = Packet { arrival_ms, sequence: self.sent, from, to, frame: frame.clone() };
+            self.packets.push(Reverse(packet));
         }
     }
 
     /// The next frame that arrives by `now_ms`.
     pub fn next(&mut self, now_ms: i64) -> Option<(NodeId, NodeId, Bytes)> {
-        while self.parcels.peek().is_some_and(|p| p.0.at_ms <= now_ms) {
-            let Reverse(parcel) = self.parcels.pop()?;
-            if !self.is_cut(parcel.from, parcel.to) {
-                return Some((parcel.from, parcel.to, parcel.frame));
+        while self.packets.peek().is_some_and(|p| p.0.arrival_ms <= now_ms) {
+            let Reverse(packet) = self.packets.pop()?;
+            if !self.is_cut(packet.from, packet.to) {
+                return Some((packet.from, packet.to, packet.frame));
             }
         }
         None
     }
 
-    /// Nothing goes either way.
+    /// Blocks both directions.
     pub fn cut(&mut self, a: NodeId, b: NodeId) {
         self.cuts.extend([(a, b), (b, a)]);
     }
 
-    /// Nothing reaches `to`, which can still send.
+    /// Blocks only the direction from `from` to `to`.
     pub fn cut_one_way(&mut self, from: NodeId, to: NodeId) {
         self.cuts.insert((from, to));
     }

@@ -1,4 +1,4 @@
-//! One node: its disk, which survives, and its shard, which does not.
+//! A simulated node: a disk that survives crashes and a shard that does not.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -21,19 +21,18 @@ use uuid::Uuid;
 
 use crate::machine::{Chain, HashMachine};
 
-/// The true time when a world begins, Unix ms.
+/// The true Unix time at the start of a run.
 pub(crate) const START_MS: i64 = 1_767_225_600_000;
 /// Small files, so that a short run rolls, checkpoints and reads cold data.
 const JOURNAL_BYTES: u64 = 128 << 10;
 const TAIL_CACHE_BYTES: usize = 16 << 10;
 const SEGMENT_BYTES: u64 = 16 << 10;
-/// Before the first batch of a segment.
 const SEGMENT_HEADER_BYTES: u64 = 64;
 const TICK_MS: u64 = 10;
 const ELECTION_TICKS: usize = 20;
-/// The shortest time without a leader before an election.
+/// The minimum election timeout.
 pub(crate) const ELECTION_MS: i64 = (TICK_MS * ELECTION_TICKS as u64) as i64;
-const MAINTAIN_EVERY_MS: i64 = 203;
+const MAINTENANCE_INTERVAL_MS: i64 = 203;
 const COMPACTION: Compaction = Compaction {
     min_dirty_ppm: 100_000,
     min_lag_ms: 0,
@@ -43,9 +42,9 @@ const COMPACTION: Compaction = Compaction {
 /// Group 0 has a state machine, the others are partitions.
 pub(crate) const MACHINE_GROUP: RaftGroupId = 0;
 
-struct Writing {
+struct PendingRound {
     round: Round,
-    /// Whether it was written at its start already, and only the news of it is under way.
+    /// Whether the round is already on disk and only its completion is delayed.
     written: bool,
     done_ms: i64,
 }
@@ -54,12 +53,12 @@ pub(crate) struct SimNode {
     pub id: NodeId,
     pub env: SimEnv,
     pub shard: Option<Shard>,
-    writing: Option<Writing>,
+    writing: Option<PendingRound>,
     next_tick_ms: i64,
     next_maintain_ms: i64,
-    /// When a crashed node comes back.
+    /// When a crashed node restarts.
     pub restart_ms: i64,
-    /// All nodes, and what they said of the time since this one started.
+    /// All node IDs. `clocks` holds the times they have reported since this node started.
     nodes: Vec<NodeId>,
     clocks: Clocks,
     groups: Vec<RaftGroupId>,
@@ -67,28 +66,27 @@ pub(crate) struct SimNode {
     retention_bytes: i64,
     retention_ms: i64,
     compact: bool,
-    /// A step of compaction that takes its time.
+    /// A compaction step that is being delayed.
     cleaning: Option<CleanJob>,
     chain: Chain,
     seed: u64,
-    /// A group whose log was cut, until it is whole again.
+    /// The group with a truncated segment, until it is repaired.
     truncated: Option<RaftGroupId>,
-    /// A group of whose closed segments one has a wrong byte, until all of them can be read.
-    rotten: Option<RaftGroupId>,
-    /// Groups that ever had such a byte: where it lies before the log's start nobody reads it until
-    /// a start without the segment's index.
-    rotted: BTreeSet<RaftGroupId>,
-    /// Entries that it cannot read and asks the others for.
+    /// The group with a flipped bit, until it is repaired.
+    corrupt: Option<RaftGroupId>,
+    /// Groups that ever had a flipped bit. Corruption before the log start goes unnoticed until a
+    /// restart without the index file.
+    ever_corrupt: BTreeSet<RaftGroupId>,
+    /// Unreadable entries to fetch from peers.
     pub wanted: Vec<(RaftGroupId, Vec<Range<u64>>)>,
-    /// The logs' ends at the last look, and the logs that a snapshot has replaced since, with the
-    /// rounds until that is surely durable: a crash before leaves them damaged.
+    /// Last observed log ends. `replaced` holds logs reset by a snapshot, with the rounds left
+    /// until the reset is durable; an earlier crash leaves them damaged.
     ends: BTreeMap<RaftGroupId, u64>,
     replaced: BTreeMap<RaftGroupId, u32>,
-    /// Who holds what, as far as this node has heard; none: every node holds everything.
+    /// This node's metadata. `None` means that every node hosts every group.
     image: Option<Image>,
-    /// Partitions have write caching.
     write_caching: bool,
-    /// Its power went, and what that took may not be there again.
+    /// Whether the node lost power and has not yet caught up.
     lost_power: bool,
     pub throttle: Arc<Throttle>,
 }
@@ -99,14 +97,14 @@ pub(crate) struct NodeSpec {
     pub groups: Vec<RaftGroupId>,
     pub retention_bytes: i64,
     pub retention_ms: i64,
-    /// How far its clock is ahead.
+    /// Wall-clock skew.
     pub ahead_ms: i64,
     pub compact: bool,
     pub chain: Chain,
     pub seed: u64,
     pub image: Option<Image>,
     pub write_caching: bool,
-    /// Bytes a second for lagging replicas.
+    /// Replication throttle in bytes per second.
     pub throttle_rate: Option<u64>,
 }
 
@@ -145,8 +143,8 @@ impl SimNode {
             chain: spec.chain,
             seed: spec.seed,
             truncated: None,
-            rotten: None,
-            rotted: BTreeSet::new(),
+            corrupt: None,
+            ever_corrupt: BTreeSet::new(),
             wanted: Vec::new(),
             ends: BTreeMap::new(),
             replaced: BTreeMap::new(),
@@ -161,22 +159,21 @@ impl SimNode {
         PathBuf::from(format!("/node-{}/shard-0", self.id))
     }
 
-    /// What its clocks show.
     pub fn now(&self) -> Moment {
         self.env.env.clock.moment()
     }
 
-    /// Its host's clock is set.
+    /// Steps the wall clock by `by_ms`.
     pub fn set_clock(&mut self, by_ms: i64) {
         self.env.clock.set_wall_ms(self.now().wall_ms + by_ms);
     }
 
-    /// Another node says what time it is.
+    /// Records a peer's wall-clock time.
     pub fn hear_time(&mut self, from: NodeId, wall_ms: i64) {
         self.clocks.hear(from, Some(wall_ms), self.now().monotonic_ms);
     }
 
-    /// Hands an input to the shard, if it runs.
+    /// Passes an input to the shard, if it is running.
     pub fn handle(&mut self, input: Input) {
         let now = self.now();
         if let Some(shard) = &mut self.shard {
@@ -184,7 +181,7 @@ impl SimNode {
         }
     }
 
-    /// Opens the shard on what the disk holds.
+    /// Opens the shard from disk.
     pub fn start(&mut self, now_ms: i64) -> Result<(), String> {
         let config = ShardConfig {
             node: self.id,
@@ -207,15 +204,15 @@ impl SimNode {
             StoreConfig { journal_bytes: JOURNAL_BYTES, tail_cache_bytes: TAIL_CACHE_BYTES };
         let (disk, dir) = (&self.env.env.disk, self.dir());
         disk.create_dir_all(&dir).map_err(|e| e.to_string())?;
-        for above in dir.ancestors().skip(1) {
-            disk.sync_dir(above).map_err(|e| e.to_string())?;
+        for ancestor in dir.ancestors().skip(1) {
+            disk.sync_dir(ancestor).map_err(|e| e.to_string())?;
         }
         let metrics = Arc::new(Metrics::default());
         let (shard, report) = Shard::open(&self.env.env, config, 0, store, metrics)
             .map_err(|e| format!("node {} cannot open its store: {e}", self.id))?;
         let damaged: Vec<RaftGroupId> = report.damaged.iter().map(|damage| damage.log_id).collect();
         self.truncated =
-            self.truncated.or(damaged.iter().copied().find(|g| self.rotted.contains(g)));
+            self.truncated.or(damaged.iter().copied().find(|g| self.ever_corrupt.contains(g)));
         let expected = |group| self.truncated == Some(group) || self.replaced.contains_key(&group);
         if !damaged.iter().all(|&group| expected(group)) {
             return Err(format!("node {}: a crash damaged {:?}", self.id, report.damaged));
@@ -230,13 +227,13 @@ impl SimNode {
         self.ends.clear();
         self.clocks = Clocks::default();
         self.shard = Some(shard);
-        self.note_replaced();
+        self.track_resets();
         self.next_tick_ms = now_ms + i64::from(self.id);
         self.next_maintain_ms = now_ms;
         Ok(())
     }
 
-    /// The group's place in the metadata, if it can move.
+    /// Returns the group's metadata, if reassignments are enabled.
     fn partition(&self, group: RaftGroupId) -> Option<&Partition> {
         Some(self.image.as_ref()?.group(group)?.2)
     }
@@ -245,12 +242,11 @@ impl SimNode {
         self.partition(group).is_none_or(|partition| partition.replicas.contains(&self.id))
     }
 
-    /// The version of the metadata that it has heard of.
     pub fn knows(&self) -> u64 {
         self.image.as_ref().map_or(0, Image::version)
     }
 
-    /// News of who holds what: replicas are opened, told, and removed.
+    /// Applies new metadata by opening, reconfiguring and removing replicas.
     pub fn hear(&mut self, image: Image) -> Result<(), String> {
         self.image = Some(image);
         let now = self.now();
@@ -320,25 +316,25 @@ impl SimNode {
         }
     }
 
-    /// While it is down, half of a group's newest segment goes. What it had acknowledged is lost.
+    /// Truncates a random group's newest segment by half while the node is down.
     pub fn damage(&mut self, random: &SimRandom) -> Result<(), String> {
         let disk = &self.env.env.disk;
         let group = self.groups[random.below(self.groups.len() as u64) as usize];
-        let folder = self.dir().join(format!("groups/{group:016x}"));
-        // A young group may have nothing outside of the journal.
-        let names = disk.list(&folder).unwrap_or_default();
+        let log_dir = self.dir().join(format!("groups/{group:016x}"));
+        // A new group may exist only in the journal.
+        let names = disk.list(&log_dir).unwrap_or_default();
         let Some(name) = names.iter().rev().find(|name| name.ends_with(".log")) else {
             return Ok(());
         };
-        let text = |e: std::io::Error| e.to_string();
-        let file = disk.open(&folder.join(name), OpenMode::ReadWrite).map_err(text)?;
-        let half = file.len().map_err(text)? / 2;
-        file.set_len(half).and_then(|()| file.sync_data()).map_err(text)?;
+        let to_message = |e: std::io::Error| e.to_string();
+        let file = disk.open(&log_dir.join(name), OpenMode::ReadWrite).map_err(to_message)?;
+        let half = file.len().map_err(to_message)? / 2;
+        file.set_len(half).and_then(|()| file.sync_data()).map_err(to_message)?;
         self.truncated = Some(group);
         Ok(())
     }
 
-    /// While it is down, the newest file with its replicas' states goes.
+    /// Deletes the latest replica state file while the node is down.
     pub fn lose_states(&mut self) -> Result<(), String> {
         let (disk, path) = (&self.env.env.disk, self.dir().join("states"));
         if disk.exists(&path) {
@@ -348,33 +344,33 @@ impl SimNode {
         Ok(())
     }
 
-    /// A byte of a closed segment turns, while the node is at work.
+    /// Flips a bit in a closed segment while the node is running.
     pub fn rot(&mut self, random: &SimRandom) -> Result<(), String> {
         let group = self.groups[random.below(self.groups.len() as u64) as usize];
-        let folder = self.dir().join(format!("groups/{group:016x}"));
+        let log_dir = self.dir().join(format!("groups/{group:016x}"));
         let disk = &self.env.env.disk;
-        let names = disk.list(&folder).unwrap_or_default();
+        let names = disk.list(&log_dir).unwrap_or_default();
         let segments: Vec<&String> = names.iter().filter(|name| name.ends_with(".log")).collect();
         let Some(closed) = segments.len().checked_sub(1).filter(|&n| n > 0) else { return Ok(()) };
         let name = segments[random.below(closed as u64) as usize];
-        let text = |e: std::io::Error| e.to_string();
-        let file = disk.open(&folder.join(name), OpenMode::ReadWrite).map_err(text)?;
-        let len = file.len().map_err(text)?;
-        // A batch's epoch is under no checksum but that of the segment's index.
-        let Ok(index) = disk.open(&folder.join(name).with_extension("idx"), OpenMode::Read) else {
+        let to_message = |e: std::io::Error| e.to_string();
+        let file = disk.open(&log_dir.join(name), OpenMode::ReadWrite).map_err(to_message)?;
+        let len = file.len().map_err(to_message)?;
+        // Only the index file can reveal a corrupt epoch, so make it durable first.
+        let Ok(index) = disk.open(&log_dir.join(name).with_extension("idx"), OpenMode::Read) else {
             return Ok(());
         };
-        index.sync_data().and_then(|()| disk.sync_dir(&folder)).map_err(text)?;
+        index.sync_data().and_then(|()| disk.sync_dir(&log_dir)).map_err(to_message)?;
         if len <= SEGMENT_HEADER_BYTES {
             return Ok(());
         }
-        let at = SEGMENT_HEADER_BYTES + random.below(len - SEGMENT_HEADER_BYTES);
+        let position = SEGMENT_HEADER_BYTES + random.below(len - SEGMENT_HEADER_BYTES);
         let mut byte = [0];
-        file.read_exact_at(&mut byte, at).map_err(text)?;
-        let written = file.write_all_at(&[byte[0] ^ 0x20], at);
-        written.and_then(|()| file.sync_data()).map_err(text)?;
-        self.rotten = Some(group);
-        self.rotted.insert(group);
+        file.read_exact_at(&mut byte, position).map_err(to_message)?;
+        let written = file.write_all_at(&[byte[0] ^ 0x20], position);
+        written.and_then(|()| file.sync_data()).map_err(to_message)?;
+        self.corrupt = Some(group);
+        self.ever_corrupt.insert(group);
         Ok(())
     }
 
@@ -385,14 +381,13 @@ impl SimNode {
         self.shard.as_ref().and_then(|shard| shard.with_log(group, read)).unwrap_or(false)
     }
 
-    /// Which group's log is cut, and which one has a wrong byte.
+    /// Returns the groups with an unrepaired truncation and bit flip.
     pub fn damage_left(&self) -> [Option<RaftGroupId>; 2] {
-        [self.truncated, self.rotten]
+        [self.truncated, self.corrupt]
     }
 
-    /// Whether a replica still waits for what its log lost.
     pub fn is_damaged(&self) -> bool {
-        self.truncated.or(self.rotten).is_some()
+        self.truncated.or(self.corrupt).is_some()
     }
 
     /// Batches that compaction has emptied.
@@ -409,13 +404,13 @@ impl SimNode {
         shard.groups().filter_map(count).sum()
     }
 
-    fn note_replaced(&mut self) {
+    fn track_resets(&mut self) {
         let Some(shard) = &self.shard else { return };
         for &group in &self.groups {
-            let look = shard.with_log(group, |log| (log.start().index, log.last_index()));
-            let Some((start, last)) = look else { continue };
+            let bounds = shard.with_log(group, |log| (log.start().index, log.last_index()));
+            let Some((start, last)) = bounds else { continue };
             let before = self.ends.insert(group, last);
-            // An older leader's entries may have reached further than the snapshot in their place.
+            // The replaced log may have extended past the snapshot.
             if before.is_some_and(|before| start > before || (start == last && last < before)) {
                 // The round in flight may not hold it yet.
                 self.replaced.insert(group, 2);
@@ -423,46 +418,45 @@ impl SimNode {
         }
     }
 
-    /// Chance says how much room its disk has from now on.
+    /// Picks a random free-space level.
     pub fn change_room(&mut self, random: &SimRandom) {
-        let rooms = [Room::Plenty, Room::Scarce, Room::None];
-        self.set_room(rooms[random.below(3) as usize]);
+        let levels = [Room::Plenty, Room::Scarce, Room::None];
+        self.set_room(levels[random.below(3) as usize]);
     }
 
-    /// Its disk fills up, or has room again.
-    pub fn set_room(&mut self, room: Room) {
-        self.handle(Input::Room(room));
+    pub fn set_room(&mut self, level: Room) {
+        self.handle(Input::Room(level));
     }
 
-    /// Looks whether the damaged log is whole again.
+    /// Clears the damage flags of repaired logs.
     pub fn note_repair(&mut self) {
-        // While it is down it has not even seen the damage.
+        // A stopped node has not detected the damage yet.
         if self.shard.is_none() {
             return;
         }
-        self.truncated = self.truncated.filter(|&group| self.lacks_a_part(group));
-        let rotten = |&group: &RaftGroupId| self.lacks_a_part(group) || !self.can_read(group);
-        self.rotten = self.rotten.filter(rotten);
+        self.truncated = self.truncated.filter(|&group| self.has_damage_marker(group));
+        let corrupt = |&group: &RaftGroupId| self.has_damage_marker(group) || !self.can_read(group);
+        self.corrupt = self.corrupt.filter(corrupt);
     }
 
-    fn lacks_a_part(&self, group: RaftGroupId) -> bool {
+    fn has_damage_marker(&self, group: RaftGroupId) -> bool {
         self.env.env.disk.exists(&self.dir().join(format!("groups/{group:016x}/damage")))
     }
 
-    /// The power goes; what was not synced is lost or torn.
+    /// Simulates a power loss, which drops or tears unsynced writes.
     pub fn crash(&mut self, random: &SimRandom) {
         self.stop_midway(random);
         self.env.disk.crash(random);
         self.lost_power = true;
     }
 
-    /// The process dies, and the operating system keeps what it wrote.
+    /// Simulates a process crash, which keeps unsynced writes.
     pub fn kill(&mut self, random: &SimRandom) {
         self.stop_midway(random);
         self.env.disk.kill();
     }
 
-    /// Whether its power went, and what that took may not be there again.
+    /// Whether the node may still lack entries after a power loss or damage.
     pub fn lacks_entries(&mut self) -> bool {
         self.lost_power &= self.shard.as_ref().is_none_or(Shard::in_doubt);
         self.lost_power || self.is_damaged()
@@ -471,25 +465,25 @@ impl SimNode {
     fn stop_midway(&mut self, random: &SimRandom) {
         if let Some(writing) = self.writing.take().filter(|w| !w.written) {
             if random.below(2) == 0 {
-                // In the middle of the round's write or sync.
+                // Fail during the round's write or sync.
                 self.env.disk.cut_power_after(random.below(3));
                 let _ = writing.round.write_and_sync();
             }
         }
         if let Some(mut job) = self.cleaning.take().filter(|_| random.below(2) == 0) {
-            // In the middle of a step.
+            // Fail during a compaction step.
             self.env.disk.cut_power_after(random.below(6));
             job.run();
         }
         self.shard = None;
     }
 
-    /// Time and finished rounds.
+    /// Completes due journal rounds and runs timers.
     pub fn pass_time(&mut self, now_ms: i64) -> Result<(), String> {
         let now = self.now();
         let Some(shard) = &mut self.shard else { return Ok(()) };
         if self.writing.as_ref().is_some_and(|w| w.done_ms <= now_ms) {
-            let writing = self.writing.take().ok_or("just seen")?;
+            let writing = self.writing.take().ok_or("no round in flight")?;
             let result = match writing.written {
                 true => Ok(()),
                 false => writing.round.write_and_sync().map_err(|e| e.to_string()),
@@ -505,9 +499,9 @@ impl SimNode {
             shard.tick(now);
         }
         if now_ms >= self.next_maintain_ms {
-            self.next_maintain_ms = now_ms + MAINTAIN_EVERY_MS;
-            let clock_is_sure = self.clocks.confirm(self.id, &self.nodes, now);
-            if let Some(states) = shard.maintain(now, clock_is_sure) {
+            self.next_maintain_ms = now_ms + MAINTENANCE_INTERVAL_MS;
+            let clock_confirmed = self.clocks.confirm(self.id, &self.nodes, now);
+            if let Some(states) = shard.maintain(now, clock_confirmed) {
                 let dir = PathBuf::from(format!("/node-{}/shard-0", self.id));
                 states.write(self.env.env.disk.as_ref(), &dir).map_err(|e| e.to_string())?;
                 shard.handle(Input::StatesSaved(states.indices), now);
@@ -516,7 +510,6 @@ impl SimNode {
         Ok(())
     }
 
-    /// A frame arrives.
     pub fn receive(&mut self, from: NodeId, frame: Bytes) -> Result<(), String> {
         if frame.is_empty() {
             self.handle(Input::Beat { from, shard: 0, shards: 1 });
@@ -526,13 +519,13 @@ impl SimNode {
         let mut input = FrameReader::new(frame);
         let mut messages = Vec::new();
         while input.remaining() > 0 {
-            messages.push(decode_message(&mut input).map_err(|e| format!("a frame: {e}"))?);
+            messages.push(decode_message(&mut input).map_err(|e| format!("invalid frame: {e}"))?);
         }
         self.handle(Input::Peer { from, messages, bytes });
         Ok(())
     }
 
-    /// One turn; returns the frames to send.
+    /// Runs one shard iteration and returns the frames to send.
     pub fn turn(
         &mut self,
         now_ms: i64,
@@ -550,7 +543,7 @@ impl SimNode {
             job.run();
             shard.handle(Input::MendDone(Box::new(job)), now);
         }
-        self.note_replaced();
+        self.track_resets();
         let Some(shard) = &mut self.shard else { return Ok(Vec::new()) };
         if let Some(mut job) = checkpoint {
             job.run();
@@ -568,15 +561,15 @@ impl SimNode {
             }
             let delay = random.below(sync_ms + 1);
             let done_ms = now_ms + i64::try_from(delay).unwrap_or(0);
-            self.writing = Some(Writing { round, written, done_ms });
+            self.writing = Some(PendingRound { round, written, done_ms });
         }
-        if let Some((group, why)) =
+        if let Some((group, reason)) =
             self.groups.iter().find_map(|&g| Some((g, shard.fenced(g)?.to_string())))
         {
-            return Err(format!("node {}, group {group} was fenced: {why}", self.id));
+            return Err(format!("node {}, group {group} was fenced: {reason}", self.id));
         }
         let frames = frames.into_iter().map(|(to, parts)| (to, Bytes::from(parts.concat())));
-        // An empty frame is a beat.
+        // An empty frame represents a shard heartbeat.
         Ok(frames.chain(beats.into_iter().map(|to| (to, Bytes::new()))).collect())
     }
 }

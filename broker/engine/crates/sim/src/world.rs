@@ -1,4 +1,4 @@
-//! The world: nodes, network, clients, and what goes wrong.
+//! The simulation driver: nodes, network, clients and fault injection.
 
 mod deaf;
 mod logs;
@@ -21,74 +21,70 @@ use crate::network::{Network, Weather};
 use crate::node::{NodeSpec, SimNode, MACHINE_GROUP, START_MS};
 use logs::{check_log, client_id, missing, read_log, tail_of, Records, LATER_ID};
 
-/// Between two times that nodes tell each other the time.
-const GOSSIP_EVERY_MS: i64 = 50;
+/// How often nodes exchange wall-clock times.
+const GOSSIP_INTERVAL_MS: i64 = 50;
 
-/// How large and how rough a run is.
+/// The size and fault rates of a run. Each `*_interval_ms` is the mean time between events, and 0
+/// disables the event.
 #[derive(Clone, Copy, Debug)]
 pub struct Plan {
-    /// Nodes; each holds a replica of every group.
     pub nodes: i32,
-    /// Groups, the state machine's included.
+    /// Number of groups, including the state machine's.
     pub groups: u64,
-    /// How long things go wrong.
+    /// Duration of the fault injection phase.
     pub storm_ms: i64,
-    /// How long it may take until all is well afterwards.
+    /// Time allowed for convergence after the faults stop.
     pub calm_ms: i64,
-    /// How long nothing at all happens in the end.
+    /// Idle time at the end of the run.
     pub rest_ms: i64,
-    /// Mean time between crashes; 0: none.
     pub crash_every_ms: u64,
-    /// Mean time between changes of what is cut off from what; 0: none.
+    /// Creates or heals a network partition.
     pub cut_every_ms: u64,
-    /// Mean time between cuts of one direction only: a node can send and hears nobody; 0: none.
+    /// Blocks a node's inbound traffic only.
     pub deafen_every_ms: u64,
-    /// Mean time between a producer's pauses of up to a second; 0: none. Its group falls asleep.
+    /// Pauses a producer for up to a second, which lets its group quiesce.
     pub pause_every_ms: u64,
-    /// Messages lost, per mille.
+    /// Lost messages per thousand.
     pub loss: u64,
-    /// Messages that come twice, per mille.
+    /// Duplicated messages per thousand.
     pub duplicates: u64,
-    /// The longest way of a message.
+    /// Maximum message delay.
     pub delay_ms: u64,
-    /// The longest sync.
+    /// Maximum sync latency.
     pub sync_ms: u64,
-    /// Bytes that a partition keeps; -1: all. Followers that were away then need a snapshot.
+    /// -1 is unlimited. With a limit, lagging followers need a snapshot.
     pub retention_bytes: i64,
-    /// How old a partition's records get; -1: any age.
+    /// -1 is unlimited.
     pub retention_ms: i64,
     /// How far the clock of one node is ahead.
     pub clock_ahead_ms: i64,
-    /// Mean time between damages: a node is down and one of its segments is cut. One node at a
-    /// time, as a majority must have kept what was acknowledged; 0: none.
+    /// Stops a node and truncates a segment. Affects one node at a time, so that a majority stays
+    /// intact.
     pub damage_every_ms: u64,
-    /// Mean time between bytes that turn in a closed segment of a node at work, one at a time; 0:
-    /// none.
+    /// Flips a bit in a running node's closed segment, one node at a time.
     pub rot_every_ms: u64,
-    /// Every other crash costs the newest file with the replicas' states.
+    /// Whether half of all crashes also lose the latest replica state file.
     pub lose_states: bool,
-    /// Mean time between wishes that a group shall live on other nodes; 0: none.
     pub move_every_ms: u64,
-    /// Mean time between deletions of a partition's oldest records; 0: none.
+    /// Deletes a partition's oldest records.
     pub delete_every_ms: u64,
-    /// Mean time between changes of how much room one node's disk has; 0: always plenty.
+    /// Changes one node's free-space level.
     pub room_every_ms: u64,
     /// Records have keys, and partitions are compacted.
     pub compact: bool,
-    /// Partitions have write caching: all nodes at once lose their processes only, and of the power
-    /// of less than a majority each time a little (see `kills`).
+    /// Enables write caching. Power losses are then limited to a minority, and cluster-wide crashes
+    /// kill only the processes.
     pub write_caching: bool,
-    /// With write caching, how many of a hundred crashes end a process and leave the power on.
+    /// With write caching, the percentage of crashes that kill only the process.
     pub kills: u64,
-    /// With write caching, all nodes lose their power at once after the storm, and clients begin
-    /// that know nothing of what was before.
+    /// Whether all nodes lose power after the fault phase, after which new producers start.
     pub blackout: bool,
-    /// Bytes a second that each node sends, and gets, to make up for what it lacks; none: no limit.
+    /// Per-node replication throttle in bytes per second, in each direction.
     pub throttle_rate: Option<u64>,
 }
 
 impl Plan {
-    /// A plan that a seed draws.
+    /// Generates a random plan.
     pub fn drawn(seed: u64) -> Plan {
         let random = SimRandom::new(seed ^ 0x706c_616e);
         Plan {
@@ -123,7 +119,7 @@ impl Plan {
     }
 }
 
-/// A group that was asked to delete records, and its answer to come: where its log starts.
+/// A pending deletion: its group and a receiver for the new log start offset.
 type Deletion = (RaftGroupId, oneshot::Receiver<Result<i64, PartitionError>>);
 
 /// One simulated cluster.
@@ -139,46 +135,43 @@ pub struct World {
     crashes: u64,
     asleep_ms: u64,
     moves: Option<Moves>,
-    /// Acknowledged records that a blackout took.
+    /// Acknowledged records lost in a blackout.
     lost: u64,
-    /// Deletions that were asked for.
     deletions: Vec<Deletion>,
 }
 
-/// What a run did, for curiosity and for tests that compare two runs.
+/// Statistics of a run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Summary {
     /// Leaders seen.
     pub elections: usize,
     /// Entries committed.
     pub commits: usize,
-    /// Crashes.
     pub crashes: u64,
-    /// Records acknowledged.
+    /// Batches acknowledged.
     pub acknowledged: usize,
-    /// Milliseconds that replicas were seen asleep, all together.
+    /// Total time that replicas spent quiescent.
     pub asleep_ms: u64,
-    /// Replicas moved.
+    /// Reassignments completed.
     pub moves: u64,
     /// Batches that compaction has emptied, on all nodes.
     pub emptied: usize,
-    /// Acknowledged records that a blackout took.
+    /// Acknowledged records lost in a blackout.
     pub lost: u64,
-    /// Offsets below the starts of the partitions' logs in the end, all together.
+    /// Sum of the final log start offsets.
     pub deleted: i64,
-    /// Bytes that were sent at a limited rate.
+    /// Bytes sent under the replication throttle.
     pub throttled: u64,
 }
 
 impl World {
-    /// A world of `seed`.
     pub fn new(seed: u64, plan: Plan) -> World {
         let groups: Vec<RaftGroupId> = (0..plan.groups).collect();
         let chain = Chain::default();
         let moves = (plan.move_every_ms > 0).then(|| {
-            Moves::new(plan.nodes, plan.groups, plan.move_every_ms).expect("the commands are sound")
+            Moves::new(plan.nodes, plan.groups, plan.move_every_ms).expect("valid setup commands")
         });
-        let wrong = i32::try_from(seed % plan.nodes.unsigned_abs() as u64).unwrap_or(0);
+        let skewed = i32::try_from(seed % plan.nodes.unsigned_abs() as u64).unwrap_or(0);
         let node = |id: NodeId| {
             SimNode::new(NodeSpec {
                 id,
@@ -186,7 +179,7 @@ impl World {
                 groups: groups.clone(),
                 retention_bytes: plan.retention_bytes,
                 retention_ms: plan.retention_ms,
-                ahead_ms: if id == wrong { plan.clock_ahead_ms } else { 0 },
+                ahead_ms: if id == skewed { plan.clock_ahead_ms } else { 0 },
                 compact: plan.compact,
                 chain: chain.clone(),
                 seed,
@@ -217,15 +210,12 @@ impl World {
         }
     }
 
-    /// Runs the plan and checks all promises.
-    ///
-    /// # Panics
-    /// When one is broken; the text names the seed.
+    /// Runs the plan. Panics with the seed if an invariant is violated.
     pub fn run(mut self) -> Summary {
-        if let Err(why) = self.try_run() {
+        if let Err(reason) = self.try_run() {
             let state = self.state();
-            let at_ms = self.now_ms - START_MS;
-            panic!("seed {}, at {at_ms} ms: {why}\n{:?}{state}", self.seed, self.plan);
+            let elapsed_ms = self.now_ms - START_MS;
+            panic!("seed {}, at {elapsed_ms} ms: {reason}\n{:?}{state}", self.seed, self.plan);
         }
         Summary {
             elections: self.checks.elections(),
@@ -247,7 +237,7 @@ impl World {
         }
         let end_ms = self.now_ms + self.plan.storm_ms;
         while self.now_ms < end_ms {
-            self.misfortune()?;
+            self.inject_faults()?;
             self.step(true)?;
         }
         if self.plan.blackout {
@@ -261,8 +251,8 @@ impl World {
         self.final_checks()
     }
 
-    /// The power of all nodes goes at once: of what was acknowledged in a partition, only a last
-    /// part may be gone; all replicas agree on the rest, and go on.
+    /// Cuts power to all nodes. Only a suffix of the acknowledged records may be lost, and the
+    /// replicas must agree and keep accepting writes.
     fn black_out(&mut self) -> Result<(), String> {
         for node in &mut self.nodes {
             node.crash(&self.random);
@@ -277,7 +267,7 @@ impl World {
         let before = std::mem::replace(&mut self.clients, later);
         let end_ms = self.now_ms + self.plan.storm_ms;
         while self.now_ms < end_ms {
-            self.restart_those_due(false)?;
+            self.restart_due_nodes(false)?;
             self.step(true)?;
         }
         self.calm_down()?;
@@ -286,7 +276,7 @@ impl World {
             let shards = self.nodes.iter().filter_map(|node| node.shard.as_ref());
             let mut logs: Vec<Records> =
                 shards.map(|s| read_log(s, group)).collect::<Result<_, _>>()?;
-            // Each replica of the state machine removes what its snapshot covers by itself.
+            // State machine replicas truncate their logs independently.
             let start = logs.iter().map(|log| log.1).max().unwrap_or(0);
             for (records, from, _) in &mut logs {
                 (*records, *from) = (records.split_off(&start), start);
@@ -294,19 +284,21 @@ impl World {
             if logs.windows(2).any(|pair| pair[0] != pair[1]) {
                 return Err(format!("group {group}: the replicas differ"));
             }
-            let (among, lost) = missing(before, &logs[0].0, start);
+            let (has_hole, lost) = missing(before, &logs[0].0, start);
             self.lost += lost as u64;
-            if lost > 0 && (among || group == MACHINE_GROUP) {
-                return Err(format!("group {group}: {lost} records lost, and not the last ones"));
+            if lost > 0 && (has_hole || group == MACHINE_GROUP) {
+                return Err(format!("group {group}: {lost} records lost unexpectedly"));
             }
             if later.acknowledged.is_empty() || missing(later, &logs[0].0, start).1 > 0 {
-                return Err(format!("group {group}: later records are not there"));
+                return Err(format!(
+                    "group {group}: records written after the blackout are missing"
+                ));
             }
         }
         Ok(())
     }
 
-    /// Everything is repaired; clients get their answers and replicas catch up.
+    /// Stops all faults and runs until clients finish and replicas catch up.
     fn calm_down(&mut self) -> Result<(), String> {
         self.network.heal();
         self.nodes.iter_mut().for_each(|node| node.set_room(Room::Plenty));
@@ -314,15 +306,15 @@ impl World {
         let end_ms = self.now_ms + self.plan.calm_ms;
         while !self.is_calm() {
             if self.now_ms >= end_ms {
-                return Err(format!("not calm after {} ms", self.plan.calm_ms));
+                return Err(format!("not converged after {} ms", self.plan.calm_ms));
             }
-            self.restart_those_due(true)?;
+            self.restart_due_nodes(true)?;
             self.step(false)?;
         }
         Ok(())
     }
 
-    /// Where the replicas of a group say that its log starts.
+    /// Returns the distinct log start offsets of a group's replicas.
     fn starts(&self, group: RaftGroupId) -> BTreeSet<i64> {
         let holders = self.nodes.iter().filter(|node| self.holds(node.id, group));
         let shared = holders.filter_map(|node| node.shard.as_ref()?.shared(group));
@@ -335,31 +327,31 @@ impl World {
 
     fn is_calm(&mut self) -> bool {
         self.nodes.iter_mut().for_each(SimNode::note_repair);
-        !self.nodes.iter().any(SimNode::is_damaged) && self.is_at_rest() && self.can_read_all()
+        !self.nodes.iter().any(SimNode::is_damaged) && self.is_idle() && self.can_read_all()
     }
 
-    /// What a node could read from its memory, it may have to fetch from a rotten file later.
+    /// Reads every log, because the tail cache may have hidden corruption on disk.
     fn can_read_all(&self) -> bool {
         let shards = || self.nodes.iter().filter_map(|node| node.shard.as_ref());
         let reads = |group| shards().all(|shard| read_log(shard, group).is_ok());
         self.plan.rot_every_ms == 0 || (0..self.plan.groups).all(reads)
     }
 
-    fn is_at_rest(&self) -> bool {
+    fn is_idle(&self) -> bool {
         self.moves.as_ref().is_none_or(|moves| moves.is_calm(&self.nodes))
             && self.clients.iter().all(Client::is_idle)
             && self.nodes.iter().all(|n| n.shard.is_some())
             && (0..self.plan.groups).all(|group| {
                 let status = |n: &SimNode| n.shard.as_ref().and_then(|s| s.status(group));
                 let holders = self.nodes.iter().filter(|node| self.holds(node.id, group));
-                let Some(all) = holders.map(status).collect::<Option<Vec<_>>>() else {
+                let Some(statuses) = holders.map(status).collect::<Option<Vec<_>>>() else {
                     return false;
                 };
-                let last = all[0].last_index;
+                let last = statuses[0].last_index;
                 let shards = self.nodes.iter().filter_map(|node| node.shard.as_ref());
-                let told = shards.filter_map(|shard| shard.told_in_sync(group));
-                told.max().is_some_and(|(_, in_sync)| in_sync == all.len())
-                    && all.iter().all(|s| s.applied == last && s.last_index == last)
+                let isr_sizes = shards.filter_map(|shard| shard.told_in_sync(group));
+                isr_sizes.max().is_some_and(|(_, in_sync)| in_sync == statuses.len())
+                    && statuses.iter().all(|s| s.applied == last && s.last_index == last)
             })
     }
 
@@ -376,7 +368,7 @@ impl World {
         }
         for client in &self.clients {
             text += &format!(
-                "\n client of {}: idle {} made {}",
+                "\n client of {}: idle={} records={}",
                 client.group(),
                 client.is_idle(),
                 client.made()
@@ -385,22 +377,23 @@ impl World {
         text
     }
 
-    fn chance(&self, every_ms: u64) -> bool {
-        every_ms > 0 && self.random.below(every_ms) == 0
+    fn chance(&self, interval_ms: u64) -> bool {
+        interval_ms > 0 && self.random.below(interval_ms) == 0
     }
 
     fn any_node(&self) -> NodeId {
         NodeId::try_from(self.random.below(self.nodes.len() as u64)).unwrap_or(0)
     }
 
-    /// Crashes, restarts, cuts.
-    fn misfortune(&mut self) -> Result<(), String> {
+    fn inject_faults(&mut self) -> Result<(), String> {
         if self.chance(self.plan.crash_every_ms) {
-            // Now and then all at once: what is acknowledged must survive that too.
+            // Occasionally crash all nodes at once. Acknowledged records must survive that too.
             let all = self.random.below(8) == 0;
             let victim = self.any_node();
             let kill = self.plan.write_caching
-                && (self.random.below(100) < self.plan.kills || all || !self.may_lack(victim));
+                && (self.random.below(100) < self.plan.kills
+                    || all
+                    || !self.can_lose_entries(victim));
             for node in &mut self.nodes {
                 if (all || node.id == victim) && node.shard.is_some() {
                     match kill {
@@ -422,7 +415,7 @@ impl World {
         if self.chance(self.plan.rot_every_ms) {
             self.rot()?;
         }
-        self.restart_those_due(false)?;
+        self.restart_due_nodes(false)?;
         if self.chance(self.plan.room_every_ms) {
             let node = self.any_node() as usize;
             self.nodes[node].change_room(&self.random);
@@ -450,8 +443,8 @@ impl World {
         Ok(())
     }
 
-    /// Whether this node may lose what it acknowledged: less than a majority does at a time.
-    fn may_lack(&mut self, victim: NodeId) -> bool {
+    /// Whether `victim` can lose acknowledged entries while a majority stays intact.
+    fn can_lose_entries(&mut self, victim: NodeId) -> bool {
         self.nodes.iter_mut().for_each(SimNode::note_repair);
         let others = self.nodes.iter_mut().filter(|node| node.id != victim);
         let lacking = others.map(|node| usize::from(node.lacks_entries())).sum::<usize>();
@@ -465,11 +458,11 @@ impl World {
             return Ok(());
         }
         let victim = self.any_node();
-        if self.plan.write_caching && !self.may_lack(victim) {
+        if self.plan.write_caching && !self.can_lose_entries(victim) {
             return Ok(());
         }
         let Some(node) = self.nodes.get_mut(victim as usize) else { return Ok(()) };
-        // What only a cache holds can go unnoticed with the power alone: the journal knows no more.
+        // Cut the power too: the journal cannot reveal the loss of entries that were only cached.
         if node.shard.is_some() || self.plan.write_caching {
             node.crash(&self.random);
             self.crashes += 1;
@@ -479,7 +472,7 @@ impl World {
         node.damage(&self.random)
     }
 
-    /// A byte turns on the disk of a node at work.
+    /// Flips a bit on a running node's disk.
     fn rot(&mut self) -> Result<(), String> {
         self.nodes.iter_mut().for_each(SimNode::note_repair);
         if self.nodes.iter().any(SimNode::is_damaged) {
@@ -490,41 +483,43 @@ impl World {
         node.map_or(Ok(()), |node| node.rot(&self.random))
     }
 
-    /// Entries that a node cannot read come from another one that has them.
-    fn bring_entries(&mut self) {
-        for at in 0..self.nodes.len() {
-            for (group, gaps) in std::mem::take(&mut self.nodes[at].wanted) {
+    /// Serves repair requests from peers that have the entries.
+    fn serve_repairs(&mut self) {
+        for requester in 0..self.nodes.len() {
+            for (group, gaps) in std::mem::take(&mut self.nodes[requester].wanted) {
                 let read = |log: &headrace_log::Log| {
-                    let each = gaps.iter().map(|gap| log.entries(gap.start, gap.end, u64::MAX));
-                    each.collect::<Result<Vec<_>, _>>().map(|all| all.concat())
+                    let ranges = gaps.iter().map(|gap| log.entries(gap.start, gap.end, u64::MAX));
+                    ranges.collect::<Result<Vec<_>, _>>().map(|count| count.concat())
                 };
-                let others = self.nodes.iter().enumerate().filter(|(other, _)| *other != at);
+                let others = self.nodes.iter().enumerate().filter(|(other, _)| *other != requester);
                 let mut shards = others.filter_map(|(_, node)| node.shard.as_ref());
-                let all = gaps.iter().flat_map(|gap| gap.clone()).count();
-                let whole = |entries: &Vec<_>| entries.len() == all;
+                let count = gaps.iter().flat_map(|gap| gap.clone()).count();
+                let is_complete = |entries: &Vec<_>| entries.len() == count;
                 let last = gaps.iter().map(|gap| gap.end - 1).max().unwrap_or(0);
-                // as a node answers: what is not committed may be another entry than here
-                let found = shards.find_map(|shard| {
+                // Like a real node, serve only committed entries, since others may differ.
+                let fetched = shards.find_map(|shard| {
                     shard.status(group).filter(|status| status.commit >= last)?;
-                    shard.with_log(group, read)?.ok().filter(whole)
+                    shard.with_log(group, read)?.ok().filter(is_complete)
                 });
-                let later = |log: &headrace_log::Log| {
+                let starts_after = |log: &headrace_log::Log| {
                     gaps.iter().all(|gap| log.first_index() >= gap.end).then_some(())
                 };
-                let gone = |node: &SimNode| node.shard.as_ref()?.with_log(group, later)?;
-                let mut others = self.nodes.iter().enumerate().filter(|(other, _)| *other != at);
-                let found = match found {
-                    None if others.all(|(_, node)| gone(node).is_some()) => Some(Vec::new()),
-                    found => found,
+                let has_deleted =
+                    |node: &SimNode| node.shard.as_ref()?.with_log(group, starts_after)?;
+                let mut others =
+                    self.nodes.iter().enumerate().filter(|(other, _)| *other != requester);
+                let fetched = match fetched {
+                    None if others.all(|(_, node)| has_deleted(node).is_some()) => Some(Vec::new()),
+                    fetched => fetched,
                 };
-                if let Some(entries) = found {
-                    self.nodes[at].handle(Input::Entries { group, entries });
+                if let Some(entries) = fetched {
+                    self.nodes[requester].handle(Input::Entries { group, entries });
                 }
             }
         }
     }
 
-    fn restart_those_due(&mut self, all: bool) -> Result<(), String> {
+    fn restart_due_nodes(&mut self, all: bool) -> Result<(), String> {
         for node in &mut self.nodes {
             if node.shard.is_none() && (all || node.restart_ms <= self.now_ms) {
                 node.start(self.now_ms)?;
@@ -533,15 +528,15 @@ impl World {
         Ok(())
     }
 
-    /// One millisecond.
+    /// Simulates one millisecond.
     fn step(&mut self, produce: bool) -> Result<(), String> {
         self.now_ms += 1;
         for node in &mut self.nodes {
             node.env.clock.advance_ms(1);
             node.pass_time(self.now_ms)?;
         }
-        if self.now_ms % GOSSIP_EVERY_MS == 0 {
-            self.tell_time();
+        if self.now_ms % GOSSIP_INTERVAL_MS == 0 {
+            self.gossip_clocks();
         }
         while let Some((from, to, frame)) = self.network.next(self.now_ms) {
             if let Some(node) = self.nodes.get_mut(to as usize) {
@@ -551,8 +546,8 @@ impl World {
         if let Some(moves) = &mut self.moves {
             moves.act(&mut self.nodes, produce, &self.random)?;
         }
-        self.clients_act(produce)?;
-        let weather = Weather {
+        self.step_clients(produce)?;
+        let faults = Weather {
             loss: self.plan.loss,
             duplicates: self.plan.duplicates,
             delay_ms: self.plan.delay_ms,
@@ -560,30 +555,30 @@ impl World {
         for node in &mut self.nodes {
             let frames = node.turn(self.now_ms, self.plan.sync_ms, &self.random)?;
             for (to, frame) in frames {
-                self.network.send(self.now_ms, node.id, to, frame, weather, &self.random);
+                self.network.send(self.now_ms, node.id, to, frame, faults, &self.random);
             }
             if let Some(shard) = &node.shard {
                 self.checks.look(node.id, shard, self.now_ms)?;
-                let asleep = (0..self.plan.groups).filter(|&group| shard.is_asleep(group));
-                self.asleep_ms += asleep.count() as u64;
+                let quiescent = (0..self.plan.groups).filter(|&group| shard.is_asleep(group));
+                self.asleep_ms += quiescent.count() as u64;
             }
         }
-        self.bring_entries();
+        self.serve_repairs();
         broken().map_or(Ok(()), Err)
     }
 
-    /// Every node that runs hears what the clocks of the others show.
-    fn tell_time(&mut self) {
+    /// Exchanges wall-clock times between running nodes.
+    fn gossip_clocks(&mut self) {
         let up = self.nodes.iter().filter(|node| node.shard.is_some());
-        let told: Vec<(NodeId, i64)> = up.map(|node| (node.id, node.now().wall_ms)).collect();
+        let times: Vec<(NodeId, i64)> = up.map(|node| (node.id, node.now().wall_ms)).collect();
         for node in &mut self.nodes {
-            for &(from, wall_ms) in &told {
+            for &(from, wall_ms) in &times {
                 node.hear_time(from, wall_ms);
             }
         }
     }
 
-    /// Deletes some of a partition's oldest records, and takes note of what was deleted.
+    /// Occasionally requests deletion of a partition's oldest records.
     fn delete(&mut self, client: usize) {
         let (group, target) = (self.clients[client].group(), self.clients[client].target());
         if group == MACHINE_GROUP || !self.chance(self.plan.delete_every_ms) {
@@ -595,14 +590,14 @@ impl World {
         let Some(shard) = &node.shard else { return };
         let start = shard.shared(group).map_or(0, |shared| shared.offsets().log_start);
         let before_offset = start + self.random.below(40) as i64;
-        let (reply, answer) = oneshot::channel();
+        let (reply, response) = oneshot::channel();
         node.handle(Input::DeleteRecords { group, before_offset, reply });
-        self.deletions.push((group, answer));
+        self.deletions.push((group, response));
     }
 
     fn collect_deletions(&mut self) {
         let checks = &mut self.checks;
-        self.deletions.retain_mut(|(group, answer)| match answer.try_recv() {
+        self.deletions.retain_mut(|(group, response)| match response.try_recv() {
             Err(TryRecvError::Empty) => true,
             Ok(Ok(start)) => {
                 checks.deleted(*group, start);
@@ -612,14 +607,14 @@ impl World {
         });
     }
 
-    fn clients_act(&mut self, produce: bool) -> Result<(), String> {
+    fn step_clients(&mut self, produce: bool) -> Result<(), String> {
         self.collect_deletions();
         for client in 0..if produce { self.clients.len() } else { 0 } {
             self.delete(client);
         }
         for client in &mut self.clients {
-            for (last, made_ms) in client.collect(self.now_ms)? {
-                self.checks.acknowledged(client.group(), last, made_ms);
+            for (last, created_ms) in client.collect(self.now_ms)? {
+                self.checks.acknowledged(client.group(), last, created_ms);
             }
             if self.plan.pause_every_ms > 0 && self.random.below(self.plan.pause_every_ms) == 0 {
                 client.pause_until_ms = self.now_ms + self.random.below(1_000) as i64;
@@ -649,24 +644,25 @@ impl World {
         for group in (0..self.plan.groups).filter(|&group| group != MACHINE_GROUP) {
             let starts = self.starts(group);
             if starts.len() > 1 {
-                return Err(format!("group {group}: its log starts at {starts:?}"));
+                return Err(format!("group {group}: log start offsets differ: {starts:?}"));
             }
         }
         for client in &self.clients {
-            // What one replica cannot read and the others have deleted is gone there, too.
+            // Entries that are corrupt on one replica and deleted on the others cannot be repaired.
             let shards = self.nodes.iter().filter_map(|node| node.shard.as_ref());
             let starts =
                 shards.filter_map(|s| s.with_log(client.group(), |log| log.start_offset()));
             let deleted = starts.max().filter(|_| self.plan.rot_every_ms > 0).unwrap_or(0);
             for node in &self.nodes {
-                let shard = node.shard.as_ref().ok_or("all nodes are up")?;
+                let shard = node.shard.as_ref().ok_or("a node is still down")?;
                 if !self.holds(node.id, client.group()) {
                     continue;
                 }
-                check_log(client, shard, self.plan.compact, deleted)
-                    .map_err(|why| format!("node {}, group {}: {why}", node.id, client.group()))?;
+                check_log(client, shard, self.plan.compact, deleted).map_err(|reason| {
+                    format!("node {}, group {}: {reason}", node.id, client.group())
+                })?;
             }
-            // One that paused all the time made nothing.
+            // A producer may have been paused for the entire run.
             if client.acknowledged.is_empty() && client.made() > 0 {
                 return Err(format!("nothing was acknowledged in group {}", client.group()));
             }

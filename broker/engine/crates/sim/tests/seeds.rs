@@ -1,6 +1,5 @@
-//! Some dozens of seeds. `HEADRACE_SIM_SEEDS=1000` runs more, `PROPTEST_RNG_SEED=12345` starts
-//! elsewhere; a failing run names its seed, and `PROPTEST_RNG_SEED=<seed> HEADRACE_SIM_SEEDS=1`
-//! repeats it.
+//! Simulation runs. `HEADRACE_SIM_SEEDS=1000` runs more seeds, and `PROPTEST_RNG_SEED=<seed>
+//! HEADRACE_SIM_SEEDS=1` replays a failing one.
 
 #[path = "common/seeds.rs"]
 mod common;
@@ -9,36 +8,34 @@ use common::seeds;
 use headrace_sim::{Plan, World};
 
 #[test]
-fn promises_hold_for_many_seeds() {
+fn invariants_hold_for_many_seeds() {
     for seed in seeds(30) {
         let summary = World::new(seed, Plan::drawn(seed)).run();
-        assert!(summary.commits > 0, "seed {seed} did nothing");
+        assert!(summary.commits > 0, "seed {seed} committed nothing");
     }
 }
 
-/// A power cut came when a conflict had cut a log, but not yet durably: that is no damage.
+/// A power loss during an unsynced conflict truncation must not be reported as damage.
 #[test]
-fn a_cut_that_a_crash_undoes_damages_nothing() {
+fn crash_during_truncation_is_not_damage() {
     for seed in [354, 493] {
-        let calmer = Plan { damage_every_ms: 0, delete_every_ms: 0, ..Plan::drawn(seed) };
-        let plan = Plan { compact: false, ..calmer };
+        let base = Plan { damage_every_ms: 0, delete_every_ms: 0, ..Plan::drawn(seed) };
+        let plan = Plan { compact: false, ..base };
         World::new(seed, plan).run();
     }
 }
 
-/// A replica that had lost acknowledged entries counted as whole while its leader still believed
-/// that it had them.
+/// A damaged replica must not count as recovered while the leader still has its old match index.
 #[test]
-fn what_a_damaged_replica_lost_counts_nowhere() {
-    let calmer = Plan { pause_every_ms: 0, delete_every_ms: 0, ..Plan::drawn(77) };
-    let plan = Plan { compact: false, ..calmer };
+fn lost_entries_do_not_count_toward_commit() {
+    let base = Plan { pause_every_ms: 0, delete_every_ms: 0, ..Plan::drawn(77) };
+    let plan = Plan { compact: false, ..base };
     World::new(77, plan).run();
 }
 
-/// Retention had removed on the leader what somebody asked to delete, and a later leader still
-/// showed it.
+/// A deletion must hold on later leaders even if retention had already removed the records locally.
 #[test]
-fn what_only_the_leader_had_removed_stays_deleted() {
+fn deleted_records_stay_deleted_after_leader_change() {
     World::new(961, Plan::drawn(961)).run();
 }
 
@@ -50,7 +47,7 @@ fn the_same_seed_gives_the_same_run() {
     }
 }
 
-fn calm() -> Plan {
+fn fault_free() -> Plan {
     Plan {
         nodes: 3,
         groups: 3,
@@ -82,24 +79,24 @@ fn calm() -> Plan {
     }
 }
 
-/// Disks fill up and get room again, among crashes and cuts: nothing that was acknowledged is lost,
-/// and those that fell behind catch up.
+/// Disks fill and free up amid crashes and partitions. No acknowledged record is lost, and lagging
+/// replicas catch up.
 #[test]
 fn full_disks_lose_nothing() {
     for seed in seeds(20) {
         let summary = World::new(seed, Plan { room_every_ms: 300, ..Plan::drawn(seed) }).run();
-        assert!(summary.commits > 0, "seed {seed} did nothing");
+        assert!(summary.commits > 0, "seed {seed} committed nothing");
     }
 }
 
-/// Replicas that were away catch up at a limited rate, and at none they don't.
+/// Lagging replicas catch up under a throttle, but not at a rate of zero.
 #[test]
 fn throttled_replicas_lose_nothing_and_catch_up() {
     let plan = |seed, rate| {
         let plan = Plan { crash_every_ms: 400, damage_every_ms: 0, ..Plan::drawn(seed) };
-        let moving = Plan { nodes: 5, move_every_ms: 400, ..plan };
-        let plan = if seed % 4 == 3 { moving } else { plan };
-        // a whole log may have to go to a new place at that rate, after all others
+        let reassigning = Plan { nodes: 5, move_every_ms: 400, ..plan };
+        let plan = if seed % 4 == 3 { reassigning } else { plan };
+        // Allow time to copy entire logs at the throttled rate.
         let plan = Plan { calm_ms: 100_000, ..plan };
         Plan { throttle_rate: Some(rate), retention_bytes: -1, delete_every_ms: 0, ..plan }
     };
@@ -107,46 +104,46 @@ fn throttled_replicas_lose_nothing_and_catch_up() {
     for seed in seeds(20) {
         throttled += World::new(seed, plan(seed, 50_000)).run().throttled;
     }
-    assert!(throttled > 0, "nobody lagged");
+    assert!(throttled > 0, "no replica was throttled");
     let stuck = std::panic::catch_unwind(|| World::new(1, plan(1, 0)).run()).expect_err("stuck");
-    let why = stuck.downcast_ref::<String>().expect("a text");
-    assert!(why.contains("not calm"), "{why}");
+    let message = stuck.downcast_ref::<String>().unwrap();
+    assert!(message.contains("not converged"), "{message}");
 }
 
-/// With write caching, acknowledged records outlive the processes of any and all nodes.
+/// With write caching, acknowledged records survive process crashes on any number of nodes.
 #[test]
-fn cached_writes_outlive_killed_processes() {
+fn cached_writes_survive_process_crashes() {
     for seed in seeds(20) {
-        let drawn = Plan::drawn(seed);
-        let crash_every_ms = drawn.crash_every_ms.max(400);
-        let plan = Plan { write_caching: true, kills: 100, crash_every_ms, ..drawn };
-        let moving = Plan { nodes: 5, move_every_ms: 400, damage_every_ms: 0, ..plan };
-        let summary = World::new(seed, if seed % 4 == 3 { moving } else { plan }).run();
-        assert!(summary.commits > 0, "seed {seed} did nothing");
+        let base = Plan::drawn(seed);
+        let crash_interval_ms = base.crash_every_ms.max(400);
+        let plan =
+            Plan { write_caching: true, kills: 100, crash_every_ms: crash_interval_ms, ..base };
+        let reassigning = Plan { nodes: 5, move_every_ms: 400, damage_every_ms: 0, ..plan };
+        let summary = World::new(seed, if seed % 4 == 3 { reassigning } else { plan }).run();
+        assert!(summary.commits > 0, "seed {seed} committed nothing");
     }
 }
 
-/// The power of less than a majority goes again and again, among killed processes and cuts: whoever
-/// may lack what it had acknowledged makes no leader that lacks it, too (seed 50 did, before).
+/// Repeated power loss on a minority must never elect a leader that lacks acknowledged entries.
 #[test]
-fn cached_writes_outlive_the_power_of_a_minority() {
+fn cached_writes_survive_minority_power_loss() {
     for seed in seeds(60) {
-        let drawn = Plan::drawn(seed);
-        let crash_every_ms = drawn.crash_every_ms.max(400);
-        let plan = Plan { write_caching: true, kills: 30, crash_every_ms, ..drawn };
+        let base = Plan::drawn(seed);
+        let crash_interval_ms = base.crash_every_ms.max(400);
+        let plan =
+            Plan { write_caching: true, kills: 30, crash_every_ms: crash_interval_ms, ..base };
         let summary = World::new(seed, Plan { cut_every_ms: 500, sync_ms: 30, ..plan }).run();
-        assert!(summary.commits > 0, "seed {seed} did nothing");
+        assert!(summary.commits > 0, "seed {seed} committed nothing");
     }
 }
 
-/// The power of all nodes goes at once: that takes the newest records at most, and the cluster goes
-/// on without being asked.
+/// A cluster-wide power loss drops only the newest records, and the cluster recovers automatically.
 #[test]
-fn a_blackout_takes_the_newest_cached_writes_at_most() {
+fn blackout_loses_only_the_newest_cached_writes() {
     let mut lost = 0;
     for seed in seeds(20) {
-        let calmer = Plan { damage_every_ms: 0, compact: false, ..Plan::drawn(seed) };
-        let plan = Plan { retention_bytes: -1, delete_every_ms: 0, sync_ms: 30, ..calmer };
+        let base = Plan { damage_every_ms: 0, compact: false, ..Plan::drawn(seed) };
+        let plan = Plan { retention_bytes: -1, delete_every_ms: 0, sync_ms: 30, ..base };
         let summary =
             World::new(seed, Plan { write_caching: true, blackout: true, kills: 100, ..plan })
                 .run();
@@ -155,130 +152,132 @@ fn a_blackout_takes_the_newest_cached_writes_at_most() {
     assert!(lost > 0, "no blackout came between a write and its sync");
 }
 
-/// Bytes turn in segments that are in use: their entries come from the other replicas.
+/// Entries corrupted in live segments are fetched from other replicas.
 #[test]
-fn rotten_segments_are_mended_under_load() {
+fn corrupt_segments_are_repaired_under_load() {
     for seed in seeds(20) {
         let plan = Plan { damage_every_ms: 0, rot_every_ms: 300, ..Plan::drawn(seed) };
         let summary = World::new(seed, plan).run();
-        assert!(summary.commits > 0, "seed {seed} did nothing");
+        assert!(summary.commits > 0, "seed {seed} committed nothing");
     }
 }
 
-/// Logs are cut at their start, groups move, and who starts again lacks what it knew last of them.
+/// Nodes restart without their latest state file during retention and reassignments.
 #[test]
-fn a_lost_states_file_costs_time_only() {
+fn lost_states_file_loses_no_data() {
     for seed in seeds(20) {
         let plan = Plan { nodes: 5, move_every_ms: 400, damage_every_ms: 0, ..Plan::drawn(seed) };
         let plan = Plan { retention_bytes: 16 << 10, lose_states: true, ..plan };
         let summary = World::new(seed, Plan { crash_every_ms: 400, ..plan }).run();
-        assert!(summary.commits > 0, "seed {seed} did nothing");
+        assert!(summary.commits > 0, "seed {seed} committed nothing");
     }
 }
 
-/// Every replica is compacted by itself, under crashes, moves, deletions, retention and damage.
+/// Replicas compact independently under crashes, reassignments, deletions, retention and damage.
 #[test]
 fn compacted_partitions_keep_the_newest_of_every_key() {
     let mut emptied = 0;
     for seed in seeds(30) {
         let plan = Plan { compact: true, ..Plan::drawn(seed) };
-        let moving = Plan { nodes: 5, move_every_ms: 400, damage_every_ms: 0, ..plan };
-        let summary = World::new(seed, if seed % 2 == 0 { plan } else { moving }).run();
-        assert!(summary.commits > 0, "seed {seed} did nothing");
+        let reassigning = Plan { nodes: 5, move_every_ms: 400, damage_every_ms: 0, ..plan };
+        let summary = World::new(seed, if seed % 2 == 0 { plan } else { reassigning }).run();
+        assert!(summary.commits > 0, "seed {seed} committed nothing");
         emptied += summary.emptied;
     }
-    assert!(emptied > 0, "compaction took place");
+    assert!(emptied > 0, "compaction never ran");
 }
 
 #[test]
-fn a_calm_world_elects_once_and_loses_nothing() {
-    let summary = World::new(1, calm()).run();
-    assert_eq!(summary.elections, 3, "one leader a group");
+fn fault_free_run_elects_once_per_group() {
+    let summary = World::new(1, fault_free()).run();
+    assert_eq!(summary.elections, 3, "one leader per group");
     assert!(summary.acknowledged > 500, "{summary:?}");
 }
 
 #[test]
-fn idle_groups_sleep_and_wake_without_an_election() {
-    let summary = World::new(2, Plan { pause_every_ms: 500, ..calm() }).run();
-    assert_eq!(summary.elections, 3, "one leader a group");
+fn idle_groups_quiesce_and_wake_without_an_election() {
+    let summary = World::new(2, Plan { pause_every_ms: 500, ..fault_free() }).run();
+    assert_eq!(summary.elections, 3, "one leader per group");
     assert!(summary.asleep_ms > 2_000, "{summary:?}");
 }
 
-/// A leader that slept its time wakes its followers: they do not elect another one.
+/// A leader wakes its followers at the maximum quiescence time, without triggering an election.
 #[test]
-fn a_long_rest_changes_no_leader() {
-    let summary = World::new(3, Plan { rest_ms: 400_000, ..calm() }).run();
-    assert_eq!(summary.elections, 3, "one leader a group");
+fn long_idle_period_keeps_leaders() {
+    let summary = World::new(3, Plan { rest_ms: 400_000, ..fault_free() }).run();
+    assert_eq!(summary.elections, 3, "one leader per group");
     assert!(summary.asleep_ms > 400_000, "{summary:?}");
 }
 
-/// Beats that are lost, leaders that vanish while their group sleeps: others must find out.
+/// Quiescent groups must detect failed leaders despite lost heartbeats.
 #[test]
-fn sleeping_groups_survive_crashes_and_cuts() {
-    let rough = Plan { groups: 12, pause_every_ms: 200, crash_every_ms: 600, loss: 20, ..calm() };
-    for plan in [rough, Plan { crash_every_ms: 0, cut_every_ms: 400, ..rough }] {
-        let asleep_ms: u64 = (0..10).map(|seed| World::new(seed, plan).run().asleep_ms).sum();
-        assert!(asleep_ms > 1_000, "{asleep_ms} ms asleep: {plan:?}");
+fn quiescent_groups_survive_crashes_and_partitions() {
+    let faulty =
+        Plan { groups: 12, pause_every_ms: 200, crash_every_ms: 600, loss: 20, ..fault_free() };
+    for plan in [faulty, Plan { crash_every_ms: 0, cut_every_ms: 400, ..faulty }] {
+        let quiescent_ms: u64 = (0..10).map(|seed| World::new(seed, plan).run().asleep_ms).sum();
+        assert!(quiescent_ms > 1_000, "{quiescent_ms} ms quiescent: {plan:?}");
     }
 }
 
-/// The clock of one node is a week off, and some of the time it leads. Records go by the others'.
+/// One node, sometimes the leader, has a clock that is off by a week. Retention must not use it.
 #[test]
-fn a_wrong_clock_deletes_nothing() {
+fn clock_skew_does_not_delete_records_early() {
     let mut deleted = 0;
     for seed in seeds(20) {
-        let calmer = Plan { retention_bytes: -1, delete_every_ms: 0, ..Plan::drawn(seed) };
+        let base = Plan { retention_bytes: -1, delete_every_ms: 0, ..Plan::drawn(seed) };
         let clock_ahead_ms = if seed % 4 == 0 { -604_800_000 } else { 604_800_000 };
-        // Of a compacted log records go before their time, by their keys.
-        let plan = Plan { retention_ms: 1_500, clock_ahead_ms, compact: false, ..calmer };
+        // Compaction would remove records before they expire.
+        let plan = Plan { retention_ms: 1_500, clock_ahead_ms, compact: false, ..base };
         deleted += World::new(seed, plan).run().deleted;
     }
-    assert!(deleted > 0, "records went when their time had come");
+    assert!(deleted > 0, "retention never deleted anything");
 }
 
-/// A leader that can send and hears nobody keeps the others waiting for no longer than one that is
-/// gone, also when all clocks are set at that moment.
+/// A leader that can send but not receive fails over as fast as a crashed one, even if the wall
+/// clocks jump.
 #[test]
-fn a_deaf_leader_steps_down() {
+fn leader_that_cannot_receive_steps_down() {
     const DAY_MS: i64 = 86_400_000;
-    for (asleep, set_by_ms) in [(false, 0), (true, 0), (false, -DAY_MS), (true, -DAY_MS)] {
+    for (quiescent, clock_step_ms) in [(false, 0), (true, 0), (false, -DAY_MS), (true, -DAY_MS)] {
         for seed in 0..20 {
-            let plan = Plan { groups: 6, storm_ms: 1_000, ..calm() };
+            let plan = Plan { groups: 6, storm_ms: 1_000, ..fault_free() };
             let (led, taken_over) =
-                World::new(seed, plan).deaf_leader(asleep, set_by_ms).expect("all is well");
-            let said = format!(
-                "seed {seed}, set by {set_by_ms} ms: it led for {led} timeouts, then {taken_over}"
+                World::new(seed, plan).deaf_leader(quiescent, clock_step_ms).unwrap();
+            let context = format!(
+                "seed {seed}, clock step {clock_step_ms} ms: step-down {led}, failover \
+                 {taken_over}"
             );
-            assert!(led < 2.5 && taken_over < 3.0, "{said}");
+            assert!(led < 2.5 && taken_over < 3.0, "{context}");
         }
     }
 }
 
-fn moving(seed: u64) -> World {
+fn reassigning(seed: u64) -> World {
     let plan = Plan { nodes: 5, move_every_ms: 400, damage_every_ms: 0, ..Plan::drawn(seed) };
     World::new(seed, plan)
 }
 
-/// A leader applied its own removal with entries on their way to its disk.
+/// A leader applies its own removal while it still has unsynced entries.
 #[test]
 fn a_leader_that_was_removed_steps_down() {
     for seed in [46, 1034] {
-        moving(seed).run();
+        reassigning(seed).run();
     }
 }
 
-/// A leader that had not heard of a newer target made nodes voters whose replicas were deleted.
+/// A leader with stale metadata must not promote nodes whose replicas were deleted.
 #[test]
-fn no_leader_returns_to_a_target_that_was_replaced() {
-    moving(745).run();
+fn leader_never_reverts_to_a_superseded_target() {
+    reassigning(745).run();
 }
 
 #[test]
-fn replicas_move_under_load_and_crashes() {
+fn reassignments_complete_under_load_and_crashes() {
     let mut moves = 0;
     for seed in seeds(30) {
-        let summary = moving(seed).run();
-        assert!(summary.commits > 0, "seed {seed} did nothing");
+        let summary = reassigning(seed).run();
+        assert!(summary.commits > 0, "seed {seed} committed nothing");
         moves += summary.moves;
     }
     assert!(moves > 0, "no replica was moved");

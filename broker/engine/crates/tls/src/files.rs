@@ -1,4 +1,4 @@
-//! From PEM files to rustls configurations.
+//! Builds rustls configurations from PEM files.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -12,81 +12,62 @@ use rustls::{version, ClientConfig, RootCertStore, ServerConfig, SupportedProtoc
 use serde::{Deserialize, Serialize};
 use x509_parser::parse_x509_certificate;
 
-/// Where a port's certificates are, and what it asks of others.
+/// A listener's TLS files and settings.
 #[derive(Clone, Debug, Deserialize, Serialize, PartialEq, Eq)]
 #[serde(deny_unknown_fields)]
 pub struct Files {
-    /// PEM: the certificate, then those between it and its authority.
+    /// The PEM certificate, followed by any intermediates.
     pub certificate: PathBuf,
-    /// PEM: the certificate's key, without a password.
+    /// The unencrypted PEM private key.
     pub key: PathBuf,
-    /// PEM: the authorities whose certificates are trusted.
+    /// The trusted CA certificates, in PEM.
     pub ca: Option<PathBuf>,
-    /// The oldest version of TLS that is spoken.
     #[serde(default)]
     pub min_version: MinVersion,
-    /// Whether clients must show a certificate.
     #[serde(default)]
     pub client_certificates: ClientCertificates,
 }
 
-/// The oldest version of TLS that is spoken.
+/// The minimum accepted TLS version.
 #[derive(Clone, Copy, Debug, Default, Deserialize, Serialize, PartialEq, Eq)]
 pub enum MinVersion {
-    /// TLS 1.2.
     #[default]
     #[serde(rename = "1.2")]
     V12,
-    /// TLS 1.3.
     #[serde(rename = "1.3")]
     V13,
 }
 
-/// Whether clients show a certificate (Kafka's `ssl.client.auth`).
+/// The client authentication mode (Kafka's `ssl.client.auth`).
 #[derive(Clone, Copy, Debug, Default, Deserialize, Serialize, PartialEq, Eq)]
 #[serde(rename_all = "lowercase")]
 pub enum ClientCertificates {
-    /// They are not asked for one.
     #[default]
     None,
-    /// They may: who shows none is anonymous, who shows a wrong one is refused.
+    /// Clients without a certificate are anonymous. Invalid certificates are rejected.
     Requested,
-    /// They must.
     Required,
 }
 
-/// Why certificates cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum LoadError {
-    /// A file cannot be read.
     #[error("{path}: {source}")]
-    Read {
-        /// The file.
-        path: PathBuf,
-        /// The system's answer.
-        source: std::io::Error,
-    },
-    /// A file holds something else than it should.
-    #[error("{path}: {why}")]
-    Content {
-        /// The file.
-        path: PathBuf,
-        /// What is wrong.
-        why: String,
-    },
-    /// Client certificates are wanted, and nothing says whose count.
-    #[error("client certificates are asked for, but no file names the authorities to trust (ca)")]
+    Read { path: PathBuf, source: std::io::Error },
+    /// A file has invalid contents.
+    #[error("{path}: {reason}")]
+    Content { path: PathBuf, reason: String },
+    #[error("client certificate authentication requires a CA file; set `ca`")]
     NoAuthority,
 }
 
-/// What the files said when they were read.
+/// The configurations built from one version of the files.
 pub(crate) struct Loaded {
-    /// Their bytes, to notice a change.
+    /// The raw file contents, for change detection.
     read: Vec<Vec<u8>>,
     pub accepts: Arc<ServerConfig>,
     pub connects: Arc<ClientConfig>,
     pub certificate: CertificateDer<'static>,
-    /// Of the one that ends first, in seconds since 1970.
+    /// The earliest certificate expiry, in Unix seconds.
     pub expires: i64,
 }
 
@@ -103,40 +84,39 @@ fn read(path: &Path) -> Result<Vec<u8>, LoadError> {
     fs::read(path).map_err(|source| LoadError::Read { path: path.to_owned(), source })
 }
 
-fn wrong(path: &Path, why: impl ToString) -> LoadError {
-    LoadError::Content { path: path.to_owned(), why: why.to_string() }
+fn invalid(path: &Path, reason: impl ToString) -> LoadError {
+    LoadError::Content { path: path.to_owned(), reason: reason.to_string() }
 }
 
 fn certificates(path: &Path, pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, LoadError> {
-    let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem).collect();
-    let found = found.map_err(|error| wrong(path, error))?;
-    match found.is_empty() {
-        true => Err(wrong(path, "holds no certificate in PEM")),
-        false => Ok(found),
+    let chain: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem).collect();
+    let chain = chain.map_err(|error| invalid(path, error))?;
+    match chain.is_empty() {
+        true => Err(invalid(path, "no PEM certificate found")),
+        false => Ok(chain),
     }
 }
 
 fn key(path: &Path, pem: &[u8]) -> Result<PrivateKeyDer<'static>, LoadError> {
     if pem.windows(9).any(|part| part == b"ENCRYPTED") {
-        return Err(wrong(path, "is locked with a password; store the key without one"));
+        return Err(invalid(path, "the private key is encrypted; store it without a password"));
     }
-    PrivateKeyDer::from_pem_slice(pem).map_err(|_| wrong(path, "holds no private key in PEM"))
+    PrivateKeyDer::from_pem_slice(pem).map_err(|_| invalid(path, "no PEM private key found"))
 }
 
-/// The end of the certificate that ends first.
-fn first_end(path: &Path, all: &[CertificateDer<'static>]) -> Result<i64, LoadError> {
-    let mut first = i64::MAX;
-    for one in all {
-        let (_, parsed) = parse_x509_certificate(one).map_err(|error| wrong(path, error))?;
-        first = first.min(parsed.validity().not_after.timestamp());
+fn earliest_expiry(path: &Path, chain: &[CertificateDer<'static>]) -> Result<i64, LoadError> {
+    let mut earliest = i64::MAX;
+    for der in chain {
+        let (_, parsed) = parse_x509_certificate(der).map_err(|error| invalid(path, error))?;
+        earliest = earliest.min(parsed.validity().not_after.timestamp());
     }
-    Ok(first)
+    Ok(earliest)
 }
 
 static VERSIONS: [&SupportedProtocolVersion; 2] = [&version::TLS13, &version::TLS12];
 
-fn versions(least: MinVersion) -> &'static [&'static SupportedProtocolVersion] {
-    match least {
+fn versions(minimum: MinVersion) -> &'static [&'static SupportedProtocolVersion] {
+    match minimum {
         MinVersion::V12 => &VERSIONS,
         MinVersion::V13 => &VERSIONS[..1],
     }
@@ -147,31 +127,31 @@ impl Loaded {
         let read = files.paths().map(read).collect::<Result<Vec<_>, _>>()?;
         let chain = certificates(&files.certificate, &read[0])?;
         let secret = key(&files.key, &read[1])?;
-        let mut expires = first_end(&files.certificate, &chain)?;
+        let mut expires = earliest_expiry(&files.certificate, &chain)?;
         let mut trusted = RootCertStore::empty();
         if let Some(path) = &files.ca {
-            let authorities = certificates(path, &read[2])?;
-            expires = expires.min(first_end(path, &authorities)?);
-            for one in authorities {
-                trusted.add(one).map_err(|error| wrong(path, error))?;
+            let ca = certificates(path, &read[2])?;
+            expires = expires.min(earliest_expiry(path, &ca)?);
+            for der in ca {
+                trusted.add(der).map_err(|error| invalid(path, error))?;
             }
         }
-        // passed to each: a program with two providers linked has no default one
+        // Pass the provider explicitly: rustls has no default when two are linked.
         let provider = Arc::new(aws_lc_rs::default_provider());
         let trusted = Arc::new(trusted);
-        let accepts = accepts(files, &provider, &trusted, (chain.clone(), secret.clone_key()))?;
-        let connects = connects(files, &provider, &trusted, (chain.clone(), secret))?;
+        let server = accepts(files, &provider, &trusted, (chain.clone(), secret.clone_key()))?;
+        let client = connects(files, &provider, &trusted, (chain.clone(), secret))?;
         let certificate = chain[0].clone();
         Ok(Loaded {
             read,
-            accepts: Arc::new(accepts),
-            connects: Arc::new(connects),
+            accepts: Arc::new(server),
+            connects: Arc::new(client),
             certificate,
             expires,
         })
     }
 
-    /// Whether the files say what they said. What cannot be read has changed.
+    /// Whether the files are unchanged. An unreadable file counts as changed.
     pub fn is_current(&self, files: &Files) -> bool {
         let same =
             |(path, before): (&Path, &Vec<u8>)| fs::read(path).is_ok_and(|now| now == *before);
@@ -189,28 +169,28 @@ fn accepts(
 ) -> Result<ServerConfig, LoadError> {
     let builder = ServerConfig::builder_with_provider(Arc::clone(provider))
         .with_protocol_versions(versions(files.min_version))
-        .map_err(|error| wrong(&files.certificate, error))?;
+        .map_err(|error| invalid(&files.certificate, error))?;
     let builder = if files.client_certificates == ClientCertificates::None {
         builder.with_no_client_auth()
     } else {
-        let authorities = files.ca.as_ref().ok_or(LoadError::NoAuthority)?;
+        let ca = files.ca.as_ref().ok_or(LoadError::NoAuthority)?;
         let verifier =
             WebPkiClientVerifier::builder_with_provider(Arc::clone(trusted), Arc::clone(provider));
         let verifier = match files.client_certificates {
             ClientCertificates::Requested => verifier.allow_unauthenticated(),
             _ => verifier,
         };
-        let verifier = verifier.build().map_err(|error| wrong(authorities, error))?;
+        let verifier = verifier.build().map_err(|error| invalid(ca, error))?;
         builder.with_client_cert_verifier(verifier)
     };
     let mut config = builder.with_single_cert(chain, key).map_err(|error| match error {
         rustls::Error::InconsistentKeys(_) => {
-            wrong(&files.key, format!("is not the key of {}", files.certificate.display()))
+            invalid(&files.key, format!("the key does not match {}", files.certificate.display()))
         }
-        other => wrong(&files.certificate, other),
+        other => invalid(&files.certificate, other),
     })?;
-    // Each new connection is checked against the authorities of the moment. And a client that
-    // closes with a ticket unread may lose what it sent last.
+    // Disable resumption so that every connection is verified against the current CAs. Also, a
+    // client that closes with an unread ticket may lose the data it sent last.
     config.session_storage = Arc::new(NoServerSessionStorage {});
     config.send_tls13_tickets = 0;
     Ok(config)
@@ -224,10 +204,10 @@ fn connects(
 ) -> Result<ClientConfig, LoadError> {
     let mut config = ClientConfig::builder_with_provider(Arc::clone(provider))
         .with_protocol_versions(versions(files.min_version))
-        .map_err(|error| wrong(&files.certificate, error))?
+        .map_err(|error| invalid(&files.certificate, error))?
         .with_root_certificates(Arc::clone(trusted))
         .with_client_auth_cert(chain, key)
-        .map_err(|error| wrong(&files.certificate, error))?;
+        .map_err(|error| invalid(&files.certificate, error))?;
     config.resumption = rustls::client::Resumption::disabled();
     Ok(config)
 }

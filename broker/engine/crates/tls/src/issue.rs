@@ -1,4 +1,4 @@
-//! An authority of our own, for clusters that only this machine uses, and for tests.
+//! A minimal certificate authority for local clusters and tests.
 
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, IsCa, Issuer, KeyPair,
@@ -8,10 +8,10 @@ use time::{Duration, OffsetDateTime};
 
 use crate::names::CLUSTER;
 
-/// A cluster for development lives shorter.
-const VALID: Duration = Duration::days(3650);
+/// Long enough to outlast any development cluster.
+const VALIDITY: Duration = Duration::days(3650);
 
-/// Signs certificates. Its key is written nowhere: it ends with this value.
+/// A CA whose private key exists only in memory.
 pub struct Authority {
     issuer: Issuer<'static, KeyPair>,
     certificate: String,
@@ -19,13 +19,11 @@ pub struct Authority {
 
 /// A certificate and its key, in PEM.
 pub struct Issued {
-    /// The certificate.
     pub certificate: String,
-    /// The certificate's key.
     pub key: String,
 }
 
-/// Of the curve whose signatures are cheapest: each handshake makes one.
+/// Uses P-256 because every handshake needs a signature and this curve signs fastest.
 fn new_key() -> Result<KeyPair, rcgen::Error> {
     KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)
 }
@@ -34,32 +32,29 @@ fn params(name: &str, hosts: Vec<String>) -> Result<CertificateParams, rcgen::Er
     let mut params = CertificateParams::new(hosts)?;
     params.distinguished_name = DistinguishedName::new();
     params.distinguished_name.push(DnType::CommonName, name);
-    // clocks differ
+    // Allow for clock skew.
     params.not_before = OffsetDateTime::now_utc() - Duration::days(1);
-    params.not_after = params.not_before + VALID;
+    params.not_after = params.not_before + VALIDITY;
     Ok(params)
 }
 
-/// A request for a certificate that is good for `hosts`, names or addresses, signed with the key in
-/// `known` or with a new one. Returns the request and the key, in PEM.
-///
-/// # Errors
-/// What is wrong with the key or a name.
+/// Creates a certificate signing request for `hosts` (DNS names or IP addresses), using
+/// `existing_key` or a new key. Returns the request and the key in PEM.
 pub fn request(
     name: &str,
     hosts: &[&str],
     cluster: Option<&str>,
-    known: Option<&str>,
+    existing_key: Option<&str>,
 ) -> Result<(String, String), String> {
-    let make = || {
-        let key = known.map_or_else(new_key, KeyPair::from_pem)?;
-        let request = node(name, hosts, cluster)?.serialize_request(&key)?.pem()?;
+    let build = || {
+        let key = existing_key.map_or_else(new_key, KeyPair::from_pem)?;
+        let request = node_params(name, hosts, cluster)?.serialize_request(&key)?.pem()?;
         Ok((request, key.serialize_pem()))
     };
-    make().map_err(|error: rcgen::Error| error.to_string())
+    build().map_err(|error: rcgen::Error| error.to_string())
 }
 
-fn node(
+fn node_params(
     name: &str,
     hosts: &[&str],
     cluster: Option<&str>,
@@ -72,12 +67,9 @@ fn node(
 }
 
 impl Authority {
-    /// Makes an authority.
-    ///
-    /// # Errors
-    /// What the library of certificates says.
+    /// Creates a self-signed CA.
     pub fn new(name: &str) -> Result<Authority, String> {
-        let make = || {
+        let build = || {
             let mut params = params(name, Vec::new())?;
             params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
             params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
@@ -85,29 +77,28 @@ impl Authority {
             let certificate = params.self_signed(&key)?.pem();
             Ok(Authority { issuer: Issuer::new(params, key), certificate })
         };
-        make().map_err(|error: rcgen::Error| error.to_string())
+        build().map_err(|error: rcgen::Error| error.to_string())
     }
 
-    /// Its certificate, in PEM.
+    /// Returns the CA certificate in PEM.
     pub fn certificate(&self) -> &str {
         &self.certificate
     }
 
-    /// Makes a certificate for `hosts`, names or addresses, of a node of `cluster`.
-    ///
-    /// # Errors
-    /// What is wrong with a name.
+    /// Issues a certificate for `hosts` (DNS names or IP addresses). With `cluster`, it is a node
+    /// certificate for that cluster.
     pub fn issue(
         &self,
         name: &str,
         hosts: &[&str],
         cluster: Option<&str>,
     ) -> Result<Issued, String> {
-        let make = || {
+        let build = || {
             let key = new_key()?;
-            let certificate = node(name, hosts, cluster)?.signed_by(&key, &self.issuer)?.pem();
+            let certificate =
+                node_params(name, hosts, cluster)?.signed_by(&key, &self.issuer)?.pem();
             Ok(Issued { certificate, key: key.serialize_pem() })
         };
-        make().map_err(|error: rcgen::Error| error.to_string())
+        build().map_err(|error: rcgen::Error| error.to_string())
     }
 }

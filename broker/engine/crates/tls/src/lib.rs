@@ -1,7 +1,6 @@
-//! TLS for every port of a node: certificates and keys from files, taken up anew when they change.
+//! TLS for all listeners, with certificates that reload when their files change.
 //!
-//! [`Tls`] is what a port keeps; [`Tls::accept`] and [`Tls::connect`] shake hands with whatever its
-//! files said last.
+//! [`Tls::accept`] and [`Tls::connect`] always use the most recently loaded files.
 
 mod files;
 mod issue;
@@ -25,11 +24,10 @@ pub use stream::Stream;
 
 use files::Loaded;
 
-/// How often the files are looked at. Nothing in a folder announces each way of replacing a file,
-/// so nobody waits for an announcement.
-const LOOKED_AT_EVERY: Duration = Duration::from_secs(10);
+/// The files are polled because file notifications miss some ways of replacing them.
+const RELOAD_INTERVAL: Duration = Duration::from_secs(10);
 
-/// A certificate, its key and the authorities that are trusted, as their files say. Cheap to clone.
+/// A reloadable certificate, key and trust store. Cheap to clone.
 #[derive(Clone)]
 pub struct Tls(Arc<Inner>);
 
@@ -45,20 +43,14 @@ impl std::fmt::Debug for Tls {
 }
 
 impl Tls {
-    /// Reads the files.
-    ///
-    /// # Errors
-    /// [`LoadError`] with the file and what is wrong with it.
+    /// Loads and validates the files.
     pub fn open(files: Files) -> Result<Tls, LoadError> {
         let loaded = ArcSwap::from_pointee(Loaded::read(&files)?);
         Ok(Tls(Arc::new(Inner { files, loaded })))
     }
 
-    /// Takes up what the files say now, if that is something else and fits together; true if so.
-    /// Connections that are open stay as they are.
-    ///
-    /// # Errors
-    /// [`LoadError`]: what was read last goes on counting.
+    /// Reloads the files and returns whether they changed. Open connections are unaffected. On
+    /// error, the previous configuration stays in effect.
     pub fn reload(&self) -> Result<bool, LoadError> {
         if self.0.loaded.load().is_current(&self.0.files) {
             return Ok(false);
@@ -67,53 +59,48 @@ impl Tls {
         Ok(true)
     }
 
-    /// Looks at the files every few seconds, for as long as it is polled.
+    /// Reloads the files periodically until the future is dropped.
     pub async fn follow_files(&self) {
         let certificate = self.0.files.certificate.display().to_string();
-        let mut said = String::new();
+        let mut last_error = String::new();
         loop {
-            tokio::time::sleep(LOOKED_AT_EVERY).await;
+            tokio::time::sleep(RELOAD_INTERVAL).await;
             match self.reload() {
                 Ok(true) => {
-                    said.clear();
+                    last_error.clear();
                     let expires = self.expires();
-                    tracing::info!(%certificate, expires, "new certificate taken up");
+                    tracing::info!(%certificate, expires, "certificate reloaded");
                 }
-                Ok(false) => said.clear(),
-                // a key and its certificate are often written one after the other
-                Err(error) if said != error.to_string() => {
-                    said = error.to_string();
-                    tracing::warn!(%certificate, %error, "the old certificate stays in use");
+                Ok(false) => last_error.clear(),
+                // Log each error once. It is often transient, since the files are written one at a
+                // time.
+                Err(error) if last_error != error.to_string() => {
+                    last_error = error.to_string();
+                    tracing::warn!(%certificate, %error, "reload failed; keeping old certificate");
                 }
                 Err(_) => {}
             }
         }
     }
 
-    /// When the first certificate of the chain, or the authority's, ends: seconds since 1970.
+    /// Returns the earliest expiry in the chain or CA file, in Unix seconds.
     pub fn expires(&self) -> i64 {
         self.0.loaded.load().expires
     }
 
-    /// The certificate that others are shown.
+    /// Returns the certificate presented to peers.
     pub fn own_certificate(&self) -> CertificateDer<'static> {
         self.0.loaded.load().certificate.clone()
     }
 
-    /// Shakes hands with who has connected.
-    ///
-    /// # Errors
-    /// The other side speaks no TLS, or has no certificate that is trusted where one is required.
+    /// Performs the server side of the handshake.
     pub async fn accept(&self, stream: TcpStream) -> io::Result<Stream> {
         let config = Arc::clone(&self.0.loaded.load().accepts);
         let stream = TlsAcceptor::from(config).accept(stream).await?;
         Ok(Stream::Tls(Box::new(stream.into())))
     }
 
-    /// Shakes hands with the one that was connected to, which must have a certificate for `host`.
-    ///
-    /// # Errors
-    /// The other side speaks no TLS, or shows a certificate that is not trusted.
+    /// Performs the client side of the handshake and verifies the certificate against `host`.
     pub async fn connect(&self, host: &str, stream: TcpStream) -> io::Result<Stream> {
         let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
         let config = Arc::clone(&self.0.loaded.load().connects);

@@ -1,4 +1,4 @@
-//! Who a certificate speaks of: its subject as Kafka writes it, and the cluster that it belongs to.
+//! Certificate identities: the subject in Kafka's format, and the cluster name.
 
 use std::collections::BTreeSet;
 use std::fmt::Write;
@@ -9,16 +9,15 @@ use x509_parser::der_parser::asn1_rs::{Any, Tag, ToDer};
 use x509_parser::extensions::GeneralName;
 use x509_parser::parse_x509_certificate;
 
-/// Before the cluster's name, in a URI among the certificate's alternative names.
+/// Prefix of the subject alternative name URI that names the cluster.
 pub(crate) const CLUSTER: &str = "urn:headrace:cluster:";
-/// A second mark, for CAs that have also put the cluster's URI into client certificates.
+/// A second node marker, for CAs that also put the cluster URI in client certificates.
 const NODE: &str = "urn:headrace:node";
 
-/// A subject in the text form of RFC 2253, the last part first, as Java writes it:
-/// `CN=ann,OU=sales,O=Acme`.
+/// An RFC 2253 distinguished name as Java formats it, such as `CN=ann,OU=sales,O=Acme`.
 pub type Subject = String;
 
-/// Attributes with a name in RFC 2253; all others are told by their number.
+/// Returns an attribute's RFC 2253 keyword. Other attributes are written as OIDs.
 fn keyword(oid: &str) -> Option<&'static str> {
     Some(match oid {
         "2.5.4.3" => "CN",
@@ -56,11 +55,11 @@ fn attribute(oid: &str, value: &Any<'_>) -> Option<String> {
     match (keyword(oid), text(value)) {
         (Some(name), Some(text)) => Some(format!("{name}={}", escaped(&text))),
         (name, _) => {
-            let mut written = format!("{}=#", name.unwrap_or(oid));
+            let mut out = format!("{}=#", name.unwrap_or(oid));
             for byte in value.to_der_vec().ok()? {
-                let _ = write!(written, "{byte:02x}");
+                let _ = write!(out, "{byte:02x}");
             }
-            Some(written)
+            Some(out)
         }
     }
 }
@@ -82,26 +81,26 @@ fn text(value: &Any<'_>) -> Option<String> {
 }
 
 fn escaped(text: &str) -> String {
-    let kept = text.trim_matches(' ');
-    let before = text.len() - text.trim_start_matches(' ').len();
-    let mut written = "\\ ".repeat(before);
-    for letter in kept.chars() {
-        match letter {
+    let trimmed = text.trim_matches(' ');
+    let leading = text.len() - text.trim_start_matches(' ').len();
+    let mut out = "\\ ".repeat(leading);
+    for character in trimmed.chars() {
+        match character {
             ',' | '=' | '+' | '<' | '>' | '#' | ';' | '"' | '\\' => {
-                written.push('\\');
-                written.push(letter);
+                out.push('\\');
+                out.push(character);
             }
-            '\0' => written.push_str("\\00"),
-            _ => written.push(letter),
+            '\0' => out.push_str("\\00"),
+            _ => out.push(character),
         }
     }
-    if !kept.is_empty() {
-        written.push_str(&"\\ ".repeat(text.len() - before - kept.len()));
+    if !trimmed.is_empty() {
+        out.push_str(&"\\ ".repeat(text.len() - leading - trimmed.len()));
     }
-    written
+    out
 }
 
-/// The cluster whose node a certificate is for: `NAME` of its URI `urn:headrace:cluster:NAME`.
+/// Returns `NAME` from the certificate's `urn:headrace:cluster:NAME` URI.
 pub fn cluster_of(certificate: &CertificateDer<'_>) -> Option<String> {
     uris(certificate)?.iter().find_map(|uri| uri.strip_prefix(CLUSTER).map(str::to_owned))
 }
@@ -142,13 +141,13 @@ mod tests {
         for (kind, text) in parts {
             params.distinguished_name.push(kind.clone(), *text);
         }
-        let key = KeyPair::generate().expect("a key");
-        params.self_signed(&key).expect("a certificate")
+        let key = KeyPair::generate().unwrap();
+        params.self_signed(&key).unwrap()
     }
 
-    /// The texts are those of Java's `X500Principal.getName()`.
+    /// Expected values match Java's `X500Principal.getName()`.
     #[test]
-    fn subjects_are_written_as_by_java() {
+    fn subject_format_matches_java() {
         use DnType::*;
         let numbered = |last: &[u64]| CustomDnType([&[2, 5, 4], last].concat());
         for (parts, expected) in [

@@ -11,12 +11,9 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsStream;
 
-/// A connection, with or without TLS.
 #[derive(Debug)]
 pub enum Stream {
-    /// As it comes.
     Plain(TcpStream),
-    /// Encrypted.
     Tls(Box<TlsStream<TcpStream>>),
 }
 
@@ -28,7 +25,6 @@ impl Stream {
         }
     }
 
-    /// The certificate that the other side has shown.
     pub fn peer_certificate(&self) -> Option<&CertificateDer<'static>> {
         match self {
             Stream::Plain(_) => None,
@@ -36,7 +32,7 @@ impl Stream {
         }
     }
 
-    /// Whether the connection is open and nothing waits to be read from it.
+    /// Whether the connection is open and has no unread data.
     pub fn is_quiet(&self) -> bool {
         let mut byte = [MaybeUninit::uninit()];
         let peeked = SockRef::from(self.socket()).peek(&mut byte);

@@ -1,4 +1,4 @@
-//! Handshakes between two ends on loopback, with certificates made for each test.
+//! Loopback handshakes with certificates generated for each test.
 
 use std::fs;
 use std::path::Path;
@@ -10,31 +10,31 @@ use rcgen::{
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
-struct Authority {
+struct TestCa {
     issuer: Issuer<'static, KeyPair>,
     pem: String,
 }
 
-impl Authority {
+impl TestCa {
     fn new(name: &str) -> Self {
         let mut params = CertificateParams::default();
         params.distinguished_name.push(DnType::CommonName, name);
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        let key = KeyPair::generate().expect("a key");
-        let pem = params.self_signed(&key).expect("a certificate").pem();
-        Authority { issuer: Issuer::new(params, key), pem }
+        let key = KeyPair::generate().unwrap();
+        let pem = params.self_signed(&key).unwrap().pem();
+        TestCa { issuer: Issuer::new(params, key), pem }
     }
 
-    /// Writes a certificate for localhost, its key and this authority.
+    /// Writes a localhost certificate, its key and the CA certificate.
     fn issue(&self, dir: &Path, name: &str) -> Files {
-        let mut params = CertificateParams::new(vec!["localhost".to_owned()]).expect("a name");
-        let uri = "urn:headrace:cluster:blue".try_into().expect("ASCII");
+        let mut params = CertificateParams::new(vec!["localhost".to_owned()]).unwrap();
+        let uri = "urn:headrace:cluster:blue".try_into().unwrap();
         params.subject_alt_names.push(SanType::URI(uri));
         params.distinguished_name = rcgen::DistinguishedName::new();
         params.distinguished_name.push(DnType::OrganizationName, "Acme, Inc.");
         params.distinguished_name.push(DnType::CommonName, name);
-        let key = KeyPair::generate_for(&PKCS_ED25519).expect("a key");
-        let certificate = params.signed_by(&key, &self.issuer).expect("a certificate");
+        let key = KeyPair::generate_for(&PKCS_ED25519).unwrap();
+        let certificate = params.signed_by(&key, &self.issuer).unwrap();
         let files = Files {
             certificate: dir.join(format!("{name}.crt")),
             key: dir.join(format!("{name}.key")),
@@ -42,109 +42,109 @@ impl Authority {
             min_version: MinVersion::V12,
             client_certificates: ClientCertificates::None,
         };
-        fs::write(&files.certificate, certificate.pem()).expect("a file");
-        fs::write(&files.key, key.serialize_pem()).expect("a file");
-        fs::write(files.ca.as_ref().expect("named"), &self.pem).expect("a file");
+        fs::write(&files.certificate, certificate.pem()).unwrap();
+        fs::write(&files.key, key.serialize_pem()).unwrap();
+        fs::write(files.ca.as_ref().unwrap(), &self.pem).unwrap();
         files
     }
 }
 
-/// Both ends after the handshake, or why there is none.
-async fn meet(
+/// Returns the server's and the client's handshake results.
+async fn handshake(
     server: &Tls,
     client: &Tls,
     host: &str,
 ) -> (std::io::Result<Stream>, std::io::Result<Stream>) {
-    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-    let address = listener.local_addr().expect("bound");
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap();
     let accepting = async {
-        let (stream, _) = listener.accept().await.expect("a connection");
+        let (stream, _) = listener.accept().await.unwrap();
         server.accept(stream).await
     };
     let connecting = async {
-        let stream = TcpStream::connect(address).await.expect("somebody listens");
+        let stream = TcpStream::connect(address).await.unwrap();
         client.connect(host, stream).await
     };
     tokio::join!(accepting, connecting)
 }
 
 #[tokio::test]
-async fn two_ends_of_one_authority_meet() {
-    let dir = tempfile::tempdir().expect("a folder");
-    let authority = Authority::new("one");
-    let mut files = authority.issue(dir.path(), "server");
+async fn mutual_tls_succeeds_with_a_shared_ca() {
+    let dir = tempfile::tempdir().unwrap();
+    let ca = TestCa::new("one");
+    let mut files = ca.issue(dir.path(), "server");
     files.client_certificates = ClientCertificates::Required;
-    let server = Tls::open(files).expect("sound");
-    let client = Tls::open(authority.issue(dir.path(), "client")).expect("sound");
-    let (accepted, connected) = meet(&server, &client, "localhost").await;
-    let (mut accepted, mut connected) = (accepted.expect("trusted"), connected.expect("trusted"));
-    let caller = accepted.peer_certificate().expect("shown").clone();
+    let server = Tls::open(files).unwrap();
+    let client = Tls::open(ca.issue(dir.path(), "client")).unwrap();
+    let (accepted, connected) = handshake(&server, &client, "localhost").await;
+    let (mut accepted, mut connected) = (accepted.unwrap(), connected.unwrap());
+    let caller = accepted.peer_certificate().unwrap().clone();
     assert_eq!(subject(&caller).as_deref(), Some("CN=client,O=Acme\\, Inc."));
     assert_eq!(cluster_of(&caller).as_deref(), Some("blue"));
-    assert!(connected.is_quiet(), "no ticket lies about");
-    accepted.write_all(b"hello").await.expect("open");
-    accepted.shutdown().await.expect("open");
-    let mut said = Vec::new();
-    connected.read_to_end(&mut said).await.expect("ended in order");
-    assert_eq!(said, b"hello");
+    assert!(connected.is_quiet(), "no session ticket is pending");
+    accepted.write_all(b"hello").await.unwrap();
+    accepted.shutdown().await.unwrap();
+    let mut received = Vec::new();
+    connected.read_to_end(&mut received).await.unwrap();
+    assert_eq!(received, b"hello");
     assert!(!connected.is_quiet(), "closed");
 }
 
 #[tokio::test]
-async fn strangers_are_refused() {
-    let dir = tempfile::tempdir().expect("a folder");
-    let (one, other) = (Authority::new("one"), Authority::new("other"));
-    let mut files = one.issue(dir.path(), "server");
+async fn untrusted_certificates_are_rejected() {
+    let dir = tempfile::tempdir().unwrap();
+    let (trusted_ca, other_ca) = (TestCa::new("one"), TestCa::new("other"));
+    let mut files = trusted_ca.issue(dir.path(), "server");
     files.client_certificates = ClientCertificates::Required;
-    let server = Tls::open(files).expect("sound");
-    let client = Tls::open(one.issue(dir.path(), "client")).expect("sound");
-    let stranger = Tls::open(other.issue(dir.path(), "stranger")).expect("sound");
-    let said = |ended: std::io::Result<Stream>| ended.expect_err("no trust").to_string();
-    let (_, connected) = meet(&server, &stranger, "localhost").await;
-    assert!(said(connected).contains("UnknownIssuer"));
-    let (_, connected) = meet(&server, &client, "example.org").await;
-    assert!(said(connected).contains("not valid for name"));
-    let mut half = other.issue(dir.path(), "half");
-    half.ca = Some(dir.path().join("server-ca.crt"));
-    let half = Tls::open(half).expect("sound");
-    let (accepted, _) = meet(&server, &half, "localhost").await;
-    assert!(said(accepted).contains("UnknownIssuer"));
+    let server = Tls::open(files).unwrap();
+    let client = Tls::open(trusted_ca.issue(dir.path(), "client")).unwrap();
+    let untrusted = Tls::open(other_ca.issue(dir.path(), "stranger")).unwrap();
+    let error_of = |result: std::io::Result<Stream>| result.expect_err("no trust").to_string();
+    let (_, connected) = handshake(&server, &untrusted, "localhost").await;
+    assert!(error_of(connected).contains("UnknownIssuer"));
+    let (_, connected) = handshake(&server, &client, "example.org").await;
+    assert!(error_of(connected).contains("not valid for name"));
+    let mut untrusted_client = other_ca.issue(dir.path(), "half");
+    untrusted_client.ca = Some(dir.path().join("server-ca.crt"));
+    let untrusted_client = Tls::open(untrusted_client).unwrap();
+    let (accepted, _) = handshake(&server, &untrusted_client, "localhost").await;
+    assert!(error_of(accepted).contains("UnknownIssuer"));
 }
 
 #[tokio::test]
-async fn renewed_files_count_once_they_fit() {
-    let dir = tempfile::tempdir().expect("a folder");
-    let authority = Authority::new("one");
-    let server = Tls::open(authority.issue(dir.path(), "server")).expect("sound");
-    let client = Tls::open(authority.issue(dir.path(), "client")).expect("sound");
+async fn renewal_applies_once_key_and_certificate_match() {
+    let dir = tempfile::tempdir().unwrap();
+    let ca = TestCa::new("one");
+    let server = Tls::open(ca.issue(dir.path(), "server")).unwrap();
+    let client = Tls::open(ca.issue(dir.path(), "client")).unwrap();
     let before = server.own_certificate();
-    assert!(!server.reload().expect("unchanged"));
-    let key = fs::read(dir.path().join("server.key")).expect("there");
-    authority.issue(dir.path(), "server");
-    let newer = fs::read(dir.path().join("server.key")).expect("there");
-    fs::write(dir.path().join("server.key"), key).expect("a file");
-    let error = server.reload().expect_err("half of it is old").to_string();
-    assert!(error.contains("server.key") && error.contains("is not the key of"), "{error}");
+    assert!(!server.reload().unwrap());
+    let key = fs::read(dir.path().join("server.key")).unwrap();
+    ca.issue(dir.path(), "server");
+    let newer = fs::read(dir.path().join("server.key")).unwrap();
+    fs::write(dir.path().join("server.key"), key).unwrap();
+    let error = server.reload().expect_err("stale key").to_string();
+    assert!(error.contains("server.key") && error.contains("does not match"), "{error}");
     assert_eq!(server.own_certificate(), before);
-    fs::write(dir.path().join("server.key"), newer).expect("a file");
-    assert!(server.reload().expect("it fits"));
-    let (_, connected) = meet(&server, &client, "localhost").await;
-    let shown = connected.expect("trusted").peer_certificate().expect("shown").clone();
-    assert_eq!(shown, server.own_certificate());
-    assert_ne!(shown, before);
+    fs::write(dir.path().join("server.key"), newer).unwrap();
+    assert!(server.reload().unwrap());
+    let (_, connected) = handshake(&server, &client, "localhost").await;
+    let presented = connected.unwrap().peer_certificate().unwrap().clone();
+    assert_eq!(presented, server.own_certificate());
+    assert_ne!(presented, before);
 }
 
 #[test]
-fn what_is_wrong_with_a_file_is_said() {
-    let dir = tempfile::tempdir().expect("a folder");
-    let files = Authority::new("one").issue(dir.path(), "server");
-    let said = |files: &Files| Tls::open(files.clone()).expect_err("unsound").to_string();
+fn invalid_files_produce_specific_errors() {
+    let dir = tempfile::tempdir().unwrap();
+    let files = TestCa::new("one").issue(dir.path(), "server");
+    let error_of = |files: &Files| Tls::open(files.clone()).expect_err("invalid files").to_string();
     let swapped = Files { key: files.certificate.clone(), ..files.clone() };
-    assert!(said(&swapped).contains("holds no private key"));
+    assert!(error_of(&swapped).contains("no PEM private key"));
     let swapped = Files { certificate: files.key.clone(), ..files.clone() };
-    assert!(said(&swapped).contains("holds no certificate"));
+    assert!(error_of(&swapped).contains("no PEM certificate"));
     let missing = Files { ca: Some("/none/ca.crt".into()), ..files.clone() };
-    assert!(said(&missing).starts_with("/none/ca.crt: "));
-    let alone = Files { ca: None, client_certificates: ClientCertificates::Requested, ..files };
-    assert!(said(&alone).contains("no file names the authorities"));
+    assert!(error_of(&missing).starts_with("/none/ca.crt: "));
+    let no_ca = Files { ca: None, client_certificates: ClientCertificates::Requested, ..files };
+    assert!(error_of(&no_ca).contains("requires a CA file"));
 }

@@ -1,7 +1,7 @@
-//! A worker's side: records come in, results go out, and what fails is dealt with as was asked.
+//! The worker side: delivers records to user code, collects output and applies the error policy.
 //!
-//! The code asks for the next record when it is done with the one before. Only then do that one's
-//! results count: of a record that fails, nothing is written.
+//! A record's output is accepted only when the code requests the next record, so a failed record
+//! writes nothing.
 
 use std::collections::VecDeque;
 use std::fs::File;
@@ -23,45 +23,45 @@ use crate::messages::{Answer, Done, Found, Line, OnError, Order, Setup, Stopped,
 use crate::outputs::Outputs;
 use crate::progress::Progress;
 
-/// A turn ends after this time, so that other partitions get theirs and results are not late.
-const TURN: Duration = Duration::from_millis(150);
-/// Or when there are so many results.
-const TURN_BYTES: usize = 8 << 20;
-/// The longest line of a log.
+/// Time limit per task, which bounds latency and keeps partitions from starving each other.
+const TASK_TIME_LIMIT: Duration = Duration::from_millis(150);
+/// Output limit per task.
+const TASK_OUTPUT_BYTES: usize = 8 << 20;
+/// Maximum length of a log line.
 const LINE_CHARS: usize = 2_000;
-/// Lines in a turn: a loop that prints must not fill a disk.
+/// Maximum log lines per task, so that a print loop cannot fill the disk.
 const LINES: u32 = 200;
 
-/// Where the code's output goes. Cheap to clone.
+/// Sends user log output to the node. Cheap to clone.
 #[derive(Clone)]
 pub struct Lines(Arc<Said>);
 
 struct Said {
     channel: Channel,
     at: Mutex<Option<(i32, i64)>>,
-    left: AtomicU32,
+    remaining: AtomicU32,
 }
 
 impl Lines {
-    /// Says a line at once, so that it is there whatever comes next.
+    /// Sends a line immediately, so that it survives a later crash.
     pub fn say(&self, is_warning: bool, text: &str) {
-        let text = match self.0.left.load(Ordering::Relaxed) {
+        let text = match self.0.remaining.load(Ordering::Relaxed) {
             0 => return,
-            1 => "more lines were left out".to_owned(),
+            1 => "further log lines were dropped".to_owned(),
             _ => text.chars().take(LINE_CHARS).collect(),
         };
-        self.0.left.fetch_sub(1, Ordering::Relaxed);
-        let at = *self.0.at.lock().unwrap_or_else(PoisonError::into_inner);
-        // a node that is gone needs no log
-        let _ = self.0.channel.send(&Answer::Line(Line { at, is_warning, text }), &[]);
+        self.0.remaining.fetch_sub(1, Ordering::Relaxed);
+        let position = *self.0.at.lock().unwrap_or_else(PoisonError::into_inner);
+        // Ignore the error: the node has disconnected.
+        let _ = self.0.channel.send(&Answer::Line(Line { at: position, is_warning, text }), &[]);
     }
 
-    fn is_at(&self, at: Option<(i32, i64)>) {
-        *self.0.at.lock().unwrap_or_else(PoisonError::into_inner) = at;
+    fn set_position(&self, position: Option<(i32, i64)>) {
+        *self.0.at.lock().unwrap_or_else(PoisonError::into_inner) = position;
     }
 }
 
-/// Records to transform.
+/// The stream of records to transform.
 pub struct Feed {
     setup: Setup,
     codec: Option<Codec>,
@@ -72,50 +72,49 @@ pub struct Feed {
     turn: Option<UnderWay>,
 }
 
-/// A turn.
 struct UnderWay {
     turn: Turn,
-    ends: Instant,
+    deadline: Instant,
     batches: VecDeque<(BatchHeader, Bytes)>,
     aborted: Aborted,
     records: Option<(BatchHeader, RecordIter)>,
-    /// The record that the code has.
+    /// The record being processed.
     record: Option<Record>,
-    /// What it has written, and where to.
+    /// The current record's output, with output topic indexes.
     results: Vec<(usize, Record)>,
     outputs: Outputs,
     done: Done,
 }
 
 impl UnderWay {
-    fn begin(turn: Turn, body: Bytes) -> io::Result<UnderWay> {
+    fn begin(request: Turn, body: Bytes) -> io::Result<UnderWay> {
         let batches: Result<VecDeque<_>, _> = batches(body).collect();
-        let aborted = turn.aborted.iter().copied();
+        let aborted = request.aborted.iter().copied();
         Ok(UnderWay {
-            ends: Instant::now() + TURN,
+            deadline: Instant::now() + TASK_TIME_LIMIT,
             batches: batches.map_err(io::Error::other)?,
             aborted: Aborted::new(aborted),
             records: None,
             record: None,
             results: Vec::new(),
-            outputs: Outputs::new(turn.places.clone(), turn.producer),
-            done: Done { next: turn.from, ..Done::default() },
-            turn,
+            outputs: Outputs::new(request.places.clone(), request.producer),
+            done: Done { next: request.from, ..Done::default() },
+            turn: request,
         })
     }
 
-    /// Nothing more is looked at, though there may be more.
+    /// Whether the task must end, even if input remains.
     fn is_over(&self) -> bool {
         let has_begun = self.done.counts.read > 0;
-        let is_late = has_begun && Instant::now() >= self.ends;
-        self.done.stopped.is_some() || is_late || self.outputs.bytes() > TURN_BYTES
+        let is_late = has_begun && Instant::now() >= self.deadline;
+        self.done.stopped.is_some() || is_late || self.outputs.bytes() > TASK_OUTPUT_BYTES
     }
 
     fn stop(&mut self, offset: i64, error: String) {
         self.done.stopped = Some(Stopped { offset, error });
     }
 
-    /// The codec of the batch under way.
+    /// Returns the current input batch's codec.
     fn codec(&self) -> Codec {
         let id = self.records.as_ref().map_or(0, |(header, _)| header.compression());
         Codec::from_id(id).unwrap_or(Codec::None)
@@ -129,23 +128,19 @@ fn codec_of(name: &str) -> Result<Codec, String> {
         "snappy" => Codec::Snappy,
         "lz4" => Codec::Lz4,
         "zstd" => Codec::Zstd,
-        other => return Err(format!("there is no compression '{other}'")),
+        other => return Err(format!("unknown compression type '{other}'")),
     })
 }
 
 impl Feed {
-    /// Takes over standard input and output, by which the node has started this process, and learns
-    /// what it is for.
-    ///
-    /// # Errors
-    /// Nobody is there.
+    /// Takes over stdin and stdout, which connect the worker to its node, and reads the setup.
     pub fn connect() -> io::Result<Feed> {
         let channel = File::from(io::stdin().as_fd().try_clone_to_owned()?);
         let progress = File::from(io::stdout().as_fd().try_clone_to_owned()?);
-        let nothing = File::options().read(true).write(true).open("/dev/null")?;
-        for number in 0..2 {
+        let dev_null = File::options().read(true).write(true).open("/dev/null")?;
+        for fd in 0..2 {
             // SAFETY: both descriptors are open, and nothing in this process owns 0 and 1.
-            if unsafe { libc::dup2(nothing.as_raw_fd(), number) } < 0 {
+            if unsafe { libc::dup2(dev_null.as_raw_fd(), fd) } < 0 {
                 return Err(io::Error::last_os_error());
             }
         }
@@ -155,102 +150,88 @@ impl Feed {
     pub(crate) fn new(channel: Channel, progress: Progress) -> io::Result<Feed> {
         let setup = match channel.receive()? {
             (Order::Setup(setup), _) => setup,
-            _ => return Err(io::Error::other("a worker begins with its setup")),
+            _ => return Err(io::Error::other("expected a setup message")),
         };
-        let said = Said { channel, at: Mutex::default(), left: AtomicU32::new(LINES) };
-        let lines = Lines(Arc::new(said));
+        let state = Said { channel, at: Mutex::default(), remaining: AtomicU32::new(LINES) };
+        let lines = Lines(Arc::new(state));
         let codec = setup.compression.as_deref().map(codec_of).transpose();
         let codec = codec.map_err(io::Error::other)?;
         Ok(Feed { setup, codec, lines, progress, count: 0, is_ready: false, turn: None })
     }
 
-    /// What the worker is for.
     pub fn setup(&self) -> &Setup {
         &self.setup
     }
 
-    /// Where the code's output goes.
     pub fn lines(&self) -> Lines {
         self.lines.clone()
     }
 
-    /// The descriptors that a locked worker keeps.
+    /// Returns the file descriptors that stay open in the sandbox.
     pub(crate) fn descriptors(&self) -> [i32; 2] {
         [self.lines.0.channel.0.as_raw_fd(), self.progress.0.as_raw_fd()]
     }
 
-    /// Says that the code cannot be run.
-    ///
-    /// # Errors
-    /// The node is gone.
-    pub fn refuse(&self, why: &str) -> io::Result<()> {
-        self.lines.0.channel.send(&Answer::Refused(why.to_owned()), &[])
+    /// Reports to the node that the user code cannot run.
+    pub fn refuse(&self, reason: &str) -> io::Result<()> {
+        self.lines.0.channel.send(&Answer::Refused(reason.to_owned()), &[])
     }
 
-    /// Asks the schema registry; none: there is no registry.
-    ///
-    /// # Errors
-    /// The node is gone.
-    pub(crate) fn ask(&self, wanted: Wanted) -> io::Result<Option<Found>> {
+    /// Looks up a schema through the node. Returns `None` if the schema registry is disabled.
+    pub(crate) fn ask(&self, query: Wanted) -> io::Result<Option<Found>> {
         let channel = &self.lines.0.channel;
-        channel.send(&Answer::Ask(wanted), &[])?;
+        channel.send(&Answer::Ask(query), &[])?;
         match channel.receive()? {
-            (Order::Told(found), _) => Ok(found),
-            _ => Err(io::Error::other("a question gets an answer")),
+            (Order::Told(response), _) => Ok(response),
+            _ => Err(io::Error::other("expected a schema response")),
         }
     }
 
-    /// Whether the code has asked for a record yet.
+    /// Whether the user code has requested its first record.
     pub fn is_ready(&self) -> bool {
         self.is_ready
     }
 
-    /// The record that the code has.
+    /// Returns the record being processed.
     pub fn record(&self) -> Option<&Record> {
         self.turn.as_ref()?.record.as_ref()
     }
 
-    /// Waits for the next record, across batches and turns. Returns it with its batch's header.
-    ///
-    /// # Errors
-    /// The node is gone.
+    /// Blocks for the next record, across batches and tasks, and returns it with its batch header.
     pub(crate) fn wait_for_record(&mut self) -> io::Result<(BatchHeader, &Record)> {
         while self.next_record()?.is_none() {
             self.next_batch()?;
         }
-        let batch = self.turn.as_ref().and_then(|turn| turn.records.as_ref());
+        let batch = self.turn.as_ref().and_then(|task| task.records.as_ref());
         let current = batch.map(|(header, _)| *header).zip(self.record());
         current.ok_or_else(|| io::Error::other("a record has no batch"))
     }
 
-    /// The next batch with records that count; waits until there is one.
-    ///
-    /// # Errors
-    /// The node is gone.
+    /// Blocks for the next batch of committed records. Fails if the node has disconnected.
     pub fn next_batch(&mut self) -> io::Result<BatchHeader> {
         loop {
-            self.settle();
+            self.finish_record();
             match &mut self.turn {
                 None => self.wait()?,
-                Some(turn) if turn.is_over() => self.answer()?,
-                Some(turn) => {
-                    // The code may ask for another batch before it is through with this one.
-                    if let Some((header, _)) = turn.records.take() {
-                        turn.done.next = turn.done.next.max(header.next_offset());
+                Some(task) if task.is_over() => self.send_result()?,
+                Some(task) => {
+                    // The user code may skip the rest of a batch.
+                    if let Some((header, _)) = task.records.take() {
+                        task.done.next = task.done.next.max(header.next_offset());
                     }
-                    let Some((header, batch)) = turn.batches.pop_front() else {
-                        self.answer()?;
+                    let Some((header, batch)) = task.batches.pop_front() else {
+                        self.send_result()?;
                         continue;
                     };
-                    if !turn.aborted.passes(&header) || header.next_offset() <= turn.turn.from {
-                        turn.done.next = turn.done.next.max(header.next_offset());
+                    if !task.aborted.passes(&header) || header.next_offset() <= task.turn.from {
+                        task.done.next = task.done.next.max(header.next_offset());
                         continue;
                     }
                     match RecordIter::new(header, &batch) {
-                        Ok(records) => turn.records = Some((header, records)),
+                        Ok(records) => task.records = Some((header, records)),
                         Err(error) => {
-                            let why = format!("its batch cannot be read: {error}");
-                            turn.stop(header.base_offset.max(turn.turn.from), why);
+                            let reason = format!("cannot decode the batch: {error}");
+                            task.stop(header.base_offset.max(task.turn.from), reason);
                             continue;
                         }
                     }
@@ -260,33 +241,31 @@ impl Feed {
         }
     }
 
-    /// The next record of the batch. None: there is none, or none for now.
-    ///
-    /// # Errors
-    /// The node is gone.
+    /// Returns the next record, or `None` at the end of the batch or task.
     pub fn next_record(&mut self) -> io::Result<Option<&Record>> {
         loop {
-            self.settle();
-            let Some(turn) = self.turn.as_mut().filter(|turn| !turn.is_over()) else {
+            self.finish_record();
+            let Some(task) = self.turn.as_mut().filter(|task| !task.is_over()) else {
                 return Ok(None);
             };
-            let next = turn.records.as_mut().and_then(|(_, records)| records.next());
+            let next = task.records.as_mut().and_then(|(_, records)| records.next());
             let record = match next {
                 None => return Ok(None),
-                Some(Ok(record)) if record.offset < turn.turn.from => continue,
+                Some(Ok(record)) if record.offset < task.turn.from => continue,
                 Some(Ok(record)) => record,
                 Some(Err(error)) => {
-                    turn.stop(turn.done.next, format!("it cannot be read: {error}"));
+                    task.stop(task.done.next, format!("cannot decode the record: {error}"));
                     return Ok(None);
                 }
             };
             let offset = record.offset;
-            let condemned = turn.turn.condemned.iter().find(|(at, _)| *at == offset);
-            let condemned = condemned.map(|(_, why)| why.clone());
-            turn.record = Some(record);
-            self.lines.is_at(Some((turn.turn.partition, offset)));
-            if let Some(why) = condemned {
-                self.fail(&why);
+            let crash =
+                task.turn.condemned.iter().find(|(crash_offset, _)| *crash_offset == offset);
+            let crash = crash.map(|(_, reason)| reason.clone());
+            task.record = Some(record);
+            self.lines.set_position(Some((task.turn.partition, offset)));
+            if let Some(reason) = crash {
+                self.fail(&reason);
                 continue;
             }
             self.count += 1;
@@ -295,78 +274,78 @@ impl Feed {
         }
     }
 
-    /// Takes a result of the record under way, for one of [`Setup::outputs`].
+    /// Buffers an output of the current record. `output` indexes [`Setup::outputs`].
     pub fn write(&mut self, output: usize, result: Record) {
-        if let Some(turn) = self.turn.as_mut().filter(|turn| turn.record.is_some()) {
-            turn.results.push((output, result));
+        if let Some(task) = self.turn.as_mut().filter(|task| task.record.is_some()) {
+            task.results.push((output, result));
         }
     }
 
-    /// The record under way has failed. Nothing that it wrote counts.
-    pub fn fail(&mut self, why: &str) {
-        let Some(turn) = &mut self.turn else { return };
-        turn.results.clear();
-        let Some(record) = turn.record.take() else { return };
-        turn.done.counts.read += 1;
-        turn.done.counts.failed += 1;
+    /// Fails the current record: discards its output and applies the error policy.
+    pub fn fail(&mut self, reason: &str) {
+        let Some(task) = &mut self.turn else { return };
+        task.results.clear();
+        let Some(record) = task.record.take() else { return };
+        task.done.counts.read += 1;
+        task.done.counts.failed += 1;
         let offset = record.offset;
         let outcome = match self.setup.on_error {
-            OnError::Stop => Err(why.to_owned()),
+            OnError::Stop => Err(reason.to_owned()),
             OnError::Skip => Ok("skipped"),
             OnError::DeadLetter => {
-                let letter = dead_letter(record, &self.setup, turn.turn.partition, why);
-                let place = self.setup.outputs.len();
-                let codec = self.codec.unwrap_or(turn.codec());
-                let partitions = turn.outputs.places()[place].partitions;
-                let to = (place, in_range(turn.turn.partition, partitions));
-                match turn.outputs.check(place, &letter, codec) {
+                let letter = dead_letter(record, &self.setup, task.turn.partition, reason);
+                let output = self.setup.outputs.len();
+                let codec = self.codec.unwrap_or(task.codec());
+                let partitions = task.outputs.places()[output].partitions;
+                let target = (output, output_partition(task.turn.partition, partitions));
+                match task.outputs.check(output, &letter, codec) {
                     Ok(()) => {
-                        turn.outputs.put(to, &letter, codec);
-                        Ok("written to the dead letters")
+                        task.outputs.put(target, &letter, codec);
+                        Ok("sent to the dead-letter topic")
                     }
-                    Err(large) => Err(format!("{why}; and it cannot be a dead letter: {large}")),
+                    Err(error) => Err(format!("{reason}; dead-letter write failed: {error}")),
                 }
             }
         };
         match outcome {
-            Ok(done) => {
-                turn.done.next = offset + 1;
-                self.lines.say(true, &format!("{done}: {why}"));
+            Ok(action) => {
+                task.done.next = offset + 1;
+                self.lines.say(true, &format!("{action}: {reason}"));
             }
-            Err(why) => {
-                self.lines.say(true, &format!("stopped: {why}"));
-                turn.stop(offset, why);
+            Err(reason) => {
+                self.lines.say(true, &format!("stopped: {reason}"));
+                task.stop(offset, reason);
             }
         }
     }
 
-    /// The code is done with the record that it had: its results count.
-    fn settle(&mut self) {
-        let Some(turn) = self.turn.as_mut().filter(|turn| turn.record.is_some()) else { return };
-        let codec = self.codec.unwrap_or(turn.codec());
-        let check = |(place, result): &(usize, Record)| turn.outputs.check(*place, result, codec);
-        if let Some(why) = turn.results.iter().find_map(|result| check(result).err()) {
-            return self.fail(&why);
+    /// Accepts the current record's output.
+    fn finish_record(&mut self) {
+        let Some(task) = self.turn.as_mut().filter(|task| task.record.is_some()) else { return };
+        let codec = self.codec.unwrap_or(task.codec());
+        let check = |(output, result): &(usize, Record)| task.outputs.check(*output, result, codec);
+        if let Some(reason) = task.results.iter().find_map(|result| check(result).err()) {
+            return self.fail(&reason);
         }
-        let results = std::mem::take(&mut turn.results);
-        let counts = &mut turn.done.counts;
+        let results = std::mem::take(&mut task.results);
+        let counts = &mut task.done.counts;
         counts.read += 1;
         counts.written += results.len() as u64;
         counts.dropped += u64::from(results.is_empty());
-        for (place, result) in results {
-            let partitions = turn.outputs.places()[place].partitions;
+        for (output, result) in results {
+            let partitions = task.outputs.places()[output].partitions;
             let partition = match &result.key {
                 Some(key) if self.setup.by_key => partitioner::partition(key, partitions),
-                _ => in_range(turn.turn.partition, partitions),
+                _ => output_partition(task.turn.partition, partitions),
             };
-            turn.outputs.put((place, partition), &result, codec);
+            task.outputs.put((output, partition), &result, codec);
         }
-        if let Some(record) = turn.record.take() {
-            turn.done.next = record.offset + 1;
+        if let Some(record) = task.record.take() {
+            task.done.next = record.offset + 1;
         }
     }
 
-    /// Waits for a turn.
+    /// Blocks for the next task.
     fn wait(&mut self) -> io::Result<()> {
         let channel = &self.lines.0.channel;
         if !self.is_ready {
@@ -374,22 +353,22 @@ impl Feed {
             channel.send(&Answer::Ready, &[])?;
         }
         self.turn = match channel.receive()? {
-            (Order::Turn(turn), body) => Some(UnderWay::begin(turn, body)?),
-            _ => return Err(io::Error::other("a worker that waits gets a turn")),
+            (Order::Turn(request), body) => Some(UnderWay::begin(request, body)?),
+            _ => return Err(io::Error::other("expected a task")),
         };
-        self.lines.0.left.store(LINES, Ordering::Relaxed);
+        self.lines.0.remaining.store(LINES, Ordering::Relaxed);
         Ok(())
     }
 
-    /// Tells what the turn has brought.
-    fn answer(&mut self) -> io::Result<()> {
-        let Some(turn) = self.turn.take() else { return Ok(()) };
-        self.lines.is_at(None);
+    /// Sends the task's result to the node.
+    fn send_result(&mut self) -> io::Result<()> {
+        let Some(task) = self.turn.take() else { return Ok(()) };
+        self.lines.set_position(None);
         self.progress.set(self.count, None)?;
-        let (done, bytes) = match turn.outputs.finish() {
-            Ok((batches, bytes)) => (Done { batches, ..turn.done }, bytes),
+        let (done, bytes) = match task.outputs.finish() {
+            Ok((batches, bytes)) => (Done { batches, ..task.done }, bytes),
             Err(error) => {
-                let offset = turn.turn.from;
+                let offset = task.turn.from;
                 let stopped = Some(Stopped { offset, error });
                 (Done { next: offset, stopped, ..Done::default() }, Vec::new())
             }
@@ -398,22 +377,22 @@ impl Feed {
     }
 }
 
-/// The same partition where there are as many.
-fn in_range(partition: i32, partitions: i32) -> i32 {
+/// Maps an input partition to an output partition.
+fn output_partition(partition: i32, partitions: i32) -> i32 {
     partition % partitions.max(1)
 }
 
-/// The record as it was, and in headers where it comes from and what was wrong.
-fn dead_letter(mut record: Record, setup: &Setup, partition: i32, why: &str) -> Record {
-    let about = [
+/// Adds headers with the record's origin and error.
+fn dead_letter(mut record: Record, setup: &Setup, partition: i32, reason: &str) -> Record {
+    let headers = [
         ("transform", setup.name.clone()),
         ("revision", setup.revision.to_string()),
         ("topic", setup.input.clone()),
         ("partition", partition.to_string()),
         ("offset", record.offset.to_string()),
-        ("error", why.chars().take(LINE_CHARS).collect()),
+        ("error", reason.chars().take(LINE_CHARS).collect()),
     ];
-    record.headers.extend(about.map(|(name, value)| RecordHeader {
+    record.headers.extend(headers.map(|(name, value)| RecordHeader {
         key: format!("headrace.{name}").into(),
         value: Some(value.into()),
     }));

@@ -1,5 +1,4 @@
-//! Users' functions on records, in worker processes that may do nothing else. The README tells how
-//! the parts go together.
+//! User-defined record transforms in sandboxed worker processes. See README.md for an overview.
 
 pub mod feed;
 mod frame;

@@ -1,7 +1,7 @@
-//! What a worker may do from now on: read its own code and the language's, compute, answer.
+//! The worker sandbox, which permits only reading code, computing and responding to the node.
 //!
-//! Three locks, each by itself enough for most: Landlock for files, seccomp for everything that a
-//! process can ask of the kernel, limits for memory. None can be taken off again.
+//! It has three irreversible layers: Landlock for files, seccomp for system calls, and resource
+//! limits for memory.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -13,7 +13,7 @@ use landlock::{
     RulesetCreatedAttr, ABI,
 };
 use seccompiler::{
-    BpfProgram, SeccompAction, SeccompCmpArgLen as Length, SeccompCmpOp as Is, SeccompCondition,
+    BpfProgram, SeccompAction, SeccompCmpArgLen as Length, SeccompCmpOp as Op, SeccompCondition,
     SeccompFilter, SeccompRule,
 };
 
@@ -21,10 +21,11 @@ use crate::feed::Feed;
 use crate::messages::Language;
 use crate::wasm;
 
-/// The kernel ends it first when memory runs out.
+/// Makes the worker the OOM killer's first choice.
 const OOM_SCORE: &str = "1000";
 
-/// Whatever the arguments are: none of these reaches beyond the process and its descriptors.
+/// System calls allowed with any arguments. None affects anything outside the process and its
+/// descriptors.
 const ALLOWED: &[libc::c_long] = &[
     libc::SYS_brk,
     libc::SYS_clock_getres,
@@ -95,50 +96,48 @@ const ALLOWED: &[libc::c_long] = &[
     libc::SYS_time,
 ];
 
-/// Takes everything from this process that a transform does not need.
-///
-/// # Errors
-/// In words; the process must not run anybody's code then.
+/// Sandboxes the current process. If this fails, the process must not run user code.
 pub fn lock<P: AsRef<Path>>(feed: &Feed, readable: &[P]) -> Result<(), String> {
     let threads = fs::read_dir("/proc/self/task").map_err(|error| error.to_string())?.count();
     if threads != 1 {
-        return Err(format!("{threads} threads run already, and a lock holds for one"));
+        return Err(format!("the sandbox requires a single thread, but {threads} are running"));
     }
-    close_others(&feed.descriptors()).map_err(|error| error.to_string())?;
-    stand_back().map_err(|error| format!("its limits cannot be set: {error}"))?;
+    close_inherited_fds(&feed.descriptors()).map_err(|error| error.to_string())?;
+    deprioritize().map_err(|error| format!("cannot set process limits: {error}"))?;
     let address_space_bytes = match feed.setup().language {
         Language::Python => feed.setup().memory_bytes,
         Language::Wasm => wasm::address_space_bytes(feed.setup().memory_bytes),
     };
     limit_memory(address_space_bytes).map_err(|error| error.to_string())?;
-    let folder = feed.setup().folder.as_path();
-    let readable = readable.iter().map(AsRef::as_ref).chain([folder]);
+    let code_dir = feed.setup().folder.as_path();
+    let readable = readable.iter().map(AsRef::as_ref).chain([code_dir]);
     limit_files(readable).map_err(|error| {
-        format!("this kernel does not keep a process from files (Landlock, Linux 5.13): {error}")
+        format!("cannot restrict file access (requires Landlock, Linux 5.13 or later): {error}")
     })?;
-    limit_calls().map_err(|error| format!("seccomp: {error}"))
+    limit_syscalls().map_err(|error| format!("seccomp: {error}"))
 }
 
-/// Descriptors that came from the node by accident.
-fn close_others(kept: &[i32]) -> io::Result<()> {
+/// Closes descriptors inherited from the node by accident.
+fn close_inherited_fds(kept: &[i32]) -> io::Result<()> {
     let open: Vec<i32> = fs::read_dir("/proc/self/fd")?
         .filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok())
         .collect();
-    for number in open.into_iter().filter(|number| *number > 2 && !kept.contains(number)) {
-        // SAFETY: whoever opened it gets an error from now on; Rust's own files here are `kept`.
-        unsafe { libc::close(number) };
+    for fd in open.into_iter().filter(|fd| *fd > 2 && !kept.contains(fd)) {
+        // SAFETY: the only descriptors owned by Rust code here are in `kept`. Other users get
+        // EBADF.
+        unsafe { libc::close(fd) };
     }
     Ok(())
 }
 
-/// The node and its clients come first, and it ends with the node.
-fn stand_back() -> io::Result<()> {
-    // A kernel without it ends another process first; that is no reason not to run.
+/// Lowers the worker's priority and makes it exit with the node.
+fn deprioritize() -> io::Result<()> {
+    // Best effort: failure only affects the OOM killer's choice.
     let _ = fs::write("/proc/self/oom_score_adj", OOM_SCORE);
     let no_priority = libc::sched_param { sched_priority: 0 };
-    // SAFETY: these change how this process is scheduled and ended, and read what they point to.
+    // SAFETY: both calls affect only this process, and the pointer argument is valid.
     unsafe {
-        // It gets what others leave: with the lowest `nice` alone, clients waited for it.
+        // Use only idle CPU time. Even at the lowest `nice` priority, workers delay clients.
         libc::sched_setscheduler(0, libc::SCHED_IDLE, &no_priority);
         if libc::prctl(libc::PR_SET_PDEATHSIG, libc::SIGKILL) != 0 {
             return Err(io::Error::last_os_error());
@@ -147,7 +146,7 @@ fn stand_back() -> io::Result<()> {
     set_limit(libc::RLIMIT_CORE, 0)
 }
 
-/// As much more as it may use. What is mapped counts, not what is used, so the libraries do too.
+/// Limits the address space to its current size plus `bytes`. Libraries loaded later count too.
 fn limit_memory(bytes: u64) -> io::Result<()> {
     let pages = fs::read_to_string("/proc/self/statm")?;
     let pages = pages.split(' ').next().and_then(|pages| pages.parse::<u64>().ok());
@@ -155,10 +154,10 @@ fn limit_memory(bytes: u64) -> io::Result<()> {
     set_limit(libc::RLIMIT_AS, pages * rustix::param::page_size() as u64 + bytes)
 }
 
-fn set_limit(which: libc::__rlimit_resource_t, most: u64) -> io::Result<()> {
-    let limit = libc::rlimit { rlim_cur: most, rlim_max: most };
-    // SAFETY: reads the limit that it is given.
-    match unsafe { libc::setrlimit(which, &limit) } {
+fn set_limit(resource: libc::__rlimit_resource_t, max: u64) -> io::Result<()> {
+    let limit = libc::rlimit { rlim_cur: max, rlim_max: max };
+    // SAFETY: `limit` is valid for the duration of the call.
+    match unsafe { libc::setrlimit(resource, &limit) } {
         0 => Ok(()),
         _ => Err(io::Error::last_os_error()),
     }
@@ -169,7 +168,7 @@ fn limit_files<'p>(readable: impl Iterator<Item = &'p Path>) -> Result<(), landl
     Ruleset::default()
         .set_compatibility(CompatLevel::HardRequirement)
         .handle_access(AccessFs::from_all(ABI::V1))?
-        // what later kernels can refuse, too
+        // Add the restrictions of newer kernels where available.
         .set_compatibility(CompatLevel::BestEffort)
         .handle_access(AccessFs::from_all(ABI::V5))?
         .create()?
@@ -178,42 +177,38 @@ fn limit_files<'p>(readable: impl Iterator<Item = &'p Path>) -> Result<(), landl
     Ok(())
 }
 
-/// Arguments by number, as they must be for a call to be allowed.
-fn rule(arguments: &[(u8, Length, Is, u64)]) -> Result<SeccompRule, seccompiler::BackendError> {
+/// Builds a rule from (argument index, width, operator, value) conditions.
+fn rule(arguments: &[(u8, Length, Op, u64)]) -> Result<SeccompRule, seccompiler::BackendError> {
     let conditions = arguments.iter().cloned();
     let conditions =
-        conditions.map(|(n, length, is, value)| SeccompCondition::new(n, length, is, value));
+        conditions.map(|(n, length, op, value)| SeccompCondition::new(n, length, op, value));
     SeccompRule::new(conditions.collect::<Result<_, _>>()?)
 }
 
-fn limit_calls() -> Result<(), Box<dyn std::error::Error>> {
-    let own = u64::from(std::process::id());
+fn limit_syscalls() -> Result<(), Box<dyn std::error::Error>> {
+    let pid = u64::from(std::process::id());
     let mut rules: BTreeMap<i64, Vec<SeccompRule>> =
         ALLOWED.iter().map(|call| (*call, Vec::new())).collect();
-    let one_of = |number: u8, values: &[u64]| {
-        let rules = values.iter().map(|value| rule(&[(number, Length::Dword, Is::Eq, *value)]));
+    let one_of = |argument: u8, values: &[u64]| {
+        let rules = values.iter().map(|value| rule(&[(argument, Length::Dword, Op::Eq, *value)]));
         rules.collect::<Result<Vec<_>, _>>()
     };
-    // By others a descriptor sends signals to its owner, which may be any process.
+    // Other commands could make a descriptor send signals to an arbitrary process.
     let fcntl = [libc::F_GETFD, libc::F_SETFD, libc::F_GETFL, libc::F_DUPFD_CLOEXEC];
     rules.insert(libc::SYS_fcntl, one_of(1, &fcntl.map(|command| command as u64))?);
     rules.insert(libc::SYS_ioctl, one_of(1, &[libc::TCGETS, libc::FIOCLEX, libc::FIONCLEX])?);
-    rules.insert(libc::SYS_tgkill, one_of(0, &[own])?);
-    // reading its own limits
-    let no_new = rule(&[(0, Length::Dword, Is::Eq, 0), (2, Length::Qword, Is::Eq, 0)])?;
-    rules.insert(libc::SYS_prlimit64, vec![no_new]);
+    rules.insert(libc::SYS_tgkill, one_of(0, &[pid])?);
+    // Allow reading, but not changing, the process's own limits.
+    let read_only = rule(&[(0, Length::Dword, Op::Eq, 0), (2, Length::Qword, Op::Eq, 0)])?;
+    rules.insert(libc::SYS_prlimit64, vec![read_only]);
     let writing = (libc::O_ACCMODE | libc::O_CREAT | libc::O_TRUNC) as u64;
-    let reads = |number| rule(&[(number, Length::Dword, Is::MaskedEq(writing), 0)]);
+    let reads = |argument| rule(&[(argument, Length::Dword, Op::MaskedEq(writing), 0)]);
     rules.insert(libc::SYS_openat, vec![reads(2)?]);
     #[cfg(target_arch = "x86_64")]
     rules.insert(libc::SYS_open, vec![reads(1)?]);
-    let refuse = SeccompAction::Errno(libc::EPERM as u32);
-    let filter = SeccompFilter::new(
-        rules,
-        refuse,
-        SeccompAction::Allow,
-        std::env::consts::ARCH.try_into()?,
-    )?;
+    let deny = SeccompAction::Errno(libc::EPERM as u32);
+    let filter =
+        SeccompFilter::new(rules, deny, SeccompAction::Allow, std::env::consts::ARCH.try_into()?)?;
     let program: BpfProgram = filter.try_into()?;
     seccompiler::apply_filter(&program)?;
     Ok(())

@@ -1,4 +1,4 @@
-//! Results as batches, each as large as its topic takes.
+//! Groups output records into batches within each topic's size limit.
 
 use std::collections::BTreeMap;
 
@@ -9,35 +9,35 @@ use headrace_wire::records::{recompress, BatchBuilder, Record};
 
 use crate::messages::{Batch, Place};
 
-/// A batch is closed at this size, however much its topic takes.
+/// Maximum batch size, even if the topic allows more.
 const BATCH_BYTES: usize = 1 << 20;
-/// What lengths and deltas take at most: of a record, and of a header.
+/// Maximum encoding overhead of a record and of a header.
 const RECORD_FRAME_BYTES: usize = 40;
 const HEADER_FRAME_BYTES: usize = 10;
 
-/// The results of a turn.
+/// The output of one task.
 #[derive(Debug)]
 pub(crate) struct Outputs {
     places: Vec<Place>,
     producer: Option<(i64, i16)>,
-    /// By place and partition.
-    open: BTreeMap<(usize, i32), Open>,
+    /// Keyed by destination and partition.
+    open: BTreeMap<(usize, i32), OpenBatch>,
     closed: Vec<(Batch, Bytes)>,
     bytes: usize,
-    /// A batch could not be built.
+    /// The error, if building a batch failed.
     failed: Option<String>,
 }
 
 #[derive(Debug)]
-struct Open {
+struct OpenBatch {
     builder: BatchBuilder,
     codec: Codec,
-    /// Of the batch's first record.
+    /// The batch's base sequence.
     sequence: i32,
 }
 
-/// The most that a record takes in a batch.
-fn most_bytes(record: &Record) -> usize {
+/// Returns an upper bound on a record's encoded size.
+fn max_encoded_bytes(record: &Record) -> usize {
     let size = |data: &Option<Bytes>| data.as_ref().map_or(0, Bytes::len);
     let headers = record.headers.iter();
     let headers: usize = headers.map(|h| HEADER_FRAME_BYTES + h.key.len() + size(&h.value)).sum();
@@ -54,79 +54,74 @@ fn seal(builder: &BatchBuilder, codec: Codec) -> Result<Bytes, String> {
 }
 
 impl Outputs {
-    pub fn new(places: Vec<Place>, producer: Option<(i64, i16)>) -> Outputs {
+    pub fn new(destinations: Vec<Place>, producer: Option<(i64, i16)>) -> Outputs {
         let (open, closed) = (BTreeMap::new(), Vec::new());
-        Outputs { places, producer, open, closed, bytes: 0, failed: None }
+        Outputs { places: destinations, producer, open, closed, bytes: 0, failed: None }
     }
 
-    /// The topics, in the order in which they were named.
     pub fn places(&self) -> &[Place] {
         &self.places
     }
 
-    /// What all results take so far.
+    /// Returns the estimated size of the output so far.
     pub fn bytes(&self) -> usize {
         self.bytes
     }
 
-    /// Whether the topic takes the record at all.
-    ///
-    /// # Errors
-    /// Why not.
-    pub fn check(&self, place: usize, record: &Record, codec: Codec) -> Result<(), String> {
-        let limit = self.places[place].max_batch_bytes;
-        if HEADER_BYTES + most_bytes(record) <= limit {
+    /// Checks that the record fits within the topic's maximum batch size.
+    pub fn check(&self, destination: usize, record: &Record, codec: Codec) -> Result<(), String> {
+        let limit = self.places[destination].max_batch_bytes;
+        if HEADER_BYTES + max_encoded_bytes(record) <= limit {
             return Ok(());
         }
-        let mut alone = BatchBuilder::new();
-        let batch = seal(alone.push_record(record), codec)?;
+        let mut builder = BatchBuilder::new();
+        let batch = seal(builder.push_record(record), codec)?;
         match batch.len() {
             size if size <= limit => Ok(()),
-            size => Err(format!("a result takes {size} bytes, and its topic {limit} at most")),
+            size => Err(format!("output of {size} bytes exceeds the topic's limit of {limit}")),
         }
     }
 
-    /// Adds a record that was checked.
-    pub fn put(&mut self, to: (usize, i32), record: &Record, codec: Codec) {
-        let size = most_bytes(record);
-        let limit = self.places[to.0].max_batch_bytes.min(BATCH_BYTES);
-        let is_full = |open: &Open| open.codec != codec || open.builder.size_bytes() + size > limit;
-        let sequence = match self.open.get(&to).is_some_and(is_full) {
-            true => self.close(to),
+    /// Adds a record that passed [`Outputs::check`].
+    pub fn put(&mut self, target: (usize, i32), record: &Record, codec: Codec) {
+        let size = max_encoded_bytes(record);
+        let limit = self.places[target.0].max_batch_bytes.min(BATCH_BYTES);
+        let is_full =
+            |open: &OpenBatch| open.codec != codec || open.builder.size_bytes() + size > limit;
+        let sequence = match self.open.get(&target).is_some_and(is_full) {
+            true => self.close(target),
             false => 0,
         };
-        let open = self.open.entry(to).or_insert_with(|| {
+        let open = self.open.entry(target).or_insert_with(|| {
             let builder = BatchBuilder::new();
             let builder = match self.producer {
                 Some((id, epoch)) => builder.producer(id, epoch, sequence).transactional(),
                 None => builder,
             };
-            Open { builder, codec, sequence }
+            OpenBatch { builder, codec, sequence }
         });
         open.builder.push_record(record);
         self.bytes += size;
     }
 
     /// Closes the open batch and returns the sequence of the next one.
-    fn close(&mut self, to: (usize, i32)) -> i32 {
-        let Some(open) = self.open.remove(&to) else { return 0 };
-        let (place, partition) = to;
+    fn close(&mut self, target: (usize, i32)) -> i32 {
+        let Some(open) = self.open.remove(&target) else { return 0 };
+        let (destination, partition) = target;
         match seal(&open.builder, open.codec) {
             Ok(batch) => {
-                self.closed.push((Batch { place, partition, bytes: batch.len() }, batch));
+                self.closed
+                    .push((Batch { place: destination, partition, bytes: batch.len() }, batch));
             }
-            Err(why) => self.failed = Some(why),
+            Err(reason) => self.failed = Some(reason),
         }
         advance_sequence(open.sequence, i32::try_from(open.builder.len()).unwrap_or(i32::MAX))
     }
 
-    /// All batches; those of a partition in their order.
-    ///
-    /// # Errors
-    /// One of them cannot be built.
+    /// Returns all batches, in order within each partition.
     pub fn finish(mut self) -> Result<(Vec<Batch>, Vec<Bytes>), String> {
-        while let Some(to) = self.open.keys().next().copied() {
-            self.close(to);
+        while let Some(target) = self.open.keys().next().copied() {
+            self.close(target);
         }
         self.failed.map_or_else(|| Ok(self.closed.into_iter().unzip()), Err)
     }
@@ -144,25 +139,25 @@ mod tests {
     }
 
     #[test]
-    fn batches_stay_within_their_topic_and_in_sequence() {
-        let place = Place { partitions: 2, max_batch_bytes: 1_000 };
-        let mut outputs = Outputs::new(vec![place], Some((7, 3)));
+    fn batches_respect_size_limit_and_sequence() {
+        let destination = Place { partitions: 2, max_batch_bytes: 1_000 };
+        let mut outputs = Outputs::new(vec![destination], Some((7, 3)));
         for number in 0..100u8 {
             let record = record(vec![number; 90]);
-            outputs.check(0, &record, Codec::None).expect("small");
+            outputs.check(0, &record, Codec::None).unwrap();
             outputs.put((0, i32::from(number % 2)), &record, Codec::None);
         }
-        let (batches, bytes) = outputs.finish().expect("sound");
+        let (batches, bytes) = outputs.finish().unwrap();
         let mut next = [0; 2];
         for (batch, bytes) in batches.iter().zip(&bytes) {
             assert!(bytes.len() <= 1_000 && bytes.len() == batch.bytes);
-            let header = BatchHeader::parse(bytes).expect("sound");
+            let header = BatchHeader::parse(bytes).unwrap();
             assert_eq!((header.producer_id, header.producer_epoch), (7, 3));
             assert!(header.is_transactional());
             let next = &mut next[batch.partition as usize];
             assert_eq!(header.base_sequence, *next);
-            for record in read_all(bytes.clone()).expect("sound") {
-                assert_eq!(record.value.expect("there")[0] as i32, *next * 2 + batch.partition);
+            for record in read_all(bytes.clone()).unwrap() {
+                assert_eq!(record.value.unwrap()[0] as i32, *next * 2 + batch.partition);
                 *next += 1;
             }
         }
@@ -171,11 +166,11 @@ mod tests {
 
     #[test]
     fn a_record_too_large_for_its_topic_may_fit_when_compressed() {
-        let place = Place { partitions: 1, max_batch_bytes: 1_000 };
-        let outputs = Outputs::new(vec![place], None);
+        let destination = Place { partitions: 1, max_batch_bytes: 1_000 };
+        let outputs = Outputs::new(vec![destination], None);
         let large = record(vec![7; 50_000]);
-        let why = outputs.check(0, &large, Codec::None).expect_err("too large");
-        assert!(why.contains("1000 at most"), "{why}");
-        outputs.check(0, &large, Codec::Zstd).expect("all the same bytes");
+        let reason = outputs.check(0, &large, Codec::None).expect_err("too large");
+        assert!(reason.contains("limit of 1000"), "{reason}");
+        outputs.check(0, &large, Codec::Zstd).unwrap();
     }
 }

@@ -1,4 +1,4 @@
-//! A node's side: a worker's start, its turns, and its death.
+//! The node side: starts a worker, sends it tasks and supervises it.
 
 use std::fs;
 use std::future::Future;
@@ -20,30 +20,28 @@ use crate::messages::{Answer, Done, Found, Line, Order, Setup, Turn, Wanted};
 use crate::progress::Progress;
 use crate::spawner;
 
-/// How long a record may keep a processor busy.
-const PROCESSOR_MAX: Duration = Duration::from_secs(3);
-/// How long it may take at all, but for waiting for a processor.
+/// CPU time limit per record.
+const CPU_TIME_MAX: Duration = Duration::from_secs(3);
+/// Elapsed time limit per record, excluding run queue delay.
 const TIME_MAX: Duration = Duration::from_secs(30);
-/// How often the worker is looked at meanwhile.
-const LOOK_EVERY: Duration = Duration::from_millis(250);
-/// What is kept of a dead worker's last words.
-const WORDS_BYTES: u64 = 16 << 10;
-const WORDS_CHARS: usize = 600;
+const WATCHDOG_INTERVAL: Duration = Duration::from_millis(250);
+/// Limits on the stderr output reported for a failed worker.
+const STDERR_BYTES: u64 = 16 << 10;
+const STDERR_CHARS: usize = 600;
 
-/// A worker is no more.
+/// The reason a worker exited or was killed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Death {
-    /// The record that it had then.
+    /// The offset being processed at the time.
     pub at: Option<i64>,
-    /// What it died of.
     pub why: String,
 }
 
-/// Asks the schema registry; none: there is no registry.
+/// Looks up a schema. Returns `None` if the schema registry is disabled.
 pub type Schemas =
     Arc<dyn Fn(Wanted) -> Pin<Box<dyn Future<Output = Option<Found>> + Send>> + Send + Sync>;
 
-/// A process that runs one transform. It ends when this is dropped.
+/// A process that runs one transform. Dropping it kills the process.
 pub struct Worker {
     process: Process,
     schemas: Option<Schemas>,
@@ -55,107 +53,105 @@ pub struct Worker {
 #[derive(Debug)]
 struct Process {
     child: Child,
-    words: Option<ChildStderr>,
+    stderr: Option<ChildStderr>,
 }
 
 impl Drop for Process {
     fn drop(&mut self) {
-        // Both fail only where it has ended already.
+        // These fail only if the process has already exited.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
 }
 
 impl Process {
-    /// How it ended, in words.
+    /// Kills the process and describes its exit status and stderr.
     fn end(&mut self) -> String {
         let _ = self.child.kill();
         let status = self.child.wait();
-        let mut words = Vec::new();
-        if let Some(from) = self.words.take() {
-            let _ = from.take(WORDS_BYTES).read_to_end(&mut words);
+        let mut stderr = Vec::new();
+        if let Some(from) = self.stderr.take() {
+            let _ = from.take(STDERR_BYTES).read_to_end(&mut stderr);
         }
-        let words = String::from_utf8_lossy(&words);
-        let from = words.trim().char_indices().rev().nth(WORDS_CHARS - 1).map_or(0, |(at, _)| at);
-        let words = &words.trim()[from..];
-        let how = match status.map(|status| (status.code(), status.signal())) {
-            Ok((Some(code), _)) => format!("its worker ended with status {code}"),
-            Ok((_, Some(libc::SIGSEGV))) => "its worker crashed (segmentation fault)".to_owned(),
-            Ok((_, Some(signal))) => format!("its worker was ended by signal {signal}"),
-            _ => "its worker ended".to_owned(),
+        let stderr = String::from_utf8_lossy(&stderr);
+        let from =
+            stderr.trim().char_indices().rev().nth(STDERR_CHARS - 1).map_or(0, |(index, _)| index);
+        let stderr = &stderr.trim()[from..];
+        let summary = match status.map(|status| (status.code(), status.signal())) {
+            Ok((Some(code), _)) => format!("the worker exited with status {code}"),
+            Ok((_, Some(libc::SIGSEGV))) => "the worker crashed (segmentation fault)".to_owned(),
+            Ok((_, Some(signal))) => format!("the worker was killed by signal {signal}"),
+            _ => "the worker exited".to_owned(),
         };
-        if words.is_empty() {
-            how
+        if stderr.is_empty() {
+            summary
         } else {
-            format!("{how}: {words}")
+            format!("{summary}: {stderr}")
         }
     }
 }
 
-/// Looks whether one record takes too long.
-struct Watch {
+/// Enforces the per-record time limits.
+struct Watchdog {
     count: u64,
     since: Instant,
-    used: Used,
+    used: CpuUsage,
 }
 
-impl Watch {
-    fn new(process: &Process, progress: &Progress) -> Watch {
+impl Watchdog {
+    fn new(process: &Process, progress: &Progress) -> Watchdog {
         let count = progress.get().map_or(0, |(count, _)| count);
-        let used = Used::by(process.child.id()).unwrap_or_default();
-        Watch { count, since: Instant::now(), used }
+        let used = CpuUsage::read(process.child.id()).unwrap_or_default();
+        Watchdog { count, since: Instant::now(), used }
     }
 
-    /// Why the worker has to go, if it does.
-    fn look(&mut self, process: &Process, progress: &Progress) -> Option<String> {
-        let now = Watch::new(process, progress);
+    /// Returns a reason if the worker exceeded a limit.
+    fn check(&mut self, process: &Process, progress: &Progress) -> Option<String> {
+        let now = Watchdog::new(process, progress);
         if now.count != self.count {
             *self = now;
             return None;
         }
-        // before the first record, code is loaded
-        let used = now.used.processor.saturating_sub(self.used.processor);
-        if self.count > 0 && used >= PROCESSOR_MAX {
-            let limit = PROCESSOR_MAX.as_secs();
-            return Some(format!("it took more than {limit} s of a processor"));
+        // The CPU limit does not apply while the code is loading.
+        let used = now.used.running.saturating_sub(self.used.running);
+        if self.count > 0 && used >= CPU_TIME_MAX {
+            let limit = CPU_TIME_MAX.as_secs();
+            return Some(format!("processing took more than {limit} s of CPU time"));
         }
-        // It cannot help that others keep the processors busy.
+        // Do not count time spent waiting for a CPU.
         let waited = now.used.queued.saturating_sub(self.used.queued);
         let is_late = self.since.elapsed().saturating_sub(waited) >= TIME_MAX;
-        is_late.then(|| format!("it took more than {} s", TIME_MAX.as_secs()))
+        is_late.then(|| format!("processing took more than {} s", TIME_MAX.as_secs()))
     }
 }
 
 impl Worker {
-    /// Starts a worker and waits until the code can take records.
-    ///
-    /// # Errors
-    /// Why it cannot be run.
+    /// Starts a worker and waits until the user code is ready.
     pub async fn start(
         command: &[String],
         setup: &Setup,
         schemas: Option<&Schemas>,
-        say: &mut (dyn FnMut(Line) + Send),
+        log: &mut (dyn FnMut(Line) + Send),
     ) -> Result<Worker, String> {
         let mut worker = Worker::spawn(command, setup.places().count())
             .await
-            .map_err(|error| format!("a worker cannot be started: {error}"))?;
+            .map_err(|error| format!("cannot start a worker: {error}"))?;
         worker.schemas = schemas.cloned();
-        // a worker that has died says why when it is asked
+        // If the worker has already exited, `listen` reports why.
         let _ = send(&mut worker.socket, &Order::Setup(setup.clone()), &[]).await;
-        match worker.listen(say).await {
+        match worker.listen(log).await {
             Ok((Answer::Ready, _)) => Ok(worker),
-            Ok((Answer::Refused(why), _)) => Err(why),
-            Ok(_) => Err("the worker answers before it was asked".to_owned()),
+            Ok((Answer::Refused(reason), _)) => Err(reason),
+            Ok(_) => Err("unexpected message from the worker during startup".to_owned()),
             Err(death) => Err(death.why),
         }
     }
 
-    async fn spawn(command: &[String], places: usize) -> io::Result<Worker> {
+    async fn spawn(command: &[String], destinations: usize) -> io::Result<Worker> {
         let (program, arguments) =
             command.split_first().ok_or_else(|| io::Error::other("no command"))?;
-        let (here, there) = std::os::unix::net::UnixStream::pair()?;
-        here.set_nonblocking(true)?;
+        let (node_end, worker_end) = std::os::unix::net::UnixStream::pair()?;
+        node_end.set_nonblocking(true)?;
         let progress = Progress::new()?;
         let mut command = Command::new(program);
         command
@@ -163,149 +159,146 @@ impl Worker {
             .env_clear()
             // The sandbox covers one thread, and retained mappings would count against RLIMIT_AS.
             .env("_RJEM_MALLOC_CONF", "background_thread:false,retain:false")
-            .stdin(Stdio::from(OwnedFd::from(there)))
+            .stdin(Stdio::from(OwnedFd::from(worker_end)))
             .stdout(Stdio::from(OwnedFd::from(progress.0.try_clone()?)))
             .stderr(Stdio::piped());
         let process = spawner::run(move || {
             let mut child = command.spawn()?;
-            let words = child.stderr.take();
-            Ok(Process { child, words })
+            let stderr = child.stderr.take();
+            Ok(Process { child, stderr })
         })
         .await?;
-        let socket = UnixStream::from_std(here)?;
-        Ok(Worker { process, schemas: None, socket, progress, places })
+        let socket = UnixStream::from_std(node_end)?;
+        Ok(Worker { process, schemas: None, socket, progress, places: destinations })
     }
 
-    /// Has the worker transform some batches.
-    ///
-    /// # Errors
-    /// It died, and is of no more use.
+    /// Transforms `batches`. After an error, the worker has exited and cannot be reused.
     pub async fn turn(
         &mut self,
-        turn: &Turn,
+        task: &Turn,
         batches: &[Bytes],
-        say: &mut (dyn FnMut(Line) + Send),
+        log: &mut (dyn FnMut(Line) + Send),
     ) -> Result<(Done, Vec<Bytes>), Death> {
-        let sent = send(&mut self.socket, &Order::Turn(turn.clone()), batches).await;
-        let answer = match sent {
-            Ok(()) => self.listen(say).await?,
-            Err(_) => return Err(self.died(None)),
+        let sent = send(&mut self.socket, &Order::Turn(task.clone()), batches).await;
+        let message = match sent {
+            Ok(()) => self.listen(log).await?,
+            Err(_) => return Err(self.terminate(None)),
         };
-        let results = match answer {
-            (Answer::Done(done), body) => checked(turn, self.places, done, body),
-            _ => Err("it answers something else"),
+        let results = match message {
+            (Answer::Done(done), body) => validate_output(task, self.places, done, body),
+            _ => Err("unexpected message"),
         };
-        results.map_err(|why| self.died(Some(format!("its worker makes no sense: {why}"))))
+        results.map_err(|reason| self.terminate(Some(format!("invalid worker response: {reason}"))))
     }
 
-    /// The next answer that is no line of a log.
+    /// Waits for a response, handling log lines and schema lookups along the way.
     async fn listen(
         &mut self,
-        say: &mut (dyn FnMut(Line) + Send),
+        log: &mut (dyn FnMut(Line) + Send),
     ) -> Result<(Answer, Bytes), Death> {
-        let mut watch = Watch::new(&self.process, &self.progress);
-        let ended = loop {
-            match self.next_answer(&mut watch).await {
-                Ok(Ok((Answer::Line(line), _))) => say(line),
-                Ok(Ok((Answer::Ask(wanted), _))) => {
-                    let found = match &self.schemas {
-                        Some(ask) => ask(wanted).await,
+        let mut watchdog = Watchdog::new(&self.process, &self.progress);
+        let violation = loop {
+            match self.next_message(&mut watchdog).await {
+                Ok(Ok((Answer::Line(line), _))) => log(line),
+                Ok(Ok((Answer::Ask(query), _))) => {
+                    let response = match &self.schemas {
+                        Some(look_up) => ask(query).await,
                         None => None,
                     };
-                    // if it is gone by now, that shows above
-                    let _ = send(&mut self.socket, &Order::Told(found), &[]).await;
+                    // The next receive detects a worker that has exited.
+                    let _ = send(&mut self.socket, &Order::Told(response), &[]).await;
                 }
-                Ok(Ok(answer)) => return Ok(answer),
+                Ok(Ok(message)) => return Ok(message),
                 Ok(Err(_)) => break None,
-                Err(why) => break Some(why),
+                Err(reason) => break Some(reason),
             }
         };
-        Err(self.died(ended))
+        Err(self.terminate(violation))
     }
 
-    /// Whatever the worker says next, or why it has to go.
-    async fn next_answer(
+    /// Receives the next message, or fails if the worker exceeds a time limit.
+    async fn next_message(
         &mut self,
-        watch: &mut Watch,
+        watchdog: &mut Watchdog,
     ) -> Result<io::Result<(Answer, Bytes)>, String> {
-        let answer = receive::<Answer>(&mut self.socket);
-        tokio::pin!(answer);
+        let message = receive::<Answer>(&mut self.socket);
+        tokio::pin!(message);
         loop {
             tokio::select! {
-                answer = &mut answer => return Ok(answer),
-                () = tokio::time::sleep(LOOK_EVERY) => {
-                    if let Some(why) = watch.look(&self.process, &self.progress) {
-                        return Err(why);
+                message = &mut message => return Ok(message),
+                () = tokio::time::sleep(WATCHDOG_INTERVAL) => {
+                    if let Some(reason) = watchdog.check(&self.process, &self.progress) {
+                        return Err(reason);
                     }
                 }
             }
         }
     }
 
-    /// Ends it, and says what it had at hand.
-    fn died(&mut self, why: Option<String>) -> Death {
+    /// Kills the worker and reports the record that it was processing.
+    fn terminate(&mut self, reason: Option<String>) -> Death {
         let end = self.process.end();
         let at = self.progress.get().ok().and_then(|(_, offset)| offset);
-        Death { at, why: why.unwrap_or(end) }
+        Death { at, why: reason.unwrap_or(end) }
     }
 
-    /// The process's number.
+    /// Returns the process ID.
     pub fn id(&self) -> u32 {
         self.process.child.id()
     }
 }
 
-/// What a process had of processors.
+/// A process's scheduler statistics.
 #[derive(Clone, Copy, Default)]
-struct Used {
-    processor: Duration,
-    /// While it waited for one.
+struct CpuUsage {
+    running: Duration,
+    /// Time spent waiting on a run queue.
     queued: Duration,
 }
 
-impl Used {
-    fn by(id: u32) -> Option<Used> {
+impl CpuUsage {
+    fn read(id: u32) -> Option<CpuUsage> {
         let stat = fs::read_to_string(format!("/proc/{id}/schedstat")).ok()?;
         let mut times = stat.split(' ').filter_map(|nanos| nanos.parse().ok());
         let mut next = || times.next().map(Duration::from_nanos);
-        Some(Used { processor: next()?, queued: next()? })
+        Some(CpuUsage { running: next()?, queued: next()? })
     }
 }
 
-/// Memory in bytes that a process uses, and time of a processor that it has used.
+/// Returns a process's resident memory in bytes and its CPU time.
 pub fn usage(id: u32) -> Option<(u64, Duration)> {
     let stat = fs::read_to_string(format!("/proc/{id}/statm")).ok()?;
     let pages: u64 = stat.split(' ').nth(1)?.parse().ok()?;
-    Some((pages * rustix::param::page_size() as u64, Used::by(id)?.processor))
+    Some((pages * rustix::param::page_size() as u64, CpuUsage::read(id)?.running))
 }
 
-/// The results, if they are what was asked for. Whoever can break a worker could write anything
-/// into a batch: for another producer, or as the end of somebody's transaction.
-fn checked(
-    turn: &Turn,
-    places: usize,
+/// Validates a worker's output. A compromised worker could otherwise impersonate another producer
+/// or forge a transaction marker.
+fn validate_output(
+    task: &Turn,
+    destinations: usize,
     done: Done,
     mut body: Bytes,
 ) -> Result<(Done, Vec<Bytes>), &'static str> {
-    if done.next < turn.from {
-        return Err("it goes back");
+    if done.next < task.from {
+        return Err("the next offset moved backward");
     }
     let mut batches = Vec::with_capacity(done.batches.len());
     for batch in &done.batches {
-        let place = turn.places.get(batch.place).filter(|_| batch.place < places);
-        let place = place.ok_or("it names no topic")?;
-        if !(0..place.partitions).contains(&batch.partition) || batch.bytes > body.len() {
-            return Err("it names no partition, or no batch");
+        let destination = task.places.get(batch.place).filter(|_| batch.place < destinations);
+        let destination = destination.ok_or("unknown output topic")?;
+        if !(0..destination.partitions).contains(&batch.partition) || batch.bytes > body.len() {
+            return Err("invalid partition or batch length");
         }
         let bytes = body.split_to(batch.bytes);
-        let header = BatchHeader::parse(&bytes).map_err(|_| "a batch is malformed")?;
+        let header = BatchHeader::parse(&bytes).map_err(|_| "malformed batch")?;
         let producer = (header.producer_id, header.producer_epoch);
-        let is_ours = match turn.producer {
+        let is_ours = match task.producer {
             Some(ours) => producer == ours && header.is_transactional(),
             None => producer == (-1, -1) && !header.is_transactional(),
         };
         if !is_ours || header.is_control() || header.size_bytes != bytes.len() {
-            return Err("a batch is not what was asked for");
+            return Err("unexpected batch header");
         }
         batches.push(bytes);
     }
@@ -332,15 +325,15 @@ mod tests {
             let command = ["setpriv", "--pdeathsig", "KILL", "sh", "-c", "exec cat >&0"];
             let command = command.map(str::to_owned);
             let runtime = tokio::runtime::Builder::new_current_thread().enable_io().build();
-            let runtime = runtime.expect("a runtime");
-            let worker = runtime.block_on(Worker::spawn(&command, 1)).expect("a process");
-            let socket = worker.socket.into_std().expect("a socket");
-            socket.set_nonblocking(false).expect("a socket");
+            let runtime = runtime.unwrap();
+            let worker = runtime.block_on(Worker::spawn(&command, 1)).unwrap();
+            let socket = worker.socket.into_std().unwrap();
+            socket.set_nonblocking(false).unwrap();
             echo(&socket).expect("the process has set its signal");
-            (worker.process, socket, fs::canonicalize("/proc/thread-self").expect("procfs"))
+            (worker.process, socket, fs::canonicalize("/proc/thread-self").unwrap())
         });
-        let (_process, socket, thread) = requester.join().expect("no panic");
-        // join returns before the kernel has signalled the thread's children
+        let (_process, socket, thread) = requester.join().unwrap();
+        // `join` returns before the kernel has signaled the thread's children.
         while thread.exists() {
             std::thread::yield_now();
         }
@@ -348,23 +341,24 @@ mod tests {
     }
 
     #[test]
-    fn batches_that_nobody_asked_for_are_refused() {
-        let places = vec![Place { partitions: 2, max_batch_bytes: 1_000 }];
-        let turn = Turn { from: 5, producer: Some((7, 1)), places, ..Turn::default() };
+    fn invalid_worker_output_is_rejected() {
+        let destinations = vec![Place { partitions: 2, max_batch_bytes: 1_000 }];
+        let task =
+            Turn { from: 5, producer: Some((7, 1)), places: destinations, ..Turn::default() };
         let batch = |builder: BatchBuilder| {
             let mut builder = builder;
-            builder.push(0, None, Some(b"x"), &[]).build().expect("small")
+            builder.push(0, None, Some(b"x"), &[]).build().unwrap()
         };
-        let right = batch(BatchBuilder::new().producer(7, 1, 0).transactional());
-        let done = |next, place, partition, bytes| Done {
+        let valid = batch(BatchBuilder::new().producer(7, 1, 0).transactional());
+        let done = |next, destination, partition, bytes| Done {
             next,
-            batches: vec![Batch { place, partition, bytes }],
+            batches: vec![Batch { place: destination, partition, bytes }],
             ..Done::default()
         };
-        let size = right.len();
-        let check = |done, body: &Bytes| checked(&turn, 1, done, body.clone()).map(|_| ());
-        assert_eq!(check(done(6, 0, 1, size), &right), Ok(()));
-        for wrong in [
+        let size = valid.len();
+        let check = |done, body: &Bytes| validate_output(&task, 1, done, body.clone()).map(|_| ());
+        assert_eq!(check(done(6, 0, 1, size), &valid), Ok(()));
+        for invalid in [
             done(4, 0, 1, size),
             done(6, 1, 1, size),
             done(6, 0, 2, size),
@@ -372,7 +366,7 @@ mod tests {
             done(6, 0, 1, size + 1),
             done(6, 0, 1, size - 1),
         ] {
-            assert!(check(wrong.clone(), &right).is_err(), "{wrong:?}");
+            assert!(check(invalid.clone(), &valid).is_err(), "{invalid:?}");
         }
         for foreign in [
             BatchBuilder::new().producer(8, 1, 0).transactional(),

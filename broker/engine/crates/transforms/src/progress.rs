@@ -1,4 +1,4 @@
-//! The record under way, where the node can read it whatever the worker does.
+//! Shares the current record's offset with the node, which can read it after a hang or crash.
 
 use std::fs::File;
 use std::io;
@@ -7,7 +7,7 @@ use std::os::unix::fs::FileExt;
 use rustix::fs::{fcntl_add_seals, ftruncate, memfd_create, MemfdFlags, SealFlags};
 
 const BYTES: usize = 16;
-/// No record is under way.
+/// No record is being processed.
 const NONE: i64 = -1;
 
 /// A worker's progress: memory that it shares with the node.
@@ -15,7 +15,7 @@ const NONE: i64 = -1;
 pub(crate) struct Progress(pub File);
 
 impl Progress {
-    /// Its size is fixed, so that no worker takes memory by it.
+    /// Seals the size so that a worker cannot use the file to bypass its memory limit.
     pub fn new() -> io::Result<Progress> {
         let flags = MemfdFlags::CLOEXEC | MemfdFlags::ALLOW_SEALING;
         let memory = memfd_create("headrace-progress", flags)?;
@@ -26,7 +26,7 @@ impl Progress {
         Ok(progress)
     }
 
-    /// `count` is another one for each record, also where an offset comes again.
+    /// `count` changes for every record, even when an offset is retried.
     pub fn set(&self, count: u64, offset: Option<i64>) -> io::Result<()> {
         let mut bytes = [0; BYTES];
         bytes[..8].copy_from_slice(&count.to_le_bytes());
@@ -34,7 +34,7 @@ impl Progress {
         self.0.write_all_at(&bytes, 0)
     }
 
-    /// The count, and the offset of the record under way.
+    /// Returns the record count and the current offset.
     pub fn get(&self) -> io::Result<(u64, Option<i64>)> {
         let mut count = [0; 8];
         let mut offset = [0; 8];
@@ -51,10 +51,10 @@ mod tests {
 
     #[test]
     fn progress_is_read_back_and_cannot_grow() {
-        let progress = Progress::new().expect("memory");
-        assert_eq!(progress.get().expect("there"), (0, None));
-        progress.set(7, Some(41)).expect("there");
-        assert_eq!(progress.get().expect("there"), (7, Some(41)));
+        let progress = Progress::new().unwrap();
+        assert_eq!(progress.get().unwrap(), (0, None));
+        progress.set(7, Some(41)).unwrap();
+        assert_eq!(progress.get().unwrap(), (7, Some(41)));
         assert!(progress.0.write_all_at(&[1], 1 << 20).is_err());
     }
 }

@@ -8,12 +8,12 @@ use std::sync::{Mutex, PoisonError};
 
 use tokio::sync::{mpsc, oneshot};
 
-/// Further callers wait for room in the queue.
+/// Callers wait when the queue is full.
 const QUEUED_MAX: usize = 16;
 
 type Job = Box<dyn FnOnce() + Send>;
 
-/// Runs `spawn` on the spawner thread. If the caller is cancelled, the result is dropped there.
+/// Runs `spawn` on the spawner thread. If the caller is canceled, the result is dropped there.
 pub(crate) async fn run<T: Send + 'static>(
     spawn: impl FnOnce() -> io::Result<T> + Send + 'static,
 ) -> io::Result<T> {

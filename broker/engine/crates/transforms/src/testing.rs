@@ -1,4 +1,4 @@
-//! A worker in a thread, with its node's end of the line.
+//! A fake node that runs a worker on a thread.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -15,8 +15,8 @@ use crate::frame::Channel;
 use crate::messages::{Answer, Done, Language, Line, OnError, Order, Place, Setup, Turn};
 use crate::progress::Progress;
 
-/// A result, with its place and partition.
-pub(crate) type Placed = ((usize, i32), Record);
+/// An output record with its destination and partition.
+pub(crate) type OutputRecord = ((usize, i32), Record);
 
 pub(crate) struct Node {
     channel: Channel,
@@ -42,65 +42,69 @@ pub(crate) fn setup(on_error: OnError) -> Setup {
     }
 }
 
-/// Records `from..from + values.len()`, at their offset's time.
+/// Builds a batch at offset `from` whose timestamps equal the offsets.
 pub(crate) fn batch(from: i64, values: &[&str]) -> Bytes {
     let mut batch = BatchBuilder::new();
     for (number, value) in values.iter().enumerate() {
         let value = Some(value.as_bytes()).filter(|value| !value.is_empty());
         batch.push(from + number as i64, Some(b"key"), value, &[("h", Some(b"1"))]);
     }
-    let mut batch = Vec::from(batch.build().expect("small"));
+    let mut batch = Vec::from(batch.build().unwrap());
     headrace_wire::batch::stamp(&mut batch, from, 0);
     batch.into()
 }
 
 pub(crate) fn turn(from: i64) -> Turn {
-    let place = Place { partitions: 4, max_batch_bytes: 1 << 20 };
-    Turn { partition: 1, from, places: vec![place; 3], ..Turn::default() }
+    let destination = Place { partitions: 4, max_batch_bytes: 1 << 20 };
+    Turn { partition: 1, from, places: vec![destination; 3], ..Turn::default() }
 }
 
 impl Node {
     pub fn start(setup: Setup, work: impl FnOnce(Feed) -> io::Result<()> + Send + 'static) -> Node {
-        let (here, there) = UnixStream::pair().expect("a pair");
-        let [here, there] = [here, there].map(|end| Channel(File::from(OwnedFd::from(end))));
-        here.send(&Order::Setup(setup), &[]).expect("there is room");
-        let progress = Progress::new().expect("memory");
-        let shared = Progress(progress.0.try_clone().expect("a descriptor"));
-        let worker = std::thread::spawn(move || work(Feed::new(there, shared)?));
-        Node { channel: here, worker: Some(worker), progress, lines: Vec::new() }
+        let (node_end, worker_end) = UnixStream::pair().unwrap();
+        let [node_end, worker_end] =
+            [node_end, worker_end].map(|end| Channel(File::from(OwnedFd::from(end))));
+        node_end.send(&Order::Setup(setup), &[]).unwrap();
+        let progress = Progress::new().unwrap();
+        let shared = Progress(progress.0.try_clone().unwrap());
+        let worker = std::thread::spawn(move || work(Feed::new(worker_end, shared)?));
+        Node { channel: node_end, worker: Some(worker), progress, lines: Vec::new() }
     }
 
     pub fn answer(&mut self) -> (Answer, Bytes) {
         loop {
-            match self.channel.receive().expect("an answer") {
+            match self.channel.receive().unwrap() {
                 (Answer::Line(line), _) => self.lines.push(line),
-                answer => return answer,
+                message => return message,
             }
         }
     }
 
-    /// What a turn has brought, and the results by place and partition.
-    pub fn turn(&mut self, turn: Turn, batches: &[Bytes]) -> (Done, Vec<Placed>) {
-        self.channel.send(&Order::Turn(turn), batches).expect("somebody reads");
-        let (Answer::Done(done), mut body) = self.answer() else { panic!("no outcome") };
+    /// Runs a task and returns its result and output records.
+    pub fn turn(&mut self, task: Turn, batches: &[Bytes]) -> (Done, Vec<OutputRecord>) {
+        self.channel.send(&Order::Turn(task), batches).unwrap();
+        let (Answer::Done(done), mut body) = self.answer() else {
+            panic!("expected a task result")
+        };
         let mut results = Vec::new();
         for batch in &done.batches {
-            let records = read_all(body.split_to(batch.bytes)).expect("sound");
-            results.extend(records.into_iter().map(|one| ((batch.place, batch.partition), one)));
+            let records = read_all(body.split_to(batch.bytes)).unwrap();
+            results
+                .extend(records.into_iter().map(|record| ((batch.place, batch.partition), record)));
         }
         (done, results)
     }
 
-    /// Hangs up; returns how the worker ended.
+    /// Disconnects and returns the worker's result.
     pub fn end(self) -> io::Result<()> {
         let Node { channel, worker, .. } = self;
         drop(channel);
-        worker.expect("it was started").join().expect("no panic")
+        worker.unwrap().join().unwrap()
     }
 }
 
-/// Values of results as text.
-pub(crate) fn texts(results: &[Placed]) -> Vec<String> {
+/// Returns the output values as strings.
+pub(crate) fn texts(results: &[OutputRecord]) -> Vec<String> {
     let text = |record: &Record| {
         String::from_utf8_lossy(record.value.as_deref().unwrap_or_default()).into_owned()
     };

@@ -1,13 +1,12 @@
-//! A file system in memory that can lose power, fill up, and fail.
+//! An in-memory file system that can lose power, fill up and fail.
 //!
-//! Model: names and bytes each have a current and a durable state. [`SimDisk::crash`] leaves the
-//! durable state plus, for every folder, some first part of its unsynced name changes, and for
-//! every file any mixture of its unsynced sectors. This is weaker than any file system that
-//! Linux has, so code that survives it survives them.
+//! Directory entries and file contents each have a current and a durable state. [`SimDisk::crash`]
+//! keeps the durable state, a random prefix of each directory's unsynced changes, and a random
+//! subset of each file's unsynced sectors. These guarantees are weaker than those of any Linux file
+//! system.
 //!
-//! [`SimDisk::kill`] ends the process alone: the operating system keeps all that was written.
-//!
-//! Handles from before either answer with an error, as a dead process would never answer.
+//! [`SimDisk::kill`] simulates a process crash, which preserves all writes. Both invalidate open
+//! handles.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::io;
@@ -35,7 +34,7 @@ enum NameChange {
     Rename(PathBuf, PathBuf, FileId),
 }
 
-/// Counts of what was asked of a [`SimDisk`].
+/// I/O counters of a [`SimDisk`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct SimDiskStats {
     /// Successful `sync_data` calls.
@@ -44,9 +43,7 @@ pub struct SimDiskStats {
     pub dir_syncs: u64,
     /// Successful write calls (a vectored write counts once).
     pub writes: u64,
-    /// Bytes those wrote.
     pub written_bytes: u64,
-    /// Bytes that were read.
     pub read_bytes: u64,
 }
 
@@ -58,33 +55,35 @@ struct State {
     files: HashMap<FileId, FileData>,
     locked: BTreeSet<PathBuf>,
     next_file: FileId,
-    life: u64,
+    generation: u64,
     boots: u64,
     capacity_bytes: Option<u64>,
     fail_sync_in: Option<u64>,
     fail_write_in: Option<u64>,
     power_off_in: Option<u64>,
-    failing_random: u64,
+    failure_seed: u64,
     stats: SimDiskStats,
-    /// What files' times are taken from; without one they are 0.
+    /// Source of file timestamps, which are 0 without it.
     clock: Option<Arc<SimClock>>,
 }
 
-/// A disk in memory. Clones share it.
+/// An in-memory disk. Clones share its state.
 #[derive(Clone, Default)]
 pub struct SimDisk {
     state: Arc<Mutex<State>>,
-    hang: Arc<Hang>,
+    hang: Arc<ReadGate>,
 }
 
-/// While true, whoever reads waits.
+/// Blocks readers while the flag is set.
 #[derive(Default)]
-struct Hang(Mutex<bool>, Condvar);
+struct ReadGate(Mutex<bool>, Condvar);
 
-impl Hang {
+impl ReadGate {
     fn wait(&self) {
-        let hangs = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        drop(self.1.wait_while(hangs, |hangs| *hangs).unwrap_or_else(PoisonError::into_inner));
+        let blocked = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        drop(
+            self.1.wait_while(blocked, |blocked| *blocked).unwrap_or_else(PoisonError::into_inner),
+        );
     }
 }
 
@@ -95,27 +94,26 @@ impl std::fmt::Debug for SimDisk {
 }
 
 impl SimDisk {
-    /// An empty disk without a limit.
+    /// Creates an empty disk with unlimited capacity.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// An empty disk of a host with this clock.
     pub(super) fn with_clock(clock: Arc<SimClock>) -> Self {
         let disk = Self::default();
         disk.state().clock = Some(clock);
         disk
     }
 
-    /// Cuts the power and restores it: old handles are dead, unsynced changes are lost or torn
-    /// as `random` decides, planned faults are cleared.
+    /// Simulates a power loss and reboot. Invalidates handles, randomly drops or tears unsynced
+    /// changes, and clears scheduled faults.
     pub fn crash(&self, random: &dyn Random) {
         let mut state = self.state();
-        state.end_life();
+        state.end_process();
         state.boots += 1;
-        let mut folders: Vec<_> = std::mem::take(&mut state.unsynced_names).into_iter().collect();
-        folders.sort_by(|a, b| a.0.cmp(&b.0));
-        for (_, changes) in folders {
+        let mut dirs: Vec<_> = std::mem::take(&mut state.unsynced_names).into_iter().collect();
+        dirs.sort_by(|a, b| a.0.cmp(&b.0));
+        for (_, changes) in dirs {
             let kept = below(random, changes.len() as u64 + 1) as usize;
             for change in changes.into_iter().take(kept) {
                 apply(&mut state.durable_names, change);
@@ -137,71 +135,67 @@ impl SimDisk {
         }
     }
 
-    /// Ends the process that uses the disk, and nothing else: old handles are dead, every change
-    /// is kept, planned faults are cleared. What is not synced is so still.
+    /// Simulates a process crash. Invalidates handles and clears scheduled faults. Unsynced changes
+    /// are kept and remain unsynced.
     pub fn kill(&self) {
-        self.state().end_life();
+        self.state().end_process();
     }
 
-    /// The `nth` sync from now (0 is the next) fails, and all after it.
+    /// Fails every sync after the next `nth`.
     pub fn fail_sync_after(&self, nth: u64) {
         self.state().fail_sync_in = Some(nth);
     }
 
-    /// The `nth` write from now (0 is the next) fails, and all after it.
+    /// Fails every write after the next `nth`.
     pub fn fail_write_after(&self, nth: u64) {
         self.state().fail_write_in = Some(nth);
     }
 
-    /// Reads, and questions for the room that is left, get no answer until this is called with
-    /// false. Writes go on.
+    /// Blocks or unblocks reads and free-space queries. Writes are unaffected.
     pub fn hang_reads(&self, hang: bool) {
         *self.hang.0.lock().unwrap_or_else(PoisonError::into_inner) = hang;
         self.hang.1.notify_all();
     }
 
-    /// After `nth` more changing calls everything fails, as if the machine were gone. Follow it
-    /// with [`SimDisk::crash`].
+    /// Fails every mutating call after the next `nth`. Follow it with [`SimDisk::crash`].
     pub fn cut_power_after(&self, nth: u64) {
         self.state().power_off_in = Some(nth);
     }
 
-    /// Whether [`SimDisk::cut_power_after`] has struck.
+    /// Whether [`SimDisk::cut_power_after`] has triggered.
     pub fn power_is_off(&self) -> bool {
         self.state().power_off_in == Some(0)
     }
 
-    /// Clears planned faults, except a power cut that has struck.
+    /// Clears scheduled sync and write failures, but not a power loss.
     pub fn heal(&self) {
         let mut state = self.state();
         state.fail_sync_in = None;
         state.fail_write_in = None;
     }
 
-    /// Limits the sum of all files' lengths; `None` lifts the limit.
+    /// Limits the total size of all files; `None` removes the limit.
     pub fn set_capacity_bytes(&self, capacity_bytes: Option<u64>) {
         self.state().capacity_bytes = capacity_bytes;
     }
 
-    /// The sum of all files' lengths.
     pub fn used_bytes(&self) -> u64 {
         self.state().used_bytes()
     }
 
-    /// What was asked so far.
     pub fn stats(&self) -> SimDiskStats {
         self.state().stats
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        // A panic in one test thread must not hide its message behind a second one here.
+        // Ignore poisoning so that a second panic does not hide a test's original failure.
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 impl State {
-    fn end_life(&mut self) {
-        self.life += 1;
+    fn end_process(&mut self) {
+        self.generation += 1;
         self.locked.clear();
         self.fail_sync_in = None;
         self.fail_write_in = None;
@@ -216,12 +210,12 @@ impl State {
         live.sum()
     }
 
-    /// Counts down to the planned power cut; an error once it has struck.
+    /// Counts down to the scheduled power loss and fails once it has triggered.
     fn change(&mut self) -> io::Result<()> {
         match &mut self.power_off_in {
             Some(0) => Err(io::Error::other("the simulated power is off")),
-            Some(left) => {
-                *left -= 1;
+            Some(remaining) => {
+                *remaining -= 1;
                 Ok(())
             }
             None => Ok(()),
@@ -232,15 +226,15 @@ impl State {
         self.clock.as_ref().map_or(0, |clock| clock.now_ms())
     }
 
-    /// A file that is written to now.
-    fn written(&mut self, id: FileId) -> io::Result<&mut FileData> {
+    /// Updates a file's modification time and returns the file.
+    fn touch(&mut self, id: FileId) -> io::Result<&mut FileData> {
         let now_ms = self.now_ms();
-        let file = self.files.get_mut(&id).ok_or_else(gone)?;
+        let file = self.files.get_mut(&id).ok_or_else(file_missing)?;
         file.modified_ms = now_ms;
         Ok(file)
     }
 
-    fn rename_dirs(&mut self, change: NameChange) {
+    fn record_name_change(&mut self, change: NameChange) {
         let dir = match &change {
             NameChange::Put(path, _) | NameChange::Remove(path) => parent(path),
             NameChange::Rename(_, to, _) => parent(to),
@@ -249,10 +243,10 @@ impl State {
         self.unsynced_names.entry(dir).or_default().push(change);
     }
 
-    fn check_room(&self, id: FileId, end: u64) -> io::Result<()> {
+    fn check_capacity(&self, id: FileId, end: u64) -> io::Result<()> {
         let Some(capacity) = self.capacity_bytes else { return Ok(()) };
-        let have = self.files.get(&id).map_or(0, FileData::len);
-        if end > have && self.used_bytes() + (end - have) > capacity {
+        let len = self.files.get(&id).map_or(0, FileData::len);
+        if end > len && self.used_bytes() + (end - len) > capacity {
             return Err(io::ErrorKind::StorageFull.into());
         }
         Ok(())
@@ -262,8 +256,8 @@ impl State {
 fn due(countdown: &mut Option<u64>) -> bool {
     match countdown {
         Some(0) => true,
-        Some(left) => {
-            *left -= 1;
+        Some(remaining) => {
+            *remaining -= 1;
             false
         }
         None => false,
@@ -289,7 +283,7 @@ fn apply(names: &mut BTreeMap<PathBuf, Node>, change: NameChange) {
     }
 }
 
-/// Drops what lies in folders that did not survive.
+/// Removes entries whose parent directory was lost.
 fn drop_orphans(names: &mut BTreeMap<PathBuf, Node>) {
     let dirs: BTreeSet<PathBuf> = names
         .iter()
@@ -297,7 +291,9 @@ fn drop_orphans(names: &mut BTreeMap<PathBuf, Node>) {
         .map(|(path, _)| path.clone())
         .collect();
     names.retain(|path, _| {
-        path.ancestors().skip(1).all(|up| up.parent().is_none() || dirs.contains(up))
+        path.ancestors()
+            .skip(1)
+            .all(|ancestor| ancestor.parent().is_none() || dirs.contains(ancestor))
     });
 }
 
@@ -324,13 +320,13 @@ impl Disk for SimDisk {
                 state.next_file += 1;
                 let now_ms = state.now_ms();
                 state.files.insert(id, FileData::made(now_ms));
-                state.rename_dirs(NameChange::Put(path.to_path_buf(), Node::File(id)));
+                state.record_name_change(NameChange::Put(path.to_path_buf(), Node::File(id)));
                 id
             }
         };
-        let life = state.life;
+        let generation = state.generation;
         let block = if mode == OpenMode::Direct { DIRECT_BLOCK_BYTES } else { 1 };
-        Ok(Arc::new(SimFile { disk: self.clone(), id, life, lock: None, block }))
+        Ok(Arc::new(SimFile { disk: self.clone(), id, generation, lock: None, block }))
     }
 
     fn lock_exclusive(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
@@ -342,23 +338,23 @@ impl Disk for SimDisk {
         if !state.locked.insert(path.to_path_buf()) {
             return Err(io::ErrorKind::WouldBlock.into());
         }
-        let life = state.life;
+        let generation = state.generation;
         let lock = Some(path.to_path_buf());
-        Ok(Arc::new(SimFile { disk: self.clone(), id, life, lock, block: 1 }))
+        Ok(Arc::new(SimFile { disk: self.clone(), id, generation, lock, block: 1 }))
     }
 
     fn create_dir_all(&self, dir: &Path) -> io::Result<()> {
         let mut state = self.state();
         let mut missing: Vec<&Path> =
-            dir.ancestors().take_while(|up| up.parent().is_some()).collect();
+            dir.ancestors().take_while(|ancestor| ancestor.parent().is_some()).collect();
         missing.reverse();
-        for up in missing {
-            match state.names.get(up) {
+        for ancestor in missing {
+            match state.names.get(ancestor) {
                 Some(Node::Dir) => {}
                 Some(Node::File(_)) => return Err(io::ErrorKind::NotADirectory.into()),
                 None => {
                     state.change()?;
-                    state.rename_dirs(NameChange::Put(up.to_path_buf(), Node::Dir));
+                    state.record_name_change(NameChange::Put(ancestor.to_path_buf(), Node::Dir));
                 }
             }
         }
@@ -380,7 +376,7 @@ impl Disk for SimDisk {
             return Err(not_found(path));
         }
         state.change()?;
-        state.rename_dirs(NameChange::Remove(path.to_path_buf()));
+        state.record_name_change(NameChange::Remove(path.to_path_buf()));
         Ok(())
     }
 
@@ -390,9 +386,9 @@ impl Disk for SimDisk {
             return Err(not_found(dir));
         }
         state.change()?;
-        // A folder made anew under the name is another one: a sync of it brings back no old name.
-        state.unsynced_names.retain(|folder, _| !folder.starts_with(dir));
-        state.rename_dirs(NameChange::Remove(dir.to_path_buf()));
+        // Syncing a recreated directory must not restore entries of the removed one.
+        state.unsynced_names.retain(|path, _| !path.starts_with(dir));
+        state.record_name_change(NameChange::Remove(dir.to_path_buf()));
         Ok(())
     }
 
@@ -404,11 +400,11 @@ impl Disk for SimDisk {
         if parent(from) != parent(to) {
             return Err(io::Error::new(
                 io::ErrorKind::Unsupported,
-                "the simulated disk renames within one folder only",
+                "the simulated disk cannot rename across directories",
             ));
         }
         state.change()?;
-        state.rename_dirs(NameChange::Rename(from.to_path_buf(), to.to_path_buf(), id));
+        state.record_name_change(NameChange::Rename(from.to_path_buf(), to.to_path_buf(), id));
         Ok(())
     }
 
@@ -444,93 +440,93 @@ impl Disk for SimDisk {
 struct SimFile {
     disk: SimDisk,
     id: FileId,
-    life: u64,
+    generation: u64,
     lock: Option<PathBuf>,
-    /// What writes must be aligned to.
+    /// Required write alignment.
     block: u64,
 }
 
 impl SimFile {
     fn with<T>(&self, run: impl FnOnce(&mut State, FileId) -> io::Result<T>) -> io::Result<T> {
         let mut state = self.disk.state();
-        if state.life != self.life {
-            return Err(io::Error::other("this handle is from before the simulated crash"));
+        if state.generation != self.generation {
+            return Err(io::Error::other("stale handle: opened before the simulated crash"));
         }
         run(&mut state, self.id)
     }
 }
 
-fn gone() -> io::Error {
-    io::Error::other("the simulated file is gone")
+fn file_missing() -> io::Error {
+    io::Error::other("the simulated file no longer exists")
 }
 
 impl DiskFile for SimFile {
     fn len(&self) -> io::Result<u64> {
-        self.with(|state, id| Ok(state.files.get(&id).ok_or_else(gone)?.len()))
+        self.with(|state, id| Ok(state.files.get(&id).ok_or_else(file_missing)?.len()))
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
         self.with(|state, id| {
             state.change()?;
-            state.check_room(id, len)?;
-            state.written(id)?.set_len(len)
+            state.check_capacity(id, len)?;
+            state.touch(id)?.set_len(len)
         })
     }
 
     fn times(&self) -> io::Result<FileTimes> {
         self.with(|state, id| {
-            let file = state.files.get(&id).ok_or_else(gone)?;
+            let file = state.files.get(&id).ok_or_else(file_missing)?;
             Ok(FileTimes { created_ms: file.created_ms, modified_ms: file.modified_ms })
         })
     }
 
-    fn set_modified(&self, at_ms: i64) -> io::Result<()> {
+    fn set_modified(&self, time_ms: i64) -> io::Result<()> {
         self.with(|state, id| {
-            state.files.get_mut(&id).ok_or_else(gone)?.modified_ms = at_ms;
+            state.files.get_mut(&id).ok_or_else(file_missing)?.modified_ms = time_ms;
             Ok(())
         })
     }
 
-    fn read_at(&self, buf: &mut [u8], at: u64) -> io::Result<usize> {
+    fn read_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize> {
         self.disk.hang.wait();
         self.with(|state, id| {
-            let read = state.files.get(&id).ok_or_else(gone)?.read_at(buf, at);
+            let read = state.files.get(&id).ok_or_else(file_missing)?.read_at(buf, position);
             state.stats.read_bytes += read as u64;
             Ok(read)
         })
     }
 
-    fn write_all_at(&self, data: &[u8], at: u64) -> io::Result<()> {
+    fn write_all_at(&self, data: &[u8], position: u64) -> io::Result<()> {
         let len = data.len() as u64;
-        let aligned = at % self.block == 0 && len % self.block == 0;
-        assert!(aligned, "{len} bytes at {at} in blocks of {}", self.block);
+        let aligned = position % self.block == 0 && len % self.block == 0;
+        assert!(aligned, "{len} bytes at {position} in blocks of {}", self.block);
         self.with(|state, id| {
             state.change()?;
             if due(&mut state.fail_write_in) {
                 return Err(io::Error::other("simulated write failure"));
             }
-            state.check_room(id, at + data.len() as u64)?;
-            state.written(id)?.write_at(data, at);
+            state.check_capacity(id, position + data.len() as u64)?;
+            state.touch(id)?.write_at(data, position);
             state.stats.writes += 1;
             state.stats.written_bytes += data.len() as u64;
             Ok(())
         })
     }
 
-    fn write_vectored_all_at(&self, parts: &[Bytes], at: u64) -> io::Result<()> {
-        self.write_all_at(&parts.concat(), at)
+    fn write_vectored_all_at(&self, parts: &[Bytes], position: u64) -> io::Result<()> {
+        self.write_all_at(&parts.concat(), position)
     }
 
     fn sync_data(&self) -> io::Result<()> {
         self.with(|state, id| {
             state.change()?;
             if due(&mut state.fail_sync_in) {
-                state.failing_random += 1;
-                let random = super::SimRandom::new(state.failing_random);
-                state.files.get_mut(&id).ok_or_else(gone)?.fail_sync(&random);
+                state.failure_seed += 1;
+                let random = super::SimRandom::new(state.failure_seed);
+                state.files.get_mut(&id).ok_or_else(file_missing)?.fail_sync(&random);
                 return Err(io::Error::other("simulated sync failure"));
             }
-            state.files.get_mut(&id).ok_or_else(gone)?.sync();
+            state.files.get_mut(&id).ok_or_else(file_missing)?.sync();
             state.stats.syncs += 1;
             Ok(())
         })
@@ -543,7 +539,7 @@ impl Drop for SimFile {
     fn drop(&mut self) {
         if let Some(path) = self.lock.take() {
             let mut state = self.disk.state();
-            if state.life == self.life {
+            if state.generation == self.generation {
                 state.locked.remove(&path);
             }
         }
@@ -556,34 +552,34 @@ mod tests {
     use super::*;
 
     fn write(disk: &SimDisk, name: &str, data: &[u8]) -> Arc<dyn DiskFile> {
-        let file = disk.open(Path::new(name), OpenMode::Create).expect("open");
-        file.write_all_at(data, 0).expect("write");
+        let file = disk.open(Path::new(name), OpenMode::Create).unwrap();
+        file.write_all_at(data, 0).unwrap();
         file
     }
 
     fn contents(disk: &SimDisk, name: &str) -> Option<Vec<u8>> {
         let file = disk.open(Path::new(name), OpenMode::Read).ok()?;
-        let mut data = vec![0; file.len().expect("len") as usize];
-        file.read_exact_at(&mut data, 0).expect("read");
+        let mut data = vec![0; file.len().unwrap() as usize];
+        file.read_exact_at(&mut data, 0).unwrap();
         Some(data)
     }
 
     #[test]
-    fn what_was_synced_survives_every_crash() {
+    fn synced_data_survives_crashes() {
         for seed in 0..200 {
             let disk = SimDisk::new();
-            disk.create_dir_all(Path::new("/d")).expect("mkdir");
-            disk.sync_dir(Path::new("/")).expect("sync");
+            disk.create_dir_all(Path::new("/d")).unwrap();
+            disk.sync_dir(Path::new("/")).unwrap();
             let file = write(&disk, "/d/f", &[1; 2000]);
-            file.sync_data().expect("sync");
-            disk.sync_dir(Path::new("/d")).expect("sync");
-            file.write_all_at(&[2; 2000], 1000).expect("write");
+            file.sync_data().unwrap();
+            disk.sync_dir(Path::new("/d")).unwrap();
+            file.write_all_at(&[2; 2000], 1000).unwrap();
             disk.crash(&SimRandom::new(seed));
             assert!(file.len().is_err(), "a handle outlived the crash");
-            let back = contents(&disk, "/d/f").expect("the name was synced");
-            assert!(back.len() >= 2000);
-            assert_eq!(&back[..1000], &[1; 1000], "bytes that nobody wrote to changed");
-            let torn = back[1000..].chunks(512).all(|c| c.iter().all(|b| *b <= 2));
+            let recovered = contents(&disk, "/d/f").expect("the name was synced");
+            assert!(recovered.len() >= 2000);
+            assert_eq!(&recovered[..1000], &[1; 1000], "unmodified bytes changed");
+            let torn = recovered[1000..].chunks(512).all(|c| c.iter().all(|b| *b <= 2));
             assert!(torn);
         }
     }
@@ -594,12 +590,12 @@ mod tests {
         for seed in 0..400 {
             let disk = SimDisk::new();
             let file = write(&disk, "/f", &[1; 4096]);
-            file.sync_data().expect("sync");
-            disk.sync_dir(Path::new("/")).expect("sync");
-            file.write_all_at(&[2; 4096], 0).expect("write");
+            file.sync_data().unwrap();
+            disk.sync_dir(Path::new("/")).unwrap();
+            file.write_all_at(&[2; 4096], 0).unwrap();
             disk.crash(&SimRandom::new(seed));
-            let back = contents(&disk, "/f").expect("there");
-            match back.iter().filter(|b| **b == 2).count() {
+            let recovered = contents(&disk, "/f").unwrap();
+            match recovered.iter().filter(|b| **b == 2).count() {
                 0 => lost += 1,
                 4096 => kept += 1,
                 n => {
@@ -612,7 +608,7 @@ mod tests {
     }
 
     #[test]
-    fn a_killed_process_leaves_all_that_it_wrote_and_nothing_more_durable() {
+    fn kill_keeps_writes_without_syncing_them() {
         let mut lost = 0;
         for seed in 0..50 {
             let disk = SimDisk::new();
@@ -620,7 +616,7 @@ mod tests {
             let boot = disk.boot_id();
             disk.kill();
             assert!(file.len().is_err(), "a handle outlived its process");
-            assert_eq!(contents(&disk, "/f").expect("there"), b"written");
+            assert_eq!(contents(&disk, "/f").unwrap(), b"written");
             assert_eq!(disk.boot_id(), boot);
             disk.crash(&SimRandom::new(seed));
             assert_ne!(disk.boot_id(), boot);
@@ -630,11 +626,11 @@ mod tests {
     }
 
     #[test]
-    fn names_need_their_folder_synced() {
+    fn new_file_is_not_durable_without_directory_sync() {
         let (mut lost, mut kept) = (0, 0);
         for seed in 0..100 {
             let disk = SimDisk::new();
-            write(&disk, "/f", b"x").sync_data().expect("sync");
+            write(&disk, "/f", b"x").sync_data().unwrap();
             disk.crash(&SimRandom::new(seed));
             match contents(&disk, "/f") {
                 None => lost += 1,
@@ -648,11 +644,11 @@ mod tests {
     }
 
     #[test]
-    fn faults_strike_when_planned() {
+    fn faults_trigger_as_scheduled() {
         let disk = SimDisk::new();
         let file = write(&disk, "/f", b"one");
         disk.fail_sync_after(1);
-        file.sync_data().expect("the first");
+        file.sync_data().unwrap();
         assert!(file.sync_data().is_err());
         disk.heal();
         disk.fail_write_after(0);
@@ -661,9 +657,9 @@ mod tests {
         disk.set_capacity_bytes(Some(10));
         let error = file.write_all_at(&[0; 11], 0).expect_err("full");
         assert_eq!(error.kind(), io::ErrorKind::StorageFull);
-        file.write_all_at(&[0; 10], 0).expect("fits");
+        file.write_all_at(&[0; 10], 0).unwrap();
         disk.cut_power_after(1);
-        file.write_all_at(b"y", 0).expect("the last one");
+        file.write_all_at(b"y", 0).unwrap();
         assert!(!disk.power_is_off() || file.sync_data().is_err());
         assert!(file.sync_data().is_err());
         assert!(disk.power_is_off());
@@ -676,34 +672,34 @@ mod tests {
         for n in 0..50 {
             let name = format!("/f{n}");
             let file = write(&disk, &name, &[7; 512]);
-            disk.sync_dir(Path::new("/")).expect("sync");
+            disk.sync_dir(Path::new("/")).unwrap();
             disk.fail_sync_after(0);
             assert!(file.sync_data().is_err());
             disk.heal();
             file.sync_data().expect("the retry claims success");
-            assert_eq!(contents(&disk, &name).expect("there"), [7; 512]);
+            assert_eq!(contents(&disk, &name).unwrap(), [7; 512]);
         }
         disk.crash(&SimRandom::new(3));
         for n in 0..50 {
-            seen_loss |= contents(&disk, &format!("/f{n}")).expect("there") != [7; 512];
+            seen_loss |= contents(&disk, &format!("/f{n}")).unwrap() != [7; 512];
         }
         assert!(seen_loss, "retrying a failed sync must not look safe");
     }
 
     #[test]
-    fn folders_lock_rename_and_remove() {
+    fn directories_support_lock_rename_and_remove() {
         let disk = SimDisk::new();
-        disk.create_dir_all(Path::new("/a/b")).expect("mkdir");
+        disk.create_dir_all(Path::new("/a/b")).unwrap();
         write(&disk, "/a/b/x", b"1");
         write(&disk, "/a/b/y", b"2");
-        disk.rename(Path::new("/a/b/x"), Path::new("/a/b/y")).expect("rename");
-        assert_eq!(disk.list(Path::new("/a/b")).expect("list"), ["y"]);
-        assert_eq!(contents(&disk, "/a/b/y").expect("there"), b"1");
-        let held = disk.lock_exclusive(Path::new("/a/lock")).expect("free");
+        disk.rename(Path::new("/a/b/x"), Path::new("/a/b/y")).unwrap();
+        assert_eq!(disk.list(Path::new("/a/b")).unwrap(), ["y"]);
+        assert_eq!(contents(&disk, "/a/b/y").unwrap(), b"1");
+        let lock = disk.lock_exclusive(Path::new("/a/lock")).unwrap();
         assert!(disk.lock_exclusive(Path::new("/a/lock")).is_err());
-        drop(held);
-        disk.lock_exclusive(Path::new("/a/lock")).expect("free again");
-        disk.remove_dir_all(Path::new("/a")).expect("rm");
+        drop(lock);
+        disk.lock_exclusive(Path::new("/a/lock")).unwrap();
+        disk.remove_dir_all(Path::new("/a")).unwrap();
         assert!(!disk.exists(Path::new("/a/b/y")) && !disk.exists(Path::new("/a")));
         assert!(disk.list(Path::new("/a")).is_err());
     }

@@ -1,19 +1,19 @@
-//! A simulated file: what reads show, what a power cut would leave, and the writes in between.
+//! A simulated file with separate visible and durable contents.
 
 use std::io;
 
 use super::below;
 use crate::Random;
 
-/// What a disk writes at once or not at all.
+/// The unit of atomic writes.
 pub(super) const SECTOR_BYTES: u64 = 512;
 
 enum Unsynced {
-    Write { at: u64, data: Vec<u8> },
+    Write { position: u64, data: Vec<u8> },
     SetLen(u64),
 }
 
-/// One file's bytes. `current` is what reads show; `durable` is what survives for certain.
+/// Reads return `current`; only `durable` is guaranteed to survive a power loss.
 #[derive(Default)]
 pub(super) struct FileData {
     current: Vec<u8>,
@@ -32,16 +32,16 @@ impl FileData {
         self.current.len() as u64
     }
 
-    pub(super) fn read_at(&self, buf: &mut [u8], at: u64) -> usize {
-        let from = usize::try_from(at).unwrap_or(usize::MAX).min(self.current.len());
+    pub(super) fn read_at(&self, buf: &mut [u8], position: u64) -> usize {
+        let from = usize::try_from(position).unwrap_or(usize::MAX).min(self.current.len());
         let n = buf.len().min(self.current.len() - from);
         buf[..n].copy_from_slice(&self.current[from..from + n]);
         n
     }
 
-    pub(super) fn write_at(&mut self, data: &[u8], at: u64) {
-        put(&mut self.current, at, data);
-        self.unsynced.push(Unsynced::Write { at, data: data.to_vec() });
+    pub(super) fn write_at(&mut self, data: &[u8], position: u64) {
+        put(&mut self.current, position, data);
+        self.unsynced.push(Unsynced::Write { position, data: data.to_vec() });
     }
 
     pub(super) fn set_len(&mut self, len: u64) -> io::Result<()> {
@@ -54,43 +54,43 @@ impl FileData {
     pub(super) fn sync(&mut self) {
         for change in std::mem::take(&mut self.unsynced) {
             match change {
-                Unsynced::Write { at, data } => put(&mut self.durable, at, &data),
+                Unsynced::Write { position, data } => put(&mut self.durable, position, &data),
                 Unsynced::SetLen(len) => self.durable.resize(len as usize, 0),
             }
         }
     }
 
-    /// A sync that failed: as Linux does, the writes are forgotten although reads still show
-    /// them, and any part of them may have reached the disk.
+    /// Simulates a failed sync. As on Linux, pending writes stay readable but are never retried,
+    /// and any subset of them may have reached the disk.
     pub(super) fn fail_sync(&mut self, random: &dyn Random) {
-        self.settle(random);
+        self.persist_random_sectors(random);
     }
 
-    /// The power went: every unsynced sector either reached the disk or did not.
+    /// Simulates a power loss, in which each unsynced sector is either kept or lost.
     pub(super) fn crash(&mut self, random: &dyn Random) {
-        self.settle(random);
+        self.persist_random_sectors(random);
         self.current = self.durable.clone();
     }
 
-    fn settle(&mut self, random: &dyn Random) {
-        // Three moods: nothing arrived, everything arrived, a coin for every sector.
-        let mood = below(random, 4);
+    fn persist_random_sectors(&mut self, random: &dyn Random) {
+        // Mode 0 loses every sector, mode 1 keeps every sector, and the others decide per sector.
+        let mode = below(random, 4);
         for change in std::mem::take(&mut self.unsynced) {
             match change {
-                Unsynced::Write { at, data } => {
-                    let mut done = 0;
-                    while done < data.len() {
-                        let place = at + done as u64;
-                        let in_sector = (SECTOR_BYTES - place % SECTOR_BYTES) as usize;
-                        let end = (done + in_sector).min(data.len());
-                        if arrived(mood, random) {
-                            put(&mut self.durable, place, &data[done..end]);
+                Unsynced::Write { position, data } => {
+                    let mut consumed = 0;
+                    while consumed < data.len() {
+                        let chunk_start = position + consumed as u64;
+                        let in_sector = (SECTOR_BYTES - chunk_start % SECTOR_BYTES) as usize;
+                        let end = (consumed + in_sector).min(data.len());
+                        if survives(mode, random) {
+                            put(&mut self.durable, chunk_start, &data[consumed..end]);
                         }
-                        done = end;
+                        consumed = end;
                     }
                 }
                 Unsynced::SetLen(len) => {
-                    if arrived(mood, random) {
+                    if survives(mode, random) {
                         self.durable.resize(len as usize, 0);
                     }
                 }
@@ -99,19 +99,19 @@ impl FileData {
     }
 }
 
-fn arrived(mood: u64, random: &dyn Random) -> bool {
-    match mood {
+fn survives(mode: u64, random: &dyn Random) -> bool {
+    match mode {
         0 => false,
         1 => true,
         _ => below(random, 2) == 0,
     }
 }
 
-fn put(bytes: &mut Vec<u8>, at: u64, data: &[u8]) {
-    let at = at as usize;
-    let end = at + data.len();
+fn put(bytes: &mut Vec<u8>, position: u64, data: &[u8]) {
+    let position = position as usize;
+    let end = position + data.len();
     if bytes.len() < end {
         bytes.resize(end, 0);
     }
-    bytes[at..end].copy_from_slice(data);
+    bytes[position..end].copy_from_slice(data);
 }

@@ -1,4 +1,4 @@
-//! A world in memory: a disk that loses power, a clock that is pushed, chance from a seed.
+//! A simulated environment: an in-memory disk, a manual clock and a seeded random generator.
 
 mod disk;
 mod file;
@@ -10,7 +10,7 @@ pub use disk::{SimDisk, SimDiskStats};
 
 use crate::{Clock, Env, Random};
 
-/// A clock that stands still until it is advanced.
+/// A clock that advances only on request.
 #[derive(Debug)]
 pub struct SimClock {
     now_ms: AtomicI64,
@@ -18,7 +18,7 @@ pub struct SimClock {
 }
 
 impl SimClock {
-    /// A clock that shows `now_ms` (Unix ms) and monotonic zero.
+    /// Creates a clock at Unix time `now_ms` and monotonic time zero.
     pub fn new(now_ms: i64) -> Self {
         SimClock { now_ms: AtomicI64::new(now_ms), monotonic_ns: AtomicU64::new(0) }
     }
@@ -45,12 +45,11 @@ impl Clock for SimClock {
     }
 }
 
-/// SplitMix64 (Steele, Lea, Flood 2014): one seed gives one sequence, on every platform.
+/// SplitMix64 (Steele, Lea, Flood 2014), which is deterministic across platforms.
 #[derive(Debug)]
 pub struct SimRandom(AtomicU64);
 
 impl SimRandom {
-    /// The generator of a seed.
     pub fn new(seed: u64) -> Self {
         SimRandom(AtomicU64::new(seed))
     }
@@ -76,16 +75,13 @@ impl Random for SimRandom {
     }
 }
 
-/// A simulated world and the handles that steer it.
+/// A simulated environment and the handles that control it.
 #[derive(Clone)]
 pub struct SimEnv {
-    /// What the code under test gets.
+    /// The environment to pass to the code under test.
     pub env: Env,
-    /// Its clock.
     pub clock: Arc<SimClock>,
-    /// Its randomness.
     pub random: Arc<SimRandom>,
-    /// Its disk.
     pub disk: SimDisk,
 }
 
@@ -96,7 +92,7 @@ impl std::fmt::Debug for SimEnv {
 }
 
 impl SimEnv {
-    /// A fresh world: an empty unlimited disk, the clock at a fixed moment of 2026.
+    /// Creates an environment with an empty disk and the clock at 2026-01-01.
     pub fn new(seed: u64) -> Self {
         let clock = Arc::new(SimClock::new(1_767_225_600_000));
         let random = Arc::new(SimRandom::new(seed));
@@ -112,7 +108,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_seed_gives_one_sequence() {
+    fn same_seed_gives_same_sequence() {
         let (a, b, other) = (SimRandom::new(7), SimRandom::new(7), SimRandom::new(8));
         let take = |r: &SimRandom| (0..50).map(|_| r.next_u64()).collect::<Vec<_>>();
         let first = take(&a);
@@ -123,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn the_clock_moves_only_when_pushed() {
+    fn clock_advances_only_on_request() {
         let sim = SimEnv::new(1);
         let before = sim.env.clock.now_ms();
         assert_eq!(sim.env.clock.now_ms(), before);

@@ -1,4 +1,4 @@
-//! What the nodes' logs hold in the end, against what clients were told.
+//! Checks the final logs against the clients' acknowledgments.
 
 use std::collections::{BTreeMap, HashSet};
 
@@ -11,8 +11,8 @@ use headrace_wire::records::{batches, RecordIter};
 
 use crate::client::{key_of, value, Client};
 
-/// Every acknowledged record is at its offset, none is there twice, and they are in order. Of a
-/// compacted partition, every key's newest one.
+/// Checks that acknowledged records are at their offsets, unique and in order. With compaction,
+/// only each key's latest record is required.
 pub(super) fn check_log(
     client: &Client,
     shard: &Shard,
@@ -30,9 +30,9 @@ pub(super) fn check_log(
     for (&offset, text) in records.iter().filter(|(&offset, _)| !is_aborted(offset)) {
         newest.insert(key_of(sequence_of(text).ok_or("an unknown record")?), offset);
     }
-    let may_go = |sequence: i32, offset: i64| {
+    let may_be_compacted = |sequence: i32, offset: i64| {
         let later = newest.get(&key_of(sequence)).is_some_and(|&newest| newest > offset);
-        // Of what was deleted, the index of aborted transactions is gone.
+        // The aborted transaction index does not cover deleted offsets.
         compact && (later || is_aborted(offset) || offset < log_start)
     };
     for (&sequence, &(base_offset, count)) in &client.acknowledged {
@@ -40,10 +40,10 @@ pub(super) fn check_log(
             let offset = base_offset + i64::from(n);
             let expected = value(client_id(group), sequence + n);
             match records.get(&offset) {
-                Some(found) if *found == expected => {}
+                Some(stored) if *stored == expected => {}
                 // Retention or a snapshot removed it.
                 None if offset < start => {}
-                None if may_go(sequence + n, offset) => {}
+                None if may_be_compacted(sequence + n, offset) => {}
                 other => {
                     return Err(format!(
                         "offset {offset} holds {other:?} instead of {expected} ({start}..{end})"
@@ -58,7 +58,7 @@ pub(super) fn check_log(
     let mut seen = HashSet::new();
     for text in records.values() {
         if !seen.insert(text) {
-            return Err(format!("record {text} is there twice"));
+            return Err(format!("duplicate record {text}"));
         }
     }
     let sequences: Vec<i32> = records.values().filter_map(|text| sequence_of(text)).collect();
@@ -71,9 +71,9 @@ pub(super) fn check_log(
     }
     // Every record and every marker took one offset, and nothing else takes any. A retried marker
     // may be written again, as in Apache Kafka.
-    let (made, markers) = (i64::from(client.made()), client.markers);
-    if !(markers..=client.markers_sent).contains(&(end - made)) {
-        return Err(format!("{made} records, {markers} markers, but the log ends at {end}"));
+    let (produced, markers) = (i64::from(client.made()), client.markers);
+    if !(markers..=client.markers_sent).contains(&(end - produced)) {
+        return Err(format!("{produced} records, {markers} markers, but the log ends at {end}"));
     }
     check_transactions(shard, group)
 }
@@ -82,56 +82,57 @@ fn sequence_of(text: &str) -> Option<i32> {
     text.split('/').nth(1)?.parse().ok()
 }
 
-/// What the replica knows of transactions is what its log tells. The log's start may have cut a
-/// transaction in two, so those that began before its first marker are left out.
+/// Checks the replica's transaction state against its log. Ignores transactions that began before
+/// the first marker, since the log start may have split them.
 fn check_transactions(shard: &Shard, group: RaftGroupId) -> Result<(), String> {
-    let told = shard.with_log(group, transactions_of).ok_or("no log")??;
+    let from_log = shard.with_log(group, transactions_of).ok_or("no log")??;
     let shared = shard.shared(group).ok_or("no replica")?;
     let offsets = shared.offsets();
-    // Those below the log's start may be forgotten already.
-    let whole = |txn: &(i64, i64)| txn.0 > told.first_marker && txn.1 >= offsets.log_start;
-    let known = shared.aborted().overlapping(0, i64::MAX);
-    let known: Vec<(i64, i64)> =
-        known.iter().map(|txn| (txn.first_offset, txn.last_offset)).filter(whole).collect();
-    let aborted: Vec<(i64, i64)> = told.aborted.iter().copied().filter(whole).collect();
-    if known != aborted {
-        return Err(format!("aborted transactions {known:?}, the log tells {aborted:?}"));
+    // Transactions below the log start may already have been pruned.
+    let is_complete =
+        |txn: &(i64, i64)| txn.0 > from_log.first_marker && txn.1 >= offsets.log_start;
+    let indexed = shared.aborted().overlapping(0, i64::MAX);
+    let indexed: Vec<(i64, i64)> =
+        indexed.iter().map(|txn| (txn.first_offset, txn.last_offset)).filter(is_complete).collect();
+    let aborted: Vec<(i64, i64)> = from_log.aborted.iter().copied().filter(is_complete).collect();
+    if indexed != aborted {
+        return Err(format!("aborted transactions {indexed:?}, the log implies {aborted:?}"));
     }
-    let stable = told.open.unwrap_or(offsets.log_end).max(offsets.log_start);
-    if stable > told.first_marker && offsets.last_stable != stable {
-        return Err(format!("the log tells a last stable offset of {stable}: {offsets:?}"));
+    let stable = from_log.open.unwrap_or(offsets.log_end).max(offsets.log_start);
+    if stable > from_log.first_marker && offsets.last_stable != stable {
+        return Err(format!("the log implies a last stable offset of {stable}: {offsets:?}"));
     }
     Ok(())
 }
 
-/// What a log tells of transactions: which were aborted, and where one is open.
-struct Told {
+/// Transaction state derived from a log.
+struct LogTransactions {
     aborted: Vec<(i64, i64)>,
     open: Option<i64>,
-    /// -1 when the log begins at offset 0: everything in it is whole.
+    /// -1 if the log starts at offset 0, in which case no transaction is split.
     first_marker: i64,
 }
 
-fn transactions_of(log: &headrace_log::Log) -> Result<Told, String> {
+fn transactions_of(log: &headrace_log::Log) -> Result<LogTransactions, String> {
     let entries = log.entries(log.first_index(), log.last_index() + 1, u64::MAX);
     let first_marker = if log.start_offset() == 0 { -1 } else { i64::MAX };
-    let mut told = Told { aborted: Vec::new(), open: None, first_marker };
+    let mut from_log = LogTransactions { aborted: Vec::new(), open: None, first_marker };
     for entry in entries.map_err(|e| e.to_string())? {
         let header = BatchHeader::parse(&entry.batch).map_err(|e| e.to_string())?;
         if header.takes_no_offset() || !header.is_transactional() {
             continue;
         }
         if !header.is_control() {
-            told.open.get_or_insert(header.base_offset);
+            from_log.open.get_or_insert(header.base_offset);
             continue;
         }
         let marker = Marker::parse(&header, &entry.batch).map_err(|e| e.to_string())?;
-        told.first_marker = told.first_marker.min(header.base_offset);
-        if let Some(first) = told.open.take().filter(|_| !marker.commit) {
-            told.aborted.push((first, header.base_offset));
+        from_log.first_marker = from_log.first_marker.min(header.base_offset);
+        if let Some(first) = from_log.open.take().filter(|_| !marker.commit) {
+            from_log.aborted.push((first, header.base_offset));
         }
     }
-    Ok(told)
+    Ok(from_log)
 }
 
 /// The newest entries of a log: index, term, offsets.
@@ -153,31 +154,31 @@ pub(super) fn tail_of(log: &headrace_log::Log) -> String {
     text
 }
 
-/// Of a client's acknowledged records from `start` on: whether one is there behind a missing one,
-/// and how many are missing.
+/// Returns whether a surviving record follows a lost one, and how many acknowledged records from
+/// `start` onward are lost.
 pub(super) fn missing(
     client: &Client,
     records: &BTreeMap<i64, String>,
     start: i64,
 ) -> (bool, usize) {
-    let mut there = Vec::new();
+    let mut present = Vec::new();
     for (&sequence, &(base_offset, count)) in &client.acknowledged {
-        let is_there = |n: i32| {
-            let found = records.get(&(base_offset + i64::from(n)));
-            found.is_some_and(|text| *text == value(client.id(), sequence + n))
+        let is_present = |n: i32| {
+            let stored = records.get(&(base_offset + i64::from(n)));
+            stored.is_some_and(|text| *text == value(client.id(), sequence + n))
         };
-        there.extend((0..count).map(|n| (base_offset + i64::from(n), is_there(n))));
+        present.extend((0..count).map(|n| (base_offset + i64::from(n), is_present(n))));
     }
-    there.retain(|&(offset, _)| offset >= start);
-    there.sort_unstable();
-    let first = there.iter().position(|(_, there)| !there).unwrap_or(there.len());
+    present.retain(|&(offset, _)| offset >= start);
+    present.sort_unstable();
+    let first = present.iter().position(|(_, present)| !present).unwrap_or(present.len());
     (
-        there[first..].iter().any(|&(_, there)| there),
-        there.iter().filter(|(_, there)| !there).count(),
+        present[first..].iter().any(|&(_, present)| present),
+        present.iter().filter(|(_, present)| !present).count(),
     )
 }
 
-/// Added to a group's number: the id of the client that begins after a blackout.
+/// Base producer ID of the clients started after a blackout.
 pub(super) const LATER_ID: i64 = 2_000;
 
 pub(super) fn client_id(group: RaftGroupId) -> i64 {
@@ -194,7 +195,7 @@ pub(super) fn read_log(shard: &Shard, group: RaftGroupId) -> Result<Records, Str
         while offset < end {
             let slice = log.read(offset, 64 << 10, end, true).map_err(|e| e.to_string())?;
             for run in slice.batches {
-                note(&mut records, run)?;
+                collect_records(&mut records, run)?;
             }
             if slice.next_offset <= offset {
                 return Err(format!("no progress at offset {offset} of {end}"));
@@ -206,21 +207,21 @@ pub(super) fn read_log(shard: &Shard, group: RaftGroupId) -> Result<Records, Str
     shard.with_log(group, read).ok_or("no log")?
 }
 
-fn note(records: &mut BTreeMap<i64, String>, run: Bytes) -> Result<(), String> {
-    let mut found = Vec::new();
+fn collect_records(records: &mut BTreeMap<i64, String>, run: Bytes) -> Result<(), String> {
+    let mut stored = Vec::new();
     for batch in batches(run) {
         let (header, batch) = batch.map_err(|e| e.to_string())?;
         if !header.is_control() {
-            found.extend(RecordIter::new(header, &batch).map_err(|e| e.to_string())?);
+            stored.extend(RecordIter::new(header, &batch).map_err(|e| e.to_string())?);
         }
     }
-    for record in found {
+    for record in stored {
         let record = record.map_err(|e| e.to_string())?;
         let bytes = record.value.unwrap_or_default();
         let text = String::from_utf8_lossy(&bytes);
         let text = text.split('#').next().unwrap_or_default().to_string();
         if records.insert(record.offset, text).is_some() {
-            return Err(format!("offset {} is there twice", record.offset));
+            return Err(format!("duplicate offset {}", record.offset));
         }
     }
     Ok(())

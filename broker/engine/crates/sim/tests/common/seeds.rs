@@ -1,8 +1,7 @@
-//! What tests with a generator of their own draw from.
+//! Seed selection for randomized tests.
 
-/// `count` seeds, or as many as `HEADRACE_SIM_SEEDS` says, from `PROPTEST_RNG_SEED` on: the
-/// variable that proptest and pytest draw from, too. Each is printed: the last one is what a failed
-/// test ran.
+/// Yields `count` seeds (or `HEADRACE_SIM_SEEDS`), starting at `PROPTEST_RNG_SEED`, which proptest
+/// and pytest also use. Prints each seed, so the last one printed reproduces a failure.
 pub fn seeds(count: u64) -> impl Iterator<Item = u64> {
     let number = |name| std::env::var(name).ok().and_then(|text| text.parse().ok());
     let first: u64 = number("PROPTEST_RNG_SEED").unwrap_or(0);

@@ -1,4 +1,4 @@
-//! What becomes of records, with functions in Rust.
+//! Record processing, tested with transforms written in Rust.
 
 use headrace_wire::records::BatchBuilder;
 
@@ -6,8 +6,8 @@ use super::*;
 use crate::messages::{Answer, Counts};
 use crate::testing::{batch, setup, texts, turn, Node};
 
-/// Writes each value in capitals; fails on "bad"; drops "no"; writes "two" twice.
-fn capitals(mut feed: Feed) -> io::Result<()> {
+/// Uppercases each value. Fails on "bad", drops "no" and writes "two" twice.
+fn uppercase(mut feed: Feed) -> io::Result<()> {
     loop {
         feed.next_batch()?;
         while let Some(record) = feed.next_record()?.cloned() {
@@ -30,7 +30,7 @@ fn capitals(mut feed: Feed) -> io::Result<()> {
 }
 
 fn node(on_error: OnError) -> Node {
-    let mut node = Node::start(setup(on_error), capitals);
+    let mut node = Node::start(setup(on_error), uppercase);
     assert!(matches!(node.answer().0, Answer::Ready));
     node
 }
@@ -39,18 +39,18 @@ fn node(on_error: OnError) -> Node {
 fn results_keep_partition_key_time_and_headers() {
     let mut node = node(OnError::Stop);
     let (done, results) = node.turn(turn(11), &[batch(10, &["a", "b", "no"]), batch(13, &["two"])]);
-    assert_eq!(texts(&results), ["B", "TWO", "TWO"], "what lies before 11 does not count");
+    assert_eq!(texts(&results), ["B", "TWO", "TWO"], "offsets before 11 are skipped");
     assert_eq!((done.next, done.stopped), (14, None));
     assert_eq!(done.counts, Counts { read: 3, written: 3, dropped: 1, failed: 0 });
     let (to, record) = &results[0];
     assert_eq!((*to, record.timestamp_ms), ((0, 1), 11));
     assert_eq!((record.key.as_deref(), &record.headers[0].key[..]), (Some(&b"key"[..]), &b"h"[..]));
-    assert_eq!(node.progress.get().expect("there"), (3, None));
-    assert_eq!(node.end().expect_err("nobody is there").kind(), io::ErrorKind::UnexpectedEof);
+    assert_eq!(node.progress.get().unwrap(), (3, None));
+    assert_eq!(node.end().expect_err("the node disconnected").kind(), io::ErrorKind::UnexpectedEof);
 }
 
 #[test]
-fn a_record_that_fails_stops_its_partition_is_skipped_or_laid_aside() {
+fn failed_record_follows_the_error_policy() {
     let input = [batch(0, &["a", "bad", "b"])];
     let mut stop = node(OnError::Stop);
     let (done, results) = stop.turn(turn(0), &input);
@@ -64,29 +64,30 @@ fn a_record_that_fails_stops_its_partition_is_skipped_or_laid_aside() {
 
     let (done, results) = node(OnError::DeadLetter).turn(turn(0), &input);
     assert_eq!((done.next, done.stopped), (3, None));
-    let ((place, partition), letter) = results.last().expect("three");
-    assert_eq!((*place, *partition, letter.value.as_deref()), (2, 1, Some(&b"bad"[..])));
-    let about: Vec<_> = letter.headers.iter().map(|h| (&h.key[..], h.value.as_deref())).collect();
-    assert!(about.contains(&(&b"h"[..], Some(&b"1"[..]))));
-    assert!(about.contains(&(&b"headrace.offset"[..], Some(&b"1"[..]))));
-    assert!(about.contains(&(&b"headrace.error"[..], Some(&b"it is bad"[..]))));
+    let ((output, partition), letter) = results.last().unwrap();
+    assert_eq!((*output, *partition, letter.value.as_deref()), (2, 1, Some(&b"bad"[..])));
+    let headers: Vec<_> = letter.headers.iter().map(|h| (&h.key[..], h.value.as_deref())).collect();
+    assert!(headers.contains(&(&b"h"[..], Some(&b"1"[..]))));
+    assert!(headers.contains(&(&b"headrace.offset"[..], Some(&b"1"[..]))));
+    assert!(headers.contains(&(&b"headrace.error"[..], Some(&b"it is bad"[..]))));
 }
 
 #[test]
-fn a_record_that_killed_its_worker_is_not_given_out_again() {
+fn record_that_crashed_a_worker_is_not_redelivered() {
     let mut node = node(OnError::Skip);
-    let condemned = vec![(1, "it crashed".to_owned())];
-    let (done, results) = node.turn(Turn { condemned, ..turn(0) }, &[batch(0, &["a", "b", "c"])]);
+    let crashed = vec![(1, "it crashed".to_owned())];
+    let (done, results) =
+        node.turn(Turn { condemned: crashed, ..turn(0) }, &[batch(0, &["a", "b", "c"])]);
     assert_eq!((done.next, texts(&results).concat()), (3, "AC".to_owned()));
     assert!(node.lines[0].text.contains("it crashed"));
 }
 
 #[test]
-fn transactions_that_were_given_up_do_not_count() {
+fn aborted_transactions_are_skipped() {
     let part = |control: bool, offset: i64| {
         let builder = BatchBuilder::new().producer(9, 0, 0).transactional();
         let mut builder = if control { builder.control() } else { builder };
-        let mut batch = Vec::from(builder.push(0, None, Some(b"x"), &[]).build().expect("small"));
+        let mut batch = Vec::from(builder.push(0, None, Some(b"x"), &[]).build().unwrap());
         headrace_wire::batch::stamp(&mut batch, offset, 0);
         Bytes::from(batch)
     };
@@ -102,21 +103,21 @@ fn a_result_too_large_for_its_topic_is_a_failure() {
     let mut small = turn(0);
     small.places[0].max_batch_bytes = 500;
     let (done, _) = node.turn(small, &[batch(0, &["a", &"x".repeat(600)])]);
-    let stopped = done.stopped.expect("the second one");
-    assert!(stopped.offset == 1 && stopped.error.contains("500 at most"), "{stopped:?}");
+    let stopped = done.stopped.unwrap();
+    assert!(stopped.offset == 1 && stopped.error.contains("limit of 500"), "{stopped:?}");
 }
 
 #[test]
-fn results_go_to_their_keys_partitions_on_request() {
+fn output_can_be_partitioned_by_key() {
     let setup = Setup { by_key: true, ..setup(OnError::Stop) };
-    let mut node = Node::start(setup, capitals);
+    let mut node = Node::start(setup, uppercase);
     node.answer();
     let (_, results) = node.turn(turn(0), &[batch(0, &["a"])]);
     assert_eq!(results[0].0, (0, partitioner::partition(b"key", 4)));
 }
 
 #[test]
-fn a_flood_of_lines_is_cut() {
+fn log_lines_are_limited_per_task() {
     let mut node = Node::start(setup(OnError::Stop), |mut feed| loop {
         feed.next_batch()?;
         while feed.next_record()?.is_some() {
@@ -127,5 +128,5 @@ fn a_flood_of_lines_is_cut() {
     node.answer();
     node.turn(turn(0), &[batch(0, &["a"])]);
     assert_eq!(node.lines.len(), LINES as usize);
-    assert_eq!(node.lines.last().expect("many").text, "more lines were left out");
+    assert_eq!(node.lines.last().unwrap().text, "further log lines were dropped");
 }

@@ -1,7 +1,7 @@
-//! WebAssembly modules with the imports that Redpanda's SDKs expect.
+//! Runs WebAssembly modules built with Redpanda's transform SDKs.
 //!
-//! A module's `_start` never returns: it asks for a batch, then for its records, one by one. When
-//! it ends all the same, the record that it had has failed, and a new instance goes on.
+//! A module's `_start` loops forever, reading batches and records. If it exits or traps, the
+//! current record fails and a new instance takes over.
 
 mod payload;
 mod records;
@@ -18,18 +18,16 @@ use wasmi::{
 
 use crate::feed::Feed;
 
-/// Where the functions of records are imported from.
+/// Import module names.
 const TRANSFORM: &str = "redpanda_transform";
-/// Where those of schemas are.
 const REGISTRY: &str = "redpanda_schema_registry";
-/// Where those of an operating system are.
 const SYSTEM: &str = "wasi_snapshot_preview1";
-/// One of these imports says that the module knows what it gets.
+/// A module declares its ABI version by importing one of these.
 const VERSIONS: [&str; 2] = ["check_abi_version_1", "check_abi_version_2"];
 /// Tables live outside linear memory, so they have their own limit.
 const TABLES_MAX: usize = 8;
 const TABLE_ELEMENTS_MAX: usize = 1 << 20;
-/// Address space for the compiled module, one decompressed input batch and a turn's results.
+/// Address space for the compiled module, one decompressed input batch and a task's output.
 const RUNTIME_BYTES: u64 = 256 << 20;
 
 /// The address space that a worker needs to give a module `memory_bytes` of linear memory.
@@ -40,36 +38,33 @@ pub(crate) fn address_space_bytes(memory_bytes: u64) -> u64 {
     memory_bytes.saturating_mul(4).saturating_add(RUNTIME_BYTES)
 }
 
-/// What an instance's imports work with.
+/// State available to host functions.
 struct Host {
     feed: Feed,
     limits: StoreLimits,
-    /// The record under way, until the module has taken it.
+    /// The encoded current record, until the module reads it.
     payload: Option<Vec<u8>>,
     /// The size of the results of the current record.
     written_bytes: u64,
     schemas: schemas::Known,
     system: system::System,
-    /// The node is gone.
-    gone: Option<io::Error>,
+    /// Set when the connection to the node fails.
+    io_error: Option<io::Error>,
 }
 
 impl Host {
     fn is_gone(&mut self, error: io::Error) -> Error {
-        self.gone = Some(error);
-        Error::new("the node is gone")
+        self.io_error = Some(error);
+        Error::new("the node disconnected")
     }
 }
 
-/// Runs a module for as long as the node has records for it.
-///
-/// # Errors
-/// The node is gone, or the module ends where no record is to blame.
+/// Runs a module until the node disconnects or the module exits between records.
 pub fn run(mut feed: Feed, code: &[u8]) -> io::Result<()> {
     let engine = Engine::default();
     let (module, linker) = match load(&engine, code) {
         Ok(loaded) => loaded,
-        Err(why) => return feed.refuse(&why),
+        Err(reason) => return feed.refuse(&reason),
     };
     loop {
         let memory = usize::try_from(feed.setup().memory_bytes).unwrap_or(usize::MAX);
@@ -84,52 +79,52 @@ pub fn run(mut feed: Feed, code: &[u8]) -> io::Result<()> {
             payload: None,
             schemas: schemas::Known::default(),
             system: system::System::new(feed.setup()),
-            gone: None,
+            io_error: None,
             feed,
         };
         let mut store = Store::new(&engine, host);
         store.limiter(|host| &mut host.limits);
-        let why = live(&mut store, &linker, &module);
+        let reason = run_instance(&mut store, &linker, &module);
         let host = store.into_data();
         feed = host.feed;
-        if let Some(error) = host.gone {
+        if let Some(error) = host.io_error {
             return Err(error);
         }
         if !feed.is_ready() {
-            return feed.refuse(&format!("the module ends before it asks for a record: {why}"));
+            return feed.refuse(&format!("the module exited before reading a record: {reason}"));
         }
         if feed.record().is_none() {
-            return Err(io::Error::other(format!("the module ends between two records: {why}")));
+            return Err(io::Error::other(format!("the module exited between records: {reason}")));
         }
-        feed.fail(&why);
+        feed.fail(&reason);
     }
 }
 
-/// One life of the module; returns why it ended.
-fn live(store: &mut Store<Host>, linker: &Linker<Host>, module: &Module) -> String {
+/// Runs one instance and returns why it ended.
+fn run_instance(store: &mut Store<Host>, linker: &Linker<Host>, module: &Module) -> String {
     let instance = match linker.instantiate_and_start(&mut *store, module) {
         Ok(instance) => instance,
         Err(error) => return error.to_string(),
     };
     let start = instance.get_typed_func::<(), ()>(&*store, "_start");
     match start.and_then(|start| start.call(&mut *store, ())) {
-        Ok(()) => "it has returned".to_owned(),
+        Ok(()) => "_start returned".to_owned(),
         Err(error) => match error.i32_exit_status() {
-            Some(status) => format!("it has exited with status {status}"),
+            Some(status) => format!("exited with status {status}"),
             None => error.to_string(),
         },
     }
 }
 
-/// The module with everything that it imports.
+/// Compiles the module and links its imports.
 fn load(engine: &Engine, code: &[u8]) -> Result<(Module, Linker<Host>), String> {
     let module = Module::new(engine, code)
-        .map_err(|error| format!("this is no module that can be run: {error}"))?;
+        .map_err(|error| format!("invalid WebAssembly module: {error}"))?;
     match module.get_export("_start") {
         Some(ExternType::Func(start))
             if start.params().is_empty() && start.results().is_empty() => {}
-        Some(_) => return Err("the module's _start takes or returns something".to_owned()),
-        None => return Err("the module exports no _start: build it as a program".to_owned()),
+        Some(_) => return Err("_start must have no parameters or results".to_owned()),
+        None => return Err("the module exports no _start; build it as an executable".to_owned()),
     }
     if !matches!(module.get_export("memory"), Some(ExternType::Memory(_))) {
         return Err("the module exports no memory".to_owned());
@@ -144,62 +139,62 @@ fn load(engine: &Engine, code: &[u8]) -> Result<(Module, Linker<Host>), String> 
     let imports: BTreeSet<(&str, &str)> =
         module.imports().map(|import| (import.module(), import.name())).collect();
     if !VERSIONS.iter().any(|version| imports.contains(&(TRANSFORM, version))) {
-        let why = "the module does not import redpanda_transform.check_abi_version_1 or _2";
-        return Err(format!("{why}: it was not made with an SDK for transforms"));
+        let reason = "the module does not import redpanda_transform.check_abi_version_1 or _2";
+        return Err(format!("{reason}; build it with a transform SDK"));
     }
     add_unsupported(&mut linker, &module)?;
     Ok((module, linker))
 }
 
-/// Modules import more of the system than they call. What is not there says so when it is called.
+/// Stubs unimplemented WASI imports with ENOSYS, since modules import more than they call.
 fn add_unsupported(linker: &mut Linker<Host>, module: &Module) -> Result<(), String> {
     let mut seen = BTreeSet::new();
     for import in module.imports() {
-        let (from, name) = (import.module(), import.name());
-        let is_known = match from {
+        let (namespace, name) = (import.module(), import.name());
+        let is_known = match namespace {
             SYSTEM => system::NAMES.contains(&name),
             TRANSFORM => records::NAMES.contains(&name),
             REGISTRY => schemas::NAMES.contains(&name),
             _ => false,
         };
-        if is_known || !seen.insert((from, name)) {
+        if is_known || !seen.insert((namespace, name)) {
             continue;
         }
         let ExternType::Func(function) = import.ty() else {
-            return Err(format!("the module imports {from}.{name}, which there is not"));
+            return Err(format!("unsupported import {namespace}.{name}"));
         };
-        if from != SYSTEM || function.results() != [ValType::I32] {
-            return Err(format!("the module imports {from}.{name}, which there is not"));
+        if namespace != SYSTEM || function.results() != [ValType::I32] {
+            return Err(format!("unsupported import {namespace}.{name}"));
         }
-        let refuse = |_: Caller<'_, Host>, _: &[Val], results: &mut [Val]| {
+        let stub = |_: Caller<'_, Host>, _: &[Val], results: &mut [Val]| {
             results[0] = Val::I32(system::UNSUPPORTED);
             Ok(())
         };
-        let added = linker.func_new(from, name, function.clone(), refuse);
+        let added = linker.func_new(namespace, name, function.clone(), stub);
         added.map_err(|error| error.to_string())?;
     }
     Ok(())
 }
 
 fn memory(caller: &Caller<'_, Host>) -> Result<Memory, Error> {
-    let found = caller.get_export("memory").and_then(Extern::into_memory);
-    found.ok_or_else(|| Error::new("the module has no memory"))
+    let export = caller.get_export("memory").and_then(Extern::into_memory);
+    export.ok_or_else(|| Error::new("the module has no memory"))
 }
 
 fn outside() -> Error {
-    Error::new("the module gives an address outside of its memory")
+    Error::new("the module passed an out-of-bounds address")
 }
 
-/// The module's bytes at an address.
-fn read(caller: &Caller<'_, Host>, at: i32, length: i32) -> Result<Vec<u8>, Error> {
-    let (at, length) = (at as u32 as usize, length as u32 as usize);
+/// Copies bytes from the module's memory.
+fn read(caller: &Caller<'_, Host>, address: i32, length: i32) -> Result<Vec<u8>, Error> {
+    let (address, length) = (address as u32 as usize, length as u32 as usize);
     let data = memory(caller)?.data(caller);
-    let found = at.checked_add(length).and_then(|end| data.get(at..end));
-    found.map(<[u8]>::to_vec).ok_or_else(outside)
+    let bytes = address.checked_add(length).and_then(|end| data.get(address..end));
+    bytes.map(<[u8]>::to_vec).ok_or_else(outside)
 }
 
-fn write(caller: &mut Caller<'_, Host>, at: i32, bytes: &[u8]) -> Result<(), Error> {
-    memory(caller)?.write(caller, at as u32 as usize, bytes).map_err(|_| outside())
+fn write(caller: &mut Caller<'_, Host>, address: i32, bytes: &[u8]) -> Result<(), Error> {
+    memory(caller)?.write(caller, address as u32 as usize, bytes).map_err(|_| outside())
 }
 
 #[cfg(test)]

@@ -1,12 +1,11 @@
-//! Records as modules get and give them: key, value and headers with their lengths.
+//! The record encoding used by modules: a length-prefixed key, value and headers.
 //!
-//! Lengths are varints, zigzag, at most ten bytes; -1 is null.
+//! Lengths are zigzag varints of at most ten bytes; -1 means null.
 
 use bytes::Bytes;
 use headrace_wire::records::{Record, RecordHeader};
 use headrace_wire::{DecodeError, Reader, Writer};
 
-/// What a header takes at least.
 const HEADER_MIN_BYTES: usize = 2;
 
 fn put(out: &mut Writer, field: Option<&Bytes>) {
@@ -19,7 +18,6 @@ fn put(out: &mut Writer, field: Option<&Bytes>) {
     }
 }
 
-/// A record for a module.
 pub(super) fn encode(record: &Record) -> Vec<u8> {
     let mut out = Writer::new();
     put(&mut out, record.key.as_ref());
@@ -32,36 +30,33 @@ pub(super) fn encode(record: &Record) -> Vec<u8> {
     out.into_bytes().into()
 }
 
-/// A field: bytes, or null.
-pub(super) fn field(from: &mut Reader) -> Result<Option<Bytes>, DecodeError> {
-    match from.varlong()? {
+/// Reads a nullable byte string.
+pub(super) fn field(reader: &mut Reader) -> Result<Option<Bytes>, DecodeError> {
+    match reader.varlong()? {
         -1 => Ok(None),
         length => {
             let length = usize::try_from(length).map_err(|_| DecodeError::Length(length))?;
-            from.take(length).map(Some)
+            reader.take(length).map(Some)
         }
     }
 }
 
-/// A record of a module, with this time.
-///
-/// # Errors
-/// It is malformed, or something follows it.
+/// Decodes a record written by a module. Rejects trailing bytes.
 pub(super) fn decode(bytes: Vec<u8>, timestamp_ms: i64) -> Result<Record, DecodeError> {
-    let mut from = Reader::new(bytes.into());
-    let (key, value) = (field(&mut from)?, field(&mut from)?);
-    let count = from.varlong()?;
+    let mut reader = Reader::new(bytes.into());
+    let (key, value) = (field(&mut reader)?, field(&mut reader)?);
+    let count = reader.varlong()?;
     let count = usize::try_from(count).map_err(|_| DecodeError::Length(count))?;
-    if count.saturating_mul(HEADER_MIN_BYTES) > from.remaining() {
-        return Err(DecodeError::Record("more headers are claimed than fit"));
+    if count.saturating_mul(HEADER_MIN_BYTES) > reader.remaining() {
+        return Err(DecodeError::Record("header count exceeds the record size"));
     }
     let mut headers = Vec::with_capacity(count);
     for _ in 0..count {
-        // Consumers in Java and Python cannot read a header without a name.
-        let key = field(&mut from)?.unwrap_or_default();
-        headers.push(RecordHeader { key, value: field(&mut from)? });
+        // Java and Python consumers cannot read a null header key.
+        let key = field(&mut reader)?.unwrap_or_default();
+        headers.push(RecordHeader { key, value: field(&mut reader)? });
     }
-    from.finish()?;
+    reader.finish()?;
     Ok(Record { offset: 0, timestamp_ms, key, value, headers })
 }
 
@@ -74,17 +69,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_smallest_records_are_read() {
+    fn minimal_records_are_decoded() {
         let hi = decode(vec![0x01, 0x04, 0x68, 0x69, 0x00], 5).expect("key null, value 'hi'");
         assert_eq!((hi.key, hi.value.as_deref(), hi.timestamp_ms), (None, Some(&b"hi"[..]), 5));
         let empty = decode(vec![0; 3], 0).expect("empty key and value");
         assert_eq!((empty.key, empty.value), (Some(Bytes::new()), Some(Bytes::new())));
-        assert!(decode(vec![0; 4], 0).is_err(), "a byte is left");
+        assert!(decode(vec![0; 4], 0).is_err(), "trailing byte");
     }
 
     proptest! {
         #[test]
-        fn records_come_back(
+        fn records_round_trip(
             key in option::of(vec(any::<u8>(), 0..200)),
             value in option::of(vec(any::<u8>(), 0..200)),
             headers in vec((vec(any::<u8>(), 0..9), option::of(vec(any::<u8>(), 0..9))), 0..4),
@@ -96,11 +91,11 @@ mod tests {
             let headers = headers.into_iter().map(header).collect();
             let (key, value) = (key.map(Into::into), value.map(Into::into));
             let record = Record { offset: 0, timestamp_ms: 1, key, value, headers };
-            assert_eq!(decode(encode(&record), 1).expect("whole"), record);
+            assert_eq!(decode(encode(&record), 1).unwrap(), record);
         }
 
         #[test]
-        fn random_bytes_are_read_or_refused(bytes in vec(any::<u8>(), 0..64)) {
+        fn random_bytes_never_panic(bytes in vec(any::<u8>(), 0..64)) {
             let _ = decode(bytes, 0);
         }
     }

@@ -1,7 +1,7 @@
-//! The functions by which a module gets records and writes them.
+//! Host functions for reading and writing records.
 //!
-//! The SDKs read exactly as many records as a batch header announces and abort if one is missing.
-//! A turn can begin or end at any record, so each record is presented as a batch of one.
+//! The SDKs read exactly as many records as a batch header announces and abort if one is missing. A
+//! task can begin or end at any record, so each record is presented as a batch of one.
 
 use headrace_wire::batch::advance_sequence;
 use headrace_wire::Reader;
@@ -10,18 +10,18 @@ use wasmi::{Caller, Error, Linker};
 
 use super::{memory, outside, payload, read, write, Host, TRANSFORM};
 
-/// There is no batch, or no record left in it.
+/// There is no current record.
 const NONE: i32 = -1;
-/// The buffer is too small: the record stays.
+/// The buffer is too small. The record can be read again.
 const TOO_SMALL: i32 = -2;
-/// What the module gives is no record, or no option.
+/// The record or write options are invalid.
 const MALFORMED: i32 = -2;
-/// The topic is none of its outputs.
+/// The topic is not one of the transform's outputs.
 const NO_OUTPUT: i32 = -3;
 /// The option that names a topic.
 const TOPIC: u8 = 1;
 
-/// What is linked from [`TRANSFORM`].
+/// The implemented imports of [`TRANSFORM`].
 pub(super) const NAMES: &[&str] = &[
     "check_abi_version_1",
     "check_abi_version_2",
@@ -30,7 +30,7 @@ pub(super) const NAMES: &[&str] = &[
     "write_record",
     "write_record_with_options",
 ];
-type Here<'c> = Caller<'c, Host>;
+type HostCaller<'c> = Caller<'c, Host>;
 
 pub(super) fn link(linker: &mut Linker<Host>) -> Result<(), LinkerError> {
     for version in &NAMES[..2] {
@@ -38,9 +38,13 @@ pub(super) fn link(linker: &mut Linker<Host>) -> Result<(), LinkerError> {
     }
     linker.func_wrap(TRANSFORM, "read_batch_header", read_batch_header)?;
     linker.func_wrap(TRANSFORM, "read_next_record", read_next_record)?;
-    linker.func_wrap(TRANSFORM, "write_record", |caller: Here<'_>, at: i32, length: i32| {
-        write_record(caller, at, length, 0, 0)
-    })?;
+    linker.func_wrap(
+        TRANSFORM,
+        "write_record",
+        |caller: HostCaller<'_>, address: i32, length: i32| {
+            write_record(caller, address, length, 0, 0)
+        },
+    )?;
     linker.func_wrap(TRANSFORM, "write_record_with_options", write_record)?;
     Ok(())
 }
@@ -48,7 +52,7 @@ pub(super) fn link(linker: &mut Linker<Host>) -> Result<(), LinkerError> {
 /// Waits for the next record, writes a batch header for it to ten addresses, and returns its size.
 #[allow(clippy::too_many_arguments)] // the SDKs' signature
 fn read_batch_header(
-    mut caller: Here<'_>,
+    mut caller: HostCaller<'_>,
     base_offset: i32,
     record_count: i32,
     leader_epoch: i32,
@@ -85,14 +89,14 @@ fn read_batch_header(
         (base_sequence, &sequence.to_le_bytes()),
     ];
     let memory = memory(&caller)?;
-    for (at, bytes) in fields {
-        memory.write(&mut caller, at as u32 as usize, bytes).map_err(|_| outside())?;
+    for (address, bytes) in fields {
+        memory.write(&mut caller, address as u32 as usize, bytes).map_err(|_| outside())?;
     }
     Ok(i32::try_from(size).unwrap_or(i32::MAX))
 }
 
 fn read_next_record(
-    mut caller: Here<'_>,
+    mut caller: HostCaller<'_>,
     attributes: i32,
     timestamp: i32,
     offset: i32,
@@ -108,23 +112,23 @@ fn read_next_record(
         host.payload = Some(payload);
         return Ok(TOO_SMALL);
     }
-    let (time, at) = (record.timestamp_ms, record.offset);
+    let (time, record_offset) = (record.timestamp_ms, record.offset);
     write(&mut caller, attributes, &[0])?;
     write(&mut caller, timestamp, &time.to_le_bytes())?;
-    write(&mut caller, offset, &at.to_le_bytes())?;
+    write(&mut caller, offset, &record_offset.to_le_bytes())?;
     write(&mut caller, buffer, &payload)?;
     Ok(size)
 }
 
 fn write_record(
-    mut caller: Here<'_>,
-    at: i32,
+    mut caller: HostCaller<'_>,
+    address: i32,
     length: i32,
-    options_at: i32,
+    options_address: i32,
     options_length: i32,
 ) -> Result<i32, Error> {
-    let record = read(&caller, at, length)?;
-    let options = read(&caller, options_at, options_length)?;
+    let record = read(&caller, address, length)?;
+    let options = read(&caller, options_address, options_length)?;
     let host = caller.data_mut();
     let Some(time) = host.feed.record().map(|record| record.timestamp_ms) else {
         return Ok(NONE);
@@ -146,13 +150,13 @@ fn write_record(
     Ok(length)
 }
 
-/// The topic that options name; none: the first. Outside of that: they are malformed.
+/// Parses write options. Returns `Some(None)` for the default topic and `None` if malformed.
 fn topic(options: Vec<u8>) -> Option<Option<Vec<u8>>> {
     if options.is_empty() {
         return Some(None);
     }
-    let mut from = Reader::new(options.into());
-    let is_topic = from.i8().ok()? == TOPIC as i8;
-    let name = payload::field(&mut from).ok()??;
-    (is_topic && from.remaining() == 0).then(|| Some(name.into()))
+    let mut reader = Reader::new(options.into());
+    let is_topic = reader.i8().ok()? == TOPIC as i8;
+    let name = payload::field(&mut reader).ok()??;
+    (is_topic && reader.remaining() == 0).then(|| Some(name.into()))
 }

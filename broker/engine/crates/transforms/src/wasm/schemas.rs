@@ -1,4 +1,4 @@
-//! The functions by which a module looks up schemas: first it asks for a length, then for bytes.
+//! Host functions for schema lookups. A module requests the length first, then the bytes.
 
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
@@ -10,15 +10,14 @@ use wasmi::{Caller, Error, Linker};
 use super::{read, write, Host, REGISTRY};
 use crate::messages::{Schema, Wanted};
 
-const FINE: i32 = 0;
+const SUCCESS: i32 = 0;
 const NO_REGISTRY: i32 = -1;
 const FAILED: i32 = -2;
-/// How long an answer stands: the latest version of a subject may be another one soon.
-const FRESH: Duration = Duration::from_secs(10);
-/// More schemas than code can use.
-const KNOWN_MAX: usize = 1_000;
+/// Short, because a subject's latest version can change.
+const CACHE_TTL: Duration = Duration::from_secs(10);
+const CACHE_CAPACITY: usize = 1_000;
 
-/// What is linked here; those of subjects have older names, too.
+/// The implemented imports, including legacy names of the subject functions.
 pub(super) const NAMES: &[&str] = &[
     "check_abi_version_0",
     "get_schema_definition_len",
@@ -30,9 +29,9 @@ pub(super) const NAMES: &[&str] = &[
     "create_subject_schema",
 ];
 
-type Here<'c> = Caller<'c, Host>;
+type HostCaller<'c> = Caller<'c, Host>;
 
-/// What was found lately, as modules read it; or the code that says why not.
+/// Recent lookups, as encoded schemas or error codes.
 #[derive(Default)]
 pub(super) struct Known(HashMap<Wanted, (Instant, Result<Vec<u8>, i32>)>);
 
@@ -41,20 +40,22 @@ pub(super) fn link(linker: &mut Linker<Host>) -> Result<(), LinkerError> {
     linker.func_wrap(
         REGISTRY,
         "get_schema_definition_len",
-        |caller: Here<'_>, id: i32, out: i32| length(caller, Wanted::Id(id), out),
+        |caller: HostCaller<'_>, id: i32, out: i32| length(caller, Wanted::Id(id), out),
     )?;
     linker.func_wrap(
         REGISTRY,
         "get_schema_definition",
-        |caller: Here<'_>, id: i32, at: i32, size: i32| bytes(caller, Wanted::Id(id), at, size),
+        |caller: HostCaller<'_>, id: i32, address: i32, size: i32| {
+            bytes(caller, Wanted::Id(id), address, size)
+        },
     )?;
     for name in ["get_subject_schema_len", "get_schema_subject_len"] {
         linker.func_wrap(
             REGISTRY,
             name,
-            |caller: Here<'_>, subject: i32, size: i32, version: i32, out: i32| {
-                let wanted = version_of(&caller, subject, size, version)?;
-                length(caller, wanted, out)
+            |caller: HostCaller<'_>, subject: i32, size: i32, version: i32, out: i32| {
+                let query = version_of(&caller, subject, size, version)?;
+                length(caller, query, out)
             },
         )?;
     }
@@ -62,13 +63,18 @@ pub(super) fn link(linker: &mut Linker<Host>) -> Result<(), LinkerError> {
         linker.func_wrap(
             REGISTRY,
             name,
-            |caller: Here<'_>, subject: i32, size: i32, version: i32, at: i32, room: i32| {
-                let wanted = version_of(&caller, subject, size, version)?;
-                bytes(caller, wanted, at, room)
+            |caller: HostCaller<'_>,
+             subject: i32,
+             size: i32,
+             version: i32,
+             address: i32,
+             capacity: i32| {
+                let query = version_of(&caller, subject, size, version)?;
+                bytes(caller, query, address, capacity)
             },
         )?;
     }
-    // Whoever deploys code need not be allowed to register schemas.
+    // Always fails: permission to deploy a transform does not imply permission to register schemas.
     linker.func_wrap(
         REGISTRY,
         "create_subject_schema",
@@ -77,56 +83,63 @@ pub(super) fn link(linker: &mut Linker<Host>) -> Result<(), LinkerError> {
     Ok(())
 }
 
-fn version_of(caller: &Here<'_>, at: i32, size: i32, version: i32) -> Result<Wanted, Error> {
-    let subject = String::from_utf8_lossy(&read(caller, at, size)?).into_owned();
+fn version_of(
+    caller: &HostCaller<'_>,
+    address: i32,
+    size: i32,
+    version: i32,
+) -> Result<Wanted, Error> {
+    let subject = String::from_utf8_lossy(&read(caller, address, size)?).into_owned();
     Ok(Wanted::Version(subject, version))
 }
 
-fn length(mut caller: Here<'_>, wanted: Wanted, out: i32) -> Result<i32, Error> {
-    match look_up(&mut caller, wanted)? {
-        Ok(found) => write(&mut caller, out, &(found.len() as u32).to_le_bytes()).map(|()| FINE),
+fn length(mut caller: HostCaller<'_>, query: Wanted, out: i32) -> Result<i32, Error> {
+    match look_up(&mut caller, query)? {
+        Ok(encoded) => {
+            write(&mut caller, out, &(encoded.len() as u32).to_le_bytes()).map(|()| SUCCESS)
+        }
         Err(code) => Ok(code),
     }
 }
 
-fn bytes(mut caller: Here<'_>, wanted: Wanted, at: i32, size: i32) -> Result<i32, Error> {
-    match look_up(&mut caller, wanted)? {
-        Ok(found) if found.len() <= size as u32 as usize => {
-            write(&mut caller, at, &found)?;
-            Ok(i32::try_from(found.len()).unwrap_or(i32::MAX))
+fn bytes(mut caller: HostCaller<'_>, query: Wanted, address: i32, size: i32) -> Result<i32, Error> {
+    match look_up(&mut caller, query)? {
+        Ok(encoded) if encoded.len() <= size as u32 as usize => {
+            write(&mut caller, address, &encoded)?;
+            Ok(i32::try_from(encoded.len()).unwrap_or(i32::MAX))
         }
         Ok(_) => Ok(FAILED),
         Err(code) => Ok(code),
     }
 }
 
-fn look_up(caller: &mut Here<'_>, wanted: Wanted) -> Result<Result<Vec<u8>, i32>, Error> {
+fn look_up(caller: &mut HostCaller<'_>, query: Wanted) -> Result<Result<Vec<u8>, i32>, Error> {
     let host = caller.data_mut();
-    if let Some((since, found)) = host.schemas.0.get(&wanted) {
-        if since.elapsed() < FRESH {
-            return Ok(found.clone());
+    if let Some((cached_at, encoded)) = host.schemas.0.get(&query) {
+        if cached_at.elapsed() < CACHE_TTL {
+            return Ok(encoded.clone());
         }
     }
-    let answer = host.feed.ask(wanted.clone()).map_err(|error| host.is_gone(error))?;
-    let found = match answer {
+    let response = host.feed.ask(query.clone()).map_err(|error| host.is_gone(error))?;
+    let encoded = match response {
         None => Err(NO_REGISTRY),
-        Some(found) => found.schema.map(|schema| encode(&wanted, &schema)).ok_or(FAILED),
+        Some(response) => response.schema.map(|schema| encode(&query, &schema)).ok_or(FAILED),
     };
-    if host.schemas.0.len() >= KNOWN_MAX {
+    if host.schemas.0.len() >= CACHE_CAPACITY {
         host.schemas.0.clear();
     }
-    host.schemas.0.insert(wanted, (Instant::now(), found.clone()));
-    Ok(found)
+    host.schemas.0.insert(query, (Instant::now(), encoded.clone()));
+    Ok(encoded)
 }
 
-/// Type, text and references; before them, for a version of a subject, id and version.
-fn encode(wanted: &Wanted, schema: &Schema) -> Vec<u8> {
+/// Encodes the type, text and references, preceded by the ID and version for subject lookups.
+fn encode(query: &Wanted, schema: &Schema) -> Vec<u8> {
     let mut out = Writer::new();
     let text = |out: &mut Writer, text: &str| {
         out.varlong(text.len() as i64);
         out.put(text.as_bytes());
     };
-    if matches!(wanted, Wanted::Version(..)) {
+    if matches!(query, Wanted::Version(..)) {
         out.varlong(i64::from(schema.id));
         out.varlong(i64::from(schema.version));
     }

@@ -1,4 +1,4 @@
-//! Modules written for the purpose; the SDK's own are in tests/transforms.
+//! Tests with WAT modules. Modules built with the SDKs are tested in tests/transforms.
 
 use super::*;
 use crate::messages::{Answer, OnError};
@@ -39,7 +39,7 @@ fn module(body: &str) -> Vec<u8> {
         (br_if $records (i32.load (i32.const 8))))
       (br $batches))))"#
     );
-    wat::parse_str(text).expect("a module")
+    wat::parse_str(text).unwrap()
 }
 
 const COPY: &str = "(drop (call $write (i32.const 1000) (local.get $n)))";
@@ -69,23 +69,23 @@ fn records_pass_unchanged_and_lines_reach_the_log() {
 }
 
 #[test]
-fn a_module_names_its_output_and_hears_what_is_wrong() {
-    let to = |at: i32, size: i32, want: i32| {
+fn write_options_select_topic_or_return_error_codes() {
+    let write_to = |address: i32, size: i32, expected: i32| {
         format!(
-            "(if (i32.ne (call $to (i32.const 1000) (local.get $n) (i32.const {at})
-              (i32.const {size})) (i32.const {want})) (then unreachable))"
+            "(if (i32.ne (call $to (i32.const 1000) (local.get $n) (i32.const {address})
+              (i32.const {size})) (i32.const {expected})) (then unreachable))"
         )
     };
-    // "other" is an output, "none" is not; a topic that is cut short is no option
+    // "other" is an output topic, "none" is not, and a truncated name is malformed.
     let size = 12;
-    let right = format!(
+    let body = format!(
         "(drop (call $to (i32.const 1000) (local.get $n) (i32.const 200) (i32.const 7)))
          {}{}(if (i32.ne (call $write (i32.const 1000) (i32.const {size})) (i32.const -2))
            (then unreachable))",
-        to(207, 6, -3),
-        to(200, 6, -2),
+        write_to(207, 6, -3),
+        write_to(200, 6, -2),
     );
-    let mut node = node(OnError::Stop, module(&right));
+    let mut node = node(OnError::Stop, module(&body));
     let (done, results) = node.turn(turn(0), &[batch(0, &["hello"])]);
     assert_eq!((done.stopped, results.len()), (None, 1));
     assert_eq!((results[0].0, texts(&results).concat()), ((1, 1), "hello".to_owned()));
@@ -93,7 +93,7 @@ fn a_module_names_its_output_and_hears_what_is_wrong() {
 
 #[test]
 fn a_trap_fails_its_record_only() {
-    // traps on records whose payload has 11 bytes: a key, a value of one letter, a header
+    // Traps on 11-byte payloads, which are the records with a one-letter value.
     let body = format!("{COPY}(if (i32.eq (local.get $n) (i32.const 11)) (then unreachable))");
     let mut node = node(OnError::Skip, module(&body));
     let (done, results) = node.turn(turn(0), &[batch(0, &["aa", "b", "cc"])]);
@@ -103,30 +103,30 @@ fn a_trap_fails_its_record_only() {
 }
 
 #[test]
-fn announced_records_arrive_wherever_a_turn_begins_and_whichever_record_fails() {
+fn announced_records_are_always_delivered() {
     let body = format!("{COPY}(if (i32.eq (local.get $n) (i32.const 11)) (then unreachable))");
     let mut node = node(OnError::Skip, module(&body));
     for case in 0..64 {
-        let (from, bad, condemned) = (case % 4, case / 4 % 4, case / 16);
+        let (from, bad, crashed) = (case % 4, case / 4 % 4, case / 16);
         let mut values = ["aa", "bb", "cc", "dd"];
         values[bad] = "x";
         let batches = [batch(0, &values[..3]), batch(3, &values[3..])];
         let (mut next, mut output) = (from as i64, Vec::new());
         while next < 4 {
             let mut turn = turn(next);
-            turn.condemned.push((condemned as i64, "crashed".to_owned()));
+            turn.condemned.push((crashed as i64, "crashed".to_owned()));
             let (done, results) = node.turn(turn, &batches);
             assert!(done.next > next);
             next = done.next;
             output.extend(texts(&results));
         }
-        let expected = (from..4).filter(|at| ![bad, condemned].contains(at));
-        assert_eq!(output, expected.map(|at| values[at]).collect::<Vec<_>>(), "case {case}");
+        let expected = (from..4).filter(|index| ![bad, crashed].contains(index));
+        assert_eq!(output, expected.map(|index| values[index]).collect::<Vec<_>>(), "case {case}");
     }
 }
 
 #[test]
-fn a_full_turn_ends_inside_a_batch_and_the_next_one_resumes() {
+fn task_resumes_mid_batch_after_output_limit() {
     let mut node = node(OnError::Stop, module(&COPY.repeat(40)));
     let value = "x".repeat(90_000);
     let batches = [batch(0, &[value.as_str(); 5])];
@@ -140,17 +140,17 @@ fn a_full_turn_ends_inside_a_batch_and_the_next_one_resumes() {
 }
 
 #[test]
-fn endless_results_fail_their_record() {
+fn unbounded_output_fails_the_record() {
     let mut node = node(OnError::Stop, module(&format!("(loop $again {COPY} (br $again))")));
     let (done, _) = node.turn(turn(0), &[batch(0, &[&"x".repeat(90_000)])]);
-    assert!(done.stopped.expect("it failed").error.contains("memory limit"));
+    assert!(done.stopped.unwrap().error.contains("memory limit"));
 }
 
 #[test]
-fn addresses_outside_and_memory_beyond_the_limit_are_failures() {
-    for (body, why) in [
-        ("(drop (call $write (i32.const -8) (i32.const 64)))", "outside of its memory"),
-        // more than 32 MiB are refused, and the module goes on as it likes
+fn invalid_address_or_memory_limit_fails_the_record() {
+    for (body, expected) in [
+        ("(drop (call $write (i32.const -8) (i32.const 64)))", "out-of-bounds address"),
+        // Growing past 32 MiB returns -1, on which this module traps.
         (
             "(if (i32.eq (memory.grow (i32.const 600)) (i32.const -1)) (then unreachable))",
             "unreachable",
@@ -158,34 +158,33 @@ fn addresses_outside_and_memory_beyond_the_limit_are_failures() {
     ] {
         let mut node = node(OnError::Stop, module(body));
         let (done, _) = node.turn(turn(0), &[batch(0, &["a"])]);
-        let error = done.stopped.expect("it failed").error;
-        assert!(error.contains(why), "{error}");
+        let error = done.stopped.unwrap().error;
+        assert!(error.contains(expected), "{error}");
     }
 }
 
 #[test]
-fn what_is_no_transform_is_refused_with_its_reason() {
+fn invalid_modules_are_rejected_with_a_reason() {
     let version = r#"(import "redpanda_transform" "check_abi_version_2" (func))"#;
     let start = r#"(memory (export "memory") 1) (func (export "_start"))"#;
-    for (code, why) in [
-        (b"import re\n".to_vec(), "no module"),
+    for (code, expected) in [
+        (b"import re\n".to_vec(), "invalid WebAssembly module"),
         (format!("(module {version} (memory (export \"memory\") 1))").into(), "exports no _start"),
         (format!("(module {version} (func (export \"_start\")))").into(), "exports no memory"),
         (format!("(module {start})").into(), "check_abi_version_1"),
         (
             format!("(module {version} (import \"env\" \"now\" (func)) {start})").into(),
-            "env.now, which there is not",
+            "unsupported import env.now",
         ),
-        (format!("(module {version} {start})").into(), "ends before it asks"),
+        (format!("(module {version} {start})").into(), "exited before reading"),
     ] {
         let code: Vec<u8> = code;
-        let code = if code.starts_with(b"(") {
-            wat::parse_bytes(&code).expect("text").into()
-        } else {
-            code
-        };
+        let code =
+            if code.starts_with(b"(") { wat::parse_bytes(&code).unwrap().into() } else { code };
         let mut node = Node::start(setup(OnError::Stop), move |feed| run(feed, &code));
-        let (Answer::Refused(said), _) = node.answer() else { panic!("{why}: it runs") };
-        assert!(said.contains(why), "{said}");
+        let (Answer::Refused(reason), _) = node.answer() else {
+            panic!("{expected}: not rejected")
+        };
+        assert!(reason.contains(expected), "{reason}");
     }
 }
