@@ -34,7 +34,7 @@ HOSTS = "needs Linux hosts"
 KUBERNETES = "needs Kubernetes"
 # By page and first line. Each names the test that runs such a command where it belongs.
 NOT_HERE = {
-    "README.md: make up": (HOSTS, "e2e/test_main_job.py::test_the_commands_of_the_readme_work"),
+    "README.md: make up": (HOSTS, "e2e/test_cluster.py::test_readme_commands_work"),
     "README.md: make dev": (
         "compiles; the command that it defines is on PATH here",
         "unit/test_dev_cluster.py::test_up_status_down_and_up_again",
@@ -53,19 +53,19 @@ NOT_HERE = {
     ),
     "rolling.md: ansible-playbook ansible/roll-upgrade.yml": (
         HOSTS,
-        "e2e/test_operations.py::test_a_package_that_does_not_start_is_taken_back",
+        "e2e/test_operations.py::test_package_that_fails_to_start_is_rolled_back",
     ),
     "install.md: make up": (
         HOSTS,
-        "e2e/test_main_job.py::test_three_hosts_form_one_healthy_cluster",
+        "e2e/test_cluster.py::test_three_hosts_form_one_healthy_cluster",
     ),
     "install.md: export ANSIBLE_CONFIG=ansible/ansible.cfg": (
         HOSTS,
-        "e2e/test_main_job.py::test_check_mode_finds_nothing_to_do_on_a_live_cluster",
+        "e2e/test_cluster.py::test_check_mode_finds_nothing_to_do_on_a_live_cluster",
     ),
     "install.md: ansible-playbook ansible/site.yml": (
         HOSTS,
-        "e2e/test_main_job.py::test_a_second_run_changes_nothing",
+        "e2e/test_cluster.py::test_a_second_run_changes_nothing",
     ),
     "install.md: cd pulumi": (
         "needs AWS",
@@ -77,7 +77,7 @@ NOT_HERE = {
     ),
     "install.md: install -d": (
         HOSTS,
-        "package/test_deb.py::test_the_data_may_lie_on_any_disk",
+        "package/test_deb.py::test_data_directory_can_be_on_any_disk",
     ),
     "install.md: systemctl enable": (
         HOSTS,
@@ -85,31 +85,31 @@ NOT_HERE = {
     ),
     "install.md: ansible-playbook ansible/remove.yml": (
         HOSTS,
-        "e2e/test_operations.py::test_removing_asks_for_the_name_and_keeps_the_data",
+        "e2e/test_operations.py::test_removal_requires_confirmation_and_keeps_the_data",
     ),
     "rolling.md: export ANSIBLE_CONFIG=ansible/ansible.cfg": (
         HOSTS,
-        "e2e/test_main_job.py::test_a_rolling_restart_under_load_fails_no_produce",
+        "e2e/test_cluster.py::test_rolling_restart_causes_no_produce_errors",
     ),
     "kubernetes.md: make image": (
         KUBERNETES,
-        "kube/test_nodes.py::test_three_nodes_and_three_copies_without_a_value",
+        "kube/test_nodes.py::test_default_values_give_three_nodes_and_three_replicas",
     ),
     "kubernetes.md: kubectl taint": (
         KUBERNETES,
-        "kube/test_nodes.py::test_a_host_dies_and_its_node_moves_to_another",
+        "kube/test_nodes.py::test_pod_is_rescheduled_after_a_host_failure",
     ),
     "kubernetes.md: kubectl delete pvc": (
         KUBERNETES,
-        "kube/test_nodes.py::test_a_lost_disk_is_filled_from_the_others",
+        "kube/test_nodes.py::test_lost_volume_is_rebuilt_from_peers",
     ),
     "kubernetes.md: kubectl create secret": (
         KUBERNETES,
-        "kube/test_security.py::test_a_secured_node_with_a_door_to_the_outside",
+        "kube/test_security.py::test_external_listener_requires_tls_and_authentication",
     ),
     "kubernetes.md: podman load": (
         "needs the image",
-        "kube/test_image.py::test_a_container_with_a_volume_is_a_node",
+        "kube/test_image.py::test_container_keeps_records_on_its_volume",
     ),
     "rolling.md: headrace node leave": (
         HOSTS,
