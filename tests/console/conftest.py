@@ -1,4 +1,4 @@
-"""Debian's Chromium before the console of a dev cluster, and the rules that pages are held to."""
+"""Browser fixtures and the accessibility checker."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ TAGS = ["wcag2a", "wcag2aa", "wcag21a", "wcag21aa", "wcag22aa"]
 
 @pytest.fixture(scope="session")
 def axe() -> str:
-    """The script that looks for what keeps people out (WCAG)."""
+    """Return the source of axe-core, which checks pages against WCAG."""
     home: Path = cache_folder() / f"axe-core-{AXE}"
     with filling(home) as done:
         if not done.exists():
@@ -37,24 +37,24 @@ def axe() -> str:
 
 
 @pytest.fixture
-def faults(page: Page, axe: str) -> Callable[[], dict[str, list[str]]]:
-    """What keeps people out of the page that is shown: where, by the rule that it breaks."""
+def violations(page: Page, axe: str) -> Callable[[], dict[str, list[str]]]:
+    """Return a function that lists the current page's WCAG violations by rule."""
 
-    def look() -> dict[str, list[str]]:
+    def check() -> dict[str, list[str]]:
         page.evaluate(axe) if page.evaluate("typeof axe") == "undefined" else None
         result = page.evaluate("tags => axe.run({runOnly: tags})", TAGS)
         return {
-            fault["id"]: [node["html"][:150] for node in fault["nodes"][:3]]
-            for fault in result["violations"]
+            violation["id"]: [node["html"][:150] for node in violation["nodes"][:3]]
+            for violation in result["violations"]
         }
 
-    return look
+    return check
 
 
 @pytest.fixture(scope="session")
 def browser() -> Iterator[Browser]:
     with sync_playwright() as playwright:
-        # Without a sandbox root may start it.
+        # Chromium only runs as root without its sandbox.
         chromium = playwright.chromium.launch(
             executable_path=shutil.which("chromium"), args=["--no-sandbox"]
         )
@@ -64,13 +64,13 @@ def browser() -> Iterator[Browser]:
 
 @pytest.fixture
 def page(browser: Browser, dev_cluster) -> Iterator[Page]:
-    """A page of the first node's console; anything that it complains of fails the test."""
+    """Open the first node's console. Any browser console message fails the test."""
     with browser.new_context(base_url=dev_cluster.info["nodes"][0]["console"]) as context:
-        opened = context.new_page()
-        said: list[str] = []
-        opened.on("console", lambda message: said.append(message.text))
-        opened.on("pageerror", lambda error: said.append(str(error)))
-        yield opened
-        # A form that was filled in wrongly, or sent too late, is answered so.
-        answered = ("400 (Bad Request)", "409 (Conflict)")
-        assert not [text for text in said if not any(answer in text for answer in answered)]
+        page = context.new_page()
+        messages: list[str] = []
+        page.on("console", lambda message: messages.append(message.text))
+        page.on("pageerror", lambda error: messages.append(str(error)))
+        yield page
+        # Tests submit invalid and stale forms on purpose.
+        expected = ("400 (Bad Request)", "409 (Conflict)")
+        assert not [text for text in messages if not any(status in text for status in expected)]

@@ -1,4 +1,4 @@
-"""What somebody changes is shown before, written down, and can be put back."""
+"""Changes are previewed, audited and can be reverted."""
 
 from __future__ import annotations
 
@@ -27,18 +27,18 @@ def set_property(cluster, name: str, value: str) -> None:
 
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory):
-    made = DevCluster.up(tmp_path_factory.mktemp("changes"), 4)
+    cluster = DevCluster.up(tmp_path_factory.mktemp("changes"), 4)
     try:
-        set_property(made, "audit.log.enable", "true")
-        admin = AdminClient({"bootstrap.servers": made.bootstrap})
+        set_property(cluster, "audit.log.enable", "true")
+        admin = AdminClient({"bootstrap.servers": cluster.bootstrap})
         admin.create_topics([NewTopic(TOPIC, 4, 3)])[TOPIC].result(60)
-        producer = Producer({"bootstrap.servers": made.bootstrap})
+        producer = Producer({"bootstrap.servers": cluster.bootstrap})
         for number in range(40):
             producer.produce(TOPIC, f"v{number}", partition=number % 4)
         assert producer.flush(60) == 0
-        yield made
+        yield cluster
     finally:
-        made.down()
+        cluster.down()
 
 
 @pytest.fixture
@@ -47,11 +47,11 @@ def page(browser, cluster):
         yield context.new_page()
 
 
-def put_back(page, what: str) -> None:
-    """Presses the button beside the newest line that says this."""
+def revert(page, text: str) -> None:
+    """Revert the newest audit event that contains the text."""
     for _ in range(20):
         page.goto("/activity")
-        button = page.locator(f'button[aria-label*="{what}"]').first
+        button = page.locator(f'button[aria-label*="{text}"]').first
         if button.count():
             button.click()
             return
@@ -59,15 +59,15 @@ def put_back(page, what: str) -> None:
     raise AssertionError(page.inner_text("main"))
 
 
-def test_a_setting_is_put_back_unless_it_changed_since(page, cluster):
+def test_topic_config_is_reverted_unless_it_changed_again(page, cluster):
     def change(value: str) -> None:
         page.goto(f"/topics/{TOPIC}/settings?key=retention.ms")
         page.get_by_role("textbox", name="retention.ms").fill(value)
-        page.get_by_role("button", name="Set", exact=True).click()
+        page.get_by_role("button", name="Save", exact=True).click()
 
     change("1h")
-    put_back(page, "retention.ms: default → 3600000")
-    expect(page.locator("main")).to_contain_text("as before")
+    revert(page, "retention.ms: default → 3600000")
+    expect(page.locator("main")).to_contain_text("Reverted")
     page.goto(f"/topics/{TOPIC}/settings")
     row = page.locator("tr", has=page.locator("code", has_text=re.compile("^retention.ms$")))
     expect(row).to_contain_text("604800000")
@@ -76,17 +76,17 @@ def test_a_setting_is_put_back_unless_it_changed_since(page, cluster):
     resource = ConfigResource(ConfigResource.Type.TOPIC, TOPIC, incremental_configs=[entry])
     admin = AdminClient({"bootstrap.servers": cluster.bootstrap})
     admin.incremental_alter_configs([resource])[resource].result(60)
-    put_back(page, "default → 7200000")
-    expect(page.locator("main")).to_contain_text("10800000 by now, not 7200000")
+    revert(page, "default → 7200000")
+    expect(page.locator("main")).to_contain_text("changed from 7200000 to 10800000")
 
 
-def test_a_cluster_s_property_is_put_back_whoever_set_it(page, cluster):
+def test_cluster_config_set_through_the_admin_api_is_reverted(page, cluster):
     set_property(cluster, "log.retention.ms", "18000000")
-    put_back(page, "log.retention.ms: default → 18000000")
-    expect(page.locator("main")).to_contain_text("as before")
+    revert(page, "log.retention.ms: default → 18000000")
+    expect(page.locator("main")).to_contain_text("Reverted")
 
 
-def test_a_group_goes_back_to_where_it_was(page, cluster):
+def test_offset_reset_is_reverted(page, cluster):
     conf = {"bootstrap.servers": cluster.bootstrap, "group.id": GROUP}
     consumer = Consumer({**conf, "auto.offset.reset": "earliest", "enable.auto.commit": False})
     consumer.subscribe([TOPIC])
@@ -94,71 +94,71 @@ def test_a_group_goes_back_to_where_it_was(page, cluster):
     consumer.commit(asynchronous=False)
     consumer.close()
     page.goto(f"/groups/{GROUP}")
-    page.get_by_label("Go on").select_option("start")
-    page.get_by_role("button", name="Show what that does").click()
-    page.get_by_role("button", name="Do it").click()
-    expect(page.locator("main")).to_contain_text("40 records behind")
-    put_back(page, f"{TOPIC}/0: 10 → 0")
+    page.get_by_label("Reset to").select_option("start")
+    page.get_by_role("button", name="Preview reset").click()
+    page.get_by_role("button", name="Reset offsets").click()
+    expect(page.locator("main")).to_contain_text("Total lag 40")
+    revert(page, f"{TOPIC}/0: 10 → 0")
     page.goto(f"/groups/{GROUP}")
-    expect(page.locator("main")).to_contain_text("0 records behind")
+    expect(page.locator("main")).to_contain_text("Total lag 0")
 
 
-def test_partitions_move_as_somebody_wants_it(page):
+def test_draining_a_node_is_previewed_applied_and_reverted(page):
     page.goto("/partitions")
-    page.get_by_label("An empty node").select_option("3")
-    page.locator("form", has_text="An empty node").get_by_role("button").click()
-    expect(page.get_by_role("region", name="Load of each node")).to_contain_text("→ 0")
-    page.get_by_role("button", name="Do it").click()
-    expect(page.locator("main")).to_contain_text("On the way: ")
-    expect(page.locator("main")).to_contain_text("Nothing moves", timeout=60_000)
+    page.get_by_label("Node to drain").select_option("3")
+    page.locator("form", has_text="Node to drain").get_by_role("button").click()
+    expect(page.get_by_role("region", name="Load by node")).to_contain_text("→ 0")
+    page.get_by_role("button", name="Start reassignment").click()
+    expect(page.locator("main")).to_contain_text("Reassigning ")
+    expect(page.locator("main")).to_contain_text("No reassignments in progress", timeout=60_000)
     page.goto(f"/topics/{TOPIC}/partitions")
     expect(page.locator("thead")).not_to_contain_text("Node 3")
-    put_back(page, f"{TOPIC}/")
+    revert(page, f"{TOPIC}/")
     page.goto(f"/topics/{TOPIC}/partitions")
     expect(page.locator("thead")).to_contain_text("Node 3", timeout=60_000)
 
 
-def test_copies_and_single_partitions_are_chosen_by_hand(page):
+def test_manual_reassignment_and_replication_factor_plans(page):
     page.goto("/partitions")
-    expect(page.locator("main")).to_contain_text("Nothing moves", timeout=60_000)
+    expect(page.locator("main")).to_contain_text("No reassignments in progress", timeout=60_000)
     page.reload()
-    form = page.locator("form", has_text="on nodes, first who leads")
-    for label, text in (("Topic", TOPIC), ("Partition", "0"), ("on nodes", "2, 1, 0")):
+    form = page.locator("form", has_text="preferred leader first")
+    for label, text in (("Topic", TOPIC), ("Partition", "0"), ("Replicas", "2, 1, 0")):
         form.get_by_label(label).fill(text)
     form.get_by_role("button").click()
-    expect(page.get_by_role("region", name="Moves")).to_contain_text("2, 1, 0")
+    expect(page.get_by_role("region", name="Reassignments")).to_contain_text("2, 1, 0")
     page.goto("/partitions/plan?aim=copies&topic=orders&copies=9")
     expect(page.locator("main")).to_contain_text("9 copies need 9 nodes, and the cluster has 4")
 
 
-def test_limits_users_and_rules(page, cluster):
+def test_quotas_users_and_acls_are_managed(page, cluster):
     page.goto("/quotas")
-    page.get_by_label("Whose").fill("user:ann")
-    page.get_by_label("At most").fill("10 MiB")
-    page.get_by_role("button", name="Set it").click()
+    page.get_by_label("Entity").fill("user:ann")
+    page.get_by_label("Limit").fill("10 MiB")
+    page.get_by_role("button", name="Set quota").click()
     expect(page.get_by_role("region", name="Quotas")).to_contain_text("ann")
     assert "10485760" in headrace("quota", "list", "--admin", cluster.node(0)["admin"])
     page.goto("/access")
-    page.get_by_label("New user").fill("ann")
-    page.get_by_role("button", name="Make it").click()
+    page.get_by_label("Username").fill("ann")
+    page.get_by_role("button", name="Create user").click()
     assert len(page.inner_text("pre")) > 20
-    page.get_by_role("link", name="I have it").click()
-    page.get_by_label("Let this user").fill("ann")
-    page.get_by_label("do this").select_option("read")
-    page.get_by_label("Topic, or").fill("ord*")
-    page.get_by_label("Group, where").fill(GROUP)
-    page.get_by_role("button", name="Let it").click()
-    rules = page.get_by_role("region", name="Rules").locator("tbody tr")
-    expect(rules).to_have_count(2)
-    expect(rules.filter(has_text="topic")).to_contain_text("ord*")
+    page.get_by_role("link", name="Done").click()
+    page.get_by_label("Principal to allow").fill("ann")
+    page.get_by_label("Access type").select_option("read")
+    page.get_by_label("Topic name").fill("ord*")
+    page.get_by_label("Consumer group").fill(GROUP)
+    page.get_by_role("button", name="Create ACLs").click()
+    acls = page.get_by_role("region", name="ACLs").locator("tbody tr")
+    expect(acls).to_have_count(2)
+    expect(acls.filter(has_text="topic")).to_contain_text("ord*")
     page.get_by_role("button", name="Delete: User:ann allow read topic ord").click()
-    expect(rules).to_have_count(1)
+    expect(acls).to_have_count(1)
     page.get_by_role("button", name="Delete ann", exact=True).click()
-    expect(page.locator("main")).to_contain_text("ann is gone")
+    expect(page.locator("main")).to_contain_text("User ann deleted")
 
 
-def holders(page) -> set[int]:
-    """Who holds partition 1, once it has a leader."""
+def replicas(page) -> set[int]:
+    """Return the replicas of partition 1 once it has a leader."""
     page.goto(f"/topics/{TOPIC}/partitions")
     row = page.locator("tbody tr").nth(1)
     expect(row.locator("td", has_text=re.compile("^L$"))).to_have_count(1, timeout=30_000)
@@ -167,20 +167,20 @@ def holders(page) -> set[int]:
     return {node for node, cell in zip(nodes, cells, strict=True) if cell.strip()}
 
 
-def test_moves_are_taken_back_half_way(page, cluster):
+def test_reassignment_in_progress_is_canceled(page, cluster):
     producer = Producer({"bootstrap.servers": cluster.bootstrap})
     for _ in range(60):
         producer.produce(TOPIC, b"x" * 100_000, partition=1)
         producer.poll(0)
     assert producer.flush(60) == 0
     set_property(cluster, "partition.move.max.bytes.per.second", "100000")
-    before = holders(page)
+    before = replicas(page)
     (free,) = {0, 1, 2, 3} - before
     nodes = [free, *sorted(before)[:2]]
-    asked = f"aim=hand&topic={TOPIC}&partition=1&nodes={','.join(map(str, nodes))}"
-    page.goto(f"/partitions/plan?{asked}")
-    page.get_by_role("button", name="Do it").click()
-    expect(page.get_by_role("region", name="Moves")).to_contain_text(TOPIC)
-    page.get_by_role("button", name="Take the moves back").click()
-    expect(page.locator("main")).to_contain_text("Nothing moves", timeout=60_000)
-    assert holders(page) == before
+    query = f"aim=hand&topic={TOPIC}&partition=1&nodes={','.join(map(str, nodes))}"
+    page.goto(f"/partitions/plan?{query}")
+    page.get_by_role("button", name="Start reassignment").click()
+    expect(page.get_by_role("region", name="Reassignments")).to_contain_text(TOPIC)
+    page.get_by_role("button", name="Cancel reassignments").click()
+    expect(page.locator("main")).to_contain_text("No reassignments in progress", timeout=60_000)
+    assert replicas(page) == before

@@ -1,4 +1,4 @@
-"""What pages make of bytes."""
+"""Format detection for keys and values without a schema."""
 
 from __future__ import annotations
 
@@ -12,21 +12,21 @@ from headrace.console.decode import PAGE_CHARS, _plain
     [
         (b"plain", "text", "plain"),
         (b'{"a": 0.10, "b": 9223372036854775807}', "JSON", '{"a":0.10,"b":9223372036854775807}'),
-        # Twice the same field: laid out anew, one would be lost.
+        # Reformatting would drop one of the duplicate fields.
         (b'{"a":1,"a":2}', "text", '{"a":1,"a":2}'),
         (b"\xff\xfe", "hex", "00000000  ff fe" + " " * 44 + "··"),
         ("ü".encode() * PAGE_CHARS, "text", None),
         (b"x" * 900 + b"\xff" * 900, "text", "x" * 800),
     ],
 )
-def test_bytes_are_shown_as_what_they_are(raw, kind, text):
-    found = _plain(raw, "", whole=False)
-    assert (found.kind, found.size) == (kind, len(raw))
+def test_format_is_detected(raw, kind, text):
+    displayed = _plain(raw, "", full=False)
+    assert (displayed.kind, displayed.size) == (kind, len(raw))
     if text is not None:
-        assert found.text == text
+        assert displayed.text == text
 
 
-def test_a_large_value_says_how_much_of_it_is_shown():
-    found = _plain(("a" + "ü" * PAGE_CHARS).encode(), "", whole=True)
-    assert found.kind == "text"
-    assert "the first 262,144 of 524,289 bytes" in found.note
+def test_truncation_of_a_large_value_is_reported():
+    displayed = _plain(("a" + "ü" * PAGE_CHARS).encode(), "", full=True)
+    assert displayed.kind == "text"
+    assert "the first 262,144 of 524,289 bytes" in displayed.note

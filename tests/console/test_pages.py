@@ -1,4 +1,4 @@
-"""Every page, as people with any screen and any need see it."""
+"""Accessibility and layout of every page."""
 
 from __future__ import annotations
 
@@ -7,12 +7,12 @@ import json
 import pytest
 from confluent_kafka import Consumer, Producer
 
-SIZES = (360, 1280, 2560)
+VIEWPORT_WIDTHS = (360, 1280, 2560)
 
 
 @pytest.fixture(scope="module")
 def paths(bootstrap, admin) -> list[str]:
-    """The address of every page, with something on it."""
+    """Create sample data and return the path of every page. The last one does not exist."""
     topic, group = "console-pages", "console-readers"
     from confluent_kafka.admin import NewTopic  # noqa: PLC0415
 
@@ -27,8 +27,8 @@ def paths(bootstrap, admin) -> list[str]:
     consumer.subscribe([topic])
     consumer.commit(consumer.consume(1, 60)[0], asynchronous=False)
     consumer.close()
-    about = [f"/topics/{topic}{tab}" for tab in ("", "/partitions", "/groups", "/settings")]
-    more = [f"/topics/{topic}/records/0/0", f"/topics/{topic}/produce", f"/groups/{group}"]
+    topic_tabs = [f"/topics/{topic}{tab}" for tab in ("", "/partitions", "/groups", "/settings")]
+    details = [f"/topics/{topic}/records/0/0", f"/topics/{topic}/produce", f"/groups/{group}"]
     lists = [
         "/",
         "/topics",
@@ -46,33 +46,33 @@ def paths(bootstrap, admin) -> list[str]:
         "/quotas",
         "/transforms",
     ]
-    return [*lists, *about, *more, "/find?q=console", "/topics/nobody-has-this"]
+    return [*lists, *topic_tabs, *details, "/find?q=console", "/topics/missing-topic"]
 
 
 @pytest.mark.parametrize("scheme", ["light", "dark"])
-def test_nothing_keeps_people_out(page, paths, faults, scheme):
+def test_pages_have_no_wcag_violations(page, paths, violations, scheme):
     page.emulate_media(color_scheme=scheme)
-    found = {}
+    by_path = {}
     for path in paths[:-1]:
         page.goto(path)
-        if broken := faults():
-            found[path] = broken
-    assert not found
+        if page_violations := violations():
+            by_path[path] = page_violations
+    assert not by_path
 
 
-@pytest.mark.parametrize("width", SIZES)
-def test_pages_fit_and_ask_nobody_else(page, paths, width):
-    asked = set()
-    page.on("request", lambda request: asked.add(request.url.split("/")[2]))
+@pytest.mark.parametrize("width", VIEWPORT_WIDTHS)
+def test_pages_fit_the_viewport_and_load_no_external_resources(page, paths, width):
+    hosts = set()
+    page.on("request", lambda request: hosts.add(request.url.split("/")[2]))
     page.set_viewport_size({"width": width, "height": 900})
     for path in paths[:-1]:
         assert page.goto(path).status == 200, path
-        wider = page.evaluate("document.documentElement.scrollWidth - innerWidth")
-        assert wider <= 0, f"{path} is {wider} px too wide"
-    assert len(asked) == 1
+        overflow = page.evaluate("document.documentElement.scrollWidth - innerWidth")
+        assert overflow <= 0, f"{path} is {overflow} px too wide"
+    assert len(hosts) == 1
 
 
-def test_all_reading_works_without_javascript(browser, dev_cluster, paths):
+def test_pages_render_without_javascript(browser, dev_cluster, paths):
     base = dev_cluster.info["nodes"][0]["console"]
     with browser.new_context(base_url=base, java_script_enabled=False) as context:
         page = context.new_page()
@@ -81,8 +81,8 @@ def test_all_reading_works_without_javascript(browser, dev_cluster, paths):
             assert page.locator("h1").count() == 1
 
 
-def test_what_is_not_there_is_told_in_words(browser, dev_cluster, paths):
+def test_not_found_page_names_the_topic(browser, dev_cluster, paths):
     with browser.new_context(base_url=dev_cluster.info["nodes"][0]["console"]) as context:
         page = context.new_page()
         assert page.goto(paths[-1]).status == 404
-        assert "nobody-has-this" in page.inner_text("main")
+        assert "missing-topic" in page.inner_text("main")

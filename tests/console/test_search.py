@@ -1,4 +1,4 @@
-"""Records are found by what they are like, however many there are."""
+"""Record search by substring and by filter expression."""
 
 from __future__ import annotations
 
@@ -15,33 +15,33 @@ from confluent_kafka.admin import AdminClient, NewTopic
 from devcluster import DevCluster
 from playwright.sync_api import expect
 
-MANY, PARTITIONS = 1_000_000, 12
+RECORDS, PARTITIONS = 1_000_000, 12
 ORDER = """{"type": "record", "name": "Order", "fields": [
     {"name": "id", "type": "long"}, {"name": "total", "type": "double"}]}"""
 
 
-def ask(page, text: str) -> None:
-    page.get_by_label(re.compile("With this text")).fill(text)
-    page.get_by_role("button", name="Show", exact=True).click()
+def search(page, text: str) -> None:
+    page.get_by_label(re.compile("Filter")).fill(text)
+    page.get_by_role("button", name="Search", exact=True).click()
 
 
 @pytest.fixture(scope="module")
-def many(bootstrap, admin) -> str:
+def large_topic(bootstrap, admin) -> str:
     topic = "console-many"
     admin.create_topics([NewTopic(topic, PARTITIONS, 1)])[topic].result(60)
     producer = Producer({"bootstrap.servers": bootstrap, "queue.buffering.max.messages": 2_000_000})
-    for number in range(MANY):
+    for number in range(RECORDS):
         producer.produce(topic, f'{{"n": {number}}}', f"c-{number}", number % PARTITIONS)
     assert producer.flush(120) == 0
     return topic
 
 
-def test_one_record_among_a_million(page, browser, many, dev_cluster):
-    page.goto(f"/topics/{many}?start=oldest")
-    ask(page, 'key = "c-700001"')
-    # The search goes on by itself, over as many steps as it takes.
+def test_search_finds_one_record_among_a_million(page, browser, large_topic, dev_cluster):
+    page.goto(f"/topics/{large_topic}?start=oldest")
+    search(page, 'key = "c-700001"')
+    # The search continues automatically.
     expect(page.get_by_role("region", name="Records")).to_contain_text('"n":700001', timeout=60_000)
-    # Its address does the same elsewhere, also at another node, and without JavaScript.
+    # The same URL works on another node and without JavaScript.
     base = dev_cluster.info["nodes"][1]["console"]
     with browser.new_context(base_url=base, java_script_enabled=False) as context:
         other = context.new_page()
@@ -49,7 +49,7 @@ def test_one_record_among_a_million(page, browser, many, dev_cluster):
         for _ in range(50):
             if "c-700001" in other.inner_text("#rows"):
                 break
-            other.get_by_role("link", name="Search on").click()
+            other.get_by_role("link", name="Continue search").click()
         expect(other.locator("#rows table")).to_contain_text("c-700001")
 
 
@@ -57,8 +57,8 @@ def test_the_newest_records_of_many_partitions_come_first(page, make_topic, boot
     topic = make_topic(partitions=60, retention_ms="-1")
     producer = Producer({"bootstrap.servers": bootstrap})
     for number in range(120):
-        at = 1_700_000_000_000 + number
-        producer.produce(topic, f"v{number}", partition=number % 60, timestamp=at)
+        timestamp = 1_700_000_000_000 + number
+        producer.produce(topic, f"v{number}", partition=number % 60, timestamp=timestamp)
     assert producer.flush(60) == 0
     page.goto(f"/topics/{topic}")
     seen = []
@@ -70,7 +70,7 @@ def test_the_newest_records_of_many_partitions_come_first(page, make_topic, boot
 
 
 @pytest.mark.parametrize(
-    ("typed", "found"),
+    ("query", "offsets"),
     [
         ("value.total > 100 and not value.test", ["2"]),
         ("value.id = 9223372036854775807", ["0"]),
@@ -79,12 +79,12 @@ def test_the_newest_records_of_many_partitions_come_first(page, make_topic, boot
         ("size > 1kB", []),
     ],
 )
-def test_what_a_record_is_like(page, orders, typed, found):
+def test_filter_selects_matching_records(page, orders, query, offsets):
     page.goto(f"/topics/{orders}?start=oldest")
-    ask(page, typed)
+    search(page, query)
     links = page.locator("#rows tbody tr td:nth-child(2)")
-    expect(links).to_have_count(len(found))
-    assert [text.split(" · ")[1] for text in links.all_inner_texts()] == found
+    expect(links).to_have_count(len(offsets))
+    assert [text.split(" · ")[1] for text in links.all_inner_texts()] == offsets
 
 
 @pytest.fixture(scope="module")
@@ -100,34 +100,34 @@ def orders(bootstrap, admin) -> str:
     return topic
 
 
-def test_a_mistake_is_told_with_its_place(page, orders):
+def test_syntax_error_reports_its_position(page, orders):
     page.goto(f"/topics/{orders}")
-    ask(page, "value.total >> 5")
+    search(page, "value.total >> 5")
     expect(page.get_by_role("alert")).to_contain_text("at character 14: expected a value")
 
 
-def test_fields_that_only_a_schema_knows(page, make_topic, dev_cluster, bootstrap):
+def test_filter_matches_avro_fields(page, make_topic, dev_cluster, bootstrap):
     topic = make_topic()
     registry = dev_cluster.info["nodes"][0]["registry"]
     subject = {"schema": ORDER}
-    answer = httpx.post(f"{registry}/subjects/{topic}-value/versions", json=subject)
-    head = b"\0" + answer.raise_for_status().json()["id"].to_bytes(4)
+    response = httpx.post(f"{registry}/subjects/{topic}-value/versions", json=subject)
+    prefix = b"\0" + response.raise_for_status().json()["id"].to_bytes(4)
     schema = avro.schema.parse(ORDER)
     producer = Producer({"bootstrap.servers": bootstrap})
     for number in range(300):
         encoded = io.BytesIO()
         order = {"id": number, "total": number / 2}
         DatumWriter(schema).write(order, BinaryEncoder(encoded))
-        producer.produce(topic, head + encoded.getvalue(), partition=0)
+        producer.produce(topic, prefix + encoded.getvalue(), partition=0)
     assert producer.flush(60) == 0
     page.goto(f"/topics/{topic}?start=oldest")
-    ask(page, "value.id = 299 or value.total < 1")
+    search(page, "value.id = 299 or value.total < 1")
     rows = page.locator("#rows tbody tr")
     expect(rows).to_have_count(3)
     expect(rows.last).to_contain_text('"id":299')
 
 
-def test_hidden_fields_are_hidden_everywhere(tmp_path, browser):
+def test_masks_apply_to_pages_downloads_and_search(tmp_path, browser):
     masks = 'headrace.console.masks={"pay*": [value.card, header.token]}'
     cluster = DevCluster.up(tmp_path, 1, masks)
     try:
@@ -145,8 +145,8 @@ def test_hidden_fields_are_hidden_everywhere(tmp_path, browser):
                 assert "8155" not in text
                 assert "s3cret" not in text
             page.goto("/topics/payments")
-            ask(page, "8155")
-            expect(page.locator("#rows")).to_contain_text("No record has")
+            search(page, "8155")
+            expect(page.locator("#rows")).to_contain_text("No matching records")
             assert context.request.get("/topics/payments/produce?again=0-0").status == 403
     finally:
         cluster.down()

@@ -37,10 +37,8 @@ def admin(cluster):
 
 
 def allow(admin, user: str, operation: str, kind: str) -> None:
-    rule = {"principal": f"User:{user}", "operation": operation, "resource_type": kind}
-    admin.post(
-        "/v1/security/acls", json={"rules": [{**rule, "resource": TOPIC}]}
-    ).raise_for_status()
+    acl = {"principal": f"User:{user}", "operation": operation, "resource_type": kind}
+    admin.post("/v1/security/acls", json={"rules": [{**acl, "resource": TOPIC}]}).raise_for_status()
 
 
 @contextlib.contextmanager

@@ -1,4 +1,4 @@
-"""Users of the cluster sign in, and its access rules decide what they see."""
+"""Password sign-in, and enforcement of ACLs in the console."""
 
 from __future__ import annotations
 
@@ -18,15 +18,15 @@ def secured(tmp_path_factory):
 
 @pytest.fixture
 def visit(browser, secured):
-    """Opens the console as somebody new."""
+    """Return a function that opens the console in a new browser context."""
     with contextlib.ExitStack() as contexts:
 
-        def begin():
+        def open_page():
             console = secured.info["nodes"][0]["console"]
             context = browser.new_context(base_url=console, ignore_https_errors=True)
             return contexts.enter_context(context).new_page()
 
-        yield begin
+        yield open_page
 
 
 def sign_in(page, password: str = PASSWORD) -> None:
@@ -35,40 +35,40 @@ def sign_in(page, password: str = PASSWORD) -> None:
     page.get_by_role("button", name="Sign in").click()
 
 
-def test_nobody_sees_anything_without_signing_in(visit):
+def test_sign_in_is_required(visit):
     page = visit()
     page.goto(f"/topics/{TOPIC}?start=oldest")
     assert TOPIC not in page.inner_text("body")
     sign_in(page, "wrong")
     expect(page.get_by_role("alert")).to_contain_text("password")
     sign_in(page)
-    # On to where the link led, as whoever signed in may see it.
+    # Redirected to the original URL, with the user's permissions.
     assert page.url.endswith(f"/topics/{TOPIC}?start=oldest")
-    expect(page.locator("main")).to_contain_text("not allowed on this topic")
+    expect(page.locator("main")).to_contain_text("topic authorization failed")
 
 
-def test_rules_decide_what_is_shown_and_may_be_done(visit, secured):
+def test_acls_control_visible_topics_and_enabled_actions(visit, secured):
     page, admin = visit(), secured.node(0)["admin"]
     page.goto("/topics")
     sign_in(page)
-    expect(page.locator("main")).to_contain_text("There is no topic yet")
+    expect(page.locator("main")).to_contain_text("No topics yet")
     assert page.goto("/nodes/0").status == 403
-    for right in ("read", "describe_configs"):
-        headrace("acl", "create", "ann", right, f"topic:{TOPIC}", "--admin", admin)
+    for operation in ("read", "describe_configs"):
+        headrace("acl", "create", "ann", operation, f"topic:{TOPIC}", "--admin", admin)
     page.goto("/topics")
     page.get_by_role("link", name=TOPIC).click()
-    page.get_by_role("link", name="Settings").click()
+    page.get_by_role("link", name="Configuration", exact=True).click()
     expect(page.get_by_role("button", name=f"Delete {TOPIC}")).to_be_disabled()
     page.goto(f"/topics/{TOPIC}/produce")
-    expect(page.get_by_role("button", name="Write it")).to_be_disabled()
+    expect(page.get_by_role("button", name="Produce record")).to_be_disabled()
 
 
-def test_who_signs_out_or_is_deleted_is_out(visit, secured):
+def test_sign_out_and_user_deletion_end_the_session(visit, secured):
     page, other = visit(), visit()
-    for one in (page, other):
-        one.goto("/groups")
-        sign_in(one)
-        expect(one.locator("h1")).to_have_text("Groups")
+    for window in (page, other):
+        window.goto("/groups")
+        sign_in(window)
+        expect(window.locator("h1")).to_have_text("Consumer groups")
     page.get_by_role("button", name="Sign out").click()
     page.goto("/groups")
     expect(page.get_by_role("button", name="Sign in")).to_be_visible()
@@ -78,14 +78,14 @@ def test_who_signs_out_or_is_deleted_is_out(visit, secured):
     expect(other.get_by_role("button", name="Sign in")).to_be_visible()
 
 
-def test_a_session_holds_at_every_node_until_the_password_changes(browser, tmp_path, monkeypatch):
+def test_session_is_valid_on_all_nodes_until_password_change(browser, tmp_path, monkeypatch):
     cluster = DevCluster.up(tmp_path, 2, secured=True)
     try:
         monkeypatch.setenv("HEADRACE_CLIENT_CONFIG", cluster.info["client"])
-        word, admin = tmp_path / "password", cluster.node(0)["admin"]
-        change = ("--password-file", str(word), "--admin", admin)
-        word.write_text(PASSWORD)
-        headrace("user", "create", "ann", *change)
+        password_file, admin = tmp_path / "password", cluster.node(0)["admin"]
+        options = ("--password-file", str(password_file), "--admin", admin)
+        password_file.write_text(PASSWORD)
+        headrace("user", "create", "ann", *options)
         consoles = [node["console"] for node in cluster.info["nodes"]]
         with browser.new_context(ignore_https_errors=True) as context:
             page = context.new_page()
@@ -93,8 +93,8 @@ def test_a_session_holds_at_every_node_until_the_password_changes(browser, tmp_p
             sign_in(page)
             for console in consoles:
                 page.goto(f"{console}/groups")
-                expect(page.locator("h1")).to_have_text("Groups")
-            # Whoever has copied the cookie is out as well, everywhere.
+                expect(page.locator("h1")).to_have_text("Consumer groups")
+            # A copy of the cookie is revoked too, on every node.
             cookies = context.cookies()
             page.get_by_role("button", name="Sign out").click()
             context.add_cookies(cookies)
@@ -102,9 +102,9 @@ def test_a_session_holds_at_every_node_until_the_password_changes(browser, tmp_p
                 page.goto(f"{console}/groups")
                 expect(page.get_by_role("button", name="Sign in")).to_be_visible()
             sign_in(page)
-            expect(page.locator("h1")).to_have_text("Groups")
-            word.write_text("another one")
-            headrace("user", "password", "ann", *change)
+            expect(page.locator("h1")).to_have_text("Consumer groups")
+            password_file.write_text("another one")
+            headrace("user", "password", "ann", *options)
             for console in consoles:
                 page.goto(f"{console}/groups")
                 expect(page.get_by_role("button", name="Sign in")).to_be_visible()

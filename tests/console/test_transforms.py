@@ -1,4 +1,4 @@
-"""A transform that stops: seen on the first page, understood, and sent on."""
+"""Diagnosing and resuming a failed transform."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ def transform(record):
 
 @pytest.fixture
 def stopped(dev_cluster, make_topic, bootstrap, tmp_path):
-    """A transform whose second record is no JSON; and its topics."""
+    """Deploy a transform that fails on its second record. Yield its name and topics."""
     source, target = make_topic(), make_topic()
     commands, name = Commands(dev_cluster, tmp_path), "totals"
     commands.deploy(name, FUNCTION, "-i", source, "-o", target)
@@ -32,34 +32,34 @@ def stopped(dev_cluster, make_topic, bootstrap, tmp_path):
     commands("delete", name, "--yes")
 
 
-def test_one_bad_record_is_found_and_passed_over(page, stopped, faults):
+def test_failed_record_is_reported_and_skipped(page, stopped, violations):
     name, source, target = stopped
     page.goto("/")
-    problem = page.locator(".problems", has_text=f"Transform {name} does not go on in 1 partition")
+    problem = page.locator(".problems", has_text=f"Transform {name} has stopped on 1 partition")
     expect(problem).to_be_visible(timeout=60_000)
     problem.get_by_role("link", name=f"Transform {name}").click()
     partitions = page.get_by_role("region", name="Partitions")
     expect(partitions).to_contain_text("stopped")
     expect(page.get_by_role("region", name="Log")).to_contain_text("saw <script>not JSON</script>")
-    assert faults() == {}
+    assert violations() == {}
     page.set_viewport_size({"width": 360, "height": 800})
     assert page.evaluate("document.documentElement.scrollWidth") <= 360
     partitions.locator("a[href$='/records/0/1']").click()
     expect(page.locator("pre")).to_contain_text("<script>not JSON</script>")
     page.go_back()
-    # Somebody else was there meanwhile.
+    # Simulate a stale page.
     page.evaluate("document.querySelector('[name=stopped]').value = '0-0'")
-    page.get_by_role("button", name="Go on behind the record").click()
-    expect(page.locator("main")).to_contain_text("other records by now")
+    page.get_by_role("button", name="Skip record").click()
+    expect(page.locator("main")).to_contain_text("have changed")
     page.go_back()
     page.reload()
-    page.get_by_role("button", name="Go on behind the record").click()
-    told = "passes over 1 record: partition 0, offset 1"
-    expect(page.get_by_role("status")).to_contain_text(told)
+    page.get_by_role("button", name="Skip record").click()
+    message = "Skipped 1 record: partition 0, offset 1"
+    expect(page.get_by_role("status")).to_contain_text(message)
     expect(page.locator(".facts")).to_contain_text("running", timeout=60_000)
     page.get_by_role("button", name="Pause").click()
     expect(page.locator(".facts")).to_contain_text("paused")
-    page.get_by_role("button", name="Go on").click()
+    page.get_by_role("button", name="Resume").click()
     expect(page.locator(".facts")).to_contain_text("running", timeout=60_000)
     page.goto(f"/topics/{target}")
     expect(page.locator("main")).to_contain_text('{"total":3}')
@@ -71,27 +71,29 @@ def test_one_bad_record_is_found_and_passed_over(page, stopped, faults):
     expect(page.get_by_role("region", name="Transforms")).to_contain_text(source)
 
 
-def test_what_is_hidden_of_a_record_is_not_told_by_its_transform(tmp_path, browser):
+def test_transform_output_does_not_leak_masked_fields(tmp_path, browser):
     masks = '{"orders": [value.card], "_redpanda.transform_logs": [value.body]}'
     cluster = DevCluster.up(tmp_path / "cluster", 1, f"headrace.console.masks={masks}")
     try:
         admin = AdminClient({"bootstrap.servers": cluster.bootstrap})
-        for made in admin.create_topics([NewTopic(n, 1, 1) for n in ("orders", "clean")]).values():
-            made.result(60)
+        for creation in admin.create_topics(
+            [NewTopic(n, 1, 1) for n in ("orders", "clean")]
+        ).values():
+            creation.result(60)
         code = "def transform(record):\n    print(record.text())\n    int(record.text())\n"
         commands = Commands(cluster, tmp_path)
         commands.deploy("mask", code, "-i", "orders", "-o", "clean")
         producer = Producer({"bootstrap.servers": cluster.bootstrap})
         producer.produce("orders", '{"card": "8155"}')
         assert producer.flush(60) == 0
-        eventually(lambda: "8155" in commands("list", "mask"), "it has stopped")
-        eventually(lambda: "8155" in commands("logs", "mask"), "it has said so")
+        eventually(lambda: "8155" in commands("list", "mask"), "the transform stops")
+        eventually(lambda: "8155" in commands("logs", "mask"), "the record is logged")
         with browser.new_context(base_url=cluster.info["nodes"][0]["console"]) as context:
-            told = context.request.get("/transforms/mask").text()
-            assert "stopped" in told
-            assert "Not shown" in told
+            html = context.request.get("/transforms/mask").text()
+            assert "stopped" in html
+            assert "Not shown" in html
             logs = context.request.get("/topics/_redpanda.transform_logs/records/0/0").text()
             assert "•••" in logs
-            assert "8155" not in told + logs
+            assert "8155" not in html + logs
     finally:
         cluster.down()

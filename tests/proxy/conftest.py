@@ -1,4 +1,4 @@
-"""The proxies of a cluster's nodes."""
+"""Fixtures for the HTTP proxy of a development cluster."""
 
 from __future__ import annotations
 
@@ -24,11 +24,11 @@ def proxy(dev_cluster: DevCluster) -> Iterator[ProxyClient]:
 
 @pytest.fixture
 def group() -> str:
-    """A group that no other test has."""
+    """Return a unique group ID."""
     return f"proxy-group-{next(SERIAL)}"
 
 
 @pytest.fixture
 def topic(make_topic: Callable[..., str]) -> str:
-    """With one partition."""
+    """Create a topic with one partition."""
     return make_topic(retention_ms="-1")

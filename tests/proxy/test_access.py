@@ -1,4 +1,4 @@
-"""Users and rules of the cluster count at the proxy as they do for Kafka clients."""
+"""Authentication, ACLs and quotas apply to the proxy as they do to Kafka clients."""
 
 from __future__ import annotations
 
@@ -32,28 +32,28 @@ def secured(tmp_path_factory: pytest.TempPathFactory) -> Iterator[DevCluster]:
 @pytest.fixture(scope="module")
 def as_user(secured: DevCluster) -> Iterator[Callable[..., ProxyClient]]:
     urls = [secured.node(0)["proxy"]]
-    trusted = ssl.create_default_context(cafile=secured.folder / "secured/ca.crt")
-    with contextlib.ExitStack() as open_ones:
-        yield lambda auth: open_ones.enter_context(ProxyClient(urls, auth=auth, verify=trusted))
+    tls_context = ssl.create_default_context(cafile=secured.folder / "secured/ca.crt")
+    with contextlib.ExitStack() as clients:
+        yield lambda auth: clients.enter_context(ProxyClient(urls, auth=auth, verify=tls_context))
 
 
 @pytest.fixture(scope="module")
 def superuser(secured: DevCluster, as_user: Callable[..., ProxyClient]) -> ProxyClient:
     with Path(secured.info["client"]).open() as lines:
-        known = dict(line.strip().split("=", 1) for line in lines)
-    return as_user((known["sasl.username"], known["sasl.password"]))
+        config = dict(line.strip().split("=", 1) for line in lines)
+    return as_user((config["sasl.username"], config["sasl.password"]))
 
 
-def test_nobody_gets_in_without_a_login(as_user):
+def test_authentication_is_required(as_user):
     for auth in (None, ("ann", "wrong")):
-        other = as_user(auth)
+        client = as_user(auth)
         for path in ("/topics", f"/events?topic={TOPIC}", "/v3/clusters"):
-            assert other.refusal("GET", path)[0] == 40101
-        assert other.refusal("POST", f"/topics/{TOPIC}", {"records": [{}]})[0] == 40101
-        assert other.get("/status/ready") == {}
+            assert client.refusal("GET", path)[0] == 40101
+        assert client.refusal("POST", f"/topics/{TOPIC}", {"records": [{}]})[0] == 40101
+        assert client.get("/status/ready") == {}
 
 
-def test_each_right_opens_what_it_opens_for_a_kafka_client(secured, as_user):
+def test_acls_are_enforced(secured, as_user):
     ann, admin = as_user(("ann", PASSWORD)), secured.node(0)["admin"]
     cluster = "/v3/clusters/" + ann.get("/v3/clusters")["data"][0]["cluster_id"]
     record = {"records": [{"value": "QQ=="}]}
@@ -61,8 +61,8 @@ def test_each_right_opens_what_it_opens_for_a_kafka_client(secured, as_user):
     def status(method: str, path: str, body=None) -> int:
         return ann.ask(method, path, body).status_code
 
-    def allow(*rule: str) -> None:
-        headrace("acl", "create", "ann", *rule, "--admin", admin)
+    def allow(*acl: str) -> None:
+        headrace("acl", "create", "ann", *acl, "--admin", admin)
 
     assert ann.get("/topics") == []
     assert ann.refusal("POST", f"/topics/{TOPIC}", record)[0] == 40301
@@ -77,35 +77,34 @@ def test_each_right_opens_what_it_opens_for_a_kafka_client(secured, as_user):
     assert ann.refusal("GET", path)[0] == 40301
     allow("read", f"topic:{TOPIC}")
     eventually(lambda: status("GET", path) == 200, "ann reads")
-    # a group is a right of its own
+    # The group needs its own ACL.
     consumer = ann.consumer("others", TOPIC)
-    eventually(lambda: status("GET", f"{consumer}/records") == 403, "no right to the group")
+    eventually(lambda: status("GET", f"{consumer}/records") == 403, "access to the group is denied")
 
 
-def test_a_consumer_is_its_makers(superuser, as_user):
+def test_consumer_is_visible_only_to_its_creator(superuser, as_user):
     consumer = superuser.consumer(ADMIN_GROUP, TOPIC)
     assert superuser.get(f"{consumer}/subscription") == {"topics": [TOPIC]}
     assert as_user(("ann", PASSWORD)).refusal("GET", f"{consumer}/records")[0] == 40403
     superuser.done("DELETE", consumer)
 
 
-def test_quotas_hold_up_who_writes_by_http(secured, as_user):
-    """As a Kafka client's connection, which is not read from for a while."""
+def test_produce_quota_throttles_http_clients(secured, as_user):
     admin = secured.node(0)["admin"]
     ann = as_user(("ann", PASSWORD))
     headrace("acl", "create", "ann", "write", f"topic:{TOPIC}", "--admin", admin)
     headrace("quota", "set", "user:ann", "producer_byte_rate=20000", "--admin", admin)
 
     def throttled() -> float:
-        trusted = ssl.create_default_context(cafile=secured.folder / "secured/ca.crt")
+        tls_context = ssl.create_default_context(cafile=secured.folder / "secured/ca.crt")
         name = "headrace_kafka_throttled_seconds_total "
         nodes = [node["admin"] for node in secured.info["nodes"]]
-        texts = [httpx.get(f"{node}/metrics", verify=trusted).text for node in nodes]
+        texts = [httpx.get(f"{node}/metrics", verify=tls_context).text for node in nodes]
         lines = [line for text in texts for line in text.splitlines() if line.startswith(name)]
         return sum(float(line.split()[1]) for line in lines)
 
     before = throttled()
-    # What ten seconds allow may come at once, and a half more.
+    # Exceed the ten-second burst allowance by half.
     for _ in range(6):
         ann.write(TOPIC, {"value": "x" * 50_000})
     assert throttled() > before

@@ -76,7 +76,7 @@ def test_commit_metadata_is_stored_through_every_node(proxy, topic, group):
 def test_an_added_partition_is_read_from_its_start(proxy, admin, topic, group):
     proxy.write(topic, {"value": "old"})
     consumer = proxy.consumer(group, topic, **{"auto.offset.reset": "latest"})
-    eventually(lambda: proxy.get(f"{consumer}/assignments")["partitions"], "it has joined")
+    eventually(lambda: proxy.get(f"{consumer}/assignments")["partitions"], "the consumer joins")
     admin.create_partitions([NewPartitions(topic, 2)])[topic].result(60)
     proxy.wait_for_partitions(topic, 2)
     proxy.write(topic, {"value": "new", "partition": 1})

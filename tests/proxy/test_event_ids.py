@@ -9,9 +9,9 @@ from base64 import urlsafe_b64encode
 import pytest
 from seed import SEED
 
+from headrace.cluster.errors import RequestError
 from headrace.cluster.kafka import TopicPartition
-from headrace.proxy.errors import ProxyError
-from headrace.proxy.eventids import from_id, ids_for, to_id
+from headrace.proxy.event_ids import from_id, ids_for, to_id
 
 
 @pytest.mark.parametrize("compact", [False, True])
@@ -51,5 +51,5 @@ def test_malformed_ids_are_rejected():
     ]
     ids = ["~" + urlsafe_b64encode(zlib.compress(data)).decode() for data in snapshots]
     for event_id in [*ids, "~", "~A", "~AAAA", "t:0=-1", "t:0=" + "9" * 5000, "t:0=1;~AAAA"]:
-        with pytest.raises(ProxyError, match="Last-Event-ID"):
+        with pytest.raises(RequestError, match="Last-Event-ID"):
             from_id(event_id)

@@ -1,4 +1,4 @@
-"""Server-sent events: nothing missed, nothing twice, whatever breaks the stream off."""
+"""Server-sent events resume without gaps or duplicates."""
 
 from __future__ import annotations
 
@@ -15,22 +15,21 @@ if TYPE_CHECKING:
 
 
 def events(url: str, **options: Any) -> Iterator[dict[str, str]]:
-    """The fields of each event; a closed generator breaks the stream off."""
-    with httpx.stream("GET", url, timeout=60, **options) as answer:
-        assert answer.status_code == 200, answer.read()
-        assert answer.headers["content-type"].startswith("text/event-stream")
-        found: dict[str, str] = {}
-        for line in answer.iter_lines():
+    """Yield the fields of each event. Closing the generator disconnects."""
+    with httpx.stream("GET", url, timeout=60, **options) as response:
+        assert response.status_code == 200, response.read()
+        assert response.headers["content-type"].startswith("text/event-stream")
+        fields: dict[str, str] = {}
+        for line in response.iter_lines():
             if line:
                 name, _, value = line.partition(":")
-                found[name] = value.removeprefix(" ")
-            elif "data" in found:
-                yield found
-                found = {}
+                fields[name] = value.removeprefix(" ")
+            elif "data" in fields:
+                yield fields
+                fields = {}
 
 
-def test_a_stream_goes_on_exactly_where_it_was(proxy, make_topic):
-    """At another node, over all partitions."""
+def test_stream_resumes_exactly_on_another_node(proxy, make_topic):
     topic = make_topic(partitions=3)
     proxy.write(topic, *({"value": n, "partition": n % 3} for n in range(300)))
     seen, last, urls = [], "", proxy.urls * 10
@@ -44,11 +43,11 @@ def test_a_stream_goes_on_exactly_where_it_was(proxy, make_topic):
                 stream.close()
     assert sorted(seen) == list(range(300))
     for partition in range(3):
-        own = [value for value in seen if value % 3 == partition]
-        assert own == sorted(own)
+        values = [value for value in seen if value % 3 == partition]
+        assert values == sorted(values)
 
 
-def test_several_topics_and_a_record_that_is_no_json(dev_cluster, proxy, make_topic):
+def test_multi_topic_stream_reports_invalid_json_and_continues(dev_cluster, proxy, make_topic):
     topics = [make_topic(retention_ms="-1") for _ in range(2)]
     producer = Producer({"bootstrap.servers": dev_cluster.bootstrap})
     producer.produce(topics[0], b"{", timestamp=1_000)
@@ -57,10 +56,10 @@ def test_several_topics_and_a_record_that_is_no_json(dev_cluster, proxy, make_to
     producer.flush()
     query = "&".join(f"topic={topic}" for topic in topics)
     stream = events(f"{proxy.urls[0]}/events?{query}&from=earliest")
-    found = [next(stream) for _ in range(3)]
-    bad = next(event for event in found if event.get("event") == "unreadable")
-    assert json.loads(bad["data"])["offset"] == 0
-    values = [json.loads(event["data"]).get("value") for event in found]
+    received = [next(stream) for _ in range(3)]
+    unreadable = next(event for event in received if event.get("event") == "unreadable")
+    assert json.loads(unreadable["data"])["offset"] == 0
+    values = [json.loads(event["data"]).get("value") for event in received]
     assert sorted(value for value in values if value) == [2, 3]
     stream.close()
     stream = events(f"{proxy.urls[0]}/events?{query}&from=1500&format=binary")
@@ -68,7 +67,7 @@ def test_several_topics_and_a_record_that_is_no_json(dev_cluster, proxy, make_to
     stream.close()
 
 
-def test_an_end_says_why(proxy, make_topic, admin):
+def test_topic_deletion_ends_the_stream_with_an_error_event(proxy, make_topic, admin):
     topic = make_topic()
     proxy.write(topic, {"value": 1})
     stream = events(f"{proxy.urls[0]}/events?topic={topic}&from=earliest")
@@ -80,7 +79,7 @@ def test_an_end_says_why(proxy, make_topic, admin):
     assert next(stream, None) is None
 
 
-def test_what_makes_no_sense_is_refused(proxy, topic):
+def test_invalid_parameters_are_rejected(proxy, topic):
     assert proxy.refusal("GET", "/events")[0] == 422
     assert proxy.refusal("GET", "/events?topic=none")[0] == 40401
     assert proxy.refusal("GET", f"/events?topic={topic}&from=yesterday")[0] == 422

@@ -8,7 +8,7 @@ from unittest.mock import AsyncMock
 import pytest
 
 from headrace.cluster.kafka import Kafka, TopicPartition
-from headrace.proxy.consumer import Consumer, Options
+from headrace.proxy.consumer import Consumer, ConsumerConfig
 from headrace.proxy.formats import Decoder
 from headrace.proxy.positions import recover
 
@@ -24,7 +24,7 @@ async def poll_stream(kafka) -> None:
 
 
 async def poll_consumer(kafka) -> None:
-    consumer = Consumer(kafka, "group", Options(), Decoder(AsyncMock(), "binary"))
+    consumer = Consumer(kafka, "group", ConsumerConfig(), Decoder(AsyncMock(), "binary"))
     await consumer.assign([TopicPartition("t", index) for index in range(100)])
     kafka.offsets.reset_mock()
     assert await consumer.records(0, 1) == []
@@ -50,7 +50,7 @@ def test_overlapping_abandoned_polls_rewind_to_the_earliest_record(undelivered):
     kafka.fetch.return_value = []
 
     async def poll_after_rewinds():
-        consumer = Consumer(kafka, "group", Options(), Decoder(AsyncMock(), "binary"))
+        consumer = Consumer(kafka, "group", ConsumerConfig(), Decoder(AsyncMock(), "binary"))
         await consumer.assign([partition])
         for offset in undelivered:
             consumer.rewind({partition: offset, TopicPartition("revoked", 0): offset})

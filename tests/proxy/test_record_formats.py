@@ -19,7 +19,7 @@ from devcluster import ROOT
 from proxyclient import media
 from records import eventually
 
-AWKWARD = r'{"n":2,"amount":12345678901234567.89,"huge":1e400,"text":"party \ud83c"}'
+TRICKY_JSON = r'{"n":2,"amount":12345678901234567.89,"huge":1e400,"text":"party \ud83c"}'
 PRICE = {"type": "bytes", "logicalType": "decimal", "precision": 30, "scale": 2}
 ORDER = {"type": "record", "name": "Sale", "fields": [{"name": "price", "type": ["null", PRICE]}]}
 AMOUNT = "12345678901234567890.10"
@@ -114,7 +114,7 @@ def reports(proxy, v3, *records):
 
 @pytest.mark.parametrize("padding", [0, 100_000], ids=["event loop", "worker"])
 def test_every_produce_route_stores_json_as_sent(proxy, topic, v3, padding):
-    value = f'[{AWKWARD},{{"a":1,"a":2}},"{"x" * padding}"]'
+    value = f'[{TRICKY_JSON},{{"a":1,"a":2}},"{"x" * padding}"]'
     post(proxy, topic, "json", f'{{"records":[{{"value":{value}}}]}}').raise_for_status()
     field = f'"value":{{"type":"JSON","data":{value}}}'
     assert reports(proxy, v3, f"{{{field}}}")[0]["value"]["size"] == len(value)
@@ -124,26 +124,28 @@ def test_every_produce_route_stores_json_as_sent(proxy, topic, v3, padding):
 
 
 def test_every_reader_returns_json_as_stored(proxy, topic, group, produce, console_shows):
-    produce(AWKWARD.replace(",", ",\r\n"))
+    produce(TRICKY_JSON.replace(",", ",\r\n"))
     consumer = proxy.consumer(group)
     partition = {"partitions": [{"topic": topic, "partition": 0}]}
     proxy.done("POST", f"{consumer}/assignments", partition)
     for url in proxy.urls:
         proxy.done("POST", f"{consumer}/positions/beginning", partition)
         records = f"{url}{httpx.URL(consumer).path}/records"
-        eventually(lambda at=records: AWKWARD in proxy.http.get(at).text, f"{url} returns it")
+        eventually(
+            lambda path=records: TRICKY_JSON in proxy.http.get(path).text, f"{url} returns it"
+        )
     proxy.done("DELETE", consumer)
     with proxy.http.stream("GET", f"{proxy.urls[0]}/events?topic={topic}&from=earliest") as events:
-        assert AWKWARD in next(line for line in events.iter_lines() if line.startswith("data:"))
-    console_shows("", AWKWARD, q="value.n = 2")
+        assert TRICKY_JSON in next(line for line in events.iter_lines() if line.startswith("data:"))
+    console_shows("", TRICKY_JSON, q="value.n = 2")
     console_shows("/records/0/0", r'"text": "party \ud83c"')
 
 
 def test_a_json_schema_value_is_exact_everywhere(proxy, topic, register, cli, console_shows):
     register(f"{topic}-value", {"type": "object"}, "JSON")
-    assert cli("produce", topic, "--schema", f"{topic}-value", lines=AWKWARD).returncode == 0
-    assert AWKWARD in fetch(proxy, topic, "jsonschema").text
-    spaced = AWKWARD.replace(",", ", ").replace(":", ": ")
+    assert cli("produce", topic, "--schema", f"{topic}-value", lines=TRICKY_JSON).returncode == 0
+    assert TRICKY_JSON in fetch(proxy, topic, "jsonschema").text
+    spaced = TRICKY_JSON.replace(",", ", ").replace(":", ": ")
     assert spaced in cli("consume", topic, "-n", "1", "--decode", "--format", "json").stdout
     console_shows("/download", spaced, q="value.huge > 1")
 
@@ -196,14 +198,14 @@ def test_a_schema_id_must_belong_to_the_subject(proxy, topic, v3, register):
     body = json.dumps({"value_schema_id": schema_id, "records": [{"value": {}}]})
     assert post(proxy, topic, "avro", body).json()["error_code"] == 42205
     value = {"schema_id": schema_id, "data": {}}
-    refused, named, latest = reports(
+    rejected, named, latest = reports(
         proxy,
         v3,
         {"value": value},
         {"value": value | {"subject": other}},
         {"value": {"subject": other, "data": {}}},
     )
-    assert refused["error_code"] == 42205
+    assert rejected["error_code"] == 42205
     assert named["value"] == latest["value"] == {"type": "AVRO", "schema_id": schema_id, "size": 6}
     register(f"{topic}-Sale", ORDER)
     assert post(proxy, topic, "avro", body).status_code == 200

@@ -1,4 +1,4 @@
-"""REST v2: what is written by one format or client is read by others."""
+"""REST v2: produce, fetch and metadata, and interoperability with Kafka clients."""
 
 from __future__ import annotations
 
@@ -20,18 +20,21 @@ SCHEMAS = {
 }
 
 
-def at_partition(topic, partition=0, offset=0):
+def fetch_path(topic, partition=0, offset=0):
     return f"/topics/{topic}/partitions/{partition}/records?offset={offset}&timeout=5000"
 
 
-def test_a_kafka_client_reads_what_came_by_http(dev_cluster, proxy, topic, group):
+def test_kafka_client_consumes_records_produced_over_http(dev_cluster, proxy, topic, group):
     headers = [{"key": "trace", "value": "AAE="}, {"key": "none", "value": None}]
-    told = proxy.write(
+    response = proxy.write(
         topic,
         {"key": {"id": 7}, "value": "größe", "headers": headers, "timestamp": 1_700_000_000_123},
         {"key": None, "value": None},
     )
-    assert [(one["partition"], one["offset"]) for one in told["offsets"]] == [(0, 0), (0, 1)]
+    assert [(entry["partition"], entry["offset"]) for entry in response["offsets"]] == [
+        (0, 0),
+        (0, 1),
+    ]
     consumer = Consumer(
         {
             "bootstrap.servers": dev_cluster.bootstrap,
@@ -49,12 +52,12 @@ def test_a_kafka_client_reads_what_came_by_http(dev_cluster, proxy, topic, group
     assert (tombstone.key(), tombstone.value()) == (None, None)
 
 
-def test_http_reads_what_a_kafka_client_wrote(dev_cluster, proxy, topic):
+def test_http_fetches_records_produced_by_a_kafka_client(dev_cluster, proxy, topic):
     producer = Producer({"bootstrap.servers": dev_cluster.bootstrap, "compression.type": "zstd"})
     producer.produce(topic, b"\xff\0", b"k", headers=[("h", b"v")], timestamp=5)
     producer.flush()
-    found = proxy.get(at_partition(topic), headers={"accept": media("binary")})
-    assert found == [
+    records = proxy.get(fetch_path(topic), headers={"accept": media("binary")})
+    assert records == [
         {
             "topic": topic,
             "key": "aw==",
@@ -67,36 +70,38 @@ def test_http_reads_what_a_kafka_client_wrote(dev_cluster, proxy, topic):
     ]
 
 
-def test_keys_go_where_java_clients_put_them(dev_cluster, proxy, make_topic):
+def test_partitioner_matches_the_java_client(dev_cluster, proxy, make_topic):
     topic = make_topic(partitions=7)
     keys = [f"key-{number}" for number in range(50)]
-    placed = {}
+    expected = {}
     producer = Producer(
         {"bootstrap.servers": dev_cluster.bootstrap, "partitioner": "murmur2_random"}
     )
     for key in keys:
         producer.produce(
-            topic, b"", key, on_delivery=lambda _, m: placed.update({m.key(): m.partition()})
+            topic, b"", key, on_delivery=lambda _, m: expected.update({m.key(): m.partition()})
         )
     producer.flush()
     records = [{"key": base64.b64encode(key.encode()).decode()} for key in keys]
-    told = proxy.write(topic, *records, form="binary")["offsets"]
-    assert [one["partition"] for one in told] == [placed[key.encode()] for key in keys]
+    offsets = proxy.write(topic, *records, form="binary")["offsets"]
+    assert [entry["partition"] for entry in offsets] == [expected[key.encode()] for key in keys]
 
 
 @pytest.mark.parametrize("form", SCHEMAS)
-def test_records_by_schema(proxy, topic, form):
-    """Sent as text once, then by the id that came back; what does not fit is named."""
-    schema, value, unfit = SCHEMAS[form]
+def test_records_are_serialized_with_a_schema(proxy, topic, form):
+    """Send the schema once, then its ID. A record that violates it is rejected."""
+    schema, value, invalid = SCHEMAS[form]
     first = proxy.write(topic, {"value": value}, form=form, value_schema=schema)
     assert first["key_schema_id"] is None
     id_ = first["value_schema_id"]
-    again = proxy.write(topic, {"value": value}, {"value": unfit}, form=form, value_schema_id=id_)
-    assert again["value_schema_id"] == id_
-    good, bad = again["offsets"]
+    second = proxy.write(
+        topic, {"value": value}, {"value": invalid}, form=form, value_schema_id=id_
+    )
+    assert second["value_schema_id"] == id_
+    good, bad = second["offsets"]
     assert (good["offset"], bad["offset"], bad["error_code"]) == (1, None, 50002)
-    found = proxy.get(at_partition(topic, offset=1), headers={"accept": media(form)})
-    assert [record["value"] for record in found] == [value]
+    records = proxy.get(fetch_path(topic, offset=1), headers={"accept": media(form)})
+    assert [record["value"] for record in records] == [value]
     code, _ = proxy.refusal(
         "POST", f"/topics/{topic}", {"records": [{"value": value}]},
         headers={"content-type": media(form)},
@@ -104,19 +109,21 @@ def test_records_by_schema(proxy, topic, form):
     assert code == 42202
 
 
-def test_one_bad_record_among_a_thousand_is_named_and_passed(proxy, make_topic):
-    """One that the cluster refuses, and one that is no record."""
+def test_invalid_records_do_not_fail_the_batch(proxy, make_topic):
+    """The broker rejects one record and the proxy another."""
     topic = make_topic(max_message_bytes="20000")
     records = [{"value": number} for number in range(1_000)]
     records[400] = {"value": "x" * 30_000}
     records[700] = {"vaule": 700}
-    told = proxy.write(topic, *records)["offsets"]
-    failed = {at: one for at, one in enumerate(told) if one["error_code"] is not None}
+    offsets = proxy.write(topic, *records)["offsets"]
+    failed = {
+        index: entry for index, entry in enumerate(offsets) if entry["error_code"] is not None
+    }
     assert failed.keys() == {400, 700}
     assert "max.message.bytes is 20000" in failed[400]["error"]
     assert "vaule" in failed[700]["error"]
-    assert [one["offset"] for one in told if one["error_code"] is None] == list(range(998))
-    assert proxy.get(at_partition(topic, offset=997))[0]["offset"] == 997
+    assert [entry["offset"] for entry in offsets if entry["error_code"] is None] == list(range(998))
+    assert proxy.get(fetch_path(topic, offset=997))[0]["offset"] == 997
 
 
 @pytest.mark.parametrize(
@@ -132,9 +139,9 @@ def test_one_bad_record_among_a_thousand_is_named_and_passed(proxy, make_topic):
         ('{"record":[{}]}', 40002, "record"),
     ],
 )
-def test_what_makes_no_sense_is_named(proxy, topic, body, code, named):
-    found, message = proxy.refusal("POST", f"/topics/{topic}", content=body)
-    assert found == code
+def test_invalid_body_is_rejected_with_a_reason(proxy, topic, body, code, named):
+    actual, message = proxy.refusal("POST", f"/topics/{topic}", content=body)
+    assert actual == code
     assert named in message
 
 
@@ -143,20 +150,20 @@ def test_topics_and_partitions(proxy, make_topic):
     assert topic in proxy.get("/topics")
     assert not [name for name in proxy.get("/topics") if name.startswith("__")]
     assert proxy.get("/brokers") == {"brokers": [0, 1, 2]}
-    found = proxy.get(f"/topics/{topic}")
-    assert found["name"] == topic
-    assert found["configs"]["retention.ms"] == "1234567"
-    # Copies of a new topic may come into sync between two questions.
+    description = proxy.get(f"/topics/{topic}")
+    assert description["name"] == topic
+    assert description["configs"]["retention.ms"] == "1234567"
+    # Replicas of a new topic may join the ISR between the two requests.
     eventually(
         lambda: (
             proxy.get(f"/topics/{topic}")["partitions"] == proxy.get(f"/topics/{topic}/partitions")
         ),
-        "both say the same",
+        "both endpoints agree",
     )
-    one = proxy.get(f"/topics/{topic}/partitions/1")
-    assert one["partition"] == 1
-    assert [replica["broker"] for replica in one["replicas"] if replica["leader"]] == [
-        one["leader"]
+    partition = proxy.get(f"/topics/{topic}/partitions/1")
+    assert partition["partition"] == 1
+    assert [replica["broker"] for replica in partition["replicas"] if replica["leader"]] == [
+        partition["leader"]
     ]
     proxy.write(topic, {"value": 1, "partition": 1})
     offsets = proxy.get(f"/topics/{topic}/partitions/1/offsets")
@@ -165,23 +172,23 @@ def test_topics_and_partitions(proxy, make_topic):
     assert proxy.refusal("GET", f"/topics/{topic}/partitions/2")[0] == 40402
 
 
-def test_a_page_of_another_site_writes_nothing(proxy, topic):
-    """Browsers send its requests, also to a node that only this machine reaches."""
+def test_cross_origin_post_is_rejected(proxy, topic):
+    """A browser can send cross-site requests even to a node that listens on loopback."""
     body = {"records": [{"value": "QQ=="}]}
     for origin in ("https://evil.example.com", "null"):
         code, message = proxy.refusal("POST", f"/topics/{topic}", body, headers={"origin": origin})
         assert (code, "allow_origins" in message) == (40301, True)
         assert proxy.refusal("POST", "/consumers/g", {}, headers={"origin": origin})[0] == 40301
     for url in proxy.urls:
-        own = proxy.http.post(f"{url}/topics/{topic}", json=body, headers={"origin": url})
-        assert own.status_code == 200
+        same_origin = proxy.http.post(f"{url}/topics/{topic}", json=body, headers={"origin": url})
+        assert same_origin.status_code == 200
 
 
 def test_media_types(proxy, topic):
-    """Plain JSON is binary; what is none of ours is refused."""
-    told = proxy.ask("POST", f"/topics/{topic}", {"records": [{"value": "QQ=="}]})
-    assert told.headers["content-type"] == "application/vnd.kafka.v2+json"
-    # curl's, for whoever gives it no header
+    """Plain JSON implies the binary format. Unsupported types are rejected."""
+    response = proxy.ask("POST", f"/topics/{topic}", {"records": [{"value": "QQ=="}]})
+    assert response.headers["content-type"] == "application/vnd.kafka.v2+json"
+    # curl's default content type.
     headers = {"content-type": "application/x-www-form-urlencoded"}
     record = {"records": [{"value": "QQ=="}]}
     for path in (f"/topics/{topic}", f"/topics/{topic}/partitions/0", "/consumers/g"):

@@ -1,4 +1,4 @@
-"""REST v3: the cluster as resources, changed and read back by links alone."""
+"""REST v3: resources, links and streaming produce."""
 
 from __future__ import annotations
 
@@ -12,19 +12,19 @@ from records import eventually
 
 @pytest.fixture
 def cluster(proxy) -> str:
-    """Its address."""
-    found = proxy.get("/v3/clusters")
-    assert found["kind"] == "KafkaClusterList"
-    return str(found["data"][0]["metadata"]["self"])
+    """Return the cluster's URL."""
+    clusters = proxy.get("/v3/clusters")
+    assert clusters["kind"] == "KafkaClusterList"
+    return str(clusters["data"][0]["metadata"]["self"])
 
 
-def test_links_lead_to_what_they_name(proxy, cluster, topic, group):
-    """Each link from the cluster on, to three steps from there."""
+def test_all_links_resolve(proxy, cluster, topic, group):
+    """Follow links up to three levels from the cluster resource."""
     proxy.write(topic, {"value": 1})
     consumer = proxy.consumer(group, topic)
     proxy.read(consumer, 1)
     assert proxy.ask("POST", f"{consumer}/offsets").status_code == 200
-    known, seen = {cluster}, set()
+    discovered, visited = {cluster}, set()
 
     def links(node):
         if isinstance(node, dict):
@@ -34,52 +34,52 @@ def test_links_lead_to_what_they_name(proxy, cluster, topic, group):
                 else:
                     yield from links(value)
         elif isinstance(node, list):
-            for one in node:
-                yield from links(one)
+            for child in node:
+                yield from links(child)
 
     for _ in range(3):
-        for url in sorted(known - seen):
-            # other tests' topics and groups come and go
+        for url in sorted(discovered - visited):
+            # Other tests create and delete their topics and groups concurrently.
             if url == cluster or not {topic, group, "brokers"}.isdisjoint(url.split("/")[6:8]):
-                known |= set(links(proxy.get(url)))
-            seen.add(url)
-    kinds = {url.split("/")[6] for url in seen if len(url.split("/")) > 6}
+                discovered |= set(links(proxy.get(url)))
+            visited.add(url)
+    kinds = {url.split("/")[6] for url in visited if len(url.split("/")) > 6}
     assert kinds >= {"topics", "brokers", "consumer-groups", "acls", "broker-configs"}
     proxy.done("DELETE", consumer)
 
 
-def test_a_topics_life(proxy, cluster, unique):
-    name = unique("made")
+def test_topic_lifecycle(proxy, cluster, unique):
+    name = unique("created")
     body = {
         "topic_name": name,
         "partitions_count": 2,
         "replication_factor": 3,
         "configs": [{"name": "retention.ms", "value": 60000}],
     }
-    tried = proxy.ask("POST", f"{cluster}/topics", {**body, "validate_only": True})
-    assert (tried.status_code, tried.json()["partitions_count"]) == (200, 2)
+    validated = proxy.ask("POST", f"{cluster}/topics", {**body, "validate_only": True})
+    assert (validated.status_code, validated.json()["partitions_count"]) == (200, 2)
     assert proxy.refusal("GET", f"{cluster}/topics/{name}")[0] == 40401
-    made = proxy.ask("POST", f"{cluster}/topics", body)
-    assert (made.status_code, made.json()["replication_factor"]) == (201, 3)
-    at = made.headers["location"]
-    eventually(lambda: proxy.ask("GET", at).status_code == 200, "every node knows it")
+    created = proxy.ask("POST", f"{cluster}/topics", body)
+    assert (created.status_code, created.json()["replication_factor"]) == (201, 3)
+    url = created.headers["location"]
+    eventually(lambda: proxy.ask("GET", url).status_code == 200, "the topic exists")
     assert proxy.refusal("POST", f"{cluster}/topics", body)[0] == 40002
-    setting = f"{at}/configs/retention.ms"
-    assert proxy.get(setting)["value"] == "60000"
-    proxy.done("PUT", setting, {"value": "70000"})
-    eventually(lambda: proxy.get(setting)["value"] == "70000", "it is changed")
+    config_url = f"{url}/configs/retention.ms"
+    assert proxy.get(config_url)["value"] == "60000"
+    proxy.done("PUT", config_url, {"value": "70000"})
+    eventually(lambda: proxy.get(config_url)["value"] == "70000", "the config is updated")
     changes = [{"name": "retention.ms", "operation": "DELETE"}, {"name": "nonsense", "value": 1}]
-    assert proxy.refusal("POST", f"{at}/configs:alter", {"data": changes})[0] == 40002
-    assert proxy.get(setting)["value"] == "70000", "all or none"
-    proxy.done("POST", f"{at}/configs:alter", {"data": changes[:1]})
-    eventually(lambda: proxy.get(setting)["is_default"], "it has its default")
-    grown = proxy.ask("PATCH", at, {"partitions_count": 4})
+    assert proxy.refusal("POST", f"{url}/configs:alter", {"data": changes})[0] == 40002
+    assert proxy.get(config_url)["value"] == "70000", "the alteration is atomic"
+    proxy.done("POST", f"{url}/configs:alter", {"data": changes[:1]})
+    eventually(lambda: proxy.get(config_url)["is_default"], "the config is reset")
+    grown = proxy.ask("PATCH", url, {"partitions_count": 4})
     assert grown.status_code == 200
-    eventually(lambda: len(proxy.get(f"{at}/partitions")["data"]) == 4, "it has grown")
-    replicas = proxy.get(f"{at}/partitions/3/replicas")["data"]
-    assert sorted(one["broker_id"] for one in replicas) == [0, 1, 2]
-    proxy.done("DELETE", at)
-    eventually(lambda: proxy.ask("GET", at).status_code == 404, "it is gone")
+    eventually(lambda: len(proxy.get(f"{url}/partitions")["data"]) == 4, "partitions are added")
+    replicas = proxy.get(f"{url}/partitions/3/replicas")["data"]
+    assert sorted(replica["broker_id"] for replica in replicas) == [0, 1, 2]
+    proxy.done("DELETE", url)
+    eventually(lambda: proxy.ask("GET", url).status_code == 404, "the deletion is visible")
 
 
 def test_lag(proxy, cluster, topic, group):
@@ -88,22 +88,22 @@ def test_lag(proxy, cluster, topic, group):
     proxy.read(consumer, 10)
     offsets = [{"topic": topic, "partition": 0, "offset": 3}]
     proxy.ask("POST", f"{consumer}/offsets", {"offsets": offsets})
-    at = f"{cluster}/consumer-groups/{group}"
-    lag = proxy.get(f"{at}/lags")["data"][0]
+    url = f"{cluster}/consumer-groups/{group}"
+    lag = proxy.get(f"{url}/lags")["data"][0]
     assert (lag["current_offset"], lag["log_end_offset"], lag["lag"]) == (4, 10, 6)
-    assert proxy.get(f"{at}/lag-summary")["total_lag"] == 6
-    member = proxy.get(f"{at}/consumers")["data"][0]
+    assert proxy.get(f"{url}/lag-summary")["total_lag"] == 6
+    member = proxy.get(f"{url}/consumers")["data"][0]
     assert lag["consumer_id"] == member["consumer_id"]
     assigned = proxy.get(member["assignments"]["related"])["data"]
-    assert [one["topic_name"] for one in assigned] == [topic]
-    assert proxy.get(at)["state"] == "STABLE"
+    assert [entry["topic_name"] for entry in assigned] == [topic]
+    assert proxy.get(url)["state"] == "STABLE"
     proxy.done("DELETE", consumer)
     assert proxy.refusal("GET", f"{cluster}/consumer-groups/none")[0] == 40405
 
 
-def test_rules(proxy, cluster, unique):
+def test_acl_lifecycle(proxy, cluster, unique):
     name = unique("rule")
-    rule = {
+    acl = {
         "resource_type": "topic",
         "resource_name": name,
         "pattern_type": "LITERAL",
@@ -112,41 +112,41 @@ def test_rules(proxy, cluster, unique):
         "operation": "READ",
         "permission": "ALLOW",
     }
-    assert proxy.ask("POST", f"{cluster}/acls", rule).status_code == 201
-    found = f"{cluster}/acls?resource_type=TOPIC&resource_name={name}"
-    eventually(lambda: len(proxy.get(found)["data"]) == 1, "it is there")
-    shown = proxy.get(found)["data"][0]
-    assert {key: shown[key] for key in rule} == {**rule, "resource_type": "TOPIC"}
+    assert proxy.ask("POST", f"{cluster}/acls", acl).status_code == 201
+    search_url = f"{cluster}/acls?resource_type=TOPIC&resource_name={name}"
+    eventually(lambda: len(proxy.get(search_url)["data"]) == 1, "the ACL exists")
+    listed = proxy.get(search_url)["data"][0]
+    assert {key: listed[key] for key in acl} == {**acl, "resource_type": "TOPIC"}
     code, message = proxy.refusal("DELETE", f"{cluster}/acls?resource_name={name}")
     assert (code, "permission" in message) == (422, True)
-    every = f"&pattern_type=ANY&operation=ANY&permission=ANY&resource_name={name}"
-    gone = proxy.ask("DELETE", f"{cluster}/acls?resource_type=ANY{every}")
-    assert [one["resource_name"] for one in gone.json()["data"]] == [name]
-    eventually(lambda: proxy.get(found)["data"] == [], "it is gone")
+    filters = f"&pattern_type=ANY&operation=ANY&permission=ANY&resource_name={name}"
+    deleted = proxy.ask("DELETE", f"{cluster}/acls?resource_type=ANY{filters}")
+    assert [entry["resource_name"] for entry in deleted.json()["data"]] == [name]
+    eventually(lambda: proxy.get(search_url)["data"] == [], "the deletion is visible")
 
 
 def test_records_are_reported_while_the_connection_stays_open(cluster, topic):
-    """Each before the next is sent; the stream ends at what is no JSON."""
+    """Each report arrives before the next record is sent. Malformed JSON ends the stream."""
     url = urlsplit(f"{cluster}/topics/{topic}/records")
     with socket.create_connection((url.hostname, url.port), 60) as connection:
         head = (
             f"POST {url.path} HTTP/1.1\r\nhost: {url.netloc}\r\ntransfer-encoding: chunked\r\n\r\n"
         )
         connection.sendall(head.encode())
-        answer = connection.makefile("rb")
+        response = connection.makefile("rb")
 
         def send(text: str) -> None:
             connection.sendall(f"{len(text):x}\r\n{text}\r\n".encode())
 
         def report() -> dict:
-            size = int(answer.readline(), 16)
-            text = answer.read(size)
-            answer.readline()
+            size = int(response.readline(), 16)
+            text = response.read(size)
+            response.readline()
             return json.loads(text)
 
-        send('{"value":{"type":"STRING","data":"eins"}}')
-        assert answer.readline().startswith(b"HTTP/1.1 200")
-        while answer.readline().strip():
+        send('{"value":{"type":"STRING","data":"text"}}')
+        assert response.readline().startswith(b"HTTP/1.1 200")
+        while response.readline().strip():
             pass
         first = report()
         assert (first["error_code"], first["offset"], first["value"]["size"]) == (200, 0, 4)
@@ -157,21 +157,21 @@ def test_records_are_reported_while_the_connection_stays_open(cluster, topic):
         assert (third["offset"], third["timestamp"]) == (1, "2026-01-31T12:00:00.000Z")
         send("}")
         assert report()["error_code"] == 400
-        assert answer.readline().strip() == b"0"
+        assert response.readline().strip() == b"0"
 
 
-def test_a_batch_tells_of_each_entry(proxy, cluster, topic):
+def test_batch_reports_each_entry(proxy, cluster, topic):
     entries = [
         {"id": "a", "value": {"type": "STRING", "data": "x"}},
         {"id": "b", "partition_id": 9, "value": {"type": "STRING", "data": "x"}},
     ]
-    at = f"{cluster}/topics/{topic}/records:batch"
-    told = proxy.ask("POST", at, {"entries": entries})
-    assert told.status_code == 207
-    assert [one["id"] for one in told.json()["successes"]] == ["a"]
-    assert [one["id"] for one in told.json()["failures"]] == ["b"]
-    assert proxy.refusal("POST", at, {"entries": entries[:1] * 2})[0] == 40002
-    assert proxy.refusal("POST", at, {"entries": []})[0] == 422
+    url = f"{cluster}/topics/{topic}/records:batch"
+    response = proxy.ask("POST", url, {"entries": entries})
+    assert response.status_code == 207
+    assert [entry["id"] for entry in response.json()["successes"]] == ["a"]
+    assert [entry["id"] for entry in response.json()["failures"]] == ["b"]
+    assert proxy.refusal("POST", url, {"entries": entries[:1] * 2})[0] == 40002
+    assert proxy.refusal("POST", url, {"entries": []})[0] == 422
 
 
 def test_another_cluster_is_not_found(proxy, cluster):

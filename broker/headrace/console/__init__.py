@@ -1,5 +1,5 @@
-"""The web console on port 8080: what is wrong, and where a record is.
+"""The web console on port 8080.
 
-Pages are made here, from what the engine counts and from Kafka's requests in the name of the
-signed-in user. They work without JavaScript; the address is their state.
+Pages are rendered on the server with the permissions of the signed-in user. They work without
+JavaScript and keep their state in the URL.
 """

@@ -1,8 +1,7 @@
-"""The console's application."""
+"""The console's Starlette application."""
 
 from __future__ import annotations
 
-import logging
 from typing import TYPE_CHECKING
 
 from starlette.applications import Starlette
@@ -10,28 +9,27 @@ from starlette.exceptions import HTTPException
 from starlette.responses import PlainTextResponse, Response
 from starlette.routing import Route
 
-from headrace.console.gate import SESSION, Gate
-from headrace.console.look import STATIC, asset
-from headrace.console.page import FORM_MAX_BYTES, Asked
+from headrace.console.context import FORM_MAX_BYTES, RequestContext
+from headrace.console.documentation import MANUAL, Manual
 from headrace.console.pages import (
     access,
-    activity,
+    audit_log,
     groups,
-    moves,
     nodes,
     overview,
     partitions,
+    reassignments,
     records,
     schemas,
     sign_in,
     topics,
     transforms,
 )
-from headrace.errors import EngineError
-from headrace.proxy.errors import ProxyError
-from headrace.registry.errors import RegistryError
+from headrace.console.security import SESSION, SecurityMiddleware
+from headrace.console.templating import STATIC, asset
 from headrace.web.audit import AuditMiddleware
 from headrace.web.body import BodyLimit
+from headrace.web.errors import Problem, install_error_handlers
 
 if TYPE_CHECKING:
     from starlette.requests import Request
@@ -39,60 +37,62 @@ if TYPE_CHECKING:
 
     from headrace.console.service import Console
 
-log = logging.getLogger(__name__)
-TYPES = {"css": "text/css", "js": "text/javascript", "svg": "image/svg+xml"}
-FOREVER = "public, max-age=31536000, immutable"
+MEDIA_TYPES = {".css": "text/css", ".js": "text/javascript", ".svg": "image/svg+xml"}
+CACHE_FOREVER = "public, max-age=31536000, immutable"
 
 
 def create_app(console: Console) -> ASGIApp:
-    """The application over a console, behind its gate."""
     routes = [
         Route("/static/{digest}/{name}", _static),
         Route("/status/ready", _ready),
         *(route for module in PAGES for route in module.ROUTES),
     ]
-    refused = dict.fromkeys(
-        (HTTPException, EngineError, ProxyError, RegistryError, Exception), _refused
-    )
-    app = Starlette(routes=routes, exception_handlers=refused)
+    app = Starlette(routes=routes)
+    if console.has_manual:
+        app.mount("/manual", Manual(directory=MANUAL, html=True))
+    install_error_handlers(app, _render_error)
     app.add_middleware(AuditMiddleware, engine=console.engine)
     app.state.console = console
     limited = BodyLimit(
-        app, max_bytes=FORM_MAX_BYTES, refusal=lambda why: PlainTextResponse(why, 413)
+        app, max_bytes=FORM_MAX_BYTES, refusal=lambda message: PlainTextResponse(message, 413)
     )
-    return Gate(limited, console)
+    return SecurityMiddleware(limited, console)
 
 
 PAGES = (
-    activity, overview, topics, records, groups, partitions, moves, nodes, schemas, transforms,
-    access, sign_in,
-)  # fmt: skip
+    audit_log,
+    overview,
+    topics,
+    records,
+    groups,
+    partitions,
+    reassignments,
+    nodes,
+    schemas,
+    transforms,
+    access,
+    sign_in,
+)
 
 
 async def _static(request: Request) -> Response:
     name = request.path_params["name"]
     file = STATIC / name
     if file.parent != STATIC or not file.is_file() or request.url.path != asset(name):
-        raise HTTPException(404, "there is no such file")
-    type_ = TYPES[file.suffix.removeprefix(".")]
-    return Response(file.read_bytes(), media_type=type_, headers={"cache-control": FOREVER})
+        raise HTTPException(404, "file not found")
+    media_type = MEDIA_TYPES.get(file.suffix, "text/plain")
+    return Response(
+        file.read_bytes(), media_type=media_type, headers={"cache-control": CACHE_FOREVER}
+    )
 
 
 async def _ready(_: Request) -> Response:
     return PlainTextResponse("ready")
 
 
-async def _refused(request: Request, error: Exception) -> Response:
-    """What was tried, what the cluster said, and what helps."""
-    status, why = 500, "the node failed to answer; its log says more"
-    if isinstance(error, HTTPException):
-        status, why = error.status_code, str(error.detail)
-    elif isinstance(error, EngineError):
-        status, why = error.http_status, str(error)
-    elif isinstance(error, ProxyError | RegistryError):
-        status, why = error.status, str(error.message)
-    else:
-        log.error("%s %s failed", request.method, request.url.path, exc_info=error)
+def _render_error(request: Request, problem: Problem) -> Response:
     if request.scope.get(SESSION) is None:
-        return PlainTextResponse(why, status)
-    return Asked(request).show("refused.html", status, why=why, title="That did not work")
+        return PlainTextResponse(problem.message, problem.status)
+    return RequestContext(request).render(
+        "error.html", problem.status, message=problem.message, title="Request failed"
+    )

@@ -1,4 +1,4 @@
-"""What a key or value says, and how that was found out. Nothing is made up: bytes stay bytes."""
+"""Format detection and decoding of keys and values. Unrecognized data is shown as hex."""
 
 from __future__ import annotations
 
@@ -17,12 +17,12 @@ from headrace.registry.formats import AVRO, JSON, PROTOBUF
 LINE_CHARS = 200
 PAGE_CHARS = 256 * 1024
 PRINTED_CHARS = 16 * PAGE_CHARS
-HEX_BYTES = 16
-HEX_SHOWN = 4096
+HEX_LINE_BYTES = 16
+HEX_DUMP_BYTES_MAX = 4096
 ASCII = 128
-# Controls but line ends and tabs; and what turns the direction of text around.
-HIDDEN = re.compile("[\x00-\x08\x0b-\x1f\x7f-\x9f\u200b-\u200f\u2028-\u202e\u2060-\u2069\ufeff]")
-KINDS = {AVRO: "Avro", JSON: "JSON Schema", PROTOBUF: "Protobuf"}
+# Control characters except newline and tab, and zero-width and bidirectional formatting marks.
+INVISIBLE = re.compile("[\x00-\x08\x0b-\x1f\x7f-\x9f\u200b-\u200f\u2028-\u202e\u2060-\u2069\ufeff]")
+SCHEMA_TYPE_LABELS = {AVRO: "Avro", JSON: "JSON Schema", PROTOBUF: "Protobuf"}
 # The engine's JSON parser stops at 128 levels.
 FILTER_DEPTH_MAX = 100
 
@@ -36,72 +36,72 @@ class Part(NamedTuple):
 
     @property
     def schema_chars(self) -> int:
-        """The size of its schema."""
         return self.serialized.schema.source.size_chars if self.serialized else 0
 
 
 @dataclass(frozen=True)
-class Shown:
-    """A key or value for people."""
+class DisplayValue:
+    """A key or value, formatted for display."""
 
     text: str
-    # JSON, text, Avro …, hex; "null" where there is none.
+    # "JSON", "text", "hex", "null", or the schema's type and ID.
     kind: str
     size: int = 0
     note: str = ""
 
     @property
     def is_null(self) -> bool:
-        """Absent, which is not empty."""
         return self.kind == "null"
 
     def line(self) -> str:
-        """The beginning, on one line."""
+        """Return a one-line preview."""
         text = " ".join(self.text[: 2 * LINE_CHARS].split())
         return text if len(text) <= LINE_CHARS else f"{text[:LINE_CHARS]}…"
 
 
-def visible(text: str) -> str:
-    """Characters that hide, or turn text around, as their numbers."""
-    return HIDDEN.sub(lambda found: f"\\u{ord(found[0]):04x}", text)
+def escape_invisible(text: str) -> str:
+    """Escape invisible and bidirectional control characters."""
+    return INVISIBLE.sub(lambda match: f"\\u{ord(match[0]):04x}", text)
 
 
-def _printed(value: Any, *, whole: bool) -> str:
-    return exactjson.dumps(value, exactjson.INDENTED if whole else exactjson.COMPACT)
+def _format_json(value: Any, *, full: bool) -> str:
+    return exactjson.dumps(value, exactjson.INDENTED if full else exactjson.COMPACT)
 
 
 def as_hex(raw: bytes) -> str:
-    """Offsets, bytes, and what of them is a letter."""
+    """Return a hex dump with offsets and printable characters."""
     lines = []
-    for at in range(0, len(raw), HEX_BYTES):
-        part = raw[at : at + HEX_BYTES]
-        letters = "".join(
-            chr(one) if chr(one).isprintable() and one < ASCII else "·" for one in part
+    for offset in range(0, len(raw), HEX_LINE_BYTES):
+        part = raw[offset : offset + HEX_LINE_BYTES]
+        characters = "".join(
+            chr(byte) if chr(byte).isprintable() and byte < ASCII else "·" for byte in part
         )
-        lines.append(f"{at:08x}  {part.hex(' '):<47}  {letters}")
+        lines.append(f"{offset:08x}  {part.hex(' '):<47}  {characters}")
     return "\n".join(lines)
 
 
-def show(part: Part, whole: bool) -> Shown:
-    """Describe data for a record's page (`whole`) or for a row of a list."""
+def display(part: Part, full: bool) -> DisplayValue:
+    """Format data for the record page (`full`) or for a table row."""
     if part.data is None:
-        return Shown("", "null")
+        return DisplayValue("", "null")
     raw = b64decode(part.data)
     if part.serialized is None:
-        return _plain(raw, part.note, whole=whole)
+        return _plain(raw, part.note, full=full)
     try:
-        text = _printed(part.serialized.decode(Style.CONSOLE), whole=whole)
+        text = _format_json(part.serialized.decode(Style.CONSOLE), full=full)
     except ValueError as error:
-        return _plain(raw, exactjson.escape_surrogates(str(error)), whole=whole)
+        return _plain(raw, exactjson.escape_surrogates(str(error)), full=full)
     schema = part.serialized.schema
-    return _shortened(text, f"{KINDS[schema.source.type]}, schema {schema.id}", raw, "", whole)
+    return _truncated(
+        text, f"{SCHEMA_TYPE_LABELS[schema.source.type]}, schema {schema.id}", raw, "", full
+    )
 
 
-def _shortened(text: str, kind: str, raw: bytes, note: str, whole: bool) -> Shown:
-    limit = PRINTED_CHARS if whole else 4 * LINE_CHARS
-    if whole and len(text) > limit:
+def _truncated(text: str, kind: str, raw: bytes, note: str, full: bool) -> DisplayValue:
+    limit = PRINTED_CHARS if full else 4 * LINE_CHARS
+    if full and len(text) > limit:
         note = f"the first {limit:,} of {len(text):,} characters"
-    return Shown(visible(text[:limit]), kind, len(raw), note)
+    return DisplayValue(escape_invisible(text[:limit]), kind, len(raw), note)
 
 
 def download_line(partition: int, record: list[Any], key: Part, value: Part) -> str:
@@ -170,21 +170,21 @@ def _names_branch(condition: str, tag: str) -> bool:
     return re.search(rf"""[.\[]["']?{re.escape(tag)}(?![\w-])""", condition) is not None
 
 
-def _plain(raw: bytes, note: str, *, whole: bool) -> Shown:
-    limit = PAGE_CHARS if whole else 4 * LINE_CHARS
-    cut = raw[:limit]
-    is_all = len(raw) <= limit
+def _plain(raw: bytes, note: str, *, full: bool) -> DisplayValue:
+    limit = PAGE_CHARS if full else 4 * LINE_CHARS
+    prefix = raw[:limit]
+    is_complete = len(raw) <= limit
     try:
-        # A letter that the cut has parted is no fault.
-        text = getincrementaldecoder("utf-8")().decode(cut, final=is_all)
+        # Truncation may split a multibyte character, which is not an error.
+        text = getincrementaldecoder("utf-8")().decode(prefix, final=is_complete)
     except UnicodeDecodeError:
-        return Shown(as_hex(cut[:HEX_SHOWN]), "hex", len(raw), note)
-    if whole and not is_all:
+        return DisplayValue(as_hex(prefix[:HEX_DUMP_BYTES_MAX]), "hex", len(raw), note)
+    if full and not is_complete:
         note = note or f"the first {limit:,} of {len(raw):,} bytes"
-    if text[:1] in "{[" and is_all:
+    if text[:1] in "{[" and is_complete:
         with contextlib.suppress(ValueError):
-            printed = _printed(exactjson.loads_datum(text), whole=whole)
-            return _shortened(printed, "JSON", raw, note, whole)
+            printed = _format_json(exactjson.loads_datum(text), full=full)
+            return _truncated(printed, "JSON", raw, note, full)
     if "\x00" in text and not text.isprintable():
-        return Shown(as_hex(raw[:HEX_SHOWN]), "hex", len(raw), note)
-    return Shown(visible(text), "text", len(raw), note)
+        return DisplayValue(as_hex(raw[:HEX_DUMP_BYTES_MAX]), "hex", len(raw), note)
+    return DisplayValue(escape_invisible(text), "text", len(raw), note)

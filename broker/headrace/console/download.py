@@ -1,4 +1,4 @@
-"""All records that fit a question, as a file: one JSON object a line."""
+"""Export of search results as NDJSON."""
 
 from __future__ import annotations
 
@@ -10,8 +10,8 @@ from headrace.console.scan import Scan, Search
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
 
-    from headrace.console.kafka import Masked
-    from headrace.console.reader import Reader
+    from headrace.cluster.records import MaskedKafka
+    from headrace.console.record_decoder import RecordDecoder
     from headrace.console.scan import Positions
 
 RECORDS_MAX = 1_000_000
@@ -19,19 +19,22 @@ BYTES_MAX = 1_000_000_000
 
 
 async def lines(
-    kafka: Masked, reader: Reader, start: Positions, end: Positions, like: str
+    kafka: MaskedKafka, decoder: RecordDecoder, start: Positions, end: Positions, query: str
 ) -> AsyncIterator[str]:
-    """Oldest first, partition by partition as they come; the last line says if there are more."""
-    search, records, sent = Search(kafka, reader, like), 0, 0
-    scan = Scan(onward={place: at for place, at in start.items() if at < end[place]})
-    while scan.onward:
+    """Yield matching records in offset order. A final line reports any truncation."""
+    search, records, sent_bytes = Search(kafka, decoder, query), 0, 0
+    scan = Scan(positions={tp: offset for tp, offset in start.items() if offset < end[tp]})
+    while scan.positions:
         rows = await search.step(scan, end)
         while rows:
-            texts = await reader.lines(rows)
+            texts = await decoder.lines(rows)
             del rows[: len(texts)]
             records, chunk = records + len(texts), "".join(texts)
-            sent += len(chunk)
+            sent_bytes += len(chunk)
             yield chunk
-            if records >= RECORDS_MAX or sent >= BYTES_MAX:
-                yield json.dumps({"cut": f"after {records} records: ask for less"}) + "\n"
+            if records >= RECORDS_MAX or sent_bytes >= BYTES_MAX:
+                yield (
+                    json.dumps({"cut": f"truncated after {records} records; narrow the filter"})
+                    + "\n"
+                )
                 return

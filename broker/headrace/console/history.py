@@ -1,7 +1,7 @@
-"""What was measured in the last two weeks, in rings of fixed size: nothing grows.
+"""Two weeks of metrics in fixed-size ring buffers, at most 8 MB in total.
 
-All of it takes 8 MB at most, and is written to the data folder now and then, since the time before
-a restart is what one wants to see after it.
+The history is saved to the data directory periodically, because the time before a restart is what
+operators want to see after it.
 """
 
 from __future__ import annotations
@@ -13,6 +13,8 @@ from array import array
 from collections import deque
 from typing import TYPE_CHECKING
 
+from headrace.files import write_atomically
+
 if TYPE_CHECKING:
     from pathlib import Path
 
@@ -20,121 +22,115 @@ log = logging.getLogger(__name__)
 
 FORMAT = 1
 MINUTE = 60
-# Seconds a step, and how many steps: an hour, a day, two weeks.
-STEPS = ((10, 360), (MINUTE, 1440), (900, 1344))
-DAY = (STEPS[1],)
-TOPICS_MAX, GROUPS_MAX, NODES_MAX, MARKS_MAX = 200, 500, 15, 200
+# Step length in seconds and step count, for an hour, a day and two weeks.
+RESOLUTIONS = ((10, 360), (MINUTE, 1440), (900, 1344))
+DAY_RESOLUTION = (RESOLUTIONS[1],)
+TOPICS_MAX, GROUPS_MAX, NODES_MAX, EVENTS_MAX = 200, 500, 15, 200
 
 Point = tuple[float, float | None]
 Key = tuple[str, ...]
 
 
 class Ring:
-    """The worst value of each step; a step without one is a gap."""
+    """The maximum of each time step; NaN marks a step without samples."""
 
     def __init__(self, step_s: int, size: int) -> None:
-        """All gaps."""
         self.step_s = step_s
         self.values = array("f", [math.nan]) * size
         self.slot = 0
 
-    def note(self, now: float, value: float) -> None:
-        """Keeps a value if it is the largest of its step."""
+    def record(self, now: float, value: float) -> None:
         slot, size = int(now // self.step_s), len(self.values)
-        for gone in range(max(self.slot + 1, slot - size + 1), slot + 1):
-            self.values[gone % size] = math.nan
+        for expired in range(max(self.slot + 1, slot - size + 1), slot + 1):
+            self.values[expired % size] = math.nan
         self.slot = max(self.slot, slot)
         if slot > self.slot - size:
-            known = self.values[slot % size]
-            self.values[slot % size] = value if math.isnan(known) else max(known, value)
+            current = self.values[slot % size]
+            self.values[slot % size] = value if math.isnan(current) else max(current, value)
 
     def points(self, now: float) -> list[Point]:
-        """From the first step to the present one, without the gap before the first value."""
-        upto, size = int(now // self.step_s), len(self.values)
-        found: list[Point] = []
-        for slot in range(upto - size + 1, upto + 1):
+        """Return the points from the oldest sample until now; gaps are None."""
+        current, size = int(now // self.step_s), len(self.values)
+        points: list[Point] = []
+        for slot in range(current - size + 1, current + 1):
             is_kept = self.slot - size < slot <= self.slot
             value = self.values[slot % size] if is_kept else math.nan
-            if found or not math.isnan(value):
-                found.append((slot * self.step_s, None if math.isnan(value) else value))
-        return found
+            if points or not math.isnan(value):
+                points.append((slot * self.step_s, None if math.isnan(value) else value))
+        return points
 
 
 class History:
-    """Series by name: `("node", "written")`, `("topic", "orders")`, `("group", "a", "records")`."""
+    """Time series by key, such as `("node", "written")` or `("group", "billing", "records")`."""
 
     def __init__(self) -> None:
-        """Empty."""
         self._rings: dict[Key, list[Ring]] = {}
-        # When something happened, and what.
-        self.marks: deque[tuple[float, str]] = deque(maxlen=MARKS_MAX)
+        # The time and description of cluster events, which annotate the charts.
+        self.events: deque[tuple[float, str]] = deque(maxlen=EVENTS_MAX)
 
-    def note(self, key: Key, now: float, value: float | None) -> None:
-        """Keeps a value. Only what a node says of itself is kept for two weeks."""
+    def record(self, key: Key, now: float, value: float | None) -> None:
+        """Add a sample. This node's series are kept for two weeks, all others for a day."""
         if value is None:
             return
         if (rings := self._rings.get(key)) is None:
-            if not self._has_room(key, now):
+            if not self._reserve(key, now):
                 return
-            steps = STEPS if key[0] == "node" else DAY
+            steps = RESOLUTIONS if key[0] == "node" else DAY_RESOLUTION
             rings = self._rings[key] = [Ring(step_s, size) for step_s, size in steps]
         for ring in rings:
-            ring.note(now, value)
+            ring.record(now, value)
 
-    def _has_room(self, key: Key, now: float) -> bool:
-        """Takes out what has been silent for longest where there are too many."""
-        most = {"topic": TOPICS_MAX, "group": 2 * GROUPS_MAX, "other": 8 * NODES_MAX}.get(key[0])
-        alike = [known for known in self._rings if known[0] == key[0]]
-        if most is None or len(alike) < most:
+    def _reserve(self, key: Key, now: float) -> bool:
+        """Return whether a new series fits, evicting the stalest one of its kind if needed."""
+        limit = {"topic": TOPICS_MAX, "group": 2 * GROUPS_MAX, "other": 8 * NODES_MAX}.get(key[0])
+        same_kind = [other for other in self._rings if other[0] == key[0]]
+        if limit is None or len(same_kind) < limit:
             return True
-        oldest = min(alike, key=lambda known: self._rings[known][0].slot)
+        oldest = min(same_kind, key=lambda other: self._rings[other][0].slot)
         if self._rings[oldest][0].slot * MINUTE > now - 10 * MINUTE:
             return False
         del self._rings[oldest]
         return True
 
     def points(self, key: Key, now: float, span_s: float) -> list[Point]:
-        """As finely as the span was kept."""
+        """Return the points at the finest resolution that covers the span."""
         rings = self._rings.get(key, [])
-        fitting = (ring for ring in rings if ring.step_s * len(ring.values) >= span_s)
-        ring = next(fitting, None)
+        covering = (ring for ring in rings if ring.step_s * len(ring.values) >= span_s)
+        ring = next(covering, None)
         return [point for point in ring.points(now) if point[0] >= now - span_s] if ring else []
 
-    def marks_since(self, at: float) -> list[tuple[float, str]]:
-        """What has happened since then."""
-        return [mark for mark in self.marks if mark[0] >= at]
+    def events_since(self, timestamp: float) -> list[tuple[float, str]]:
+        return [event for event in self.events if event[0] >= timestamp]
 
     def save(self, file: Path) -> None:
-        """Writes all of it. It is not synced: losing it hurts nobody."""
         rings = [(key, ring) for key, rings in self._rings.items() for ring in rings]
-        about = {
+        header = {
             "format": FORMAT,
             "rings": [[key, ring.step_s, len(ring.values), ring.slot] for key, ring in rings],
-            "marks": list(self.marks),
+            "marks": list(self.events),
         }
-        new = file.with_suffix(".new")
+        samples = b"".join(ring.values.tobytes() for _, ring in rings)
         file.parent.mkdir(mode=0o700, exist_ok=True)
-        with new.open("wb") as out:
-            out.write(json.dumps(about).encode() + b"\n")
-            for _, ring in rings:
-                ring.values.tofile(out)
-        new.replace(file)
+        write_atomically(file, json.dumps(header).encode() + b"\n" + samples)
 
     def load(self, file: Path) -> None:
-        """Reads what was written; what cannot be read is forgotten."""
+        """Load the saved history, or discard it if it is unreadable."""
         try:
             with file.open("rb") as saved:
-                about = json.loads(saved.readline())
-                if about["format"] != FORMAT:
+                header = json.loads(saved.readline())
+                if header["format"] != FORMAT:
                     return
-                for key, step_s, size, slot in about["rings"]:
+                for key, step_s, size, slot in header["rings"]:
                     ring = Ring(int(step_s), 0)
                     ring.values.fromfile(saved, int(size))
                     ring.slot = int(slot)
                     self._rings.setdefault(tuple(key), []).append(ring)
-                self.marks.extend((float(at), str(what)) for at, what in about["marks"])
+                self.events.extend(
+                    (float(timestamp), str(description))
+                    for timestamp, description in header["marks"]
+                )
         except FileNotFoundError:
             pass
         except (OSError, ValueError, KeyError, TypeError, EOFError) as error:
-            log.warning("the console's history is lost: %s", error)
+            log.warning("discarding unreadable console history: error=%s", error)
             self._rings.clear()

@@ -8,8 +8,7 @@ import logging
 import time
 from typing import TYPE_CHECKING, Any
 
-from headrace.settings import ConfigError
-from headrace.settings.edit import write_atomically
+from headrace.files import write_atomically
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -18,9 +17,9 @@ if TYPE_CHECKING:
 
 log = logging.getLogger(__name__)
 
-PORT = "console"
-# Separate, because nodes of 0.2.0 take every message to PORT for a sign-out.
-QUERY_PORT = "console sessions"
+SIGN_OUT_SERVICE = "console"
+# Separate, because 0.2.0 nodes treat every request to SIGN_OUT_SERVICE as a sign-out.
+QUERY_SERVICE = "console sessions"
 PEER_TIMEOUT_S = 2
 PEER_CACHE_S = 5
 ENTRIES_MAX = 10_000
@@ -30,7 +29,6 @@ class Revocations:
     """The ids of revoked sessions, kept for as long as a session can last."""
 
     def __init__(self, peers: Peers, file: Path, retention_s: float) -> None:
-        """Load the stored revocations."""
         self._peers = peers
         self._file = file
         self._retention_s = retention_s
@@ -48,22 +46,24 @@ class Revocations:
         except (OSError, ValueError, KeyError, TypeError) as error:
             log.warning("cannot read console sign-outs, ending all sessions: %s", error)
             self._not_before = time.time()
-        peers.serve(PORT, self._on_sign_out)
-        peers.serve(QUERY_PORT, self._on_query)
+        peers.serve(SIGN_OUT_SERVICE, self._on_sign_out)
+        peers.serve(QUERY_SERVICE, self._on_query)
 
     async def revoke(self, session_id: str) -> None:
         """Revoke a session on this node and on all reachable peers."""
         await self._store(session_id)
-        await self._peers.broadcast(PORT, {"ended": session_id}, PEER_TIMEOUT_S)
+        await self._peers.broadcast(SIGN_OUT_SERVICE, {"ended": session_id}, PEER_TIMEOUT_S)
 
-    async def is_revoked(self, session_id: str, began: float) -> bool:
+    async def is_revoked(self, session_id: str, started_at: float) -> bool:
         """Return whether this node or a reachable peer knows that the session was signed out."""
-        if session_id in self._revoked_at or began < self._not_before:
+        if session_id in self._revoked_at or started_at < self._not_before:
             return True
         if (now := time.monotonic()) > self._confirmed_until:
             self._confirmed, self._confirmed_until = set(), now + PEER_CACHE_S
         if session_id not in self._confirmed:
-            responses = await self._peers.broadcast(QUERY_PORT, {"id": session_id}, PEER_TIMEOUT_S)
+            responses = await self._peers.broadcast(
+                QUERY_SERVICE, {"id": session_id}, PEER_TIMEOUT_S
+            )
             if any(responses.values()):
                 await self._store(session_id)
             self._confirmed.add(session_id)
@@ -91,5 +91,5 @@ class Revocations:
         try:
             self._file.parent.mkdir(exist_ok=True)
             write_atomically(self._file, text)
-        except (OSError, ConfigError) as error:
+        except OSError as error:
             log.warning("cannot save console sign-outs: %s", error)

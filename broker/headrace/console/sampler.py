@@ -1,4 +1,4 @@
-"""Measures this node, and hears from the others, for the history."""
+"""Samples the metrics of this node and its peers into the history."""
 
 from __future__ import annotations
 
@@ -13,21 +13,21 @@ from headrace.errors import EngineError
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from headrace.admin.state import AdminState
     from headrace.console.history import History, Point
+    from headrace.services import NodeServices
 
 log = logging.getLogger(__name__)
 
-SAMPLE_EVERY_S = 10
-# What others are asked for, and what is known of topics and groups.
-SUMS_EVERY_S = 30
-SAVE_EVERY_S = 300
-PATIENCE_S = 1.0
-PORT = "console_history"
+SAMPLE_INTERVAL_S = 10
+# For the series of topics, groups and peers.
+CLUSTER_SAMPLE_INTERVAL_S = 30
+SAVE_INTERVAL_S = 300
+PEER_TIMEOUT_S = 1.0
+PEER_SERVICE = "console_history"
 DAY_S = 86_400
 GROUP_SERIES = ("records", "seconds")
 P99 = 0.99
-TOPICS = 200
+TOPICS_MAX = 200
 COUNTERS = {
     "written": "headrace_appended_bytes_total",
     "read": "headrace_kafka_written_bytes_total",
@@ -38,107 +38,107 @@ GAUGES = {
     "connections": "headrace_kafka_connections",
     "free": "headrace_disk_free_bytes",
 }
-# Quantiles of histograms: the metric, and the label that a bucket must have.
+# The histogram's name and the label that selects its buckets.
 LATENCIES = {
     "produce_p99": ("headrace_kafka_request_latency_seconds", 'api="Produce"'),
     "sync_p99": ("headrace_journal_round_seconds", ""),
 }
-# Those that other nodes keep as well.
-HEADLINES = ("written", "read", "requests", "produce_p99", "sync_p99", "free", "connections")
+# Peers record these too, so that they remain visible when this node is down.
+SHARED_SERIES = ("written", "read", "requests", "produce_p99", "sync_p99", "free", "connections")
 SAMPLE = re.compile(r"^(\w+)(?:\{(.*)\})? (\S+)$", re.MULTILINE)
 BOUND = re.compile(r'le="([^"]+)"')
 
 Buckets = dict[float, float]
 
 
-def quantile(buckets: Buckets, share: float) -> float | None:
-    """The bound below which this share lies; None: nothing was counted."""
+def quantile(buckets: Buckets, fraction: float) -> float | None:
+    """Return the upper bound of the bucket that holds the quantile; None without samples."""
     total = max(buckets.values(), default=0.0)
     if total <= 0:
         return None
     finite = [le for le in buckets if le != float("inf")]
-    return next((le for le in sorted(finite) if buckets[le] >= share * total), max(finite))
+    return next((le for le in sorted(finite) if buckets[le] >= fraction * total), max(finite))
 
 
 class Sampler:
-    """Fills the history."""
-
-    def __init__(self, state: AdminState, history: History, file: Path) -> None:
-        """`file` outlives the node."""
+    def __init__(self, state: NodeServices, history: History, file: Path) -> None:
+        """`file` persists the history across restarts."""
         self._state = state
         self._history = history
         self._file = file
         self._last: tuple[float, dict[str, float], dict[str, Buckets]] | None = None
-        # Offsets given out, by topic, and when that was.
+        # The time of the last sample and each topic's summed log end offsets.
         self._ends: tuple[float, dict[str, int]] = (0.0, {})
-        # The latest of each series of this node.
-        self._now: dict[str, float | None] = {}
-        state.peers.serve(PORT, self._tell)
+        # The latest value of each of this node's series.
+        self._latest: dict[str, float | None] = {}
+        state.peers.serve(PEER_SERVICE, self._on_peer_request)
 
-    async def _tell(self, question: dict[str, Any]) -> dict[str, Any]:
-        """What another node shall know, also when this one is gone; or a group's day."""
-        if group := question.get("group"):
-            return self._of_group(group)
-        if "lags" in question:
+    async def _on_peer_request(self, request: dict[str, Any]) -> dict[str, Any]:
+        if group := request.get("group"):
+            return self._group_history(group)
+        if "lags" in request:
             return self._lags()
-        if topic := question.get("topic"):
+        if topic := request.get("topic"):
             return {"points": self._history.points(("topic", topic), time.time(), DAY_S)}
-        return {name: self._now.get(name) for name in HEADLINES}
+        return {name: self._latest.get(name) for name in SHARED_SERIES}
 
-    def _of_group(self, group: str) -> dict[str, Any]:
+    def _group_history(self, group: str) -> dict[str, Any]:
         now = time.time()
         return {
-            what: self._history.points(("group", group, what), now, DAY_S) for what in GROUP_SERIES
+            series: self._history.points(("group", group, series), now, DAY_S)
+            for series in GROUP_SERIES
         }
 
     def _lags(self) -> dict[str, Any]:
-        known = self._state.lags.by_group() if self._state.lags else {}
-        return {group: (lag.seconds, lag.records) for group, lag in known.items()}
+        lags = self._state.lags.by_group() if self._state.lags else {}
+        return {group: (lag.seconds, lag.records) for group, lag in lags.items()}
 
     async def lags(self) -> dict[str, tuple[float, int]]:
-        """For how long groups have not read something, and how much: as of some seconds ago."""
-        told = await self._state.peers.broadcast(PORT, {"lags": True}, PATIENCE_S)
-        found = self._lags()
-        for lags in told.values():
-            found |= {group: (seconds, records) for group, (seconds, records) in lags.items()}
-        return found
+        """Return each group's recently measured lag, in seconds and in records."""
+        responses = await self._state.peers.broadcast(PEER_SERVICE, {"lags": True}, PEER_TIMEOUT_S)
+        merged = self._lags()
+        for lags in responses.values():
+            merged |= {group: (seconds, records) for group, (seconds, records) in lags.items()}
+        return merged
 
     async def topic(self, name: str) -> list[Point]:
-        """Records a second that were written to a topic in the last day, at all nodes."""
-        told = await self._state.peers.broadcast(PORT, {"topic": name}, PATIENCE_S)
-        here = self._history.points(("topic", name), time.time(), DAY_S)
-        found: dict[float, float | None] = {}
-        for points in (here, *(one["points"] for one in told.values())):
-            for at, value in points:
-                known = found.get(at)
-                found[at] = value if known is None else known + (value or 0.0)
-        return sorted(found.items())
+        """Return a topic's records per second over the last day, summed over all nodes."""
+        responses = await self._state.peers.broadcast(PEER_SERVICE, {"topic": name}, PEER_TIMEOUT_S)
+        local = self._history.points(("topic", name), time.time(), DAY_S)
+        totals: dict[float, float | None] = {}
+        for points in (local, *(response["points"] for response in responses.values())):
+            for timestamp, value in points:
+                total = totals.get(timestamp)
+                totals[timestamp] = value if total is None else total + (value or 0.0)
+        return sorted(totals.items())
 
     async def group(self, name: str) -> dict[str, list[Point]]:
-        """How far behind a group was in the last day: its coordinator knows."""
-        found = [self._of_group(name)]
-        if not any(found[0].values()):
-            told = await self._state.peers.broadcast(PORT, {"group": name}, PATIENCE_S)
-            found += told.values()
-        return max(found, key=lambda one: sum(map(len, one.values())))
+        """Return a group's lag over the last day, as recorded by its coordinator."""
+        histories = [self._group_history(name)]
+        if not any(histories[0].values()):
+            responses = await self._state.peers.broadcast(
+                PEER_SERVICE, {"group": name}, PEER_TIMEOUT_S
+            )
+            histories += responses.values()
+        return max(histories, key=lambda history: sum(map(len, history.values())))
 
-    async def follow(self) -> None:
-        """Until it is cancelled."""
+    async def run(self) -> None:
+        """Sample until canceled."""
         await asyncio.to_thread(self._history.load, self._file)
-        summed = saved = time.monotonic()
+        cluster_sampled_at = saved_at = time.monotonic()
         try:
             while True:
                 try:
-                    self._sample(await self._state.engine.call("counters"))
-                    if time.monotonic() - summed >= SUMS_EVERY_S:
-                        summed = time.monotonic()
-                        await self._sum()
+                    self._sample_node(await self._state.cluster.nodes.counters())
+                    if time.monotonic() - cluster_sampled_at >= CLUSTER_SAMPLE_INTERVAL_S:
+                        cluster_sampled_at = time.monotonic()
+                        await self._sample_cluster()
                 except EngineError as error:
-                    log.debug("nothing to measure: %s", error)
-                if time.monotonic() - saved >= SAVE_EVERY_S:
-                    saved = time.monotonic()
+                    log.debug("metrics sampling failed: error=%s", error)
+                if time.monotonic() - saved_at >= SAVE_INTERVAL_S:
+                    saved_at = time.monotonic()
                     await asyncio.to_thread(self._save)
-                await asyncio.sleep(SAMPLE_EVERY_S)
+                await asyncio.sleep(SAMPLE_INTERVAL_S)
         finally:
             self._save()
 
@@ -146,32 +146,34 @@ class Sampler:
         try:
             self._history.save(self._file)
         except OSError as error:
-            log.warning("the console's history cannot be kept: %s", error)
+            log.warning("cannot save console history: error=%s", error)
 
-    async def _sum(self) -> None:
-        """Topics, groups and other nodes."""
+    async def _sample_cluster(self) -> None:
+        """Sample topics, groups and peers."""
         now = time.time()
-        ends = await self._state.engine.call("topic_ends")
-        then, before = self._ends
+        ends = await self._state.cluster.partitions.local_end_offsets()
+        previous_at, previous = self._ends
         self._ends = (now, ends)
-        # Since the last look; a topic whose partitions came here meanwhile is left out once.
+        # A topic that is new to this node has no rate until the next sample.
         rates = {
-            name: (end - before[name]) / (now - then)
+            name: (end - previous[name]) / (now - previous_at)
             for name, end in ends.items()
-            if name in before
+            if name in previous
         }
-        busiest = sorted(rates, key=lambda name: -rates[name])[:TOPICS]
+        busiest = sorted(rates, key=lambda name: -rates[name])[:TOPICS_MAX]
         for name in busiest:
-            self._history.note(("topic", name), now, max(0.0, rates[name]))
+            self._history.record(("topic", name), now, max(0.0, rates[name]))
         if self._state.lags is not None:
             for group, lag in self._state.lags.by_group().items():
-                self._history.note(("group", group, "records"), now, lag.records)
-                self._history.note(("group", group, "seconds"), now, lag.seconds)
-        for node, told in (await self._state.peers.broadcast(PORT, {}, PATIENCE_S)).items():
-            for name in HEADLINES:
-                self._history.note(("other", str(node), name), now, told.get(name))
+                self._history.record(("group", group, "records"), now, lag.records)
+                self._history.record(("group", group, "seconds"), now, lag.seconds)
+        for node, response in (
+            await self._state.peers.broadcast(PEER_SERVICE, {}, PEER_TIMEOUT_S)
+        ).items():
+            for name in SHARED_SERIES:
+                self._history.record(("other", str(node), name), now, response.get(name))
 
-    def _sample(self, text: str) -> None:
+    def _sample_node(self, text: str) -> None:
         now = time.time()
         totals = dict.fromkeys((*COUNTERS.values(), *GAUGES.values()), 0.0)
         buckets: dict[str, Buckets] = {name: {} for name in LATENCIES}
@@ -182,14 +184,18 @@ class Sampler:
                 if metric == f"{histogram}_bucket" and label in labels:
                     bound = float(BOUND.findall(labels)[0].replace("+Inf", "inf"))
                     buckets[name][bound] = buckets[name].get(bound, 0.0) + float(value)
-        self._now = {name: totals[metric] for name, metric in GAUGES.items()}
+        self._latest = {name: totals[metric] for name, metric in GAUGES.items()}
         if self._last is not None:
-            then, before, filled = self._last
+            previous_at, previous, previous_buckets = self._last
             for name, metric in COUNTERS.items():
-                self._now[name] = max(0.0, totals[metric] - before[metric]) / (now - then)
-            for name, found in buckets.items():
-                new = {le: count - filled[name].get(le, 0.0) for le, count in found.items()}
-                self._now[name] = quantile(new, P99)
-        for name, value in self._now.items():
-            self._history.note(("node", name), now, value)
+                self._latest[name] = max(0.0, totals[metric] - previous[metric]) / (
+                    now - previous_at
+                )
+            for name, counts in buckets.items():
+                increase = {
+                    le: count - previous_buckets[name].get(le, 0.0) for le, count in counts.items()
+                }
+                self._latest[name] = quantile(increase, P99)
+        for name, value in self._latest.items():
+            self._history.record(("node", name), now, value)
         self._last = (now, totals, buckets)

@@ -1,7 +1,7 @@
-"""Records of a topic, newest or oldest first over all its partitions, and those that fit a search.
+"""Paging and searching through a topic's records, newest or oldest first.
 
-A search is a chain of short steps: what the address holds says where each partition goes on. The
-engine looks at the records; only those come here that are shown.
+A search runs in short steps, and a cursor in the URL holds each partition's position. The engine
+applies the filter, so only candidate records reach Python.
 """
 
 from __future__ import annotations
@@ -11,165 +11,164 @@ import time
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
+from headrace.cluster.errors import INVALID, KafkaError, RequestError
 from headrace.cluster.kafka import TopicPartition
-from headrace.proxy.errors import INVALID, KafkaError, ProxyError
 
 if TYPE_CHECKING:
-    from headrace.console.kafka import Masked
-    from headrace.console.reader import Reader
+    from headrace.cluster.records import MaskedKafka
+    from headrace.console.record_decoder import RecordDecoder
 
 ROWS = 50
-# Of each partition, as long as it takes a schema to say whether they fit.
-UNSURE_ROWS = 1000
+# The limit per partition when records must be decoded with a schema before filtering.
+UNDECIDED_ROWS = 1000
 STEP_S = 2.0
-# How many offsets of each partition are looked at first; then more, as long as that is quick.
-FIRST_LOOK, LARGEST_LOOK = 200, 1_000_000
-QUICK_S, SLOW_S = 0.3, 1.0
+# Offsets scanned per partition and call. The window grows while scans are fast.
+INITIAL_WINDOW, WINDOW_MAX = 200, 1_000_000
+FAST_SCAN_S, SLOW_SCAN_S = 0.3, 1.0
 
-# Offset, time, key, value, headers.
+# Offset, timestamp, key, value, headers.
 Record = list[Any]
 Positions = dict[TopicPartition, int]
 
 
 @dataclass(frozen=True)
 class Row:
-    """A record, and where it lies."""
+    """A record and its partition."""
 
-    place: TopicPartition
+    tp: TopicPartition
     record: Record
 
     @property
     def offset(self) -> int:
-        """In its partition."""
         return int(self.record[0])
 
     @property
-    def at_ms(self) -> int:
-        """Its time."""
+    def timestamp_ms(self) -> int:
         return int(self.record[1])
 
 
 @dataclass
 class Scan:
-    """What was found, and where to go on."""
+    """The results of a search and the positions to continue from."""
 
     rows: list[Row] = field(default_factory=list)
-    looked_at: int = 0
-    # Where each partition goes on; a partition that is through is not in it.
-    onward: Positions = field(default_factory=dict)
-    # Why some records cannot be read, by partition.
-    damage: dict[TopicPartition, str] = field(default_factory=dict)
+    scanned: int = 0
+    # Partitions that are exhausted have no entry.
+    positions: Positions = field(default_factory=dict)
+    # The error of each partition that has corrupt records.
+    errors: dict[TopicPartition, str] = field(default_factory=dict)
 
     def cursor(self) -> str:
-        """The same for an address: `0-41800.1-400`."""
-        return ".".join(f"{place.partition}-{at}" for place, at in sorted(self.onward.items()))
+        """Encode the positions for a URL: `0-41800.1-400`."""
+        return ".".join(f"{tp.partition}-{offset}" for tp, offset in sorted(self.positions.items()))
 
 
 class Search:
-    """Looks through partitions, for whoever reads by `reader`."""
-
-    def __init__(self, kafka: Masked, reader: Reader, like: str) -> None:
-        """`like`: a text, or a condition."""
+    def __init__(self, kafka: MaskedKafka, decoder: RecordDecoder, query: str) -> None:
+        """`query` is a substring or a filter expression."""
         self._kafka = kafka
-        self._reader = reader
-        self._like = like
-        self._keep = ROWS
-        self._look = FIRST_LOOK if like else ROWS
+        self._decoder = decoder
+        self._query = query
+        self._limit = ROWS
+        self._window = INITIAL_WINDOW if query else ROWS
 
-    async def _sure(self, rows: list[Row], unsure: set[tuple[TopicPartition, int]]) -> list[Row]:
-        """Without those that do not fit once their schemas have been looked up."""
-        pending = [row for row in rows if (row.place, row.offset) in unsure]
-        excluded = set(unsure)
+    async def _filter_decoded(
+        self, rows: list[Row], undecided: set[tuple[TopicPartition, int]]
+    ) -> list[Row]:
+        """Decode the undecided rows with their schemas and drop those that do not match."""
+        pending = [row for row in rows if (row.tp, row.offset) in undecided]
+        excluded = set(undecided)
         while pending:
-            texts = await self._reader.searchable(pending, self._like)
+            texts = await self._decoder.searchable(pending, self._query)
             records = {
-                (row.place, row.offset): json.loads(text)
+                (row.tp, row.offset): json.loads(text)
                 for row, text in zip(pending, texts, strict=False)
                 if isinstance(text, str)
             }
             del pending[: len(texts)]
-            verdicts = await self._kafka.engine.call(
-                "fitting", {"like": self._like, "records": list(records.values())}
-            )
+            verdicts = await self._kafka.matches(self._query, list(records.values()))
             excluded -= {key for key, matches in zip(records, verdicts, strict=True) if matches}
-        return [row for row in rows if (row.place, row.offset) not in excluded]
+        return [row for row in rows if (row.tp, row.offset) not in excluded]
 
-    async def look(
+    async def _scan_ranges(
         self, scan: Scan, ranges: dict[TopicPartition, tuple[int, int]], *, newest: bool
     ) -> list[Row]:
-        """What fits in these ranges. Where there is too much, `scan.onward` leads back there."""
-        began = time.monotonic()
-        parts = await self._kafka.scan(ranges, self._like, newest=newest, keep=self._keep)
+        """Return the matches in the offset ranges. If truncated, rewind `scan.positions`."""
+        started_at = time.monotonic()
+        responses = await self._kafka.scan(ranges, self._query, newest=newest, limit=self._limit)
         rows: list[Row] = []
-        unsure: set[tuple[TopicPartition, int]] = set()
-        for part in parts:
-            place = TopicPartition(part["topic"], part["partition"])
-            if part["error"]:
-                raise KafkaError(part["error"], about=f"{place.topic}-{place.partition}")
-            if part["damage"]:
-                scan.damage[place] = part["damage"]
-            if part["cut"] is not None:
-                scan.onward[place] = part["cut"]
-            scan.looked_at += part["looked_at"]
-            rows += [Row(place, record) for record in part["records"]]
-            unsure |= {(place, offset) for offset in part["unsure"]}
-        if unsure:
-            self._keep = UNSURE_ROWS
-        taken = time.monotonic() - began
-        if self._like and taken < QUICK_S:
-            self._look = min(4 * self._look, LARGEST_LOOK)
-        elif taken > SLOW_S:
-            self._look = max(self._look // 2, ROWS)
-        return await self._sure(rows, unsure)
+        undecided: set[tuple[TopicPartition, int]] = set()
+        for response in responses:
+            tp = TopicPartition(response["topic"], response["partition"])
+            if response["error"]:
+                raise KafkaError(response["error"], about=f"{tp.topic}-{tp.partition}")
+            if response["damage"]:
+                scan.errors[tp] = response["damage"]
+            if response["cut"] is not None:
+                scan.positions[tp] = response["cut"]
+            scan.scanned += response["looked_at"]
+            rows += [Row(tp, record) for record in response["records"]]
+            undecided |= {(tp, offset) for offset in response["unsure"]}
+        if undecided:
+            self._limit = UNDECIDED_ROWS
+        elapsed_s = time.monotonic() - started_at
+        if self._query and elapsed_s < FAST_SCAN_S:
+            self._window = min(4 * self._window, WINDOW_MAX)
+        elif elapsed_s > SLOW_SCAN_S:
+            self._window = max(self._window // 2, ROWS)
+        return await self._filter_decoded(rows, undecided)
 
-    async def backward(self, upto: Positions, first: Positions) -> Scan:
-        """The newest records before these offsets. Raises ProxyError."""
-        scan = Scan(onward={place: end for place, end in upto.items() if end > first[place]})
-        found: list[Row] = []
-        until = time.monotonic() + STEP_S
-        while scan.onward and len(found) < ROWS and time.monotonic() < until:
+    async def backward(self, end_offsets: Positions, log_start: Positions) -> Scan:
+        """Return the newest matches before the offsets `end_offsets`. Raises RequestError."""
+        scan = Scan(positions={tp: end for tp, end in end_offsets.items() if end > log_start[tp]})
+        rows: list[Row] = []
+        deadline = time.monotonic() + STEP_S
+        while scan.positions and len(rows) < ROWS and time.monotonic() < deadline:
             ranges = {
-                place: (max(first[place], end - self._look), end)
-                for place, end in scan.onward.items()
+                tp: (max(log_start[tp], end - self._window), end)
+                for tp, end in scan.positions.items()
             }
-            scan.onward = {place: at for place, (at, _) in ranges.items()}
-            found += await self.look(scan, ranges, newest=True)
-            scan.onward = {place: at for place, at in scan.onward.items() if at > first[place]}
-        found.sort(key=lambda row: (row.at_ms, row.offset), reverse=True)
-        scan.rows = found[:ROWS]
-        for row in found[ROWS:]:
-            scan.onward[row.place] = max(scan.onward.get(row.place, 0), row.offset + 1)
+            scan.positions = {tp: offset for tp, (offset, _) in ranges.items()}
+            rows += await self._scan_ranges(scan, ranges, newest=True)
+            scan.positions = {
+                tp: offset for tp, offset in scan.positions.items() if offset > log_start[tp]
+            }
+        rows.sort(key=lambda row: (row.timestamp_ms, row.offset), reverse=True)
+        scan.rows = rows[:ROWS]
+        for row in rows[ROWS:]:
+            scan.positions[row.tp] = max(scan.positions.get(row.tp, 0), row.offset + 1)
         return scan
 
     async def forward(self, start: Positions, end: Positions) -> Scan:
-        """The oldest records from these offsets on. Raises ProxyError."""
-        scan = Scan(onward={place: at for place, at in start.items() if at < end[place]})
-        found: list[Row] = []
-        until = time.monotonic() + STEP_S
-        while scan.onward and len(found) < ROWS and time.monotonic() < until:
-            found += await self.step(scan, end)
-        found.sort(key=lambda row: (row.at_ms, row.offset))
-        scan.rows = found[:ROWS]
-        for row in found[ROWS:]:
-            scan.onward[row.place] = min(scan.onward.get(row.place, row.offset), row.offset)
+        """Return the oldest matches from the offsets `start`. Raises RequestError."""
+        scan = Scan(positions={tp: offset for tp, offset in start.items() if offset < end[tp]})
+        rows: list[Row] = []
+        deadline = time.monotonic() + STEP_S
+        while scan.positions and len(rows) < ROWS and time.monotonic() < deadline:
+            rows += await self.step(scan, end)
+        rows.sort(key=lambda row: (row.timestamp_ms, row.offset))
+        scan.rows = rows[:ROWS]
+        for row in rows[ROWS:]:
+            scan.positions[row.tp] = min(scan.positions.get(row.tp, row.offset), row.offset)
         return scan
 
     async def step(self, scan: Scan, end: Positions) -> list[Row]:
-        """The next records from `scan.onward` on, which moves behind them."""
+        """Scan the next window and advance `scan.positions`."""
         ranges = {
-            place: (at, min(end[place], at + self._look)) for place, at in scan.onward.items()
+            tp: (offset, min(end[tp], offset + self._window))
+            for tp, offset in scan.positions.items()
         }
-        scan.onward = {place: to for place, (_, to) in ranges.items()}
-        found = await self.look(scan, ranges, newest=False)
-        scan.onward = {place: at for place, at in scan.onward.items() if at < end[place]}
-        return found
+        scan.positions = {tp: stop for tp, (_, stop) in ranges.items()}
+        rows = await self._scan_ranges(scan, ranges, newest=False)
+        scan.positions = {tp: offset for tp, offset in scan.positions.items() if offset < end[tp]}
+        return rows
 
 
-async def check(kafka: Masked, like: str) -> str:
-    """What is wrong with a condition; empty: nothing."""
+async def syntax_error(kafka: MaskedKafka, query: str) -> str:
+    """Return the syntax error in a query, or an empty string if it is valid."""
     try:
-        await kafka.scan({}, like, newest=True, keep=1)
-    except ProxyError as error:
+        await kafka.scan({}, query, newest=True, limit=1)
+    except RequestError as error:
         if error.code != INVALID:
             raise
         return error.message

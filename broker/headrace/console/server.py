@@ -1,4 +1,4 @@
-"""The console's part in a node's life."""
+"""Startup and shutdown of the console."""
 
 from __future__ import annotations
 
@@ -11,37 +11,34 @@ from headrace.web.port import Port
 from headrace.web.server import make_server
 
 if TYPE_CHECKING:
-    from headrace.admin.state import AdminState
+    from headrace.services import NodeServices
     from headrace.settings.addresses import ConsoleListener
     from headrace.web.certificate import Certificate
 
 
 class ConsoleServer:
-    """Serves the console."""
-
     def __init__(
-        self, state: AdminState, listener: ConsoleListener, certificate: Certificate | None
+        self, state: NodeServices, listener: ConsoleListener, certificate: Certificate | None
     ) -> None:
-        """Opens nothing yet."""
         self.console = Console(state, listener)
         certificate = certificate if listener.tls else None
         server = make_server(create_app(self.console), certificate)
         self._port = Port("console", "console", listener, server)
 
     async def serve(self) -> None:
-        """Serves until `stop`."""
+        """Serve until `stop` is called."""
         console = self.console
-        beside = [
-            asyncio.create_task(console.watch.follow()),
-            asyncio.create_task(console.sampler.follow()),
+        background = [
+            asyncio.create_task(console.monitor.run()),
+            asyncio.create_task(console.sampler.run()),
         ]
         try:
             await self._port.serve()
         finally:
-            for task in beside:
+            for task in background:
                 task.cancel()
-            await asyncio.gather(*beside, return_exceptions=True)
+            await asyncio.gather(*background, return_exceptions=True)
 
     def stop(self) -> None:
-        """Lets requests in work finish, for a moment."""
+        """Stop, giving requests in flight a short time to finish."""
         self._port.stop()

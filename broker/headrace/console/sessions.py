@@ -1,7 +1,7 @@
-"""Who is signed in.
+"""Cookie-based sessions.
 
-The cookie says it, signed with a key that all nodes know, so that a session holds at each of them.
-It has no password inside, and ends when its user gets another one.
+The cookie is signed with a cluster-wide key, so a session is valid on every node. It contains no
+password and becomes invalid when the user's password changes.
 """
 
 from __future__ import annotations
@@ -16,140 +16,141 @@ from typing import TYPE_CHECKING, Any
 from itsdangerous import BadData, SignatureExpired, URLSafeTimedSerializer
 
 from headrace.console.revocations import Revocations
-from headrace.errors import EngineError
+from headrace.errors import EngineError, HeadraceError
 
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from headrace.bridge.client import EngineApi
     from headrace.bridge.peers import Peers
+    from headrace.cluster.access import Access
 
 log = logging.getLogger(__name__)
 
-IDLE_S = 30 * 60
-LONGEST_S = 12 * 3600
-# A session in use is signed anew so often.
-RENEWED_AFTER_S = 60
-KEYS_HOLD_S = 60
-SEALED = "headrace console, sealed"
+IDLE_TIMEOUT_S = 30 * 60
+LIFETIME_S = 12 * 3600
+# How often the cookie of an active session is reissued.
+RENEW_INTERVAL_S = 60
+KEY_CACHE_S = 60
+STATE_SALT = "headrace console, sealed"
 
 
-class NotSignedInError(Exception):
-    """Why an identity provider let nobody in, for people."""
+class SignInError(HeadraceError):
+    """OpenID sign-in failed. The message is shown to the user."""
 
 
 @dataclass(frozen=True)
 class Session:
-    """Somebody's visit: `User:ann`, and the groups of a token."""
+    """A signed-in user. `names` holds the principal, followed by the groups from its token."""
 
     names: tuple[str, ...]
-    began: float = 0.0
-    # What changes with the user's password; none for users that an identity provider knows.
-    mark: str | None = None
+    started_at: float = 0.0
+    # Changes with the user's password. None for users of an identity provider.
+    fingerprint: str | None = None
     id: str = ""
-    # What the cookie shall be from now on; none: as it is.
-    renewed: str | None = None
+    # A fresh cookie to send with the response, if one is due.
+    renewed_cookie: str | None = None
 
 
 class Sessions:
-    """Signs sessions, and checks them."""
+    """Issues and verifies session cookies."""
 
-    def __init__(self, engine: EngineApi, peers: Peers, file: Path) -> None:
+    def __init__(self, access: Access, peers: Peers, file: Path) -> None:
         """`file` stores the sign-outs."""
-        self._engine = engine
-        # As long as the cluster has no keys: a session holds at this node, and ends with it.
-        self._own = secrets.token_hex()
+        self._access = access
+        # Used until the cluster has keys. Such sessions are valid only in this process.
+        self._local_key = secrets.token_hex()
         self._keys: list[str] = []
-        self._known_at = -KEYS_HOLD_S * 2.0
-        self._revocations = Revocations(peers, file, LONGEST_S)
+        self._keys_loaded_at = -KEY_CACHE_S * 2.0
+        self._revocations = Revocations(peers, file, LIFETIME_S)
 
-    async def _signer(self, *, anew: bool = False) -> URLSafeTimedSerializer:
+    async def _signer(self, *, reload: bool = False) -> URLSafeTimedSerializer:
         now = time.monotonic()
-        if now - self._known_at > (1 if anew else KEYS_HOLD_S):
-            self._known_at = now
+        if now - self._keys_loaded_at > (1 if reload else KEY_CACHE_S):
+            self._keys_loaded_at = now
             try:
-                self._keys = await self._engine.call("session_keys")
+                self._keys = await self._access.session_keys()
             except EngineError as error:
-                log.debug("the console's keys are not known: %s", error)
-        # The last one signs.
-        keys = [*reversed(self._keys)] or [self._own]
-        how = {"digest_method": hashlib.sha256, "key_derivation": "hmac"}
-        return URLSafeTimedSerializer(keys, salt="headrace console", signer_kwargs=how)
+                log.debug("cannot load console session keys: error=%s", error)
+        # itsdangerous signs with the last key.
+        keys = [*reversed(self._keys)] or [self._local_key]
+        options = {"digest_method": hashlib.sha256, "key_derivation": "hmac"}
+        return URLSafeTimedSerializer(keys, salt="headrace console", signer_kwargs=options)
 
-    async def begin(
+    async def start(
         self, names: tuple[str, ...], *, from_provider: bool = False, expires: int | None = None
     ) -> str:
         """Start a session and return its cookie. `expires` is the expiry time of its token."""
-        # No mark is of no user of the cluster: nobody could end such a session.
-        mark = None if from_provider else await self._mark(names[0]) or ""
-        # The expiry is part of the id, because nodes of 0.2.0 accept no further cookie field.
+        # None would disable the check, so a user that was just deleted gets "", which never
+        # matches.
+        fingerprint = None if from_provider else await self._fingerprint(names[0]) or ""
+        # The expiry is part of the ID because 0.2.0 nodes reject additional cookie fields.
         id_ = secrets.token_urlsafe(12) + ("" if expires is None else f".{expires}")
-        session = Session(names, time.time(), mark, id_)
+        session = Session(names, time.time(), fingerprint, id_)
         return await self._signed(session)
 
     async def _signed(self, session: Session) -> str:
-        content = [session.names, session.began, session.mark, session.id]
+        content = [session.names, session.started_at, session.fingerprint, session.id]
         signed: str = (await self._signer()).dumps(content)
         return signed
 
-    async def _mark(self, name: str) -> str | None:
-        """Raises EngineError."""
-        found: str | None = await self._engine.call(
-            "user_mark", {"user": name.removeprefix("User:")}
-        )
-        return found
+    async def _fingerprint(self, name: str) -> str | None:
+        return await self._access.credential_fingerprint(name.removeprefix("User:"))
 
     async def find(self, token: str) -> Session | None:
-        """The session that a cookie proves, unless it is over."""
-        content, used = await self._read(token)
+        """Return the session for a cookie, or None if it is invalid or has ended."""
+        content, signed_at = await self._read(token)
         if content is None:
             return None
-        (first, *others), began, mark, id_ = content
-        session = Session((first, *others), began, mark, id_)
+        (principal, *groups), started_at, fingerprint, id_ = content
+        session = Session((principal, *groups), started_at, fingerprint, id_)
         if not await self.is_active(session):
             return None
-        if time.time() - used < RENEWED_AFTER_S:
+        if time.time() - signed_at < RENEW_INTERVAL_S:
             return session
-        return replace(session, renewed=await self._signed(session))
+        return replace(session, renewed_cookie=await self._signed(session))
 
     async def is_active(self, session: Session) -> bool:
         """Return false after expiry, sign-out, a password change or the user's deletion."""
         now, expires = time.time(), session.id.partition(".")[2]
-        if now - session.began > LONGEST_S or (expires and now >= int(expires)):
+        if now - session.started_at > LIFETIME_S or (expires and now >= int(expires)):
             return False
-        if session.mark is not None and session.mark != await self._mark(session.names[0]):
+        if session.fingerprint is not None and session.fingerprint != await self._fingerprint(
+            session.names[0]
+        ):
             return False
-        return not await self._revocations.is_revoked(session.id, session.began)
+        return not await self._revocations.is_revoked(session.id, session.started_at)
 
     async def _read(self, token: str) -> tuple[Any, float]:
-        """What was signed, and when. Another node may have signed with a key that is new here."""
-        for anew in (False, True):
-            signer = await self._signer(anew=anew)
+        """Return the payload and signing time. Reload the keys if a peer used a newer one."""
+        for reload in (False, True):
+            signer = await self._signer(reload=reload)
             try:
-                content, at = signer.loads(token, max_age=IDLE_S, return_timestamp=True)
+                content, signed_at = signer.loads(
+                    token, max_age=IDLE_TIMEOUT_S, return_timestamp=True
+                )
             except SignatureExpired:
                 break
             except BadData:
                 continue
-            return content, at.timestamp()
+            return content, signed_at.timestamp()
         return None, 0.0
 
     async def seal(self, content: dict[str, str]) -> str:
-        """Signs what a browser keeps for us for a moment."""
-        signed: str = (await self._signer()).dumps(content, salt=SEALED)
+        """Sign short-lived state for a cookie."""
+        signed: str = (await self._signer()).dumps(content, salt=STATE_SALT)
         return signed
 
-    async def unseal(self, token: str, within_s: int) -> dict[str, str] | None:
-        """The same, unless it is older or forged."""
+    async def unseal(self, token: str, max_age_s: int) -> dict[str, str] | None:
+        """Return the state from `seal`, or None if it has expired or is forged."""
         try:
-            found: dict[str, str] = (await self._signer(anew=True)).loads(
-                token, max_age=within_s, salt=SEALED
+            content: dict[str, str] = (await self._signer(reload=True)).loads(
+                token, max_age=max_age_s, salt=STATE_SALT
             )
         except BadData:
             return None
-        return found
+        return content
 
     async def end(self, session: Session) -> None:
-        """Signs out, at all nodes."""
+        """Sign out on all nodes."""
         if session.id:
             await self._revocations.revoke(session.id)

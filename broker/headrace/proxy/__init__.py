@@ -1,1 +1,1 @@
-"""The HTTP proxy: records for whoever has no Kafka client, by Confluent's REST API."""
+"""The HTTP proxy: Confluent's REST Proxy API (v2 and v3), plus server-sent events."""

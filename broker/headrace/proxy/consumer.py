@@ -1,4 +1,4 @@
-"""A consumer that the proxy keeps for a client: its partitions, positions and commits."""
+"""A REST consumer instance: its assignment, positions and commits."""
 
 from __future__ import annotations
 
@@ -9,14 +9,9 @@ import time
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
+from headrace.cluster.errors import FAILED, KafkaError, RequestError
 from headrace.cluster.kafka import EARLIEST, LATEST, TopicPartition
-from headrace.proxy.errors import (
-    FAILED,
-    SUBSCRIBED,
-    WRONG_STATE,
-    KafkaError,
-    ProxyError,
-)
+from headrace.proxy.errors import ALREADY_SUBSCRIBED, ILLEGAL_STATE
 from headrace.proxy.formats import Delivery, readable
 from headrace.proxy.member import Member
 
@@ -27,9 +22,9 @@ if TYPE_CHECKING:
     from headrace.proxy.formats import Decoder
 
 RESET = {"earliest": EARLIEST, "latest": LATEST}
-# A request of the engine's waits no longer.
+# The longest wait of a single fetch.
 FETCH_S = 10.0
-AUTO_COMMIT_S = 5.0
+AUTO_COMMIT_INTERVAL_S = 5.0
 RETRY_S = 0.1
 
 
@@ -37,8 +32,8 @@ log = logging.getLogger(__name__)
 
 
 @dataclass(frozen=True)
-class Options:
-    """What a client chose when it made its consumer."""
+class ConsumerConfig:
+    """The configuration that the consumer was created with."""
 
     format: str = "binary"
     reset: str = "latest"
@@ -50,7 +45,7 @@ class Options:
 
 @dataclass
 class Position:
-    """How far a partition was read."""
+    """The consumer's progress in one partition."""
 
     next: int
     # The offset after the last record that was returned to the client.
@@ -63,45 +58,44 @@ class Position:
 def _uncommitted(positions: dict[TopicPartition, Position]) -> dict[TopicPartition, int]:
     """Return the processed offsets that are not committed yet."""
     return {
-        place: position.processed
-        for place, position in positions.items()
+        tp: position.processed
+        for tp, position in positions.items()
         if position.processed is not None and position.processed != position.committed
     }
 
 
 class Consumer:
-    """One instance. Its requests take turns."""
+    """A consumer instance. Concurrent polls are serialized."""
 
-    def __init__(self, kafka: Kafka, group: str, options: Options, decode: Decoder) -> None:
-        """Neither subscribed nor assigned."""
+    def __init__(self, kafka: Kafka, group: str, config: ConsumerConfig, decode: Decoder) -> None:
         self.kafka = kafka
         self.group = group
-        self.options = options
-        self.used = time.monotonic()
-        self.busy = 0
+        self.config = config
+        self.last_used_at = time.monotonic()
+        self.requests_in_flight = 0
         self._decode = decode
         self._positions: dict[TopicPartition, Position] = {}
         self._member: Member | None = None
         self._topics: list[str] = []
-        # Of each topic, when the consumer subscribed.
+        # By topic, at the time of subscribing.
         self._partition_counts: dict[str, int] = {}
         self._is_assigned = False
-        self._turn = asyncio.Lock()
-        self._changed = asyncio.Event()
+        self._poll_lock = asyncio.Lock()
+        self._assignment_changed = asyncio.Event()
         self._committed_at = time.monotonic()
 
-    # -- what it reads --
+    # -- subscription and assignment --
 
     async def subscribe(self, topics: list[str], pattern: str | None) -> None:
-        """Joins the group. Raises ProxyError."""
+        """Join the group. Raises RequestError."""
         names = [{"name": topic} for topic in topics] if pattern is None else None
         request = {"topics": names, "allow_auto_topic_creation": False}
         metadata = (await self.kafka.call("Metadata", request))["topics"]
         if self._is_assigned:
-            why = "Subscription to topics, partitions and pattern are mutually exclusive."
-            raise ProxyError(WRONG_STATE, why)
+            message = "Subscription to topics, partitions and pattern are mutually exclusive."
+            raise RequestError(ILLEGAL_STATE, message)
         if self._member is not None and (pattern is not None or topics == self._topics):
-            raise ProxyError(SUBSCRIBED, "This consumer has subscribed already.")
+            raise RequestError(ALREADY_SUBSCRIBED, "This consumer is already subscribed.")
         await self.unsubscribe()
         if pattern is None:
             fields: dict[str, Any] = {"subscribed_topic_names": topics}
@@ -111,17 +105,17 @@ class Consumer:
         self._partition_counts = {
             topic["name"]: len(topic["partitions"]) for topic in metadata if not topic["error_code"]
         }
-        self._member = Member(self.kafka, self.group, fields, self._take)
+        self._member = Member(self.kafka, self.group, fields, self._apply_assignment)
 
     async def unsubscribe(self) -> None:
-        """Leaves the group, and forgets its partitions."""
-        await self.close(is_done=True)
+        """Leave the group and drop the assignment."""
+        await self.close(all_processed=True)
 
-    async def close(self, *, is_done: bool) -> None:
-        """Leave the group. `is_done`: the client has processed every record that it received."""
-        if is_done:
+    async def close(self, *, all_processed: bool) -> None:
+        """Leave the group. With `all_processed`, every returned record counts as processed."""
+        if all_processed:
             self._mark_processed()
-        await self._settle(self._positions)
+        await self._commit_revoked(self._positions)
         if self._member is not None:
             member, self._member = self._member, None
             await member.leave()
@@ -129,121 +123,124 @@ class Consumer:
         self._partition_counts = {}
 
     def subscription(self) -> list[str]:
-        """The topics that it reads as a member of its group."""
+        """Return the subscribed topics; for a pattern, the topics of the assignment."""
         if self._topics:
             return self._topics
-        return sorted({place.topic for place in self._positions}) if self._member else []
+        return sorted({tp.topic for tp in self._positions}) if self._member else []
 
-    async def assign(self, places: list[TopicPartition]) -> None:
-        """Reads these partitions, whoever else of the group does. Raises ProxyError."""
+    async def assign(self, partitions: list[TopicPartition]) -> None:
+        """Assign partitions manually, without joining the group. Raises RequestError."""
         if self._member is not None:
-            why = "Subscription to topics, partitions and pattern are mutually exclusive."
-            raise ProxyError(WRONG_STATE, why)
+            message = "Subscription to topics, partitions and pattern are mutually exclusive."
+            raise RequestError(ILLEGAL_STATE, message)
         self._mark_processed()
-        await self._take(set(places))
+        await self._apply_assignment(set(partitions))
         self._is_assigned = True
 
     def assignment(self) -> list[TopicPartition]:
-        """The partitions that it has now."""
         return sorted(self._positions)
 
-    async def _take(self, places: set[TopicPartition]) -> None:
-        """Keeps what it has of these, gives back the rest, and begins others where they stand."""
-        gone = {place: self._positions[place] for place in self._positions.keys() - places}
-        await self._settle(gone)
-        new = places - self._positions.keys()
-        begun = await self._begin(new) if new else {}
-        kept = {place: found for place, found in self._positions.items() if place in places}
-        self._positions = kept | begun
-        self._changed.set()
+    async def _apply_assignment(self, partitions: set[TopicPartition]) -> None:
+        """Revoke the partitions that are no longer assigned and initialize the new ones."""
+        revoked = {tp: self._positions[tp] for tp in self._positions.keys() - partitions}
+        await self._commit_revoked(revoked)
+        added = partitions - self._positions.keys()
+        initial = await self._initial_positions(added) if added else {}
+        kept = {tp: position for tp, position in self._positions.items() if tp in partitions}
+        self._positions = kept | initial
+        self._assignment_changed.set()
 
-    async def _begin(self, places: Iterable[TopicPartition]) -> dict[TopicPartition, Position]:
-        stored = await self.kafka.committed(self.group, places)
-        begun = {
-            place: Position(one["committed_offset"], committed=one["committed_offset"])
-            for place, one in stored.items()
+    async def _initial_positions(
+        self, partitions: Iterable[TopicPartition]
+    ) -> dict[TopicPartition, Position]:
+        committed = await self.kafka.committed(self.group, partitions)
+        positions = {
+            tp: Position(commit["committed_offset"], committed=commit["committed_offset"])
+            for tp, commit in committed.items()
         }
-        if self.options.reset in RESET:
+        if self.config.reset in RESET:
             # Every record of a partition that was added later is newer than the subscription.
-            for place in places:
-                if place.partition >= self._partition_counts.get(place.topic, math.inf):
-                    begun.setdefault(place, Position(0))
-        rest = [place for place in places if place not in begun]
-        return begun | await self._reset(rest)
+            for tp in partitions:
+                if tp.partition >= self._partition_counts.get(tp.topic, math.inf):
+                    positions.setdefault(tp, Position(0))
+        uncommitted = [tp for tp in partitions if tp not in positions]
+        return positions | await self._reset(uncommitted)
 
-    async def _reset(self, places: list[TopicPartition]) -> dict[TopicPartition, Position]:
-        """Where nothing is stored, or what is stored is gone."""
-        if not places:
+    async def _reset(self, partitions: list[TopicPartition]) -> dict[TopicPartition, Position]:
+        """Apply auto.offset.reset to partitions without a valid committed offset."""
+        if not partitions:
             return {}
-        if (timestamp := RESET.get(self.options.reset)) is None:
-            why = f"no offset is stored for {places[0].topic}-{places[0].partition}"
-            raise ProxyError(FAILED, f"{why}, and auto.offset.reset is none")
-        found = await self.kafka.offsets(dict.fromkeys(places, timestamp))
-        return {place: Position(offset) for place, offset in found.items()}
+        if (timestamp := RESET.get(self.config.reset)) is None:
+            message = f"{partitions[0].topic}-{partitions[0].partition} has no committed offset"
+            raise RequestError(FAILED, f"{message}, and auto.offset.reset is none")
+        offsets = await self.kafka.offsets(dict.fromkeys(partitions, timestamp))
+        return {tp: Position(offset) for tp, offset in offsets.items()}
 
     # -- records --
 
     async def records(self, timeout_ms: int | None, max_bytes: int) -> list[Delivery]:
-        """The next records as JSON, or none if there are none so long. Raises ProxyError."""
+        """Poll for records; return an empty list on timeout. Raises RequestError."""
         if self._member is None and not self._is_assigned:
-            raise ProxyError(WRONG_STATE, "Consumer is not subscribed to any topics or assigned.")
-        limit = self.options.timeout_ms
-        wait_s = (limit if timeout_ms is None else min(limit, timeout_ms)) / 1000
-        until = time.monotonic() + wait_s
+            raise RequestError(
+                ILLEGAL_STATE, "Consumer is not subscribed to any topics or assigned."
+            )
+        limit_ms = self.config.timeout_ms
+        wait_s = (limit_ms if timeout_ms is None else min(limit_ms, timeout_ms)) / 1000
+        deadline = time.monotonic() + wait_s
         self._mark_processed()
-        async with self._turn:
-            await self._commit_now_and_then()
+        async with self._poll_lock:
+            await self._maybe_auto_commit()
             while True:
-                found = await self._fetch(until, max_bytes)
-                if found or time.monotonic() >= until:
-                    return found
+                deliveries = await self._fetch(deadline, max_bytes)
+                if deliveries or time.monotonic() >= deadline:
+                    return deliveries
 
-    async def _fetch(self, until: float, max_bytes: int) -> list[Delivery]:
-        positions = {place: one.next for place, one in self._positions.items()}
+    async def _fetch(self, deadline: float, max_bytes: int) -> list[Delivery]:
+        positions = {tp: position.next for tp, position in self._positions.items()}
         if self._member is not None and self._member.error is not None:
             raise self._member.error
-        left = max(0.0, until - time.monotonic())
+        remaining_s = max(0.0, deadline - time.monotonic())
         if not positions:
-            # the group is still about to give it some
-            self._changed.clear()
+            # Wait for the coordinator to assign partitions.
+            self._assignment_changed.clear()
             try:
-                async with asyncio.timeout(left):
-                    await self._changed.wait()
+                async with asyncio.timeout(remaining_s):
+                    await self._assignment_changed.wait()
             except TimeoutError:
                 pass
             return []
-        found = await self.kafka.fetch(
+        responses = await self.kafka.fetch(
             positions,
-            wait_s=min(left, FETCH_S),
+            wait_s=min(remaining_s, FETCH_S),
             max_bytes=max(1, max_bytes),
-            min_bytes=self.options.min_bytes,
-            read_committed=self.options.read_committed,
+            min_bytes=self.config.min_bytes,
+            read_committed=self.config.read_committed,
         )
-        return await self._deliver(found, positions)
+        return await self._deliver(responses, positions)
 
     async def _deliver(
         self, responses: list[dict[str, Any]], offsets: dict[TopicPartition, int]
     ) -> list[Delivery]:
-        """Decode the responses to a fetch at `offsets` and advance. Raises ProxyError."""
+        """Decode the responses to a fetch at `offsets` and advance. Raises RequestError."""
         decoded: dict[TopicPartition, list[str]] = {}
         advanced: dict[TopicPartition, int] = {}
         out_of_range: list[TopicPartition] = []
         for response in await self._decode(responses):
-            place = TopicPartition(response["topic"], response["partition"])
+            tp = TopicPartition(response["topic"], response["partition"])
             try:
                 if response["error"]:
-                    error = KafkaError(response["error"], about=f"{place.topic}-{place.partition}")
+                    error = KafkaError(response["error"], about=f"{tp.topic}-{tp.partition}")
                     if error.name == "OFFSET_OUT_OF_RANGE":
-                        out_of_range.append(place)
-                    elif not error.is_passing:
+                        out_of_range.append(tp)
+                    elif not error.is_retriable:
                         raise error
                     continue
-                for offset, record in readable(place, response):
-                    decoded.setdefault(place, []).append(record)
-                    advanced[place] = offset + 1
-                advanced[place] = response["next"]
-            except ProxyError:
-                # It is reported once no record precedes it.
+                for offset, record in readable(tp, response):
+                    decoded.setdefault(tp, []).append(record)
+                    advanced[tp] = offset + 1
+                advanced[tp] = response["next"]
+            except RequestError:
+                # Return the preceding records first; the next poll reports the error.
                 if not decoded:
                     raise
         advanced |= {key: reset.next for key, reset in (await self._reset(out_of_range)).items()}
@@ -259,25 +256,25 @@ class Consumer:
     ) -> list[Delivery]:
         """Move all positions in one step, so that none passes a record that is not returned."""
         records = []
-        for place, offset in advanced.items():
-            position = self._positions.get(place)
-            if position is None or position.next != offsets[place]:
-                # revoked or repositioned during the fetch
+        for tp, offset in advanced.items():
+            position = self._positions.get(tp)
+            if position is None or position.next != offsets[tp]:
+                # Revoked or repositioned during the fetch.
                 continue
             position.next = offset
-            if place in decoded:
+            if tp in decoded:
                 position.returned = offset
-                records.append(Delivery(*place, offsets[place], ",".join(decoded[place])))
+                records.append(Delivery(*tp, offsets[tp], ",".join(decoded[tp])))
         return records
 
     # -- positions --
 
     def seek(self, offsets: dict[TopicPartition, int]) -> None:
-        """Reads on from there. Raises ProxyError where it does not read at all."""
-        self._check_has(offsets)
-        for place, offset in offsets.items():
+        """Set the fetch positions. Raises RequestError if a partition is not assigned."""
+        self._check_assigned(offsets)
+        for tp, offset in offsets.items():
             # Commits follow the seek; otherwise they would skip records that are to be reread.
-            position = self._positions[place]
+            position = self._positions[tp]
             position.next = position.returned = position.processed = offset
 
     def rewind(self, offsets: dict[TopicPartition, int]) -> None:
@@ -285,19 +282,19 @@ class Consumer:
         assigned = offsets.keys() & self._positions.keys()
         self.seek({key: min(offsets[key], self._positions[key].next) for key in assigned})
 
-    async def seek_to(self, times: dict[TopicPartition, int]) -> None:
-        """The same by time; where no record is as late as that, at the end. Raises ProxyError."""
-        self._check_has(times)
-        found = await self.kafka.offsets(times)
-        if late := {place: LATEST for place, offset in found.items() if offset < 0}:
-            found |= await self.kafka.offsets(late)
-        self.seek(found)
+    async def seek_to(self, timestamps: dict[TopicPartition, int]) -> None:
+        """Seek by timestamp, or to the log end if all records are older. Raises RequestError."""
+        self._check_assigned(timestamps)
+        offsets = await self.kafka.offsets(timestamps)
+        if past_end := {tp: LATEST for tp, offset in offsets.items() if offset < 0}:
+            offsets |= await self.kafka.offsets(past_end)
+        self.seek(offsets)
 
-    def _check_has(self, places: Iterable[TopicPartition]) -> None:
-        for place in places:
-            if place not in self._positions:
-                why = f"No current assignment for partition {place.topic}-{place.partition}"
-                raise ProxyError(WRONG_STATE, why)
+    def _check_assigned(self, partitions: Iterable[TopicPartition]) -> None:
+        for tp in partitions:
+            if tp not in self._positions:
+                message = f"No current assignment for partition {tp.topic}-{tp.partition}"
+                raise RequestError(ILLEGAL_STATE, message)
 
     def _mark_processed(self) -> None:
         for position in self._positions.values():
@@ -308,14 +305,14 @@ class Consumer:
         offsets: dict[TopicPartition, int] | None = None,
         metadata: dict[TopicPartition, str] | None = None,
     ) -> None:
-        """Commit the given offsets, or else all returned records. Raises ProxyError."""
+        """Commit the given offsets, or else all returned records. Raises RequestError."""
         if offsets is None:
             self._mark_processed()
             offsets = _uncommitted(self._positions)
         await self._commit(offsets, metadata)
-        for place in offsets.keys() & self._positions.keys():
+        for tp in offsets.keys() & self._positions.keys():
             # A rebalance must not overwrite this commit with an older position.
-            self._positions[place].processed = None
+            self._positions[tp].processed = None
 
     async def _commit(
         self, offsets: dict[TopicPartition, int], metadata: dict[TopicPartition, str] | None = None
@@ -329,26 +326,25 @@ class Consumer:
         except KafkaError as error:
             if error.name != "STALE_MEMBER_EPOCH" or member is None:
                 raise
-            # the group has moved on a moment ago
+            # The member epoch has just changed; wait for the heartbeat to pick it up.
             await asyncio.sleep(RETRY_S)
             await self.kafka.commit(self.group, offsets, member.id, member.epoch, metadata)
-        for place, offset in offsets.items():
-            if place in self._positions:
-                self._positions[place].committed = offset
+        for tp, offset in offsets.items():
+            if tp in self._positions:
+                self._positions[tp].committed = offset
         self._committed_at = time.monotonic()
 
-    async def _commit_now_and_then(self) -> None:
-        """Who comes back has done with what it got before."""
-        is_due = time.monotonic() - self._committed_at >= AUTO_COMMIT_S
-        if self.options.auto_commit and is_due:
+    async def _maybe_auto_commit(self) -> None:
+        is_due = time.monotonic() - self._committed_at >= AUTO_COMMIT_INTERVAL_S
+        if self.config.auto_commit and is_due:
             await self._commit(_uncommitted(self._positions))
 
-    async def _settle(self, given_back: dict[TopicPartition, Position]) -> None:
+    async def _commit_revoked(self, revoked: dict[TopicPartition, Position]) -> None:
         """Auto-commit the processed records of partitions that are being revoked."""
-        if not self.options.auto_commit:
+        if not self.config.auto_commit:
             return
         try:
-            await self._commit(_uncommitted(given_back))
-        except ProxyError as error:
-            # whoever gets them next reads some records again
-            log.info("offsets of group %s are not stored: %s", self.group, error)
+            await self._commit(_uncommitted(revoked))
+        except RequestError as error:
+            # The next owner of these partitions will reprocess some records.
+            log.info("auto-commit failed: group=%s error=%s", self.group, error)

@@ -1,4 +1,4 @@
-"""The JSON around keys and values in the HTTP proxy's produce requests and fetch responses."""
+"""Parsing of produce request bodies and rendering of fetched records."""
 
 from __future__ import annotations
 
@@ -9,21 +9,22 @@ from base64 import b64decode, b64encode
 from datetime import UTC, datetime, timedelta
 from typing import TYPE_CHECKING, Any, NamedTuple
 
+from headrace.cluster.errors import INVALID, RequestError
 from headrace.codec.batch import Failure
 from headrace.codec.exactjson import dumps, excerpt, loads, require_unique, utf8, verbatim
 from headrace.codec.serde import Serialized, Style
-from headrace.proxy.errors import INVALID, TOO_LARGE, UNFIT, ProxyError
+from headrace.proxy.errors import SERIALIZATION_FAILED, TOO_LARGE
 from headrace.registry.formats import AVRO, JSON, PROTOBUF
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator
 
-# As the engine takes it: partition, key, value, headers, timestamp. Data is in base64, except
-# that a key or value that still needs its schema is JSON text.
+# The engine's record layout: partition, key, value, headers, timestamp. Data is base64, except that
+# a key or value that is not serialized yet is JSON text.
 Row = list[Any]
 COLUMNS = {"key": 1, "value": 2}
 # The registry's schema types, by the format's name in a media type.
-BY_SCHEMA = {"avro": AVRO, "jsonschema": JSON, "protobuf": PROTOBUF}
+SCHEMA_TYPES = {"avro": AVRO, "jsonschema": JSON, "protobuf": PROTOBUF}
 MALFORMED = 400
 INT_MAX, LONG_MAX = 2**31 - 1, 2**63 - 1
 RECORDS_MAX = 1 << 19
@@ -43,7 +44,7 @@ TOPIC_NAME_STRATEGIES = ("TOPIC_NAME", "TopicNameStrategy", None)
 
 
 class Selector(NamedTuple):
-    """How a request names the format and the schema of a key or value."""
+    """The format and schema that a request specifies for a key or value."""
 
     # In lower case; empty if the schema determines it.
     format: str
@@ -99,8 +100,8 @@ def _from_base64(value: Any) -> str:
         # Encoded again: the engine rejects a whole call for nonzero padding bits in one value.
         return b64encode(binascii.a2b_base64(text, strict_mode=True)).decode()
     except ValueError as error:
-        hint = "application/vnd.kafka.json.v2+json takes any JSON"
-        raise ValueError(f"not in base64: {error}; {hint}") from None
+        hint = "use application/vnd.kafka.json.v2+json to send JSON"
+        raise ValueError(f"invalid base64: {error}; {hint}") from None
 
 
 PLAIN: dict[str, Callable[[Any], str]] = {
@@ -110,8 +111,8 @@ PLAIN: dict[str, Callable[[Any], str]] = {
 }
 
 
-def _data(value: Any, form: str) -> str | None:
-    return None if value is None else PLAIN.get(form, dumps)(value)
+def _data(value: Any, format_: str) -> str | None:
+    return None if value is None else PLAIN.get(format_, dumps)(value)
 
 
 def _integer(fields: dict[str, Any], name: str, maximum: int = INT_MAX) -> int | None:
@@ -138,7 +139,7 @@ def _headers(headers: Any, name_field: str) -> list[tuple[str, str | None]]:
     if not headers:
         return []
     if len(_expect(headers, list, "headers", "an array")) > HEADERS_MAX:
-        raise ValueError(f"a record has at most {HEADERS_MAX} headers")
+        raise ValueError(f"a record can have at most {HEADERS_MAX} headers")
     pairs = []
     for header in headers:
         require_unique(_expect(header, dict, "a header", "an object"))
@@ -151,32 +152,36 @@ def _document(text: bytes) -> Any:
     try:
         return loads(text)
     except ValueError as error:
-        raise ProxyError(MALFORMED, f"Malformed JSON: {error}") from None
+        raise RequestError(MALFORMED, f"Malformed JSON: {error}") from None
 
 
-def parse_v2(text: bytes, form: str, partition: int | None) -> V2Request:
-    """Parse a v2 produce request. Raise ProxyError if it is invalid as a whole."""
+def parse_v2(text: bytes, format_: str, partition: int | None) -> V2Request:
+    """Parse a v2 produce request. Raise RequestError if it is invalid as a whole."""
     body = _document(text)
     try:
         _check_object(body, "the body", V2_BODY)
         records = body.get("records")
         if not isinstance(records, list) or not records:
-            raise ProxyError(INVALID, "records must be an array with at least one record")
+            raise RequestError(INVALID, "records must be an array with at least one record")
         if len(records) > RECORDS_MAX:
-            raise ProxyError(TOO_LARGE, f"a request has at most {RECORDS_MAX} records")
+            raise RequestError(TOO_LARGE, f"a request can have at most {RECORDS_MAX} records")
         for index, record in enumerate(records):
             if not isinstance(record, dict):
-                raise ProxyError(INVALID, f"records[{index}] must be an object")
+                raise RequestError(INVALID, f"records[{index}] must be an object")
         selectors = {
             part: Selector(
-                form, _integer(body, f"{part}_schema_id"), _schema_text(body.get(f"{part}_schema"))
+                format_,
+                _integer(body, f"{part}_schema_id"),
+                _schema_text(body.get(f"{part}_schema")),
             )
             for part in COLUMNS
-            if form in BY_SCHEMA and any(record.get(part) is not None for record in records)
+            if format_ in SCHEMA_TYPES and any(record.get(part) is not None for record in records)
         }
     except ValueError as error:
-        raise ProxyError(INVALID, str(error)) from None
-    return V2Request(selectors, list(_pack(_v2_row(record, form, partition) for record in records)))
+        raise RequestError(INVALID, str(error)) from None
+    return V2Request(
+        selectors, list(_pack(_v2_row(record, format_, partition) for record in records))
+    )
 
 
 def _pack(rows: Iterable[Row | str]) -> Iterator[bytes]:
@@ -197,13 +202,13 @@ def unpack(chunk: bytes) -> list[Row | str]:
     return rows
 
 
-def _v2_row(record: dict[str, Any], form: str, partition: int | None) -> Row | str:
+def _v2_row(record: dict[str, Any], format_: str, partition: int | None) -> Row | str:
     try:
         _check_object(record, "the record", V2_RECORD)
         return [
             _integer(record, "partition") if partition is None else partition,
-            _data(record.get("key"), form),
-            _data(record.get("value"), form),
+            _data(record.get("key"), format_),
+            _data(record.get("value"), format_),
             _headers(record.get("headers"), "key"),
             _integer(record, "timestamp", LONG_MAX),
         ]
@@ -220,7 +225,7 @@ def parse_v3(text: bytes) -> V3Record | Rejection:
         selectors = {part: _v3_selector(record[part], part) for part in parts}
         headers = _headers(record.get("headers"), "name")
         row: Row = [_integer(record, "partition_id"), None, None, headers, _v3_timestamp(record)]
-    except ProxyError as error:
+    except RequestError as error:
         return Rejection(error.code, error.message)
     except ValueError as error:
         return Rejection(INVALID, str(error))
@@ -228,16 +233,16 @@ def parse_v3(text: bytes) -> V3Record | Rejection:
         try:
             row[COLUMNS[part]] = _data(record[part].get("data"), selector.format)
         except ValueError as error:
-            return Rejection(UNFIT, f"{part}: {error}")
+            return Rejection(SERIALIZATION_FAILED, f"{part}: {error}")
     return V3Record(selectors, row)
 
 
 def _v3_selector(fields: Any, part: str) -> Selector:
     _check_object(fields, part, V3_DATA)
-    form = _text(fields.get("type") or "", f"{part}.type").lower()
-    if form in PLAIN:
-        return Selector(form)
-    if form and form not in BY_SCHEMA:
+    format_ = _text(fields.get("type") or "", f"{part}.type").lower()
+    if format_ in PLAIN:
+        return Selector(format_)
+    if format_ and format_ not in SCHEMA_TYPES:
         raise ValueError(f"{part}.type: {excerpt(fields['type'])} is not one of {V3_TYPES}")
     if fields.get("subject_name_strategy") not in TOPIC_NAME_STRATEGIES:
         raise ValueError("subject_name_strategy must be TOPIC_NAME; use subject for other subjects")
@@ -245,7 +250,7 @@ def _v3_selector(fields: Any, part: str) -> Selector:
     if len(chosen) > 1:
         raise ValueError(f"{part}: {' and '.join(chosen)} are mutually exclusive")
     return Selector(
-        form,
+        format_,
         _integer(fields, "schema_id"),
         _schema_text(fields.get("schema")),
         _integer(fields, "schema_version"),
@@ -260,41 +265,41 @@ def _v3_timestamp(record: dict[str, Any]) -> int | None:
         # The delivery report prints it as a date.
         return _integer(record, "timestamp", int(time.time() + CENTURY_S) * 1000)
     try:
-        moment = datetime.fromisoformat(value)
-        moment = moment.astimezone(UTC) if moment.tzinfo else moment.replace(tzinfo=UTC)
+        timestamp = datetime.fromisoformat(value)
+        timestamp = timestamp.astimezone(UTC) if timestamp.tzinfo else timestamp.replace(tzinfo=UTC)
     except (ValueError, OverflowError):
-        why = f"timestamp: {excerpt(value)} is not a time such as 2026-01-31T12:00:00Z"
-        raise ValueError(why) from None
-    return (moment - EPOCH) // timedelta(milliseconds=1)
+        message = f"timestamp: {excerpt(value)} is not a time such as 2026-01-31T12:00:00Z"
+        raise ValueError(message) from None
+    return (timestamp - EPOCH) // timedelta(milliseconds=1)
 
 
 def split_v3_batch(text: bytes, entries_max: int, id_chars_max: int) -> dict[str, bytes]:
-    """Return the records of a v3 batch request by their IDs. Raise ProxyError."""
+    """Return the records of a v3 batch request by their IDs. Raise RequestError."""
     body, records = _document(text), {}
     try:
         _check_object(body, "the body", {"entries"})
         entries = _expect(body.get("entries"), list, "entries", "an array")
         if not 1 <= len(entries) <= entries_max:
-            raise ProxyError(422, f"entries must have 1 to {entries_max} items")
+            raise RequestError(422, f"entries must have 1 to {entries_max} items")
         for entry in entries:
             require_unique(_expect(entry, dict, "an entry", "an object"))
             entry_id = _text(entry.pop("id", None), "an entry's id")
             if not 1 <= len(entry_id) <= id_chars_max:
-                raise ProxyError(422, f"an entry's id must have 1 to {id_chars_max} characters")
+                raise RequestError(422, f"an entry's id must have 1 to {id_chars_max} characters")
             if entry_id in records:
-                raise ProxyError(INVALID, f"entries: duplicate id {excerpt(entry_id)}")
+                raise RequestError(INVALID, f"entries: duplicate id {excerpt(entry_id)}")
             records[entry_id] = dumps(entry).encode()
     except ValueError as error:
-        raise ProxyError(422, str(error)) from None
+        raise RequestError(422, str(error)) from None
     return records
 
 
-def render(form: str, topic: str, partition: int, record: list[Any]) -> str:
+def render(format_: str, topic: str, partition: int, record: list[Any]) -> str:
     """Return a fetched record as JSON text. Raise ValueError if it is not in this format."""
     offset, timestamp, key, value, headers = record
     # Topic names and base64 need no escaping.
     text = (
-        f'{{"topic":"{topic}","key":{_decoded(key, form)},"value":{_decoded(value, form)},'
+        f'{{"topic":"{topic}","key":{_decoded(key, format_)},"value":{_decoded(value, format_)},'
         f'"partition":{partition},"offset":{offset},"timestamp":{timestamp}'
     )
     if headers:
@@ -302,10 +307,10 @@ def render(form: str, topic: str, partition: int, record: list[Any]) -> str:
     return text + "}"
 
 
-def _decoded(data: Serialized | Failure | str | None, form: str) -> str:
+def _decoded(data: Serialized | Failure | str | None, format_: str) -> str:
     if data is None:
         return "null"
-    if form == "binary":
+    if format_ == "binary":
         return f'"{data}"'
     if isinstance(data, Serialized):
         return dumps(data.decode(Style.PROXY))

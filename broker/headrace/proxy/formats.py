@@ -1,4 +1,4 @@
-"""Finds the schemas that requests and records name, and decodes fetched records."""
+"""Schema lookup for produced and fetched records, and decoding of fetched records."""
 
 from __future__ import annotations
 
@@ -8,18 +8,12 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from uuid import UUID
 
 from headrace import workers
+from headrace.cluster.errors import INVALID, NOT_REACHABLE, RequestError
 from headrace.codec import wire
 from headrace.codec.batch import SKIPPED, Call, Converter, Failure, cpu_limit_s
 from headrace.codec.serde import Schema, Serialized, record_name
-from headrace.proxy.envelope import BY_SCHEMA, V3_TYPES, render
-from headrace.proxy.errors import (
-    INVALID,
-    INVALID_SCHEMA,
-    NOT_REACHABLE,
-    TOO_LARGE,
-    UNREADABLE,
-    ProxyError,
-)
+from headrace.proxy.envelope import SCHEMA_TYPES, V3_TYPES, render
+from headrace.proxy.errors import INVALID_SCHEMA, TOO_LARGE, UNREADABLE
 from headrace.registry import names, settings
 from headrace.registry.errors import RegistryError
 from headrace.registry.models import SchemaBody
@@ -37,11 +31,11 @@ if TYPE_CHECKING:
 # By their position in a record from the engine.
 PARTS = {2: "key", 3: "value"}
 UNAVAILABLE = 503
-NO_REGISTRY = "this node has no schema registry, which the format needs"
-NO_SCHEMA = Failure("it names no schema of the registry")
+NO_REGISTRY = "this format requires the schema registry, which is disabled on this node"
+NO_SCHEMA = Failure("it has no schema ID")
 CACHED_SCHEMAS_MAX = 256
 HEADER_OVERHEAD_BYTES = 20
-# Records that are prepared in one turn of the event loop.
+# Records prepared per iteration of the event loop.
 SLICE_RECORDS = 2_000
 
 
@@ -61,21 +55,21 @@ class Schemas:
         """`registry` is None if this node has none."""
         self._registry = registry
         self._caller = caller
-        self._found: dict[tuple[str, int | UUID], Schema] = {}
+        self._cache: dict[tuple[str, int | UUID], Schema] = {}
 
     async def select(self, topic: str, part: str, selector: Selector) -> Schema:
-        """Return the schema for producing a "key" or "value". Raise ProxyError or WorkerError."""
+        """Return the schema for producing a "key" or "value". Raise RequestError or WorkerError."""
         if self._registry is None:
-            raise ProxyError(INVALID_SCHEMA, NO_REGISTRY)
+            raise RequestError(INVALID_SCHEMA, NO_REGISTRY)
         try:
             version = await self._version(self._registry, topic, part, selector)
             source = source_of(self._registry.log.state, version)
         except RegistryError as error:
-            code = error.code if error.status in {401, 403, UNAVAILABLE} else INVALID_SCHEMA
-            raise ProxyError(code, error.message) from error
-        if selector.format and source.type != BY_SCHEMA[selector.format]:
-            why = f"schema {version.id} is {source.type}, not {BY_SCHEMA[selector.format]}"
-            raise ProxyError(INVALID_SCHEMA, why)
+            code = error.code if error.http_status in {401, 403, UNAVAILABLE} else INVALID_SCHEMA
+            raise RequestError(code, error.message) from error
+        if selector.format and source.type != SCHEMA_TYPES[selector.format]:
+            message = f"schema {version.id} is {source.type}, not {SCHEMA_TYPES[selector.format]}"
+            raise RequestError(INVALID_SCHEMA, message)
         return Schema(version.id, source)
 
     async def _version(
@@ -84,7 +78,7 @@ class Schemas:
         subject = names.normal(selector.subject or f"{topic}-{part}")
         if selector.text is not None:
             await self._caller.check("write", subject)
-            schema_type = BY_SCHEMA.get(selector.format)
+            schema_type = SCHEMA_TYPES.get(selector.format)
             if schema_type is None:
                 schema_type = (await self._latest(registry, part, subject)).content.type
             body = SchemaBody(schema=selector.text, schemaType=schema_type)
@@ -101,7 +95,7 @@ class Schemas:
         latest = (await registry.state()).latest(subject)
         if latest is None:
             hint = f"send type ({V3_TYPES}) and, for the last three, a schema"
-            raise ProxyError(INVALID, f"{part}: subject {subject} has no schema; {hint}")
+            raise RequestError(INVALID, f"{part}: subject {subject} has no schema; {hint}")
         return latest
 
     async def _registered(
@@ -112,7 +106,9 @@ class Schemas:
         state, (version, *_) = await self._caller.holders(
             registry, schema_id, lambda state: state.holders_for(subject, schema_id)
         )
-        subjects = {names.split(each)[1] for each in (subject, settings.target(state, subject))}
+        subjects = {
+            names.split(candidate)[1] for candidate in (subject, settings.target(state, subject))
+        }
 
         def is_registered(state: State) -> bool:
             return any(
@@ -129,8 +125,8 @@ class Schemas:
             subjects |= {name, f"{topic}-{name}"}
         if is_registered(state) or is_registered(await registry.state()):
             return version
-        why = f"schema {schema_id} is not registered under subject {subject}; register it there"
-        raise ProxyError(INVALID_SCHEMA, why)
+        message = f"schema {schema_id} is not registered under subject {subject}; register it there"
+        raise RequestError(INVALID_SCHEMA, message)
 
     async def find(
         self, subject: str, identifier: int | UUID, *, catch_up: bool
@@ -139,18 +135,22 @@ class Schemas:
 
         `subject` selects the context of an ID.
         With `catch_up`, an unknown schema is looked for in the rest of the registry's log.
-        Raise ProxyError if the registry is unavailable.
+        Raise RequestError if the registry is unavailable.
         """
-        if (subject, identifier) in self._found:
-            return self._found[subject, identifier]
+        if (subject, identifier) in self._cache:
+            return self._cache[subject, identifier]
         if (registry := self._registry) is None:
-            raise ProxyError(INVALID_SCHEMA, NO_REGISTRY)
+            raise RequestError(INVALID_SCHEMA, NO_REGISTRY)
 
         def holders(state: State) -> list[Version]:
             if not isinstance(identifier, UUID):
                 return state.holders_for(subject, identifier)
             matches = state.by_guid(identifier.bytes)
-            return [each for context, first in matches for each in state.holders(context, first.id)]
+            return [
+                version
+                for context, first in matches
+                for version in state.holders(context, first.id)
+            ]
 
         try:
             await _refresh_if_ambiguous(registry, subject, identifier)
@@ -162,12 +162,12 @@ class Schemas:
             state, versions = await self._caller.holders(registry, versions[0].id, holders)
             schema = Schema(versions[0].id, source_of(state, versions[0]))
         except RegistryError as error:
-            if error.status == UNAVAILABLE:
-                raise ProxyError(error.code, error.message) from error
+            if error.http_status == UNAVAILABLE:
+                raise RequestError(error.code, error.message) from error
             return Failure(error.message)
-        if len(self._found) >= CACHED_SCHEMAS_MAX:
-            self._found.clear()
-        self._found[subject, identifier] = schema
+        if len(self._cache) >= CACHED_SCHEMAS_MAX:
+            self._cache.clear()
+        self._cache[subject, identifier] = schema
         return schema
 
 
@@ -180,8 +180,8 @@ async def _refresh_if_ambiguous(registry: Registry, subject: str, schema_id: int
         await registry.log.refresh()
 
 
-class Lookup:
-    """Finds the schemas of one fetch's records, however many unknown IDs they name."""
+class SchemaLookup:
+    """Resolves the schemas of one fetch, catching up with the registry's log at most once."""
 
     def __init__(self, schemas: Schemas) -> None:
         self._schemas = schemas
@@ -191,7 +191,7 @@ class Lookup:
     async def attach(
         self, topic: str, record: list[Any], column: int
     ) -> Serialized | Failure | None:
-        """Return a record's key or value with its schema; None if it is null. Raise ProxyError."""
+        """Return a record's key or value with its schema, or None if null. Raise RequestError."""
         if (data := record[column]) is None:
             return None
         framing = wire.framing_of_base64(data, record[4], wire.HEADERS[PARTS[column]])
@@ -211,20 +211,20 @@ class Lookup:
 class Decoder:
     """Converts fetched records to the JSON of one embedded format."""
 
-    def __init__(self, schemas: Schemas, form: str) -> None:
+    def __init__(self, schemas: Schemas, format_: str) -> None:
         self._schemas = schemas
-        self._form = form
+        self._format = format_
 
     async def __call__(self, responses: list[dict[str, Any]]) -> list[dict[str, Any]]:
         """Return fetch responses whose records are pairs of an offset and JSON text or a Failure.
 
-        A response is shortened if decoding exceeds a request's budget. Raise ProxyError.
+        A response is shortened if decoding exceeds a request's budget. Raise RequestError.
         """
-        if self._form == "binary":
+        if self._format == "binary":
             return [response | {"records": await _as_base64(response)} for response in responses]
         decoded = [response | {"records": []} for response in responses]
         converter = Converter(responses[0]["topic"] if responses else "")
-        lookup = Lookup(self._schemas)
+        lookup = SchemaLookup(self._schemas)
         pending = _interleaved(responses)
         while records := list(islice(pending, SLICE_RECORDS)):
             calls = [
@@ -244,9 +244,11 @@ class Decoder:
                 after.update(next=before["records"][count][0], damage=None)
         return decoded
 
-    async def _call(self, response: dict[str, Any], record: list[Any], lookup: Lookup) -> Call:
+    async def _call(
+        self, response: dict[str, Any], record: list[Any], lookup: SchemaLookup
+    ) -> Call:
         size, schema_chars = record_size(record), 0
-        if schema_type := BY_SCHEMA.get(self._form):
+        if schema_type := SCHEMA_TYPES.get(self._format):
             record = list(record)
             for column in PARTS:
                 data = record[column] = await lookup.attach(response["topic"], record, column)
@@ -254,9 +256,9 @@ class Decoder:
                     schema_id, source = data.schema
                     schema_chars += source.size_chars
                     if source.type != schema_type:
-                        why = f"schema {schema_id} is {source.type}, not {schema_type}"
-                        record[column] = Failure(why)
-        arguments = (self._form, response["topic"], response["partition"], record)
+                        message = f"schema {schema_id} is {source.type}, not {schema_type}"
+                        record[column] = Failure(message)
+        arguments = (self._format, response["topic"], response["partition"], record)
         return Call(arguments, size, schema_chars)
 
 
@@ -282,7 +284,7 @@ def record_size(record: list[Any]) -> int:
 
 
 def _interleaved(responses: list[dict[str, Any]]) -> Iterator[tuple[int, list[Any]]]:
-    """Yield records with their response's index, in turns: no partition uses up the budget."""
+    """Yield records round-robin with their response's index, so that no partition starves."""
     partitions = list(enumerate(response["records"] for response in responses))
     position = 0
     while partitions := [pair for pair in partitions if position < len(pair[1])]:
@@ -291,27 +293,26 @@ def _interleaved(responses: list[dict[str, Any]]) -> Iterator[tuple[int, list[An
         position += 1
 
 
-def worker_error(error: workers.WorkerError) -> ProxyError:
+def worker_error(error: workers.WorkerError) -> RequestError:
     """Return the response to a request whose job did not complete."""
     is_final = isinstance(error, workers.LimitError)
-    return ProxyError(TOO_LARGE if is_final else NOT_REACHABLE, str(error))
+    return RequestError(TOO_LARGE if is_final else NOT_REACHABLE, str(error))
 
 
-def unreadable(place: TopicPartition, offset: int, why: object) -> ProxyError:
-    """A record that cannot be handed out."""
-    at = f"the record at {place.topic}-{place.partition}, offset {offset}"
-    hint = f"set the position to offset {offset + 1} to read on behind it"
-    return ProxyError(UNREADABLE, f"{at} cannot be read: {why}; {hint}")
+def unreadable(tp: TopicPartition, offset: int, reason: object) -> RequestError:
+    record = f"the record at {tp.topic}-{tp.partition}, offset {offset}"
+    hint = f"seek to offset {offset + 1} to skip it"
+    return RequestError(UNREADABLE, f"{record} cannot be read: {reason}; {hint}")
 
 
-def readable(place: TopicPartition, response: dict[str, Any]) -> Iterator[tuple[int, str]]:
-    """Yield the offsets and JSON of a decoded response. Raise ProxyError at an unreadable one."""
+def readable(tp: TopicPartition, response: dict[str, Any]) -> Iterator[tuple[int, str]]:
+    """Yield the offsets and JSON of a decoded response. Raise RequestError at an unreadable one."""
     for offset, text in response["records"]:
         if isinstance(text, Failure):
-            raise unreadable(place, offset, text.message)
+            raise unreadable(tp, offset, text.message)
         yield offset, text
     if response["damage"]:
-        raise unreadable(place, response["next"], response["damage"])
+        raise unreadable(tp, response["next"], response["damage"])
 
 
 def json_array(texts: Iterable[str]) -> str:

@@ -1,6 +1,6 @@
-"""A member of a consumer group: keeps its place by heartbeats and takes the partitions it is given.
+"""Consumer group membership, maintained by background heartbeats.
 
-The group's coordinator assigns (KIP-848), so nothing here depends on when a client reads.
+The coordinator computes the assignment (KIP-848), so rebalances do not wait for clients to poll.
 """
 
 from __future__ import annotations
@@ -11,8 +11,8 @@ import time
 import uuid
 from typing import TYPE_CHECKING, Any
 
-from headrace.cluster.kafka import MOVING, TopicPartition
-from headrace.proxy.errors import KafkaError, ProxyError
+from headrace.cluster.errors import KafkaError, RequestError
+from headrace.cluster.kafka import COORDINATOR_ERRORS, TopicPartition
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
@@ -21,66 +21,68 @@ if TYPE_CHECKING:
 
 log = logging.getLogger(__name__)
 
-# How long the group waits for partitions that a member is to give back.
+# How long the coordinator waits for a member to revoke partitions.
 REBALANCE_TIMEOUT_MS = 60_000
 JOIN, LEAVE = 0, -1
 RETRY_S = 0.2
-# A member without partitions asks again soon for a while: its client waits, and others may be about
-# to give some back.
-EAGER_S, EAGER_FOR_S = 0.1, 10.0
-# The group went on without this member: it joins anew.
-LOST = frozenset({"UNKNOWN_MEMBER_ID", "FENCED_MEMBER_EPOCH", "STALE_MEMBER_EPOCH"})
+# A new member without partitions sends frequent heartbeats: its client is waiting, and other
+# members may be about to revoke some.
+FAST_HEARTBEAT_S, FAST_HEARTBEAT_PERIOD_S = 0.1, 10.0
+# After these errors the member must rejoin.
+FENCED = frozenset({"UNKNOWN_MEMBER_ID", "FENCED_MEMBER_EPOCH", "STALE_MEMBER_EPOCH"})
 
 
 class Member:
-    """One member, from joining to leaving."""
-
     def __init__(
         self,
         kafka: Kafka,
         group: str,
         subscription: dict[str, Any],
-        change: Callable[[set[TopicPartition]], Awaitable[None]],
+        on_assignment: Callable[[set[TopicPartition]], Awaitable[None]],
     ) -> None:
-        """`subscription`: fields of a heartbeat. `change` is told of each new assignment."""
+        """`subscription` holds the subscription fields of ConsumerGroupHeartbeat."""
         self.id = str(uuid.uuid4())
         self.epoch = JOIN
-        self.error: ProxyError | None = None
+        self.error: RequestError | None = None
         self._kafka = kafka
         self._group = group
         self._subscription = subscription
-        self._change = change
-        self._has: dict[str, list[int]] = {}
+        self._on_assignment = on_assignment
+        self._owned: dict[str, list[int]] = {}
         # The coordinator sends an assignment once; it is kept until applying it succeeds.
         self._target: dict[str, list[int]] = {}
-        self._names: dict[str, str] = {}
-        self._begun = time.monotonic()
+        self._topic_names: dict[str, str] = {}
+        self._created_at = time.monotonic()
         self._task = asyncio.create_task(self._run())
 
     async def leave(self) -> None:
-        """Gives everything back."""
         self._task.cancel()
         await asyncio.wait([self._task])
         if self.epoch != JOIN:
             try:
                 await self._heartbeat(LEAVE)
-            except ProxyError as error:
-                log.info("a member of %s could not say that it leaves: %s", self._group, error)
+            except RequestError as error:
+                log.info(
+                    "consumer failed to leave its group: group=%s error=%s", self._group, error
+                )
 
     async def _run(self) -> None:
         while True:
             try:
-                answer = await self._heartbeat(self.epoch)
-                pause_s = await self._heard(answer)
+                response = await self._heartbeat(self.epoch)
+                delay_s = await self._handle_response(response)
                 self.error = None
-            except ProxyError as error:
-                # a client that reads is told; it may go away by itself
-                self.error = None if getattr(error, "name", "") in MOVING else error
-                pause_s = RETRY_S
-            await asyncio.sleep(pause_s)
+            except RequestError as error:
+                # Reported by polls until a heartbeat succeeds.
+                self.error = None if getattr(error, "name", "") in COORDINATOR_ERRORS else error
+                delay_s = RETRY_S
+            await asyncio.sleep(delay_s)
 
     async def _heartbeat(self, epoch: int) -> dict[str, Any]:
-        owned = [{"topic_id": id_, "partitions": found} for id_, found in self._has.items()]
+        owned = [
+            {"topic_id": topic_id, "partitions": indexes}
+            for topic_id, indexes in self._owned.items()
+        ]
         request = {
             "group_id": self._group,
             "member_id": self.id,
@@ -91,37 +93,45 @@ class Member:
         }
         return await self._kafka.call("ConsumerGroupHeartbeat", request, group=self._group)
 
-    async def _heard(self, answer: dict[str, Any]) -> float:
-        """Takes an answer in; returns when to speak again."""
-        if number := answer["error_code"]:
-            error = KafkaError(number, answer["error_message"], self._group)
-            if error.name not in LOST:
+    async def _handle_response(self, response: dict[str, Any]) -> float:
+        """Process a heartbeat response and return the seconds until the next heartbeat."""
+        if code := response["error_code"]:
+            error = KafkaError(code, response["error_message"], self._group)
+            if error.name not in FENCED:
                 raise error
-            self.epoch, self._has, self._target = JOIN, {}, {}
-            await self._change(set())
+            self.epoch, self._owned, self._target = JOIN, {}, {}
+            await self._on_assignment(set())
             return 0
-        self.epoch = answer["member_epoch"]
-        assignment = answer["assignment"]
+        self.epoch = response["member_epoch"]
+        assignment = response["assignment"]
         if assignment is not None:
             topics = assignment["topic_partitions"]
             self._target = {topic["topic_id"]: topic["partitions"] for topic in topics}
-        given = self._target
-        if given == self._has:
-            is_eager = not given and time.monotonic() - self._begun < EAGER_FOR_S
-            return EAGER_S if is_eager else float(answer["heartbeat_interval_ms"] / 1000)
-        await self._learn_names(given)
-        places = {
-            TopicPartition(self._names[id_], p) for id_, found in given.items() for p in found
+        target = self._target
+        if target == self._owned:
+            is_waiting = (
+                not target and time.monotonic() - self._created_at < FAST_HEARTBEAT_PERIOD_S
+            )
+            return (
+                FAST_HEARTBEAT_S if is_waiting else float(response["heartbeat_interval_ms"] / 1000)
+            )
+        await self._resolve_topic_names(target)
+        partitions = {
+            TopicPartition(self._topic_names[topic_id], index)
+            for topic_id, indexes in target.items()
+            for index in indexes
         }
-        await self._change(places)
-        self._has = given
-        # the group waits to hear that this is done
+        await self._on_assignment(partitions)
+        self._owned = target
+        # Acknowledge the assignment immediately.
         return 0
 
-    async def _learn_names(self, ids: dict[str, Any]) -> None:
-        if unknown := [{"topic_id": id_} for id_ in ids if id_ not in self._names]:
-            found = await self._kafka.call("Metadata", {"topics": unknown})
-            for topic in found["topics"]:
+    async def _resolve_topic_names(self, ids: dict[str, Any]) -> None:
+        if unknown := [
+            {"topic_id": topic_id} for topic_id in ids if topic_id not in self._topic_names
+        ]:
+            metadata = await self._kafka.call("Metadata", {"topics": unknown})
+            for topic in metadata["topics"]:
                 if topic["error_code"]:
                     raise KafkaError(topic["error_code"])
-                self._names[topic["topic_id"]] = topic["name"]
+                self._topic_names[topic["topic_id"]] = topic["name"]

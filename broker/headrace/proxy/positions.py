@@ -5,8 +5,8 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING, Any
 
+from headrace.cluster.errors import NO_TOPIC, KafkaError, RequestError
 from headrace.cluster.kafka import EARLIEST, TopicPartition
-from headrace.proxy.errors import NO_TOPIC, KafkaError, ProxyError
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -20,7 +20,7 @@ RETRY_S = 0.1
 
 
 async def partitions_of(kafka: Kafka, topics: Iterable[str]) -> list[TopicPartition]:
-    """List the topics' partitions in order. Raises ProxyError."""
+    """List the topics' partitions in order. Raises RequestError."""
     return sorted(
         TopicPartition(topic["name"], partition["partition_index"])
         for topic in await kafka.topics(set(topics))
@@ -29,17 +29,17 @@ async def partitions_of(kafka: Kafka, topics: Iterable[str]) -> list[TopicPartit
 
 
 async def with_new_partitions(kafka: Kafka, positions: Positions) -> Positions:
-    """Add new partitions at their first record. Raises ProxyError if a topic was deleted."""
+    """Add new partitions at their first record. Raises RequestError if a topic was deleted."""
     partitions = await partitions_of(kafka, (topic for topic, _ in positions))
     if deleted := positions.keys() - partitions:
-        raise ProxyError(NO_TOPIC, f"Topic {min(deleted).topic} was deleted.")
+        raise RequestError(NO_TOPIC, f"Topic {min(deleted).topic} was deleted.")
     return {partition: positions.get(partition, 0) for partition in partitions}
 
 
 async def recover(kafka: Kafka, responses: list[dict[str, Any]]) -> Positions:
     """Handle the partition errors of a fetch and return the positions that were reset.
 
-    Backs off once if no partition can make progress. Raises ProxyError if an error is permanent.
+    Backs off once if no partition can make progress. Raises RequestError if an error is permanent.
     """
     out_of_range, unknown = [], set()
     for response in responses:
@@ -51,7 +51,7 @@ async def recover(kafka: Kafka, responses: list[dict[str, Any]]) -> Positions:
             out_of_range.append(partition)
         elif error.code == NO_TOPIC:
             unknown.add(partition.topic)
-        elif not error.is_passing:
+        elif not error.is_retriable:
             raise error
     if unknown:
         # Raises for a deleted topic. Otherwise a new partition has not reached its leader yet.

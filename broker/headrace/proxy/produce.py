@@ -1,4 +1,4 @@
-"""Records in REST v2's form: the hot path of this port, so it goes without models."""
+"""REST v2 produce. This is the proxy's hot path, so it avoids pydantic models."""
 
 from __future__ import annotations
 
@@ -8,23 +8,20 @@ from typing import TYPE_CHECKING, Any
 
 from fastapi.responses import Response
 
+from headrace.cluster.errors import (
+    FAILED,
+    FAILED_RETRIABLE,
+    NO_TOPIC,
+    UNAUTHORIZED,
+    KafkaError,
+    RequestError,
+)
 from headrace.codec.batch import Call, Converter, Failure
 from headrace.codec.serde import encode_base64
 from headrace.errors import EngineError
 from headrace.proxy.envelope import COLUMNS, parse_v2, unpack
-from headrace.proxy.errors import (
-    FAILED,
-    FAILED_FOR_NOW,
-    NO_KEY_SCHEMA,
-    NO_PARTITION,
-    NO_TOPIC,
-    NO_VALUE_SCHEMA,
-    UNAUTHORIZED,
-    UNFIT,
-    KafkaError,
-    ProxyError,
-)
-from headrace.proxy.frame import SENT
+from headrace.proxy.errors import NO_KEY_SCHEMA, NO_PARTITION, NO_VALUE_SCHEMA, SERIALIZATION_FAILED
+from headrace.proxy.protocol import CONTENT_FORMAT
 from headrace.proxy.routes import proxy_of, user_of
 from headrace.workers import WorkerError
 
@@ -36,10 +33,10 @@ if TYPE_CHECKING:
     from headrace.proxy.envelope import Row
     from headrace.proxy.service import Proxy
 
-# Refusals of the whole request.
-WHOLE = frozenset({UNAUTHORIZED, NO_TOPIC, NO_PARTITION})
+# Errors that fail the whole request if all of its records have them.
+REQUEST_ERRORS = frozenset({UNAUTHORIZED, NO_TOPIC, NO_PARTITION})
 ANY_VALUE: dict[str, Any] = {}
-DESCRIBED = {
+OPENAPI_BODY = {
     "requestBody": {
         "required": True,
         "content": {
@@ -76,28 +73,28 @@ DESCRIBED = {
 
 
 async def from_request(request: Request, topic: str, partition: int | None = None) -> Response:
-    """Writes what the body holds. Raises ProxyError if nothing of it can be written."""
+    """Produce a request's records. Raises RequestError if the request fails as a whole."""
     user = await user_of(request)
-    form = request.scope[SENT] or "binary"
-    text = await write(proxy_of(request), user, (topic, partition), form, await request.body())
+    format_ = request.scope[CONTENT_FORMAT] or "binary"
+    text = await write(proxy_of(request), user, (topic, partition), format_, await request.body())
     return Response(text, media_type="application/json")
 
 
 async def write(
-    proxy: Proxy, user: User, to: tuple[str, int | None], form: str, text: bytes
+    proxy: Proxy, user: User, destination: tuple[str, int | None], format_: str, text: bytes
 ) -> bytes:
-    """Writes a body's records to a topic, or to one partition of it; returns the answer's body.
+    """Produce records to a topic and optional partition, and return the response body.
 
-    Raises ProxyError if nothing can be written.
+    Raises RequestError if the request fails as a whole.
     """
-    topic, partition = to
+    topic, partition = destination
     converter = Converter(topic)
-    request = await converter.run(parse_v2, text, form, partition)
+    request = await converter.run(parse_v2, text, format_, partition)
     schemas = {}
     for part, selector in request.selectors.items():
         if selector.is_latest:
             code = NO_KEY_SCHEMA if part == "key" else NO_VALUE_SCHEMA
-            raise ProxyError(code, f"{part}_schema or {part}_schema_id is required")
+            raise RequestError(code, f"{part}_schema or {part}_schema_id is required")
         schemas[part] = await proxy.schemas(user).select(topic, part, selector)
     outcome = _Outcome()
     interruption = None
@@ -108,13 +105,13 @@ async def write(
         if interruption is None:
             try:
                 valid = await _valid_rows(converter, rows, schemas)
-                outcome.add(rows, await proxy.together.produce(user, topic, valid) if valid else [])
+                outcome.add(rows, await proxy.batcher.produce(user, topic, valid) if valid else [])
                 continue
-            except (ProxyError, EngineError, WorkerError) as error:
+            except (RequestError, EngineError, WorkerError) as error:
                 if outcome.failed == outcome.records:
                     raise
                 # Earlier records are stored, so the client needs their offsets.
-                interruption = _failed(FAILED_FOR_NOW, str(error))
+                interruption = _error_entry(FAILED_RETRIABLE, str(error))
         outcome.add_entries([interruption] * len(rows))
     outcome.check(topic)
     proxy.counts["records"] += outcome.records
@@ -156,7 +153,7 @@ async def _valid_rows(
 
 
 class _Outcome:
-    """The `offsets` of a response, printed chunk by chunk."""
+    """The `offsets` of a response, serialized chunk by chunk."""
 
     def __init__(self) -> None:
         self.texts: list[str] = []
@@ -169,9 +166,9 @@ class _Outcome:
     def add(self, rows: list[Row | str], results: list[dict[str, Any]]) -> None:
         """Add a chunk, given the engine's results for its valid rows."""
         self._has_valid_rows |= bool(results)
-        produced = map(_shown, results)
+        produced = map(_offset_entry, results)
         self.add_entries(
-            [_failed(FAILED, row) if isinstance(row, str) else next(produced) for row in rows]
+            [_error_entry(FAILED, row) if isinstance(row, str) else next(produced) for row in rows]
         )
 
     def add_entries(self, entries: list[dict[str, Any]]) -> None:
@@ -182,28 +179,28 @@ class _Outcome:
         self.texts.append(json.dumps(entries)[1:-1])
 
     def check(self, topic: str) -> None:
-        """Raise ProxyError if the request failed as a whole."""
+        """Raise RequestError if the request failed as a whole."""
         if not self._has_valid_rows:
-            raise ProxyError(UNFIT, f"records[0]: {self._first['error']}")
-        if self._first["error_code"] in WHOLE and self._is_uniform:
-            raise ProxyError(self._first["error_code"], f"{topic}: {self._first['error']}")
+            raise RequestError(SERIALIZATION_FAILED, f"records[0]: {self._first['error']}")
+        if self._first["error_code"] in REQUEST_ERRORS and self._is_uniform:
+            raise RequestError(self._first["error_code"], f"{topic}: {self._first['error']}")
 
 
-def _shown(written: dict[str, Any]) -> dict[str, Any]:
-    if "offset" in written:
+def _offset_entry(result: dict[str, Any]) -> dict[str, Any]:
+    if "offset" in result:
         return {
-            "partition": written["partition"],
-            "offset": written["offset"],
+            "partition": result["partition"],
+            "offset": result["offset"],
             "error_code": None,
             "error": None,
         }
-    error = KafkaError(written["error"], written["message"])
+    error = KafkaError(result["error"], result["message"])
     if error.name == "INVALID_PARTITIONS":
-        return _failed(NO_PARTITION, error.message)
-    if error.code in WHOLE:
-        return _failed(error.code, error.message)
-    return _failed(FAILED_FOR_NOW if written["again"] else FAILED, error.message)
+        return _error_entry(NO_PARTITION, error.message)
+    if error.code in REQUEST_ERRORS:
+        return _error_entry(error.code, error.message)
+    return _error_entry(FAILED_RETRIABLE if result["again"] else FAILED, error.message)
 
 
-def _failed(code: int, why: str) -> dict[str, Any]:
-    return {"partition": None, "offset": None, "error_code": code, "error": why}
+def _error_entry(code: int, message: str) -> dict[str, Any]:
+    return {"partition": None, "offset": None, "error_code": code, "error": message}

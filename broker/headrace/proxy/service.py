@@ -1,4 +1,4 @@
-"""What all requests to the proxy share."""
+"""State shared by all requests to the proxy."""
 
 from __future__ import annotations
 
@@ -6,11 +6,11 @@ import asyncio
 from collections import Counter
 from typing import TYPE_CHECKING
 
+from headrace.proxy.batcher import ProduceBatcher
 from headrace.proxy.consumers import Consumers
+from headrace.proxy.event_fetcher import EventFetcher
 from headrace.proxy.formats import Decoder, Schemas
 from headrace.proxy.singleflight import SingleFlight
-from headrace.proxy.tails import Tails
-from headrace.proxy.together import Together
 from headrace.registry.access import Caller
 
 if TYPE_CHECKING:
@@ -22,8 +22,6 @@ if TYPE_CHECKING:
 
 
 class Proxy:
-    """The proxy of one node."""
-
     def __init__(
         self,
         engine: EngineApi,
@@ -31,27 +29,24 @@ class Proxy:
         registry: Registry | None,
         settings: ProxyListener,
     ) -> None:
-        """`registry`: none if this node has none."""
+        """`registry` is None if the schema registry is disabled on this node."""
         self.engine = engine
         self.settings = settings
         self._registry = registry
         self.consumers = Consumers(engine, peers, self.decoder, settings.consumers_max)
-        self.together = Together(engine)
-        self.tails = Tails(engine, self.decoder)
-        self.login_checks: SingleFlight[list[str]] = SingleFlight()
-        # How many, by the first digit of their status.
+        self.batcher = ProduceBatcher(engine)
+        self.event_fetcher = EventFetcher(engine, self.decoder)
+        self.credential_checks: SingleFlight[User] = SingleFlight()
+        # Response counts by status class.
         self.answers: Counter[int] = Counter()
         self.counts: Counter[str] = Counter()
-        # Event streams end then.
+        # Set at shutdown to end the event streams.
         self.stopping = asyncio.Event()
 
     def schemas(self, user: User) -> Schemas:
-        """The registry, as a user may use it."""
-        caller = Caller(
-            self.engine, list(user.names), user.host, "http_proxy", asked=self.settings.login
-        )
+        """Return the registry's schemas with the user's permissions."""
+        caller = Caller(self.engine, user, "http_proxy", enforce=self.settings.login)
         return Schemas(self._registry, caller)
 
-    def decoder(self, user: User, name: str) -> Decoder:
-        """What reads a format for a user."""
-        return Decoder(self.schemas(user), name)
+    def decoder(self, user: User, format_: str) -> Decoder:
+        return Decoder(self.schemas(user), format_)

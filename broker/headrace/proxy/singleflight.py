@@ -15,11 +15,10 @@ class SingleFlight(Generic[T]):
     """Runs at most one call per key; callers with the same key share its outcome."""
 
     def __init__(self) -> None:
-        """Start with no calls in flight."""
         self._tasks: dict[Hashable, asyncio.Task[T]] = {}
 
     async def run(self, key: Hashable, call: Callable[[], Coroutine[Any, Any, T]]) -> T:
-        """Join the call in flight for `key`, or start it. Cancelling a caller leaves it running."""
+        """Join the call in flight for `key`, or start it. Canceling a caller leaves it running."""
         task = self._tasks.get(key)
         if task is None:
             task = self._tasks[key] = asyncio.create_task(call())

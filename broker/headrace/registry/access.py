@@ -6,7 +6,6 @@ from itertools import compress
 from typing import TYPE_CHECKING, Literal
 
 from headrace.cluster.access import Access
-from headrace.cluster.kafka import User
 from headrace.registry import names
 from headrace.registry.errors import ACCESS_DENIED, RegistryError, schema_not_found
 from headrace.web.auth import authenticate, client_host
@@ -17,6 +16,7 @@ if TYPE_CHECKING:
     from fastapi import Request
 
     from headrace.bridge.client import EngineApi
+    from headrace.cluster.kafka import User
     from headrace.registry.service import Registry
     from headrace.registry.state import State, Version
 
@@ -24,14 +24,12 @@ if TYPE_CHECKING:
 class Caller:
     """The authenticated sender of a request."""
 
-    def __init__(
-        self, engine: EngineApi, principals: list[str], host: str, request: str, *, asked: bool
-    ) -> None:
-        """`request` is the text for the audit log. Without `asked`, everything is allowed."""
+    def __init__(self, engine: EngineApi, user: User, request: str, *, enforce: bool) -> None:
+        """`request` is the text for the audit log. Without `enforce`, everything is allowed."""
         self._access = Access(engine)
-        self._user = User(tuple(principals), host)
+        self._user = user
         self._request = request
-        self._enforce = asked
+        self._enforce = enforce
 
     @classmethod
     async def of(cls, request: Request, engine: EngineApi, *, login: bool) -> Caller:
@@ -39,7 +37,7 @@ class Caller:
         header = request.headers.get("authorization", "")
         user = await authenticate(engine, header, client_host(request.scope), required=login)
         summary = f"{request.method} {request.url.path}"
-        return cls(engine, list(user.names), user.host, summary, asked=login)
+        return cls(engine, user, summary, enforce=login)
 
     async def _allowed(
         self,

@@ -1,1 +1,1 @@
-"""The pages, by what they are about."""
+"""Request handlers, one module per section of the console."""

@@ -1,33 +1,34 @@
-"""Who may do what, how much of it, and the cluster's properties."""
+"""Users, ACLs, quotas and the cluster configuration."""
 
 from __future__ import annotations
 
 import secrets
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from starlette.exceptions import HTTPException
 from starlette.routing import Route
 
-from headrace.cli.errors import CliError
-from headrace.console.page import Asked, form_of
+from headrace.cluster.configs import SECURITY_PROPERTIES
+from headrace.cluster.kafka import User
+from headrace.console.context import RequestContext, read_form
 from headrace.errors import InvalidArgumentError
-from headrace.quota_syntax import limits, who
-from headrace.web.login import SECURITY_PROPERTIES
+from headrace.quota_syntax import parse_entity, parse_limits
+from headrace.units import InvalidValueError
 
 if TYPE_CHECKING:
     from starlette.requests import Request
     from starlette.responses import Response
 
-# What people let others do, and the rules that come of it.
-PURPOSES = {
-    "write": ("write to the topic", (("topic", "write"),)),
-    "read": ("read the topic, as the group", (("topic", "read"), ("group", "read"))),
-    "look": ("see the topic and its settings", (("topic", "describe_configs"),)),
-    "run": ("change the topic, and delete it", (("topic", "alter_configs"), ("topic", "delete"))),
+# Common grants: the label, and the resource type and operation of each ACL.
+ACL_PRESETS = {
+    "write": ("Produce", (("topic", "write"),)),
+    "read": ("Consume", (("topic", "read"), ("group", "read"))),
+    "look": ("View configuration", (("topic", "describe_configs"),)),
+    "run": ("Configure and delete", (("topic", "alter_configs"), ("topic", "delete"))),
 }
 PASSWORD_BYTES = 18
 ENTITIES = {"user": "user", "client_id": "client-id", "ip": "ip"}
-LIMITS = (
+QUOTA_TYPES = (
     "producer_byte_rate",
     "consumer_byte_rate",
     "request_percentage",
@@ -37,163 +38,159 @@ LIMITS = (
 
 
 async def _access(request: Request) -> Response:
-    asked = Asked(request)
-    await asked.need("describe")
-    engine = asked.console.engine
-    question = {key: asked.query(key) for key in ("principal", "operation", "resource")}
-    verdict: dict[str, Any] | None = None
-    why = ""
-    if question["principal"]:
-        kind, _, name = question["resource"].partition(":")
+    context = RequestContext(request)
+    await context.authorize("describe")
+    access = context.cluster.access
+    decision, message = None, ""
+    if principal := context.query("principal"):
+        user = User((f"User:{principal.removeprefix('User:')}",), context.user.host)
+        resource_type, _, name = context.query("resource").partition(":")
+        operation = context.query("operation") or "read"
         try:
-            verdict = await engine.call(
-                "may",
-                {
-                    "principal": f"User:{question['principal'].removeprefix('User:')}",
-                    "host": asked.user.host,
-                    "operation": question["operation"] or "read",
-                    "resource_type": kind or "topic",
-                    "resource": name,
-                },
-            )
+            decision = await access.explain(user, operation, resource_type or "topic", name)
         except InvalidArgumentError as error:
-            why = str(error)
-    return asked.show(
+            message = str(error)
+    return context.render(
         "access.html",
-        title="Access",
-        access=await engine.call("access"),
-        users=await engine.call("users"),
-        roles=await engine.call("roles"),
-        rules=await engine.call("acls", {}),
-        purposes=PURPOSES,
-        question=question,
-        verdict=verdict,
-        why=why,
-        may=await asked.console.may(asked.user, "alter", "cluster"),
+        title="Security",
+        access=await access.status(),
+        users=await access.users(),
+        acls=await access.acls(),
+        presets=ACL_PRESETS,
+        decision=decision,
+        message=message,
+        is_allowed=await context.is_allowed("alter", "cluster"),
     )
 
 
-async def _user(request: Request) -> Response:
-    """Makes a user, gives it another password, or deletes it."""
-    asked, form = Asked(request), await form_of(request)
-    await asked.need("alter")
-    engine, name = asked.console.engine, form.get("user", "").strip()
-    known = {one["name"] for one in await engine.call("users")}
+async def _change_user(request: Request) -> Response:
+    """Create a user, reset its password or delete it."""
+    context, form = RequestContext(request), await read_form(request)
+    await context.authorize("alter")
+    access, name = context.cluster.access, form.get("user", "").strip()
     if "delete" in form:
-        await engine.call("delete_user", {"user": name})
-        return asked.done("/access", f"{name} is gone, and can log in nowhere.")
+        await access.delete_user(name)
+        return context.redirect("/access", f"User {name} deleted.")
     password = form.get("password", "") or secrets.token_urlsafe(PASSWORD_BYTES)
-    change = {"user": name, "password": password, "new": name not in known}
-    await engine.call("set_password", change)
+    is_new = all(user["name"] != name for user in await access.users())
+    await access.set_password(name, password, create=is_new)
     if form.get("password"):
-        return asked.done("/access", f"{name} has this password now.")
-    # Shown once: it is kept nowhere, and in no address.
-    return asked.show("password.html", title=f"Password of {name}", name=name, password=password)
+        return context.redirect("/access", f"Password set for {name}.")
+    # Rendered directly, so that the password never appears in a URL or cookie.
+    return context.render(
+        "password.html", title=f"Password for {name}", name=name, password=password
+    )
 
 
-def _rules(form: dict[str, str]) -> list[dict[str, str]]:
-    """What a form by purpose comes to. Raises HTTPException."""
-    purpose, who = PURPOSES.get(form.get("purpose", "")), form.get("principal", "").strip()
-    if purpose is None or not who:
-        raise HTTPException(400, "say who may do what")
-    found = []
-    for kind, operation in purpose[1]:
-        name = form.get(kind, "").strip()
+def _preset_acls(form: dict[str, str]) -> list[dict[str, str]]:
+    """Return the ACLs of the preset that a form selects. Raises HTTPException."""
+    preset, principal = ACL_PRESETS.get(form.get("purpose", "")), form.get("principal", "").strip()
+    if preset is None or not principal:
+        raise HTTPException(400, "a principal and an access type are required")
+    acls = []
+    for resource_type, operation in preset[1]:
+        name = form.get(resource_type, "").strip()
         if not name:
-            raise HTTPException(400, f"name the {kind}")
+            raise HTTPException(400, f"a {resource_type} name is required")
         is_prefix = name.endswith("*") and name != "*"
-        found.append(
+        acls.append(
             {
-                "principal": who if ":" in who else f"User:{who}",
+                "principal": principal if ":" in principal else f"User:{principal}",
                 "host": "*",
                 "permission": "allow",
                 "operation": operation,
-                "resource_type": kind,
+                "resource_type": resource_type,
                 "resource": name.removesuffix("*") if is_prefix else name,
                 "pattern": "prefixed" if is_prefix else "literal",
             }
         )
-    return found
+    return acls
 
 
-async def _rule(request: Request) -> Response:
-    """Stores rules, or deletes one."""
-    asked, form = Asked(request), await form_of(request)
-    await asked.need("alter")
-    engine = asked.console.engine
+async def _change_acls(request: Request) -> Response:
+    """Create ACLs or delete one."""
+    context, form = RequestContext(request), await read_form(request)
+    await context.authorize("alter")
     if "delete" not in form:
-        rules = _rules(form)
-        await engine.call("create_acls", {"rules": rules})
-        return asked.done("/access", f"{rules[0]['principal']} may do that now.")
+        acls = _preset_acls(form)
+        await context.cluster.access.create_acls(acls)
+        return context.redirect("/access", f"ACLs created for {acls[0]['principal']}.")
     keys = (
         "principal", "host", "permission", "operation", "resource_type", "resource", "pattern",
     )  # fmt: skip
-    await engine.call("delete_acls", {key: form.get(key, "") for key in keys})
-    return asked.done("/access", "The rule is deleted.")
+    await context.cluster.access.delete_acls({key: form.get(key, "") for key in keys})
+    return context.redirect("/access", "ACL deleted.")
 
 
 async def _quotas(request: Request) -> Response:
-    asked = Asked(request)
-    await asked.need("describe_configs")
-    found = await asked.console.engine.call("quotas")
-    may = await asked.console.may(asked.user, "alter_configs", "cluster")
-    return asked.show("quotas.html", title="Quotas", quotas=found, may=may, limits=LIMITS)
-
-
-async def _limit(request: Request) -> Response:
-    """Sets a limit, or takes it away, as `headrace quota set` does."""
-    asked, form = Asked(request), await form_of(request)
-    await asked.need("alter_configs")
-    key = form.get("key", "")
-    try:
-        entity = who(form.get("who", "").split())
-        value = limits({key: form.get("value", "")})[key]
-    except CliError as error:
-        raise HTTPException(400, str(error)) from error
-    if value is not None and not value.replace(".", "", 1).isdecimal():
-        raise HTTPException(400, f"{value!r} is no number")
-    # `*`: everybody without a limit of their own
-    named = {ENTITIES[kind]: None if name == "*" else name for kind, name in entity.items()}
-    change = {"entity": named, "values": {key: None if value is None else float(value)}}
-    await asked.console.engine.call("set_quotas", change)
-    return asked.done("/quotas", f"{key} of {form['who']} is {value or 'not limited'}.")
-
-
-async def _properties(request: Request) -> Response:
-    asked = Asked(request)
-    await asked.need("describe_configs")
-    text = asked.query("q").lower()
-    found = await asked.console.engine.call("cluster_config")
-    found = [one for one in found if text in one["name"].lower() or text in one["doc"].lower()]
-    return asked.show(
-        "properties.html",
-        title="Properties",
-        properties=sorted(found, key=lambda one: (one["source"] == "default", one["name"])),
-        search=asked.query("q"),
-        key=asked.query("key"),
-        may=await asked.console.may(asked.user, "alter_configs", "cluster"),
+    context = RequestContext(request)
+    await context.authorize("describe_configs")
+    quotas = await context.cluster.access.quotas()
+    is_allowed = await context.is_allowed("alter_configs", "cluster")
+    return context.render(
+        "quotas.html", title="Quotas", quotas=quotas, is_allowed=is_allowed, quota_types=QUOTA_TYPES
     )
 
 
-async def _set(request: Request) -> Response:
-    asked, form = Asked(request), await form_of(request)
-    await asked.need("alter_configs")
+async def _set_quota(request: Request) -> Response:
+    """Set or remove a quota, like `headrace quota set`."""
+    context, form = RequestContext(request), await read_form(request)
+    await context.authorize("alter_configs")
+    key = form.get("key", "")
+    try:
+        entity = parse_entity(form.get("who", "").split())
+        value = parse_limits({key: form.get("value", "")})[key]
+    except InvalidValueError as error:
+        raise HTTPException(400, str(error)) from error
+    if value is not None and not value.replace(".", "", 1).isdecimal():
+        raise HTTPException(400, f"{key}: {value!r} is not a number")
+    # `*` is the default entity.
+    components = {ENTITIES[kind]: None if name == "*" else name for kind, name in entity.items()}
+    await context.cluster.access.set_quotas(
+        components, {key: None if value is None else float(value)}
+    )
+    return context.redirect("/quotas", f"Set {key} for {form['who']} to {value or 'unlimited'}.")
+
+
+async def _cluster_config(request: Request) -> Response:
+    context = RequestContext(request)
+    await context.authorize("describe_configs")
+    text = context.query("q").lower()
+    configs = await context.cluster.config.describe()
+    configs = [
+        config
+        for config in configs
+        if text in config["name"].lower() or text in config["doc"].lower()
+    ]
+    return context.render(
+        "cluster_config.html",
+        title="Cluster configuration",
+        configs=sorted(configs, key=lambda config: (config["source"] == "default", config["name"])),
+        search=context.query("q"),
+        key=context.query("key"),
+        is_allowed=await context.is_allowed("alter_configs", "cluster"),
+    )
+
+
+async def _alter_config(request: Request) -> Response:
+    context, form = RequestContext(request), await read_form(request)
+    await context.authorize("alter_configs")
     key, value = form.get("key", ""), form.get("value", "").strip()
     if key in SECURITY_PROPERTIES:
-        await asked.need("alter")
-    change: dict[str, Any] = {"remove": [key]} if "default" in form else {"set": {key: value}}
-    change["by"] = {"principal": asked.user.names[0], "host": asked.user.host}
-    await asked.console.engine.call("set_cluster_config", change)
-    done = f"{key} has its default again." if "default" in form else f"{key} is {value}."
-    return asked.done("/properties", done)
+        await context.authorize("alter")
+    if "default" in form:
+        await context.cluster.config.alter(context.user, {}, [key])
+        return context.redirect("/properties", f"Reset {key} to its default.")
+    await context.cluster.config.alter(context.user, {key: value})
+    return context.redirect("/properties", f"Set {key} to {value}.")
 
 
 ROUTES = [
     Route("/access", _access),
-    Route("/access/user", _user, methods=["POST"]),
-    Route("/access/rule", _rule, methods=["POST"]),
+    Route("/access/user", _change_user, methods=["POST"]),
+    Route("/access/rule", _change_acls, methods=["POST"]),
     Route("/quotas", _quotas),
-    Route("/quotas", _limit, methods=["POST"]),
-    Route("/properties", _properties),
-    Route("/properties", _set, methods=["POST"]),
+    Route("/quotas", _set_quota, methods=["POST"]),
+    Route("/properties", _cluster_config),
+    Route("/properties", _alter_config, methods=["POST"]),
 ]

@@ -1,186 +1,172 @@
-"""Who reads, how far behind, and what a group is stuck on."""
+"""Consumer groups, their lag, offset resets, and transactions."""
 
 from __future__ import annotations
 
 import asyncio
 import time
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 from urllib.parse import quote
 
 from starlette.exceptions import HTTPException
 from starlette.routing import Route
 
+from headrace.cluster.errors import RequestError
 from headrace.cluster.kafka import TopicPartition
-from headrace.console.page import PAGE_ROWS, Asked, form_of, pages, whole_number
-from headrace.console.pages.records import moment_of
+from headrace.console.context import PAGE_ROWS, RequestContext, paginate, parse_int, read_form
+from headrace.console.lag import GroupLag, PartitionLag, load_next_timestamps, partition_lags
+from headrace.console.pages.records import parse_time
 from headrace.console.plots import DAY_S
-from headrace.console.reading import Read, Reads, groups_of, reads, waiting_since
-from headrace.proxy.errors import ProxyError
 from headrace.words import plural
 
 if TYPE_CHECKING:
     from starlette.requests import Request
     from starlette.responses import Response
 
-TARGETS = ("start", "end", "time", "offset", "by")
-MEMBER_FIELDS = ("member_id", "client_id", "client_host")
+    from headrace.cluster.groups import GroupListing
 
 
 async def _groups(request: Request) -> Response:
-    asked = Asked(request)
-    listed, silent = await groups_of(asked)
-    text = asked.query("q").lower()
-    found = [one for one in listed if text in one["group_id"].lower()]
-    lags = await asked.console.sampler.lags()
-    found.sort(key=lambda one: lags.get(one["group_id"], (0, 0)), reverse=True)
-    start = asked.number("from")
-    shown = found[start : start + PAGE_ROWS]
+    context = RequestContext(request)
+    listings, unreachable = await context.admin.groups.list_all()
+    text = context.query("q").lower()
+    matches = [listing for listing in listings if text in listing["group_id"].lower()]
+    lags = await context.console.sampler.lags()
+    matches.sort(key=lambda listing: lags.get(listing["group_id"], (0, 0)), reverse=True)
+    start = context.number("from")
+    visible = matches[start : start + PAGE_ROWS]
 
-    async def look(one: dict[str, Any]) -> Reads:
-        group = Reads(one["group_id"], one["group_state"], one["group_type"])
+    async def measure(listing: GroupListing) -> GroupLag:
+        group = GroupLag(listing["group_id"], listing["group_state"], listing["group_type"])
         try:
-            group.places = await reads(asked, group.group)
-            await waiting_since(asked, group.places)
-        except ProxyError:
-            group.state = f"{group.state} (not readable now)"
+            group.partitions = await partition_lags(context, group.group)
+            await load_next_timestamps(context, group.partitions)
+        except RequestError:
+            group.state = f"{group.state} (offsets unavailable)"
         return group
 
-    groups = await asyncio.gather(*map(look, shown))
-    return asked.show(
+    groups = await asyncio.gather(*map(measure, visible))
+    return context.render(
         "groups.html",
-        title="Groups",
+        title="Consumer groups",
         groups=groups,
-        silent=silent,
-        search=asked.query("q"),
-        cut=pages(len(found), start),
+        unreachable=unreachable,
+        search=context.query("q"),
+        page=paginate(len(matches), start),
     )
 
 
-async def _members(asked: Asked, group: str, kind: str) -> tuple[str, list[dict[str, Any]]]:
-    """The state, and who reads what, whatever protocol the group speaks."""
-    if kind == "consumer":
-        request: dict[str, Any] = {"group_ids": [group], "include_authorized_operations": False}
-        one = await asked.kafka.of_group("ConsumerGroupDescribe", request, group, inside="groups")
-        state = one["group_state"]
-        members = [
-            {
-                **{name: member[name] for name in MEMBER_FIELDS},
-                "places": [
-                    TopicPartition(topic["topic_name"], partition)
-                    for topic in member["assignment"]["topic_partitions"]
-                    for partition in topic["partitions"]
-                ],
-            }
-            for member in one["members"]
-        ]
-        return state, members
-    request = {"groups": [group], "include_authorized_operations": False}
-    one = await asked.kafka.of_group("DescribeGroups", request, group, inside="groups")
-    members = [
-        {
-            **{name: member[name] for name in MEMBER_FIELDS},
-            "places": [
-                TopicPartition(topic["topic"], partition)
-                for topic in member["member_assignment"]
-                for partition in topic["partitions"]
-            ],
-        }
-        for member in one["members"]
-    ]
-    return one["group_state"], members
-
-
 async def _group(request: Request) -> Response:
-    asked = Asked(request)
+    context = RequestContext(request)
     name = request.path_params["group"]
-    listed, _ = await groups_of(asked)
-    known = next((one for one in listed if one["group_id"] == name), None)
-    if known is None:
-        raise HTTPException(404, f"there is no group {name}")
-    state, members = await _members(asked, name, known["group_type"].lower())
-    found = await reads(asked, name)
-    await waiting_since(asked, found)
-    by_place = {place: member for member in members for place in member["places"]}
-    for read in found:
-        read.member = by_place.get(read.place)
-    return asked.show(
+    listings, _ = await context.admin.groups.list_all()
+    listing = next((group for group in listings if group["group_id"] == name), None)
+    if listing is None:
+        raise HTTPException(404, f"consumer group {name} not found")
+    description = await context.admin.groups.describe(name)
+    members = description.members
+    lags = await partition_lags(context, name)
+    await load_next_timestamps(context, lags)
+    owners = {tp: member for member in members for tp in member.assignment}
+    for entry in lags:
+        entry.member = owners.get(entry.tp)
+    return context.render(
         "group.html",
         title=name,
         name=name,
-        state=state,
-        kind=known["group_type"],
+        state=description.state,
+        kind=listing["group_type"],
         members=members,
-        reads=found,
-        lag=sum(read.lag for read in found),
-        may=await asked.console.may(asked.user, "read", "group", name),
-        targets=TARGETS,
+        lags=lags,
+        lag=sum(entry.lag for entry in lags),
+        is_allowed=await context.is_allowed("read", "group", name),
         base=f"/groups/{quote(name, safe='')}",
-        history=await asked.console.sampler.group(name),
-        marks=[] if asked.hides_health else asked.console.history.marks_since(time.time() - DAY_S),
+        history=await context.console.sampler.group(name),
+        events=[]
+        if context.hides_health
+        else context.console.history.events_since(time.time() - DAY_S),
         day_s=DAY_S,
     )
 
 
 async def _targets(
-    asked: Asked, found: list[Read], form: dict[str, str]
+    context: RequestContext, lags: list[PartitionLag], form: dict[str, str]
 ) -> dict[TopicPartition, int]:
-    """The offsets that a form means. Raises HTTPException."""
-    places, to, value = (
-        [read.place for read in found],
-        form.get("to", ""),
-        form.get("value", "").strip(),
-    )
-    if to == "start":
-        return {read.place: read.first for read in found}
-    if to == "end":
-        return {read.place: read.end for read in found}
-    if to == "time":
-        at = await asked.kafka.offsets(dict.fromkeys(places, moment_of(value)))
-        return {read.place: at[read.place] if at[read.place] >= 0 else read.end for read in found}
-    if to in {"offset", "by"}:
-        count = whole_number(value, "number")
+    """Return the target offsets of a reset form. Raises HTTPException."""
+    target, value = form.get("to", ""), form.get("value", "").strip()
+    if target == "start":
+        return {entry.tp: entry.start for entry in lags}
+    if target == "end":
+        return {entry.tp: entry.end for entry in lags}
+    if target == "time":
+        offsets = await context.kafka.offsets(
+            dict.fromkeys((entry.tp for entry in lags), parse_time(value))
+        )
         return {
-            read.place: min(
-                read.end, max(read.first, count + (read.committed if to == "by" else 0))
-            )
-            for read in found
+            entry.tp: offsets[entry.tp] if offsets[entry.tp] >= 0 else entry.end for entry in lags
         }
-    raise HTTPException(400, f"{to!r}: choose where to go on")
+    if target in {"offset", "by"}:
+        count = parse_int(value, "value")
+        return {
+            entry.tp: min(
+                entry.end, max(entry.start, count + (entry.committed if target == "by" else 0))
+            )
+            for entry in lags
+        }
+    raise HTTPException(400, f"unknown reset target {target!r}")
 
 
 async def _reset(request: Request) -> Response:
-    """Shows what a reset would do, and does it when asked again."""
-    asked, form = Asked(request), await form_of(request)
+    """Preview an offset reset, or apply it once it is confirmed."""
+    context, form = RequestContext(request), await read_form(request)
     name = request.path_params["group"]
-    topic, _, partition = form.get("place", "").rpartition("/")
-    chosen = TopicPartition(topic, whole_number(partition, "place")) if topic else None
-    found = [read for read in await reads(asked, name) if chosen in {None, read.place}]
+    topic, _, index = form.get("place", "").rpartition("/")
+    selected = TopicPartition(topic, parse_int(index, "place")) if topic else None
+    lags = [entry for entry in await partition_lags(context, name) if selected in {None, entry.tp}]
     if "sure" in form:
         targets = {
-            read.place: whole_number(form[f"{read.place.topic}/{read.place.partition}"], "offset")
-            for read in found
-            if f"{read.place.topic}/{read.place.partition}" in form
+            entry.tp: parse_int(form[f"{entry.tp.topic}/{entry.tp.partition}"], "offset")
+            for entry in lags
+            if f"{entry.tp.topic}/{entry.tp.partition}" in form
         }
-        before = {read.place: read.committed for read in found}
-        await asked.kafka.commit(name, targets)
-        values = {f"{at.topic}/{at.partition}": [before[at], to] for at, to in targets.items()}
-        await asked.note(changed={"kind": "offsets", "name": name, "values": values})
-        where = f"/groups/{quote(name, safe='')}"
-        moved = f"{len(targets)} {plural('partition', len(targets))}"
-        return asked.done(where, f"The group goes on where you said, in {moved}.")
-    targets = await _targets(asked, found, form)
-    changes = [
-        (read, targets[read.place]) for read in found if targets[read.place] != read.committed
-    ]
-    return asked.show(
-        "reset.html", title=f"Move {name}", name=name, changes=changes, form=form,
-        repeated=sum(max(0, read.committed - to) for read, to in changes),
-        skipped=sum(max(0, to - read.committed) for read, to in changes),
+        previous = {entry.tp: entry.committed for entry in lags}
+        await context.kafka.commit(name, targets)
+        values = {
+            f"{tp.topic}/{tp.partition}": [previous[tp], target] for tp, target in targets.items()
+        }
+        await context.audit_change("offsets", name, values)
+        url = f"/groups/{quote(name, safe='')}"
+        count = f"{len(targets)} {plural('partition', len(targets))}"
+        return context.redirect(url, f"Reset the offsets of {count}.")
+    targets = await _targets(context, lags, form)
+    changes = [(entry, targets[entry.tp]) for entry in lags if targets[entry.tp] != entry.committed]
+    return context.render(
+        "reset.html",
+        title=f"Reset offsets of {name}",
+        name=name,
+        changes=changes,
+        form=form,
+        replayed=sum(max(0, entry.committed - target) for entry, target in changes),
+        skipped=sum(max(0, target - entry.committed) for entry, target in changes),
         base=f"/groups/{quote(name, safe='')}",
-    )  # fmt: skip
+    )
+
+
+async def _transactions(request: Request) -> Response:
+    context = RequestContext(request)
+    transactions, unreachable = await context.admin.transactions.describe_all()
+    transactions.sort(
+        key=lambda txn: (txn["transaction_state"] != "Ongoing", txn["transaction_start_time_ms"])
+    )
+    return context.render(
+        "transactions.html",
+        title="Transactions",
+        transactions=transactions,
+        unreachable=unreachable,
+    )
 
 
 ROUTES = [
+    Route("/transactions", _transactions),
     Route("/groups", _groups),
     Route("/groups/{group:quoted}", _group),
     Route("/groups/{group:quoted}/reset", _reset, methods=["POST"]),

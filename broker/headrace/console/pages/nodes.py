@@ -1,4 +1,4 @@
-"""Nodes: may I restart this one now?"""
+"""Nodes, their restart safety and maintenance mode."""
 
 from __future__ import annotations
 
@@ -7,56 +7,59 @@ from typing import TYPE_CHECKING
 from starlette.exceptions import HTTPException
 from starlette.routing import Route
 
-from headrace.console.page import Asked, form_of
-from headrace.console.plots import NODE, node_history
+from headrace.console.context import RequestContext, read_form
+from headrace.console.plots import NODE_CHARTS, node_history
 
 if TYPE_CHECKING:
     from starlette.requests import Request
     from starlette.responses import Response
 
-LISTED = 20
+LIST_LIMIT = 20
 
 
 async def _nodes(request: Request) -> Response:
-    asked = Asked(request)
-    if asked.console.settings.login:
-        await asked.need("describe")
-    brokers, found = await asked.console.watch.nodes()
-    loads = {load["node_id"]: load for load in found}
-    return asked.show(
-        "nodes.html", title="Nodes", brokers=brokers, loads=loads,
-        settings_differ=len({broker["config_hash"] for broker in brokers}) > 1,
-    )  # fmt: skip
+    context = RequestContext(request)
+    if context.console.settings.login:
+        await context.authorize("describe")
+    brokers, usage = await context.console.monitor.nodes()
+    loads = {load["node_id"]: load for load in usage}
+    return context.render(
+        "nodes.html",
+        title="Nodes",
+        brokers=brokers,
+        loads=loads,
+        configs_differ=len({broker["config_hash"] for broker in brokers}) > 1,
+    )
 
 
 async def _node(request: Request) -> Response:
-    asked = Asked(request)
-    await asked.need("describe")
-    engine, id_ = asked.console.engine, request.path_params["node"]
-    brokers, loads = await asked.console.watch.nodes()
-    broker = next((one for one in brokers if one["id"] == id_), None)
+    context = RequestContext(request)
+    await context.authorize("describe")
+    node_id = request.path_params["node"]
+    brokers, loads = await context.console.monitor.nodes()
+    broker = next((broker for broker in brokers if broker["id"] == node_id), None)
     if broker is None:
-        raise HTTPException(404, f"there is no node {id_}")
-    probe = await engine.call("restart_probe", {"node_id": id_, "limit": LISTED})
-    return asked.show(
+        raise HTTPException(404, f"node {node_id} not found")
+    probe = await context.cluster.nodes.restart_probe(node_id, LIST_LIMIT)
+    return context.render(
         "node.html",
-        title=f"Node {id_}",
-        **node_history(asked, id_, len(NODE)),
+        title=f"Node {node_id}",
+        **node_history(context, node_id, len(NODE_CHARTS)),
         broker=broker,
         probe=probe,
-        in_sync=100 * probe["replicas_in_sync"] / max(1, probe["replicas"]),
-        load=next(load for load in loads if load["node_id"] == id_),
-        may=await asked.console.may(asked.user, "alter", "cluster"),
+        in_sync_percent=100 * probe["replicas_in_sync"] / max(1, probe["replicas"]),
+        load=next(load for load in loads if load["node_id"] == node_id),
+        is_allowed=await context.is_allowed("alter", "cluster"),
     )
 
 
 async def _maintenance(request: Request) -> Response:
-    asked, form = Asked(request), await form_of(request)
-    id_, on = request.path_params["node"], form.get("on") == "yes"
-    await asked.need("alter")
-    await asked.console.engine.call("maintenance", {"node_id": id_, "on": on})
-    done = "leads nothing now: others take over" if on else "may lead again"
-    return asked.done(f"/nodes/{id_}", f"Node {id_} {done}.")
+    context, form = RequestContext(request), await read_form(request)
+    node_id, enabled = request.path_params["node"], form.get("on") == "yes"
+    await context.authorize("alter")
+    await context.cluster.nodes.set_maintenance(node_id, enabled=enabled)
+    action = "entered" if enabled else "exited"
+    return context.redirect(f"/nodes/{node_id}", f"Node {node_id} {action} maintenance mode.")
 
 
 ROUTES = [

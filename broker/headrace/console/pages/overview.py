@@ -1,60 +1,64 @@
-"""The first page: am I needed, and where?"""
+"""The overview page and the global search."""
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from starlette.responses import RedirectResponse, Response
 from starlette.routing import Route
 
-from headrace.console.lists import topics_page
-from headrace.console.page import Asked
+from headrace.console.context import RequestContext
 from headrace.console.plots import node_history
-from headrace.console.reading import groups_of
 
 if TYPE_CHECKING:
     from starlette.requests import Request
 
-FOUND_MAX = 20
+    from headrace.bridge.models import Broker
+
+RESULTS_MAX = 20
 
 
 async def _overview(request: Request) -> Response:
-    asked = Asked(request)
-    if asked.hides_health:
-        # Sign-in lands here, so this is not an error page.
+    context = RequestContext(request)
+    if context.hides_health:
+        # Sign-in lands here, so redirect instead of showing an error.
         return RedirectResponse("/topics", 303)
-    brokers, found = await asked.console.watch.nodes()
-    loads = {load["node_id"]: load for load in found}
-    counts = await topics_page(asked, limit=0)
-    return asked.show(
+    brokers, usage = await context.console.monitor.nodes()
+    loads = {load["node_id"]: load for load in usage}
+    counts = await context.admin.topics.page(limit=0)
+    return context.render(
         "overview.html",
         title="Overview",
         brokers=brokers,
         loads=loads,
         counts=counts,
-        **node_history(asked, asked.console.engine.status()["node_id"]),
+        **node_history(context, context.console.engine.status()["node_id"]),
         bootstrap=_bootstrap(brokers),
     )
 
 
-def _bootstrap(brokers: list[dict[str, Any]]) -> str:
-    first = [broker["listeners"][0] for broker in brokers if broker["listeners"]]
-    return ",".join(f"{one['host']}:{one['port']}" for one in first)
+def _bootstrap(brokers: list[Broker]) -> str:
+    listeners = [broker["listeners"][0] for broker in brokers if broker["listeners"]]
+    return ",".join(f"{listener['host']}:{listener['port']}" for listener in listeners)
 
 
-async def _find(request: Request) -> Response:
-    """Topics, groups, nodes and subjects by a part of their name."""
-    asked = Asked(request)
-    text = asked.query("q")
-    found = await topics_page(asked, search=text, limit=FOUND_MAX)
-    listed, _ = await groups_of(asked)
-    groups = [one["group_id"] for one in listed if text.lower() in one["group_id"].lower()]
-    names = [topic["name"] for topic in found["topics"]]
+async def _search(request: Request) -> Response:
+    """Search topic and group names."""
+    context = RequestContext(request)
+    text = context.query("q")
+    matches = await context.admin.topics.page(search=text, limit=RESULTS_MAX)
+    listings, _ = await context.admin.groups.list_all()
+    groups = [group["group_id"] for group in listings if text.lower() in group["group_id"].lower()]
+    names = [topic["name"] for topic in matches["topics"]]
     if [text] == names or (len(names) == 1 and not groups):
         return RedirectResponse(f"/topics/{names[0]}", 303)
-    return asked.show(
-        "find.html", title=f"Found for “{text}”", text=text, topics=names, groups=groups[:FOUND_MAX]
+    return context.render(
+        "search.html",
+        title=f"Search results for “{text}”",
+        text=text,
+        topics=names,
+        groups=groups[:RESULTS_MAX],
     )
 
 
-ROUTES = [Route("/", _overview), Route("/find", _find)]
+ROUTES = [Route("/", _overview), Route("/find", _search)]

@@ -1,78 +1,81 @@
-"""Is the load even, and what is moving?"""
+"""Partition distribution and reassignments in progress."""
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Literal
 
 from starlette.routing import Route
 
-from headrace.console.lanes import lanes_of
-from headrace.console.page import Asked, form_of
+from headrace.console.context import RequestContext, read_form
+from headrace.console.partition_map import partition_map
 
 if TYPE_CHECKING:
     from starlette.requests import Request
     from starlette.responses import Response
 
-LISTED = 50
-BARS = (
-    ("leaders", "Leads"),
-    ("replicas", "Copies"),
-    ("bytes", "Records"),
-    ("bytes_per_second", "Written a second"),
-)
+    from headrace.bridge.models import NodeUsage
+
+    Metric = Literal["leaders", "replicas", "bytes", "bytes_per_second"]
+
+LIST_LIMIT = 50
+BARS: dict[Metric, str] = {
+    "leaders": "Leaders",
+    "replicas": "Replicas",
+    "bytes": "Size",
+    "bytes_per_second": "Bytes in/s",
+}
 
 
-def bars(loads: list[dict[str, Any]], key: str) -> tuple[float, dict[int, dict[str, float]]]:
-    """The fair share, and for each node its bar in hundredths of the longest one."""
-    fair = sum(load[key] for load in loads) / max(1, len(loads))
-    longest = max([fair, *(load[key] for load in loads)]) or 1
-    found = {}
+def bars(loads: list[NodeUsage], key: Metric) -> dict[int, dict[str, float]]:
+    """Return each node's bar, split at the average, in percent of the longest bar."""
+    average = sum(load[key] for load in loads) / max(1, len(loads))
+    longest = max([average, *(load[key] for load in loads)]) or 1
+    by_node = {}
     for load in loads:
-        upto = min(load[key], fair)
-        found[load["node_id"]] = {
+        base = min(load[key], average)
+        by_node[load["node_id"]] = {
             "count": load[key],
-            "fair": 100 * fair / longest,
-            "upto": 100 * upto / longest,
-            "over": 100 * (load[key] - upto) / longest,
-            "percent": 100 * (load[key] - fair) / fair if fair else 0,
+            "average": 100 * average / longest,
+            "base": 100 * base / longest,
+            "over": 100 * (load[key] - base) / longest,
+            "percent": 100 * (load[key] - average) / average if average else 0,
         }
-    return fair, found
+    return by_node
 
 
 async def _partitions(request: Request) -> Response:
-    asked = Asked(request)
-    await asked.need("describe")
-    engine = asked.console.engine
-    known, loads = await asked.console.watch.nodes()
-    brokers = {broker["id"]: broker for broker in known}
-    moves = await engine.call("moves")
-    return asked.show(
+    context = RequestContext(request)
+    await context.authorize("describe")
+    nodes, loads = await context.console.monitor.nodes()
+    brokers = {broker["id"]: broker for broker in nodes}
+    progress = await context.cluster.reassignments.status()
+    return context.render(
         "partitions.html",
         title="Partitions",
         loads=sorted(
             loads, key=lambda load: (brokers[load["node_id"]]["rack"] or "", load["node_id"])
         ),
         brokers=brokers,
-        bars={name: bars(loads, key) for key, name in BARS},
-        moves=moves,
-        listed=moves["moves"][:LISTED],
-        **await lanes_of(asked, len(brokers)),
-        may=await asked.console.may(asked.user, "alter", "cluster"),
+        bars={key: bars(loads, key) for key in BARS},
+        bar_labels=BARS,
+        progress=progress,
+        reassignments=progress["moves"][:LIST_LIMIT],
+        **await partition_map(context, len(brokers)),
+        is_allowed=await context.is_allowed("alter", "cluster"),
     )
 
 
 async def _change(request: Request) -> Response:
-    """Begins moves, or takes those back that are under way."""
-    asked, form = Asked(request), await form_of(request)
-    await asked.need("alter")
-    engine = asked.console.engine
+    """Start a rebalance, or cancel the reassignments in progress."""
+    context, form = RequestContext(request), await read_form(request)
+    await context.authorize("alter")
     if "cancel" in form:
-        await engine.call("cancel_moves")
-        return asked.done(
-            "/partitions", "The moves are taken back: all copies stay where they were."
+        await context.cluster.reassignments.cancel_all()
+        return context.redirect(
+            "/partitions", "Reassignments canceled. The replicas stay on their original nodes."
         )
-    await engine.call("release_partitions")
-    return asked.done("/partitions", "Partitions move until the load is even.")
+    await context.cluster.reassignments.release_manual_placements()
+    return context.redirect("/partitions", "Rebalance started.")
 
 
 ROUTES = [Route("/partitions", _partitions), Route("/partitions", _change, methods=["POST"])]

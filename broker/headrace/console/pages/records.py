@@ -1,4 +1,4 @@
-"""Records: found, read, sent again."""
+"""Browsing, searching, downloading and producing records."""
 
 from __future__ import annotations
 
@@ -10,302 +10,320 @@ from starlette.exceptions import HTTPException
 from starlette.responses import Response, StreamingResponse
 from starlette.routing import Route
 
+from headrace.cluster.errors import NO_TOPIC, KafkaError, RequestError
 from headrace.cluster.kafka import EARLIEST, LATEST, TopicPartition
+from headrace.console.context import OFFSET_MAX, RequestContext, read_form
 from headrace.console.download import lines
-from headrace.console.follow import follow
-from headrace.console.look import zone
-from headrace.console.page import OFFSET_MAX, Asked, form_of
-from headrace.console.pages.topics import head_of, known
-from headrace.console.reader import Reader
-from headrace.console.reading import committed
-from headrace.console.scan import ROWS, Positions, Scan, Search, check
-from headrace.proxy.errors import NO_TOPIC, KafkaError, ProxyError
+from headrace.console.pages.topics import topic_header, topic_url
+from headrace.console.record_decoder import RecordDecoder
+from headrace.console.scan import ROWS, Positions, Scan, Search, syntax_error
+from headrace.console.tail import tail
+from headrace.console.templating import zone
 
 if TYPE_CHECKING:
     from starlette.requests import Request
 
-STARTS = {
-    "newest": "newest first",
-    "oldest": "oldest first",
-    "time": "from a time",
-    "offset": "from an offset",
-    "group": "where a group is",
+SEEK_MODES = {
+    "newest": "Newest first",
+    "oldest": "Oldest first",
+    "time": "From timestamp",
+    "offset": "From offset",
+    "group": "From consumer group",
 }
 WAIT_S = 0.5
 NOT_EDITABLE = (
-    "this record is no text: a form would change it (binary data, carriage returns, or headers "
+    "cannot edit this record: a form would change it (binary data, carriage returns, or headers "
     "that do not fit name: value); copy it with a Kafka client or the HTTP proxy's binary format"
 )
-NOT_SHOWN = "this console shows no records (headrace.console.mode)"
+RECORDS_DISABLED = "viewing records is disabled in this console (headrace.console.mode)"
 
 
-def _need_records(asked: Asked) -> None:
-    """Raises HTTPException where nobody shall read them."""
-    if asked.console.mode == "no_payloads":
-        raise HTTPException(403, NOT_SHOWN)
+def _check_records_enabled(context: RequestContext) -> None:
+    if context.console.mode == "no_payloads":
+        raise HTTPException(403, RECORDS_DISABLED)
 
 
-def _cursor(text: str, topic: str) -> dict[TopicPartition, int]:
-    """`0-41800.1-400`: partitions and offsets. Raises HTTPException."""
-    found = {}
+def _parse_cursor(text: str, topic: str) -> dict[TopicPartition, int]:
+    """Parse partitions and offsets such as `0-41800.1-400`. Raises HTTPException."""
+    positions = {}
     for part in text.split(".") if text else []:
         partition, _, offset = part.partition("-")
         if not (partition.isdecimal() and offset.isdecimal() and int(offset) <= OFFSET_MAX):
-            raise HTTPException(400, f"at: {part!r} is no partition and offset, as 0-41800")
-        found[TopicPartition(topic, int(partition))] = int(offset)
-    return found
+            raise HTTPException(400, f"at: expected PARTITION-OFFSET, got {part!r}")
+        positions[TopicPartition(topic, int(partition))] = int(offset)
+    return positions
 
 
-def moment_of(text: str) -> int:
-    """Unix milliseconds of what a time field sends, in the reader's zone. Raises HTTPException.
+def parse_time(text: str) -> int:
+    """Parse a time in the user's time zone to Unix milliseconds. Raises HTTPException.
 
-    As pages show times: in the hour that comes twice, `EST` or `EDT` behind it says which one.
+    A suffix such as `EST` or `EDT` disambiguates the hour that repeats when daylight saving ends.
     """
-    written, _, name = text.rpartition(" ")
-    is_named = name.isalpha()
+    local_time, _, abbreviation = text.rpartition(" ")
+    has_abbreviation = abbreviation.isalpha()
     try:
-        at = datetime.fromisoformat(written if is_named else text)
+        parsed = datetime.fromisoformat(local_time if has_abbreviation else text)
     except ValueError as error:
-        raise HTTPException(400, f"{text!r} is no time; write it as 2026-01-31 14:00") from error
-    both = [at if at.tzinfo else at.replace(tzinfo=zone(), fold=fold) for fold in (0, 1)]
-    found = next((one for one in both if not is_named or one.tzname() == name), None)
-    if found is None:
-        raise HTTPException(400, f"{text!r}: {name} is not what {zone()} has then")
-    return int(found.timestamp() * 1000)
+        raise HTTPException(400, f"invalid time {text!r}; example: 2026-01-31 14:00") from error
+    candidates = [
+        parsed if parsed.tzinfo else parsed.replace(tzinfo=zone(), fold=fold) for fold in (0, 1)
+    ]
+    resolved = next(
+        (
+            candidate
+            for candidate in candidates
+            if not has_abbreviation or candidate.tzname() == abbreviation
+        ),
+        None,
+    )
+    if resolved is None:
+        raise HTTPException(400, f"{text!r}: {zone()} does not use {abbreviation} at that time")
+    return int(resolved.timestamp() * 1000)
 
 
-async def _starts(
-    asked: Asked,
-    places: list[TopicPartition],
-    first: dict[TopicPartition, int],
+async def _start_offsets(
+    context: RequestContext,
+    partitions: list[TopicPartition],
+    log_start: dict[TopicPartition, int],
     end: dict[TopicPartition, int],
 ) -> dict[TopicPartition, int]:
-    """Where reading forward begins."""
-    start, value = asked.query("start"), asked.query("value")
+    """Return the offsets at which a forward scan starts."""
+    start, value = context.query("start"), context.query("value")
     if start == "time" and value:
-        found = await asked.kafka.offsets(dict.fromkeys(places, moment_of(value)))
-        return {place: at if at >= 0 else end[place] for place, at in found.items()}
+        offsets = await context.kafka.offsets(dict.fromkeys(partitions, parse_time(value)))
+        return {tp: offset if offset >= 0 else end[tp] for tp, offset in offsets.items()}
     if start == "offset" and value:
-        wanted = asked.number("value")
-        return {place: max(first[place], wanted) for place in places}
+        requested = context.number("value")
+        return {tp: max(log_start[tp], requested) for tp in partitions}
     if start == "group" and value:
-        read = await committed(asked, value)
-        return {place: max(first[place], read.get(place, first[place])) for place in places}
-    return first
+        committed = await context.admin.groups.committed_offsets(value)
+        return {tp: max(log_start[tp], committed.get(tp, log_start[tp])) for tp in partitions}
+    return log_start
 
 
-def chosen(asked: Asked, topic: dict[str, Any]) -> list[TopicPartition]:
-    """The partitions that are asked for and can be read. Raises HTTPException."""
-    wanted = asked.query("partition")
-    if wanted and not wanted.isdecimal():
-        raise HTTPException(400, f"partition: {wanted!r} is no number")
+def _selected_partitions(context: RequestContext, topic: dict[str, Any]) -> list[TopicPartition]:
+    """Return the selected partitions that have a leader. Raises HTTPException."""
+    selected = context.query("partition")
+    if selected and not selected.isdecimal():
+        raise HTTPException(400, f"partition: {selected!r} is not a valid partition ID")
     return [
-        TopicPartition(topic["name"], one["partition_index"])
-        for one in topic["partitions"]
-        if one["leader_id"] >= 0 and wanted in {"", str(one["partition_index"])}
+        TopicPartition(topic["name"], partition["partition_index"])
+        for partition in topic["partitions"]
+        if partition["leader_id"] >= 0 and selected in {"", str(partition["partition_index"])}
     ]
 
 
 async def _scan(
-    asked: Asked, reader: Reader, topic: dict[str, Any]
+    context: RequestContext, decoder: RecordDecoder, topic: dict[str, Any]
 ) -> tuple[Scan, dict[TopicPartition, int], dict[TopicPartition, int]]:
-    name, places = topic["name"], chosen(asked, topic)
-    if not places:
+    name, partitions = topic["name"], _selected_partitions(context, topic)
+    if not partitions:
         return Scan(), {}, {}
-    first = await asked.kafka.offsets(dict.fromkeys(places, EARLIEST))
-    end = await asked.kafka.offsets(dict.fromkeys(places, LATEST))
-    cursor = _cursor(asked.query("at"), name)
-    cursor = {place: offset for place, offset in cursor.items() if place in end}
-    search = Search(asked.kafka, reader, asked.query("q"))
-    if asked.query("start", "newest") == "newest":
-        upto, later = cursor or end, {}
-        if len(upto) > ROWS and not asked.query("q"):
-            # The newest records lie in the partitions that were written to last: others can wait.
-            fresh = [place for place in upto if upto[place] == end[place]]
-            latest = (await asked.kafka.last_written(fresh))[:ROWS]
-            waiting = set(fresh) - set(latest)
-            later = {place: upto[place] for place in waiting if upto[place] > first[place]}
-            upto = {place: at for place, at in upto.items() if place not in waiting}
-        scan = await search.backward(upto, first)
-        scan.onward |= later
-        return scan, first, end
-    start = cursor or await _starts(asked, places, first, end)
-    return await search.forward(start, end), first, end
+    log_start = await context.kafka.offsets(dict.fromkeys(partitions, EARLIEST))
+    end = await context.kafka.offsets(dict.fromkeys(partitions, LATEST))
+    cursor = _parse_cursor(context.query("at"), name)
+    cursor = {tp: offset for tp, offset in cursor.items() if tp in end}
+    search = Search(context.kafka, decoder, context.query("q"))
+    if context.query("start", "newest") == "newest":
+        end_offsets, deferred = cursor or end, {}
+        if len(end_offsets) > ROWS and not context.query("q"):
+            # The newest records are in the most recently written partitions; defer the rest.
+            unread = [tp for tp in end_offsets if end_offsets[tp] == end[tp]]
+            latest = (await context.kafka.last_written(unread))[:ROWS]
+            older = set(unread) - set(latest)
+            deferred = {tp: end_offsets[tp] for tp in older if end_offsets[tp] > log_start[tp]}
+            end_offsets = {tp: offset for tp, offset in end_offsets.items() if tp not in older}
+        scan = await search.backward(end_offsets, log_start)
+        scan.positions |= deferred
+        return scan, log_start, end
+    start = cursor or await _start_offsets(context, partitions, log_start, end)
+    return await search.forward(start, end), log_start, end
 
 
-async def newest_of(asked: Asked, topic: str, like: str, at: str = "") -> Scan | None:
-    """The newest records of a topic of the cluster's own. None: there is none yet."""
+async def newest_records(
+    context: RequestContext, topic: str, query: str, cursor: str = ""
+) -> Scan | None:
+    """Return the newest records of an internal topic, or None if it does not exist yet."""
     try:
-        (found,) = await asked.kafka.topics([topic])
-    except ProxyError as error:
+        (metadata,) = await context.kafka.topics([topic])
+    except RequestError as error:
         if error.code == NO_TOPIC:
             return None
         raise
-    places = [TopicPartition(topic, one["partition_index"]) for one in found["partitions"]]
-    first = await asked.kafka.offsets(dict.fromkeys(places, EARLIEST))
-    end = await asked.kafka.offsets(dict.fromkeys(places, LATEST))
-    onward = {place: offset for place, offset in _cursor(at, topic).items() if place in end}
-    reader = Reader(asked.console.schemas(asked.user), topic)
-    return await Search(asked.kafka, reader, like).backward(onward or end, first)
+    partitions = [
+        TopicPartition(topic, partition["partition_index"]) for partition in metadata["partitions"]
+    ]
+    log_start = await context.kafka.offsets(dict.fromkeys(partitions, EARLIEST))
+    end = await context.kafka.offsets(dict.fromkeys(partitions, LATEST))
+    positions = {tp: offset for tp, offset in _parse_cursor(cursor, topic).items() if tp in end}
+    decoder = RecordDecoder(context.console.schemas(context.user), topic)
+    return await Search(context.kafka, decoder, query).backward(positions or end, log_start)
 
 
 async def _records(request: Request) -> Response:
-    asked = Asked(request)
-    head = await head_of(asked)
-    if asked.console.mode == "no_payloads":
-        return asked.show("topic_records.html", **head, why=NOT_SHOWN, starts=STARTS)
-    reader = Reader(asked.console.schemas(asked.user), request.path_params["topic"])
-    first: Positions = {}
+    context = RequestContext(request)
+    header = await topic_header(context)
+    if context.console.mode == "no_payloads":
+        return context.render(
+            "topic_records.html", **header, disabled_reason=RECORDS_DISABLED, seek_modes=SEEK_MODES
+        )
+    decoder = RecordDecoder(context.console.schemas(context.user), request.path_params["topic"])
+    log_start: Positions = {}
     end: Positions = {}
-    if mistake := await check(asked.kafka, asked.query("q")):
+    if filter_error := await syntax_error(context.kafka, context.query("q")):
         scan = Scan()
     else:
-        scan, first, end = await _scan(asked, reader, head["topic"])
-    previews = await reader.previews([row.record for row in scan.rows])
+        scan, log_start, end = await _scan(context, decoder, header["topic"])
+    previews = await decoder.previews([row.record for row in scan.rows])
     rows = [(row, *preview) for row, preview in zip(scan.rows, previews, strict=True)]
-    return asked.show(
+    return context.render(
         "topic_records.html",
-        **head,
-        why="",
-        mistake=mistake,
-        damage=scan.damage,
-        hidden=asked.kafka.hidden(head["name"]),
-        starts=STARTS,
-        start=asked.query("start", "newest"),
-        value=asked.query("value"),
-        partition=asked.query("partition"),
-        text=asked.query("q"),
+        **header,
+        disabled_reason="",
+        filter_error=filter_error,
+        errors=scan.errors,
+        masked_fields=context.kafka.masked_fields(header["name"]),
+        seek_modes=SEEK_MODES,
+        start=context.query("start", "newest"),
+        value=context.query("value"),
+        partition=context.query("partition"),
+        text=context.query("q"),
         rows=rows,
-        looked_at=scan.looked_at,
-        onward=scan.cursor(),
-        stored=sum(end[place] - first[place] for place in end),
-        at=asked.query("at"),
+        # htmx passes on the totals of the earlier steps of a search.
+        scanned=context.number("scanned") + scan.scanned,
+        matched=context.number("matched") + len(rows),
+        page_rows=ROWS,
+        cursor=scan.cursor(),
+        total=sum(end[tp] - log_start[tp] for tp in end),
     )
 
 
-async def _all(request: Request) -> Response:
-    """What the same question finds, as a file."""
-    asked = Asked(request)
-    _need_records(asked)
+async def _download_results(request: Request) -> Response:
+    """Download all search results as NDJSON."""
+    context = RequestContext(request)
+    _check_records_enabled(context)
     name = request.path_params["topic"]
-    (topic,) = await asked.kafka.topics([name])
-    places = chosen(asked, topic)
-    first = await asked.kafka.offsets(dict.fromkeys(places, EARLIEST))
-    end = await asked.kafka.offsets(dict.fromkeys(places, LATEST))
-    start = await _starts(asked, places, first, end)
-    reader = Reader(asked.console.schemas(asked.user), request.path_params["topic"])
-    about = {
+    (topic,) = await context.kafka.topics([name])
+    partitions = _selected_partitions(context, topic)
+    log_start = await context.kafka.offsets(dict.fromkeys(partitions, EARLIEST))
+    end = await context.kafka.offsets(dict.fromkeys(partitions, LATEST))
+    start = await _start_offsets(context, partitions, log_start, end)
+    decoder = RecordDecoder(context.console.schemas(context.user), request.path_params["topic"])
+    headers = {
         "content-disposition": f'attachment; filename="{name}.ndjson"',
         "content-security-policy": "sandbox",
     }
-    found = lines(asked.kafka, reader, start, end, asked.query("q"))
-    return StreamingResponse(found, media_type="application/x-ndjson", headers=about)
+    chunks = lines(context.kafka, decoder, start, end, context.query("q"))
+    return StreamingResponse(chunks, media_type="application/x-ndjson", headers=headers)
 
 
-async def record_at(asked: Asked, topic: str, partition: int, offset: int) -> list[Any]:
-    """The record at a place. Raises ProxyError or HTTPException."""
-    _need_records(asked)
-    place = TopicPartition(topic, partition)
-    # A copy here may be a moment behind.
-    answers = await asked.kafka.fetch({place: offset}, wait_s=WAIT_S)
-    found: dict[str, Any] = answers[0] if answers else {"error": 0, "records": []}
-    if found["error"]:
-        raise KafkaError(found["error"], about=f"{place.topic}-{place.partition}, offset {offset}")
-    record = next(iter(found["records"]), None)
+async def record_at(context: RequestContext, topic: str, partition: int, offset: int) -> list[Any]:
+    """Return the record at an offset. Raises RequestError or HTTPException."""
+    _check_records_enabled(context)
+    tp = TopicPartition(topic, partition)
+    # Wait briefly, because the local replica may lag behind the leader.
+    responses = await context.kafka.fetch({tp: offset}, wait_s=WAIT_S)
+    response: dict[str, Any] = responses[0] if responses else {"error": 0, "records": []}
+    if response["error"]:
+        raise KafkaError(response["error"], about=f"{tp.topic}-{tp.partition}, offset {offset}")
+    record = next(iter(response["records"]), None)
     if record is None or record[0] != offset:
-        later = f"; the next one is at {record[0]}" if record else ""
-        raise HTTPException(404, f"there is no record at offset {offset}{later}")
-    one: list[Any] = record
-    return one
+        hint = f"; the next record is at offset {record[0]}" if record else ""
+        raise HTTPException(404, f"no record at offset {offset}{hint}")
+    return list(record)
 
 
 async def _record(request: Request) -> Response:
-    asked = Asked(request)
-    record = await record_at(asked, **request.path_params)
-    reader = Reader(asked.console.schemas(asked.user), request.path_params["topic"])
-    parts = request.path_params
-    key, value, *header_values = await reader.details(record)
-    headers = [(name, shown) for (name, _), shown in zip(record[4], header_values, strict=True)]
-    return asked.show(
+    context = RequestContext(request)
+    record = await record_at(context, **request.path_params)
+    decoder = RecordDecoder(context.console.schemas(context.user), request.path_params["topic"])
+    params = request.path_params
+    key, value, *header_values = await decoder.details(record)
+    headers = [
+        (name, header_value)
+        for (name, _), header_value in zip(record[4], header_values, strict=True)
+    ]
+    return context.render(
         "record.html",
-        title=f"{parts['topic']}, partition {parts['partition']}, offset {parts['offset']}",
+        title=f"{params['topic']}, partition {params['partition']}, offset {params['offset']}",
         record=record,
         key=key,
         value=value,
         headers=headers,
-        hidden=asked.kafka.hidden(parts["topic"]),
-        base=known(parts["topic"]),
-        **parts,
+        masked_fields=context.kafka.masked_fields(params["topic"]),
+        base=topic_url(params["topic"]),
+        **params,
     )
 
 
-async def _follow(request: Request) -> Response:
-    """Records as they come."""
-    asked = Asked(request)
-    _need_records(asked)
+async def _tail(request: Request) -> Response:
+    context = RequestContext(request)
+    _check_records_enabled(context)
     name = request.path_params["topic"]
-    (topic,) = await asked.kafka.topics([name])
-    places = [TopicPartition(name, one["partition_index"]) for one in topic["partitions"]]
-    reader = Reader(asked.console.schemas(asked.user), request.path_params["topic"])
-    stream = follow(asked.kafka, reader, places)
+    (topic,) = await context.kafka.topics([name])
+    partitions = [
+        TopicPartition(name, partition["partition_index"]) for partition in topic["partitions"]
+    ]
+    decoder = RecordDecoder(context.console.schemas(context.user), request.path_params["topic"])
+    stream = tail(context.kafka, decoder, partitions, as_html="hx-request" in request.headers)
     return StreamingResponse(stream, media_type="text/event-stream")
 
 
-async def _download(request: Request) -> Response:
-    """A value as it is."""
-    asked = Asked(request)
-    record = await record_at(asked, **request.path_params)
-    parts = request.path_params
-    name = f"record-{parts['partition']}-{parts['offset']}.bin"
-    about = {
+async def _download_value(request: Request) -> Response:
+    """Download a record's raw value."""
+    context = RequestContext(request)
+    record = await record_at(context, **request.path_params)
+    params = request.path_params
+    name = f"record-{params['partition']}-{params['offset']}.bin"
+    headers = {
         "content-disposition": f'attachment; filename="{name}"',
         "content-security-policy": "sandbox",
     }
     raw = b64decode(record[3] or "")
-    return Response(raw, media_type="application/octet-stream", headers=about)
+    return Response(raw, media_type="application/octet-stream", headers=headers)
 
 
-async def _form(request: Request) -> Response:
-    """An empty form, or one that is filled with a record."""
-    asked = Asked(request)
-    again = asked.query("again")
-    filled: dict[str, Any] = {
+async def _produce_form(request: Request) -> Response:
+    """Render the produce form, optionally filled in from an existing record."""
+    context = RequestContext(request)
+    source = context.query("again")
+    fields: dict[str, Any] = {
         "key": "",
         "value": "",
         "headers": "",
         "no_key": True,
         "no_value": False,
     }
-    if again:
-        partition, _, offset = again.partition("-")
+    if source:
+        partition, _, offset = source.partition("-")
         if not (partition.isdecimal() and offset.isdecimal()):
-            raise HTTPException(400, f"again: {again!r} is no partition and offset, as 0-41800")
-        record = await record_at(asked, request.path_params["topic"], int(partition), int(offset))
-        filled = _form_fields(record)
+            raise HTTPException(400, f"again: expected PARTITION-OFFSET, got {source!r}")
+        record = await record_at(context, request.path_params["topic"], int(partition), int(offset))
+        fields = _form_fields(record)
     name = request.path_params["topic"]
-    if again and asked.kafka.hidden(name):
-        raise HTTPException(
-            403, "parts of these records are hidden here: they cannot be sent again"
-        )
-    may = await asked.console.may(asked.user, "write", "topic", name)
-    return asked.show(
+    if source and context.kafka.masked_fields(name):
+        raise HTTPException(403, "cannot resend a record that has masked fields")
+    is_allowed = await context.is_allowed("write", "topic", name)
+    return context.render(
         "produce.html",
-        title=f"Write to {name}",
+        title=f"Produce to {name}",
         name=name,
-        base=known(name),
-        filled=filled,
-        may=may,
+        base=topic_url(name),
+        fields=fields,
+        is_allowed=is_allowed,
     )
 
 
 def _form_fields(record: list[Any]) -> dict[str, Any]:
-    """Return the form's content for a record. Raise HTTPException if it would not survive."""
+    """Return a record's form fields. Raises HTTPException if a form would alter the record."""
     try:
         key, value = (b64decode(data or "").decode() for data in record[2:4])
         headers = "\n".join(f"{name}: {b64decode(data or '').decode()}" for name, data in record[4])
         # Browsers replace carriage returns and NUL characters in a text area.
         text = key + value + headers
-        is_preserved = "\r" not in text and "\0" not in text and _headers(headers) == record[4]
+        is_preserved = (
+            "\r" not in text and "\0" not in text and _parse_headers(headers) == record[4]
+        )
     except (UnicodeDecodeError, HTTPException):
         is_preserved = False
     if not is_preserved:
@@ -314,46 +332,46 @@ def _form_fields(record: list[Any]) -> dict[str, Any]:
     return {"key": key, "value": value, "headers": headers, **nulls}
 
 
-def _headers(text: str) -> list[list[str]]:
-    """One a line, as `name: value`. Raises HTTPException."""
-    found = []
+def _parse_headers(text: str) -> list[list[str]]:
+    """Parse one `name: value` header per line. Raises HTTPException."""
+    headers = []
     for line in text.splitlines():
         if not line.strip():
             continue
         name, colon, value = line.partition(":")
         if not colon:
-            raise HTTPException(400, f"headers: {line!r} has no colon; write name: value")
-        found.append([name.strip(), b64encode(value.strip().encode()).decode()])
-    return found
+            raise HTTPException(400, f"headers: expected name: value, got {line!r}")
+        headers.append([name.strip(), b64encode(value.strip().encode()).decode()])
+    return headers
 
 
 async def _produce(request: Request) -> Response:
-    asked, form = Asked(request), await form_of(request)
+    context, form = RequestContext(request), await read_form(request)
     name = request.path_params["topic"]
     partition = form.get("partition", "").strip()
     if partition and not partition.isdecimal():
-        raise HTTPException(400, f"partition: {partition!r} is no number")
-    # Browsers send line ends as Windows has them.
+        raise HTTPException(400, f"partition: {partition!r} is not a valid partition ID")
+    # Browsers submit CRLF line endings.
     key, value = (
         None if f"no_{part}" in form
         else b64encode(form.get(part, "").replace("\r\n", "\n").encode()).decode()
         for part in ("key", "value")
     )  # fmt: skip
-    headers = _headers(form.get("headers", ""))
+    headers = _parse_headers(form.get("headers", ""))
     record = [int(partition) if partition else None, key, value, headers, None]
-    (written,) = await asked.kafka.produce(name, [record])
-    if "offset" not in written:
-        raise KafkaError(written["error"], written["message"], name)
-    where = f"{known(name)}/records/{written['partition']}/{written['offset']}"
-    return asked.done(where, "The record is written.")
+    (result,) = await context.kafka.produce(name, [record])
+    if "offset" not in result:
+        raise KafkaError(result["error"], result["message"], name)
+    url = f"{topic_url(name)}/records/{result['partition']}/{result['offset']}"
+    return context.redirect(url, "Record produced.")
 
 
 ROUTES = [
     Route("/topics/{topic:quoted}", _records),
-    Route("/topics/{topic:quoted}/follow", _follow),
-    Route("/topics/{topic:quoted}/download", _all),
-    Route("/topics/{topic:quoted}/produce", _form),
+    Route("/topics/{topic:quoted}/follow", _tail),
+    Route("/topics/{topic:quoted}/download", _download_results),
+    Route("/topics/{topic:quoted}/produce", _produce_form),
     Route("/topics/{topic:quoted}/produce", _produce, methods=["POST"]),
     Route("/topics/{topic:quoted}/records/{partition:int}/{offset:int}", _record),
-    Route("/topics/{topic:quoted}/records/{partition:int}/{offset:int}/value", _download),
+    Route("/topics/{topic:quoted}/records/{partition:int}/{offset:int}/value", _download_value),
 ]

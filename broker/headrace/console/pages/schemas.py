@@ -1,4 +1,4 @@
-"""Schemas of the registry."""
+"""Schema registry subjects and versions."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from urllib.parse import quote
 from starlette.exceptions import HTTPException
 from starlette.routing import Route
 
-from headrace.console.page import PAGE_ROWS, Asked, form_of, pages
+from headrace.console.context import PAGE_ROWS, RequestContext, paginate, read_form
 from headrace.registry import jobs
 from headrace.registry.errors import RegistryError
 from headrace.registry.models import SchemaBody
@@ -21,99 +21,116 @@ if TYPE_CHECKING:
     from headrace.registry.service import Registry
 
 
-def _registry(asked: Asked) -> Registry:
-    found = asked.console.state.registry
-    if found is None:
-        raise HTTPException(404, "this node has no schema registry (headrace.schema_registry)")
-    return found
+def _registry(context: RequestContext) -> Registry:
+    registry = context.console.state.registry
+    if registry is None:
+        raise HTTPException(
+            404, "the schema registry is disabled on this node (headrace.schema_registry)"
+        )
+    return registry
 
 
 async def _subjects(request: Request) -> Response:
-    asked = Asked(request)
-    registry = _registry(asked)
+    context = RequestContext(request)
+    registry = _registry(context)
     state = await registry.state()
-    text = asked.query("q").lower()
+    text = context.query("q").lower()
     names = [name for name in sorted(state.subjects) if text in name.lower()]
-    seen = await asked.console.caller(asked.user).among("read", names)
-    # Deleted versions may come back, and are not shown.
-    found = [
+    readable = await context.console.caller(context.user).among("read", names)
+    # Hide soft-deleted versions.
+    subjects = [
         (name, [version for version in state.subjects[name] if not version.deleted])
         for name in names
-        if name in seen
+        if name in readable
     ]
-    found = [(name, versions) for name, versions in found if versions]
-    start = asked.number("from")
-    return asked.show(
-        "schemas.html", title="Schemas", subjects=found[start : start + PAGE_ROWS],
-        search=asked.query("q"), cut=pages(len(found), start),
-    )  # fmt: skip
+    subjects = [(name, versions) for name, versions in subjects if versions]
+    start = context.number("from")
+    return context.render(
+        "schemas.html",
+        title="Schemas",
+        subjects=subjects[start : start + PAGE_ROWS],
+        search=context.query("q"),
+        page=paginate(len(subjects), start),
+    )
 
 
 async def _subject(request: Request) -> Response:
-    return await _show(Asked(request))
+    return await _render_subject(RequestContext(request))
 
 
-async def _show(
-    asked: Asked, draft: str | None = None, problems: list[str] | None = None
+async def _render_subject(
+    context: RequestContext, draft: str | None = None, problems: list[str] | None = None
 ) -> Response:
-    """A subject; `problems` says what keeps a draft from being its next version."""
-    registry, name = _registry(asked), asked.request.path_params["subject"]
-    await asked.console.caller(asked.user).check("read", name)
+    """Render a subject. `problems` is the result of a compatibility check of `draft`."""
+    registry, name = _registry(context), context.request.path_params["subject"]
+    await context.console.caller(context.user).check("read", name)
     state = await registry.state()
     versions = registry.versions(state, name)
-    wanted = asked.number("version", versions[-1].number if versions else 0)
-    shown = next((one for one in versions if one.number == wanted), None)
-    if shown is None:
-        raise HTTPException(404, f"{name} has no version {wanted}")
-    before = next((one for one in reversed(versions) if one.number < wanted), None)
-    text, changes = shown.content.text, []
+    number = context.number("version", versions[-1].number if versions else 0)
+    selected = next((version for version in versions if version.number == number), None)
+    if selected is None:
+        raise HTTPException(404, f"{name} has no version {number}")
+    previous = next((version for version in reversed(versions) if version.number < number), None)
+    text, changes = selected.content.text, []
     try:
         text = await registry.reader.run(name, jobs.indented, text)
-        if before:
-            old = before.content.text
-            changes = await registry.reader.run(name, jobs.diff, old, before.number, text, wanted)
+        if previous:
+            old = previous.content.text
+            changes = await registry.reader.run(
+                name, jobs.diff, old, previous.number, text, number
+            )
     except RegistryError as error:
         changes = [f"Cannot show the changes: {error.message.removeprefix('Invalid schema: ')}"]
-    return asked.show(
-        "schema.html", title=name, name=name, versions=versions, shown=shown, text=text,
-        changes=changes, base=f"/schemas/{quote(name, safe='')}", draft=draft, problems=problems,
-    )  # fmt: skip
+    return context.render(
+        "schema.html",
+        title=name,
+        name=name,
+        versions=versions,
+        selected=selected,
+        text=text,
+        changes=changes,
+        base=f"/schemas/{quote(name, safe='')}",
+        draft=draft,
+        problems=problems,
+    )
 
 
 async def _change(request: Request) -> Response:
-    """Tests or registers a new version, or deletes one."""
-    asked, form = Asked(request), await form_of(request)
-    registry, name = _registry(asked), request.path_params["subject"]
-    caller, where = asked.console.caller(asked.user), f"/schemas/{quote(name, safe='')}"
+    """Register a version, check its compatibility or delete one."""
+    context, form = RequestContext(request), await read_form(request)
+    registry, name = _registry(context), request.path_params["subject"]
+    caller, url = context.console.caller(context.user), f"/schemas/{quote(name, safe='')}"
     if "delete" in form:
         _, subject = await opened(registry, caller, "delete", name)
         number = await registry.delete_version(subject, form["delete"], permanent=False)
         await caller.note()
-        left = registry.versions(await registry.state(), subject, deleted=True)
-        is_gone = all(version.deleted for version in left)
-        done = f"Version {number} is deleted; records that it has written can still be read."
-        return asked.done("/schemas" if is_gone else where, done)
-    # Browsers send line ends as Windows has them.
+        versions = registry.versions(await registry.state(), subject, deleted=True)
+        all_deleted = all(version.deleted for version in versions)
+        message = f"Version {number} deleted. Records that use it can still be decoded."
+        return context.redirect("/schemas" if all_deleted else url, message)
+    # Browsers submit CRLF line endings.
     draft = form.get("schema", "").replace("\r\n", "\n")
     (latest, *_) = reversed(registry.versions(await registry.state(), name))
-    refers = [
-        {"name": one.name, "subject": one.subject, "version": one.version}
-        for one in latest.content.references
+    references = [
+        {"name": reference.name, "subject": reference.subject, "version": reference.version}
+        for reference in latest.content.references
     ]
     body = SchemaBody.model_validate(
-        {"schema": draft, "schemaType": latest.content.type, "references": refers}
+        {"schema": draft, "schemaType": latest.content.type, "references": references}
     )
     operation = "write" if "register" in form else "read"
     state, subject = await opened(registry, caller, operation, name, body)
     if "register" in form:
         version = await registry.register(subject, body, normalize=False)
         await caller.note()
-        return asked.done(where, f"It is version {version.number}, with the id {version.id}.")
+        return context.redirect(
+            url, f"Registered version {version.number} with schema ID {version.id}."
+        )
     try:
         problems = await registry.compare(state, subject, body, None, normalize=False)
     except RegistryError as error:
         problems = [error.message]
-    return await _show(asked, draft, problems)
+    return await _render_subject(context, draft, problems)
 
 
 ROUTES = [

@@ -1,4 +1,4 @@
-"""Signing in and out, and how pages look to this reader."""
+"""Sign-in, sign-out and display preferences."""
 
 from __future__ import annotations
 
@@ -9,11 +9,11 @@ from starlette.exceptions import HTTPException
 from starlette.responses import RedirectResponse, Response
 from starlette.routing import Route
 
-from headrace.console.gate import COOKIE, SESSION, keep
-from headrace.console.look import TEMPLATES, zones
-from headrace.console.page import form_of
-from headrace.console.sessions import NotSignedInError
-from headrace.web.login import host_of
+from headrace.console.context import read_form
+from headrace.console.security import COOKIE, SESSION, set_session_cookie
+from headrace.console.sessions import SignInError
+from headrace.console.templating import TEMPLATES, zones
+from headrace.web.auth import client_host
 
 if TYPE_CHECKING:
     from starlette.requests import Request
@@ -23,25 +23,25 @@ if TYPE_CHECKING:
 
 YEAR_S = 365 * 86_400
 THEMES = frozenset({"", "light", "dark"})
-# What is remembered while somebody is at the identity provider's.
-AWAY = "headrace-console-away"
-AWAY_S = 600
-BACK = "/sign-in/openid/back"
+# Holds the OpenID flow state while the user is at the identity provider.
+FLOW_COOKIE = "headrace-console-away"
+FLOW_TIMEOUT_S = 600
+CALLBACK_PATH = "/sign-in/openid/back"
 
 
-def _onward(where: str) -> str:
-    """A path of this site, and nothing else."""
-    parts = urlsplit(where)
-    is_ours = where.startswith("/") and not where.startswith(("//", "/\\")) and not parts.netloc
-    return where if is_ours and "\\" not in where else "/"
+def _local_url(url: str) -> str:
+    """Return `url` if it is a local path and "/" otherwise, to prevent open redirects."""
+    parts = urlsplit(url)
+    is_local = url.startswith("/") and not url.startswith(("//", "/\\")) and not parts.netloc
+    return url if is_local and "\\" not in url else "/"
 
 
-def _form(request: Request, onward: str, status: int = 200, why: str = "") -> Response:
+def _form(request: Request, next_url: str, status: int = 200, message: str = "") -> Response:
     console: Console = request.app.state.console
     text = TEMPLATES.get_template("sign_in.html").render(
         settings=console.settings,
-        onward=_onward(onward),
-        why=why,
+        next_url=_local_url(next_url),
+        message=message,
         theme=request.cookies.get("theme", ""),
         provider=console.settings.openid.name if console.settings.openid else None,
     )
@@ -54,93 +54,92 @@ async def _page(request: Request) -> Response:
 
 async def _sign_in(request: Request) -> Response:
     console: Console = request.app.state.console
-    form = await form_of(request)
+    form = await read_form(request)
     name, password = form.get("user", "").strip(), form.get("password", "")
-    known = {"user": name, "password": password, "host": host_of(request)}
-    if not (await console.engine.call("log_in", known))["right"]:
-        why = "There is no such user, or the password is another one."
-        return _form(request, form.get("next", "/"), 401, why)
-    answer = RedirectResponse(_onward(form.get("next", "/")), 303)
-    keep(answer, await console.sessions.begin((f"User:{name}",)), console.settings.is_https())
-    return answer
+    names = await console.cluster.access.verify_password(name, password, client_host(request.scope))
+    if names is None:
+        message = "Incorrect username or password."
+        return _form(request, form.get("next", "/"), 401, message)
+    response = RedirectResponse(_local_url(form.get("next", "/")), 303)
+    set_session_cookie(response, await console.sessions.start(names), console.settings.is_https())
+    return response
 
 
 def _provider(request: Request) -> Provider:
-    found: Provider | None = request.app.state.console.provider
-    if found is None:
-        raise HTTPException(404, "this console knows no identity provider")
-    return found
+    provider: Provider | None = request.app.state.console.provider
+    if provider is None:
+        raise HTTPException(404, "no identity provider is configured (headrace.console.openid)")
+    return provider
 
 
 def _redirect_uri(request: Request) -> str:
     console: Console = request.app.state.console
-    return (console.settings.public_url or str(request.base_url)).rstrip("/") + BACK
+    return (console.settings.public_url or str(request.base_url)).rstrip("/") + CALLBACK_PATH
 
 
-async def _to_provider(request: Request) -> Response:
-    """Off to the identity provider's own page."""
-    onward = request.query_params.get("next", "/")
-    back = _redirect_uri(request)
+async def _openid_start(request: Request) -> Response:
+    next_url = request.query_params.get("next", "/")
+    redirect_uri = _redirect_uri(request)
     try:
-        where, known = await _provider(request).begin(back)
-    except NotSignedInError as error:
-        return _form(request, onward, 502, f"{error}.")
-    known["next"] = _onward(onward)
+        url, flow = await _provider(request).start(redirect_uri)
+    except SignInError as error:
+        return _form(request, next_url, 502, f"{error}.")
+    flow["next"] = _local_url(next_url)
     console: Console = request.app.state.console
-    answer = RedirectResponse(where, 303)
-    answer.set_cookie(
-        AWAY, await console.sessions.seal(known), max_age=AWAY_S, path=BACK,
+    response = RedirectResponse(url, 303)
+    response.set_cookie(
+        FLOW_COOKIE, await console.sessions.seal(flow), max_age=FLOW_TIMEOUT_S, path=CALLBACK_PATH,
         httponly=True, samesite="lax", secure=console.settings.is_https(),
     )  # fmt: skip
-    return answer
+    return response
 
 
-async def _from_provider(request: Request) -> Response:
-    """Back from there, with a code."""
+async def _openid_callback(request: Request) -> Response:
     console: Console = request.app.state.console
-    known = await console.sessions.unseal(request.cookies.get(AWAY, ""), AWAY_S)
-    if known is None:
+    flow = await console.sessions.unseal(request.cookies.get(FLOW_COOKIE, ""), FLOW_TIMEOUT_S)
+    if flow is None:
         return _form(
-            request, "/", 400, "That took too long, or began in another browser. Try again."
+            request, "/", 400, "The sign-in expired or was started in another browser. Try again."
         )
-    query, back = request.url.query, _redirect_uri(request)
+    query, redirect_uri = request.url.query, _redirect_uri(request)
     try:
-        names, expires = await _provider(request).finish(query, back, known, host_of(request))
-    except NotSignedInError as error:
-        return _form(request, known["next"], 401, f"{error}.")
-    answer = RedirectResponse(known["next"], 303)
-    token = await console.sessions.begin(tuple(names), from_provider=True, expires=expires)
-    keep(answer, token, console.settings.is_https())
-    answer.delete_cookie(AWAY, path=BACK)
-    return answer
+        names, expires = await _provider(request).finish(
+            query, redirect_uri, flow, client_host(request.scope)
+        )
+    except SignInError as error:
+        return _form(request, flow["next"], 401, f"{error}.")
+    response = RedirectResponse(flow["next"], 303)
+    token = await console.sessions.start(names, from_provider=True, expires=expires)
+    set_session_cookie(response, token, console.settings.is_https())
+    response.delete_cookie(FLOW_COOKIE, path=CALLBACK_PATH)
+    return response
 
 
 async def _sign_out(request: Request) -> Response:
     console: Console = request.app.state.console
     if session := request.scope[SESSION]:
         await console.sessions.end(session)
-    answer = RedirectResponse("/sign-in", 303)
-    answer.delete_cookie(COOKIE)
-    return answer
+    response = RedirectResponse("/sign-in", 303)
+    response.delete_cookie(COOKIE)
+    return response
 
 
-async def _look(request: Request) -> Response:
-    """Keeps the zone of times, and the theme."""
-    form = await form_of(request)
+async def _save_preferences(request: Request) -> Response:
+    form = await read_form(request)
     zone, theme = form.get("zone", "UTC").strip() or "UTC", form.get("theme", "")
     if zone not in zones():
-        raise HTTPException(400, f"{zone!r} is no time zone; write it as Europe/Berlin")
-    answer = RedirectResponse(_onward(form.get("here", "/")), 303)
+        raise HTTPException(400, f"unknown time zone {zone!r}; use a name such as Europe/Berlin")
+    response = RedirectResponse(_local_url(form.get("here", "/")), 303)
     for name, value in (("zone", zone), ("theme", theme if theme in THEMES else "")):
-        answer.set_cookie(name, value, max_age=YEAR_S, samesite="lax", httponly=True)
-    return answer
+        response.set_cookie(name, value, max_age=YEAR_S, samesite="lax", httponly=True)
+    return response
 
 
 ROUTES = [
     Route("/sign-in", _page),
     Route("/sign-in", _sign_in, methods=["POST"]),
-    Route("/sign-in/openid", _to_provider),
-    Route(BACK, _from_provider),
+    Route("/sign-in/openid", _openid_start),
+    Route(CALLBACK_PATH, _openid_callback),
     Route("/sign-out", _sign_out, methods=["POST"]),
-    Route("/look", _look, methods=["POST"]),
+    Route("/look", _save_preferences, methods=["POST"]),
 ]

@@ -1,4 +1,4 @@
-"""Data transforms: how each gets on, and what helps one that has stopped."""
+"""Data transforms: status, logs, and pausing, resuming or skipping a record."""
 
 from __future__ import annotations
 
@@ -9,9 +9,9 @@ from typing import TYPE_CHECKING
 from starlette.exceptions import HTTPException
 from starlette.routing import Route
 
-from headrace.console.page import Asked, form_of
-from headrace.console.pages.records import newest_of
-from headrace.proxy.errors import ProxyError
+from headrace.cluster.errors import RequestError
+from headrace.console.context import RequestContext, read_form
+from headrace.console.pages.records import newest_records
 from headrace.transforms.logs import LOGS, line_of
 from headrace.transforms.status import statuses
 from headrace.words import plural
@@ -25,10 +25,10 @@ if TYPE_CHECKING:
 
 
 async def _transforms(request: Request) -> Response:
-    asked = Asked(request)
-    await asked.need("describe")
-    transforms = asked.console.state.transforms
-    return asked.show(
+    context = RequestContext(request)
+    await context.authorize("describe")
+    transforms = context.console.state.transforms
+    return context.render(
         "transforms.html",
         title="Transforms",
         enabled=transforms.enabled,
@@ -36,77 +36,80 @@ async def _transforms(request: Request) -> Response:
     )
 
 
-async def _found(asked: Asked) -> tuple[str, TransformStatus]:
-    name = asked.request.path_params["name"]
-    found = await statuses(asked.console.state.transforms)
-    if name not in found:
-        raise HTTPException(404, f"there is no transform {name}")
-    return name, found[name]
+async def _find(context: RequestContext) -> tuple[str, TransformStatus]:
+    name = context.request.path_params["name"]
+    transforms = await statuses(context.console.state.transforms)
+    if name not in transforms:
+        raise HTTPException(404, f"transform {name} not found")
+    return name, transforms[name]
 
 
-def _stopped(found: TransformStatus) -> str:
-    """The records at which partitions have stopped: `0-41800.1-400`."""
-    stopped = (lane for lane in found.lanes if lane.state == "stopped")
-    return ".".join(f"{lane.partition}-{lane.offset}" for lane in stopped)
+def _failed_records(transform: TransformStatus) -> str:
+    """Return the partitions and offsets of the failed records: `0-41800.1-400`."""
+    stopped = (processor for processor in transform.lanes if processor.state == "stopped")
+    return ".".join(f"{processor.partition}-{processor.offset}" for processor in stopped)
 
 
 async def _transform(request: Request) -> Response:
-    asked = Asked(request)
-    await asked.need("describe")
-    name, found = await _found(asked)
-    definition = found.deployed.revision.definition
-    # What code says of a record may hold what nobody shall see of it.
-    is_told = asked.console.mode != "no_payloads" and not asked.kafka.hidden(definition.input_topic)
-    return asked.show(
+    context = RequestContext(request)
+    await context.authorize("describe")
+    name, transform = await _find(context)
+    definition = transform.deployed.revision.definition
+    # Errors and logs may quote records that this console masks.
+    shows_output = context.console.mode != "no_payloads" and not context.kafka.masked_fields(
+        definition.input_topic
+    )
+    return context.render(
         "transform.html",
         title=name,
         name=name,
-        found=found,
-        stopped=_stopped(found),
+        transform=transform,
+        stopped=_failed_records(transform),
         definition=definition,
-        is_told=is_told,
-        lines=await _lines(asked, name) if is_told else None,
+        shows_output=shows_output,
+        lines=await _log_lines(context, name) if shows_output else None,
         logs=LOGS,
-        may=await asked.console.may(asked.user, "alter", "cluster"),
+        is_allowed=await context.is_allowed("alter", "cluster"),
     )
 
 
-async def _lines(asked: Asked, name: str) -> list[Line] | None:
-    """The newest that its code has said. None: this user may not read them."""
+async def _log_lines(context: RequestContext, name: str) -> list[Line] | None:
+    """Return the latest log lines, or None if the user cannot read them."""
     try:
-        scan = await newest_of(asked, LOGS, f'key = "{name}"')
-    except ProxyError:
+        scan = await newest_records(context, LOGS, f'key = "{name}"')
+    except RequestError:
         return None
-    found = []
+    lines = []
     for row in scan.rows if scan else []:
         with contextlib.suppress(ValueError, KeyError, TypeError):
-            found.append(line_of(b64decode(row.record[3] or "")))
-    return found
+            lines.append(line_of(b64decode(row.record[3] or "")))
+    return lines
 
 
 async def _change(request: Request) -> Response:
-    """Pauses it, or has it go on: at once, or behind the records that have stopped it."""
-    asked, form = Asked(request), await form_of(request)
-    await asked.need("alter")
-    name, found = await _found(asked)
-    transforms = asked.console.state.transforms
-    wanted = form.get("do", "")
-    if wanted not in {"pause", "resume", "skip"}:
-        raise HTTPException(400, f"{wanted!r}: choose what it shall do")
-    if wanted == "skip" and form.get("stopped") != _stopped(found):
-        # As after a second click: nobody has seen the record that would be passed over.
-        raise HTTPException(409, f"{name} stands at other records by now: look at them first")
-    if wanted == "pause":
+    context, form = RequestContext(request), await read_form(request)
+    await context.authorize("alter")
+    name, transform = await _find(context)
+    transforms = context.console.state.transforms
+    action = form.get("do", "")
+    if action not in {"pause", "resume", "skip"}:
+        raise HTTPException(400, f"unknown action {action!r}; expected pause, resume or skip")
+    if action == "skip" and form.get("stopped") != _failed_records(transform):
+        # A double click or a stale page must not skip a record that the user has not seen.
+        raise HTTPException(409, f"the failed records of {name} have changed; reload the page")
+    if action == "pause":
         await transforms.pause(name)
-        said = f"{name} is paused. It keeps its place."
+        message = f"Transform {name} paused."
     else:
-        passed = await transforms.resume(name, skip=wanted == "skip")
-        said = f"{name} goes on."
-        if passed:
-            records = f"{len(passed)} {plural('record', len(passed))}"
-            places = ", ".join(f"partition {at}, offset {offset}" for at, offset in passed.items())
-            said = f"{name} goes on. It passes over {records}: {places}."
-    return asked.done(f"/transforms/{name}", said)
+        skipped = await transforms.resume(name, skip=action == "skip")
+        message = f"Transform {name} resumed."
+        if skipped:
+            records = f"{len(skipped)} {plural('record', len(skipped))}"
+            positions = ", ".join(
+                f"partition {index}, offset {offset}" for index, offset in skipped.items()
+            )
+            message = f"Transform {name} resumed. Skipped {records}: {positions}."
+    return context.redirect(f"/transforms/{name}", message)
 
 
 ROUTES = [

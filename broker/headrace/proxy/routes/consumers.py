@@ -1,4 +1,4 @@
-"""REST v2: consumers that the proxy keeps for its clients."""
+"""REST v2: consumer instances."""
 
 from __future__ import annotations
 
@@ -10,17 +10,18 @@ from urllib.parse import quote
 from fastapi import APIRouter, Body, Depends, Path, Query, Request, Response
 from pydantic import AliasChoices, BeforeValidator, Field
 
+from headrace.cluster.errors import INVALID, RequestError
 from headrace.cluster.kafka import EARLIEST, LATEST
-from headrace.proxy.consumer import Options
-from headrace.proxy.errors import INVALID, OTHER_FORMAT, ProxyError
+from headrace.proxy.consumer import ConsumerConfig
+from headrace.proxy.errors import FORMAT_MISMATCH
 from headrace.proxy.formats import Delivery, json_array
-from headrace.proxy.frame import WANTED
+from headrace.proxy.protocol import ACCEPT_FORMAT
 from headrace.proxy.routes import INT_MAX, LONG_MAX, Authenticated, Model, base_url, proxy_of
 from headrace.web.numbers import NUMBER
 
 if TYPE_CHECKING:
     from headrace.proxy.consumers import Consumers
-    from headrace.proxy.logins import Login
+    from headrace.proxy.credentials import Credentials
 
 router = APIRouter(prefix="/consumers/{group:quoted}", tags=["v2: consumers"])
 
@@ -38,56 +39,57 @@ def _format(value: Any) -> Any:
 
 
 class NewConsumer(Model):
-    """A consumer that is to be made. Numbers and booleans may be text."""
+    """The configuration of a new consumer. Numbers and booleans may be sent as strings."""
 
     name: str | None = Field(
-        default=None, min_length=1, max_length=200, description="Empty: one that nobody guesses."
+        default=None, min_length=1, max_length=200, description="Generated if omitted."
     )
     format: Annotated[
         Literal["binary", "json", "avro", "jsonschema", "protobuf"], BeforeValidator(_format)
-    ] = Field(default="binary", description="How records are written.")
+    ] = Field(default="binary", description="The embedded format of keys and values.")
     reset: Annotated[Literal["earliest", "latest", "none"], BeforeValidator(_lower)] = Field(
         default="latest",
         alias="auto.offset.reset",
-        description="Where it begins if its group has stored no offset.",
+        description="Where to start if the group has no committed offset.",
     )
     auto_commit: bool = Field(
         default=True,
         alias="auto.commit.enable",
-        description="Stores by itself how far its client has come.",
+        description="Whether to commit offsets automatically.",
     )
     min_bytes: Annotated[int, NUMBER] = Field(
         default=-1,
         ge=-1,
         le=READ_BYTES_MAX,
         alias="fetch.min.bytes",
-        description="A read waits for so much; -1: for any record.",
+        description="The minimum bytes that a fetch waits for; -1 returns on the first record.",
     )
     timeout_ms: Annotated[int, NUMBER] = Field(
         default=1_000,
         ge=1,
         le=READ_MS_MAX,
         alias="consumer.request.timeout.ms",
-        description="How long a read waits.",
+        description="The longest time that a fetch waits for records.",
     )
     isolation: Annotated[Literal["read_uncommitted", "read_committed"], BeforeValidator(_lower)] = (
         Field(
             default="read_uncommitted",
             alias="isolation.level",
-            description="read_committed: without records of transactions that were given up.",
+            description="With read_committed, records of open and aborted transactions are "
+            "omitted.",
         )
     )
 
 
 class Subscription(Model):
-    """Topics, or a pattern of their names."""
+    """A list of topics, or a regular expression for topic names."""
 
     topics: list[str] | None = Field(default=None, max_length=10_000)
     topic_pattern: str | None = Field(default=None, max_length=10_000)
 
 
 class PartitionModel(Model):
-    """A partition."""
+    """A topic partition."""
 
     topic: str
     partition: Annotated[int, NUMBER] = Field(ge=0, le=INT_MAX)
@@ -101,19 +103,19 @@ class OffsetModel(PartitionModel):
 
 
 class TimeModel(PartitionModel):
-    """A time in a partition."""
+    """A timestamp to seek to in a partition."""
 
     timestamp: Annotated[int, NUMBER] = Field(ge=0, le=LONG_MAX, description="Unix milliseconds.")
 
 
 class Partitions(Model):
-    """Some partitions."""
+    """A list of topic partitions."""
 
     partitions: list[PartitionModel] = Field(max_length=100_000)
 
 
 class Offsets(Model):
-    """The last records that were dealt with."""
+    """The offsets of the last processed records."""
 
     offsets: list[OffsetModel] = Field(
         max_length=100_000, validation_alias=AliasChoices("offsets", "partitions")
@@ -121,129 +123,146 @@ class Offsets(Model):
 
 
 class Positions(Model):
-    """Where to read on: by offset, or by time."""
+    """The positions to seek to, by offset or by timestamp."""
 
     offsets: list[OffsetModel] = Field(default=[], max_length=100_000)
     timestamps: list[TimeModel] = Field(default=[], max_length=100_000)
 
 
-Group = Annotated[str, Path(description="The group of consumers.", min_length=1)]
+Group = Annotated[str, Path(description="The consumer group ID.", min_length=1)]
 Name = Annotated[str, Path(description="The consumer's `instance_id`.", min_length=1)]
 
 
-class Asked:
-    """A consumer that a request is about."""
+class ConsumerHandle:
+    """The consumer in a request's path, which may be on another node."""
 
-    def __init__(self, consumers: Consumers, login: Login, group: str, name: str) -> None:
-        """It may live on another node."""
+    def __init__(
+        self, consumers: Consumers, credentials: Credentials, group: str, name: str
+    ) -> None:
         self._consumers = consumers
-        self._who = (login, group, name)
+        self._target = (credentials, group, name)
 
-    async def to(self, action: str, wait_ms: int = 0, **arguments: Any) -> Any:
-        """Has it do something. Raises ProxyError."""
-        return await self._consumers.ask(*self._who, action, wait_ms, **arguments)
-
-
-def _asked(request: Request, login: Authenticated, group: Group, instance: Name) -> Asked:
-    return Asked(proxy_of(request).consumers, login, group, instance)
+    async def call(self, action: str, wait_ms: int = 0, **arguments: Any) -> Any:
+        """Run an action on the consumer. Raises RequestError."""
+        return await self._consumers.dispatch(*self._target, action, wait_ms, **arguments)
 
 
-One = Annotated[Asked, Depends(_asked)]
+def _handle(
+    request: Request, credentials: Authenticated, group: Group, instance: Name
+) -> ConsumerHandle:
+    return ConsumerHandle(proxy_of(request).consumers, credentials, group, instance)
+
+
+Instance = Annotated[ConsumerHandle, Depends(_handle)]
 INSTANCE = "/instances/{instance:quoted}"
 
 
-@router.post("", summary="Make a consumer")
+@router.post("", summary="Create a consumer")
 async def create(
-    request: Request, login: Authenticated, group: Group, body: NewConsumer | None = None
+    request: Request, credentials: Authenticated, group: Group, body: NewConsumer | None = None
 ) -> dict[str, str]:
-    """It lives on this node and is reached through every one; unused for five minutes, it ends."""
-    given = body or NewConsumer()
-    options = Options(
-        given.format,
-        given.reset,
-        given.auto_commit,
-        max(1, given.min_bytes),
-        given.timeout_ms,
-        given.isolation == "read_committed",
+    """The consumer is reachable through every node. By default it expires after 5 idle minutes."""
+    config = body or NewConsumer()
+    options = ConsumerConfig(
+        config.format,
+        config.reset,
+        config.auto_commit,
+        max(1, config.min_bytes),
+        config.timeout_ms,
+        config.isolation == "read_committed",
     )
-    name = await proxy_of(request).consumers.create(login, group, given.name, options)
-    at = f"/consumers/{quote(group, safe='')}/instances/{quote(name, safe='')}"
-    return {"instance_id": name, "base_uri": base_url(request) + at}
+    name = await proxy_of(request).consumers.create(credentials, group, config.name, options)
+    path = f"/consumers/{quote(group, safe='')}/instances/{quote(name, safe='')}"
+    return {"instance_id": name, "base_uri": base_url(request) + path}
 
 
-@router.delete(INSTANCE, status_code=204, summary="End a consumer")
-async def delete(one: One) -> None:
-    """It leaves its group at once."""
-    await one.to("delete")
+@router.delete(INSTANCE, status_code=204, summary="Delete a consumer")
+async def delete(consumer: Instance) -> None:
+    """The consumer leaves its group immediately."""
+    await consumer.call("delete")
 
 
 @router.post(f"{INSTANCE}/subscription", status_code=204, summary="Subscribe")
-async def subscribe(one: One, body: Subscription) -> None:
-    """To topics that the group's members share."""
+async def subscribe(consumer: Instance, body: Subscription) -> None:
+    """Join the group, which distributes the topics' partitions among its members."""
     if (body.topics is None) == (body.topic_pattern is None):
-        raise ProxyError(INVALID, "Give topics or topic_pattern, and not both.")
-    await one.to("subscribe", topics=body.topics or [], pattern=body.topic_pattern)
+        raise RequestError(INVALID, "Specify exactly one of topics and topic_pattern.")
+    await consumer.call("subscribe", topics=body.topics or [], pattern=body.topic_pattern)
 
 
-@router.get(f"{INSTANCE}/subscription", summary="The subscription")
-async def subscription(one: One) -> dict[str, list[str]]:
-    """The topics."""
-    return {"topics": await one.to("subscription")}
+@router.get(f"{INSTANCE}/subscription", summary="Get the subscription")
+async def subscription(consumer: Instance) -> dict[str, list[str]]:
+    """Return the topics that the consumer is subscribed to."""
+    return {"topics": await consumer.call("subscription")}
 
 
 @router.delete(f"{INSTANCE}/subscription", status_code=204, summary="Unsubscribe")
-async def unsubscribe(one: One) -> None:
-    """It gives its partitions back."""
-    await one.to("unsubscribe")
+async def unsubscribe(consumer: Instance) -> None:
+    """Leave the group and release the assigned partitions."""
+    await consumer.call("unsubscribe")
 
 
 @router.post(f"{INSTANCE}/assignments", status_code=204, summary="Assign partitions")
-async def assign(one: One, body: Partitions) -> None:
-    """By hand, whatever other members of the group read."""
-    await one.to("assign", places=_places(body.partitions))
+async def assign(consumer: Instance, body: Partitions) -> None:
+    """Assign partitions manually, regardless of the group's other members."""
+    await consumer.call("assign", places=_pairs(body.partitions))
 
 
-@router.get(f"{INSTANCE}/assignments", summary="The partitions that it reads")
-async def assignments(one: One) -> dict[str, list[dict[str, Any]]]:
-    """Given by hand or by its group."""
-    found = await one.to("assignment")
-    return {"partitions": [{"topic": topic, "partition": number} for topic, number in found]}
+@router.get(f"{INSTANCE}/assignments", summary="Get the assignment")
+async def assignments(consumer: Instance) -> dict[str, list[dict[str, Any]]]:
+    """Return the partitions that were assigned manually or by the group."""
+    partitions = await consumer.call("assignment")
+    return {
+        "partitions": [{"topic": topic, "partition": partition} for topic, partition in partitions]
+    }
 
 
-@router.get(f"{INSTANCE}/records", summary="Read records", response_model=list[dict[str, Any]])
+@router.get(f"{INSTANCE}/records", summary="Fetch records", response_model=list[dict[str, Any]])
 async def records(
     request: Request,
-    one: One,
-    login: Authenticated,
+    consumer: Instance,
+    credentials: Authenticated,
     wait_ms: Annotated[
         int | None,
-        Query(alias="timeout", description="Wait less than usual, in ms.", ge=0, le=INT_MAX),
+        Query(alias="timeout", description="Shortens the fetch timeout, in ms.", ge=0, le=INT_MAX),
     ] = None,
     max_bytes: Annotated[
-        int, Query(description="No more than this, but for a first record.", ge=-1, le=LONG_MAX)
+        int,
+        Query(
+            description="The most bytes to return; the first record may exceed it.",
+            ge=-1,
+            le=LONG_MAX,
+        ),
     ] = READ_BYTES,
 ) -> Response:
-    """As soon as there are some; an empty list if there are none so long."""
-    wanted = request.scope[WANTED]
-    about = await one.to("describe")
-    if wanted and wanted != about["format"]:
-        why = f"This consumer reads {about['format']}, and the request accepts {wanted}."
-        raise ProxyError(OTHER_FORMAT, why)
-    most = READ_BYTES if max_bytes < 0 else min(max_bytes, READ_BYTES_MAX)
-    action = "deliveries" if about.get("deliveries") else "records"
-    result = await one.to(action, about["timeout_ms"], timeout_ms=wait_ms, max_bytes=most)
-    found = [Delivery(*each) if action == "deliveries" else _delivery(each) for each in result]
+    """Return records as soon as any are available, or an empty list on timeout."""
+    accepted = request.scope[ACCEPT_FORMAT]
+    config = await consumer.call("describe")
+    if accepted and accepted != config["format"]:
+        message = (
+            f"The consumer's format is {config['format']}, but the request accepts {accepted}."
+        )
+        raise RequestError(FORMAT_MISMATCH, message)
+    limit = READ_BYTES if max_bytes < 0 else min(max_bytes, READ_BYTES_MAX)
+    action = "deliveries" if config.get("deliveries") else "records"
+    result = await consumer.call(action, config["timeout_ms"], timeout_ms=wait_ms, max_bytes=limit)
+    deliveries = [
+        Delivery(*delivery) if action == "deliveries" else _delivery(delivery)
+        for delivery in result
+    ]
     # Consumers on nodes of version 0.2 cannot rewind.
-    rewindable = found if action == "deliveries" else []
+    rewindable = deliveries if action == "deliveries" else []
     try:
         # The credentials may have been revoked during the long poll.
-        await login.verify()
-    except ProxyError:
-        await _rewind(one, rewindable)
+        await credentials.verify()
+    except RequestError:
+        await _rewind(consumer, rewindable)
         raise
     if await request.is_disconnected():
-        await _rewind(one, rewindable)
-    return Response(json_array(each.text for each in found), media_type="application/json")
+        await _rewind(consumer, rewindable)
+    return Response(
+        json_array(delivery.text for delivery in deliveries), media_type="application/json"
+    )
 
 
 def _delivery(record: dict[str, Any]) -> Delivery:
@@ -252,59 +271,59 @@ def _delivery(record: dict[str, Any]) -> Delivery:
     return Delivery(record["topic"], record["partition"], record["offset"], text)
 
 
-async def _rewind(consumer: Asked, undelivered: list[Delivery]) -> None:
+async def _rewind(consumer: ConsumerHandle, undelivered: list[Delivery]) -> None:
     """Seek back to records that will not reach the client, so that they are not committed."""
     first = {(row.topic, row.partition): row.offset for row in reversed(undelivered)}
     if not first:
         return
     # A consumer that is gone resumes from its committed offsets anyway.
-    with contextlib.suppress(ProxyError):
-        await consumer.to("rewind", offsets=[(*key, offset) for key, offset in first.items()])
+    with contextlib.suppress(RequestError):
+        await consumer.call("rewind", offsets=[(*key, offset) for key, offset in first.items()])
 
 
-@router.post(f"{INSTANCE}/offsets", summary="Store offsets")
-async def commit(one: One, body: Offsets | None = None) -> dict[str, Any]:
-    """Of the last records that were dealt with; without a body, of all that were read."""
+@router.post(f"{INSTANCE}/offsets", summary="Commit offsets")
+async def commit(consumer: Instance, body: Offsets | None = None) -> dict[str, Any]:
+    """Commit the offsets of the last processed records or, without a body, of all fetched ones."""
     offsets, metadata = None, []
     if body is not None:
-        # what is stored is where to go on
+        # Kafka commits the offset of the next record to read.
         offsets = [(entry.topic, entry.partition, entry.offset + 1) for entry in body.offsets]
         metadata = [(entry.topic, entry.partition, entry.metadata or "") for entry in body.offsets]
-    await one.to("commit", offsets=offsets, metadata=metadata)
+    await consumer.call("commit", offsets=offsets, metadata=metadata)
     return {}
 
 
-@router.get(f"{INSTANCE}/offsets", summary="Stored offsets")
+@router.get(f"{INSTANCE}/offsets", summary="Get committed offsets")
 async def committed(
-    one: One, body: Annotated[Partitions | None, Body()] = None
+    consumer: Instance, body: Annotated[Partitions | None, Body()] = None
 ) -> dict[str, list[dict[str, Any]]]:
-    """Of some partitions, or of all that it reads."""
-    found = await one.to("committed", places=_places(body.partitions if body else []))
+    """Return the committed offsets of the given partitions or, by default, all assigned ones."""
+    offsets = await consumer.call("committed", places=_pairs(body.partitions if body else []))
     keys = ("topic", "partition", "offset", "metadata")
-    return {"offsets": [dict(zip(keys, entry, strict=True)) for entry in found]}
+    return {"offsets": [dict(zip(keys, entry, strict=True)) for entry in offsets]}
 
 
-@router.post(f"{INSTANCE}/positions", status_code=204, summary="Read on elsewhere")
-async def seek(one: One, body: Positions) -> None:
-    """From an offset, or from the first record at or after a time."""
+@router.post(f"{INSTANCE}/positions", status_code=204, summary="Seek")
+async def seek(consumer: Instance, body: Positions) -> None:
+    """Seek to an offset, or to the first record at or after a timestamp."""
     offsets = [(entry.topic, entry.partition, entry.offset) for entry in body.offsets]
     times = [(entry.topic, entry.partition, entry.timestamp) for entry in body.timestamps]
-    await one.to("seek", offsets=offsets, times=times)
+    await consumer.call("seek", offsets=offsets, times=times)
 
 
-@router.post(f"{INSTANCE}/positions/beginning", status_code=204, summary="Read from the start")
-async def seek_to_beginning(one: One, body: Partitions) -> None:
-    """Of these partitions."""
-    times = [(*place, EARLIEST) for place in _places(body.partitions)]
-    await one.to("seek", offsets=[], times=times)
+@router.post(f"{INSTANCE}/positions/beginning", status_code=204, summary="Seek to the beginning")
+async def seek_to_beginning(consumer: Instance, body: Partitions) -> None:
+    """Seek to the log start offset of each partition."""
+    times = [(*tp, EARLIEST) for tp in _pairs(body.partitions)]
+    await consumer.call("seek", offsets=[], times=times)
 
 
-@router.post(f"{INSTANCE}/positions/end", status_code=204, summary="Read what comes next")
-async def seek_to_end(one: One, body: Partitions) -> None:
-    """In these partitions."""
-    times = [(*place, LATEST) for place in _places(body.partitions)]
-    await one.to("seek", offsets=[], times=times)
+@router.post(f"{INSTANCE}/positions/end", status_code=204, summary="Seek to the end")
+async def seek_to_end(consumer: Instance, body: Partitions) -> None:
+    """Seek to the log end offset of each partition."""
+    times = [(*tp, LATEST) for tp in _pairs(body.partitions)]
+    await consumer.call("seek", offsets=[], times=times)
 
 
-def _places(partitions: list[PartitionModel]) -> list[tuple[str, int]]:
+def _pairs(partitions: list[PartitionModel]) -> list[tuple[str, int]]:
     return [(entry.topic, entry.partition) for entry in partitions]

@@ -1,89 +1,84 @@
-"""REST v2: brokers, topics, and records written to them."""
+"""REST v2: brokers, topics, produce, and fetch without a consumer."""
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import Annotated, Any
 
 from fastapi import APIRouter, Query, Request
 from fastapi.responses import Response
 
+from headrace.cluster.configs import Configs, ResourceType
+from headrace.cluster.errors import KafkaError, RequestError
 from headrace.cluster.kafka import TopicPartition
 from headrace.proxy import produce
-from headrace.proxy.errors import KafkaError, ProxyError
 from headrace.proxy.formats import json_array, readable
-from headrace.proxy.frame import WANTED
+from headrace.proxy.protocol import ACCEPT_FORMAT
 from headrace.proxy.routes import (
     LONG_MAX,
-    AsUser,
+    CurrentUser,
     PartitionNumber,
     TopicName,
-    Who,
+    UserKafka,
     partition_of,
     proxy_of,
 )
 
-if TYPE_CHECKING:
-    from headrace.cluster.kafka import Kafka
-
 router = APIRouter(tags=["v2: topics"])
-TOPIC = 2
 READ_BYTES = 1 << 20
 READ_BYTES_MAX = 64 << 20
 READ_MS_MAX = 30_000
 
 
-@router.post("/topics/{topic:quoted}", summary="Write records", openapi_extra=produce.DESCRIBED)
+@router.post(
+    "/topics/{topic:quoted}", summary="Produce records", openapi_extra=produce.OPENAPI_BODY
+)
 async def write(request: Request, topic: TopicName) -> Response:
-    """Each record is answered for itself, in the order of the request.
+    """The response has one entry per record, in request order.
 
-    The status is 200 also if some were refused: look at `error_code` of each.
+    The status is 200 even if some records are rejected, so check each entry's `error_code`.
     """
     return await produce.from_request(request, topic)
 
 
 @router.post(
     "/topics/{topic:quoted}/partitions/{partition}",
-    summary="Write records to a partition",
-    openapi_extra=produce.DESCRIBED,
+    summary="Produce records to a partition",
+    openapi_extra=produce.OPENAPI_BODY,
+    name="write_there",
 )
-async def write_there(request: Request, topic: TopicName, partition: PartitionNumber) -> Response:
-    """As for a topic."""
+async def produce_to_partition(
+    request: Request, topic: TopicName, partition: PartitionNumber
+) -> Response:
+    """The same as producing to the topic, but all records go to this partition."""
     return await produce.from_request(request, topic, partition)
 
 
-@router.get("/brokers", summary="The nodes' ids")
-async def brokers(kafka: AsUser) -> dict[str, list[int]]:
-    """Of those that are up."""
-    found = await kafka.call("DescribeCluster", {})
-    return {"brokers": sorted(broker["broker_id"] for broker in found["brokers"])}
+@router.get("/brokers", summary="List brokers")
+async def brokers(kafka: UserKafka) -> dict[str, list[int]]:
+    """Return the IDs of the live brokers."""
+    cluster = await kafka.describe_cluster()
+    return {"brokers": sorted(broker["broker_id"] for broker in cluster["brokers"])}
 
 
-@router.get("/topics", summary="The topics' names")
-async def topics(kafka: AsUser) -> list[str]:
-    """Without those that belong to the cluster itself."""
+@router.get("/topics", summary="List topics")
+async def topics(kafka: UserKafka) -> list[str]:
+    """Return the names of the topics, excluding internal ones."""
     return sorted(topic["name"] for topic in await kafka.topics() if not topic["is_internal"])
 
 
-@router.get("/topics/{topic:quoted}", summary="A topic")
-async def one(kafka: AsUser, topic: TopicName) -> dict[str, Any]:
-    """With its settings and partitions."""
-    found = (await kafka.topics([topic]))[0]
+@router.get("/topics/{topic:quoted}", summary="Get a topic", name="one")
+async def get_topic(kafka: UserKafka, topic: TopicName) -> dict[str, Any]:
+    """Return the topic's configuration and partitions."""
+    metadata = (await kafka.topics([topic]))[0]
+    configs = await Configs(kafka).describe(ResourceType.TOPIC, topic)
     return {
         "name": topic,
-        "configs": await _configs(kafka, topic),
-        "partitions": [_shown(partition) for partition in found["partitions"]],
+        "configs": {config["name"]: config["value"] for config in configs},
+        "partitions": [_partition_json(partition) for partition in metadata["partitions"]],
     }
 
 
-async def _configs(kafka: Kafka, topic: str) -> dict[str, str | None]:
-    asked = {"resources": [{"resource_type": TOPIC, "resource_name": topic}]}
-    result = (await kafka.call("DescribeConfigs", asked))["results"][0]
-    if result["error_code"]:
-        raise KafkaError(result["error_code"], result["error_message"])
-    return {config["name"]: config["value"] for config in result["configs"]}
-
-
-def _shown(partition: dict[str, Any]) -> dict[str, Any]:
+def _partition_json(partition: dict[str, Any]) -> dict[str, Any]:
     leader, in_sync = partition["leader_id"], partition["isr_nodes"]
     return {
         "partition": partition["partition_index"],
@@ -95,60 +90,62 @@ def _shown(partition: dict[str, Any]) -> dict[str, Any]:
     }
 
 
-@router.get("/topics/{topic:quoted}/partitions", summary="A topic's partitions")
-async def partitions(kafka: AsUser, topic: TopicName) -> list[dict[str, Any]]:
-    """With leaders and replicas."""
-    found = (await kafka.topics([topic]))[0]
-    return [_shown(partition) for partition in found["partitions"]]
+@router.get("/topics/{topic:quoted}/partitions", summary="List partitions")
+async def partitions(kafka: UserKafka, topic: TopicName) -> list[dict[str, Any]]:
+    """Return the leader and replicas of each partition."""
+    metadata = (await kafka.topics([topic]))[0]
+    return [_partition_json(partition) for partition in metadata["partitions"]]
 
 
-@router.get("/topics/{topic:quoted}/partitions/{partition}", summary="A partition")
-async def partition(kafka: AsUser, topic: TopicName, partition: PartitionNumber) -> dict[str, Any]:
-    """With its leader and replicas."""
-    return _shown(partition_of((await kafka.topics([topic]))[0], partition))
+@router.get("/topics/{topic:quoted}/partitions/{partition}", summary="Get a partition")
+async def partition(
+    kafka: UserKafka, topic: TopicName, partition: PartitionNumber
+) -> dict[str, Any]:
+    """Return the partition's leader and replicas."""
+    return _partition_json(partition_of((await kafka.topics([topic]))[0], partition))
 
 
-@router.get("/topics/{topic:quoted}/partitions/{partition}/offsets", summary="Where it ends")
-async def offsets(kafka: AsUser, topic: TopicName, partition: PartitionNumber) -> dict[str, int]:
-    """The first offset, and the one that the next record gets."""
+@router.get("/topics/{topic:quoted}/partitions/{partition}/offsets", summary="Get offsets")
+async def offsets(kafka: UserKafka, topic: TopicName, partition: PartitionNumber) -> dict[str, int]:
+    """Return the log start offset and the log end offset."""
     partition_of((await kafka.topics([topic]))[0], partition)
-    place = TopicPartition(topic, partition)
-    first, end = await kafka.bounds(place)
-    return {"beginning_offset": first, "end_offset": end}
+    tp = TopicPartition(topic, partition)
+    start, end = await kafka.bounds(tp)
+    return {"beginning_offset": start, "end_offset": end}
 
 
 @router.get(
     "/topics/{topic:quoted}/partitions/{partition}/records",
-    summary="Read records",
+    summary="Fetch records from a partition",
     response_model=list[dict[str, Any]],
 )
 async def read(
     request: Request,
-    who: Who,
-    kafka: AsUser,
+    user: CurrentUser,
+    kafka: UserKafka,
     topic: TopicName,
     partition: PartitionNumber,
-    offset: Annotated[int, Query(description="The first one's offset.", ge=0, le=LONG_MAX)],
+    offset: Annotated[int, Query(description="The offset to start at.", ge=0, le=LONG_MAX)],
     wait_ms: Annotated[
-        int, Query(alias="timeout", description="Wait so many ms.", ge=0, le=READ_MS_MAX)
+        int, Query(alias="timeout", description="The longest wait, in ms.", ge=0, le=READ_MS_MAX)
     ] = 1_000,
     max_bytes: Annotated[
-        int, Query(description="No more than this.", ge=1, le=READ_BYTES_MAX)
+        int, Query(description="The most bytes to return.", ge=1, le=READ_BYTES_MAX)
     ] = READ_BYTES,
 ) -> Response:
-    """From an offset on, without a consumer: any node answers, and nothing is remembered."""
+    """Fetch from an offset without creating a consumer. Any node can serve the request."""
     partition_of((await kafka.topics([topic]))[0], partition)
-    decode = proxy_of(request).decoder(who, request.scope[WANTED] or "binary")
-    place = TopicPartition(topic, partition)
-    found = await kafka.fetch({place: offset}, wait_s=wait_ms / 1000, max_bytes=max_bytes)
+    decode = proxy_of(request).decoder(user, request.scope[ACCEPT_FORMAT] or "binary")
+    tp = TopicPartition(topic, partition)
+    responses = await kafka.fetch({tp: offset}, wait_s=wait_ms / 1000, max_bytes=max_bytes)
     records: list[str] = []
-    for answer in await decode(found):
-        if answer["error"]:
-            raise KafkaError(answer["error"], about=f"{topic}-{partition}")
+    for response in await decode(responses):
+        if response["error"]:
+            raise KafkaError(response["error"], about=f"{topic}-{partition}")
         try:
-            for _, record in readable(place, answer):
+            for _, record in readable(tp, response):
                 records.append(record)
-        except ProxyError:
+        except RequestError:
             if not records:
                 raise
     return Response(json_array(records), media_type="application/json")

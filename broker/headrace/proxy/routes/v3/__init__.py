@@ -1,4 +1,4 @@
-"""REST v3: the cluster as resources that name each other by links."""
+"""REST v3: the cluster as linked resources."""
 
 from __future__ import annotations
 

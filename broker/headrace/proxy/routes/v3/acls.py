@@ -1,22 +1,27 @@
-"""REST v3: access rules."""
+"""REST v3: ACLs."""
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Annotated, Any, Literal, get_args
+from typing import TYPE_CHECKING, Annotated, Any
 
 from fastapi import APIRouter, Query
 from pydantic import BeforeValidator, Field
 
-from headrace.proxy.errors import INVALID, KafkaError, ProxyError
+from headrace.cluster.acls import (
+    AclBinding,
+    AclOperation,
+    PatternType,
+    PermissionType,
+    ResourceType,
+)
+from headrace.cluster.errors import INVALID, RequestError
 from headrace.proxy.routes import Model
-from headrace.proxy.routes.v3.cluster import PREFIX, Named
+from headrace.proxy.routes.v3.context import PREFIX, PathCluster
 
 if TYPE_CHECKING:
-    from headrace.proxy.routes.v3.cluster import Cluster
+    from headrace.proxy.routes.v3.context import ClusterContext
 
-router = APIRouter(tags=["v3: access rules"])
-
-CLUSTER_NAME = "kafka-cluster"
+router = APIRouter(tags=["v3: ACLs"])
 
 
 def _upper(value: Any) -> Any:
@@ -24,175 +29,94 @@ def _upper(value: Any) -> Any:
 
 
 Upper = BeforeValidator(_upper)
-# In the order of Kafka's numbers, which begin with UNKNOWN.
-ResourceWord = Literal["ANY", "TOPIC", "GROUP", "CLUSTER", "TRANSACTIONAL_ID", "DELEGATION_TOKEN"]
-PatternWord = Literal["ANY", "MATCH", "LITERAL", "PREFIXED"]
-OperationWord = Literal[
-    "ANY",
-    "ALL",
-    "READ",
-    "WRITE",
-    "CREATE",
-    "DELETE",
-    "ALTER",
-    "DESCRIBE",
-    "CLUSTER_ACTION",
-    "DESCRIBE_CONFIGS",
-    "ALTER_CONFIGS",
-    "IDEMPOTENT_WRITE",
-    "CREATE_TOKENS",
-    "DESCRIBE_TOKENS",
-    "TWO_PHASE_COMMIT",
-]
-PermissionWord = Literal["ANY", "DENY", "ALLOW"]
-RESOURCES, PATTERNS, OPERATIONS, PERMISSIONS = (
-    ("UNKNOWN", *get_args(words))
-    for words in (ResourceWord, PatternWord, OperationWord, PermissionWord)
-)
-Resource = Annotated[ResourceWord, Upper]
-Pattern = Annotated[PatternWord, Upper]
-Operation = Annotated[OperationWord, Upper]
-Permission = Annotated[PermissionWord, Upper]
+Resource = Annotated[ResourceType, Upper]
+Pattern = Annotated[PatternType, Upper]
+Operation = Annotated[AclOperation, Upper]
+Permission = Annotated[PermissionType, Upper]
 
 
 class NewRule(Model):
-    """A rule."""
+    """An ACL to create."""
 
     resource_type: Resource
-    resource_name: str = Field(description="`*`: every one.")
+    resource_name: str = Field(description="`*` matches all resources of the type.")
     pattern_type: Pattern = "LITERAL"
-    principal: str = Field(description="`User:ann`, `User:*`.")
+    principal: str = Field(description="For example `User:ann` or `User:*`.")
     host: str = "*"
     operation: Operation
     permission: Permission = "ALLOW"
 
 
 class NewRules(Model):
-    """Rules that are made together."""
+    """A batch of ACLs to create."""
 
     data: list[NewRule] = Field(max_length=1_000)
 
 
-def _rule(cluster: Cluster, resource: dict[str, Any], acl: dict[str, Any]) -> dict[str, Any]:
-    """A rule as Kafka tells it; `resource` is what it is about."""
-    return cluster.item(
-        "Acl",
-        ["acls"],
-        "acl",
-        resource_type=_known(RESOURCES, resource["resource_type"]),
-        resource_name=resource["resource_name"],
-        pattern_type=_known(PATTERNS, resource["pattern_type"]),
-        principal=acl["principal"],
-        host=acl["host"],
-        operation=_known(OPERATIONS, acl["operation"]),
-        permission=_known(PERMISSIONS, acl["permission_type"]),
-    )
+def _acl(cluster: ClusterContext, acl: AclBinding) -> dict[str, Any]:
+    return cluster.resource("Acl", ["acls"], "acl", **acl._asdict())
 
 
-async def _create(cluster: Cluster, rules: list[NewRule]) -> None:
-    creations = []
-    for rule in rules:
-        cells = (rule.resource_type, rule.pattern_type, rule.operation, rule.permission)
-        if "ANY" in cells or rule.pattern_type == "MATCH":
-            raise ProxyError(INVALID, "A rule is about something; ANY and MATCH are for searches.")
-        is_cluster = rule.resource_type == "CLUSTER"
-        creations.append(
-            {
-                "resource_type": RESOURCES.index(rule.resource_type),
-                "resource_name": CLUSTER_NAME if is_cluster else rule.resource_name,
-                "resource_pattern_type": PATTERNS.index(rule.pattern_type),
-                "principal": rule.principal,
-                "host": rule.host,
-                "operation": OPERATIONS.index(rule.operation),
-                "permission_type": PERMISSIONS.index(rule.permission),
-            }
-        )
-    answer = await cluster.kafka.call("CreateAcls", {"creations": creations})
-    for result in answer["results"]:
-        if result["error_code"]:
-            raise KafkaError(result["error_code"], result["error_message"])
-
-
-def _filter(
-    kind: str, pattern: str, operation: str, permission: str, rest: dict[str, str | None]
-) -> dict[str, Any]:
-    """A search as Kafka has it."""
-    return {
-        "resource_type_filter": RESOURCES.index(kind),
-        "pattern_type_filter": PATTERNS.index(pattern),
-        "resource_name_filter": CLUSTER_NAME if kind == "CLUSTER" else rest["resource_name"],
-        "principal_filter": rest["principal"],
-        "host_filter": rest["host"],
-        "operation": OPERATIONS.index(operation),
-        "permission_type": PERMISSIONS.index(permission),
-    }
-
-
-def _known(words: tuple[str, ...], number: int) -> str:
-    return words[number] if number < len(words) else words[0]
+async def _create(cluster: ClusterContext, new_acls: list[NewRule]) -> None:
+    for acl in new_acls:
+        if {"ANY", "MATCH"} & {acl.resource_type, acl.pattern_type, acl.operation, acl.permission}:
+            raise RequestError(INVALID, "ANY and MATCH are only valid in filters.")
+    await cluster.admin.acls.create(AclBinding(**acl.model_dump()) for acl in new_acls)
 
 
 ResourceName = Annotated[str | None, Query(description="The resource's name.")]
-Principal = Annotated[str | None, Query(description="`User:ann`.")]
-Host = Annotated[str | None, Query(description="From where.")]
-OfType = Annotated[Resource, Query(description="ANY: of every type.")]
-OfPattern = Annotated[Pattern, Query(description="MATCH: also rules whose pattern fits the name.")]
-ToDo = Annotated[Operation, Query(description="ANY: every operation.")]
-Says = Annotated[Permission, Query(description="ANY: both kinds.")]
+Principal = Annotated[str | None, Query(description="The principal, such as `User:ann`.")]
+Host = Annotated[str | None, Query(description="The client host.")]
+ResourceFilter = Annotated[Resource, Query(description="ANY matches all resource types.")]
+PatternFilter = Annotated[Pattern, Query(description="MATCH includes wildcard and prefixed ACLs.")]
+OperationFilter = Annotated[Operation, Query(description="ANY matches all operations.")]
+PermissionFilter = Annotated[Permission, Query(description="ANY matches both ALLOW and DENY.")]
 
 
-@router.get(f"{PREFIX}/acls", summary="Access rules")
+@router.get(f"{PREFIX}/acls", summary="List ACLs")
 async def acls(
-    cluster: Named,
-    resource_type: OfType = "ANY",
+    cluster: PathCluster,
+    resource_type: ResourceFilter = "ANY",
     resource_name: ResourceName = None,
-    pattern_type: OfPattern = "ANY",
+    pattern_type: PatternFilter = "ANY",
     principal: Principal = None,
     host: Host = None,
-    operation: ToDo = "ANY",
-    permission: Says = "ANY",
+    operation: OperationFilter = "ANY",
+    permission: PermissionFilter = "ANY",
 ) -> dict[str, Any]:
-    """All, or those that fit."""
-    rest = {"resource_name": resource_name, "principal": principal, "host": host}
-    request = _filter(resource_type, pattern_type, operation, permission, rest)
-    answer = await cluster.kafka.call("DescribeAcls", request)
-    if answer["error_code"]:
-        raise KafkaError(answer["error_code"], answer["error_message"])
-    found = [
-        _rule(cluster, resource, acl)
-        for resource in answer["resources"]
-        for acl in resource["acls"]
-    ]
-    return cluster.items("Acl", ["acls"], found)
+    """Return the ACLs that match the filters."""
+    acl_filter = AclBinding(
+        resource_type, resource_name, pattern_type, principal, host, operation, permission
+    )
+    matches = await cluster.admin.acls.describe(acl_filter)
+    return cluster.collection("Acl", ["acls"], [_acl(cluster, acl) for acl in matches])
 
 
-@router.post(f"{PREFIX}/acls", status_code=201, summary="Make a rule")
-async def create(cluster: Named, body: NewRule) -> None:
-    """It counts at once."""
+@router.post(f"{PREFIX}/acls", status_code=201, summary="Create an ACL")
+async def create(cluster: PathCluster, body: NewRule) -> None:
+    """The ACL takes effect immediately."""
     await _create(cluster, [body])
 
 
-@router.post(f"{PREFIX}/acls:batch", status_code=201, summary="Make rules")
-async def create_all(cluster: Named, body: NewRules) -> None:
-    """Several at once."""
+@router.post(f"{PREFIX}/acls:batch", status_code=201, summary="Create a batch of ACLs")
+async def create_all(cluster: PathCluster, body: NewRules) -> None:
+    """Create up to 1,000 ACLs in one request."""
     await _create(cluster, body.data)
 
 
-@router.delete(f"{PREFIX}/acls", summary="Delete rules")
+@router.delete(f"{PREFIX}/acls", summary="Delete ACLs")
 async def delete(
-    cluster: Named,
-    resource_type: OfType,
-    pattern_type: OfPattern,
-    operation: ToDo,
-    permission: Says,
+    cluster: PathCluster,
+    resource_type: ResourceFilter,
+    pattern_type: PatternFilter,
+    operation: OperationFilter,
+    permission: PermissionFilter,
     resource_name: ResourceName = None,
     principal: Principal = None,
     host: Host = None,
 ) -> dict[str, Any]:
-    """Those that fit; four of the filters must be there, so that no slip deletes all."""
-    rest = {"resource_name": resource_name, "principal": principal, "host": host}
-    filters = [_filter(resource_type, pattern_type, operation, permission, rest)]
-    result = (await cluster.kafka.call("DeleteAcls", {"filters": filters}))["filter_results"][0]
-    if result["error_code"]:
-        raise KafkaError(result["error_code"], result["error_message"])
-    return {"data": [_rule(cluster, acl, acl) for acl in result["matching_acls"]]}
+    """Delete the matching ACLs. Four filters are required to prevent deleting all by accident."""
+    acl_filter = AclBinding(
+        resource_type, resource_name, pattern_type, principal, host, operation, permission
+    )
+    return {"data": [_acl(cluster, acl) for acl in await cluster.admin.acls.delete(acl_filter)]}

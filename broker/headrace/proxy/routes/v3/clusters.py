@@ -6,22 +6,23 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 from fastapi import APIRouter, Path
 
-from headrace.proxy.errors import ProxyError
+from headrace.cluster.errors import RequestError
 from headrace.proxy.routes import INT_MAX
-from headrace.proxy.routes.v3.cluster import PREFIX, Here, Named
+from headrace.proxy.routes.v3.context import PREFIX, LocalCluster, PathCluster
 
 if TYPE_CHECKING:
-    from headrace.proxy.routes.v3.cluster import Cluster
+    from headrace.cluster.kafka import BrokerEndpoint
+    from headrace.proxy.routes.v3.context import ClusterContext
 
 router = APIRouter(tags=["v3: cluster"])
-BrokerId = Annotated[int, Path(description="The node's id.", ge=0, le=INT_MAX)]
+BrokerId = Annotated[int, Path(description="The broker ID.", ge=0, le=INT_MAX)]
 
 
-def _cluster(cluster: Cluster) -> dict[str, Any]:
-    return cluster.item(
+def _cluster(cluster: ClusterContext) -> dict[str, Any]:
+    return cluster.resource(
         "Cluster",
         [],
-        controller=cluster.related("brokers", cluster.about["controller_id"]),
+        controller=cluster.related("brokers", cluster.description["controller_id"]),
         acls=cluster.related("acls"),
         brokers=cluster.related("brokers"),
         broker_configs=cluster.related("broker-configs"),
@@ -31,67 +32,66 @@ def _cluster(cluster: Cluster) -> dict[str, Any]:
     )
 
 
-@router.get("/clusters", summary="Clusters")
-async def clusters(cluster: Here) -> dict[str, Any]:
-    """There is one: that of this node."""
-    listed = cluster.items("Cluster", [], [_cluster(cluster)])
-    listed["metadata"]["self"] = cluster.url().rpartition("/")[0]
-    return listed
+@router.get("/clusters", summary="List clusters")
+async def clusters(cluster: LocalCluster) -> dict[str, Any]:
+    """Return a list with one entry: this node's cluster."""
+    response = cluster.collection("Cluster", [], [_cluster(cluster)])
+    response["metadata"]["self"] = cluster.url().rpartition("/")[0]
+    return response
 
 
-@router.get(PREFIX, summary="The cluster")
-async def one(cluster: Named) -> dict[str, Any]:
-    """With links to its parts."""
+@router.get(PREFIX, summary="Get the cluster", name="one")
+async def get_cluster(cluster: PathCluster) -> dict[str, Any]:
+    """Return the cluster with links to its resources."""
     return _cluster(cluster)
 
 
-def _broker(cluster: Cluster, broker: dict[str, Any]) -> dict[str, Any]:
-    at = ["brokers", broker["broker_id"]]
-    return cluster.item(
+def _broker(cluster: ClusterContext, broker: BrokerEndpoint) -> dict[str, Any]:
+    path = ["brokers", broker["broker_id"]]
+    return cluster.resource(
         "Broker",
-        at,
+        path,
         f"broker={broker['broker_id']}",
         broker_id=broker["broker_id"],
         host=broker["host"],
         port=broker["port"],
         rack=broker["rack"],
-        configs=cluster.related(*at, "configs"),
-        partition_replicas=cluster.related(*at, "partition-replicas"),
+        configs=cluster.related(*path, "configs"),
+        partition_replicas=cluster.related(*path, "partition-replicas"),
     )
 
 
-@router.get(f"{PREFIX}/brokers", summary="Brokers")
-async def brokers(cluster: Named) -> dict[str, Any]:
-    """The nodes that are up."""
-    found = sorted(cluster.about["brokers"], key=lambda broker: broker["broker_id"])
-    return cluster.items("Broker", ["brokers"], [_broker(cluster, one) for one in found])
+@router.get(f"{PREFIX}/brokers", summary="List brokers")
+async def brokers(cluster: PathCluster) -> dict[str, Any]:
+    """Return the live brokers."""
+    live = sorted(cluster.description["brokers"], key=lambda broker: broker["broker_id"])
+    return cluster.collection("Broker", ["brokers"], [_broker(cluster, broker) for broker in live])
 
 
-def find(cluster: Cluster, broker_id: int) -> dict[str, Any]:
-    """A broker that is up. Raises ProxyError."""
-    for broker in cluster.about["brokers"]:
+def find_broker(cluster: ClusterContext, broker_id: int) -> BrokerEndpoint:
+    """Return a live broker. Raises RequestError."""
+    for broker in cluster.description["brokers"]:
         if broker["broker_id"] == broker_id:
-            found: dict[str, Any] = broker
-            return found
-    raise ProxyError(404, f"Broker {broker_id} cannot be found.")
+            return broker
+    raise RequestError(404, f"Broker {broker_id} cannot be found.")
 
 
-@router.get(f"{PREFIX}/brokers/{{broker_id}}", summary="A broker")
-async def broker(cluster: Named, broker_id: BrokerId) -> dict[str, Any]:
-    """Where it is."""
-    return _broker(cluster, find(cluster, broker_id))
+@router.get(f"{PREFIX}/brokers/{{broker_id}}", summary="Get a broker")
+async def broker(cluster: PathCluster, broker_id: BrokerId) -> dict[str, Any]:
+    """Return the broker's host, port and rack."""
+    return _broker(cluster, find_broker(cluster, broker_id))
 
 
-@router.get(f"{PREFIX}/brokers/{{broker_id}}/partition-replicas", summary="A broker's replicas")
-async def replicas(cluster: Named, broker_id: BrokerId) -> dict[str, Any]:
-    """Of all topics that the caller may see."""
-    from headrace.proxy.routes.v3.topics import replica  # noqa: PLC0415 - each refers to the other
+@router.get(f"{PREFIX}/brokers/{{broker_id}}/partition-replicas", summary="List broker replicas")
+async def replicas(cluster: PathCluster, broker_id: BrokerId) -> dict[str, Any]:
+    """Return the broker's replicas of all topics that the caller can describe."""
+    from headrace.proxy.routes.v3.topics import replica  # noqa: PLC0415 - circular import
 
-    find(cluster, broker_id)
-    found = [
+    find_broker(cluster, broker_id)
+    resources = [
         replica(cluster, topic["name"], partition, broker_id)
         for topic in await cluster.kafka.topics()
         for partition in topic["partitions"]
         if broker_id in partition["replica_nodes"]
     ]
-    return cluster.items("Replica", ["brokers", broker_id, "partition-replicas"], found)
+    return cluster.collection("Replica", ["brokers", broker_id, "partition-replicas"], resources)

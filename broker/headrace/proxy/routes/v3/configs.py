@@ -1,4 +1,4 @@
-"""REST v3: settings of the cluster, its brokers and topics."""
+"""REST v3: cluster, broker and topic configuration."""
 
 from __future__ import annotations
 
@@ -8,30 +8,23 @@ from fastapi import APIRouter, Path, Response
 from fastapi.responses import JSONResponse
 from pydantic import BeforeValidator, Field
 
-from headrace.proxy.errors import KafkaError, ProxyError
+from headrace.cluster.configs import ConfigChange, ConfigEntry, ConfigSource, ResourceType
+from headrace.cluster.errors import RequestError
 from headrace.proxy.routes import Model, TopicName
-from headrace.proxy.routes.v3.cluster import PREFIX, Named
-from headrace.proxy.routes.v3.clusters import BrokerId, find
+from headrace.proxy.routes.v3.clusters import BrokerId, find_broker
+from headrace.proxy.routes.v3.context import PREFIX, PathCluster
 
 if TYPE_CHECKING:
-    from headrace.proxy.routes.v3.cluster import Cluster
+    from headrace.proxy.routes.v3.context import ClusterContext
 
-router = APIRouter(tags=["v3: settings"])
+router = APIRouter(tags=["v3: configuration"])
 
-TOPIC, BROKER = 2, 4
-SET, DELETE = 0, 1
-SOURCES = {
-    1: "DYNAMIC_TOPIC_CONFIG",
-    2: "DYNAMIC_BROKER_CONFIG",
-    3: "DYNAMIC_DEFAULT_BROKER_CONFIG",
-    4: "STATIC_BROKER_CONFIG",
-    5: "DEFAULT_CONFIG",
-    6: "DYNAMIC_BROKER_LOGGER_CONFIG",
-}
+TOPIC, BROKER = ResourceType.TOPIC, ResourceType.BROKER
+SOURCES = {source.value: source.name for source in ConfigSource}
 
 
 def _text(value: Any) -> Any:
-    """People write 5 and true where settings are text."""
+    """Convert JSON numbers and booleans to the strings that Kafka expects."""
     if isinstance(value, bool):
         return str(value).lower()
     return str(value) if isinstance(value, int | float) else value
@@ -41,13 +34,13 @@ Text = Annotated[str | None, BeforeValidator(_text)]
 
 
 class Value(Model):
-    """A setting's value."""
+    """A configuration value."""
 
-    value: Text = Field(description="As text.")
+    value: Text = Field(description="The new value.")
 
 
 class Change(Model):
-    """A change of a setting."""
+    """A change to one configuration property."""
 
     name: str
     value: Text = None
@@ -55,7 +48,7 @@ class Change(Model):
 
 
 class Changes(Model):
-    """Changes that are made together, or not at all."""
+    """Configuration changes that are applied atomically."""
 
     data: list[Change] = Field(max_length=1_000)
     validate_only: bool = False
@@ -75,52 +68,56 @@ class TopicsChanges(Model):
     validate_only: bool = False
 
 
-class Of(NamedTuple):
-    """Whose settings: the cluster's, a broker's or a topic's."""
+class ConfigResource(NamedTuple):
+    """The cluster, broker or topic that a configuration belongs to."""
 
     kind: str
-    resource: int
+    type: ResourceType
     name: str
-    at: list[object]
+    path: list[object]
     fields: dict[str, Any]
 
     @property
     def node(self) -> int | None:
-        """Who knows them: each broker its own."""
-        return int(self.name) if self.resource == BROKER and self.name else None
+        """The broker to send the request to; each broker serves only its own configuration."""
+        return int(self.name) if self.type == BROKER and self.name else None
 
 
-def _of_cluster() -> Of:
-    return Of("ClusterConfig", BROKER, "", ["broker-configs"], {"config_type": "BROKER"})
+def _cluster_resource() -> ConfigResource:
+    return ConfigResource(
+        "ClusterConfig", BROKER, "", ["broker-configs"], {"config_type": "BROKER"}
+    )
 
 
-def _of_broker(cluster: Cluster, broker_id: int) -> Of:
-    find(cluster, broker_id)
-    at: list[object] = ["brokers", broker_id, "configs"]
-    return Of("BrokerConfig", BROKER, str(broker_id), at, {"broker_id": broker_id})
+def _broker_resource(cluster: ClusterContext, broker_id: int) -> ConfigResource:
+    find_broker(cluster, broker_id)
+    path: list[object] = ["brokers", broker_id, "configs"]
+    return ConfigResource("BrokerConfig", BROKER, str(broker_id), path, {"broker_id": broker_id})
 
 
-def _of_topic(topic: str) -> Of:
-    return Of("TopicConfig", TOPIC, topic, ["topics", topic, "configs"], {"topic_name": topic})
+def _topic_resource(topic: str) -> ConfigResource:
+    return ConfigResource(
+        "TopicConfig", TOPIC, topic, ["topics", topic, "configs"], {"topic_name": topic}
+    )
 
 
-async def _read(cluster: Cluster, of: Of) -> list[dict[str, Any]]:
-    resource = {"resource_type": of.resource, "resource_name": of.name}
-    request = {"resources": [resource], "include_synonyms": True}
-    result = (await cluster.kafka.call("DescribeConfigs", request, node=of.node))["results"][0]
-    if result["error_code"]:
-        raise KafkaError(result["error_code"], result["error_message"], of.name)
-    return [_shown(cluster, of, config) for config in result["configs"]]
+async def _describe(cluster: ClusterContext, resource: ConfigResource) -> list[dict[str, Any]]:
+    configs = await cluster.admin.configs.describe(resource.type, resource.name, node=resource.node)
+    return [_config(cluster, resource, config) for config in configs]
 
 
-def _shown(cluster: Cluster, of: Of, config: dict[str, Any]) -> dict[str, Any]:
+def _config(
+    cluster: ClusterContext, resource: ConfigResource, config: ConfigEntry
+) -> dict[str, Any]:
     source = SOURCES.get(config["config_source"], "UNKNOWN")
-    crn = "/".join(f"{key}={value}" for key, value in of.fields.items() if key != "config_type")
-    return cluster.item(
-        of.kind,
-        [*of.at, config["name"]],
+    crn = "/".join(
+        f"{key}={value}" for key, value in resource.fields.items() if key != "config_type"
+    )
+    return cluster.resource(
+        resource.kind,
+        [*resource.path, config["name"]],
         f"{crn.replace('_name', '').replace('_id', '')}/config={config['name']}".lstrip("/"),
-        **of.fields,
+        **resource.fields,
         name=config["name"],
         value=config["value"],
         is_default=source == "DEFAULT_CONFIG",
@@ -129,134 +126,150 @@ def _shown(cluster: Cluster, of: Of, config: dict[str, Any]) -> dict[str, Any]:
         source=source,
         synonyms=[
             {
-                "name": one["name"],
-                "value": one["value"],
-                "source": SOURCES.get(one["source"], "UNKNOWN"),
+                "name": synonym["name"],
+                "value": synonym["value"],
+                "source": SOURCES.get(synonym["source"], "UNKNOWN"),
             }
-            for one in config["synonyms"]
+            for synonym in config["synonyms"]
         ],
     )
 
 
-async def _all(cluster: Cluster, of: Of) -> dict[str, Any]:
-    return cluster.items(of.kind, of.at, await _read(cluster, of))
+async def _list(cluster: ClusterContext, resource: ConfigResource) -> dict[str, Any]:
+    return cluster.collection(resource.kind, resource.path, await _describe(cluster, resource))
 
 
-async def _one(cluster: Cluster, of: Of, name: str) -> dict[str, Any]:
-    for config in await _read(cluster, of):
+async def _get(cluster: ClusterContext, resource: ConfigResource, name: str) -> dict[str, Any]:
+    for config in await _describe(cluster, resource):
         if config["name"] == name:
             return config
-    raise ProxyError(404, f"Config {name} cannot be found.")
+    raise RequestError(404, f"Config {name} cannot be found.")
 
 
-async def alter(cluster: Cluster, of: Of, body: Changes) -> None:
-    """Changes settings. Raises ProxyError."""
-    entries = [
-        {
-            "name": change.name,
-            "value": change.value,
-            "config_operation": SET if change.operation == "SET" else DELETE,
-        }
+async def alter(cluster: ClusterContext, resource: ConfigResource, body: Changes) -> None:
+    changes = [
+        ConfigChange(change.name, change.value, change.operation == "DELETE")
         for change in body.data
     ]
-    resource = {"resource_type": of.resource, "resource_name": of.name, "configs": entries}
-    request = {"resources": [resource], "validate_only": body.validate_only}
-    answer = await cluster.kafka.call("IncrementalAlterConfigs", request, node=of.node)
-    for result in answer["responses"]:
-        if result["error_code"]:
-            raise KafkaError(result["error_code"], result["error_message"], of.name)
+    await cluster.admin.configs.alter(
+        resource.type, resource.name, changes, validate_only=body.validate_only, node=resource.node
+    )
 
 
 def _change(name: str, value: str | None, operation: Literal["SET", "DELETE"]) -> Changes:
     return Changes(data=[Change(name=name, value=value, operation=operation)])
 
 
-Config = Annotated[str, Path(description="The setting.")]
+Config = Annotated[str, Path(description="The name of the configuration property.")]
 
 
-@router.get(f"{PREFIX}/broker-configs", summary="The cluster's settings")
-async def of_cluster(cluster: Named) -> dict[str, Any]:
-    """Those that hold for all brokers."""
-    return await _all(cluster, _of_cluster())
+@router.get(f"{PREFIX}/broker-configs", summary="List cluster configs", name="of_cluster")
+async def list_cluster_configs(cluster: PathCluster) -> dict[str, Any]:
+    """Return the cluster-wide broker defaults."""
+    return await _list(cluster, _cluster_resource())
 
 
-@router.post(f"{PREFIX}/broker-configs:alter", status_code=204, summary="Change several")
-async def alter_cluster(cluster: Named, body: Changes) -> None:
-    """Of the cluster's settings, all or none."""
-    await alter(cluster, _of_cluster(), body)
+@router.post(f"{PREFIX}/broker-configs:alter", status_code=204, summary="Alter cluster configs")
+async def alter_cluster(cluster: PathCluster, body: Changes) -> None:
+    """Apply the changes atomically."""
+    await alter(cluster, _cluster_resource(), body)
 
 
-@router.get(f"{PREFIX}/broker-configs/{{name}}", summary="One of the cluster's settings")
-async def one_of_cluster(cluster: Named, name: Config) -> dict[str, Any]:
-    """With its source."""
-    return await _one(cluster, _of_cluster(), name)
-
-
-@router.put(f"{PREFIX}/broker-configs/{{name}}", status_code=204, summary="Change it")
-async def set_for_cluster(cluster: Named, name: Config, body: Value) -> None:
-    """For all brokers."""
-    await alter(cluster, _of_cluster(), _change(name, body.value, "SET"))
-
-
-@router.delete(f"{PREFIX}/broker-configs/{{name}}", status_code=204, summary="Reset it")
-async def reset_for_cluster(cluster: Named, name: Config) -> None:
-    """To its default."""
-    await alter(cluster, _of_cluster(), _change(name, None, "DELETE"))
-
-
-@router.get(f"{PREFIX}/brokers/-/configs", summary="List the configuration of all brokers")
-async def of_brokers(cluster: Named) -> dict[str, Any]:
-    """Return the configuration of every live broker."""
-    configs: list[dict[str, Any]] = []
-    for broker in cluster.about["brokers"]:
-        configs += await _read(cluster, _of_broker(cluster, broker["broker_id"]))
-    return cluster.items("BrokerConfig", ["brokers", "-", "configs"], configs)
-
-
-@router.get(f"{PREFIX}/brokers/{{broker_id}}/configs", summary="A broker's settings")
-async def of_broker(cluster: Named, broker_id: BrokerId) -> dict[str, Any]:
-    """As that broker has them."""
-    return await _all(cluster, _of_broker(cluster, broker_id))
-
-
-@router.post(
-    f"{PREFIX}/brokers/{{broker_id}}/configs:alter", status_code=204, summary="Change several"
+@router.get(
+    f"{PREFIX}/broker-configs/{{name}}", summary="Get a cluster config", name="one_of_cluster"
 )
-async def alter_broker(cluster: Named, broker_id: BrokerId, body: Changes) -> None:
-    """Of a broker's settings, all or none."""
-    await alter(cluster, _of_broker(cluster, broker_id), body)
+async def get_cluster_config(cluster: PathCluster, name: Config) -> dict[str, Any]:
+    """Return the property's value and source."""
+    return await _get(cluster, _cluster_resource(), name)
 
 
-@router.get(f"{PREFIX}/brokers/{{broker_id}}/configs/{{name}}", summary="One of a broker's")
-async def one_of_broker(cluster: Named, broker_id: BrokerId, name: Config) -> dict[str, Any]:
-    """With its source."""
-    return await _one(cluster, _of_broker(cluster, broker_id), name)
-
-
-@router.put(
-    f"{PREFIX}/brokers/{{broker_id}}/configs/{{name}}", status_code=204, summary="Change it"
-)
-async def set_for_broker(cluster: Named, broker_id: BrokerId, name: Config, body: Value) -> None:
-    """For this broker."""
-    await alter(cluster, _of_broker(cluster, broker_id), _change(name, body.value, "SET"))
+@router.put(f"{PREFIX}/broker-configs/{{name}}", status_code=204, summary="Set a cluster config")
+async def set_for_cluster(cluster: PathCluster, name: Config, body: Value) -> None:
+    """Set the property for all brokers."""
+    await alter(cluster, _cluster_resource(), _change(name, body.value, "SET"))
 
 
 @router.delete(
-    f"{PREFIX}/brokers/{{broker_id}}/configs/{{name}}", status_code=204, summary="Reset it"
+    f"{PREFIX}/broker-configs/{{name}}", status_code=204, summary="Reset a cluster config"
 )
-async def reset_for_broker(cluster: Named, broker_id: BrokerId, name: Config) -> None:
-    """To what holds for the cluster."""
-    await alter(cluster, _of_broker(cluster, broker_id), _change(name, None, "DELETE"))
+async def reset_for_cluster(cluster: PathCluster, name: Config) -> None:
+    """Reset the property to its default."""
+    await alter(cluster, _cluster_resource(), _change(name, None, "DELETE"))
 
 
-@router.get(f"{PREFIX}/topics/-/configs", summary="All topics' settings")
-async def of_topics(cluster: Named) -> dict[str, Any]:
-    """Of those that the caller may see."""
-    found: list[dict[str, Any]] = []
+@router.get(
+    f"{PREFIX}/brokers/-/configs",
+    summary="List the configuration of all brokers",
+    name="of_brokers",
+)
+async def list_all_broker_configs(cluster: PathCluster) -> dict[str, Any]:
+    """Return the configuration of every live broker."""
+    configs: list[dict[str, Any]] = []
+    for broker in cluster.description["brokers"]:
+        configs += await _describe(cluster, _broker_resource(cluster, broker["broker_id"]))
+    return cluster.collection("BrokerConfig", ["brokers", "-", "configs"], configs)
+
+
+@router.get(
+    f"{PREFIX}/brokers/{{broker_id}}/configs", summary="List broker configs", name="of_broker"
+)
+async def list_broker_configs(cluster: PathCluster, broker_id: BrokerId) -> dict[str, Any]:
+    """Return the configuration in effect on the broker."""
+    return await _list(cluster, _broker_resource(cluster, broker_id))
+
+
+@router.post(
+    f"{PREFIX}/brokers/{{broker_id}}/configs:alter", status_code=204, summary="Alter broker configs"
+)
+async def alter_broker(cluster: PathCluster, broker_id: BrokerId, body: Changes) -> None:
+    """Apply the changes atomically."""
+    await alter(cluster, _broker_resource(cluster, broker_id), body)
+
+
+@router.get(
+    f"{PREFIX}/brokers/{{broker_id}}/configs/{{name}}",
+    summary="Get a broker config",
+    name="one_of_broker",
+)
+async def get_broker_config(
+    cluster: PathCluster, broker_id: BrokerId, name: Config
+) -> dict[str, Any]:
+    """Return the property's value and source."""
+    return await _get(cluster, _broker_resource(cluster, broker_id), name)
+
+
+@router.put(
+    f"{PREFIX}/brokers/{{broker_id}}/configs/{{name}}",
+    status_code=204,
+    summary="Set a broker config",
+)
+async def set_for_broker(
+    cluster: PathCluster, broker_id: BrokerId, name: Config, body: Value
+) -> None:
+    """Override the property for this broker."""
+    await alter(cluster, _broker_resource(cluster, broker_id), _change(name, body.value, "SET"))
+
+
+@router.delete(
+    f"{PREFIX}/brokers/{{broker_id}}/configs/{{name}}",
+    status_code=204,
+    summary="Reset a broker config",
+)
+async def reset_for_broker(cluster: PathCluster, broker_id: BrokerId, name: Config) -> None:
+    """Remove the override, so that the cluster default applies."""
+    await alter(cluster, _broker_resource(cluster, broker_id), _change(name, None, "DELETE"))
+
+
+@router.get(
+    f"{PREFIX}/topics/-/configs", summary="List the configs of all topics", name="of_topics"
+)
+async def list_all_topic_configs(cluster: PathCluster) -> dict[str, Any]:
+    """Return the configuration of all non-internal topics that the caller can describe."""
+    configs: list[dict[str, Any]] = []
     for topic in await cluster.kafka.topics():
         if not topic["is_internal"]:
-            found += await _read(cluster, _of_topic(topic["name"]))
-    return cluster.items("TopicConfig", ["topics", "-", "configs"], found)
+            configs += await _describe(cluster, _topic_resource(topic["name"]))
+    return cluster.collection("TopicConfig", ["topics", "-", "configs"], configs)
 
 
 @router.post(
@@ -265,51 +278,63 @@ async def of_topics(cluster: Named) -> dict[str, Any]:
     summary="Alter the configuration of several topics",
     responses={207: {"description": "`failures` lists the topics that were not altered."}},
 )
-async def alter_topics(cluster: Named, body: TopicsChanges) -> Response:
+async def alter_topics(cluster: PathCluster, body: TopicsChanges) -> Response:
     """Alter each topic atomically, independently of the others."""
     failures = []
     for topic in body.data:
         changes = Changes(data=topic.configs, validate_only=body.validate_only)
         try:
-            await alter(cluster, _of_topic(topic.topic_name), changes)
-        except ProxyError as error:
+            await alter(cluster, _topic_resource(topic.topic_name), changes)
+        except RequestError as error:
             failures.append(
                 {"topic_name": topic.topic_name, "error_code": error.code, "message": error.message}
             )
     return JSONResponse({"failures": failures}, 207) if failures else Response(status_code=204)
 
 
-@router.get(f"{PREFIX}/topics/{{topic:quoted}}/configs", summary="A topic's settings")
-async def of_topic(cluster: Named, topic: TopicName) -> dict[str, Any]:
-    """With those that it has from the cluster."""
-    return await _all(cluster, _of_topic(topic))
+@router.get(
+    f"{PREFIX}/topics/{{topic:quoted}}/configs", summary="List topic configs", name="of_topic"
+)
+async def list_topic_configs(cluster: PathCluster, topic: TopicName) -> dict[str, Any]:
+    """Return the topic's configuration, including inherited defaults."""
+    return await _list(cluster, _topic_resource(topic))
 
 
 @router.post(
-    f"{PREFIX}/topics/{{topic:quoted}}/configs:alter", status_code=204, summary="Change several"
+    f"{PREFIX}/topics/{{topic:quoted}}/configs:alter",
+    status_code=204,
+    summary="Alter topic configs",
 )
-async def alter_topic(cluster: Named, topic: TopicName, body: Changes) -> None:
-    """Of a topic's settings, all or none."""
-    await alter(cluster, _of_topic(topic), body)
+async def alter_topic(cluster: PathCluster, topic: TopicName, body: Changes) -> None:
+    """Apply the changes atomically."""
+    await alter(cluster, _topic_resource(topic), body)
 
 
-@router.get(f"{PREFIX}/topics/{{topic:quoted}}/configs/{{name}}", summary="One of a topic's")
-async def one_of_topic(cluster: Named, topic: TopicName, name: Config) -> dict[str, Any]:
-    """With its source."""
-    return await _one(cluster, _of_topic(topic), name)
+@router.get(
+    f"{PREFIX}/topics/{{topic:quoted}}/configs/{{name}}",
+    summary="Get a topic config",
+    name="one_of_topic",
+)
+async def get_topic_config(cluster: PathCluster, topic: TopicName, name: Config) -> dict[str, Any]:
+    """Return the property's value and source."""
+    return await _get(cluster, _topic_resource(topic), name)
 
 
 @router.put(
-    f"{PREFIX}/topics/{{topic:quoted}}/configs/{{name}}", status_code=204, summary="Change it"
+    f"{PREFIX}/topics/{{topic:quoted}}/configs/{{name}}",
+    status_code=204,
+    summary="Set a topic config",
 )
-async def set_for_topic(cluster: Named, topic: TopicName, name: Config, body: Value) -> None:
-    """For this topic."""
-    await alter(cluster, _of_topic(topic), _change(name, body.value, "SET"))
+async def set_for_topic(cluster: PathCluster, topic: TopicName, name: Config, body: Value) -> None:
+    """Override the property for this topic."""
+    await alter(cluster, _topic_resource(topic), _change(name, body.value, "SET"))
 
 
 @router.delete(
-    f"{PREFIX}/topics/{{topic:quoted}}/configs/{{name}}", status_code=204, summary="Reset it"
+    f"{PREFIX}/topics/{{topic:quoted}}/configs/{{name}}",
+    status_code=204,
+    summary="Reset a topic config",
 )
-async def reset_for_topic(cluster: Named, topic: TopicName, name: Config) -> None:
-    """To what holds for the cluster."""
-    await alter(cluster, _of_topic(topic), _change(name, None, "DELETE"))
+async def reset_for_topic(cluster: PathCluster, topic: TopicName, name: Config) -> None:
+    """Remove the override, so that the cluster default applies."""
+    await alter(cluster, _topic_resource(topic), _change(name, None, "DELETE"))

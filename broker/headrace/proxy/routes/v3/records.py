@@ -1,4 +1,4 @@
-"""REST v3: records written one by one on a stream, or a few at once."""
+"""REST v3: streaming and batch produce."""
 
 from __future__ import annotations
 
@@ -9,19 +9,19 @@ from fastapi.responses import JSONResponse
 
 from headrace.codec.batch import Converter
 from headrace.proxy.envelope import split_v3_batch
-from headrace.proxy.reports import Reports
+from headrace.proxy.produce_stream import ProduceStream
+from headrace.proxy.produce_v3 import SUCCESS, V3Producer
 from headrace.proxy.routes import Authenticated, TopicName, proxy_of
-from headrace.proxy.routes.v3.cluster import PREFIX, Cluster, Named
-from headrace.proxy.typed import WRITTEN, Writer
+from headrace.proxy.routes.v3.context import PREFIX, ClusterContext, PathCluster
 
 if TYPE_CHECKING:
-    from headrace.proxy.logins import Login
+    from headrace.proxy.credentials import Credentials
 
 router = APIRouter(tags=["v3: records"])
 TOPIC = f"{PREFIX}/topics/{{topic:quoted}}"
 ENTRIES_MAX = 10
 ID_CHARS_MAX = 80
-SOME_WRITTEN = 207
+MULTI_STATUS = 207
 PART = {
     "type": ["object", "null"],
     "properties": {"type": {"type": "string"}, "data": {}},
@@ -55,66 +55,65 @@ BATCH = {"requestBody": {"required": True, "content": {"application/json": {"sch
 
 
 class Stream(Response):
-    """Reports of records while they come."""
+    """A response that streams delivery reports while the request body is being read."""
 
-    def __init__(self, writer: Writer, counts: Any, login: Login) -> None:
-        """Reads nothing yet."""
+    def __init__(self, writer: V3Producer, counts: Any, credentials: Credentials) -> None:
         super().__init__()
         self._writer = writer
         self._counts = counts
-        self._login = login
+        self._credentials = credentials
 
     async def _write(self, records: list[bytes]) -> list[dict[str, Any]]:
         reports = await self._writer.reports(records)
         self._counts["records"] += len(reports)
-        self._counts["failed_records"] += sum(report["error_code"] != WRITTEN for report in reports)
+        self._counts["failed_records"] += sum(report["error_code"] != SUCCESS for report in reports)
         return reports
 
     async def __call__(self, scope: Any, receive: Any, send: Any) -> None:
-        """Writes what comes."""
-        await Reports(self._write, self._login)(scope, receive, send)
+        await ProduceStream(self._write, self._credentials)(scope, receive, send)
 
 
-async def _writer(request: Request, cluster: Cluster, topic: str) -> Writer:
+async def _writer(request: Request, cluster: ClusterContext, topic: str) -> V3Producer:
     kafka = cluster.kafka
-    # an unknown topic is told by the status, which is sent before the first record is read
+    # Check the topic first: the status is sent before any record is read.
     await kafka.topics([topic])
     schemas = proxy_of(request).schemas(kafka.user)
-    return Writer(kafka, schemas, cluster.id, topic)
+    return V3Producer(kafka, schemas, cluster.id, topic)
 
 
-@router.post(f"{TOPIC}/records", summary="Write records", openapi_extra=BODY)
+@router.post(f"{TOPIC}/records", summary="Produce records", openapi_extra=BODY)
 async def write(
-    request: Request, cluster: Named, topic: TopicName, login: Authenticated
+    request: Request, cluster: PathCluster, topic: TopicName, credentials: Authenticated
 ) -> Response:
-    """One JSON object after another, each answered by a report.
+    """Send concatenated JSON records and receive a delivery report for each.
 
-    The connection may stay open. The status is 200 also if some were refused: look at `error_code`
-    of each report, which is 200 for a record that is stored.
+    The connection can stay open. The status is 200 even if records are rejected, so check each
+    report's `error_code`, which is 200 on success.
     """
-    return Stream(await _writer(request, cluster, topic), proxy_of(request).counts, login)
+    return Stream(await _writer(request, cluster, topic), proxy_of(request).counts, credentials)
 
 
 @router.post(
     f"{TOPIC}/records:batch",
-    status_code=SOME_WRITTEN,
-    summary="Write a few records",
+    status_code=MULTI_STATUS,
+    summary="Produce a batch of records",
     openapi_extra=BATCH,
+    name="write_some",
 )
-async def write_some(request: Request, cluster: Named, topic: TopicName) -> Response:
-    """Each with an id, by which its report is found."""
+async def produce_batch(request: Request, cluster: PathCluster, topic: TopicName) -> Response:
+    """Each entry has an ID that identifies its delivery report."""
     body = await request.body()
     entries = await Converter(topic).run(split_v3_batch, body, ENTRIES_MAX, ID_CHARS_MAX)
     ids = list(entries)
     writer = await _writer(request, cluster, topic)
     reports = await writer.reports(list(entries.values()))
-    told: dict[str, list[dict[str, Any]]] = {"successes": [], "failures": []}
+    results: dict[str, list[dict[str, Any]]] = {"successes": [], "failures": []}
     # Malformed JSON ends the reports early, and fails the remaining entries too.
     reports += reports[-1:] * (len(ids) - len(reports))
     for id_, report in zip(ids, reports, strict=True):
-        kind = "successes" if report["error_code"] == WRITTEN else "failures"
-        told[kind].append({"id": id_, **report})
+        kind = "successes" if report["error_code"] == SUCCESS else "failures"
+        results[kind].append({"id": id_, **report})
     counts = proxy_of(request).counts
     counts["records"] += len(ids)
-    counts["failed_records"] += len(told["failures"])
-    return JSONResponse(told, SOME_WRITTEN)
+    counts["failed_records"] += len(results["failures"])
+    return JSONResponse(results, MULTI_STATUS)

@@ -7,38 +7,39 @@ from typing import TYPE_CHECKING, Annotated, Any
 from fastapi import APIRouter, Response
 from pydantic import Field
 
+from headrace.cluster.errors import RequestError
 from headrace.cluster.kafka import TopicPartition
-from headrace.proxy.errors import KafkaError, ProxyError
+from headrace.cluster.topic_spec import CLUSTER_DEFAULT, TopicSpec
+from headrace.cluster.topics import OngoingReassignment
 from headrace.proxy.routes import INT_MAX, Model, PartitionNumber, TopicName, partition_of
-from headrace.proxy.routes.v3.cluster import PREFIX, Named
 from headrace.proxy.routes.v3.clusters import BrokerId
 from headrace.proxy.routes.v3.configs import Text
+from headrace.proxy.routes.v3.context import PREFIX, PathCluster
 from headrace.web.numbers import NUMBER
 
 if TYPE_CHECKING:
-    from headrace.proxy.routes.v3.cluster import Cluster
+    from headrace.proxy.routes.v3.context import ClusterContext
 
 router = APIRouter(tags=["v3: topics"])
-TIMEOUT_MS = 30_000
 OK = 200
 
 
 class Setting(Model):
-    """A setting of a new topic."""
+    """A configuration property of a new topic."""
 
     name: str
     value: Text = None
 
 
 class Assignment(Model):
-    """Where a partition's replicas are to be."""
+    """The brokers that host a partition's replicas."""
 
     partition_id: Annotated[int, NUMBER] = Field(ge=0, le=INT_MAX)
     broker_ids: list[Annotated[int, NUMBER]] = Field(max_length=100)
 
 
 class NewTopic(Model):
-    """A topic that is to be made."""
+    """A topic to create."""
 
     topic_name: str = Field(max_length=1_000)
     partitions_count: Annotated[int, Field(ge=1, le=INT_MAX), NUMBER] | None = None
@@ -49,210 +50,202 @@ class NewTopic(Model):
 
 
 class Partitions(Model):
-    """How many there are to be."""
+    """The new total number of partitions."""
 
     partitions_count: Annotated[int, NUMBER] = Field(ge=1, le=INT_MAX)
 
 
-def _topic(cluster: Cluster, topic: dict[str, Any]) -> dict[str, Any]:
+def _topic(cluster: ClusterContext, topic: dict[str, Any]) -> dict[str, Any]:
     name, partitions = topic["name"], topic["partitions"]
-    at: list[object] = ["topics", name]
-    return cluster.item(
+    path: list[object] = ["topics", name]
+    return cluster.resource(
         "Topic",
-        at,
+        path,
         f"topic={name}",
         topic_name=name,
         is_internal=topic["is_internal"],
         replication_factor=len(partitions[0]["replica_nodes"]) if partitions else 0,
         partitions_count=len(partitions),
-        partitions=cluster.related(*at, "partitions"),
-        configs=cluster.related(*at, "configs"),
-        partition_reassignments=cluster.related(*at, "partitions", "-", "reassignment"),
+        partitions=cluster.related(*path, "partitions"),
+        configs=cluster.related(*path, "configs"),
+        partition_reassignments=cluster.related(*path, "partitions", "-", "reassignment"),
         authorized_operations=[],
     )
 
 
-@router.get(f"{PREFIX}/topics", summary="Topics")
-async def topics(cluster: Named) -> dict[str, Any]:
-    """That the caller may see."""
-    found = sorted(await cluster.kafka.topics(), key=lambda topic: topic["name"])
-    return cluster.items("Topic", ["topics"], [_topic(cluster, topic) for topic in found])
+@router.get(f"{PREFIX}/topics", summary="List topics")
+async def topics(cluster: PathCluster) -> dict[str, Any]:
+    """Return the topics that the caller can describe."""
+    metadata = sorted(await cluster.kafka.topics(), key=lambda topic: topic["name"])
+    return cluster.collection("Topic", ["topics"], [_topic(cluster, topic) for topic in metadata])
 
 
-@router.post(f"{PREFIX}/topics", status_code=201, summary="Make a topic")
-async def create(cluster: Named, body: NewTopic, response: Response) -> dict[str, Any]:
-    """Or try whether it could be made (200)."""
-    given = body.replicas_assignments
-    asked = {
-        "name": body.topic_name,
-        "num_partitions": -1 if given else body.partitions_count or -1,
-        "replication_factor": -1 if given else body.replication_factor or -1,
-        "assignments": [
-            {"partition_index": one.partition_id, "broker_ids": one.broker_ids} for one in given
-        ],
-        "configs": [{"name": one.name, "value": one.value} for one in body.configs],
-    }
-    request = {"topics": [asked], "timeout_ms": TIMEOUT_MS, "validate_only": body.validate_only}
-    made = (await cluster.kafka.call("CreateTopics", request))["topics"][0]
-    if made["error_code"]:
-        raise KafkaError(made["error_code"], made["error_message"])
+@router.post(f"{PREFIX}/topics", status_code=201, summary="Create a topic")
+async def create(cluster: PathCluster, body: NewTopic, response: Response) -> dict[str, Any]:
+    """With `validate_only`, check the request without creating the topic and return 200."""
+    spec = TopicSpec(
+        body.topic_name,
+        body.partitions_count or CLUSTER_DEFAULT,
+        body.replication_factor or CLUSTER_DEFAULT,
+        [(config.name, config.value) for config in body.configs],
+        [(entry.partition_id, entry.broker_ids) for entry in body.replicas_assignments],
+    )
+    created = await cluster.admin.topics.create(spec, validate_only=body.validate_only)
     if body.validate_only:
         response.status_code = OK
     response.headers["location"] = cluster.url("topics", body.topic_name)
-    replicas = [0] * max(0, made["replication_factor"])
-    partitions = [{"replica_nodes": replicas}] * max(0, made["num_partitions"])
+    replicas = [0] * max(0, created.replication_factor)
+    partitions = [{"replica_nodes": replicas}] * max(0, created.partitions)
     return _topic(
         cluster, {"name": body.topic_name, "is_internal": False, "partitions": partitions}
     )
 
 
-async def _find(cluster: Cluster, topic: str) -> dict[str, Any]:
+async def _metadata(cluster: ClusterContext, topic: str) -> dict[str, Any]:
     return (await cluster.kafka.topics([topic]))[0]
 
 
-@router.get(f"{PREFIX}/topics/{{topic:quoted}}", summary="A topic")
-async def one(cluster: Named, topic: TopicName) -> dict[str, Any]:
-    """With links to its parts."""
-    return _topic(cluster, await _find(cluster, topic))
+@router.get(f"{PREFIX}/topics/{{topic:quoted}}", summary="Get a topic", name="one")
+async def get_topic(cluster: PathCluster, topic: TopicName) -> dict[str, Any]:
+    """Return the topic with links to its partitions and configuration."""
+    return _topic(cluster, await _metadata(cluster, topic))
 
 
-@router.patch(f"{PREFIX}/topics/{{topic:quoted}}", summary="Add partitions")
-async def grow(cluster: Named, topic: TopicName, body: Partitions) -> dict[str, Any]:
-    """A topic's partitions can get more, not fewer."""
-    asked = {"name": topic, "count": body.partitions_count, "assignments": None}
-    request = {"topics": [asked], "timeout_ms": TIMEOUT_MS}
-    result = (await cluster.kafka.call("CreatePartitions", request))["results"][0]
-    if result["error_code"]:
-        raise KafkaError(result["error_code"], result["error_message"])
-    return _topic(cluster, await _find(cluster, topic))
+@router.patch(f"{PREFIX}/topics/{{topic:quoted}}", summary="Add partitions", name="grow")
+async def add_partitions(
+    cluster: PathCluster, topic: TopicName, body: Partitions
+) -> dict[str, Any]:
+    """Increase the partition count. It cannot be decreased."""
+    await cluster.admin.topics.set_partition_count(topic, body.partitions_count)
+    return _topic(cluster, await _metadata(cluster, topic))
 
 
 @router.delete(f"{PREFIX}/topics/{{topic:quoted}}", status_code=204, summary="Delete a topic")
-async def delete(cluster: Named, topic: TopicName) -> None:
-    """With all of its records."""
-    request = {"topics": [{"name": topic}], "timeout_ms": TIMEOUT_MS}
-    result = (await cluster.kafka.call("DeleteTopics", request))["responses"][0]
-    if result["error_code"]:
-        raise KafkaError(result["error_code"], result["error_message"], topic)
+async def delete(cluster: PathCluster, topic: TopicName) -> None:
+    """Delete the topic and all of its records."""
+    await cluster.admin.topics.delete(topic)
 
 
-def _partition(cluster: Cluster, topic: str, partition: dict[str, Any]) -> dict[str, Any]:
-    number, leader = partition["partition_index"], partition["leader_id"]
-    at: list[object] = ["topics", topic, "partitions", number]
-    return cluster.item(
+def _partition(cluster: ClusterContext, topic: str, partition: dict[str, Any]) -> dict[str, Any]:
+    index, leader = partition["partition_index"], partition["leader_id"]
+    path: list[object] = ["topics", topic, "partitions", index]
+    return cluster.resource(
         "Partition",
-        at,
-        f"topic={topic}/partition={number}",
+        path,
+        f"topic={topic}/partition={index}",
         topic_name=topic,
-        partition_id=number,
-        leader=cluster.related(*at, "replicas", leader) if leader >= 0 else None,
-        replicas=cluster.related(*at, "replicas"),
-        reassignment=cluster.related(*at, "reassignment"),
+        partition_id=index,
+        leader=cluster.related(*path, "replicas", leader) if leader >= 0 else None,
+        replicas=cluster.related(*path, "replicas"),
+        reassignment=cluster.related(*path, "reassignment"),
     )
 
 
-@router.get(f"{PREFIX}/topics/{{topic:quoted}}/partitions", summary="A topic's partitions")
-async def partitions(cluster: Named, topic: TopicName) -> dict[str, Any]:
-    """With links to their leaders."""
-    found = (await _find(cluster, topic))["partitions"]
-    shown = [_partition(cluster, topic, partition) for partition in found]
-    return cluster.items("Partition", ["topics", topic, "partitions"], shown)
+@router.get(f"{PREFIX}/topics/{{topic:quoted}}/partitions", summary="List partitions")
+async def partitions(cluster: PathCluster, topic: TopicName) -> dict[str, Any]:
+    """Return the topic's partitions with links to their leaders."""
+    metadata = (await _metadata(cluster, topic))["partitions"]
+    resources = [_partition(cluster, topic, partition) for partition in metadata]
+    return cluster.collection("Partition", ["topics", topic, "partitions"], resources)
 
 
-async def _moves(cluster: Cluster, topic: str | None) -> list[dict[str, Any]]:
-    asked = None
-    if topic is not None:
-        numbers = [one["partition_index"] for one in (await _find(cluster, topic))["partitions"]]
-        asked = [{"name": topic, "partition_indexes": numbers}]
-    request = {"topics": asked, "timeout_ms": TIMEOUT_MS}
-    answer = await cluster.kafka.call("ListPartitionReassignments", request)
-    if answer["error_code"]:
-        raise KafkaError(answer["error_code"], answer["error_message"])
+async def _reassignments(cluster: ClusterContext, topic: str | None) -> list[dict[str, Any]]:
     return [
-        _move(cluster, moving["name"], one)
-        for moving in answer["topics"]
-        for one in moving["partitions"]
+        _reassignment(cluster, ongoing)
+        for ongoing in await cluster.admin.topics.reassignments(topic)
     ]
 
 
-def _move(cluster: Cluster, topic: str, partition: dict[str, Any]) -> dict[str, Any]:
-    number = partition["partition_index"]
-    at: list[object] = ["topics", topic, "partitions", number]
-    return cluster.item(
+def _reassignment(cluster: ClusterContext, reassignment: OngoingReassignment) -> dict[str, Any]:
+    topic, index, adding, removing = reassignment
+    path: list[object] = ["topics", topic, "partitions", index]
+    return cluster.resource(
         "Reassignment",
-        [*at, "reassignment"],
-        f"topic={topic}/partition={number}/reassignment",
+        [*path, "reassignment"],
+        f"topic={topic}/partition={index}/reassignment",
         topic_name=topic,
-        partition_id=number,
-        adding_replicas=partition["adding_replicas"],
-        removing_replicas=partition["removing_replicas"],
-        replicas=cluster.related(*at, "replicas"),
+        partition_id=index,
+        adding_replicas=adding,
+        removing_replicas=removing,
+        replicas=cluster.related(*path, "replicas"),
     )
 
 
-@router.get(f"{PREFIX}/topics/-/partitions/-/reassignment", summary="All moves")
-async def all_moves(cluster: Named) -> dict[str, Any]:
-    """Of replicas that are on their way."""
-    at: list[object] = ["topics", "-", "partitions", "-", "reassignment"]
-    return cluster.items("Reassignment", at, await _moves(cluster, None))
+@router.get(
+    f"{PREFIX}/topics/-/partitions/-/reassignment",
+    summary="List all reassignments",
+    name="all_moves",
+)
+async def list_reassignments(cluster: PathCluster) -> dict[str, Any]:
+    """Return the reassignments in progress for all topics."""
+    path: list[object] = ["topics", "-", "partitions", "-", "reassignment"]
+    return cluster.collection("Reassignment", path, await _reassignments(cluster, None))
 
 
-@router.get(f"{PREFIX}/topics/{{topic:quoted}}/partitions/-/reassignment", summary="Its moves")
-async def moves(cluster: Named, topic: TopicName) -> dict[str, Any]:
-    """Of a topic's replicas."""
-    at: list[object] = ["topics", topic, "partitions", "-", "reassignment"]
-    return cluster.items("Reassignment", at, await _moves(cluster, topic))
+@router.get(
+    f"{PREFIX}/topics/{{topic:quoted}}/partitions/-/reassignment",
+    summary="List a topic's reassignments",
+    name="moves",
+)
+async def list_topic_reassignments(cluster: PathCluster, topic: TopicName) -> dict[str, Any]:
+    """Return the topic's reassignments in progress."""
+    path: list[object] = ["topics", topic, "partitions", "-", "reassignment"]
+    return cluster.collection("Reassignment", path, await _reassignments(cluster, topic))
 
 
 PARTITION = f"{PREFIX}/topics/{{topic:quoted}}/partitions/{{partition}}"
 
 
-@router.get(PARTITION, summary="A partition")
-async def partition(cluster: Named, topic: TopicName, partition: PartitionNumber) -> dict[str, Any]:
-    """With a link to its leader."""
-    return _partition(cluster, topic, partition_of(await _find(cluster, topic), partition))
+@router.get(PARTITION, summary="Get a partition")
+async def partition(
+    cluster: PathCluster, topic: TopicName, partition: PartitionNumber
+) -> dict[str, Any]:
+    """Return the partition with a link to its leader."""
+    return _partition(cluster, topic, partition_of(await _metadata(cluster, topic), partition))
 
 
-@router.get(f"{PARTITION}/offset", summary="Where a partition ends")
-async def offset(cluster: Named, topic: TopicName, partition: PartitionNumber) -> dict[str, Any]:
-    """Its first offset, and the one that the next record gets."""
-    partition_of(await _find(cluster, topic), partition)
-    place = TopicPartition(topic, partition)
-    first, end = await cluster.kafka.bounds(place)
-    return cluster.item(
+@router.get(f"{PARTITION}/offset", summary="Get partition offsets")
+async def offset(
+    cluster: PathCluster, topic: TopicName, partition: PartitionNumber
+) -> dict[str, Any]:
+    """Return the log start offset and the log end offset."""
+    partition_of(await _metadata(cluster, topic), partition)
+    tp = TopicPartition(topic, partition)
+    start, end = await cluster.kafka.bounds(tp)
+    return cluster.resource(
         "PartitionOffset",
         ["topics", topic, "partitions", partition, "offset"],
         f"topic={topic}/partition={partition}/offset",
         topic_name=topic,
         partition_id=partition,
-        earliest_offset=first,
+        earliest_offset=start,
         latest_offset=end,
     )
 
 
-@router.get(f"{PARTITION}/reassignment", summary="A partition's move")
-async def move(cluster: Named, topic: TopicName, partition: PartitionNumber) -> dict[str, Any]:
-    """Without replicas if none is on its way."""
-    partition_of(await _find(cluster, topic), partition)
-    for found in await _moves(cluster, topic):
-        if found["partition_id"] == partition:
-            return found
-    still = {"partition_index": partition, "adding_replicas": [], "removing_replicas": []}
-    return _move(cluster, topic, still)
+@router.get(f"{PARTITION}/reassignment", summary="Get a partition's reassignment", name="move")
+async def get_reassignment(
+    cluster: PathCluster, topic: TopicName, partition: PartitionNumber
+) -> dict[str, Any]:
+    """The replica lists are empty if no reassignment is in progress."""
+    partition_of(await _metadata(cluster, topic), partition)
+    for reassignment in await _reassignments(cluster, topic):
+        if reassignment["partition_id"] == partition:
+            return reassignment
+    return _reassignment(cluster, OngoingReassignment(topic, partition, [], []))
 
 
 def replica(
-    cluster: Cluster, topic: str, partition: dict[str, Any], broker_id: int
+    cluster: ClusterContext, topic: str, partition: dict[str, Any], broker_id: int
 ) -> dict[str, Any]:
-    """A partition's copy on a broker."""
-    number = partition["partition_index"]
-    at: list[object] = ["topics", topic, "partitions", number, "replicas", broker_id]
-    return cluster.item(
+    index = partition["partition_index"]
+    path: list[object] = ["topics", topic, "partitions", index, "replicas", broker_id]
+    return cluster.resource(
         "Replica",
-        at,
-        f"topic={topic}/partition={number}/replica={broker_id}",
+        path,
+        f"topic={topic}/partition={index}/replica={broker_id}",
         topic_name=topic,
-        partition_id=number,
+        partition_id=index,
         broker_id=broker_id,
         is_leader=partition["leader_id"] == broker_id,
         is_in_sync=broker_id in partition["isr_nodes"],
@@ -260,21 +253,23 @@ def replica(
     )
 
 
-@router.get(f"{PARTITION}/replicas", summary="A partition's replicas")
-async def replicas(cluster: Named, topic: TopicName, partition: PartitionNumber) -> dict[str, Any]:
-    """On which brokers, and which are in sync."""
-    found = partition_of(await _find(cluster, topic), partition)
-    shown = [replica(cluster, topic, found, broker) for broker in found["replica_nodes"]]
-    at: list[object] = ["topics", topic, "partitions", partition, "replicas"]
-    return cluster.items("Replica", at, shown)
-
-
-@router.get(f"{PARTITION}/replicas/{{broker_id}}", summary="A replica")
-async def one_replica(
-    cluster: Named, topic: TopicName, partition: PartitionNumber, broker_id: BrokerId
+@router.get(f"{PARTITION}/replicas", summary="List replicas")
+async def replicas(
+    cluster: PathCluster, topic: TopicName, partition: PartitionNumber
 ) -> dict[str, Any]:
-    """On one broker."""
-    found = partition_of(await _find(cluster, topic), partition)
-    if broker_id not in found["replica_nodes"]:
-        raise ProxyError(404, f"Replica {broker_id} cannot be found.")
-    return replica(cluster, topic, found, broker_id)
+    """Return each replica's broker and whether it is the leader or in sync."""
+    metadata = partition_of(await _metadata(cluster, topic), partition)
+    resources = [replica(cluster, topic, metadata, broker) for broker in metadata["replica_nodes"]]
+    path: list[object] = ["topics", topic, "partitions", partition, "replicas"]
+    return cluster.collection("Replica", path, resources)
+
+
+@router.get(f"{PARTITION}/replicas/{{broker_id}}", summary="Get a replica", name="one_replica")
+async def get_replica(
+    cluster: PathCluster, topic: TopicName, partition: PartitionNumber, broker_id: BrokerId
+) -> dict[str, Any]:
+    """Return the partition's replica on a broker."""
+    metadata = partition_of(await _metadata(cluster, topic), partition)
+    if broker_id not in metadata["replica_nodes"]:
+        raise RequestError(404, f"Replica {broker_id} cannot be found.")
+    return replica(cluster, topic, metadata, broker_id)

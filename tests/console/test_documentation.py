@@ -1,0 +1,42 @@
+"""The documentation site under /manual/."""
+
+from __future__ import annotations
+
+import pytest
+from playwright.sync_api import expect
+from starlette.applications import Starlette
+from starlette.routing import Mount
+from starlette.testclient import TestClient
+
+from headrace.console.documentation import MANUAL, Manual
+
+IS_BUILT = (MANUAL / "index.html").is_file()
+
+
+def test_inline_scripts_are_allowed_only_by_hash(tmp_path):
+    (tmp_path / "index.html").write_text("<script>alert('Hello, world.');</script>")
+    (tmp_path / "404.html").write_text("the site's error page")
+    client = TestClient(Starlette(routes=[Mount("/manual", Manual(directory=tmp_path, html=True))]))
+    first = client.get("/manual/")
+    revalidated = client.get("/manual/", headers={"if-none-match": first.headers["etag"]})
+    assert (first.status_code, revalidated.status_code) == (200, 304)
+    for response in (first, revalidated):
+        assert response.headers["content-security-policy"].endswith(
+            "script-src 'self' 'sha256-qznLcsROx4GACP2dm0UCKCzCG+HiZ1guq6ZZDob/Tng='"
+        )
+    missing = client.get("/manual/missing")
+    assert (missing.status_code, missing.text) == (404, "documentation page not found")
+
+
+def test_link_is_shown_only_if_the_site_is_built(page):
+    page.goto("/topics")
+    expect(page.get_by_role("link", name="Documentation", exact=True)).to_have_count(int(IS_BUILT))
+    assert page.request.get("/manual/").status == (200 if IS_BUILT else 404)
+
+
+@pytest.mark.skipif(not IS_BUILT, reason="needs `make docs`")
+def test_search_works_under_the_content_security_policy(page):
+    page.goto("/topics")
+    page.get_by_role("link", name="Documentation", exact=True).click()
+    page.get_by_role("textbox", name="Search").press_sequentially("retention")
+    expect(page.locator(".md-search-result__item").first).to_be_visible(timeout=60_000)

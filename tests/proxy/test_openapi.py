@@ -1,0 +1,61 @@
+"""Property-based tests generated from /openapi.json."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+import pytest
+import schemathesis
+from devcluster import DevCluster, headrace
+from fakeengine import FakeEngine
+from hypothesis import settings
+from seed import SEED
+
+from headrace.bridge.peers import Peers
+from headrace.proxy.app import create_app
+from headrace.proxy.service import Proxy
+from headrace.settings.addresses import ProxyListener
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+listener = ProxyListener(address="127.0.0.1", port=8082)
+app = create_app(Proxy(FakeEngine(), Peers(FakeEngine()), None, listener))
+schema = schemathesis.openapi.from_dict(app.openapi(), config=schemathesis.Config(seed=SEED))
+# These responses never end.
+STREAMS = ("/events",)
+
+
+@pytest.fixture(scope="module")
+def url(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
+    """Start a dedicated cluster, because the requests change its topics and configuration."""
+    cluster = DevCluster.up(tmp_path_factory.mktemp("described") / "cluster", 1)
+    headrace("topic", "create", "t", "--brokers", cluster.bootstrap)
+    yield cluster.info["nodes"][0]["proxy"]
+    cluster.down()
+    assert not cluster.unexpected_log_lines()
+
+
+@pytest.mark.random
+@schema.exclude(path=STREAMS).parametrize()
+@settings(max_examples=25)
+def test_no_request_causes_a_server_error(case, url):
+    # Generated topic names almost never exist.
+    if "topic" in case.path_parameters and len(case.path_parameters["topic"]) % 2:
+        case.path_parameters["topic"] = "t"
+    wait_ms = str((case.query or {}).get("timeout", ""))
+    if wait_ms.isdecimal() and int(wait_ms) > 1000:
+        # A fetch without records waits for the whole timeout.
+        case.query["timeout"] = 1000
+    response = case.call(base_url=url)
+    assert response.status_code < 500, response.text
+    if response.status_code >= 400:
+        assert response.json().keys() == {"error_code", "message"}
+
+
+def test_every_operation_and_parameter_has_a_description():
+    for path, methods in app.openapi()["paths"].items():
+        for method, operation in methods.items():
+            assert operation["description"], f"{method} {path}"
+            for parameter in operation.get("parameters", ()):
+                assert parameter.get("description"), f"{method} {path}: {parameter['name']}"
