@@ -1,4 +1,4 @@
 """Headrace: a Kafka-API-compatible event streaming platform."""
 
-# The engine's workspace (broker/engine/Cargo.toml) carries the same number; a test compares them.
+# Must equal the version in broker/engine/Cargo.toml; a test compares them.
 __version__ = "0.3.0"

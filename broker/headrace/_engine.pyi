@@ -1,15 +1,15 @@
-# The engine: a whole node in this process, on its own threads. Built from broker/engine.
+# The Rust engine, built from broker/engine. It runs a node on its own threads in this process.
 #
-# Operations and their arguments are in broker/engine/crates/pybridge/src/ops;
-# `headrace.node.engine` is what the rest of Headrace calls.
+# Operations are defined in broker/engine/crates/pybridge/src/ops and called through
+# `headrace.bridge.client`.
 
 from collections.abc import Callable, Sequence
 from typing import Any, TypeAlias, final
 
 Headers: TypeAlias = Sequence[tuple[str, bytes | None]]
-Given: TypeAlias = tuple[int, int, bytes | None, bytes | None, Headers]
-Result: TypeAlias = tuple[str, bytes | None, bytes | None, Headers, int]
-Tried: TypeAlias = tuple[list[Result], str | None, list[tuple[bool, str]]]
+InputRecord: TypeAlias = tuple[int, int, bytes | None, bytes | None, Headers]
+OutputRecord: TypeAlias = tuple[str, bytes | None, bytes | None, Headers, int]
+TrialResult: TypeAlias = tuple[list[OutputRecord], str | None, list[tuple[bool, str]]]
 
 __version__: str
 
@@ -17,67 +17,68 @@ __version__: str
 ERROR_CODES: tuple[str, ...]
 WITHOUT_EFFECT: tuple[str, ...]
 
-# Every operation that Engine.submit takes.
+# The operations that Engine.submit accepts.
 OPERATIONS: tuple[str, ...]
 
-# Kafka's error codes: number, name, whether clients try again after it, what it means.
+# Kafka's errors as (code, name, is retriable, message).
 KAFKA_ERRORS: list[tuple[int, str, bool, str]]
 
-# Requests that may be under way at once.
+# The maximum number of requests in flight.
 MAX_REQUESTS: int
 
-# JSON of the configuration that an engine begins from; headrace.settings.table is compared with it.
+# The engine's default configuration as JSON; a test compares it with headrace.settings.table.
 DEFAULTS: str
 
 # The largest record batch that nodes send each other.
 MAX_REPLICATED_BATCH_BYTES: int
 
-# A certificate for these hosts, its key, and the authority that signed it, in PEM. For clusters of
-# one machine: the authority's key is gone.
+# Return a certificate for the hosts, its key and the CA certificate as PEM. For development
+# clusters only: the CA key is discarded.
 def make_certificate(hosts: list[str]) -> tuple[str, str, str]: ...
 def certificate_cluster(pem: bytes) -> str | None: ...
 def request_certificate(
     name: str, hosts: list[str], cluster: str | None = None, known: str | None = None
 ) -> tuple[str, str]: ...
 
-# The descriptors (a FileDescriptorSet) of a file of Protobuf's language and of all that it imports,
-# from the names and texts of files. Raises ValueError: what is wrong, and where.
+# Compile a .proto file and its imports, given as (name, source), to a FileDescriptorSet. Raises
+# ValueError with the location of the error.
 def compile_protobuf(name: str, files: list[tuple[str, str]]) -> bytes: ...
 
-# Runs this process as the worker of a transform until its node is gone. `load` makes a function of
-# the folder, the topics and the variables; that gets the parts of a record and returns results, or
-# the reason why there are none.
+# Run this process as a transform worker until the node exits. `load` takes the code directory, the
+# topics and the variables, and returns a function from a record to output records or an error.
 def run_transform(load: Callable[..., Any], readable: list[str], is_locked: bool) -> None: ...
 
-# Runs records (offset, time, key, value, headers) one by one through a worker. For each: results
-# (topic, key, value, headers, time), why it failed, and what was logged (is a warning, text).
-# Raises ValueError: why the code cannot be run.
-def try_transform(command: list[str], setup: str, records: Sequence[Given]) -> list[Tried]: ...
+# Run records (offset, timestamp, key, value, headers) through a worker. For each, return the output
+# (topic, key, value, headers, timestamp), the error, and the log lines (is a warning, text). Raises
+# ValueError if the code cannot be loaded.
+def try_transform(
+    command: list[str], setup: str, records: Sequence[InputRecord]
+) -> list[TrialResult]: ...
 
-# The engine said no. args = (code, message, setting).
+# args = (code, message, setting).
 class EngineError(Exception):
     args: tuple[str, str, str]
 
-# MAX_REQUESTS are under way.
-class EngineBusy(EngineError): ...  # noqa: N818 - as queue.Full: a state, not a fault
+# MAX_REQUESTS are already in flight.
+class EngineBusy(EngineError): ...  # noqa: N818 - named like queue.Full
 
 @final
 class Engine:
-    # Checks the configuration and opens nothing. Raises EngineError.
+    # Validate the configuration without opening anything. Raises EngineError.
     def __init__(self, config_json: str) -> None: ...
-    # Opens the data folder and the sockets; blocks, without the GIL. Raises EngineError.
+    # Open the data directory and the listeners. Blocks with the GIL released. Raises EngineError.
     def start(self) -> None: ...
-    # An eventfd that is readable while completions wait. It lives as long as the engine.
+    # An eventfd that is readable while completions are queued; valid for the engine's lifetime.
     def fileno(self) -> int: ...
-    # Starts an operation and returns its id. Raises EngineError, EngineBusy.
+    # Start an operation and return its ID. Raises EngineError or EngineBusy.
     def submit(self, op: str, args_json: str) -> int: ...
-    # Completions, oldest first: (id, went well, JSON of the result or of the error).
+    # Return the completions, oldest first, as (ID, succeeded, result or error as JSON).
     def drain(self) -> list[tuple[int, bool, str]]: ...
-    # Metrics in OpenMetrics' text form, without its end mark.
+    # Return OpenMetrics text without the EOF marker.
     def metrics(self) -> str: ...
-    # JSON of what is known without asking anybody: state, ready, ids, listeners.
+    # Return the node's local status as JSON: state, readiness, IDs and listeners.
     def status(self) -> str: ...
-    # A stop that is under way no longer waits for leaderships to be handed over.
+    # Make an ongoing shutdown skip the remaining leadership transfers.
     def hurry(self) -> None: ...
-    # Hands leadership over and closes the logs; blocks, without the GIL. May be repeated.
+    # Transfer leadership and close the logs. Blocks with the GIL released. Idempotent.
     def stop(self) -> None: ...

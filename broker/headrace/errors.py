@@ -1,21 +1,12 @@
-"""What can go wrong, as exceptions; and one table from the engine's error codes to them.
+"""The exception hierarchy. Each class declares its CLI exit status and its HTTP status.
 
 HeadraceError
-├── EngineError            the engine said no, for one of these reasons:
-│   ├── ConfigurationError     a setting makes no sense
-│   ├── AddressInUseError      a port is taken or an address is not this machine's
-│   ├── DataDirectoryError     the data folder belongs to others, is in use, or damaged
-│   ├── InvalidArgumentError   the request makes no sense
-│   ├── NotFoundError          no such node, topic or partition
-│   ├── AlreadyExistsError     it is there already
-│   ├── RefusedError           the cluster says no: it is not allowed now
-│   ├── UnavailableError       not ready, no leader, stopping, too busy: try again
-│   ├── DeadlineError          no answer in time; it may yet happen
-│   └── InternalError          a bug or a broken disk
-└── VersionMismatchError   the Python side and the engine are of different versions
+├── EngineError            an engine operation failed; TABLE maps its codes to the subclasses
+├── CodedError             has a Confluent-style code: RequestError, KafkaError, RegistryError
+├── VersionMismatchError
+└── the errors of individual packages, such as CliError, ConfigError and WorkerError
 
-The engine's codes are listed in its module (`headrace._engine.ERROR_CODES`); a test checks that
-TABLE names each of them and no other.
+A test checks that TABLE has exactly the codes in `headrace._engine.ERROR_CODES`.
 """
 
 from __future__ import annotations
@@ -33,7 +24,7 @@ EXIT_REFUSED = 3
 
 
 class HeadraceError(Exception):
-    """Anything that a user is told in one line. `exit_status` is what a command ends with."""
+    """The base of all errors that are reported to users as a message, without a traceback."""
 
     exit_status = EXIT_FAILED
     http_status = 500
@@ -51,16 +42,15 @@ class CodedError(HeadraceError):
 
 
 class VersionMismatchError(HeadraceError):
-    """The engine was built from other sources than the Python side."""
+    """The engine and the Python package have different versions."""
 
     exit_status = EXIT_USAGE
 
 
 class EngineError(HeadraceError):
-    """The engine said no.
+    """An engine operation failed.
 
-    `code` is one of TABLE's keys; `setting` names the property to change (as in headrace.yaml)
-    or is empty; `http_status` is what the admin API answers.
+    `code` is a key of TABLE. `setting` is the headrace.yaml property at fault, or empty.
     """
 
     def __init__(self, code: str, message: str, setting: str = "") -> None:
@@ -71,69 +61,69 @@ class EngineError(HeadraceError):
 
 
 class ConfigurationError(EngineError):
-    """A setting makes no sense."""
+    """A setting is invalid."""
 
-    # systemd does not start a node again after it: starting again would not help.
+    # systemd does not restart the node after this status.
     exit_status = EXIT_USAGE
     http_status = 400
 
 
 class AddressInUseError(EngineError):
-    """A port is taken, or an address is not one of this machine's."""
+    """A port is in use, or an address does not belong to this host."""
 
 
 class DataDirectoryError(EngineError):
-    """The data folder is another cluster's or node's, in use, damaged, or of a newer release."""
+    """The data directory is locked, corrupt, too new, or belongs to another cluster or node."""
 
 
 class DecommissionedError(EngineError):
-    """The node was taken out of its cluster: there is nothing left for its process to do."""
+    """The node has been removed from its cluster."""
 
-    # systemd does not start a node again after it.
+    # systemd does not restart the node after this status.
     exit_status = EXIT_USAGE
 
 
 class InvalidArgumentError(EngineError):
-    """The request makes no sense."""
+    """The request is invalid."""
 
     exit_status = EXIT_USAGE
     http_status = 400
 
 
 class NotFoundError(EngineError):
-    """There is no such node, topic or partition."""
+    """The resource does not exist."""
 
     http_status = 404
 
 
 class AlreadyExistsError(EngineError):
-    """It is there already."""
+    """The resource already exists."""
 
     http_status = 409
 
 
 class RefusedError(EngineError):
-    """The cluster does not allow it now."""
+    """The request conflicts with the current state of the cluster."""
 
     exit_status = EXIT_REFUSED
     http_status = 409
 
 
 class UnavailableError(EngineError):
-    """Not now: try again after a moment."""
+    """A temporary failure; the request can be retried."""
 
     exit_status = EXIT_REFUSED
     http_status = 503
 
 
 class DeadlineError(EngineError):
-    """No answer in time. What was asked may yet happen."""
+    """The request timed out, but may still take effect."""
 
     http_status = 504
 
 
 class InternalError(EngineError):
-    """A bug, or a disk that fails."""
+    """A bug or a disk failure."""
 
 
 TABLE: dict[str, type[EngineError]] = {
@@ -170,19 +160,19 @@ class Failure:
 
 
 def engine_error(failure: Failure) -> EngineError:
-    """The exception for a failure. A code that TABLE lacks is an internal error that says so."""
-    kind = TABLE.get(failure.code)
-    if kind is None:
+    """Return the exception for a failure; an InternalError if its code is unknown."""
+    error_type = TABLE.get(failure.code)
+    if error_type is None:
         return InternalError("internal", f"{failure.message} (unknown code {failure.code!r})")
-    return kind(failure.code, failure.message, failure.setting)
+    return error_type(failure.code, failure.message, failure.setting)
 
 
 def engine_error_from_json(text: str) -> EngineError:
-    """The exception for a completion that failed: {"code", "message", "setting"}."""
+    """Return the exception for a failed completion: {"code", "message", "setting"}."""
     fields: Mapping[str, Any] = json.loads(text)
     failure = Failure(
         str(fields.get("code", "internal")),
-        str(fields.get("message", "the engine gave no reason")),
+        str(fields.get("message", "unknown engine error")),
         str(fields.get("setting", "")),
     )
     return engine_error(failure)

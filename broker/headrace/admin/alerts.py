@@ -1,4 +1,4 @@
-"""What strangers can reach on this node, what would keep them out, and certificates that end."""
+"""Security alerts: unprotected listeners, unenforced ACLs and expiring certificates."""
 
 from __future__ import annotations
 
@@ -17,16 +17,12 @@ if TYPE_CHECKING:
 
 Interface = Literal["kafka", "rpc", "admin", "schema_registry", "http_proxy", "console"]
 Issue = Literal["NO_TLS", "NO_AUTHN", "NO_AUTHZ", "CERTIFICATE_ENDS", "CERTIFICATE_UNMARKED"]
-FAULTS = {"NO_TLS": "speaks plain text", "NO_AUTHN": "asks nobody for a login"}
-
-
-# Who renews by hand needs a day for it, who forgot it some more.
-WARNED_DAYS = 14
+ISSUE_TEXT = {"NO_TLS": "is not encrypted", "NO_AUTHN": "does not require authentication"}
+# Leaves time for a manual renewal.
+EXPIRY_WARNING_DAYS = 14
 
 
 class Alert(NamedTuple):
-    """Something that lets strangers in, or will keep everybody out."""
-
     interface: Interface
     listener: str | None
     issues: tuple[Issue, ...]
@@ -34,63 +30,69 @@ class Alert(NamedTuple):
 
 
 async def alerts(state: AdminState) -> list[Alert]:
-    """What is wrong with this node's security."""
-    known = await state.engine.call("access")
+    access = await state.cluster.access.status()
     return [
-        *_ports(state.settings),
+        *_listeners(state.settings),
         *_node_mark(state.settings),
-        *_rules(known["authorization"], known["rules"]),
-        *_certificate(known["certificate_expires"]),
+        *_unenforced_acls(access["authorization"], access["rules"]),
+        *_certificate(access["certificate_expires"]),
     ]
 
 
-def _ports(node: NodeSettings) -> Iterator[Alert]:
+def _listeners(node: NodeSettings) -> Iterator[Alert]:
     for listener in node.kafka_api:
-        safe = bool(listener.mechanisms()) or listener.client_certificates == "required"
-        yield from _door(
+        is_authenticated = bool(listener.mechanisms()) or listener.client_certificates == "required"
+        yield from _unprotected(
             ("kafka", listener.name, f"Kafka listener {listener.name}"),
             (listener.address, listener.port),
-            (listener.is_encrypted(), safe),
-            "give it security_protocol: SASL_SSL in headrace.kafka_api",
+            (listener.is_encrypted(), is_authenticated),
+            "set security_protocol: SASL_SSL in headrace.kafka_api",
         )
     rpc = node.rpc_server
-    safe = node.rpc_tls == "required"
-    place = (rpc.address, rpc.port)
+    is_authenticated = node.rpc_tls == "required"
+    endpoint = (rpc.address, rpc.port)
     advice = "set headrace.rpc_tls to required"
-    yield from _door(("rpc", None, "the port for other nodes"), place, (safe, safe), advice)
+    yield from _unprotected(
+        ("rpc", None, "the internal RPC listener"),
+        endpoint,
+        (is_authenticated, is_authenticated),
+        advice,
+    )
     admin = node.admin
-    place = (admin.address, admin.port)
+    endpoint = (admin.address, admin.port)
     advice = "set tls and login of headrace.admin to true"
-    yield from _door(("admin", None, "the admin API"), place, (admin.tls, admin.login), advice)
-    others: tuple[
+    yield from _unprotected(
+        ("admin", None, "the admin API"), endpoint, (admin.tls, admin.login), advice
+    )
+    services: tuple[
         tuple[Interface, str, RegistryListener | ProxyListener | ConsoleListener | None], ...
     ] = (
         ("schema_registry", "the schema registry", node.schema_registry),
         ("http_proxy", "the HTTP proxy", node.http_proxy),
         ("console", "the console", node.console),
     )
-    for interface, name, other in others:
-        if other is not None:
-            place = (other.address, other.port)
+    for interface, name, service in services:
+        if service is not None:
+            endpoint = (service.address, service.port)
             advice = f"set tls and login of headrace.{interface} to true"
-            has = (other.tls, other.login)
-            yield from _door((interface, None, name), place, has, advice)
+            tls_and_auth = (service.tls, service.login)
+            yield from _unprotected((interface, None, name), endpoint, tls_and_auth, advice)
 
 
-def _door(
-    who: tuple[Interface, str | None, str],
-    place: tuple[str, int],
-    has: tuple[bool, bool],
+def _unprotected(
+    identity: tuple[Interface, str | None, str],
+    endpoint: tuple[str, int],
+    tls_and_auth: tuple[bool, bool],
     advice: str,
 ) -> Iterator[Alert]:
-    """The door, if it lacks anything (`has`: TLS, a login) and others reach it."""
-    interface, listener, name = who
-    lacks: dict[Issue, bool] = {"NO_TLS": not has[0], "NO_AUTHN": not has[1]}
-    issues = tuple(issue for issue, missing in lacks.items() if missing)
-    if not issues or is_loopback(place[0]):
+    """Report a listener that is reachable from other hosts and lacks TLS or authentication."""
+    interface, listener, name = identity
+    is_missing: dict[Issue, bool] = {"NO_TLS": not tls_and_auth[0], "NO_AUTHN": not tls_and_auth[1]}
+    issues = tuple(issue for issue, missing in is_missing.items() if missing)
+    if not issues or is_loopback(endpoint[0]):
         return
-    faults = " and ".join(FAULTS[issue] for issue in issues)
-    text = f"{name} ({place[0]}:{place[1]}) {faults}: {advice}"
+    summary = " and ".join(ISSUE_TEXT[issue] for issue in issues)
+    text = f"{name} ({endpoint[0]}:{endpoint[1]}) {summary}: {advice}"
     yield Alert(interface, listener, issues, text)
 
 
@@ -106,17 +108,16 @@ def _node_mark(node: NodeSettings) -> Iterator[Alert]:
         yield Alert("rpc", None, ("CERTIFICATE_UNMARKED",), text)
 
 
-def _rules(authorization: str, rules: int) -> Iterator[Alert]:
-    """Rules that somebody has written and nobody heeds."""
-    if rules and authorization != "on":
-        text = f"{rules} access rules are stored and refuse nothing: set authorization to on"
+def _unenforced_acls(authorization: str, acl_count: int) -> Iterator[Alert]:
+    if acl_count and authorization != "on":
+        text = f"{acl_count} ACLs are defined but not enforced: set authorization to on"
         yield Alert("kafka", None, ("NO_AUTHZ",), text)
 
 
 def _certificate(expires: int | None) -> Iterator[Alert]:
     if expires is None:
         return
-    end = datetime.fromtimestamp(expires, UTC)
-    if end - datetime.now(UTC) < timedelta(days=WARNED_DAYS):
-        text = f"the certificate of this node ends on {end:%Y-%m-%d %H:%M} UTC: renew it"
+    expiry = datetime.fromtimestamp(expires, UTC)
+    if expiry - datetime.now(UTC) < timedelta(days=EXPIRY_WARNING_DAYS):
+        text = f"this node's certificate expires on {expiry:%Y-%m-%d %H:%M} UTC: renew it"
         yield Alert("kafka", None, ("CERTIFICATE_ENDS",), text)

@@ -1,27 +1,40 @@
-"""What went wrong, as an answer."""
+"""Error responses and their OpenAPI descriptions."""
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import Any
 
 from fastapi.responses import JSONResponse
 
 from headrace.admin.models import ErrorBody
+from headrace.web import errors  # OLD
 
-if TYPE_CHECKING:
-    from fastapi.exceptions import RequestValidationError
+problems = errors.validation_message  # OLD
+DESCRIPTIONS = {
+    400: "The request is invalid.",
+    401: "Authentication is required.",
+    403: "The caller lacks the required permission.",
+    404: "The resource was not found.",
+    409: "The request conflicts with the current state of the cluster.",
+    500: "Internal error; see the node's log.",
+    503: "Temporarily unavailable: the node is starting or stopping, or there is no leader.",
+    504: "The request timed out; the change may still take effect.",
+}
+Responses = dict[int | str, dict[str, Any]]
 
 
-def error_answer(status: int, code: str, message: str) -> JSONResponse:
-    """An error in the API's one shape."""
-    body = ErrorBody(code=code, message=message)
-    return JSONResponse(body.model_dump(), status_code=status)
+def describe_errors(model: type, *statuses: int) -> Responses:
+    return {status: {"model": model, "description": DESCRIPTIONS[status]} for status in statuses}
 
 
-def problems(error: RequestValidationError) -> str:
-    """What a request gets wrong, field by field."""
-    return "; ".join(
-        f"{'.'.join(str(part) for part in problem['loc'][1:]) or problem['loc'][0]}: "
-        f"{problem['msg']}"
-        for problem in error.errors()
-    )
+def common_errors(model: type) -> Responses:
+    """Describe the errors that any route can return."""
+    return describe_errors(model, 400, 401, 403, 500, 503, 504)
+
+
+NOT_FOUND = describe_errors(ErrorBody, 404)
+CONFLICT = describe_errors(ErrorBody, 409)
+
+
+def error_response(status: int, code: str, message: str) -> JSONResponse:
+    return JSONResponse(ErrorBody(code=code, message=message).model_dump(), status)

@@ -33,8 +33,13 @@ def render(state: AdminState, accept: str) -> tuple[str, str]:
     engine_text, collector = state.engine.metrics(), _NodeCollector(state)
     if "application/openmetrics-text" in accepted_types(accept):
         text = openmetrics.generate_latest(collector)  # type: ignore[no-untyped-call]
-        return engine_text + text.decode(), OPENMETRICS
-    return _to_text_format(engine_text) + generate_latest(collector).decode(), TEXT
+        return engine_text + _decode(text), OPENMETRICS
+    return _to_text_format(engine_text) + _decode(generate_latest(collector)), TEXT
+
+
+def _decode(exposition: bytes) -> str:
+    """Write whole numbers without a fraction, as the engine does: `headrace_ready 1`."""
+    return exposition.decode().replace(".0\n", "\n")
 
 
 @dataclass
@@ -48,7 +53,7 @@ class _NodeCollector:
             build = Gauge(name, "Always 1, labeled with the version.", labels=["version"])
             build.add_metric([__version__], 1)
             yield build
-        is_ready = state.phase == "ready" and state.trouble() is None
+        is_ready = state.phase == "ready" and state.out_of_service_reason() is None
         yield Gauge("headrace_ready", "1 if the node is ready to serve clients.", is_ready)
         if state.registry is not None:
             subjects = len(state.registry.log.state.subjects)

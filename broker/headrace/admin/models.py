@@ -1,17 +1,20 @@
-"""The shapes of the admin API's answers.
+"""Request and response bodies of the admin API.
 
-The engine's JSON (broker/engine/crates/pybridge/src/ops) is read by these models, so a field that
-it lacks is an error here and not a surprise for a client.
+These models are the released contract, and validate the engine's results (`bridge.models`) against
+it. Class names appear in the OpenAPI schema and must not change.
 """
 
 from __future__ import annotations
 
 from datetime import UTC, datetime
-from typing import Annotated, Any, Literal
+from typing import TYPE_CHECKING, Annotated, Literal
 
 from pydantic import BaseModel, ConfigDict, Field
 
 from headrace.web.numbers import NUMBER
+
+if TYPE_CHECKING:
+    from headrace.bridge import models as engine
 
 HEALTH_REASONS = Literal[
     "nodes_down",
@@ -23,79 +26,78 @@ HEALTH_REASONS = Literal[
 
 
 class Answer(BaseModel):
-    """What all answers share."""
+    """An empty response, and the base of all others."""
 
     model_config = ConfigDict(extra="ignore", frozen=True)
 
 
 def leader_or_minus_one(node_id: int | None) -> int:
-    """A leader as Redpanda's tools read it; -1: there is none."""
+    """Return the leader ID in Redpanda's format, where -1 means no leader."""
     return -1 if node_id is None else node_id
 
 
 class ErrorBody(Answer):
-    """Every error's shape."""
-
-    code: str = Field(description="Kind of error, for programs.", examples=["not_found"])
-    message: str = Field(description="What is wrong, for people.")
+    code: str = Field(description="Machine-readable error code.", examples=["not_found"])
+    message: str = Field(description="Human-readable error message.")
 
 
 class Ready(Answer):
-    """Whether the node serves."""
+    """The node's readiness."""
 
     status: Literal["ready", "starting", "stopping", "out_of_service"]
-    reason: str | None = Field(default=None, description="Why it is out of service, if it is.")
+    reason: str | None = Field(default=None, description="Why the node is out of service.")
 
 
 class Live(Answer):
-    """Whether the process is worth keeping."""
+    """The node's liveness."""
 
     status: Literal["live", "lost"]
-    reason: str | None = Field(default=None, description="Why it has to be started again.")
+    reason: str | None = Field(default=None, description="Why the node must be restarted.")
 
 
 class CaughtUp(Answer):
-    """Whether the node has all that it should."""
+    """Whether the node's replicas have caught up since startup."""
 
     status: Literal["caught_up", "behind"]
-    reason: str | None = Field(default=None, description="What it lacks.")
+    reason: str | None = Field(default=None, description="Why the node has not caught up.")
 
 
 class Address(Answer):
-    """A host and a port."""
-
     address: str
     port: int
 
 
 class KafkaListener(Address):
-    """A Kafka listener as clients reach it."""
+    """An advertised Kafka listener."""
 
     name: str
 
 
 class MaintenanceStatus(Answer):
-    """Whether leadership is kept away from the node."""
+    """The progress of draining leadership from a node in maintenance mode."""
 
     draining: bool
-    finished: bool = Field(default=False, description="It leads nothing that others could lead.")
-    errors: bool = Field(default=False, description="Always false: what fails is tried again.")
-    partitions: int = Field(default=0, description="Partitions that others lead by now.")
-    eligible: int = Field(default=0, description="Partitions that it leads and others could.")
-    transferring: int = Field(default=0, description="The same: all are on their way.")
+    finished: bool = Field(
+        default=False, description="All transferable leaderships have been transferred."
+    )
+    errors: bool = Field(default=False, description="Always false; failed transfers are retried.")
+    partitions: int = Field(
+        default=0, description="Replicated partitions that the node does not lead."
+    )
+    eligible: int = Field(default=0, description="Replicated partitions that the node still leads.")
+    transferring: int = Field(default=0, description="Same as `eligible`.")
     failed: int = 0
 
     @classmethod
-    def of(cls, node_id: int, partitions: list[dict[str, Any]]) -> MaintenanceStatus:
-        """How far a node is that shall lead nothing."""
-        shared = [p for p in partitions if node_id in p["replicas"] and len(p["replicas"]) > 1]
-        left = sum(p["leader_id"] == node_id for p in shared)
+    def of(cls, node_id: int, partitions: list[engine.PartitionState]) -> MaintenanceStatus:
+        replicated = [p for p in partitions if node_id in p["replicas"] and len(p["replicas"]) > 1]
+        remaining = sum(p["leader_id"] == node_id for p in replicated)
         return cls(
             draining=True,
-            finished=left == 0,
-            partitions=len(shared) - left,
-            eligible=left,
-            transferring=left,
+            finished=remaining == 0,
+            partitions=len(replicated) - remaining,
+            eligible=remaining,
+            transferring=remaining,
         )
 
 
@@ -103,10 +105,10 @@ class Broker(Answer):
     """A registered node."""
 
     node_id: int
-    node_uuid: str = Field(description="Name of the node's data folder.")
-    is_alive: bool = Field(description="It was heard of lately.")
+    node_uuid: str = Field(description="UUID of the node's data directory.")
+    is_alive: bool = Field(description="Whether the node has responded recently.")
     membership_status: Literal["active", "draining"] = Field(
-        description="`draining`: its replicas go elsewhere, then it leaves the cluster."
+        description="`draining` while the node is being decommissioned."
     )
     maintenance_status: MaintenanceStatus
     rack: str | None
@@ -115,20 +117,19 @@ class Broker(Answer):
     kafka: list[KafkaListener]
     admin: Address
     version: str
-    config_hash: str = Field(description="Hash of the configuration that the process runs with.")
+    config_hash: str = Field(description="Hash of the running configuration.")
     num_cores: int = Field(
-        default=1, description="Always 1: a node spreads partitions over its threads by itself."
+        default=1, description="Always 1; partitions are assigned to threads automatically."
     )
     disk_space: list[dict[str, int | str]] = Field(
-        default=[], description="Always empty: `GET /metrics` has each node's."
+        default=[], description="Always empty; see `GET /metrics` on each node."
     )
     recovery_mode_enabled: Literal[False] = False
     in_fips_mode: Literal["disabled"] = "disabled"
     started_at: datetime = Field(description="When the process started.")
 
     @classmethod
-    def from_engine(cls, raw: dict[str, Any]) -> Broker:
-        """Reads the engine's form of a node."""
+    def from_engine(cls, raw: engine.Broker) -> Broker:
         return cls(
             node_id=raw["id"],
             node_uuid=raw["uuid"],
@@ -139,8 +140,10 @@ class Broker(Answer):
             internal_rpc_address=raw["rpc"]["host"],
             internal_rpc_port=raw["rpc"]["port"],
             kafka=[
-                KafkaListener(name=one["name"], address=one["host"], port=one["port"])
-                for one in raw["listeners"]
+                KafkaListener(
+                    name=listener["name"], address=listener["host"], port=listener["port"]
+                )
+                for listener in raw["listeners"]
             ],
             admin=Address(address=raw["admin"]["host"], port=raw["admin"]["port"]),
             version=raw["version"],
@@ -150,98 +153,97 @@ class Broker(Answer):
 
 
 class Risks(Answer):
-    """Partitions that would suffer if the node were stopped now; long lists are cut."""
+    """Partitions affected if the node stopped now. Long lists are truncated."""
 
-    rf1_offline: list[str] = Field(description="One replica, which is on this node.")
-    unavailable: list[str] = Field(description="No majority would be in sync.")
+    rf1_offline: list[str] = Field(description="Partitions whose only replica is on this node.")
+    unavailable: list[str] = Field(description="Partitions that would lose their quorum.")
     full_acks_produce_unavailable: list[str] = Field(
-        description="Fewer than min.insync.replicas would be in sync."
+        description="Partitions that would fall below min.insync.replicas."
     )
 
 
 class RestartProbe(Answer):
-    """May this node be stopped now (`safe`), and is it whole again (`in_sync_percent` 100)?"""
+    """Whether a node can be stopped safely, and whether its replicas are in sync."""
 
     node_id: int
-    safe: bool = Field(description="Nothing is at risk.")
-    risk_count: int = Field(description="Partitions at risk, in all.")
+    safe: bool = Field(description="Whether the node can stop without affecting any partition.")
+    risk_count: int = Field(description="Total number of partitions at risk.")
     risks: Risks
-    replicas: int = Field(description="Replicas on the node, the controller's included.")
+    replicas: int = Field(description="Replicas on the node, including the controller replica.")
     replicas_in_sync: int
-    in_sync_percent: float = Field(description="100 before the next node's turn.")
+    in_sync_percent: float = Field(description="Wait for 100 before restarting the next node.")
     not_in_sync: list[str]
     leaders: int = Field(description="Partitions that the node leads.")
-    is_controller: bool = Field(description="It leads the controller's group.")
+    is_controller: bool = Field(description="Whether the node is the active controller.")
 
     @classmethod
-    def from_engine(cls, raw: dict[str, Any]) -> RestartProbe:
-        """Adds the percentage."""
+    def from_engine(cls, raw: engine.RestartProbe) -> RestartProbe:
         total = raw["replicas"]
         percent = 100.0 * raw["replicas_in_sync"] / total if total else 100.0
-        return cls(**raw, in_sync_percent=percent)
+        return cls.model_validate({**raw, "in_sync_percent": percent})
 
 
 class Move(Answer):
-    """A partition on its way to other nodes."""
+    """An ongoing partition reassignment."""
 
     topic: str
     partition_id: int
     from_: list[int] = Field(alias="from", description="Nodes that lose a replica.")
-    to: list[int] = Field(description="Nodes that get one.")
-    size_bytes: int = Field(description="The size of its log.")
-    left_bytes: int = Field(description="What is still to be copied.")
+    to: list[int] = Field(description="Nodes that gain a replica.")
+    size_bytes: int = Field(description="Size of the partition's log.")
+    left_bytes: int = Field(description="Bytes remaining to be copied.")
 
 
 class LeavingNode(Answer):
-    """A node on its way out of the cluster."""
+    """A node that is being decommissioned."""
 
     node_id: int
-    replicas: int = Field(description="Replicas that it still has.")
-    left_bytes: int = Field(description="Their size.")
+    replicas: int = Field(description="Replicas remaining on the node.")
+    left_bytes: int = Field(description="Total size of the remaining replicas.")
     leaderless: int = Field(
-        description="Those whose partitions have no leader: they wait until one is elected."
+        description="Replicas that cannot be reassigned until their partition has a leader."
     )
 
 
 class Moves(Answer):
-    """What moves, and why."""
+    """Ongoing reassignments and decommissions."""
 
     moves: list[Move]
     left_bytes: int
     leaving: list[LeavingNode]
-    balancer: bool = Field(description="Partitions move by themselves.")
+    balancer: bool = Field(description="Whether the partition balancer is enabled.")
 
 
 class Decommission(Answer):
-    """How far a node is on its way out."""
+    """The progress of decommissioning a node."""
 
     finished: Literal[False] = False
     replicas_left: int
     left_bytes: int
     leaderless: int
-    partitions: list[Move] = Field(description="Those that move now.")
+    partitions: list[Move] = Field(description="Ongoing reassignments away from the node.")
 
     @classmethod
-    def from_engine(cls, leaving: dict[str, Any], moves: list[dict[str, Any]]) -> Decommission:
-        """A node that leaves, with the moves that take something from it."""
+    def from_engine(
+        cls, leaving: engine.DecommissionProgress, moves: list[engine.ReassignmentProgress]
+    ) -> Decommission:
         return cls(
             replicas_left=leaving["replicas"],
             left_bytes=leaving["left_bytes"],
             leaderless=leaving["leaderless"],
-            partitions=[Move(**one) for one in moves if leaving["node_id"] in one["from"]],
+            partitions=[Move.model_validate(m) for m in moves if leaving["node_id"] in m["from"]],
         )
 
 
 class Permit(Answer):
-    """Who may restart nodes now."""
+    """The restart permit."""
 
     holder: str
-    node_id: int | None = Field(description="The node that may be down now.")
-    until: datetime = Field(description="When it ends unless it is asked for again.")
+    node_id: int | None = Field(description="The node that the holder may stop.")
+    until: datetime = Field(description="When the permit expires unless it is renewed.")
 
     @classmethod
-    def from_engine(cls, raw: dict[str, Any] | None) -> Permit | None:
-        """Reads the engine's form."""
+    def from_engine(cls, raw: engine.RestartPermit | None) -> Permit | None:
         if raw is None:
             return None
         until = datetime.fromtimestamp(raw["until_ms"] / 1000, UTC)
@@ -249,29 +251,34 @@ class Permit(Answer):
 
 
 class Leave(Answer):
-    """May this node stop now?"""
+    """Whether this node may stop now."""
 
     may_stop: bool
-    reason: str | None = Field(default=None, description="Why not yet, or why at once.")
+    reason: str | None = Field(
+        default=None, description="Why the node must wait, or why it need not."
+    )
     suffering: list[str] = Field(
         default=[],
-        description="The first partitions that suffer however long one waits: they have too few "
-        "replicas.",
+        description="Partitions with too few replicas to stay available while the node is "
+        "down (truncated).",
     )
 
 
 class LeaveWish(BaseModel):
-    """This node is to stop."""
+    """A request to stop this node."""
 
     model_config = ConfigDict(extra="forbid")
 
     seconds: Annotated[int, NUMBER] = Field(
-        default=900, ge=1, le=86400, description="How long the others wait for its return."
+        default=900,
+        ge=1,
+        le=86400,
+        description="How long other nodes wait for this node to return.",
     )
 
 
 class PermitWish(BaseModel):
-    """Somebody wants to restart nodes."""
+    """A request for the restart permit."""
 
     model_config = ConfigDict(extra="forbid")
 
@@ -279,16 +286,18 @@ class PermitWish(BaseModel):
         min_length=1,
         max_length=200,
         pattern=r"\S",
-        description="Who, for people; the same text is the same one.",
+        description="Name of the holder; requests with the same name share the permit.",
     )
     node_id: Annotated[int, Field(ge=0, le=2**31 - 1), NUMBER] | None = Field(
-        default=None, description="The next node."
+        default=None, description="The node to stop next."
     )
     seconds: Annotated[int, NUMBER] = Field(
-        default=600, ge=1, le=86400, description="How long it holds."
+        default=600, ge=1, le=86400, description="How long the permit is valid."
     )
     accepted_topics: list[str] = Field(
-        default=[], max_length=10_000, description="Topics that may suffer meanwhile."
+        default=[],
+        max_length=10_000,
+        description="Topics that may become unavailable during the restart.",
     )
 
 
@@ -298,30 +307,29 @@ class Partition(Answer):
     ns: Literal["kafka"]
     topic: str
     partition_id: int
-    group: int = Field(description="Its Raft group.")
-    leader_id: int | None = Field(description="Null: it has no live leader.")
+    group: int = Field(description="ID of the partition's replica group.")
+    leader_id: int | None = Field(description="Null if the partition is leaderless.")
     leader_epoch: int | None
-    replicas: list[int] = Field(description="Nodes that hold it, preferred leader first.")
-    in_sync: list[int] = Field(description="Those that live and are caught up.")
+    replicas: list[int] = Field(description="Replica node IDs, preferred leader first.")
+    in_sync: list[int] = Field(description="Node IDs of the live in-sync replicas.")
     under_replicated: bool
     internal: bool
-    raft_group_id: int = Field(description="`group`, as Redpanda calls it.")
-    leader: int = Field(description="`leader_id`; -1: it has no live leader.")
+    raft_group_id: int = Field(description="Redpanda's name for `group`.")
+    leader: int = Field(description="Same as `leader_id`, but -1 if the partition is leaderless.")
     core: Literal[0] = 0
     materialized: Literal[False] = False
     disabled: Literal[False] = False
 
     @classmethod
-    def from_engine(cls, raw: dict[str, Any]) -> Partition:
-        """Adds what Redpanda's tools look for."""
+    def from_engine(cls, raw: engine.PartitionState) -> Partition:
         leader = leader_or_minus_one(raw["leader_id"])
-        return cls(**raw, raft_group_id=raw["group"], leader=leader)
+        return cls.model_validate({**raw, "raft_group_id": raw["group"], "leader": leader})
 
 
 class Replica(Answer):
-    """What this node itself holds of a partition."""
+    """A replica on this node."""
 
-    topic: str | None = Field(description="Null: the controller's group.")
+    topic: str | None = Field(description="Null for the controller replica.")
     partition_id: int
     group: int
     leader_id: int | None
@@ -329,42 +337,51 @@ class Replica(Answer):
     high_watermark: int
     log_end_offset: int
     size_bytes: int
-    fenced: str | None = Field(description="Why the replica is out of service; null: it serves.")
+    fenced: str | None = Field(
+        description="Why the replica is out of service; null if it is healthy."
+    )
 
 
 class Copy(Answer):
-    """What one node has left of a partition."""
+    """The recoverable data of one replica."""
 
     node_id: int
-    log_start: int | None = Field(default=None, description="Null: nothing is left.")
-    log_end: int | None = Field(default=None, description="Where it would go on.")
+    log_start: int | None = Field(
+        default=None, description="Log start offset; null if no data remains."
+    )
+    log_end: int | None = Field(default=None, description="Log end offset.")
     missing: list[tuple[int, int]] = Field(
-        default=[], description="Offsets between the two that are gone: first, and first after."
+        default=[], description="Lost offset ranges, as start (inclusive) and end (exclusive)."
     )
     newest_ms: int | None = Field(
-        default=None, description="The largest timestamp of its records, Unix ms; -1: none."
+        default=None,
+        description="Largest record timestamp in Unix milliseconds; -1 if there is none.",
     )
-    term: int | None = Field(default=None, description="The highest Raft term that it has seen.")
-    error: str | None = Field(description="Why nothing can be said; null: all is said.")
+    term: int | None = Field(
+        default=None, description="The highest Raft term that the replica has seen."
+    )
+    error: str | None = Field(description="Why the replica could not be inspected; otherwise null.")
 
 
 class Copies(Answer):
-    """What is left of a partition."""
+    """The recoverable data of each replica of a partition."""
 
-    leader_id: int | None = Field(description="Null: nobody leads it.")
+    leader_id: int | None = Field(description="Null if the partition is leaderless.")
     copies: list[Copy]
 
 
 class Recovered(Answer):
-    """A partition that goes on with one copy."""
+    """The result of recovering a partition from one replica."""
 
     leader_id: int
-    replicas: list[int] = Field(description="Nodes that hold it from now on.")
-    copy_: Copy = Field(alias="copy", description="What it goes on with.")
+    replicas: list[int] = Field(description="The new replica assignment.")
+    copy_: Copy = Field(
+        alias="copy", description="The replica from which the partition was recovered."
+    )
 
 
 class TransferResult(Answer):
-    """Who leads now."""
+    """The leader after a transfer."""
 
     leader_id: int
 
@@ -378,14 +395,14 @@ class InternalTopicBelowTarget(Answer):
 
 
 class NodeTrouble(Answer):
-    """A node that lives and does not do all that it should."""
+    """A node that is running but out of service."""
 
     node_id: int
-    why: str = Field(description="What is wrong, and what helps.")
+    why: str = Field(description="The problem and how to fix it.")
 
 
 class HealthOverview(Answer):
-    """Whether all is well, and if not, why. Lists name at most `limit` partitions."""
+    """Cluster health. Each list has at most `limit` partitions."""
 
     is_healthy: bool
     unhealthy_reasons: list[HEALTH_REASONS]
@@ -395,7 +412,8 @@ class HealthOverview(Answer):
     nodes_out_of_service: list[NodeTrouble]
     nodes_in_maintenance: list[int]
     nodes_with_wrong_clock: list[int] = Field(
-        description="Most others' clocks contradict theirs, so they delete nothing by age."
+        description="Nodes whose clock disagrees with the majority; they suspend time-based "
+        "retention."
     )
     internal_topics_below_target: list[InternalTopicBelowTarget] = Field(
         default=[], description="A warning that does not affect `is_healthy`."
@@ -404,24 +422,21 @@ class HealthOverview(Answer):
     leaderless_partitions: list[str]
     under_replicated_count: int
     under_replicated_partitions: list[str]
-    partitions: int = Field(description="Partitions in all.")
+    partitions: int = Field(description="Total number of partitions.")
     security_alerts: list[str] = Field(
         default=[],
-        description="What this node leaves open to other machines, with what closes it, and "
-        "certificates that end soon.",
+        description="Unprotected listeners and expiring certificates on this node, with remedies.",
     )
-    nodes_in_recovery_mode: list[int] = Field(default=[], description="There is no such mode.")
+    nodes_in_recovery_mode: list[int] = Field(default=[], description="Always empty.")
     bytes_in_cloud_storage: Literal[0] = 0
 
 
 class ClusterUuid(Answer):
-    """The cluster's name."""
-
     cluster_uuid: str
 
 
 class ClusterInfo(Answer):
-    """The cluster and this node's place in it."""
+    """The identity of the cluster and of this node."""
 
     cluster_uuid: str | None
     node_id: int | None
@@ -434,8 +449,6 @@ class ClusterInfo(Answer):
 
 
 class Topic(Answer):
-    """A topic."""
-
     name: str
     topic_id: str
     internal: bool
@@ -444,7 +457,7 @@ class Topic(Answer):
 
 
 class ConfigEntry(Answer):
-    """A property in force."""
+    """A property and its effective value."""
 
     name: str
     value: str
@@ -459,7 +472,7 @@ class TopicDetail(Topic):
 
 
 class ClusterConfigChange(BaseModel):
-    """Cluster properties to set and to take back; all or none take effect."""
+    """Cluster properties to set or reset, applied atomically."""
 
     model_config = ConfigDict(extra="forbid")
 
@@ -468,6 +481,6 @@ class ClusterConfigChange(BaseModel):
 
 
 class ClusterConfigResult(Answer):
-    """How far the metadata has come with the change."""
+    """The metadata version after the change."""
 
     config_version: int

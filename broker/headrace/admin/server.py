@@ -1,4 +1,4 @@
-"""The admin API's server, and the node's own door to it."""
+"""The admin API's HTTP servers."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ import logging
 from typing import TYPE_CHECKING
 
 from headrace.admin.app import create_app
-from headrace.admin.login import LOCAL
+from headrace.admin.auth import LOCAL
 from headrace.settings import local_socket
 from headrace.web.server import make_server
 
@@ -25,19 +25,18 @@ log = logging.getLogger("headrace.admin")
 
 
 class AdminServer:
-    """Serves the admin API on a socket that was bound before, and through the node's own door."""
+    """Serves the admin API on a bound TCP socket and on a Unix socket in the data directory."""
 
     def __init__(
         self, state: AdminState, listener: socket.socket, certificate: Certificate | None = None
     ) -> None:
-        """Makes the application; serves nothing yet."""
         self._app = create_app(state)
         self._server = make_server(self._app, certificate)
         self._listener = listener
         self._local: tuple[Server, asyncio.Task[None], Path] | None = None
 
     async def serve(self) -> None:
-        """Serves until `stop`."""
+        """Serve until `stop` is called."""
         try:
             await self._server.serve(sockets=[self._listener])
         finally:
@@ -45,23 +44,27 @@ class AdminServer:
                 await self._local[1]
                 local_socket.remove(self._local[2])
 
-    def open_local_door(self, data_directory: Path) -> None:
-        """Lets commands on this machine in. A full disk is no reason not to start."""
+    def open_local_socket(self, data_directory: Path) -> None:
+        """Serve local CLI commands. A failure, such as a full disk, does not prevent startup."""
         try:
             listener = local_socket.listen(data_directory)
         except OSError as error:
-            log.warning("commands on this machine need the admin port: %s", error)
+            log.warning(
+                "cannot open the local admin socket; local commands must use the admin port: %s",
+                error,
+            )
             return
-        server = make_server(self._locally)
+        server = make_server(self._local_app)
         serving = asyncio.create_task(server.serve(sockets=[listener]))
         self._local = server, serving, data_directory
 
-    async def _locally(self, scope: Scope, receive: Receive, send: Send) -> None:
-        """The same application, told which way the request came."""
+    open_local_door = open_local_socket  # The name in earlier releases.
+
+    async def _local_app(self, scope: Scope, receive: Receive, send: Send) -> None:
         await self._app({**scope, LOCAL: True}, receive, send)
 
     def stop(self) -> None:
-        """Lets requests in work finish, for a moment, then ends."""
+        """Stop after a short grace period for requests in flight."""
         self._server.should_exit = True
         if self._local is not None:
             self._local[0].should_exit = True

@@ -1,4 +1,4 @@
-"""What the routes share: the engine, and where the node is in its life."""
+"""The state shared by all admin routes."""
 
 from __future__ import annotations
 
@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING, Annotated, Literal
 
 from fastapi import Depends, Request
 
-from headrace.admin.leaving import Leaving
-from headrace.bridge.client import stall
+from headrace.admin.shutdown import ShutdownCoordinator
+from headrace.bridge.client import stall_reason
 from headrace.bridge.peers import Peers
 from headrace.cluster.api import Cluster
 from headrace.errors import UnavailableError
@@ -26,7 +26,7 @@ Phase = Literal["starting", "ready", "stopping"]
 
 @dataclass
 class AdminState:
-    """Shared by all requests; the node's boot sets `phase`."""
+    """The services of a node. `headrace.node` updates `phase` during startup and shutdown."""
 
     engine: EngineApi
     phase: Phase = "starting"
@@ -37,13 +37,12 @@ class AdminState:
     cluster: Cluster = field(init=False)
     peers: Peers = field(init=False)
     transforms: Transforms = field(init=False)
-    leaving: Leaving = field(init=False)
+    leaving: ShutdownCoordinator = field(init=False)
 
     def __post_init__(self) -> None:
-        """Asks nobody yet."""
         self.cluster = Cluster(self.engine)
         self.peers = Peers(self.engine)
-        self.leaving = Leaving(self)
+        self.leaving = ShutdownCoordinator(self)
         self.transforms = Transforms(
             self.engine,
             self.peers,
@@ -51,24 +50,28 @@ class AdminState:
             enabled=self.settings.data_transforms_enabled,
         )
 
-    def trouble(self) -> str | None:
-        """Why a node that has started does not do all that it should, if it does not."""
+    def out_of_service_reason(self) -> str | None:
+        """Return why a started node is out of service, or None."""
         if self.phase != "ready":
             return None
-        found: str | None = self.engine.status()["trouble"]
-        return found
+        reason: str | None = self.engine.status()["trouble"]
+        return reason
 
-    def lost(self) -> str | None:
-        """Why only a new start helps this process, if that is so."""
+    def restart_reason(self) -> str | None:
+        """Return why this process must be restarted, or None."""
         status = self.engine.status()
-        return stall(status) or status["broken"]
+        return stall_reason(status) or status["broken"]
+
+    # The names in earlier releases.
+    trouble = out_of_service_reason
+    lost = restart_reason
 
     def node_id(self) -> int:
-        """This node's id. Raises UnavailableError until it has one."""
-        found: int | None = self.engine.status()["node_id"]
-        if found is None:
+        """Return this node's ID. Raises UnavailableError until it has one."""
+        node_id: int | None = self.engine.status()["node_id"]
+        if node_id is None:
             raise UnavailableError("not_ready", "this node has not joined a cluster yet")
-        return found
+        return node_id
 
 
 def _state(request: Request) -> AdminState:

@@ -1,7 +1,7 @@
-"""The engine from asyncio: requests in by a call, answers by a file descriptor.
+"""The asyncio client of the engine.
 
-No thread and no task a call: the engine's eventfd is watched by the loop, and one wake-up takes
-all answers that wait.
+Calls need no thread or task: the event loop watches the engine's eventfd and drains all completions
+on each wakeup.
 """
 
 from __future__ import annotations
@@ -25,36 +25,35 @@ if TYPE_CHECKING:
     from types import ModuleType
 
 DEFAULT_TIMEOUT_S = 30.0
-# A shard that has done nothing for so long hangs: its clock alone gives it something to do.
+# Timers wake even an idle shard, so a shard that has not run for this long is stalled.
 STALL_MS = 30_000
 
 
-def stall(status: dict[str, Any]) -> str | None:
-    """Says so if a shard hangs."""
+def stall_reason(status: dict[str, Any]) -> str | None:
     stalled_ms: int = status["stalled_ms"]
     if stalled_ms < STALL_MS:
         return None
-    return f"a shard has done nothing for {stalled_ms // 1000} s"
+    return f"a shard has been stalled for {stalled_ms // 1000} s"
 
 
 class EngineApi(Protocol):
-    """What the control plane asks of an engine; tests have their own."""
+    """The control plane's interface to the engine. Tests provide a fake."""
 
     async def call(
         self, op: str, arguments: dict[str, Any] | None = None, timeout_s: float = DEFAULT_TIMEOUT_S
     ) -> Any:
-        """Runs an operation and returns its result. Raises EngineError."""
+        """Run an operation and return its result. Raises EngineError."""
 
     def status(self) -> dict[str, Any]:
-        """What is known without asking anybody."""
+        """Return the node's local status without blocking."""
 
     def metrics(self) -> str:
-        """Metrics in OpenMetrics' text form, without its end mark."""
+        """Return OpenMetrics text without the EOF marker."""
 
 
 def load_engine() -> ModuleType:
-    """The engine's module. Raises ImportError, or VersionMismatchError if it is another build's."""
-    from headrace import _engine  # noqa: PLC0415 - the rest must work where it is not built
+    """Import the native module. Raises ImportError or VersionMismatchError."""
+    from headrace import _engine  # noqa: PLC0415 - the package must import without it
 
     if _engine.__version__ != __version__:
         raise VersionMismatchError(
@@ -65,79 +64,72 @@ def load_engine() -> ModuleType:
 
 
 class Engine:
-    """A node inside this process. Make it inside the running loop; call `close` at the end."""
+    """The in-process engine. Create it in a running event loop, and `close` it after `stop`."""
 
     def __init__(self, config_json: str) -> None:
-        """Checks the configuration and opens nothing. Raises EngineError."""
+        """Validate the configuration without opening anything. Raises EngineError."""
         self._module = load_engine()
         self._pending: dict[int, asyncio.Future[Any]] = {}
         try:
-            self._raw = self._module.Engine(config_json)
+            self._native = self._module.Engine(config_json)
         except self._module.EngineError as error:
             raise engine_error(Failure(*error.args)) from None
         self._loop = asyncio.get_running_loop()
-        self._loop.add_reader(self._raw.fileno(), self._drain)
+        self._loop.add_reader(self._native.fileno(), self._drain)
 
     async def start(self) -> None:
-        """Opens the data folder and the sockets. Raises EngineError."""
+        """Open the data directory and the listeners. Raises EngineError."""
         try:
-            await self._loop.run_in_executor(None, self._raw.start)
+            await self._loop.run_in_executor(None, self._native.start)
         except self._module.EngineError as error:
             raise engine_error(Failure(*error.args)) from None
 
     async def call(
         self, op: str, arguments: dict[str, Any] | None = None, timeout_s: float = DEFAULT_TIMEOUT_S
     ) -> Any:
-        """Runs an operation and returns its result.
-
-        Raises:
-            EngineError: The engine said no, or gave no answer in `timeout_s`.
-        """
         try:
-            number: int = self._raw.submit(op, json.dumps(arguments or {}))
+            request_id: int = self._native.submit(op, json.dumps(arguments or {}))
         except self._module.EngineError as error:
             raise engine_error(Failure(*error.args)) from None
         audit.add_operation(op, arguments or {})
         future: asyncio.Future[Any] = self._loop.create_future()
-        self._pending[number] = future
+        self._pending[request_id] = future
         try:
             async with asyncio.timeout(timeout_s):
                 return await future
         except TimeoutError:
-            raise DeadlineError("timed_out", f"{op}: no answer in {timeout_s:g} s") from None
+            raise DeadlineError("timed_out", f"{op} timed out after {timeout_s:g} s") from None
         finally:
-            self._pending.pop(number, None)
+            self._pending.pop(request_id, None)
 
     def status(self) -> dict[str, Any]:
-        """What is known without asking anybody."""
-        status: dict[str, Any] = json.loads(self._raw.status())
+        status: dict[str, Any] = json.loads(self._native.status())
         return status
 
     def metrics(self) -> str:
-        """Metrics in OpenMetrics' text form, without its end mark."""
-        text: str = self._raw.metrics()
+        text: str = self._native.metrics()
         return text
 
-    def hurry(self) -> None:
-        """A stop that is under way no longer waits for leaderships to be handed over."""
-        self._raw.hurry()
+    def skip_leadership_transfer(self) -> None:
+        """Make an ongoing shutdown stop waiting for leadership transfers."""
+        self._native.hurry()
 
     async def stop(self) -> None:
-        """Hands leadership over and closes the logs; what is under way is answered."""
-        await self._loop.run_in_executor(None, self._raw.stop)
+        """Transfer leadership, complete the requests in flight and close the logs."""
+        await self._loop.run_in_executor(None, self._native.stop)
         self._drain()
 
     def close(self) -> None:
-        """Lets go of the loop. The engine must have been stopped."""
-        self._loop.remove_reader(self._raw.fileno())
+        """Detach from the event loop and fail the pending calls."""
+        self._loop.remove_reader(self._native.fileno())
         for future in self._pending.values():
             if not future.done():
                 future.set_exception(EngineError("shutting_down", "the node is stopping"))
 
     def _drain(self) -> None:
-        for number, ok, text in self._raw.drain():
-            future = self._pending.pop(number, None)
-            # Nobody waits any more after a timeout.
+        for request_id, ok, text in self._native.drain():
+            future = self._pending.pop(request_id, None)
+            # The caller has timed out or was canceled.
             if future is None or future.done():
                 continue
             if ok:

@@ -1,4 +1,4 @@
-"""Questions of this node's ports to the same ports of other nodes, over their connections."""
+"""Requests between the control planes of nodes, carried over the engine's RPC connections."""
 
 from __future__ import annotations
 
@@ -14,68 +14,73 @@ if TYPE_CHECKING:
 
     from headrace.bridge.client import EngineApi
 
-    Answer = Callable[[dict[str, Any]], Awaitable[Any]]
+    Handler = Callable[[dict[str, Any]], Awaitable[Any]]
 
 log = logging.getLogger(__name__)
 
-ASKED_MS = 30_000
+POLL_TIMEOUT_MS = 30_000
 
 
 class Peers:
-    """The other nodes, and what this one tells them."""
-
     def __init__(self, engine: EngineApi) -> None:
-        """Answers nothing yet."""
         self._engine = engine
-        self._answers: dict[str, Answer] = {}
+        self._handlers: dict[str, Handler] = {}
 
-    def serve(self, port: str, answer: Answer) -> None:
-        """Has the questions to a port answered; what `answer` returns must be good for JSON."""
-        self._answers[port] = answer
+    def serve(self, service: str, handler: Handler) -> None:
+        """Register the handler of a service. Its responses must be JSON-serializable."""
+        self._handlers[service] = handler
 
-    async def ask(self, node: int, port: str, question: dict[str, Any], wait_s: float) -> Any:
-        """The answer of another node. Raises EngineError if there is none in time."""
-        asked = json.dumps({"port": port, "question": question})
-        arguments = {"node": node, "question": asked, "wait_ms": int(wait_s * 1000)}
+    async def ask(self, node: int, service: str, request: dict[str, Any], wait_s: float) -> Any:
+        """Send a request to a peer and return the response. Raises EngineError on timeout."""
+        envelope = json.dumps({"port": service, "question": request})
+        arguments = {"node": node, "question": envelope, "wait_ms": int(wait_s * 1000)}
         return json.loads(await self._engine.call("ask_node", arguments, wait_s + 1))
 
-    async def broadcast(self, port: str, question: dict[str, Any], wait_s: float) -> dict[int, Any]:
-        """The answers of the other nodes that live; who does not answer in time is missing."""
-        here = self._engine.status()["node_id"]
+    async def broadcast(
+        self, service: str, request: dict[str, Any], wait_s: float
+    ) -> dict[int, Any]:
+        """Return the responses of all live peers, omitting those that fail or time out."""
+        node_id = self._engine.status()["node_id"]
         brokers = await self._engine.call("brokers")
-        others = [one["id"] for one in brokers if one["is_alive"] and one["id"] != here]
-        asked = (self.ask(node, port, question, wait_s) for node in others)
-        answers = await asyncio.gather(*asked, return_exceptions=True)
+        peers = [
+            broker["id"] for broker in brokers if broker["is_alive"] and broker["id"] != node_id
+        ]
+        requests = (self.ask(node, service, request, wait_s) for node in peers)
+        responses = await asyncio.gather(*requests, return_exceptions=True)
         return {
-            node: answer
-            for node, answer in zip(others, answers, strict=True)
-            if answer is not None and not isinstance(answer, BaseException)
+            node: response
+            for node, response in zip(peers, responses, strict=True)
+            if response is not None and not isinstance(response, BaseException)
         }
 
-    async def follow(self) -> None:
-        """Answers other nodes for as long as this one lives."""
-        under_way: set[asyncio.Task[None]] = set()
+    async def run(self) -> None:
+        """Handle requests from peers until canceled."""
+        in_flight: set[asyncio.Task[None]] = set()
         while True:
             try:
-                asked = await self._engine.call("next_question", {"wait_ms": ASKED_MS}, 60)
+                envelope = await self._engine.call(
+                    "next_question", {"wait_ms": POLL_TIMEOUT_MS}, 60
+                )
             except EngineError as error:
-                log.debug("no questions of other nodes: %s", error)
+                log.debug("cannot receive peer requests: %s", error)
                 await asyncio.sleep(1)
                 continue
-            if asked is not None:
-                task = asyncio.create_task(self._answer(*asked))
-                under_way.add(task)
-                task.add_done_callback(under_way.discard)
+            if envelope is not None:
+                task = asyncio.create_task(self._handle(*envelope))
+                in_flight.add(task)
+                task.add_done_callback(in_flight.discard)
 
-    async def _answer(self, number: int, text: str) -> None:
-        asked, answer = json.loads(text), None
-        if answering := self._answers.get(asked["port"]):
+    async def _handle(self, request_id: int, text: str) -> None:
+        envelope, response = json.loads(text), None
+        if handler := self._handlers.get(envelope["port"]):
             try:
-                answer = await answering(asked["question"])
+                response = await handler(envelope["question"])
             except EngineError as error:
                 # This node may not have caught up yet, or a leader may be missing.
-                log.info("the %s have no answer for another node yet: %s", asked["port"], error)
+                log.info(
+                    "cannot serve a peer request yet: service=%s error=%s", envelope["port"], error
+                )
             except Exception:
-                log.exception("a question of another node to the %s failed", asked["port"])
-        arguments = {"number": number, "answer": json.dumps(answer)}
+                log.exception("peer request failed: service=%s", envelope["port"])
+        arguments = {"number": request_id, "answer": json.dumps(response)}
         await self._engine.call("answer_question", arguments)

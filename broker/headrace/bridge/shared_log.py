@@ -1,8 +1,8 @@
-"""A compacted topic that every node follows, written by whoever has read all of it.
+"""State replicated through a compacted topic, with optimistic concurrency control.
 
-Before an answer that a newer record could change, the node reads up to the log's end: what was
-written at one node is there at the next. Writers say where the log ended when they decided; who was
-slower reads on and decides anew.
+A node reads to the end of the log before serving anything that a newer record could change, so a
+write on one node is visible on all others. An append is conditional on the end offset that the
+writer saw; after a conflict, the writer catches up and tries again.
 """
 
 from __future__ import annotations
@@ -18,133 +18,128 @@ from headrace.errors import (
     NotFoundError,
     UnavailableError,
 )
+from headrace.retry import LogOnce
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
     from headrace.bridge.client import EngineApi
 
-    # A key, and its value unless the key is deleted.
+    # (key, value); a value of None is a tombstone.
     Change = tuple[str, str | None]
 
 log = logging.getLogger(__name__)
 
-# How old the state of a node may be that nobody asks.
+# Bounds how stale the state of an idle node can be.
 POLL_INTERVAL_S = 2.0
-PATIENCE_S = 10.0
-PAUSE_S = 0.1
+CATCH_UP_TIMEOUT_S = 10.0
+RETRY_INTERVAL_S = 0.1
 BACKOFF_S = 0.005
-# What others wrote first, so often in a row, is no chance any more.
+# Consecutive write conflicts before giving up.
 ATTEMPTS_MAX = 50
 # A batch of records must fit into `max.message.bytes` of most clusters.
 RECORD_BYTES_MAX = 1_000_000
 
 
-class Replayed(Protocol):
-    """What the records of such a topic come to."""
+class StateMachine(Protocol):
+    """The state built by replaying the log."""
 
     def apply(self, offset: int, key: str | None, value: str | None, /) -> None:
-        """Takes a record; None where it is no text, or deletes the key."""
+        """Apply a record. None stands for a tombstone or for bytes that are not UTF-8."""
 
 
-S = TypeVar("S", bound=Replayed)
+S = TypeVar("S", bound=StateMachine)
 T = TypeVar("T")
 
 
 class SharedLog(Generic[S]):
-    """The state, as far as the log was read. Subclasses say in their own words what is refused."""
+    """A local replica of the state. Subclasses can override the exceptions that it raises."""
 
-    def __init__(self, engine: EngineApi, name: str, begin: Callable[[], S]) -> None:
-        """`name`: the engine's operations are NAME_log and NAME_append. Nothing was read yet."""
-        self.state = begin()
+    def __init__(self, engine: EngineApi, name: str, new_state: Callable[[], S]) -> None:
+        """Use the engine operations `{name}_log` and `{name}_append`."""
+        self.state = new_state()
         self.next = 0
         self._engine = engine
         self._name = name
-        self._begin_anew = begin
+        self._new_state = new_state
         self._topic: str | None = None
-        self._reading: asyncio.Task[None] | None = None
-        self._waiting: asyncio.Task[None] | None = None
-        self._line = asyncio.Lock()
+        self._current_read: asyncio.Task[None] | None = None
+        self._next_read: asyncio.Task[None] | None = None
+        self._write_lock = asyncio.Lock()
 
-    def not_now(self, why: str) -> Exception:
-        """The log cannot be reached."""
-        return UnavailableError("no_leader", why)
+    def not_now(self, reason: str) -> Exception:
+        """Return the exception to raise when the log is unavailable."""
+        return UnavailableError("no_leader", reason)
 
-    def too_large(self, why: str) -> Exception:
-        """What shall be written does not fit."""
-        return InvalidArgumentError("invalid_argument", why)
+    def too_large(self, reason: str) -> Exception:
+        """Return the exception to raise when a change exceeds the size limit."""
+        return InvalidArgumentError("invalid_argument", reason)
 
     async def follow(self) -> None:
-        """Reads on for as long as the node lives."""
-        said = ""
+        """Poll the log until canceled."""
+        attempt = LogOnce(log.info, f"cannot read the {self._name} log", EngineError)
         while True:
-            try:
+            with attempt:
                 await self.read()
-                said = ""
-            except EngineError as error:
-                if str(error) != said:
-                    said = str(error)
-                    log.info("%ss cannot be read on: %s", self._name, said)
             await asyncio.sleep(POLL_INTERVAL_S)
 
     async def catch_up(self) -> None:
-        """Reads up to where the log ends now. Raises `not_now` if it cannot be read."""
-        why = "nobody answers"
+        """Read to the current end of the log, retrying while it is unavailable."""
+        reason = "timed out"
         try:
-            async with asyncio.timeout(PATIENCE_S):
+            async with asyncio.timeout(CATCH_UP_TIMEOUT_S):
                 while True:
                     try:
                         return await self.read()
                     except (UnavailableError, DeadlineError) as error:
-                        # an election takes a moment
-                        why = str(error)
-                        await asyncio.sleep(PAUSE_S)
+                        # A leader election may be in progress.
+                        reason = str(error)
+                        await asyncio.sleep(RETRY_INTERVAL_S)
         except TimeoutError:
-            raise self.not_now(why) from None
+            raise self.not_now(reason) from None
 
     async def read(self) -> None:
-        """Reads to the end. One reading serves all that asked before it began."""
-        if self._waiting is None:
-            self._waiting = asyncio.create_task(self._read_after(self._reading))
+        """Read to the end. Concurrent callers share one read that starts after their calls."""
+        if self._next_read is None:
+            self._next_read = asyncio.create_task(self._read_after(self._current_read))
             # At shutdown all callers are cancelled, and asyncio would log the unretrieved error.
-            self._waiting.add_done_callback(lambda task: task.cancelled() or task.exception())
-        await asyncio.shield(self._waiting)
+            self._next_read.add_done_callback(lambda task: task.cancelled() or task.exception())
+        await asyncio.shield(self._next_read)
 
-    async def _read_after(self, before: asyncio.Task[None] | None) -> None:
-        if before is not None:
-            await asyncio.wait([before])
-        self._reading, self._waiting = self._waiting, None
+    async def _read_after(self, previous: asyncio.Task[None] | None) -> None:
+        if previous is not None:
+            await asyncio.wait([previous])
+        self._current_read, self._next_read = self._next_read, None
         while not await self._read_page():
             pass
 
     async def _read_page(self) -> bool:
-        """Whether that was all."""
+        """Read one page and return whether the end was reached."""
         try:
             page = await self._engine.call(f"{self._name}_log", {"offset": self.next})
         except NotFoundError:
             if self.next == 0:
                 raise
-            # the topic is another one, or was cut
-            self._begin(self._topic)
+            # The topic was recreated or truncated.
+            self._reset(self._topic)
             return False
         if page["topic"] != self._topic:
-            self._begin(page["topic"])
+            self._reset(page["topic"])
             return page["topic"] is None
         for offset, key, value in page["records"]:
             self.state.apply(offset, key, value)
         self.next = page["next"]
         return bool(self.next >= page["end"])
 
-    def _begin(self, topic: str | None) -> None:
-        self.state, self._topic, self.next = self._begin_anew(), topic, 0
+    def _reset(self, topic: str | None) -> None:
+        self.state, self._topic, self.next = self._new_state(), topic, 0
 
     async def change(self, decide: Callable[[S], Awaitable[tuple[list[Change], T]]]) -> T:
-        """Writes what `decide` makes of the newest state, and returns its answer.
+        """Append the changes that `decide` derives from the latest state, and return its result.
 
-        It is asked again whenever somebody else has written meanwhile. Raises what `not_now` and
-        `too_large` make.
+        `decide` is called again after each write conflict.
         """
-        async with self._line:
+        async with self._write_lock:
             end = None
             for attempt in range(ATTEMPTS_MAX):
                 await self.catch_up()
@@ -153,25 +148,25 @@ class SharedLog(Generic[S]):
                     await asyncio.sleep(attempt * BACKOFF_S)
                     await self.catch_up()
                 end = self.next
-                changes, answer = await decide(self.state)
+                changes, outcome = await decide(self.state)
                 if not changes or await self._write(end, changes):
                     await self.catch_up()
-                    return answer
-        raise self.not_now("too many changes at once: try again")
+                    return outcome
+        raise self.not_now("too many concurrent changes; try again")
 
     async def _write(self, end: int, changes: list[Change]) -> bool:
         size = sum(len(key.encode()) + len((value or "").encode()) for key, value in changes)
         if size > RECORD_BYTES_MAX:
-            raise self.too_large(f"its record has {size} bytes, and may have {RECORD_BYTES_MAX}")
+            raise self.too_large(f"the record is {size} bytes, but the limit is {RECORD_BYTES_MAX}")
         try:
             arguments = {"end": end, "changes": changes}
             written = await self._engine.call(f"{self._name}_append", arguments)
         except (UnavailableError, DeadlineError):
-            # It may be there all the same: what is read next says so, and nothing is written twice,
-            # since the log's end has moved then.
-            await asyncio.sleep(PAUSE_S)
+            # The append may have succeeded, which the next read reveals. It cannot be duplicated,
+            # because the end offset has then changed.
+            await asyncio.sleep(RETRY_INTERVAL_S)
             return False
         except InvalidArgumentError as error:
-            # the topic may take less than we do
+            # The topic's size limit may be lower than ours.
             raise self.too_large(str(error)) from None
         return bool(written["appended"])

@@ -5,9 +5,15 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
+from headrace.errors import RefusedError
+
 if TYPE_CHECKING:
     from headrace.bridge import models
     from headrace.bridge.client import EngineApi
+
+
+MAX_RISKS_CHECKED = 100_000
+MAX_RISKS_LISTED = 5
 
 
 @dataclass(frozen=True)
@@ -58,3 +64,22 @@ class Nodes:
 
     async def release_restart_permit(self, holder: str) -> None:
         await self.acquire_restart_permit(holder, None, 0)
+
+    async def check_safe_to_stop(
+        self, holder: str, node_id: int, accepted_topics: set[str]
+    ) -> None:
+        """Raise RefusedError if stopping the node would affect topics other than the accepted.
+
+        A holder that is renewing its permit for this node has already passed the check.
+        """
+        permit = await self.restart_permit()
+        if permit and (permit["holder"], permit["node_id"]) == (holder, node_id):
+            return
+        risks = (await self.restart_probe(node_id, MAX_RISKS_CHECKED))["risks"]
+        names = risks["unavailable"] + risks["full_acks_produce_unavailable"] + risks["rf1_offline"]
+        if at_risk := [name for name in names if name.split("/")[1] not in accepted_topics]:
+            listed = ", ".join(at_risk[:MAX_RISKS_LISTED])
+            if len(at_risk) > MAX_RISKS_LISTED:
+                listed += f" and {len(at_risk) - MAX_RISKS_LISTED} more"
+            message = f"stopping node {node_id} would make these partitions unavailable: {listed}"
+            raise RefusedError("refused", message)

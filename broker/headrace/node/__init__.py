@@ -1,4 +1,4 @@
-"""The node: boot order, configuration for the engine, signals, systemd."""
+"""The node process: startup, shutdown, signals and systemd."""
 
 from headrace.node.main import run
 

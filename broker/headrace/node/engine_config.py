@@ -1,7 +1,7 @@
-"""The engine's configuration, from the node's settings. The owner of that JSON's shape.
+"""Translates the node's settings to the engine's JSON configuration.
 
-The engine refuses keys that it does not know (broker/engine/crates/pybridge/src/config.rs), and a
-test compares its defaults and bounds with those of the table, so they cannot drift apart unseen.
+The engine rejects unknown keys (broker/engine/crates/pybridge/src/config.rs), and a test compares
+its defaults and bounds with the settings table, so the two cannot drift apart.
 """
 
 from __future__ import annotations
@@ -26,13 +26,12 @@ INITIAL_AUTHORIZATION = "HEADRACE_INITIAL_AUTHORIZATION"
 
 
 def config_hash(settings: Settings) -> str:
-    """A short hash of everything that takes a restart to change: the node's whole section."""
+    """Return a short hash of the `headrace` section, whose settings take effect on restart."""
     text = json.dumps(settings.headrace.model_dump(mode="json"), sort_keys=True)
     return hashlib.sha256(text.encode()).hexdigest()[:HASH_CHARS]
 
 
 def engine_config(settings: Settings) -> dict[str, Any]:
-    """What `headrace._engine.Engine` takes, before it is made JSON."""
     node = settings.headrace
     return {
         "node": _node(node, config_hash(settings)),
@@ -43,7 +42,6 @@ def engine_config(settings: Settings) -> dict[str, Any]:
 
 
 def engine_config_json(settings: Settings) -> str:
-    """What `headrace._engine.Engine` takes."""
     return json.dumps(engine_config(settings))
 
 
@@ -97,20 +95,20 @@ def _tls_files(tls: TlsFiles) -> dict[str, Any]:
     return tls.model_dump(mode="json", exclude={"principal_mapping_rules"})
 
 
-def _host_port(where: HostPort) -> dict[str, Any]:
-    return {"host": where.host, "port": where.port}
+def _host_port(endpoint: HostPort) -> dict[str, Any]:
+    return {"host": endpoint.host, "port": endpoint.port}
 
 
-def _listen(where: Address) -> dict[str, Any]:
-    return {"host": where.address, "port": where.port}
+def _listen(endpoint: Address) -> dict[str, Any]:
+    return {"host": endpoint.address, "port": endpoint.port}
 
 
 def _kafka_listener(node: NodeSettings, listener: KafkaListener) -> dict[str, Any]:
     tls = None
-    ways = listener.mechanisms(tokens=node.token_login is not None)
+    mechanisms = listener.mechanisms(tokens=node.token_login is not None)
     if listener.is_encrypted() and node.tls is not None:
         tls = {**_tls_files(node.tls), "client_certificates": listener.client_certificates}
-    return {**_listener(listener), "tls": tls, "sasl": ways}
+    return {**_listener(listener), "tls": tls, "sasl": mechanisms}
 
 
 def _listener(listener: Listener) -> dict[str, Any]:

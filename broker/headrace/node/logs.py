@@ -1,4 +1,4 @@
-"""Log lines of the Python side, in the form of the engine's, on standard error."""
+"""Python logging to standard error, in the same format as the engine's."""
 
 from __future__ import annotations
 
@@ -15,34 +15,28 @@ LEVELS = {
     "debug": logging.DEBUG,
     "trace": logging.DEBUG,
 }
-# The journal's, by the least level that has them.
+# (minimum logging level, journald priority)
 PRIORITIES = ((logging.ERROR, 3), (logging.WARNING, 4), (logging.INFO, 6), (logging.NOTSET, 7))
-NAMES = {logging.WARNING: "WARN", logging.CRITICAL: "ERROR"}
+LEVEL_NAMES = {logging.WARNING: "WARN", logging.CRITICAL: "ERROR"}
 
 
 def _time(record: logging.LogRecord) -> str:
-    moment = datetime.fromtimestamp(record.created, UTC)
-    return moment.strftime("%Y-%m-%dT%H:%M:%S.%fZ")
+    created = datetime.fromtimestamp(record.created, UTC)
+    return created.strftime("%Y-%m-%dT%H:%M:%S.%fZ")
 
 
 def _level(record: logging.LogRecord) -> str:
-    return NAMES.get(record.levelno, record.levelname)
+    return LEVEL_NAMES.get(record.levelno, record.levelname)
 
 
 class TextFormatter(logging.Formatter):
-    """One line for people."""
-
     def format(self, record: logging.LogRecord) -> str:
-        """The line; a traceback follows it."""
         line = f"{_time(record)} {_level(record):>5} {record.name}: {record.getMessage()}"
         return f"{line}\n{self.formatException(record.exc_info)}" if record.exc_info else line
 
 
 class JsonFormatter(logging.Formatter):
-    """One object a line for log collectors."""
-
     def format(self, record: logging.LogRecord) -> str:
-        """The line."""
         fields = {
             "timestamp": _time(record),
             "level": _level(record),
@@ -55,35 +49,33 @@ class JsonFormatter(logging.Formatter):
 
 
 class JournalFormatter(logging.Formatter):
-    """Puts a line's priority before it, as the journal reads it (sd-daemon(3))."""
+    """Prefixes each line with its journald priority; see sd-daemon(3)."""
 
     def __init__(self, inner: logging.Formatter) -> None:
-        """`inner` writes the line."""
         super().__init__()
         self._inner = inner
 
     def format(self, record: logging.LogRecord) -> str:
-        """The line; each of a traceback's has the same priority."""
-        level = next(number for least, number in PRIORITIES if record.levelno >= least)
+        level = next(priority for minimum, priority in PRIORITIES if record.levelno >= minimum)
         return "\n".join(f"<{level}>{line}" for line in self._inner.format(record).split("\n"))
 
 
 def is_journal() -> bool:
-    """Whether standard error is the journal (systemd.exec(5), JOURNAL_STREAM)."""
-    if (named := os.environ.get("JOURNAL_STREAM")) is None:
+    """Return whether standard error goes to journald; see JOURNAL_STREAM in systemd.exec(5)."""
+    if (journal_stream := os.environ.get("JOURNAL_STREAM")) is None:
         return False
-    found = os.fstat(sys.stderr.fileno())
-    return named == f"{found.st_dev}:{found.st_ino}"
+    stderr = os.fstat(sys.stderr.fileno())
+    return journal_stream == f"{stderr.st_dev}:{stderr.st_ino}"
 
 
-def configure(level: str, form: str) -> None:
-    """Sets up the root logger. `level` and `form` are those of the settings."""
+def configure(level: str, log_format: str) -> None:
+    """Configure the root logger from the `log_level` and `log_format` settings."""
     handler = logging.StreamHandler(sys.stderr)
-    formatter = JsonFormatter() if form == "json" else TextFormatter()
+    formatter = JsonFormatter() if log_format == "json" else TextFormatter()
     handler.setFormatter(JournalFormatter(formatter) if is_journal() else formatter)
     root = logging.getLogger()
     root.handlers[:] = [handler]
     root.setLevel(LEVELS[level])
-    # The loop and the HTTP server tell nothing at their finest levels that helps an operator.
+    # Their info and debug messages are of no use to operators.
     for noisy in ("asyncio", "uvicorn"):
         logging.getLogger(noisy).setLevel(max(LEVELS[level], logging.WARNING))

@@ -1,9 +1,8 @@
 """Cluster properties in the node's configuration file.
 
-Some properties of headrace.yaml hold for the whole cluster (Kafka's broker settings). The cluster
-keeps its own values in the controller; a file's value counts where the cluster has none, as a
-broker's file stands below dynamic configuration in Apache Kafka. The engine sets it before it
-serves anybody. Where both have one and differ, the log says so: nothing is silently ignored.
+Some headrace.yaml properties apply to the whole cluster. As in Apache Kafka, dynamic configuration
+takes precedence: the engine stores the file's value, before serving clients, only if the cluster
+has none. Differences are logged.
 """
 
 from __future__ import annotations
@@ -12,6 +11,7 @@ import logging
 from typing import TYPE_CHECKING, Any
 
 from headrace.errors import EngineError
+from headrace.settings.cluster_keys import CLUSTER_KEYS
 
 if TYPE_CHECKING:
     from headrace.bridge.client import EngineApi
@@ -19,29 +19,9 @@ if TYPE_CHECKING:
 
 log = logging.getLogger(__name__)
 
-# The property in headrace.yaml: Kafka's key.
-CLUSTER_KEYS = {
-    "auto_create_topics_enable": "auto.create.topics.enable",
-    "num_partitions": "num.partitions",
-    "default_replication_factor": "default.replication.factor",
-    "min_insync_replicas": "min.insync.replicas",
-    "message_max_bytes": "message.max.bytes",
-    "log_segment_bytes": "log.segment.bytes",
-    "log_segment_ms": "log.roll.ms",
-    "log_retention_ms": "log.retention.ms",
-    "log_retention_bytes": "log.retention.bytes",
-    "log_index_interval_bytes": "log.index.interval.bytes",
-    "offsets_topic_num_partitions": "offsets.topic.num.partitions",
-    "offsets_topic_replication_factor": "offsets.topic.replication.factor",
-    "offsets_retention_minutes": "offsets.retention.minutes",
-    "group_initial_rebalance_delay_ms": "group.initial.rebalance.delay.ms",
-    "group_min_session_timeout_ms": "group.min.session.timeout.ms",
-    "group_max_session_timeout_ms": "group.max.session.timeout.ms",
-}
-
 
 def file_values(node: NodeSettings) -> dict[str, str]:
-    """The file's cluster properties by Kafka's keys, as text."""
+    """Return the file's cluster properties as strings, by Kafka key."""
     values = {}
     for name, key in CLUSTER_KEYS.items():
         value = getattr(node, name)
@@ -50,25 +30,26 @@ def file_values(node: NodeSettings) -> dict[str, str]:
     return values
 
 
-async def tell_differences(engine: EngineApi, node: NodeSettings) -> None:
-    """Warns of each value that the file gives and the cluster has otherwise."""
+async def warn_about_overrides(engine: EngineApi, node: NodeSettings) -> None:
     try:
-        in_force = await engine.call("cluster_config")
+        effective = await engine.call("cluster_config")
     except EngineError as error:
-        log.warning("the cluster's properties cannot be compared with the file's: %s", error)
+        log.warning("cannot compare the cluster properties with the configuration file: %s", error)
         return
-    for text in overridden(in_force, node):
+    for text in overridden(effective, node):
         log.warning("%s", text)
 
 
-def overridden(in_force: list[dict[str, Any]], node: NodeSettings) -> list[str]:
-    """What the file gives and the cluster has otherwise, a line each."""
-    entries, wanted = {entry["name"]: entry for entry in in_force}, file_values(node)
+def overridden(effective: list[dict[str, Any]], node: NodeSettings) -> list[str]:
+    """Return a message for each value in the file that the cluster overrides."""
+    entries, configured = {entry["name"]: entry for entry in effective}, file_values(node)
     return [
-        f"headrace.{name} is {wanted.get(key)} in the configuration file, but the cluster has "
-        f"{key}={entries[key]['value']}, which counts"
+        (
+            f"headrace.{name} is {configured.get(key)} in the configuration file, but the cluster has "
+            f"{key}={entries[key]['value']}, which takes precedence"
+        )
         for name, key in CLUSTER_KEYS.items()
         if name in node.model_fields_set
         and entries[key]["source"] == "cluster"
-        and entries[key]["value"] != wanted.get(key)
+        and entries[key]["value"] != configured.get(key)
     ]

@@ -1,1 +1,1 @@
-"""What the node's HTTP ports have in common: servers, logins, bounded bodies."""
+"""Shared by all HTTP listeners: servers, TLS, authentication, error handling and limits."""

@@ -1,4 +1,4 @@
-"""Applications that answer as Confluent's do: JSON, and refusals with a number of their own."""
+"""The base of the Confluent-compatible applications: the schema registry and the HTTP proxy."""
 
 from __future__ import annotations
 
@@ -14,14 +14,12 @@ if TYPE_CHECKING:
 
 
 class ErrorModel(BaseModel):
-    """What every refusal looks like."""
-
-    error_code: int = Field(description="The status, or it and two digits more.")
-    message: str = Field(description="For people.")
+    error_code: int = Field(description="The HTTP status, optionally followed by two digits.")
+    message: str = Field(description="Human-readable error message.")
 
 
-def make_app(title: str, description: str, refusals: Mapping[int, str]) -> FastAPI:
-    """An application without paths. `refusals`: what each status means."""
+def make_app(title: str, description: str, errors: Mapping[int, str]) -> FastAPI:
+    """Return an application without routes. `errors` describes each error status."""
     return FastAPI(
         title=title,
         version=__version__,
@@ -31,6 +29,6 @@ def make_app(title: str, description: str, refusals: Mapping[int, str]) -> FastA
         redirect_slashes=False,
         strict_content_type=False,
         responses={
-            status: {"model": ErrorModel, "description": text} for status, text in refusals.items()
+            status: {"model": ErrorModel, "description": text} for status, text in errors.items()
         },
     )

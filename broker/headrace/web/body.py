@@ -1,4 +1,4 @@
-"""Bodies of requests, bounded before they are in memory."""
+"""Request body limits."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
 
 class BodyLimit:
-    """Refuses a body that is too large before it is read into memory."""
+    """Rejects an oversized body before it is read into memory."""
 
     def __init__(
         self,
@@ -24,7 +24,7 @@ class BodyLimit:
         streams: Callable[[Scope], bool] = lambda _: False,
         max_values: Callable[[Scope], int | None] = lambda _: None,
     ) -> None:
-        """`refusal` makes an answer of the reason. `streams` may be as long as they like.
+        """`reject` builds the error response. Requests that match `streams` are not limited.
 
         `max_values` bounds the JSON values of a body that is parsed on the event loop.
         """
@@ -32,23 +32,22 @@ class BodyLimit:
         self._streams = streams
         self.app = app
         self._max_bytes = max_bytes
-        self._refusal = refusal
+        self._reject = refusal
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        """Passes on what is small enough."""
         if scope["type"] != "http" or self._streams(scope):
             await self.app(scope, receive, send)
             return
         length = dict(scope["headers"]).get(b"content-length", b"0")
-        why = f"a body has at most {self._max_bytes} bytes"
-        seen, values, max_values = 0, 0, self._max_values(scope)
+        reason = f"the request body exceeds the limit of {self._max_bytes} bytes"
+        received, values, max_values = 0, 0, self._max_values(scope)
 
         async def limited() -> Message:
-            nonlocal seen, values
+            nonlocal received, values
             message = await receive()
-            seen += len(message.get("body", b""))
-            if seen > self._max_bytes:
-                raise HTTPException(413, why)
+            received += len(message.get("body", b""))
+            if received > self._max_bytes:
+                raise HTTPException(413, reason)
             if max_values is not None:
                 # One of these precedes every nested value.
                 values += sum(map(message.get("body", b"").count, b",[{"))
@@ -57,6 +56,6 @@ class BodyLimit:
             return message
 
         if not length.isdigit() or int(length) > self._max_bytes:
-            await self._refusal(why)(scope, receive, send)
+            await self._reject(reason)(scope, receive, send)
             return
         await self.app(scope, limited, send)

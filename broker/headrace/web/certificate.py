@@ -1,4 +1,4 @@
-"""The certificate that HTTP ports show, taken up anew when its files change."""
+"""The certificate of the HTTPS listeners, reloaded when its files change."""
 
 from __future__ import annotations
 
@@ -8,15 +8,16 @@ import ssl
 from typing import TYPE_CHECKING
 
 from headrace.errors import ConfigurationError
+from headrace.retry import LogOnce
 
 if TYPE_CHECKING:
     from headrace.settings.addresses import TlsFiles
 
 log = logging.getLogger(__name__)
 
-# As the engine does: nothing announces each way of replacing a file.
-LOOKED_AT_EVERY_S = 10
-MINIMUM = {"1.2": ssl.TLSVersion.TLSv1_2, "1.3": ssl.TLSVersion.TLSv1_3}
+# Poll, as the engine does: file notifications miss some ways of replacing a file.
+POLL_INTERVAL_S = 10
+TLS_VERSIONS = {"1.2": ssl.TLSVersion.TLSv1_2, "1.3": ssl.TLSVersion.TLSv1_3}
 
 
 def lacks_node_mark(files: TlsFiles) -> bool:
@@ -31,17 +32,15 @@ def lacks_node_mark(files: TlsFiles) -> bool:
 
 
 class Certificate:
-    """A certificate in files, and the context that new connections are opened with."""
-
     def __init__(self, files: TlsFiles) -> None:
-        """Reads the files. Raises ConfigurationError."""
+        """Load the certificate. Raises ConfigurationError."""
         self._files = files
         try:
-            self._read = self._content()
+            self._loaded = self._content()
             self.context = self._current = self._load()
         except (OSError, ssl.SSLError) as error:
-            why = f"the certificate for HTTPS cannot be used: {error}"
-            raise ConfigurationError("config_invalid", why, "tls") from error
+            message = f"cannot load the HTTPS certificate: {error}"
+            raise ConfigurationError("config_invalid", message, "tls") from error
         self.context.sni_callback = self._select
 
     def _select(self, connection: ssl.SSLSocket | ssl.SSLObject, *_: object) -> None:
@@ -53,34 +52,30 @@ class Certificate:
 
     def _load(self) -> ssl.SSLContext:
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-        context.minimum_version = MINIMUM[self._files.min_version]
+        context.minimum_version = TLS_VERSIONS[self._files.min_version]
         context.set_alpn_protocols(["http/1.1"])
         context.load_cert_chain(self._files.certificate, self._files.key)
         return context
 
-    def renew(self) -> bool:
-        """Takes up what the files say now, if it is something else; true if so.
+    def reload(self) -> bool:
+        """Reload the certificate if its files have changed, and return whether they had.
 
-        Raises OSError or SSLError while they do not fit together: the old certificate stays.
+        Raises OSError and keeps the old certificate if the files are unreadable or do not match.
         """
         content = self._content()
-        if content == self._read:
+        if content == self._loaded:
             return False
         # A context keeps one certificate per key type, so reloading it could retain the old one.
         self._current = self._load()
-        self._read = content
+        self._loaded = content
         return True
 
-    async def follow_files(self) -> None:
-        """Looks at the files every few seconds."""
-        said = ""
+    async def watch_files(self) -> None:
+        attempt = LogOnce(
+            log.warning, "cannot reload the HTTPS certificate, keeping the old one", OSError
+        )
         while True:
-            await asyncio.sleep(LOOKED_AT_EVERY_S)
-            try:
-                if self.renew():
-                    log.info("HTTPS ports show a new certificate")
-                said = ""
-            except (OSError, ssl.SSLError) as error:
-                if str(error) != said:
-                    said = str(error)
-                    log.warning("HTTPS ports keep their old certificate: %s", error)
+            await asyncio.sleep(POLL_INTERVAL_S)
+            with attempt:
+                if self.reload():
+                    log.info("reloaded the HTTPS certificate")

@@ -1,4 +1,4 @@
-"""Ports for HTTP. The admin API's is taken before anything is opened."""
+"""Binds the sockets of the HTTP listeners."""
 
 from __future__ import annotations
 
@@ -9,15 +9,15 @@ import socket
 from headrace.errors import AddressInUseError
 
 BACKLOG = 128
-WHY = {
+BIND_ERRORS = {
     errno.EADDRINUSE: "is in use by another process",
     errno.EADDRNOTAVAIL: "is not an address of this machine",
-    errno.EACCES: "may not be used by this user",
+    errno.EACCES: "requires privileges that this user lacks",
 }
 
 
 def bind(host: str, port: int, setting: str = "admin") -> socket.socket:
-    """Takes the port that a setting names. Raises AddressInUseError."""
+    """Return a listening socket. Raises AddressInUseError, which names `setting`."""
     try:
         family, kind, proto, _, address = socket.getaddrinfo(
             host, port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE
@@ -35,8 +35,8 @@ def bind(host: str, port: int, setting: str = "admin") -> socket.socket:
         listener.listen(BACKLOG)
     except OSError as error:
         listener.close()
-        why = WHY.get(error.errno or 0, f"cannot be listened on: {error.strerror}")
-        why = f"{setting}: {host}:{port} {why}"
-        raise AddressInUseError("address_in_use", why, setting) from None
+        message = BIND_ERRORS.get(error.errno or 0, f"cannot be listened on: {error.strerror}")
+        message = f"{setting}: {host}:{port} {message}"
+        raise AddressInUseError("address_in_use", message, setting) from None
     listener.setblocking(False)
     return listener

@@ -1,4 +1,4 @@
-"""Numbers in the bodies of requests: `true` is none, though Python takes it for 1."""
+"""Rejects booleans in numeric request fields; pydantic would accept `true` as 1."""
 
 from pydantic import BeforeValidator
 from pydantic_core import PydanticCustomError
@@ -10,6 +10,6 @@ def _no_boolean(value: object) -> object:
     return value
 
 
-# After the bounds, or the description of a field that may be null lacks them:
-# `Annotated[int, Field(ge=1), NUMBER]`.
+# Put it after the bounds, or the schema of a nullable field omits them: `Annotated[int,
+# Field(ge=1), NUMBER]`.
 NUMBER = BeforeValidator(_no_boolean)

@@ -1,4 +1,4 @@
-"""Protection against foreign web pages: cross-origin writes and DNS rebinding."""
+"""Protection against cross-origin writes and DNS rebinding."""
 
 from __future__ import annotations
 
@@ -75,7 +75,7 @@ def _is_browser(scope: Scope) -> bool:
 
 
 class OriginGuard:
-    """Refuses browser requests from foreign pages. Other clients may use any host name."""
+    """Rejects cross-origin browser requests. Other clients may use any host name."""
 
     def __init__(
         self,
@@ -88,14 +88,13 @@ class OriginGuard:
         """`alias` is the listener's advertised address or URL; pages of `origins` are trusted."""
         self._app = app
         self._listener = listener
-        self._refusal = refusal
+        self._reject = refusal
         self._alias = alias
         self._origins = {urlsplit(url).netloc or url for url in (*origins, alias) if url}
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        """Pass the request on, or refuse it."""
         reason = self._check(scope) if scope["type"] == "http" and _is_browser(scope) else None
-        await (self._refusal(reason) if reason else self._app)(scope, receive, send)
+        await (self._reject(reason) if reason else self._app)(scope, receive, send)
 
     def _check(self, scope: Scope) -> str | None:
         headers = Headers(scope=scope)
@@ -108,5 +107,8 @@ class OriginGuard:
             return f"unknown host {host!r}: add it to allowed_hosts of this listener"
         has_origin = "origin" in headers or headers.get("sec-fetch-site", "none") != "none"
         if scope["method"] not in SAFE_METHODS and has_origin and not is_same_origin(headers):
-            return "cross-origin request refused: pages of other sites cannot write here"
+            return (
+                "cross-origin request rejected: other sites cannot make changes through this "
+                "listener"
+            )
         return None

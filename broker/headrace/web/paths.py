@@ -1,6 +1,6 @@
-"""Paths with percent signs: a name may have a slash in it, written as %2F.
+"""Routing on percent-encoded paths, so that a name can contain a slash (%2F).
 
-So paths are matched as they were sent, and each part is decoded by itself.
+Paths are matched before decoding, and each segment is decoded separately.
 """
 
 from __future__ import annotations
@@ -15,16 +15,14 @@ if TYPE_CHECKING:
 
 
 class QuotedConvertor(Convertor[str]):
-    """One part of a path, decoded."""
+    """Decodes one path segment."""
 
     regex = "[^/]+"
 
     def convert(self, value: str) -> str:
-        """As it was meant."""
         return unquote(value)
 
     def to_string(self, value: str) -> str:
-        """Paths are read here, not made."""
         return value
 
 
@@ -32,7 +30,7 @@ register_url_convertor("quoted", QuotedConvertor())
 
 
 def path_as_sent(scope: Scope) -> str:
-    """The path without its query."""
+    """Return the undecoded path without the query string."""
     raw: bytes = scope["raw_path"]
     return raw.partition(b"?")[0].decode("latin-1")
 
@@ -41,12 +39,10 @@ class EncodedPaths:
     """Routes the paths below a prefix as they were sent; their handlers decode the names."""
 
     def __init__(self, app: ASGIApp, prefix: str) -> None:
-        """Wrap an application."""
         self._app = app
         self._prefix = prefix
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        """Pass the request on."""
         if scope["type"] == "http" and scope["path"].startswith(self._prefix):
             scope["path"] = path_as_sent(scope)
         await self._app(scope, receive, send)

@@ -1,4 +1,4 @@
-"""A port beside the admin API's: the node lives without it, and takes it as soon as it is free."""
+"""Optional HTTP listeners. If the port is in use, the node keeps running and retries."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ import logging
 from typing import TYPE_CHECKING
 
 from headrace.errors import AddressInUseError
+from headrace.retry import LogOnce
 from headrace.web.listener import bind
 
 if TYPE_CHECKING:
@@ -21,36 +22,29 @@ PORT_RETRY_S = 2
 
 
 class Port:
-    """An address, and the server that is to have it."""
-
     def __init__(self, setting: str, name: str, address: Address, server: Server) -> None:
-        """`setting` is what to change when somebody else has the port."""
+        """`setting` is the configuration key to mention if the port is in use."""
         self._setting = setting
         self._name = name
         self._address = address
         self._server = server
 
     async def serve(self) -> None:
-        """Serves until `stop`."""
+        """Serve until `stop` is called."""
         with await self._bind() as listener:
             await self._server.serve(sockets=[listener])
 
     async def _bind(self) -> socket.socket:
-        """Takes the port, which a program that this one replaces may give up later."""
+        """Wait for the port, which the service that Headrace replaces may still be using."""
         address, port = self._address.address, self._address.port
-        told = False
+        attempt = LogOnce(log.warning, f"{self._name} not started, retrying", AddressInUseError)
         while True:
-            try:
+            with attempt:
                 listener = bind(address, port, self._setting)
-            except AddressInUseError as error:
-                if not told:
-                    log.warning("clients find no %s on this node yet: %s", self._name, error)
-                told = True
-                await asyncio.sleep(PORT_RETRY_S)
-            else:
-                log.info("the %s listens on %s:%s", self._name, address, port)
+                log.info("%s listening on %s:%s", self._name, address, port)
                 return listener
+            await asyncio.sleep(PORT_RETRY_S)
 
     def stop(self) -> None:
-        """Lets requests in work finish, for a moment."""
+        """Stop after a short grace period for requests in flight."""
         self._server.should_exit = True

@@ -14,18 +14,17 @@ if TYPE_CHECKING:
 
     from headrace.web.certificate import Certificate
 
-# Connections at once; one more is told 503. These ports are not for records.
+# Further connections get a 503. Sized for management traffic; the HTTP proxy sets its own limit.
 CONNECTIONS_MAX = 256
 KEEP_ALIVE_S = 30
 STOP_GRACE_S = 2
 
 
 class Server(uvicorn.Server):
-    """uvicorn without its signal handlers: signals are the node's business."""
+    """uvicorn without signal handlers, because the node installs its own."""
 
     @contextlib.contextmanager
     def capture_signals(self) -> Iterator[None]:
-        """Takes none."""
         yield
 
 
@@ -35,7 +34,7 @@ def make_server(
     connections_max: int = CONNECTIONS_MAX,
     parser: Literal["h11", "httptools"] = "h11",
 ) -> Server:
-    """A server for an application; `serve` runs it on sockets that were bound before."""
+    """Return a server whose `serve` method runs the application on already bound sockets."""
     factory = (lambda *_: certificate.context) if certificate is not None else None
     config = uvicorn.Config(
         app,
@@ -46,7 +45,7 @@ def make_server(
         access_log=False,
         log_config=None,
         server_header=False,
-        # anybody on this machine could name another address
+        # Otherwise any local process could spoof its address with X-Forwarded-For.
         proxy_headers=False,
         limit_concurrency=connections_max,
         timeout_keep_alive=KEEP_ALIVE_S,

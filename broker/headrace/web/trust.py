@@ -1,4 +1,4 @@
-"""Whose certificates count: a given authority's, or those that this host trusts."""
+"""TLS trust for outgoing connections."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import os
 import ssl
 from pathlib import Path
 
-# Debian and its like, then Red Hat and its like: the package's Python knows the first only.
+# The Debian path, then the Red Hat paths. The bundled Python only knows the first.
 BUNDLES = (
     Path("/etc/ssl/certs/ca-certificates.crt"),
     Path("/etc/pki/tls/certs/ca-bundle.crt"),
@@ -14,18 +14,15 @@ BUNDLES = (
 )
 
 
-def trust(authority: str | Path | None = None) -> ssl.SSLContext:
-    """For connections to servers whose certificate this authority has signed.
-
-    None: a public one, or the host's own, wherever its distribution keeps them.
-    """
-    context = ssl.create_default_context(cafile=authority)
-    # From 3.13 on Python refuses authorities that nodes and Kafka clients accept, such as those
-    # that `openssl req -x509` makes.
+def trust(ca_file: str | Path | None = None) -> ssl.SSLContext:
+    """Return a client context that trusts `ca_file`, or the system trust store if it is None."""
+    context = ssl.create_default_context(cafile=ca_file)
+    # Python 3.13 and later reject some CA certificates that nodes and Kafka clients accept, such as
+    # those from `openssl req -x509`.
     context.verify_flags &= ~ssl.VERIFY_X509_STRICT
-    # OpenSSL's own variables say otherwise.
-    if authority is None and not {"SSL_CERT_FILE", "SSL_CERT_DIR"} & os.environ.keys():
-        found = next((bundle for bundle in BUNDLES if bundle.is_file()), None)
-        if found is not None:
-            context.load_verify_locations(cafile=found)
+    # OpenSSL's environment variables take precedence.
+    if ca_file is None and not {"SSL_CERT_FILE", "SSL_CERT_DIR"} & os.environ.keys():
+        system_bundle = next((bundle for bundle in BUNDLES if bundle.is_file()), None)
+        if system_bundle is not None:
+            context.load_verify_locations(cafile=system_bundle)
     return context

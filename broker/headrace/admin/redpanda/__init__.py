@@ -1,5 +1,4 @@
-"""Paths of Redpanda's admin API that only its tools ask for, answered in its shapes.
+"""Routes in the format of Redpanda's admin API, based on its public documentation.
 
-Built from Redpanda's public documentation. Paths that both APIs have are in
-`headrace.admin.routes`; there the answer has Redpanda's fields beside ours.
+Paths common to both APIs are in `headrace.admin.routes` and return the fields of both.
 """

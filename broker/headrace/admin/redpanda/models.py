@@ -1,4 +1,4 @@
-"""The shapes in which Redpanda's tools read answers."""
+"""Response bodies in Redpanda's format."""
 
 from __future__ import annotations
 
@@ -18,25 +18,24 @@ from headrace.admin.models import (
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
+    from headrace.bridge import models as engine
+
 
 class RedpandaError(Answer):
-    """An error."""
-
     code: int = Field(description="The HTTP status.")
-    message: str = Field(description="What is wrong, for people.")
+    message: str = Field(description="Human-readable error message.")
 
 
 class ReplicaPlace(Answer):
-    """Where a replica is."""
+    """The location of a replica."""
 
     node_id: int = Field(ge=0, le=2**31 - 1)
     core: int = Field(
-        default=0, description="Not heeded: a node spreads partitions over its threads by itself."
+        default=0, description="Ignored; partitions are assigned to threads automatically."
     )
 
     @classmethod
     def all(cls, nodes: Iterable[int]) -> list[ReplicaPlace]:
-        """One on each node."""
         return [cls(node_id=node) for node in nodes]
 
 
@@ -47,16 +46,15 @@ class RedpandaPartition(Answer):
     topic: str
     partition_id: int
     status: Literal["done"] | None = Field(
-        default=None, description="Only the controller's partition has it."
+        default=None, description="Present only for the controller partition."
     )
-    leader_id: int = Field(description="-1: it has no leader.")
+    leader_id: int = Field(description="-1 if the partition is leaderless.")
     raft_group_id: int
     replicas: list[ReplicaPlace]
     disabled: Literal[False] = False
 
     @classmethod
-    def from_engine(cls, raw: dict[str, Any], ns: str) -> RedpandaPartition:
-        """Reads the engine's form of a partition."""
+    def from_engine(cls, raw: engine.PartitionState, ns: str) -> RedpandaPartition:
         return cls(
             ns=ns,
             topic=raw["topic"],
@@ -72,27 +70,25 @@ class LocalSummary(Answer):
 
     count: int
     leaderless: int
-    under_replicated: int = Field(description="Those that this node leads.")
+    under_replicated: int = Field(description="Under-replicated partitions that this node leads.")
 
 
 class PartitionName(Answer):
-    """Which partition."""
-
     ns: str
     topic: str
     partition: int
 
 
 class MajorityLost(Answer):
-    """A partition that could not go on without the dead nodes."""
+    """A partition that has no quorum without the dead nodes."""
 
     ntp: PartitionName
     replicas: list[ReplicaPlace]
-    dead_nodes: list[int] = Field(description="Those that hold it.")
+    dead_nodes: list[int] = Field(description="Dead nodes that host a replica.")
 
 
 class NodeConfig(Answer):
-    """This node's own properties, as far as tools need them."""
+    """This node's ID, rack and advertised addresses."""
 
     node_id: int
     rack: str | None
@@ -101,72 +97,74 @@ class NodeConfig(Answer):
 
 
 class BrokerUuid(Answer):
-    """The name of a node's data folder."""
+    """The UUID of a node's data directory."""
 
     node_id: int
     uuid: str
 
 
 class ClusterView(Answer):
-    """The nodes as this node knows them."""
+    """This node's view of the cluster membership."""
 
     version: int = Field(description="Index of the last applied controller entry.")
     brokers: list[Broker]
 
 
 class RestartRisks(Risks):
-    """Partitions that would suffer if this node were stopped now; long lists are cut."""
+    """Partitions affected if this node stopped now. Long lists are truncated."""
 
     acks1_data_loss: list[str] = Field(
-        description="Led here with no other replica in sync: acks=1 records may be lost."
+        description="Partitions whose leader is the only in-sync replica; acks=1 records may "
+        "be lost."
     )
 
 
 class PreRestart(Answer):
-    """What stopping this node now would cost."""
+    """The risks of stopping this node now."""
 
     risks: RestartRisks
 
 
 class PostRestart(Answer):
-    """Whether this node is whole again."""
+    """The node's progress in catching up after a restart."""
 
-    load_reclaimed_pc: int = Field(description="Replicas in sync, of 100.")
+    load_reclaimed_pc: int = Field(description="Percentage of replicas that are in sync.")
 
 
 class ConfigStatus(Answer):
-    """How far a node is with the cluster's properties."""
+    """The version of the cluster configuration that a node has applied."""
 
     node_id: int
-    config_version: int = Field(description="As `PUT /v1/cluster_config` answers it.")
-    restart: Literal[False] = Field(default=False, description="All take effect at once.")
-    invalid: list[str] = Field(default=[], description="Always empty: no such value is taken.")
-    unknown: list[str] = Field(default=[], description="Always empty, as well.")
+    config_version: int = Field(
+        description="Comparable to the version from `PUT /v1/cluster_config`."
+    )
+    restart: Literal[False] = Field(
+        default=False, description="Always false; changes need no restart."
+    )
+    invalid: list[str] = Field(default=[], description="Always empty; invalid values are rejected.")
+    unknown: list[str] = Field(default=[], description="Always empty; unknown keys are rejected.")
 
 
 class BalancerStatus(Answer):
-    """The partition balancer."""
-
     status: Literal["off", "ready", "in_progress"]
-    current_reassignments_count: int = Field(description="Partitions that move now.")
+    current_reassignments_count: int = Field(description="Number of ongoing reassignments.")
 
 
 class Reconfiguration(Answer):
-    """A partition that moves."""
+    """An ongoing partition reassignment."""
 
     ns: Literal["kafka"] = "kafka"
     topic: str
     partition: int
-    previous_replicas: list[ReplicaPlace] = Field(description="Those that it loses.")
-    current_replicas: list[ReplicaPlace] = Field(description="Those that it gets.")
+    previous_replicas: list[ReplicaPlace] = Field(description="Replicas being removed.")
+    current_replicas: list[ReplicaPlace] = Field(description="Replicas being added.")
     partition_size: int
     bytes_left_to_move: int
     bytes_moved: int
 
     @classmethod
-    def from_engine(cls, raw: dict[str, Any]) -> Reconfiguration:
-        """Reads the engine's form of a move."""
-        whole = raw["size_bytes"] * len(raw["to"])
+    def from_engine(cls, raw: engine.ReassignmentProgress) -> Reconfiguration:
+        total_bytes = raw["size_bytes"] * len(raw["to"])
         return cls(
             topic=raw["topic"],
             partition=raw["partition_id"],
@@ -174,22 +172,22 @@ class Reconfiguration(Answer):
             current_replicas=ReplicaPlace.all(raw["to"]),
             partition_size=raw["size_bytes"],
             bytes_left_to_move=raw["left_bytes"],
-            bytes_moved=max(whole - raw["left_bytes"], 0),
+            bytes_moved=max(total_bytes - raw["left_bytes"], 0),
         )
 
 
 class Features(Answer):
-    """What the cluster's nodes may write."""
+    """Feature levels of the cluster and of this node."""
 
     cluster_version: int = Field(description="The cluster's feature level.")
-    node_latest_version: int = Field(description="The highest level that this node can serve.")
+    node_latest_version: int = Field(description="The highest level that this node supports.")
     features: list[dict[str, Any]] = Field(
-        default=[], description="Empty: a level is all or nothing."
+        default=[], description="Always empty; a level enables all of its features."
     )
 
 
 class License(Answer):
-    """Headrace needs no licence."""
+    """Headrace needs no license key."""
 
     loaded: Literal[False] = False
 
@@ -199,4 +197,4 @@ class Enterprise(Answer):
 
     license_status: Literal["not_present"] = "not_present"
     violation: Literal[False] = False
-    features: list[dict[str, Any]] = Field(default=[], description="None needs a licence.")
+    features: list[dict[str, Any]] = Field(default=[], description="Always empty.")

@@ -1,7 +1,7 @@
-"""Partitions as Redpanda's tools read them: replicas are objects.
+"""Partition routes in Redpanda's format, where replicas are objects.
 
-`/v1/partitions/kafka/TOPIC` lists them as plain node ids, for programs written for Headrace. The
-same topics under the namespace `redpanda` have Redpanda's form.
+`/v1/partitions/kafka/TOPIC` lists replicas as plain node IDs. The `redpanda` namespace serves the
+same topics in Redpanda's format.
 """
 
 from typing import Annotated
@@ -9,8 +9,7 @@ from typing import Annotated
 from fastapi import APIRouter, Path, Query, Response
 
 from headrace.admin.models import TransferResult, leader_or_minus_one
-from headrace.admin.recovery import Place
-from headrace.admin.redpanda.errors import ERRORS, NOT_FOUND, REFUSED, RedpandaRoute
+from headrace.admin.redpanda.errors import CONFLICT, ERRORS, NOT_FOUND, RedpandaRoute
 from headrace.admin.redpanda.models import (
     LocalSummary,
     MajorityLost,
@@ -26,10 +25,11 @@ from headrace.admin.routes.partitions import (
     Namespace,
     Target,
     TopicName,
-    place_of,
-    unknown,
+    not_found,
+    resolve_group,
 )
 from headrace.admin.state import AdminState, State
+from headrace.cluster.recovery import ReplicaGroup
 from headrace.errors import RefusedError
 
 router = APIRouter(
@@ -37,12 +37,12 @@ router = APIRouter(
 )
 
 Disabled = Annotated[
-    bool | None, Query(description="Only those that are disabled (none is), or are not.")
+    bool | None, Query(description="Filter by disabled state. No partition is ever disabled.")
 ]
 
 
 async def _controller(state: AdminState) -> RedpandaPartition:
-    health = await state.engine.call("health_overview")
+    health = await state.cluster.nodes.health()
     return RedpandaPartition(
         ns=REDPANDA,
         topic=CONTROLLER,
@@ -58,14 +58,14 @@ async def _partitions(state: AdminState, ns: str, topic: str) -> list[RedpandaPa
     if (ns, topic) == (REDPANDA, CONTROLLER):
         return [await _controller(state)]
     if ns not in {KAFKA, REDPANDA}:
-        raise unknown(ns, topic)
-    raws = await state.engine.call("partitions", {"topic": topic})
-    return [RedpandaPartition.from_engine(raw, ns) for raw in raws]
+        raise not_found(ns, topic)
+    states = await state.cluster.partitions.states(topic)
+    return [RedpandaPartition.from_engine(raw, ns) for raw in states]
 
 
 @router.get("/partitions/redpanda/{topic}", responses=NOT_FOUND, response_model_exclude_none=True)
 async def partitions_of(topic: TopicName, state: State) -> list[RedpandaPartition]:
-    """The partitions of a topic, or of the controller (`controller`), with replicas as objects."""
+    """List the partitions of a topic, or of `controller`, with replicas as objects."""
     return await _partitions(state, REDPANDA, topic)
 
 
@@ -75,26 +75,26 @@ async def partitions_of(topic: TopicName, state: State) -> list[RedpandaPartitio
     response_model_exclude_none=True,
 )
 async def partition_of(topic: TopicName, partition: Index, state: State) -> RedpandaPartition:
-    """One of them. `rpk` finds the controller's leader by `controller/0`."""
-    found = await _partitions(state, REDPANDA, topic)
-    if partition >= len(found):
-        raise unknown(REDPANDA, topic, partition)
-    return found[partition]
+    """Get a partition. `rpk` finds the active controller through `controller/0`."""
+    partitions = await _partitions(state, REDPANDA, topic)
+    if partition >= len(partitions):
+        raise not_found(REDPANDA, topic, partition)
+    return partitions[partition]
 
 
 @router.get("/cluster/partitions", response_model_exclude_none=True)
 async def cluster_partitions(
     state: State,
     disabled: Disabled = None,
-    with_internal: Annotated[bool, Query(description="The controller's partition too.")] = False,
+    with_internal: Annotated[bool, Query(description="Include the controller partition.")] = False,
 ) -> list[RedpandaPartition]:
-    """Every partition of every topic, with replicas as objects."""
+    """List all partitions, with replicas as objects."""
     if disabled:
         return []
-    found = [
-        RedpandaPartition.from_engine(raw, KAFKA) for raw in await state.engine.call("partitions")
+    partitions = [
+        RedpandaPartition.from_engine(raw, KAFKA) for raw in await state.cluster.partitions.states()
     ]
-    return [await _controller(state), *found] if with_internal else found
+    return [await _controller(state), *partitions] if with_internal else partitions
 
 
 @router.get(
@@ -103,20 +103,20 @@ async def cluster_partitions(
 async def cluster_partitions_of(
     ns: Namespace, topic: TopicName, state: State, disabled: Disabled = None
 ) -> list[RedpandaPartition]:
-    """The partitions of one topic, with replicas as objects."""
-    found = await _partitions(state, ns, topic)
-    return [] if disabled else found
+    """List the partitions of a topic, with replicas as objects."""
+    partitions = await _partitions(state, ns, topic)
+    return [] if disabled else partitions
 
 
 @router.get("/partitions/local_summary")
 async def local_summary(state: State) -> LocalSummary:
-    """Counts the partitions that have a replica on this node."""
+    """Count the partitions that have a replica on this node."""
     node_id = state.node_id()
-    held = [p for p in await state.engine.call("partitions") if node_id in p["replicas"]]
+    hosted = [p for p in await state.cluster.partitions.states() if node_id in p["replicas"]]
     return LocalSummary(
-        count=len(held),
-        leaderless=sum(p["leader_id"] is None for p in held),
-        under_replicated=sum(p["leader_id"] == node_id and p["under_replicated"] for p in held),
+        count=len(hosted),
+        leaderless=sum(p["leader_id"] is None for p in hosted),
+        under_replicated=sum(p["leader_id"] == node_id and p["under_replicated"] for p in hosted),
     )
 
 
@@ -128,11 +128,11 @@ async def majority_lost(
         Query(
             pattern="^[0-9]{1,10}(,[0-9]{1,10})*$",
             max_length=10_000,
-            description="Ids of the nodes that are gone for good, with commas between them.",
+            description="Comma-separated IDs of the permanently lost nodes.",
         ),
     ],
 ) -> list[MajorityLost]:
-    """The partitions that have no majority without these nodes."""
+    """List the partitions that have no quorum without the given nodes."""
     dead = {int(node) for node in dead_nodes.split(",")}
     return [
         MajorityLost(
@@ -140,7 +140,7 @@ async def majority_lost(
             replicas=ReplicaPlace.all(p["replicas"]),
             dead_nodes=sorted(dead.intersection(p["replicas"])),
         )
-        for p in await state.engine.call("partitions")
+        for p in await state.cluster.partitions.states()
         if 2 * len(dead.intersection(p["replicas"])) >= len(p["replicas"])
     ]
 
@@ -148,34 +148,39 @@ async def majority_lost(
 @router.post(
     "/partitions/{ns}/{topic}/{partition}/replicas",
     response_class=Response,
-    responses=NOT_FOUND | REFUSED,
+    responses=NOT_FOUND | CONFLICT,
 )
 async def move_partition(
     ns: Namespace, topic: TopicName, partition: Index, replicas: list[ReplicaPlace], state: State
 ) -> Response:
-    """Moves a partition to these nodes; answers when that has begun."""
-    place = place_of(ns, topic, partition)
-    if place.topic is None:
-        raise RefusedError("refused", "the controller's replicas follow the nodes")
+    """Start reassigning a partition to the given nodes."""
+    group = resolve_group(ns, topic, partition)
+    if group.topic is None:
+        raise RefusedError("refused", "the controller's replicas are assigned automatically")
     nodes = [replica.node_id for replica in replicas]
-    await state.engine.call("reassign", place.arguments(replicas=nodes))
+    await state.cluster.reassignments.start(group.topic, partition, nodes)
     return Response()
 
 
-@router.post("/raft/{group_id}/transfer_leadership", responses=NOT_FOUND | REFUSED)
+@router.post("/raft/{group_id}/transfer_leadership", responses=NOT_FOUND | CONFLICT)
 async def transfer_leadership(
     group_id: Annotated[
-        int, Path(ge=0, le=2**63 - 1, description="`raft_group_id` of a partition; 0: controller.")
+        int,
+        Path(
+            ge=0,
+            le=2**63 - 1,
+            description="A partition's `raft_group_id`, or 0 for the controller.",
+        ),
     ],
     state: State,
     target: Target = None,
 ) -> TransferResult:
-    """Moves leadership of a Raft group to another replica that is in sync."""
-    places = {0: Place(None, 0)} | {
-        p["group"]: Place(p["topic"], p["partition_id"])
-        for p in await state.engine.call("partitions")
+    """Transfer the leadership of a replica group to another in-sync replica."""
+    groups = {0: ReplicaGroup(None, 0)} | {
+        p["group"]: ReplicaGroup(p["topic"], p["partition_id"])
+        for p in await state.cluster.partitions.states()
     }
-    if group_id not in places:
-        raise unknown("raft", str(group_id))
-    arguments = places[group_id].arguments(target=target)
-    return TransferResult.model_validate(await state.engine.call("transfer_leadership", arguments))
+    if group_id not in groups:
+        raise not_found("raft", str(group_id))
+    leader = await state.cluster.partitions.transfer_leadership(*groups[group_id], target)
+    return TransferResult(leader_id=leader)

@@ -1,4 +1,4 @@
-"""Access rules, and what is open to strangers."""
+"""ACLs and the security report."""
 
 import re
 from typing import Annotated, Any, Literal, Self
@@ -17,8 +17,9 @@ from pydantic import (
 from headrace.admin.alerts import Interface, Issue, alerts
 from headrace.admin.models import Answer
 from headrace.admin.redpanda.errors import ERRORS, NOT_FOUND, RedpandaRoute
-from headrace.admin.redpanda.users import NAME_CHARS
+from headrace.admin.redpanda.users import MAX_NAME_LENGTH
 from headrace.admin.state import State
+from headrace.cluster.kafka import User
 from headrace.errors import NotFoundError
 
 router = APIRouter(
@@ -26,15 +27,15 @@ router = APIRouter(
 )
 
 
-def _word(value: Any) -> Any:
-    """`DescribeConfigs` and `DESCRIBE-CONFIGS` are `describe_configs`."""
+def _to_snake_case(value: Any) -> Any:
+    """Normalize `DescribeConfigs` or `DESCRIBE-CONFIGS` to `describe_configs`."""
     if not isinstance(value, str):
         return value
     return re.sub(r"(?<=[a-z])(?=[A-Z])", "_", value.strip()).replace("-", "_").lower()
 
 
-Spelled = BeforeValidator(_word)
-Requested = Literal[
+AnyCase = BeforeValidator(_to_snake_case)
+SingleOperation = Literal[
     "read",
     "write",
     "create",
@@ -49,7 +50,7 @@ Requested = Literal[
     "describe_tokens",
     "two_phase_commit",
 ]
-Operation = Annotated[Literal[Requested, "all"], Spelled]
+Operation = Annotated[Literal[SingleOperation, "all"], AnyCase]
 ResourceType = Annotated[
     Literal[
         "topic",
@@ -61,17 +62,17 @@ ResourceType = Annotated[
         "subject",
         "registry",
     ],
-    Spelled,
+    AnyCase,
 ]
 CLUSTER = "kafka-cluster"
-# What there is one of, and its name.
-ONLY = {"cluster": CLUSTER, "registry": "registry"}
-Principal = Annotated[str, Field(pattern=r"^[^:]+:.+$", max_length=NAME_CHARS)]
+# Resource types with a single, fixed name.
+SINGLETONS = {"cluster": CLUSTER, "registry": "registry"}
+Principal = Annotated[str, Field(pattern=r"^[^:]+:.+$", max_length=MAX_NAME_LENGTH)]
 
 
 def _address(value: Any) -> Any:
     if not isinstance(value, str):
-        raise ValueError("write an address as text")  # noqa: TRY004 - what pydantic reports
+        raise ValueError("the address must be a string")  # noqa: TRY004 - pydantic needs ValueError
     return value
 
 
@@ -80,73 +81,73 @@ Address = Annotated[
     BeforeValidator(_address),
     WithJsonSchema({"type": "string", "anyOf": [{"format": "ipv4"}, {"format": "ipv6"}]}),
 ]
-Permission = Annotated[Literal["allow", "deny"], Spelled]
-Pattern = Annotated[Literal["literal", "prefixed"], Spelled]
+Permission = Annotated[Literal["allow", "deny"], AnyCase]
+Pattern = Annotated[Literal["literal", "prefixed"], AnyCase]
 
 
 class Rule(BaseModel):
-    """An access rule."""
+    """An ACL."""
 
     model_config = ConfigDict(extra="forbid")
 
-    principal: Principal = Field(description="`User:ann`; `User:*` is everybody.")
+    principal: Principal = Field(description="For example `User:ann`; `User:*` matches all users.")
     host: str = Field(
-        default="*", max_length=NAME_CHARS, description="An address; `*`: from anywhere."
+        default="*",
+        max_length=MAX_NAME_LENGTH,
+        description="The client's IP address, or `*` for any.",
     )
-    permission: Permission = Field(default="allow", description="A denial beats all that allow.")
-    operation: Operation = Field(description="What it is about.")
-    resource_type: ResourceType = Field(description="What is used.")
+    permission: Permission = Field(default="allow", description="Deny takes precedence over allow.")
+    operation: Operation = Field(description="The operation to allow or deny.")
+    resource_type: ResourceType = Field(description="The resource type.")
     resource: str = Field(
         default=CLUSTER,
         min_length=1,
-        max_length=NAME_CHARS,
-        description="Its name; `*`: every one. The cluster and the registry have one name only.",
+        max_length=MAX_NAME_LENGTH,
+        description="The resource name, or `*` for all. Ignored for the cluster and the registry.",
     )
-    pattern: Pattern = Field(default="literal", description="prefixed: names that begin so.")
+    pattern: Pattern = Field(
+        default="literal", description="Whether `resource` is an exact name or a prefix."
+    )
 
     @model_validator(mode="after")
-    def _name_the_only_one(self) -> Self:
-        self.resource = ONLY.get(self.resource_type, self.resource)
+    def _set_singleton_name(self) -> Self:
+        self.resource = SINGLETONS.get(self.resource_type, self.resource)
         return self
 
 
 class RuleFilter(BaseModel):
-    """Which rules: those that fit each field that is given."""
+    """Matches the ACLs that equal all of the given fields."""
 
     model_config = ConfigDict(extra="forbid")
 
-    principal: str | None = Field(default=None, description="Only rules for this principal.")
-    host: str | None = Field(default=None, description="Only rules for this host.")
-    permission: Permission | None = Field(
-        default=None, description="Only rules that allow, or deny."
-    )
-    operation: Operation | None = Field(
-        default=None, description="Only rules about this operation."
-    )
-    resource_type: ResourceType | None = Field(
-        default=None, description="Only rules for this type."
-    )
-    resource: str | None = Field(default=None, description="Only rules with this resource.")
-    pattern: Pattern | None = Field(default=None, description="Only literal, or prefixed, rules.")
+    principal: str | None = Field(default=None, description="Filter by principal.")
+    host: str | None = Field(default=None, description="Filter by host.")
+    permission: Permission | None = Field(default=None, description="Filter by permission type.")
+    operation: Operation | None = Field(default=None, description="Filter by operation.")
+    resource_type: ResourceType | None = Field(default=None, description="Filter by resource type.")
+    resource: str | None = Field(default=None, description="Filter by resource name.")
+    pattern: Pattern | None = Field(default=None, description="Filter by pattern type.")
 
 
 class Question(BaseModel):
-    """Who wants to do what."""
+    """An operation to check against the ACLs."""
 
     model_config = ConfigDict(extra="forbid")
 
-    principal: str = Field(description="`User:ann`.")
+    principal: str = Field(description="For example `User:ann`.")
     groups: list[str] = Field(
-        default=[], max_length=1000, description="What its token says: `Group:sales`."
+        default=[],
+        max_length=1000,
+        description="Groups from the user's token, such as `Group:sales`.",
     )
-    host: Address = Field(description="Where from.")
-    operation: Annotated[Requested, Spelled] = Field(description="What it wants to do.")
-    resource_type: ResourceType = Field(description="What with.")
-    resource: str = Field(default=CLUSTER, description="Its name.")
+    host: Address = Field(description="The client's IP address.")
+    operation: Annotated[SingleOperation, AnyCase] = Field(description="The operation to check.")
+    resource_type: ResourceType = Field(description="The resource type.")
+    resource: str = Field(default=CLUSTER, description="The resource name.")
 
 
 class NewRules(BaseModel):
-    """Rules to store."""
+    """ACLs to create."""
 
     model_config = ConfigDict(extra="forbid")
 
@@ -154,71 +155,73 @@ class NewRules(BaseModel):
 
 
 class Verdict(Answer):
-    """Whether somebody may do something."""
+    """The result of an authorization check."""
 
     allowed: bool
     authorization: Literal["off", "report", "on"] = Field(
-        description="Whether rules decide at all."
+        description="The authorization mode. ACLs are enforced only if it is `on`."
     )
     because: Literal["super_user", "rule", "no_rule", "uncovered"] = Field(
-        description="uncovered: no rule is about the resource, and the cluster's property "
-        "allow.everyone.if.no.acl.found decides."
+        description="`uncovered` means that no ACL matches the resource, so "
+        "allow.everyone.if.no.acl.found applies."
     )
     rule: Rule | None
 
 
 class Alert(Answer):
-    """Something that lets strangers in, or will keep everybody out."""
+    """A security weakness or an expiring certificate."""
 
     affected_interface: Interface
     listener_name: str | None
     issue: Issue
-    description: str = Field(description="What it is, and what helps.")
+    description: str = Field(description="The problem and how to fix it.")
 
 
 class Report(Answer):
-    """What is wrong with this node's security."""
+    """This node's security alerts."""
 
     alerts: list[Alert]
 
 
 class Stored(Answer):
-    """Nothing more to say."""
+    """An empty response."""
 
 
 @router.get("/acls")
-async def access_rules(wanted: Annotated[RuleFilter, Query()], state: State) -> list[Rule]:
-    """The access rules, or those that fit."""
-    found = await state.engine.call("acls", wanted.model_dump())
-    return [Rule(**rule) for rule in found]
+async def access_rules(query: Annotated[RuleFilter, Query()], state: State) -> list[Rule]:
+    """List ACLs."""
+    return [Rule.model_validate(acl) for acl in await state.cluster.access.acls(query.model_dump())]
 
 
 @router.post("/acls")
 async def add_access_rules(new: NewRules, state: State) -> Stored:
-    """Stores access rules. One that is there already stays."""
-    await state.engine.call("create_acls", new.model_dump())
+    """Create ACLs. Existing ones are left unchanged."""
+    await state.cluster.access.create_acls(acl.model_dump() for acl in new.rules)
     return Stored()
 
 
 @router.delete("/acls", responses=NOT_FOUND)
 async def delete_access_rule(rule: Annotated[Rule, Query()], state: State) -> Rule:
-    """Deletes an access rule."""
-    if not await state.engine.call("delete_acls", rule.model_dump()):
-        raise NotFoundError("not_found", "there is no such rule")
+    """Delete an ACL."""
+    if not await state.cluster.access.delete_acls(rule.model_dump()):
+        raise NotFoundError("not_found", "ACL not found")
     return rule
 
 
 @router.post("/acls/test")
-async def test_access(question: Question, state: State) -> Verdict:
-    """Whether somebody may do something, and the rule that decides."""
-    raw = await state.engine.call("may", question.model_dump(mode="json"))
-    return Verdict.model_validate(raw)
+async def test_access(check: Question, state: State) -> Verdict:
+    """Check whether a principal is authorized for an operation, and by which ACL."""
+    user = User((check.principal, *check.groups), str(check.host))
+    decision = await state.cluster.access.explain(
+        user, check.operation, check.resource_type, check.resource
+    )
+    return Verdict.model_validate(decision)
 
 
 @router.get("/report")
 async def report(state: State) -> Report:
-    """What this node leaves open to other machines, and certificates that end soon."""
-    found = [
+    """List this node's unprotected listeners and expiring certificates."""
+    entries = [
         Alert(
             affected_interface=alert.interface,
             listener_name=alert.listener,
@@ -228,4 +231,4 @@ async def report(state: State) -> Report:
         for alert in await alerts(state)
         for issue in alert.issues
     ]
-    return Report(alerts=found)
+    return Report(alerts=entries)

@@ -1,4 +1,4 @@
-"""Data transforms: the routes of Redpanda's tools, with more in their answers."""
+"""Data transforms. Responses are a superset of Redpanda's."""
 
 from __future__ import annotations
 
@@ -9,16 +9,15 @@ from fastapi import APIRouter, Path, Request
 from pydantic import BaseModel, ConfigDict, Field, ValidationError
 from starlette.exceptions import HTTPException
 
-from headrace.admin.login import CALLER
+from headrace.admin.auth import authenticated_user
 from headrace.admin.models import Answer
-from headrace.admin.redpanda.errors import ERRORS, NOT_FOUND, REFUSED, RedpandaRoute
+from headrace.admin.redpanda.errors import CONFLICT, ERRORS, NOT_FOUND, RedpandaRoute
 from headrace.admin.state import State  # noqa: TC001 - FastAPI reads it at run time
 from headrace.errors import InvalidArgumentError
 from headrace.transforms.catalog import Owner
 from headrace.transforms.code import CODE_BYTES_MAX
 from headrace.transforms.definition import Definition, Variable
 from headrace.transforms.status import PartitionProgress, statuses
-from headrace.web.login import host_of
 from headrace.web.numbers import NUMBER
 
 router = APIRouter(
@@ -29,7 +28,7 @@ DEPLOY = "/v1/transform/deploy"
 DEFINITION_BYTES_MAX = 1024 * 1024
 REDACTED = "[redacted]"
 Name = Annotated[str, Path(description="The transform's name.")]
-# How Redpanda's tools call a partition's state.
+# Redpanda's status for each processor state.
 STATUS: dict[str, Literal["running", "inactive", "errored", "unknown"]] = {
     "running": "running",
     "starting": "inactive",
@@ -41,77 +40,76 @@ STATUS: dict[str, Literal["running", "inactive", "errored", "unknown"]] = {
 
 
 class Deploy(Definition):
-    """What is deployed, before its code."""
+    """The JSON object that precedes the code in a deploy request."""
 
     from_offset: str | None = Field(
         default=None,
-        description="Where it begins: `+N` records behind the start of each partition, `-N` before "
-        "its end, or `@T`, a time in milliseconds since 1970. Empty: with what comes from now on. "
-        "A transform that exists goes on where it is.",
+        description="Where to start: `+N` records after the start of each partition, `-N` "
+        "before its end, or `@T`, a Unix timestamp in milliseconds. Default: the "
+        "end. An existing transform keeps its offsets.",
     )
 
 
 class Revised(Answer):
-    """A revision runs, or will in a moment."""
+    """The deployed revision."""
 
     revision: int
 
 
 class PartitionStatus(Answer):
-    """How a partition of its input gets on."""
+    """A transform's progress on one input partition."""
 
-    node_id: int = Field(description="Who leads it. -1: nobody.")
+    node_id: int = Field(description="The partition leader, or -1 if there is none.")
     partition: int
     status: Literal["running", "inactive", "errored", "unknown"]
-    lag: int | None = Field(description="Records that wait. Null: nobody counts them now.")
-    offset: int | None = Field(default=None, description="The next record, where one is known.")
-    revision: int | None = Field(default=None, description="Whose code it runs.")
+    lag: int | None = Field(description="Unprocessed records; null if unknown.")
+    offset: int | None = Field(default=None, description="The next offset to process, if known.")
+    revision: int | None = Field(default=None, description="The running revision.")
     state: str = Field(description="starting, running, stopped, failing, paused or unknown.")
-    error: str | None = Field(default=None, description="Why it does not go on.")
+    error: str | None = Field(default=None, description="Why processing has stopped.")
 
 
 class Transform(Definition):
-    """A transform of the cluster."""
+    """A deployed transform."""
 
     model_config = ConfigDict(extra="ignore", frozen=True)
 
     revision: int
     language: Literal["python", "wasm"]
     is_paused: bool
-    status: list[PartitionStatus] = Field(description="One for each partition of its input.")
+    status: list[PartitionStatus] = Field(description="One entry per input partition.")
     refused: dict[int, str] = Field(
-        description="Nodes that still run another revision, and why this one does not start there."
+        description="The startup error of this revision on each node that still runs an "
+        "earlier one."
     )
 
 
 class Patch(BaseModel):
-    """What can be changed without new code."""
+    """Changes that need no new code."""
 
     model_config = ConfigDict(extra="forbid")
 
-    env: list[Variable] | None = Field(default=None, description="Instead of all variables.")
+    env: list[Variable] | None = Field(default=None, description="Replaces all variables.")
     is_paused: bool | None = None
     compression: Literal["none", "gzip", "snappy", "lz4", "zstd"] | None = None
 
 
 class Resume(BaseModel):
-    """How partitions go on that have stopped."""
+    """How to resume stopped partitions."""
 
     model_config = ConfigDict(extra="forbid")
 
-    skip: bool = Field(
-        default=False, description="Behind the record that stopped them; else they try it again."
-    )
+    skip: bool = Field(default=False, description="Skip the failed record instead of retrying it.")
 
 
 class Resumed(Answer):
-    """Records that are passed over, by partition."""
+    """The skipped offset of each partition."""
 
     skipped: dict[int, int]
 
 
 class Revert(BaseModel):
-    """An earlier revision."""
+    """The revision to revert to."""
 
     model_config = ConfigDict(extra="forbid")
 
@@ -119,33 +117,33 @@ class Revert(BaseModel):
 
 
 async def _body(request: Request) -> tuple[dict[str, Any], bytes]:
-    """The JSON object at the beginning, and the code behind it."""
+    """Split the request body into the leading JSON object and the code."""
     body = bytearray()
-    async for piece in request.stream():
-        body += piece
+    async for chunk in request.stream():
+        body += chunk
         if len(body) > CODE_BYTES_MAX + DEFINITION_BYTES_MAX:
-            raise HTTPException(413, f"code has at most {CODE_BYTES_MAX} bytes")
+            raise HTTPException(413, f"the code exceeds the limit of {CODE_BYTES_MAX} bytes")
     text = bytes(body).decode("utf-8", "surrogateescape")
     try:
-        found, end = json.JSONDecoder().raw_decode(text)
+        fields, end = json.JSONDecoder().raw_decode(text)
     except ValueError as error:
-        why = f"the body begins with a JSON object, and the code follows: {error}"
-        raise InvalidArgumentError("invalid_argument", why) from None
-    if not isinstance(found, dict):
-        raise InvalidArgumentError("invalid_argument", "the body begins with a JSON object")
-    return found, bytes(body[len(text[:end].encode("utf-8", "surrogateescape")) :])
+        message = f"the body must be a JSON object followed by the code: {error}"
+        raise InvalidArgumentError("invalid_argument", message) from None
+    if not isinstance(fields, dict):
+        raise InvalidArgumentError("invalid_argument", "the body must start with a JSON object")
+    return fields, bytes(body[len(text[:end].encode("utf-8", "surrogateescape")) :])
 
 
-def _problems(error: ValidationError) -> str:
+def _validation_message(error: ValidationError) -> str:
     return "; ".join(
-        f"{'.'.join(map(str, one['loc']))}: {one['msg']}" if one["loc"] else one["msg"]
-        for one in error.errors()
+        f"{'.'.join(map(str, detail['loc']))}: {detail['msg']}" if detail["loc"] else detail["msg"]
+        for detail in error.errors()
     )
 
 
 @router.post(
     "/deploy",
-    responses=NOT_FOUND | REFUSED,
+    responses=NOT_FOUND | CONFLICT,
     openapi_extra={
         "requestBody": {
             "required": True,
@@ -156,38 +154,26 @@ def _problems(error: ValidationError) -> str:
     },
 )
 async def deploy(request: Request, state: State) -> Revised:
-    """Deploys a transform, or another revision of one.
+    """Deploy a transform or a new revision.
 
-    The body is a JSON object (name, input_topic, output_topics, …) with the code at once behind
-    it: a WebAssembly module, or a zip with transform.py.
+    The body is a JSON object (name, input_topic, output_topics, …) immediately followed by the
+    code: a WebAssembly module, or a zip archive that contains transform.py.
     """
-    given, code = await _body(request)
+    fields, code = await _body(request)
     try:
-        asked = Deploy.model_validate(given)
+        deployment = Deploy.model_validate(fields)
     except ValidationError as error:
-        raise InvalidArgumentError("invalid_argument", _problems(error)) from None
-    definition = Definition.model_validate(asked.model_dump(exclude={"from_offset"}))
-    names = request.scope.get(CALLER)
-    owner = None
-    if names is not None:
-        owner = Owner(principal=names[0], groups=names[1:], host=host_of(request))
-    number = await state.transforms.deploy(definition, code, owner, asked.from_offset)
-    return Revised(revision=number)
+        raise InvalidArgumentError("invalid_argument", _validation_message(error)) from None
+    definition = Definition.model_validate(deployment.model_dump(exclude={"from_offset"}))
+    user = authenticated_user(request)
+    owner = Owner(**user.identity()) if user else None
+    revision = await state.transforms.deploy(definition, code, owner, deployment.from_offset)
+    return Revised(revision=revision)
 
 
 async def _may_deploy(request: Request, state: State) -> bool:
-    names = request.scope.get(CALLER)
-    if names is None:
-        return True
-    question = {
-        "principal": names[0],
-        "groups": names[1:],
-        "host": host_of(request),
-        "operation": "alter",
-        "resource_type": "cluster",
-        "resources": ["kafka-cluster"],
-    }
-    return all(await state.engine.call("may_each", question))
+    user = authenticated_user(request)
+    return user is None or await state.cluster.access.is_allowed(user, "alter", "cluster")
 
 
 def _fields(definition: Definition, *, with_values: bool) -> dict[str, Any]:
@@ -204,45 +190,45 @@ async def list_transforms(request: Request, state: State) -> list[Transform]:
 
     Variable values are redacted unless the caller has the alter permission on the cluster.
     """
-    found = await statuses(state.transforms)
+    transforms = await statuses(state.transforms)
     with_values = await _may_deploy(request, state)
     return [
         Transform(
-            **_fields(one.deployed.revision.definition, with_values=with_values),
-            revision=one.deployed.revision.number,
-            language=one.deployed.revision.language,
-            is_paused=one.deployed.is_paused,
-            status=[_status(lane) for lane in one.lanes],
-            refused=one.refused,
+            **_fields(transform.deployed.revision.definition, with_values=with_values),
+            revision=transform.deployed.revision.number,
+            language=transform.deployed.revision.language,
+            is_paused=transform.deployed.is_paused,
+            status=[_status(progress) for progress in transform.lanes],
+            refused=transform.refused,
         )
-        for one in found.values()
+        for transform in transforms.values()
     ]
 
 
-def _status(lane: PartitionProgress) -> PartitionStatus:
-    is_barred = lane.state == "paused" and lane.error
+def _status(progress: PartitionProgress) -> PartitionStatus:
+    is_denied = progress.state == "paused" and progress.error
     return PartitionStatus(
-        node_id=-1 if lane.node is None else lane.node,
-        partition=lane.partition,
-        status="errored" if is_barred else STATUS[lane.state],
-        lag=lane.lag,
-        offset=lane.offset,
-        revision=lane.revision,
-        state=lane.state,
-        error=lane.error,
+        node_id=-1 if progress.node is None else progress.node,
+        partition=progress.partition,
+        status="errored" if is_denied else STATUS[progress.state],
+        lag=progress.lag,
+        offset=progress.offset,
+        revision=progress.revision,
+        state=progress.state,
+        error=progress.error,
     )
 
 
-@router.delete("/{name}", responses=NOT_FOUND | REFUSED)
+@router.delete("/{name}", responses=NOT_FOUND | CONFLICT)
 async def delete_transform(name: Name, state: State) -> Answer:
-    """Ends a transform and deletes its code and offsets. What it has written stays."""
+    """Delete a transform with its code and offsets. Its output records are kept."""
     await state.transforms.delete(name)
     return Answer()
 
 
-@router.put("/{name}/meta", responses=NOT_FOUND | REFUSED)
+@router.put("/{name}/meta", responses=NOT_FOUND | CONFLICT)
 async def change_transform(name: Name, patch: Patch, state: State) -> Answer:
-    """Pauses a transform or lets it go on, or gives it other variables."""
+    """Pause or resume a transform, or change its variables or compression."""
     if patch.env is not None or patch.compression is not None:
         await state.transforms.set_variables(name, patch.env, patch.compression)
     if patch.is_paused:
@@ -252,13 +238,13 @@ async def change_transform(name: Name, patch: Patch, state: State) -> Answer:
     return Answer()
 
 
-@router.post("/{name}/resume", responses=NOT_FOUND | REFUSED)
-async def resume_transform(name: Name, how: Resume, state: State) -> Resumed:
-    """Has partitions go on that have stopped or were paused."""
-    return Resumed(skipped=await state.transforms.resume(name, skip=how.skip))
+@router.post("/{name}/resume", responses=NOT_FOUND | CONFLICT)
+async def resume_transform(name: Name, options: Resume, state: State) -> Resumed:
+    """Resume stopped or paused partitions."""
+    return Resumed(skipped=await state.transforms.resume(name, skip=options.skip))
 
 
-@router.post("/{name}/revert", responses=NOT_FOUND | REFUSED)
-async def revert_transform(name: Name, to: Revert, state: State) -> Revised:
-    """Deploys an earlier revision again."""
-    return Revised(revision=await state.transforms.go_back(name, to.revision))
+@router.post("/{name}/revert", responses=NOT_FOUND | CONFLICT)
+async def revert_transform(name: Name, target: Revert, state: State) -> Revised:
+    """Redeploy an earlier revision."""
+    return Revised(revision=await state.transforms.go_back(name, target.revision))

@@ -1,1 +1,1 @@
-"""The admin API's routes, one file a subject."""
+"""The admin API's routes, one module per resource."""

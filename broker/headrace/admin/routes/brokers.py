@@ -1,82 +1,78 @@
-"""Nodes: who they are, maintenance, and whether one may be restarted."""
+"""Nodes, maintenance mode and restart probes."""
 
-from typing import Annotated, Any
+from typing import Annotated
 
 from fastapi import APIRouter, Path, Response
 
-from headrace.admin.models import Broker, ErrorBody, MaintenanceStatus, RestartProbe
-from headrace.admin.routes.cluster import LISTED_DEFAULT, Limit
+from headrace.admin.errors import CONFLICT, NOT_FOUND
+from headrace.admin.models import Broker, MaintenanceStatus, RestartProbe
+from headrace.admin.routes.cluster import DEFAULT_LIMIT, Limit
 from headrace.admin.state import AdminState, State
 from headrace.errors import NotFoundError
 
 router = APIRouter(prefix="/v1/brokers", tags=["nodes"])
 
-NodeId = Annotated[int, Path(ge=0, le=2**31 - 1, description="Kafka broker id.")]
-NOT_FOUND: dict[int | str, dict[str, Any]] = {
-    404: {"model": ErrorBody, "description": "There is no such node."}
-}
-REFUSED: dict[int | str, dict[str, Any]] = {
-    409: {"model": ErrorBody, "description": "Another node is in maintenance."}
-}
+NodeId = Annotated[int, Path(ge=0, le=2**31 - 1, description="The node's Kafka broker ID.")]
 
 
-async def known_brokers(state: AdminState) -> list[Broker]:
-    """Every registered node, with how far its maintenance is."""
-    brokers = [Broker.from_engine(raw) for raw in await state.engine.call("brokers")]
+async def registered_brokers(state: AdminState) -> list[Broker]:
+    """Return all registered nodes with their maintenance progress."""
+    brokers = [Broker.from_engine(raw) for raw in await state.cluster.nodes.brokers()]
     if not any(broker.maintenance_status.draining for broker in brokers):
         return brokers
-    partitions = await state.engine.call("partitions")
+    partitions = await state.cluster.partitions.states()
 
-    def told(broker: Broker) -> Broker:
+    def with_progress(broker: Broker) -> Broker:
         if not broker.maintenance_status.draining:
             return broker
         status = MaintenanceStatus.of(broker.node_id, partitions)
         return broker.model_copy(update={"maintenance_status": status})
 
-    return [told(broker) for broker in brokers]
+    return [with_progress(broker) for broker in brokers]
 
 
 @router.get("")
 async def brokers(state: State) -> list[Broker]:
-    """Every registered node, by id."""
-    return await known_brokers(state)
+    """List the registered nodes, ordered by ID."""
+    return await registered_brokers(state)
 
 
 @router.get("/{node_id}", responses=NOT_FOUND)
 async def broker(node_id: NodeId, state: State) -> Broker:
-    """One node."""
-    found = next((b for b in await known_brokers(state) if b.node_id == node_id), None)
-    if found is None:
-        raise NotFoundError("not_found", f"there is no node {node_id}")
-    return found
+    """Get a node."""
+    node = next((b for b in await registered_brokers(state) if b.node_id == node_id), None)
+    if node is None:
+        raise NotFoundError("not_found", f"node {node_id} not found")
+    return node
 
 
 @router.get("/{node_id}/restart_probe", responses=NOT_FOUND)
 async def restart_probe(
-    node_id: NodeId, state: State, limit: Limit = LISTED_DEFAULT
+    node_id: NodeId, state: State, limit: Limit = DEFAULT_LIMIT
 ) -> RestartProbe:
-    """What stopping this node now would cost, and whether all its replicas are in sync.
+    """Check whether a node can be stopped safely and whether its replicas are in sync.
 
-    Before a restart `safe` must be true: no partition would lose its majority, none would refuse
-    acks=all, and none has its only replica here. After it, wait for `in_sync_percent` 100 before
-    the next node's turn.
+    Before a restart, `safe` must be true: no partition would lose its quorum or its only replica,
+    or reject acks=all. Afterward, wait until `in_sync_percent` is 100 before restarting the next
+    node.
     """
-    raw = await state.engine.call("restart_probe", {"node_id": node_id, "limit": limit})
+    raw = await state.cluster.nodes.restart_probe(node_id, limit)
     return RestartProbe.from_engine(raw)
 
 
-@router.put("/{node_id}/maintenance", status_code=204, responses=NOT_FOUND | REFUSED)
+@router.put("/{node_id}/maintenance", status_code=204, responses=NOT_FOUND | CONFLICT)
 async def start_maintenance(node_id: NodeId, state: State) -> Response:
-    """Moves leadership away from the node and keeps it away. One node at a time.
+    """Put a node into maintenance mode, which transfers its leaderships to other nodes.
 
-    It has left when the restart probe counts no `leaders`.
+    Only one node can be in maintenance mode at a time. The node is drained when its restart probe
+    reports no `leaders`.
     """
-    await state.engine.call("maintenance", {"node_id": node_id, "on": True})
+    await state.cluster.nodes.set_maintenance(node_id, enabled=True)
     return Response(status_code=204)
 
 
 @router.delete("/{node_id}/maintenance", status_code=204, responses=NOT_FOUND)
 async def end_maintenance(node_id: NodeId, state: State) -> Response:
-    """Lets the node lead again."""
-    await state.engine.call("maintenance", {"node_id": node_id, "on": False})
+    """Take a node out of maintenance mode."""
+    await state.cluster.nodes.set_maintenance(node_id, enabled=False)
     return Response(status_code=204)

@@ -1,4 +1,4 @@
-"""The cluster as a whole, and whether this node serves."""
+"""Cluster health and identity, and this node's probes."""
 
 from typing import Annotated
 
@@ -18,69 +18,71 @@ from headrace.errors import UnavailableError
 
 router = APIRouter(prefix="/v1", tags=["cluster"])
 
-LISTED_DEFAULT = 128
-LISTED_MAX = 100_000
-Limit = Annotated[int, Query(ge=0, le=LISTED_MAX, description="Partitions that each list names.")]
+DEFAULT_LIMIT = 128
+MAX_LIMIT = 100_000
+Limit = Annotated[int, Query(ge=0, le=MAX_LIMIT, description="Maximum partitions per list.")]
 
 
 @router.get(
     "/status/ready",
-    responses={503: {"model": Ready, "description": "It does not."}},
+    responses={503: {"model": Ready, "description": "The node is not ready."}},
     response_model_exclude_none=True,
 )
 async def ready(state: State, response: Response) -> Ready:
-    """Whether this node has joined its cluster and serves.
+    """Check whether this node has joined its cluster and is serving clients.
 
-    503 while it starts or stops, and when its disk is full or failed: `reason` says what is wrong.
+    Returns 503 during startup and shutdown, and if the disk is full or has failed (see `reason`).
     """
-    trouble = state.trouble()
-    status = "out_of_service" if trouble else state.phase
+    reason = state.out_of_service_reason()
+    status = "out_of_service" if reason else state.phase
     response.status_code = 200 if status == "ready" else 503
-    return Ready(status=status, reason=trouble)
+    return Ready(status=status, reason=reason)
 
 
 @router.get(
     "/status/live",
-    responses={503: {"model": Live, "description": "It has to be started again."}},
+    responses={503: {"model": Live, "description": "The node must be restarted."}},
     response_model_exclude_none=True,
 )
 async def live(state: State, response: Response) -> Live:
-    """Whether this process is worth keeping, also while it starts or has no room on its disk.
+    """Check whether this process is alive.
 
-    503 when its journal has failed or a shard hangs: only a new start mends that.
+    Returns 503 only if a restart is needed: the journal has failed or a shard is stalled. A node
+    that is starting or has a full disk is still alive.
     """
-    why = state.lost()
-    response.status_code = 503 if why else 200
-    return Live(status="lost" if why else "live", reason=why)
+    reason = state.restart_reason()
+    response.status_code = 503 if reason else 200
+    return Live(status="lost" if reason else "live", reason=reason)
 
 
 @router.get(
     "/status/caught_up",
-    responses={503: {"model": CaughtUp, "description": "Not yet."}},
+    responses={503: {"model": CaughtUp, "The node is still catching up.": "Not yet."}},
     response_model_exclude_none=True,
 )
 async def caught_up(state: State, response: Response) -> CaughtUp:
-    """Whether this node serves and all its replicas have been in sync since its start.
+    """Check whether this node is ready and its replicas have caught up since startup.
 
-    Then the next one may be restarted. What becomes of other nodes later on changes nothing.
+    Once they have, the next node can be restarted. Later failures of other nodes do not change the
+    result.
     """
-    lacks = await state.leaving.lacks()
-    response.status_code = 503 if lacks else 200
-    return CaughtUp(status="behind" if lacks else "caught_up", reason=lacks)
+    reason = await state.leaving.catch_up_status()
+    response.status_code = 503 if reason else 200
+    return CaughtUp(status="behind" if reason else "caught_up", reason=reason)
 
 
 @router.get("/cluster/health_overview")
-async def health_overview(state: State, limit: Limit = LISTED_DEFAULT) -> HealthOverview:
-    """Whether all nodes serve, every partition has a leader, and every replica is in sync."""
-    raw = await state.engine.call("health_overview", {"limit": limit})
+async def health_overview(state: State, limit: Limit = DEFAULT_LIMIT) -> HealthOverview:
+    """Check that all nodes are up, all partitions have a leader and all replicas are in sync."""
+    raw = await state.cluster.nodes.health(limit)
     security = [alert.description for alert in await alerts(state)]
     return HealthOverview.model_validate({**raw, "security_alerts": security})
 
 
 @router.get("/cluster/uuid")
 async def uuid(state: State) -> ClusterUuid:
-    """The cluster's name. 503 until the node knows it."""
-    raw = await state.engine.call("cluster_info")
+    """Get the cluster UUID. Returns 503 until the node has joined a cluster."""
+    raw = await state.cluster.nodes.cluster_info()
     if raw["cluster_uuid"] is None:
         raise UnavailableError("not_ready", "this node has not joined a cluster yet")
     return ClusterUuid(cluster_uuid=raw["cluster_uuid"])
@@ -88,5 +90,5 @@ async def uuid(state: State) -> ClusterUuid:
 
 @router.get("/cluster/info")
 async def info(state: State) -> ClusterInfo:
-    """The cluster, its controller, and this node's place in it."""
-    return ClusterInfo.model_validate(await state.engine.call("cluster_info"))
+    """Get the cluster's identity and controller, and this node's identity."""
+    return ClusterInfo.model_validate(await state.cluster.nodes.cluster_info())

@@ -1,14 +1,14 @@
-"""Cluster properties: Kafka's broker settings, kept by the controller for all nodes."""
+"""Cluster properties: Kafka's broker configuration, stored by the controller for all nodes."""
 
 from typing import Annotated
 
 from fastapi import APIRouter, Query, Request
 
-from headrace.admin.login import caller, require
+from headrace.admin.auth import audited_user, require
 from headrace.admin.models import ClusterConfigChange, ClusterConfigResult, ConfigEntry
 from headrace.admin.state import State
 from headrace.bridge import audit
-from headrace.web.login import SECURITY_PROPERTIES
+from headrace.cluster.configs import SECURITY_PROPERTIES
 
 router = APIRouter(prefix="/v1/cluster_config", tags=["configuration"])
 
@@ -20,11 +20,11 @@ def _text(value: str | float | bool) -> str:
 @router.get("")
 async def cluster_config(
     state: State,
-    include_defaults: Annotated[bool, Query(description="Also those that nobody set.")] = True,
-    key: Annotated[str | None, Query(description="Only the property of this name.")] = None,
+    include_defaults: Annotated[bool, Query(description="Include default values.")] = True,
+    key: Annotated[str | None, Query(description="Return only this property.")] = None,
 ) -> dict[str, str]:
-    """The cluster's properties in force."""
-    entries = await state.engine.call("cluster_config")
+    """Get the effective cluster properties."""
+    entries = await state.cluster.config.describe()
     return {
         entry["name"]: entry["value"]
         for entry in entries
@@ -34,8 +34,8 @@ async def cluster_config(
 
 @router.get("/schema")
 async def schema(state: State) -> list[ConfigEntry]:
-    """Every property with its value, where it comes from, and what it means."""
-    return [ConfigEntry.model_validate(raw) for raw in await state.engine.call("cluster_config")]
+    """List the cluster properties with their values, sources and descriptions."""
+    return [ConfigEntry.model_validate(raw) for raw in await state.cluster.config.describe()]
 
 
 @router.put("")
@@ -43,20 +43,19 @@ async def change_cluster_config(
     change: ClusterConfigChange,
     state: State,
     request: Request,
-    dry_run: Annotated[bool, Query(description="Check only.")] = False,
+    dry_run: Annotated[bool, Query(description="Validate the change without applying it.")] = False,
 ) -> ClusterConfigResult:
-    """Sets properties and takes others back to their defaults; all of them or none.
+    """Set cluster properties or reset them to their defaults, atomically.
 
-    An unknown key, a bad value, or one that Headrace would not act on is refused.
+    Unknown keys and invalid or unsupported values are rejected.
     """
     if SECURITY_PROPERTIES & {*change.upsert, *change.remove}:
         await require(request, state, "alter")
     if dry_run:
         audit.discard()
     values = {key: _text(value) for key, value in change.upsert.items()}
-    arguments = {
-        "set": values, "remove": change.remove, "validate_only": dry_run, "by": caller(request),
-    }  # fmt: skip
-    await state.engine.call("set_cluster_config", arguments)
-    info = await state.engine.call("cluster_info")
+    await state.cluster.config.alter(
+        audited_user(request), values, change.remove, validate_only=dry_run
+    )
+    info = await state.cluster.nodes.cluster_info()
     return ClusterConfigResult(config_version=info["metadata_version"])

@@ -1,26 +1,31 @@
-"""How much users, client ids and addresses may use of each node."""
+"""Per-node quotas for users, client IDs and IP addresses."""
 
-from typing import Annotated, Any, Literal
+from typing import Annotated, Literal
 
 from fastapi import APIRouter
 from pydantic import BaseModel, ConfigDict, Field
 
 from headrace.admin.redpanda.security import Address
-from headrace.admin.redpanda.users import NAME_CHARS
+from headrace.admin.redpanda.users import MAX_NAME_LENGTH
 from headrace.admin.state import State
+from headrace.bridge import models
 from headrace.web.numbers import NUMBER
 
 router = APIRouter(prefix="/v1/security/quotas", tags=["security"])
 
-EVERYBODY = "*"
+DEFAULT_ENTITY = "*"
 Name = Annotated[
     str,
-    Field(min_length=1, max_length=NAME_CHARS, description="`*`: all without a quota of their own"),
+    Field(
+        min_length=1,
+        max_length=MAX_NAME_LENGTH,
+        description="A name, or `*` for the default quota.",
+    ),
 ]
-# Where Kafka's own clients stop: a long, and what a fraction keeps exact.
-WHOLE_MAX = 2**53
-Whole = Annotated[int, Field(ge=1, le=WHOLE_MAX), NUMBER]
-Share = Annotated[float, Field(gt=0, le=WHOLE_MAX), NUMBER]
+# Kafka sends quotas as doubles, which represent integers exactly up to this value.
+QUOTA_MAX = 2**53
+IntegerQuota = Annotated[int, Field(ge=1, le=QUOTA_MAX), NUMBER]
+FractionalQuota = Annotated[float, Field(gt=0, le=QUOTA_MAX), NUMBER]
 
 
 class _Strict(BaseModel):
@@ -28,28 +33,33 @@ class _Strict(BaseModel):
 
 
 class ClientLimits(_Strict):
-    """What clients may use; without a value there is no limit."""
+    """Client quotas. An omitted value means unlimited."""
 
-    producer_byte_rate: Whole | None = Field(default=None, description="Bytes a second written.")
-    consumer_byte_rate: Whole | None = Field(default=None, description="Bytes a second read.")
-    request_percentage: Share | None = Field(
-        default=None, description="Time of one core spent on requests; 200: two cores."
+    producer_byte_rate: IntegerQuota | None = Field(
+        default=None, description="Bytes produced per second."
     )
-    controller_mutation_rate: Share | None = Field(
-        default=None, description="Partitions created and deleted a second."
+    consumer_byte_rate: IntegerQuota | None = Field(
+        default=None, description="Bytes fetched per second."
+    )
+    request_percentage: FractionalQuota | None = Field(
+        default=None,
+        description="Request handling time as a percentage of one core; 200 is two cores.",
+    )
+    controller_mutation_rate: FractionalQuota | None = Field(
+        default=None, description="Partitions created or deleted per second."
     )
 
 
 class AddressLimits(_Strict):
-    """What an address may use; without a value there is no limit."""
+    """Quotas of an IP address. An omitted value means unlimited."""
 
-    connection_creation_rate: Whole | None = Field(
-        default=None, description="New connections a second."
+    connection_creation_rate: IntegerQuota | None = Field(
+        default=None, description="New connections per second."
     )
 
 
 class UserQuota(_Strict):
-    """A user's limits, all its clients together or those of one client id."""
+    """The quota of a user, across all of its clients or for one client ID."""
 
     user: Name
     client_id: Name | None = None
@@ -57,49 +67,49 @@ class UserQuota(_Strict):
 
 
 class ClientQuota(_Strict):
-    """Limits of all who name a client id."""
+    """The quota shared by all clients with a client ID."""
 
     client_id: Name
     limits: ClientLimits
 
 
 class AddressQuota(_Strict):
-    """An address's limits."""
+    """The quota of an IP address."""
 
-    ip: Address | Literal["*"] = Field(description="`*`: all without a quota of their own")
+    ip: Address | Literal["*"] = Field(description="An IP address, or `*` for the default quota.")
     limits: AddressLimits
 
 
 Quota = UserQuota | ClientQuota | AddressQuota
-KINDS = {"user": "user", "client_id": "client-id", "ip": "ip"}
+ENTITY_TYPES = {"user": "user", "client_id": "client-id", "ip": "ip"}
 
 
 @router.get("")
 async def list_quotas(state: State) -> list[Quota]:
-    """All quotas."""
-    return [_from_engine(raw) for raw in await state.engine.call("quotas")]
+    """List quotas."""
+    return [_from_engine(raw) for raw in await state.cluster.access.quotas()]
 
 
 @router.put("")
 async def set_quota(quota: Quota, state: State) -> Quota:
-    """Puts limits in the place of those that somebody has. Without any, the quota is deleted."""
-    given = quota.model_dump(mode="json", exclude_none=True)
-    of = {KINDS[key]: given[key] for key in KINDS if key in given}
-    entity = {kind: None if name == EVERYBODY else name for kind, name in of.items()}
+    """Replace an entity's quota. Empty limits delete it."""
+    fields = quota.model_dump(mode="json", exclude_none=True)
+    names = {ENTITY_TYPES[key]: fields[key] for key in ENTITY_TYPES if key in fields}
+    entity = {kind: None if name == DEFAULT_ENTITY else name for kind, name in names.items()}
     limits = quota.limits.model_dump()
-    await state.engine.call("set_quotas", {"entity": entity, "values": limits})
+    await state.cluster.access.set_quotas(entity, limits)
     return quota
 
 
-def _from_engine(raw: dict[str, Any]) -> Quota:
+def _from_engine(raw: models.Quota) -> Quota:
     entity = {
-        key: raw["entity"][kind] or EVERYBODY
-        for key, kind in KINDS.items()
+        key: raw["entity"][kind] or DEFAULT_ENTITY
+        for key, kind in ENTITY_TYPES.items()
         if kind in raw["entity"]
     }
-    shape: type[UserQuota | ClientQuota | AddressQuota] = ClientQuota
+    model: type[UserQuota | ClientQuota | AddressQuota] = ClientQuota
     if "ip" in entity:
-        shape = AddressQuota
+        model = AddressQuota
     elif "user" in entity:
-        shape = UserQuota
-    return shape.model_validate({**entity, "limits": raw["values"]})
+        model = UserQuota
+    return model.model_validate({**entity, "limits": raw["values"]})

@@ -1,43 +1,41 @@
-"""What is left of a partition that cannot elect a leader any more, and which copy counts."""
+"""Recovery of partitions that have lost their quorum."""
 
 from typing import Annotated
 
 from fastapi import APIRouter, Query
 
-from headrace.admin import recovery
-from headrace.admin.models import Copies, Recovered
-from headrace.admin.routes.partitions import (
-    NOT_FOUND,
-    REFUSED,
-    Index,
-    Namespace,
-    TopicName,
-    place_of,
-)
+from headrace.admin.errors import CONFLICT, NOT_FOUND
+from headrace.admin.models import Copies, Copy, Recovered
+from headrace.admin.routes.partitions import Index, Namespace, TopicName, resolve_group
 from headrace.admin.state import State
+from headrace.cluster.recovery import Recovery
 
 router = APIRouter(prefix="/v1", tags=["partitions"])
 
 
 @router.get("/partitions/{ns}/{topic}/{partition}/copies", responses=NOT_FOUND)
 async def copies(ns: Namespace, topic: TopicName, partition: Index, state: State) -> Copies:
-    """What each node has left of a partition, and would go on with by itself.
+    """List the recoverable data of each replica of a partition.
 
-    The controller's own group is `headrace/controller/0`.
+    For the controller, use `headrace/controller/0`.
     """
-    return await recovery.copies(state.engine, place_of(ns, topic, partition))
+    leader, logs = await Recovery(state.engine, resolve_group(ns, topic, partition)).inspect()
+    replicas = [Copy.model_validate({"node_id": node, **log}) for node, log in logs.items()]
+    return Copies(leader_id=leader, copies=replicas)
 
 
-@router.post("/partitions/{ns}/{topic}/{partition}/recover", responses=NOT_FOUND | REFUSED)
+@router.post("/partitions/{ns}/{topic}/{partition}/recover", responses=NOT_FOUND | CONFLICT)
 async def recover(
     ns: Namespace,
     topic: TopicName,
     partition: Index,
     state: State,
-    source: Annotated[int, Query(ge=0, le=2**31 - 1, description="The node whose copy counts.")],
+    source: Annotated[int, Query(ge=0, le=2**31 - 1, description="The node to recover from.")],
 ) -> Recovered:
-    """Goes on with one node's copy of a partition that has no leader; other copies are given up.
+    """Recover a leaderless partition from one replica, discarding all other replicas.
 
-    It leads alone at first; then the other replicas' nodes that live get the partition anew.
+    That replica becomes the leader, and the partition is then replicated to live nodes again.
     """
-    return await recovery.recover(state.engine, place_of(ns, topic, partition), source)
+    replicas, log = await Recovery(state.engine, resolve_group(ns, topic, partition)).run(source)
+    recovered = Copy.model_validate({"node_id": source, **log})
+    return Recovered(leader_id=source, replicas=replicas, copy=recovered)
