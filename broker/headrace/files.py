@@ -13,7 +13,14 @@ def write_atomically(file: Path, content: str | bytes, *, new_file_mode: int = 0
 
     An existing file keeps its mode, owner and group. Symbolic links are followed.
     """
-    target = file.resolve()
+    try:
+        _replace(file.resolve(), content, new_file_mode)
+    except OSError as error:
+        # Report the caller's file rather than the temporary one.
+        raise OSError(error.errno, error.strerror, str(file)) from error
+
+
+def _replace(target: Path, content: str | bytes, new_file_mode: int) -> None:
     try:
         existing: os.stat_result | None = target.stat()
     except FileNotFoundError:

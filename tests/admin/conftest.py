@@ -1,7 +1,8 @@
-"""The admin API's application on an engine of the test's own."""
+"""The admin application on a fake engine."""
 
 from __future__ import annotations
 
+import asyncio
 from typing import TYPE_CHECKING, Any
 
 import httpx
@@ -13,7 +14,7 @@ from headrace.admin import AdminState, create_app
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    Ask = Callable[..., httpx.Response]
+    Send = Callable[..., httpx.Response]
 
 
 @pytest.fixture
@@ -22,9 +23,8 @@ def state() -> AdminState:
 
 
 @pytest.fixture
-def ask(state: AdminState) -> Ask:
-    """Asks the application without a socket: `ask("GET", "/v1/brokers")`."""
-    import asyncio  # noqa: PLC0415 - only here
+def send(state: AdminState) -> Send:
+    """Send a request in-process: `send("GET", "/v1/brokers")`."""
 
     async def request(method: str, path: str, **options: Any) -> httpx.Response:
         transport = httpx.ASGITransport(create_app(state), raise_app_exceptions=False)

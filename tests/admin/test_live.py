@@ -1,4 +1,4 @@
-"""The admin API of running nodes: one node fuzzed by its own description, three for the rest."""
+"""The admin API of real nodes: a single node for fuzzing, three for the other tests."""
 
 from __future__ import annotations
 
@@ -22,13 +22,13 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
 SETTLE_SECONDS = 30
-# Requests that are derived for each operation.
+# Generated requests per operation.
 EXAMPLES = 25
 
 
 @pytest.fixture(scope="module")
-def lone_node(tmp_path_factory) -> Iterator[str]:
-    """The admin address of a cluster of one, which the fuzzer may set as it likes."""
+def single_node(tmp_path_factory) -> Iterator[str]:
+    """Return the admin URL of a single-node cluster that the fuzzer may modify."""
     cluster = DevCluster.up(tmp_path_factory.mktemp("lone"), 1)
     yield f"http://{cluster.node(0)['admin']}"
     cluster.down()
@@ -36,18 +36,18 @@ def lone_node(tmp_path_factory) -> Iterator[str]:
 
 
 @pytest.mark.random
-def test_a_node_answers_as_it_describes(lone_node):
-    described = schemathesis.openapi.from_url(f"{lone_node}/openapi.json")
-    operations = [found.ok() for found in described.get_all_operations()]
+def test_node_conforms_to_its_openapi_schema(single_node):
+    schema = schemathesis.openapi.from_url(f"{single_node}/openapi.json")
+    operations = [parsed.ok() for parsed in schema.get_all_operations()]
     assert len(operations) > 10
     for operation in operations:
 
         @given(operation.as_strategy())
         @settings(max_examples=EXAMPLES)
-        def answers(case: schemathesis.Case) -> None:
+        def conforms(case: schemathesis.Case) -> None:
             case.call_and_validate(excluded_checks=beyond_description(case))
 
-        answers()
+        conforms()
 
 
 @pytest.fixture
@@ -62,7 +62,7 @@ def clients(dev_cluster) -> Iterator[dict[int, httpx.Client]]:
 
 
 def eventually(check) -> None:
-    """Repeats `check` until it holds; its last AssertionError counts."""
+    """Retry `check` until it passes; raise its last AssertionError on timeout."""
     deadline = time.monotonic() + SETTLE_SECONDS
     while True:
         try:
@@ -75,7 +75,7 @@ def eventually(check) -> None:
             return
 
 
-def test_all_nodes_tell_the_same_cluster(clients):
+def test_all_nodes_report_the_same_cluster(clients):
     uuids = {c.get("/v1/cluster/uuid").json()["cluster_uuid"] for c in clients.values()}
     assert len(uuids) == 1
     for client in clients.values():
@@ -85,10 +85,10 @@ def test_all_nodes_tell_the_same_cluster(clients):
         assert all(b["is_alive"] and b["config_hash"] and b["started_at"] for b in brokers)
 
 
-def test_a_topic_is_seen_with_leaders_and_replicas(clients, make_topic):
+def test_topic_reports_leaders_and_replicas(clients, make_topic):
     topic = make_topic(partitions=6, replicas=3, min_insync_replicas="2")
 
-    def all_led() -> None:
+    def all_have_leaders() -> None:
         for client in clients.values():
             partitions = client.get(f"/v1/partitions/kafka/{topic}").json()
             assert [p["partition_id"] for p in partitions] == list(range(6))
@@ -97,34 +97,34 @@ def test_a_topic_is_seen_with_leaders_and_replicas(clients, make_topic):
                 assert sorted(p["in_sync"]) == [0, 1, 2]
                 assert not p["under_replicated"]
 
-    eventually(all_led)
+    eventually(all_have_leaders)
     detail = clients[0].get(f"/v1/topics/{topic}").json()
-    found = {c["name"]: (c["value"], c["source"]) for c in detail["configs"]}
-    assert found["min.insync.replicas"] == ("2", "topic")
-    assert found["retention.ms"][1] in {"default", "cluster"}
-    held = [r for r in clients[1].get("/v1/replicas").json() if r["topic"] == topic]
-    assert len(held) == 6
+    configs = {c["name"]: (c["value"], c["source"]) for c in detail["configs"]}
+    assert configs["min.insync.replicas"] == ("2", "topic")
+    assert configs["retention.ms"][1] in {"default", "cluster"}
+    hosted = [r for r in clients[1].get("/v1/replicas").json() if r["topic"] == topic]
+    assert len(hosted) == 6
 
 
-def test_leadership_goes_where_it_is_sent(clients, make_topic):
+def test_leadership_transfers_to_the_target(clients, make_topic):
     topic = make_topic(partitions=1, replicas=3)
     path = f"/v1/partitions/kafka/{topic}/0"
     leader = clients[0].get(path).json()["leader_id"]
     target = (leader + 1) % 3
-    # any node may be asked
-    asked = clients[(leader + 2) % 3]
+    # Any node can serve the request.
+    bystander = clients[(leader + 2) % 3]
 
-    def moved() -> None:
-        answer = asked.post(f"{path}/transfer_leadership", params={"target": target})
-        assert answer.status_code == 200, answer.text
-        assert asked.get(path).json()["leader_id"] == target
+    def transferred() -> None:
+        response = bystander.post(f"{path}/transfer_leadership", params={"target": target})
+        assert response.status_code == 200, response.text
+        assert bystander.get(path).json()["leader_id"] == target
 
-    eventually(moved)
-    refused = asked.post(f"{path}/transfer_leadership", params={"target": 9})
-    assert refused.status_code == 404
+    eventually(transferred)
+    rejected = bystander.post(f"{path}/transfer_leadership", params={"target": 9})
+    assert rejected.status_code == 404
 
 
-def test_maintenance_takes_leadership_away_and_the_probe_says_so(clients, make_topic):
+def test_maintenance_mode_drains_leadership(clients, make_topic):
     make_topic(partitions=9, replicas=3)
     node, other = 1, 2
 
@@ -136,8 +136,8 @@ def test_maintenance_takes_leadership_away_and_the_probe_says_so(clients, make_t
     eventually(safe)
 
     def caught_up() -> None:
-        answer = clients[node].get("/v1/status/caught_up")
-        assert (answer.status_code, answer.json()) == (200, {"status": "caught_up"})
+        response = clients[node].get("/v1/status/caught_up")
+        assert (response.status_code, response.json()) == (200, {"status": "caught_up"})
 
     eventually(caught_up)
     assert clients[node].get("/v1/status/live").json() == {"status": "live"}
@@ -160,16 +160,16 @@ def test_maintenance_takes_leadership_away_and_the_probe_says_so(clients, make_t
 
 def test_cluster_properties_reach_all_nodes(clients):
     for value in ("3", "1"):
-        answer = clients[0].put("/v1/cluster_config", json={"upsert": {"num.partitions": value}})
-        assert answer.status_code == 200, answer.text
-        version = answer.json()["config_version"]
+        response = clients[0].put("/v1/cluster_config", json={"upsert": {"num.partitions": value}})
+        assert response.status_code == 200, response.text
+        version = response.json()["config_version"]
         assert version > 0
 
-        def known(expected: str = value) -> None:
+        def propagated(expected: str = value) -> None:
             for client in clients.values():
                 assert client.get("/v1/cluster_config").json()["num.partitions"] == expected
 
-        eventually(known)
+        eventually(propagated)
     bad = clients[1].put("/v1/cluster_config", json={"upsert": {"num.partitons": "3"}})
     assert bad.status_code == 400
     assert "did you mean num.partitions?" in bad.json()["message"]
@@ -177,8 +177,8 @@ def test_cluster_properties_reach_all_nodes(clients):
 
 SAMPLE = re.compile(r"^([a-zA-Z_:][a-zA-Z0-9_:]*)(\{[^}]*\})? ([-+0-9.eE]+|NaN|[+-]Inf)$")
 METRICS_PAGE = Path(__file__).parents[2] / "docs" / "operate" / "metrics.md"
-# What only a fault moves, or a client with a subscription. Tests of the engine order those.
-MOVED_BY_FAULTS = {
+# Zero unless there is a fault or a telemetry subscription. The engine's tests cover these.
+ZERO_WITHOUT_FAULTS = {
     "headrace_failed_journals",
     "headrace_fenced_replicas_total",
     "headrace_kafka_client_telemetry_bytes_total",
@@ -193,8 +193,8 @@ MOVED_BY_FAULTS = {
     "headrace_transform_lag",
     "headrace_transform_worker_deaths_total",
 }
-# By user, and there only while one holds or wants memory for answers; and by listener with TLS.
-NOW_AND_THEN = {
+# Present only while a user holds or awaits response memory, or if a listener uses TLS.
+CONDITIONAL = {
     "headrace_kafka_answer_bytes",
     "headrace_kafka_waiting_fetches",
     "headrace_kafka_certificate_expiry_timestamp_seconds",
@@ -202,34 +202,34 @@ NOW_AND_THEN = {
 
 
 def samples(client: httpx.Client) -> dict[str, float]:
-    """Every metric with the sum of its samples; a histogram has its count."""
-    found: dict[str, float] = {}
+    """Return the sum of each metric's samples; for a histogram, its count."""
+    totals: dict[str, float] = {}
     families: set[str] = set()
     for line in client.get("/metrics").text.splitlines():
         if line.startswith("# TYPE "):
             name = line.split(" ")[2]
             assert name not in families, f"{name} is described twice"
             families.add(name)
-            found.setdefault(name, 0)
+            totals.setdefault(name, 0)
         elif not line.startswith("#"):
             sample = SAMPLE.match(line)
             assert sample, line
             name = sample[1].removesuffix("_count")
             if name in families:
-                found[name] += float(sample[3])
-    return found
+                totals[name] += float(sample[3])
+    return totals
 
 
-def test_every_metric_is_described_and_moves(clients, dev_cluster, make_topic, tmp_path):
-    # Variables of the role that watches them are on that page, too.
+def test_every_metric_is_documented_and_updated(clients, dev_cluster, make_topic, tmp_path):
+    # The page also lists the monitoring role's variables.
     name = r"`((?:headrace(?!_monitoring)|process)_\w+)`"
-    described = set(re.findall(name, METRICS_PAGE.read_text()))
+    documented = set(re.findall(name, METRICS_PAGE.read_text()))
     topic = make_topic(3)
     transform = Commands(dev_cluster, tmp_path)
     transform.deploy("counted", "def transform(record): ...", "-i", topic, "-o", make_topic())
     with RawConnection(dev_cluster.bootstrap.split(",")[0]) as broker:
         assert broker.leader_of("no-such-topic") is None
-        # There is no such API.
+        # An unknown API key.
         broker.send(broker.frame(9999, 0, b""))
         assert broker.is_closed_by_broker()
     registry = dev_cluster.info["nodes"][0]["registry"]
@@ -239,24 +239,24 @@ def test_every_metric_is_described_and_moves(clients, dev_cluster, make_topic, t
     records = {"records": [{"value": "QQ=="}, {"value": "no base64"}]}
     httpx.post(f"{proxy}/topics/{topic}", json=records).raise_for_status()
     httpx.post(f"{proxy}/consumers/metrics").raise_for_status()
-    readers = Consumer({"bootstrap.servers": dev_cluster.bootstrap, "group.id": "behind"})
-    readers.commit(offsets=[TopicPartition(topic, 0, 0)], asynchronous=False)
-    readers.close()
-    shown: set[str] = set()
-    moved: set[str] = set()
+    consumer = Consumer({"bootstrap.servers": dev_cluster.bootstrap, "group.id": "behind"})
+    consumer.commit(offsets=[TopicPartition(topic, 0, 0)], asynchronous=False)
+    consumer.close()
+    exported: set[str] = set()
+    nonzero: set[str] = set()
 
-    def all_moved() -> None:
+    def all_updated() -> None:
         produce(dev_cluster.bootstrap, topic, [b"x" * 100_000] * 50)
         leader = clients[0].get(f"/v1/partitions/kafka/{topic}/0").json()["leader_id"]
         target = {"target": (leader + 1) % 3}
         clients[0].post(f"/v1/partitions/kafka/{topic}/0/transfer_leadership", params=target)
         for client in clients.values():
-            found = samples(client)
-            shown.update(found)
-            moved.update(name for name, value in found.items() if value > 0)
-        assert shown | NOW_AND_THEN == described
-        assert described - moved <= MOVED_BY_FAULTS | NOW_AND_THEN
+            totals = samples(client)
+            exported.update(totals)
+            nonzero.update(name for name, value in totals.items() if value > 0)
+        assert exported | CONDITIONAL == documented
+        assert documented - nonzero <= ZERO_WITHOUT_FAULTS | CONDITIONAL
 
     with httpx.stream("GET", f"{proxy}/events?topic={topic}"):
-        eventually(all_moved)
+        eventually(all_updated)
     transform("delete", "counted", "--yes")

@@ -1,4 +1,4 @@
-"""What Redpanda's documentation says that its admin API is asked and answers, asked of a node."""
+"""Compatibility with the requests and responses in Redpanda's admin API documentation."""
 
 from __future__ import annotations
 
@@ -9,20 +9,20 @@ import httpx
 import pytest
 from confluent_kafka.admin import NewTopic
 
-from headrace.admin.redpanda.missing import INSTEAD
+from headrace.admin.redpanda.unsupported import HINTS
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
 SETTLE_SECONDS = 30
-PLACE = {"node_id": int, "core": int}
+REPLICA = {"node_id": int, "core": int}
 PARTITION = {
     "ns": str,
     "topic": str,
     "partition_id": int,
     "leader_id": int,
     "raft_group_id": int,
-    "replicas": [PLACE],
+    "replicas": [REPLICA],
     "disabled": bool,
 }
 MAINTENANCE = {
@@ -69,7 +69,7 @@ RISKS = {
 }
 ENDPOINT = {"address": str, "port": int}
 
-# TOPIC is a topic with three replicas. A list with one shape must not be empty.
+# TOPIC is replaced by a topic with three replicas. `[shape]` requires a non-empty list.
 REQUESTS = [
     ("GET", "/v1/brokers", [BROKER]),
     ("GET", "/v1/brokers/1", BROKER),
@@ -147,7 +147,7 @@ REQUESTS = [
         [
             {
                 "ntp": {"ns": str, "topic": str, "partition": int},
-                "replicas": [PLACE],
+                "replicas": [REPLICA],
                 "dead_nodes": [int],
             }
         ],
@@ -171,16 +171,16 @@ REQUESTS = [
 ]
 
 
-def misfits(value: object, shape: object, where: str = "answer") -> Iterator[str]:
-    """What of `value` is not as `shape` says."""
+def mismatches(value: object, shape: object, where: str = "response") -> Iterator[str]:
+    """Yield the differences between `value` and `shape`."""
     if isinstance(shape, dict) and isinstance(value, dict):
         yield from (f"{where} lacks {key}" for key in shape if key not in value)
         for key in shape.keys() & value.keys():
-            yield from misfits(value[key], shape[key], f"{where}.{key}")
+            yield from mismatches(value[key], shape[key], f"{where}.{key}")
     elif isinstance(shape, list) and isinstance(value, list) and value:
         for index, item in enumerate(value):
-            yield from misfits(item, shape[0], f"{where}[{index}]")
-    # To Python, true is a number.
+            yield from mismatches(item, shape[0], f"{where}[{index}]")
+    # bool is a subclass of int.
     elif (
         isinstance(shape, dict | list)
         or not isinstance(value, shape)
@@ -198,21 +198,21 @@ def node(dev_cluster) -> Iterator[httpx.Client]:
 @pytest.fixture(scope="module")
 def topic(admin, node) -> Iterator[str]:
     """A topic with three replicas, once it has leaders."""
-    name = "asked-for-by-redpandas-tools"
+    name = "redpanda-compatibility"
     admin.create_topics([NewTopic(name, 2, 3)])[name].result(30)
-    eventually(lambda: all_led(node, name))
+    eventually(lambda: all_have_leaders(node, name))
     yield name
     admin.delete_topics([name])[name].result(30)
 
 
-def all_led(node: httpx.Client, topic: str) -> None:
-    found = node.get(f"/v1/partitions/redpanda/{topic}")
-    assert found.status_code == 200
-    assert all(partition["leader_id"] >= 0 for partition in found.json())
+def all_have_leaders(node: httpx.Client, topic: str) -> None:
+    response = node.get(f"/v1/partitions/redpanda/{topic}")
+    assert response.status_code == 200
+    assert all(partition["leader_id"] >= 0 for partition in response.json())
 
 
 def eventually(check: Callable[[], None]) -> None:
-    """Repeats `check` until it holds; its last AssertionError counts."""
+    """Retry `check` until it passes; raise its last AssertionError on timeout."""
     deadline = time.monotonic() + SETTLE_SECONDS
     while True:
         try:
@@ -226,50 +226,50 @@ def eventually(check: Callable[[], None]) -> None:
 @pytest.mark.parametrize(
     ("method", "path", "shape"), REQUESTS, ids=[f"{method} {path}" for method, path, _ in REQUESTS]
 )
-def test_a_documented_request_has_its_answer(node, topic, method, path, shape):
+def test_response_has_the_documented_shape(node, topic, method, path, shape):
     body = {"upsert": {"num.partitions": 1}, "remove": []} if method == "PUT" else None
-    answer = node.request(method, path.replace("TOPIC", topic), json=body)
+    response = node.request(method, path.replace("TOPIC", topic), json=body)
     if shape is None:
-        assert answer.status_code in {404, 405}
-        assert answer.json()["code"] == answer.status_code
-        assert answer.json()["message"] in {text for _, text in INSTEAD}
+        assert response.status_code in {404, 405}
+        assert response.json()["code"] == response.status_code
+        assert response.json()["message"] in {text for _, text in HINTS}
     else:
-        assert answer.status_code == 200, answer.text
-        assert not list(misfits(answer.json(), shape))
+        assert response.status_code == 200, response.text
+        assert not list(mismatches(response.json(), shape))
 
 
-def test_a_partition_and_its_leadership_move_as_rpk_asks(node, topic):
+def test_rpk_can_reassign_and_transfer_leadership(node, topic):
     path = f"/v1/partitions/redpanda/{topic}/1"
     before = node.get(path).json()
-    turned = before["replicas"][::-1]
-    assert node.post(f"{path}/replicas", json=turned).status_code == 200
+    reordered = before["replicas"][::-1]
+    assert node.post(f"{path}/replicas", json=reordered).status_code == 200
 
-    def moved() -> None:
-        assert node.get(path).json()["replicas"] == turned
+    def reassigned() -> None:
+        assert node.get(path).json()["replicas"] == reordered
 
-    eventually(moved)
+    eventually(reassigned)
     group = f"/v1/raft/{before['raft_group_id']}/transfer_leadership"
-    for way in (f"{path}/transfer_leadership", group):
+    for route in (f"{path}/transfer_leadership", group):
         leader = node.get(path).json()["leader_id"]
-        target = next(r["node_id"] for r in turned if r["node_id"] != leader)
+        target = next(r["node_id"] for r in reordered if r["node_id"] != leader)
 
-        def sent(way: str = way, target: int = target) -> None:
-            answer = node.post(way, params={"target": target})
-            assert (answer.status_code, answer.json()) == (200, {"leader_id": target})
+        def transferred(route: str = route, target: int = target) -> None:
+            response = node.post(route, params={"target": target})
+            assert (response.status_code, response.json()) == (200, {"leader_id": target})
 
-        eventually(sent)
+        eventually(transferred)
 
 
 @pytest.mark.usefixtures("topic")
-def test_a_node_leaves_only_if_others_can_hold_its_replicas(node):
-    refused = node.put("/v1/brokers/1/decommission")
-    assert refused.status_code == 409
-    assert "replicas, and 2 nodes would stay" in refused.json()["message"]
+def test_decommission_requires_enough_remaining_nodes(node):
+    rejected = node.put("/v1/brokers/1/decommission")
+    assert rejected.status_code == 409
+    assert "replicas, and 2 nodes would stay" in rejected.json()["message"]
     assert node.put("/v1/brokers/1/recommission").status_code == 200
     assert node.post("/v1/partitions/rebalance").status_code == 200
 
 
-def test_a_node_takes_itself_out_of_service_and_back(node):
+def test_node_enters_and_exits_maintenance_mode(node):
     assert node.put("/v1/maintenance").status_code == 200
     try:
         assert node.get("/v1/maintenance").json()["draining"] is True
@@ -288,7 +288,7 @@ def test_a_node_takes_itself_out_of_service_and_back(node):
     ],
 )
 def test_errors_have_the_status_as_their_code(node, method, path, status):
-    no_json = b"\xff" if method == "POST" else None
-    answer = node.request(method, path, content=no_json)
-    assert (answer.status_code, answer.json()["code"]) == (status, status)
-    assert answer.json()["message"]
+    invalid_json = b"\xff" if method == "POST" else None
+    response = node.request(method, path, content=invalid_json)
+    assert (response.status_code, response.json()["code"]) == (status, status)
+    assert response.json()["message"]

@@ -22,7 +22,7 @@ from headrace.cli.errors import CliError
 from headrace.node.engine_config import INITIAL_AUTHORIZATION
 from headrace.web.trust import trust
 
-AUTHORITY = Path(__file__).parents[2] / "roles/headrace_tls/files/authority.py"
+CA_SCRIPT = Path(__file__).parents[2] / "roles/headrace_tls/files/authority.py"
 USERS, ROLES = "/v1/security/users", "/v1/security/roles"
 # A valid RPC greeting: preface, length, CRC-32C, frame kind, body.
 HELLO = (
@@ -36,21 +36,21 @@ def run(*command: object, stdin: str = "") -> str:
     return subprocess.check_output([str(word) for word in command], input=stdin, text=True)
 
 
-def issue(folder: Path, name: str, kind: str, key: str | None = None) -> None:
+def issue(directory: Path, name: str, kind: str, key: str | None = None) -> None:
     """Write NAME.crt and NAME.key. `kind` is node, client, or legacy (as 0.2.0 signed both)."""
     request, key = request_certificate(name, ["127.0.0.1"], "test", key)
     if kind == "client":
-        certificate = run(sys.executable, AUTHORITY, "client", folder, name, stdin=request)
+        certificate = run(sys.executable, CA_SCRIPT, "client", directory, name, stdin=request)
     else:
-        order = {
-            "ca": (folder / "ca.crt").read_text(), "ca_key": (folder / "ca.key").read_text(),
+        signing_request = {
+            "ca": (directory / "ca.crt").read_text(), "ca_key": (directory / "ca.key").read_text(),
             "request": request, "present": "", "names": ["127.0.0.1", "localhost"],
             "cluster": "test", "days": 30, "node": kind == "node",
         }  # fmt: skip
-        signed = run(sys.executable, AUTHORITY, "sign", stdin=json.dumps(order))
+        signed = run(sys.executable, CA_SCRIPT, "sign", stdin=json.dumps(signing_request))
         certificate = json.loads(signed)["certificate"]
-    (folder / f"{name}.key").write_text(key)
-    (folder / f"{name}.crt").write_text(certificate)
+    (directory / f"{name}.key").write_text(key)
+    (directory / f"{name}.crt").write_text(certificate)
 
 
 @pytest.fixture(scope="module")
@@ -58,10 +58,10 @@ def cluster(tmp_path_factory):
     """One secured node whose certificate comes from the Ansible role's CA."""
     cluster = DevCluster.up(tmp_path_factory.mktemp("ports"), 1, secured=True)
     cluster.down()
-    folder = cluster.folder / "secured"
-    (folder / "ca.crt").unlink()
-    run(sys.executable, AUTHORITY, "make", folder, "test")
-    issue(folder, "node", "node")
+    directory = cluster.folder / "secured"
+    (directory / "ca.crt").unlink()
+    run(sys.executable, CA_SCRIPT, "make", directory, "test")
+    issue(directory, "node", "node")
     cluster.restart_ended()
     yield cluster
     cluster.down()
@@ -92,12 +92,12 @@ def test_any_user_or_role_can_be_changed_and_deleted(api, name):
     assert (api.get(USERS), api.get(ROLES)["roles"]) == (["admin"], [])
 
 
-def test_the_rpc_port_refuses_client_certificates_of_its_ca(cluster, api):
-    folder, port = cluster.folder / "secured", api.get("/v1/brokers")[0]["internal_rpc_port"]
+def test_rpc_listener_rejects_client_certificates_from_its_ca(cluster, api):
+    directory, port = cluster.folder / "secured", api.get("/v1/brokers")[0]["internal_rpc_port"]
     for kind in ("node", "legacy", "client"):
-        issue(folder, "caller", kind)
-        context = trust(folder / "ca.crt")
-        context.load_cert_chain(folder / "caller.crt", folder / "caller.key")
+        issue(directory, "caller", kind)
+        context = trust(directory / "ca.crt")
+        context.load_cert_chain(directory / "caller.crt", directory / "caller.key")
         with connect(context, port) as connection:
             try:
                 connection.sendall(HELLO)
@@ -108,13 +108,13 @@ def test_the_rpc_port_refuses_client_certificates_of_its_ca(cluster, api):
 
 
 def test_https_ports_serve_a_renewed_certificate_with_another_key_type(cluster):
-    folder = cluster.folder / "secured"
-    issue(folder, "node", "node", run("openssl", "genpkey", "-quiet", "-algorithm", "RSA"))
-    renewed = ssl.PEM_cert_to_DER_cert((folder / "node.crt").read_text())
+    directory = cluster.folder / "secured"
+    issue(directory, "node", "node", run("openssl", "genpkey", "-quiet", "-algorithm", "RSA"))
+    renewed = ssl.PEM_cert_to_DER_cert((directory / "node.crt").read_text())
 
     def served(service: str, host: str) -> bytes:
         port = int(cluster.node(0)[service].rpartition(":")[2])
-        with connect(trust(folder / "ca.crt"), port, host) as connection:
+        with connect(trust(directory / "ca.crt"), port, host) as connection:
             return connection.getpeercert(binary_form=True)
 
     eventually(lambda: served("admin", "localhost") == renewed, "the renewed certificate")
@@ -128,9 +128,9 @@ def test_a_foreign_server_never_gets_the_cluster_credentials(cluster, api):
     address = cluster.node(0)["admin"]
     wrong = address.replace("://", "://admin:top-secret@")
     for target in (Target([address], is_foreign=True), Target([wrong])):
-        with pytest.raises(CliError, match="password") as refusal:
+        with pytest.raises(CliError, match="password") as caught:
             AdminApi(target, 30).get(USERS)
-        assert "top-secret" not in str(refusal.value)
+        assert "top-secret" not in str(caught.value)
 
 
 class Echo(BaseHTTPRequestHandler):
@@ -170,7 +170,7 @@ def test_credentials_for_tls_are_never_sent_in_plain_text(tmp_path, monkeypatch,
 
 
 def test_a_new_cluster_enforces_acls_and_reports_an_unmarked_certificate(tmp_path, monkeypatch):
-    run(sys.executable, AUTHORITY, "make", tmp_path, "test")
+    run(sys.executable, CA_SCRIPT, "make", tmp_path, "test")
     issue(tmp_path, "node", "client")
     names = {"certificate": "node.crt", "key": "node.key", "ca": "ca.crt"}
     tls = json.dumps({key: str(tmp_path / name) for key, name in names.items()})

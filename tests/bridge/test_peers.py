@@ -1,4 +1,4 @@
-"""What other nodes hear. The engine is a double: no real one has its errors to order."""
+"""Peer request handling. The engine is a fake, because a real one cannot fail on demand."""
 
 from __future__ import annotations
 
@@ -13,41 +13,41 @@ from headrace.errors import NotFoundError
 
 
 class Engine:
-    """One question of another node, and the answer to it."""
+    """Delivers one peer request and records the response."""
 
     def __init__(self):
-        self.questions = [(7, json.dumps({"port": "transforms", "question": {"until": 3}}))]
-        self.answered = asyncio.Event()
-        self.answer = None
+        self.requests = [(7, json.dumps({"port": "transforms", "question": {"until": 3}}))]
+        self.responded = asyncio.Event()
+        self.response = None
 
     async def call(self, operation, arguments, _wait_s=None):
         if operation == "answer_question":
-            self.answer = (arguments["number"], json.loads(arguments["answer"]))
-            self.answered.set()
+            self.response = (arguments["number"], json.loads(arguments["answer"]))
+            self.responded.set()
             return {}
         assert operation == "next_question"
-        if self.questions:
-            return self.questions.pop()
+        if self.requests:
+            return self.requests.pop()
         return await asyncio.Event().wait()
 
 
 @pytest.mark.parametrize(
     ("error", "level"),
-    [(NotFoundError("not_found", "there is no topic"), "INFO"), (KeyError("until"), "ERROR")],
+    [(NotFoundError("not_found", "topic not found"), "INFO"), (KeyError("until"), "ERROR")],
 )
-def test_only_a_fault_of_ours_is_logged_as_one(caplog, error, level):
-    async def answering(_question):
+def test_only_unexpected_exceptions_are_logged_as_errors(caplog, error, level):
+    async def handler(_request):
         raise error
 
-    async def ask():
+    async def scenario():
         engine = Engine()
         peers = Peers(engine)
-        peers.serve("transforms", answering)
-        following = asyncio.create_task(peers.follow())
-        await asyncio.wait_for(engine.answered.wait(), 10)
-        following.cancel()
-        return engine.answer
+        peers.serve("transforms", handler)
+        serving = asyncio.create_task(peers.run())
+        await asyncio.wait_for(engine.responded.wait(), 10)
+        serving.cancel()
+        return engine.response
 
     with caplog.at_level(logging.INFO):
-        assert asyncio.run(ask()) == (7, None)
+        assert asyncio.run(scenario()) == (7, None)
     assert [record.levelname for record in caplog.records] == [level]

@@ -1,4 +1,4 @@
-"""A group's coordinator that moves. The engine is a double: a real one would move back too soon."""
+"""Coordinator failover. The engine is a fake, because a real failover ends too quickly."""
 
 from __future__ import annotations
 
@@ -14,14 +14,14 @@ NOT_COORDINATOR = 16
 
 
 class Engine:
-    """Refuses so many times, then knows one committed offset."""
+    """Returns NOT_COORDINATOR a given number of times, then one committed offset."""
 
-    def __init__(self, refusals):
-        self.refusals = refusals
+    def __init__(self, failures):
+        self.failures = failures
 
     async def call(self, _operation, arguments, _timeout_s):
-        self.refusals -= 1
-        error = NOT_COORDINATOR if self.refusals >= 0 else 0
+        self.failures -= 1
+        error = NOT_COORDINATOR if self.failures >= 0 else 0
         if arguments["api"] == "OffsetCommit":
             partitions = [{"partition_index": 0, "error_code": error}]
             return {"topics": [{"name": "orders", "partitions": partitions}]}
@@ -31,29 +31,32 @@ class Engine:
 
 
 @pytest.fixture
-def asked(monkeypatch):
+def commit_and_fetch(monkeypatch):
     monkeypatch.setattr(kafka, "COORDINATOR_TIMEOUT_S", 0.3)
 
-    def ask(refusals):
-        cluster = Kafka(Engine(refusals), User(("User:ann",), "127.0.0.1"))
-        place = TopicPartition("orders", 0)
-        return [cluster.commit("readers", {place: 7}), cluster.committed("readers", [place])]
+    def requests(failures):
+        cluster = Kafka(Engine(failures), User(("User:ann",), "127.0.0.1"))
+        partition = TopicPartition("orders", 0)
+        return [
+            cluster.commit("readers", {partition: 7}),
+            cluster.committed("readers", [partition]),
+        ]
 
-    return ask
+    return requests
 
 
-def test_it_is_asked_again(asked):
+def test_request_is_retried_during_failover(commit_and_fetch):
     async def both():
-        return [await one for one in asked(2)]
+        return [await request for request in commit_and_fetch(2)]
 
-    nothing, found = asyncio.run(both())
-    assert nothing is None
-    assert found[TopicPartition("orders", 0)]["committed_offset"] == 7
+    commit_result, offsets = asyncio.run(both())
+    assert commit_result is None
+    assert offsets[TopicPartition("orders", 0)]["committed_offset"] == 7
 
 
-def test_its_refusal_is_told_when_it_stays_away(asked):
+def test_error_is_raised_after_the_timeout(commit_and_fetch):
     async def both():
-        return await asyncio.gather(*asked(10**6), return_exceptions=True)
+        return await asyncio.gather(*commit_and_fetch(10**6), return_exceptions=True)
 
     errors = asyncio.run(both())
     assert [type(error) for error in errors] == [KafkaError, KafkaError]

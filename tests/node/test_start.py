@@ -1,4 +1,4 @@
-"""A node by hand: what systemd hears, how it stops, what it leaves behind."""
+"""A node process: systemd notifications, signals and restarts."""
 
 from __future__ import annotations
 
@@ -25,13 +25,13 @@ STOP_SECONDS = 60
 
 
 class Node:
-    """A configuration file, a notify socket, and the process of the moment."""
+    """A node process with its configuration file and a fake systemd notification socket."""
 
-    def __init__(self, folder: Path) -> None:
+    def __init__(self, directory: Path) -> None:
         self.admin = free_port()
-        self.config = folder / "headrace.yaml"
+        self.config = directory / "headrace.yaml"
         settings = {
-            "data_directory": str(folder / "data"),
+            "data_directory": str(directory / "data"),
             "rpc_server": {"address": "127.0.0.1", "port": free_port()},
             "kafka_api": [{"name": "a", "address": "127.0.0.1", "port": free_port()}],
             "admin": {"address": "127.0.0.1", "port": self.admin},
@@ -39,13 +39,13 @@ class Node:
             "journal_bytes": 1 << 20,
         }
         self.config.write_text(yaml.safe_dump({"headrace": settings}))
-        self.log = folder / "log"
+        self.log = directory / "log"
         self.systemd = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
-        self.systemd.bind(str(folder / "notify"))
+        self.systemd.bind(str(directory / "notify"))
         self.process: subprocess.Popen[bytes] | None = None
 
     def start(self, *, journal: bool = False) -> None:
-        """`journal`: the log says that it is systemd's."""
+        """Start the process. `journal` makes its log file appear to be journald."""
         env = {
             **os.environ,
             "PYTHONPATH": str(ROOT / "broker"),
@@ -54,8 +54,8 @@ class Node:
         }
         with self.log.open("ab") as log:
             if journal:
-                found = os.fstat(log.fileno())
-                env["JOURNAL_STREAM"] = f"{found.st_dev}:{found.st_ino}"
+                stat = os.fstat(log.fileno())
+                env["JOURNAL_STREAM"] = f"{stat.st_dev}:{stat.st_ino}"
             self.process = subprocess.Popen(
                 [sys.executable, "-m", "headrace", "start", "--config", str(self.config)],
                 env=env,
@@ -63,18 +63,18 @@ class Node:
                 stderr=log,
             )
 
-    def hears(self, mark: str, seconds: float) -> list[str]:
-        """Messages to systemd up to the first that has `mark`."""
-        heard = []
+    def wait_for_notification(self, marker: str, seconds: float) -> list[str]:
+        """Return the notifications up to the first that contains `marker`."""
+        messages = []
         deadline = time.monotonic() + seconds
         while True:
             self.systemd.settimeout(max(0.1, deadline - time.monotonic()))
             try:
-                heard.append(self.systemd.recv(4096).decode())
+                messages.append(self.systemd.recv(4096).decode())
             except TimeoutError:
-                pytest.fail(f"no {mark} in {heard}; log:\n{self.log.read_text()}")
-            if mark in heard[-1]:
-                return heard
+                pytest.fail(f"no {marker} in {messages}; log:\n{self.log.read_text()}")
+            if marker in messages[-1]:
+                return messages
 
     def get(self, path: str) -> httpx.Response:
         return httpx.get(f"http://127.0.0.1:{self.admin}{path}", timeout=10)
@@ -86,34 +86,34 @@ class Node:
 
 @pytest.fixture
 def node(tmp_path) -> Iterator[Node]:
-    made = Node(tmp_path)
-    yield made
-    made.systemd.close()
-    if made.process is not None and made.process.poll() is None:
-        made.process.kill()
-        made.process.wait(STOP_SECONDS)
-    text = made.log.read_text()
+    node = Node(tmp_path)
+    yield node
+    node.systemd.close()
+    if node.process is not None and node.process.poll() is None:
+        node.process.kill()
+        node.process.wait(STOP_SECONDS)
+    text = node.log.read_text()
     assert "Traceback" not in text, text
     assert " ERROR " not in text, text
 
 
-def test_a_life_as_systemd_sees_it(node):
+def test_systemd_is_notified_of_start_and_stop(node):
     node.start()
-    heard = node.hears("READY=1", START_SECONDS)
-    assert heard[0].startswith("STATUS=opening the data folder")
-    assert "STATUS=node 0 serves" in heard[-1]
+    messages = node.wait_for_notification("READY=1", START_SECONDS)
+    assert messages[0].startswith("STATUS=opening the data directory")
+    assert "STATUS=node 0 is ready" in messages[-1]
     assert node.get("/v1/status/ready").status_code == 200
     assert "\nheadrace_ready 1\n" in node.get("/metrics").text
-    node.hears("WATCHDOG=1", 10)
+    node.wait_for_notification("WATCHDOG=1", 10)
     uuid = node.get("/v1/cluster/uuid").json()
     node.process.send_signal(signal.SIGTERM)
-    node.hears("STOPPING=1", 10)
-    # a stop may take longer than the unit says
-    node.hears("EXTEND_TIMEOUT_USEC=", 10)
+    node.wait_for_notification("STOPPING=1", 10)
+    # Shutdown may take longer than the unit's timeout.
+    node.wait_for_notification("EXTEND_TIMEOUT_USEC=", 10)
     assert node.wait() == 0
-    # the same node of the same cluster comes back, and Ctrl-C stops it as well
+    # The node keeps its identity across a restart, and SIGINT stops it too.
     node.start()
-    node.hears("READY=1", START_SECONDS)
+    node.wait_for_notification("READY=1", START_SECONDS)
     assert node.get("/v1/cluster/uuid").json() == uuid
     node.process.send_signal(signal.SIGINT)
     assert node.wait() == 0
@@ -121,29 +121,29 @@ def test_a_life_as_systemd_sees_it(node):
 
 
 def test_lines_in_the_journal_have_priorities(node):
-    """Of the engine and of what is around it; the journal takes them off again."""
+    """Both the engine and Python add the prefix."""
     node.start(journal=True)
-    node.hears("READY=1", START_SECONDS)
+    node.wait_for_notification("READY=1", START_SECONDS)
     node.process.send_signal(signal.SIGTERM)
     assert node.wait() == 0
     lines = node.log.read_text().splitlines()
-    told = {line[:3] for line in lines}
-    assert told <= {"<4>", "<6>"}, lines
+    priorities = {line[:3] for line in lines}
+    assert priorities <= {"<4>", "<6>"}, lines
     for source in ("headrace.node:", "headrace_cluster"):
         assert any(line.startswith("<6>") and source in line for line in lines), source
 
 
-def test_an_impatient_operator(node):
+def test_repeated_sigterm_exits_cleanly(node):
     node.start()
-    node.hears("READY=1", START_SECONDS)
+    node.wait_for_notification("READY=1", START_SECONDS)
     for _ in range(3):
         node.process.send_signal(signal.SIGTERM)
         time.sleep(0.01)
     assert node.wait() == 0
 
 
-def test_a_stop_while_it_waits_for_its_cluster(node):
-    """A seed that never answers keeps a node from being ready, not from being stopped."""
+def test_node_stops_while_waiting_for_its_cluster(node):
+    """An unreachable seed prevents readiness, but not shutdown."""
     config = yaml.safe_load(node.config.read_text())
     rpc = config["headrace"]["rpc_server"]
     config["headrace"]["seed_servers"] = [
@@ -153,10 +153,10 @@ def test_a_stop_while_it_waits_for_its_cluster(node):
     config["headrace"]["empty_seed_starts_cluster"] = False
     node.config.write_text(yaml.safe_dump(config))
     node.start()
-    heard = node.hears("no cluster was found yet", START_SECONDS)
-    assert heard[-1].startswith("STATUS="), "systemctl status tells the operator why"
-    answer = node.get("/v1/status/ready")
-    assert (answer.status_code, answer.json()) == (503, {"status": "starting"})
+    messages = node.wait_for_notification("no cluster was found yet", START_SECONDS)
+    assert messages[-1].startswith("STATUS="), "systemctl status tells the operator why"
+    response = node.get("/v1/status/ready")
+    assert (response.status_code, response.json()) == (503, {"status": "starting"})
     assert node.get("/v1/cluster/uuid").status_code == 503
     health = node.get("/v1/cluster/health_overview").json()
     assert "no_elected_controller" in health["unhealthy_reasons"]

@@ -65,6 +65,7 @@ class AdminState:
     # The names in earlier releases.
     trouble = out_of_service_reason
     lost = restart_reason
+    neighbours = property(lambda self: self.peers)
 
     def node_id(self) -> int:
         """Return this node's ID. Raises UnavailableError until it has one."""

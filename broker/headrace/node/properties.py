@@ -45,8 +45,8 @@ def overridden(effective: list[dict[str, Any]], node: NodeSettings) -> list[str]
     entries, configured = {entry["name"]: entry for entry in effective}, file_values(node)
     return [
         (
-            f"headrace.{name} is {configured.get(key)} in the configuration file, but the cluster has "
-            f"{key}={entries[key]['value']}, which takes precedence"
+            f"headrace.{name} is {configured.get(key)} in the configuration file, "
+            f"but the cluster has {key}={entries[key]['value']}, which takes precedence"
         )
         for name, key in CLUSTER_KEYS.items()
         if name in node.model_fields_set

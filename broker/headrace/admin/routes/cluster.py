@@ -57,7 +57,7 @@ async def live(state: State, response: Response) -> Live:
 
 @router.get(
     "/status/caught_up",
-    responses={503: {"model": CaughtUp, "The node is still catching up.": "Not yet."}},
+    responses={503: {"model": CaughtUp, "description": "The node is still catching up."}},
     response_model_exclude_none=True,
 )
 async def caught_up(state: State, response: Response) -> CaughtUp:

@@ -1,7 +1,5 @@
 """Reassignments, decommissioning and the restart permit."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 from fastapi import APIRouter, Query, Response
@@ -16,7 +14,7 @@ from headrace.admin.models import (
     PermitWish,
 )
 from headrace.admin.routes.brokers import NodeId
-from headrace.admin.state import State  # noqa: TC001 - FastAPI reads it at run time
+from headrace.admin.state import State
 from headrace.errors import NotFoundError
 
 router = APIRouter(prefix="/v1", tags=["nodes"])

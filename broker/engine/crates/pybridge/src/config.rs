@@ -7,17 +7,16 @@ use serde::{Deserialize, Serialize};
 use crate::errors::{Code, Failure};
 use crate::logging::LogConfig;
 
-/// More bring nothing: the records' work is done by the shards.
+/// More threads do not help, because the shards process the records.
 const DEFAULT_IO_THREADS_MAX: usize = 4;
 const IO_THREADS_MAX: usize = 256;
 
-/// Threads and times of the process.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct ProcessConfig {
-    /// Threads that read and write sockets; 0: one per core, at most four.
+    /// Network threads; 0 means one per core, up to four.
     pub io_threads: usize,
-    /// How long a stop may take before the process goes regardless.
+    /// The time limit for a graceful shutdown.
     pub stop_timeout_ms: u64,
 }
 
@@ -27,33 +26,27 @@ impl Default for ProcessConfig {
     }
 }
 
-/// Everything.
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 pub struct EngineConfig {
-    /// Storage, replication, the cluster.
     pub node: NodeConfig,
-    /// The Kafka listeners.
     pub kafka: ServerConfig,
-    /// The log of the process.
     #[serde(default)]
     pub log: LogConfig,
-    /// Threads and times.
     #[serde(default)]
     pub process: ProcessConfig,
 }
 
-/// What an engine begins from that is told nothing, as JSON: for the test that compares it with the
-/// defaults of a node's file.
+/// Returns the default configuration as JSON, which a test compares with the settings table.
 pub fn defaults() -> String {
     serde_json::to_string(&EngineConfig::default()).unwrap_or_default()
 }
 
 impl EngineConfig {
-    /// Reads the JSON and refuses what makes no sense by itself.
+    /// Parses and validates the JSON.
     pub fn parse(json: &str) -> Result<EngineConfig, Failure> {
         let config: EngineConfig = serde_json::from_str(json).map_err(|e| {
-            Failure::new(Code::ConfigInvalid, format!("the engine's configuration: {e}"))
+            Failure::new(Code::ConfigInvalid, format!("invalid engine configuration: {e}"))
         })?;
         config.log.check().map_err(|(setting, message)| Failure {
             code: Code::ConfigInvalid,
@@ -73,7 +66,6 @@ impl EngineConfig {
         Ok(config)
     }
 
-    /// Threads that read and write sockets.
     pub fn io_threads(&self) -> usize {
         if self.process.io_threads > 0 {
             return self.process.io_threads;

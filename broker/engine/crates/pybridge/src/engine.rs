@@ -1,4 +1,4 @@
-//! The engine's life: created, running, stopped. Nothing here knows Python.
+//! The engine's lifecycle, independent of Python.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -16,10 +16,10 @@ use crate::errors::{Code, Failure, Shown};
 use crate::ops;
 use crate::queue::{Completion, Queue};
 
-/// Blocking work of the runtime: the reads that the server lets run at a time, and some room.
+/// The server's limit on concurrent disk reads, plus headroom.
 const BLOCKING_THREADS_MAX: usize = 16;
-/// How long the runtime's own threads may take to end once everything on them has stopped.
-const RUNTIME_END: Duration = Duration::from_secs(2);
+/// How long to wait for the runtime's threads after all tasks have stopped.
+const RUNTIME_SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
 
 struct Running {
     runtime: Runtime,
@@ -47,11 +47,11 @@ impl Phase {
     }
 }
 
-/// A node inside this process.
+/// An in-process node.
 pub struct Engine {
     config: EngineConfig,
     phase: Mutex<Phase>,
-    /// `start` holds the lock while it opens the data folder, which may take minutes.
+    /// Set while `start` holds the `phase` lock to open the data directory, which can take minutes.
     opening: AtomicBool,
     queue: Arc<Queue>,
     hurry: watch::Sender<bool>,
@@ -68,26 +68,25 @@ struct Status {
     controller_id: Option<i32>,
     metadata_version: u64,
     kafka: Vec<(String, String)>,
-    /// Why the node will never serve, if something was found that waiting does not mend.
+    /// A fatal error that prevents the node from ever serving.
     failure: Option<Shown>,
-    /// Why the node does not do all that it should, if it does not.
+    /// Why the node is out of service.
     trouble: Option<String>,
-    /// What of it only a restart ends.
+    /// A failure that only a restart can clear.
     broken: Option<String>,
-    /// A token came that other keys of the identity provider may explain.
+    /// A token was signed with an unknown key, so the provider's keys should be reloaded.
     lacks_token_key: bool,
-    /// How long a shard has hung.
+    /// How long a shard has been stalled.
     stalled_ms: i64,
 }
 
 impl Engine {
-    /// Checks the configuration; opens nothing.
+    /// Validates the configuration without opening anything.
     pub fn new(config_json: &str) -> Result<Engine, Failure> {
         let config = EngineConfig::parse(config_json)?;
-        refuse_huge_pages();
-        let queue = Queue::new().map_err(|e| {
-            Failure::new(Code::Storage, format!("cannot make an event descriptor: {e}"))
-        })?;
+        disable_huge_pages();
+        let queue = Queue::new()
+            .map_err(|e| Failure::new(Code::Storage, format!("cannot create an eventfd: {e}")))?;
         let (hurry, _) = watch::channel(false);
         let (phase, opening) = (Mutex::new(Phase::Created), AtomicBool::new(false));
         Ok(Engine { config, phase, opening, queue, hurry })
@@ -97,7 +96,7 @@ impl Engine {
         self.phase.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Opens the data folder and the sockets. Returns before the node has found its cluster.
+    /// Opens the data directory and the listeners. Does not wait for the node to join its cluster.
     pub fn start(&self) -> Result<(), Failure> {
         self.opening.store(true, Ordering::Release);
         let started = self.open();
@@ -108,7 +107,7 @@ impl Engine {
     fn open(&self) -> Result<(), Failure> {
         let mut phase = self.phase();
         if !matches!(*phase, Phase::Created) {
-            let message = format!("the engine is {}; it is started once", phase.name());
+            let message = format!("the engine is {} and cannot be started again", phase.name());
             return Err(Failure::new(Code::InvalidArgument, message));
         }
         crate::logging::start(&self.config.log);
@@ -130,18 +129,18 @@ impl Engine {
             }
             Err(error) => {
                 runtime.block_on(node.shutdown());
-                runtime.shutdown_timeout(RUNTIME_END);
+                runtime.shutdown_timeout(RUNTIME_SHUTDOWN_TIMEOUT);
                 Err(error.into())
             }
         }
     }
 
-    /// Descriptor that is readable while completions wait.
+    /// Returns a descriptor that is readable while completions are queued.
     pub fn fileno(&self) -> i32 {
         self.queue.fileno()
     }
 
-    /// Starts an operation; its answer comes by [`Engine::drain`] under the id returned here.
+    /// Starts an operation and returns the ID under which [`Engine::drain`] reports its result.
     pub fn submit(&self, op: &str, args: &str) -> Result<u64, Failure> {
         let phase = self.phase();
         let Phase::Running(running) = &*phase else {
@@ -172,7 +171,7 @@ impl Engine {
         Ok(id)
     }
 
-    /// Everything that is done, oldest first.
+    /// Returns the completed operations, oldest first.
     pub fn drain(&self) -> Vec<Completion> {
         self.queue.drain()
     }
@@ -181,7 +180,7 @@ impl Engine {
         self.opening.load(Ordering::Acquire)
     }
 
-    /// Metrics as Prometheus reads them.
+    /// Returns OpenMetrics text without the EOF marker.
     pub fn metrics(&self) -> String {
         if self.is_opening() {
             return String::new();
@@ -192,7 +191,7 @@ impl Engine {
         }
     }
 
-    /// What is known without asking anybody.
+    /// Returns the node's local status as JSON.
     pub fn status(&self) -> String {
         let phase = (!self.is_opening()).then(|| self.phase());
         let mut status = Status {
@@ -225,17 +224,18 @@ impl Engine {
             status.metadata_version = node.image().version();
             status.lacks_token_key = running.server.gate().lacks_token_key();
             let addresses = running.server.addresses().iter();
-            status.kafka = addresses.map(|(name, at)| (name.clone(), at.to_string())).collect();
+            status.kafka =
+                addresses.map(|(name, address)| (name.clone(), address.to_string())).collect();
         }
         serde_json::to_string(&status).unwrap_or_default()
     }
 
-    /// A stop that is under way no longer waits for leaderships to be handed over.
+    /// Makes an ongoing shutdown skip the remaining leadership transfers.
     pub fn hurry(&self) {
         self.hurry.send_replace(true);
     }
 
-    /// Hands leadership over, answers what is under way, closes the logs. Blocks; safe to repeat.
+    /// Transfers leadership, drains requests and closes the logs. Blocks; idempotent.
     pub fn stop(&self) {
         let running = {
             let mut phase = self.phase();
@@ -245,8 +245,8 @@ impl Engine {
                     *phase = Phase::Stopped;
                     return;
                 }
-                before => {
-                    *phase = before;
+                previous => {
+                    *phase = previous;
                     return;
                 }
             }
@@ -258,20 +258,21 @@ impl Engine {
             let leave = async {
                 tokio::select! {
                     () = node.leave() => {}
-                    _ = hurry.wait_for(|now| *now) => tracing::warn!("told to hurry: not waiting"),
+                    _ = hurry.wait_for(|requested| *requested) => tracing::warn!("skipping leadership transfer"),
                 }
             };
-            // Leaving and draining get the time that is set; closing the logs must always end well.
+            // The timeout covers only the transfer and the drain; the logs must always be closed
+            // cleanly.
             let drain = async {
                 leave.await;
                 server.shutdown().await;
             };
             if tokio::time::timeout(limit, drain).await.is_err() {
-                tracing::warn!(?limit, "leaving took too long; stopping regardless");
+                tracing::warn!(?limit, "graceful shutdown timed out; stopping anyway");
             }
             node.shutdown().await;
         });
-        runtime.shutdown_timeout(RUNTIME_END);
+        runtime.shutdown_timeout(RUNTIME_SHUTDOWN_TIMEOUT);
         *self.phase() = Phase::Stopped;
     }
 }
@@ -282,10 +283,10 @@ impl Drop for Engine {
     }
 }
 
-/// A huge page is resident as a whole when one byte of it is used. The allocator asks for them, and
-/// a node took a quarter more memory with them, for no throughput.
-fn refuse_huge_pages() {
-    // SAFETY: sets a flag of this process and touches no memory. A kernel without it says no.
+/// The allocator requests transparent huge pages, which are fully resident once one byte is used.
+/// They cost a node 25% more memory and gained no throughput.
+fn disable_huge_pages() {
+    // SAFETY: sets a process flag and touches no memory. Older kernels return an error.
     unsafe {
         libc::prctl(libc::PR_SET_THP_DISABLE, 1, 0, 0, 0);
     }

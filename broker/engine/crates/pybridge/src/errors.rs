@@ -1,7 +1,6 @@
-//! The engine's errors as the control plane sees them: a code, a sentence, a setting.
+//! Errors that cross the bridge: a code, a message and the setting at fault.
 //!
-//! `headrace/errors.py` has one row for each code (a test compares the two lists), which says what
-//! exception, exit status and HTTP status it is.
+//! `headrace/errors.py` maps each code to an exception; a test compares the two lists.
 
 use std::io;
 
@@ -13,17 +12,15 @@ use serde::Serialize;
 
 macro_rules! codes {
     ($($name:ident = $text:literal: $doc:literal;)*) => {
-        /// Kinds of errors that cross the bridge.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         pub enum Code {
             $(#[doc = $doc] $name,)*
         }
 
         impl Code {
-            /// Every code.
             pub const ALL: &'static [Code] = &[$(Code::$name,)*];
 
-            /// The code's name on the bridge.
+            /// Returns the code as Python sees it.
             pub fn name(self) -> &'static str {
                 match self {
                     $(Code::$name => $text,)*
@@ -34,40 +31,37 @@ macro_rules! codes {
 }
 
 codes! {
-    ConfigInvalid = "config_invalid": "A setting makes no sense.";
-    OtherCluster = "other_cluster": "The data folder belongs to another cluster.";
-    OtherNode = "other_node": "The data folder belongs to another node.";
-    Decommissioned = "decommissioned": "The node was taken out of its cluster.";
-    AddressInUse = "address_in_use": "A port is taken or an address is not ours.";
-    DataFolderInUse = "data_folder_in_use": "Another process works on the data folder.";
-    DataFolderDamaged = "data_folder_damaged": "The data folder's files are not sound.";
-    DataFolderNewer = "data_folder_newer": "A newer release wrote the data folder.";
+    ConfigInvalid = "config_invalid": "A setting is invalid.";
+    OtherCluster = "other_cluster": "The data directory belongs to another cluster.";
+    OtherNode = "other_node": "The data directory belongs to another node.";
+    Decommissioned = "decommissioned": "The node was removed from its cluster.";
+    AddressInUse = "address_in_use": "A port is in use, or an address is not local.";
+    DataDirInUse = "data_folder_in_use": "Another process has locked the data directory.";
+    DataDirCorrupt = "data_folder_damaged": "The data directory is corrupt.";
+    DataDirNewer = "data_folder_newer": "A newer release wrote the data directory.";
     Storage = "storage": "The disk failed.";
-    InvalidArgument = "invalid_argument": "The request makes no sense.";
-    UnknownOperation = "unknown_operation": "There is no such operation.";
-    NotFound = "not_found": "There is no such node, topic or partition.";
-    AlreadyExists = "already_exists": "It is there already.";
-    Refused = "refused": "The cluster does not allow it now.";
+    InvalidArgument = "invalid_argument": "The request is invalid.";
+    UnknownOperation = "unknown_operation": "The operation does not exist.";
+    NotFound = "not_found": "The resource does not exist.";
+    AlreadyExists = "already_exists": "The resource already exists.";
+    Refused = "refused": "The request conflicts with the state of the cluster.";
     NotReady = "not_ready": "The node has not joined its cluster yet.";
-    NoLeader = "no_leader": "Nobody leads the group now.";
-    Busy = "busy": "Too much is under way.";
+    NoLeader = "no_leader": "The replica group has no leader.";
+    Busy = "busy": "Too many requests are in flight.";
     ShuttingDown = "shutting_down": "The node is stopping.";
-    TimedOut = "timed_out": "No answer in time; it may yet happen.";
+    TimedOut = "timed_out": "The request timed out, but may still take effect.";
     Internal = "internal": "A bug.";
 }
 
-/// An error on its way to Python.
 #[derive(Clone, Debug)]
 pub struct Failure {
-    /// What kind.
     pub code: Code,
-    /// One sentence for a person.
     pub message: String,
-    /// The property to change, as in headrace.yaml, or empty.
+    /// The headrace.yaml property at fault, or empty.
     pub setting: &'static str,
 }
 
-/// A failure as Python reads it.
+/// The serialized form of a [`Failure`].
 #[derive(Clone, Debug, Serialize)]
 pub struct Shown {
     code: &'static str,
@@ -76,24 +70,21 @@ pub struct Shown {
 }
 
 impl Failure {
-    /// An error that is about no setting.
     pub fn new(code: Code, message: impl Into<String>) -> Failure {
         Failure { code, message: message.into(), setting: "" }
     }
 
-    /// `{"code", "message", "setting"}`.
     pub fn shown(&self) -> Shown {
         let (code, message) = (self.code.name(), self.message.clone());
         Shown { code, message, setting: self.setting }
     }
 
-    /// The same as text.
     pub fn to_json(&self) -> String {
         serde_json::to_string(&self.shown()).unwrap_or_default()
     }
 }
 
-/// The name in headrace.yaml of a field of the engine's configuration.
+/// Maps a field of the engine's configuration to its name in headrace.yaml.
 fn yaml_name(field: &'static str) -> &'static str {
     match field {
         "data_dir" => "data_directory",
@@ -125,15 +116,15 @@ impl From<&StartError> for Failure {
             StartError::Config { .. } => Code::ConfigInvalid,
             StartError::Identity(inner) => match inner {
                 IdentityError::Io { .. } => Code::Storage,
-                IdentityError::Damaged { .. } => Code::DataFolderDamaged,
-                IdentityError::Newer { .. } => Code::DataFolderNewer,
+                IdentityError::Damaged { .. } => Code::DataDirCorrupt,
+                IdentityError::Newer { .. } => Code::DataDirNewer,
                 IdentityError::OtherCluster { .. } => Code::OtherCluster,
                 IdentityError::OtherNode { .. } => Code::OtherNode,
                 IdentityError::Left => Code::Decommissioned,
             },
-            StartError::Locked { .. } => Code::DataFolderInUse,
+            StartError::Locked { .. } => Code::DataDirInUse,
             StartError::Bind { source, .. } => bind_code(source),
-            StartError::Storage { .. } => Code::DataFolderDamaged,
+            StartError::Storage { .. } => Code::DataDirCorrupt,
             StartError::Io { .. } => Code::Storage,
         };
         Failure { code, message: error.to_string(), setting: yaml_name(error.setting()) }
@@ -150,8 +141,8 @@ impl From<ServerError> for Failure {
     }
 }
 
-/// The kind of a refusal, by the Kafka code that the controller gave.
-fn refusal(code: ErrorCode) -> Code {
+/// Maps the controller's Kafka error code to a bridge code.
+fn bridge_code(code: ErrorCode) -> Code {
     match code {
         ErrorCode::UNKNOWN_TOPIC_OR_PARTITION
         | ErrorCode::UNKNOWN_TOPIC_ID
@@ -169,7 +160,7 @@ fn refusal(code: ErrorCode) -> Code {
 
 impl From<headrace_cluster::controller::ControllerError> for Failure {
     fn from(error: headrace_cluster::controller::ControllerError) -> Failure {
-        Failure::new(refusal(error.code), error.message)
+        Failure::new(bridge_code(error.code), error.message)
     }
 }
 

@@ -1,9 +1,8 @@
-//! The PyO3 module headrace._engine: a thin door between Python and the engine.
+//! The PyO3 module headrace._engine, a thin bridge between Python and the engine.
 //!
-//! Rules: the engine's threads never call Python and never wait for the GIL; every call here that
-//! may block releases it first. Requests go in by `submit`, answers come back through a queue
-//! whose eventfd asyncio watches (queue.rs). The class below only translates; see engine.rs for
-//! what it does. `headrace/_engine.pyi` describes the same things to Python.
+//! Engine threads never call Python or wait for the GIL, and every call that may block releases the
+//! GIL first. Requests enter through `submit`; results return through a queue whose eventfd asyncio
+//! watches (queue.rs). `headrace/_engine.pyi` has the type stubs.
 
 mod config;
 mod engine;
@@ -21,20 +20,17 @@ use errors::{Code, Failure};
 use headrace_cluster::controller::properties::{Honour, TOPIC};
 use headrace_tls::Authority;
 
-// Batches are freed on another thread than allocated them, which jemalloc bears with least memory
-// lying idle: docs/decisions/0008.
+// Batches are allocated on one thread and freed on another. jemalloc wastes the least memory under
+// that pattern: docs/decisions/0008.
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
-/// What jemalloc reads when it starts: memory that was freed goes back after about a second, also
-/// when nobody allocates.
+/// jemalloc's options: return freed memory to the OS after about a second, even when idle.
 #[allow(non_upper_case_globals)]
 #[export_name = "_rjem_malloc_conf"]
 pub static malloc_conf: &[u8; 60] =
     b"dirty_decay_ms:1000,muzzy_decay_ms:0,background_thread:true\0";
 
-/// Exceptions of the module, in a module of their own since the macro documents nothing.
-#[allow(missing_docs)]
 mod exceptions {
     use super::PyException;
     use pyo3::create_exception;
@@ -43,9 +39,9 @@ mod exceptions {
         _engine,
         EngineError,
         PyException,
-        "The engine said no: code, message, setting."
+        "An engine operation failed. args = (code, message, setting)."
     );
-    create_exception!(_engine, EngineBusy, EngineError, "Too many requests are under way.");
+    create_exception!(_engine, EngineBusy, EngineError, "Too many requests are in flight.");
 }
 
 use exceptions::{EngineBusy, EngineError};
@@ -59,7 +55,7 @@ fn raise(failure: Failure) -> PyErr {
     }
 }
 
-/// A node inside this process.
+/// An in-process node.
 #[pyclass(frozen)]
 struct Engine {
     inner: engine::Engine,
@@ -105,16 +101,16 @@ impl Engine {
     }
 }
 
-/// A certificate for these hosts, its key, and the authority that signed it, in PEM.
+/// Returns a certificate for the hosts, its key and the CA certificate as PEM.
 #[pyfunction]
 fn make_certificate(hosts: Vec<String>) -> PyResult<(String, String, String)> {
-    let make = || {
-        let authority = Authority::new("Headrace development CA")?;
+    let issue = || {
+        let ca = Authority::new("Headrace development CA")?;
         let hosts: Vec<&str> = hosts.iter().map(String::as_str).collect();
-        let node = authority.issue("Headrace development node", &hosts, Some("dev"))?;
-        Ok((node.certificate, node.key, authority.certificate().to_owned()))
+        let node = ca.issue("Headrace development node", &hosts, Some("dev"))?;
+        Ok((node.certificate, node.key, ca.certificate().to_owned()))
     };
-    make().map_err(|why: String| PyValueError::new_err(why))
+    issue().map_err(|error: String| PyValueError::new_err(error))
 }
 
 /// Returns the cluster that the first certificate of a PEM file is marked for.
@@ -123,7 +119,7 @@ fn certificate_cluster(pem: &[u8]) -> Option<String> {
     headrace_tls::cluster_of_pem(pem)
 }
 
-/// A request for a certificate of a node of `cluster`, and its key: `known`, or a new one.
+/// Returns a node's certificate signing request and its key: `known` if given, else a new one.
 #[pyfunction]
 #[pyo3(signature = (name, hosts, cluster=None, known=None))]
 fn request_certificate(
@@ -136,17 +132,16 @@ fn request_certificate(
     headrace_tls::request(name, &hosts, cluster, known).map_err(PyValueError::new_err)
 }
 
-/// The descriptors (a `FileDescriptorSet`) of a file of Protobuf's language, and of all that it
-/// imports, from the texts of these files.
+/// Compiles a .proto file and its imports, given as (name, source), to a `FileDescriptorSet`.
 #[pyfunction]
 fn compile_protobuf(py: Python<'_>, name: &str, files: Vec<(String, String)>) -> PyResult<Vec<u8>> {
     py.detach(|| protobuf::compile(name, files)).map_err(PyValueError::new_err)
 }
 
-/// Topic configurations that are kept and do nothing.
+/// Returns the topic configs that are accepted but have no effect.
 fn without_effect() -> Vec<&'static str> {
-    let idle = TOPIC.iter().filter(|p| matches!(p.honour, Honour::NoEffect(_)));
-    idle.map(|p| p.name).collect()
+    let ignored = TOPIC.iter().filter(|p| matches!(p.honour, Honour::NoEffect(_)));
+    ignored.map(|p| p.name).collect()
 }
 
 #[pymodule(gil_used = false)]

@@ -1,4 +1,4 @@
-//! The engine's log lines, on standard error, as text or as JSON; and panics among them.
+//! Logging to standard error as text or JSON, including panics.
 
 use std::io::{self, IsTerminal, Write};
 use std::os::unix::fs::MetadataExt;
@@ -9,7 +9,6 @@ use tracing::{Level, Metadata};
 use tracing_subscriber::fmt::writer::{BoxMakeWriter, MakeWriter};
 use tracing_subscriber::EnvFilter;
 
-/// How to log.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct LogConfig {
@@ -26,22 +25,19 @@ impl Default for LogConfig {
 }
 
 impl LogConfig {
-    /// Refuses a level or format that does not exist; says which setting is wrong.
+    /// Returns the name of an invalid setting and an error message.
     pub fn check(&self) -> Result<(), (&'static str, String)> {
         if !["error", "warn", "info", "debug", "trace"].contains(&self.level.as_str()) {
-            return Err(("log_level", format!("log_level: there is no level '{}'", self.level)));
+            return Err(("log_level", format!("log_level: unknown level '{}'", self.level)));
         }
         if !["text", "json"].contains(&self.format.as_str()) {
-            return Err((
-                "log_format",
-                format!("log_format: there is no format '{}'", self.format),
-            ));
+            return Err(("log_format", format!("log_format: unknown format '{}'", self.format)));
         }
         Ok(())
     }
 }
 
-/// Starts logging. A process has one log: the first engine in it decides.
+/// Initializes logging. The first engine in a process determines the configuration.
 pub fn start(config: &LogConfig) {
     static ONCE: Once = Once::new();
     ONCE.call_once(|| {
@@ -51,7 +47,7 @@ pub fn start(config: &LogConfig) {
             false => BoxMakeWriter::new(io::stderr),
         };
         let builder = tracing_subscriber::fmt().with_env_filter(filter).with_writer(writer);
-        // A test process may have its own subscriber; then that one keeps the log.
+        // A test process may already have a subscriber, which then stays in place.
         let _ = if config.format == "json" {
             builder.json().flatten_event(true).try_init()
         } else {
@@ -61,28 +57,28 @@ pub fn start(config: &LogConfig) {
     });
 }
 
-/// Whether standard error is the journal (systemd.exec(5), JOURNAL_STREAM).
+/// Returns whether standard error goes to journald; see JOURNAL_STREAM in systemd.exec(5).
 fn is_journal() -> bool {
     let stderr = std::fs::metadata("/proc/self/fd/2");
     let stderr = stderr.map(|file| format!("{}:{}", file.dev(), file.ino()));
-    let named = std::env::var("JOURNAL_STREAM");
-    matches!((stderr, named), (Ok(stderr), Ok(named)) if stderr == named)
+    let journal = std::env::var("JOURNAL_STREAM");
+    matches!((stderr, journal), (Ok(stderr), Ok(journal)) if stderr == journal)
 }
 
-/// Puts each line's priority before it, as the journal reads it (sd-daemon(3)).
+/// Prefixes each line with its journald priority; see sd-daemon(3).
 struct Journal;
 
-struct Line(u8);
+struct PriorityWriter(u8);
 
 impl<'a> MakeWriter<'a> for Journal {
-    type Writer = Line;
+    type Writer = PriorityWriter;
 
-    fn make_writer(&'a self) -> Line {
-        Line(6)
+    fn make_writer(&'a self) -> PriorityWriter {
+        PriorityWriter(6)
     }
 
-    fn make_writer_for(&'a self, about: &Metadata<'_>) -> Line {
-        Line(match *about.level() {
+    fn make_writer_for(&'a self, metadata: &Metadata<'_>) -> PriorityWriter {
+        PriorityWriter(match *metadata.level() {
             Level::ERROR => 3,
             Level::WARN => 4,
             Level::INFO => 6,
@@ -91,8 +87,8 @@ impl<'a> MakeWriter<'a> for Journal {
     }
 }
 
-impl Write for Line {
-    /// One event comes in one piece.
+impl Write for PriorityWriter {
+    /// Each call receives one complete event.
     fn write(&mut self, event: &[u8]) -> io::Result<usize> {
         let line = [format!("<{}>", self.0).as_bytes(), event].concat();
         io::stderr().write_all(&line).map(|()| event.len())
@@ -103,7 +99,7 @@ impl Write for Line {
     }
 }
 
-/// A panic in one group is caught where the group is run; that it happened must be in the log.
+/// Logs every panic, including those that are caught to fence a replica group.
 fn log_panics() {
     std::panic::set_hook(Box::new(|info| {
         let payload = info.payload();
@@ -112,9 +108,9 @@ fn log_panics() {
             .copied()
             .or_else(|| payload.downcast_ref::<String>().map(String::as_str))
             .unwrap_or("no message");
-        let at = info.location().map(ToString::to_string).unwrap_or_default();
+        let location = info.location().map(ToString::to_string).unwrap_or_default();
         let thread = std::thread::current().name().unwrap_or("unnamed").to_string();
         let backtrace = std::backtrace::Backtrace::capture();
-        tracing::error!(%at, %thread, %backtrace, "panic: {text}");
+        tracing::error!(%location, %thread, %backtrace, "panic: {text}");
     }));
 }

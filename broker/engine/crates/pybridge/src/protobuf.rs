@@ -1,45 +1,48 @@
-//! Protobuf's language, for the schema registry. No file of this machine is in reach.
+//! Compiles .proto sources for the schema registry, without access to the file system.
 
 use std::collections::HashMap;
 
 use protox::file::{File, FileResolver, GoogleFileResolver};
 use protox::{Compiler, Error};
 
-/// Blocks in blocks: the parser takes a piece of its stack for each.
-const NESTED_MAX: usize = 100;
+/// The parser is recursive, so unbounded nesting would overflow its stack.
+const MAX_NESTING: usize = 100;
 
-struct Given {
+struct InMemoryResolver {
     files: HashMap<String, String>,
-    known: GoogleFileResolver,
+    well_known: GoogleFileResolver,
 }
 
-impl FileResolver for Given {
+impl FileResolver for InMemoryResolver {
     fn open_file(&self, name: &str) -> Result<File, Error> {
         match self.files.get(name) {
             Some(text) => File::from_source(name, text),
-            None => self.known.open_file(name),
+            None => self.well_known.open_file(name),
         }
     }
 }
 
-/// The descriptors of the file `name` and of all that it imports, what is needed first.
+/// Returns the descriptors of the file `name` and its imports, dependencies first.
 ///
 /// # Errors
-/// What is wrong, and where.
+/// Returns the compiler's message with the location of the error.
 pub fn compile(name: &str, files: Vec<(String, String)>) -> Result<Vec<u8>, String> {
     for (name, text) in &files {
-        if nesting(text) > NESTED_MAX {
+        if nesting(text) > MAX_NESTING {
             return Err(format!("{name}: blocks are nested more than {NESTED_MAX} deep"));
         }
     }
-    let given = Given { files: files.into_iter().collect(), known: GoogleFileResolver::new() };
-    let mut compiler = Compiler::with_file_resolver(given);
+    let resolver = InMemoryResolver {
+        files: files.into_iter().collect(),
+        well_known: GoogleFileResolver::new(),
+    };
+    let mut compiler = Compiler::with_file_resolver(resolver);
     compiler.include_imports(true).include_source_info(false);
     compiler.open_file(name).map_err(|error| format!("{error:?}"))?;
     Ok(compiler.encode_file_descriptor_set())
 }
 
-/// How deep brackets of any kind are nested, those in strings and comments aside.
+/// Returns the maximum bracket depth, ignoring strings and comments.
 fn nesting(text: &str) -> usize {
     let (mut depth, mut deepest) = (0_usize, 0);
     let mut bytes = text.bytes().peekable();
@@ -54,7 +57,7 @@ fn nesting(text: &str) -> usize {
                 while let Some(inside) = bytes.next() {
                     match inside {
                         b'\\' => drop(bytes.next()),
-                        // no string goes on in the next line
+                        // String literals cannot span lines.
                         end if end == quote || end == b'\n' => break,
                         _ => {}
                     }
@@ -63,8 +66,8 @@ fn nesting(text: &str) -> usize {
             b'/' if bytes.peek() == Some(&b'/') => drop(bytes.by_ref().find(|&b| b == b'\n')),
             b'/' if bytes.peek() == Some(&b'*') => {
                 bytes.next();
-                let mut before = 0;
-                bytes.by_ref().find(|&b| std::mem::replace(&mut before, b) == b'*' && b == b'/');
+                let mut previous = 0;
+                bytes.by_ref().find(|&b| std::mem::replace(&mut previous, b) == b'*' && b == b'/');
             }
             _ => {}
         }

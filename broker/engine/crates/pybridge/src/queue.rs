@@ -1,7 +1,7 @@
-//! Answers on their way to Python: a bounded queue with an eventfd that asyncio watches.
+//! The completion queue: bounded, with an eventfd that asyncio watches.
 //!
-//! One file descriptor becomes readable when the queue is no longer empty, and one `drain` takes
-//! all that waits: about a microsecond a call when batched, no thread and no GIL on this side.
+//! The descriptor becomes readable when the queue is not empty, and one `drain` takes everything.
+//! When batched, a call costs about a microsecond and needs neither a thread nor the GIL.
 
 use std::io;
 use std::os::fd::{AsRawFd, FromRawFd, OwnedFd, RawFd};
@@ -10,13 +10,12 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use crate::errors::{Code, Failure};
 
-/// Requests that may be under way or wait to be drained.
+/// The limit on requests that are in flight or not yet drained.
 pub const MAX_REQUESTS: usize = 16_384;
 
-/// The answer to one request: (id, whether it went well, JSON).
+/// (request ID, succeeded, JSON).
 pub type Completion = (u64, bool, String);
 
-/// The completion side of the bridge.
 pub struct Queue {
     event: OwnedFd,
     done: Mutex<Vec<Completion>>,
@@ -26,17 +25,14 @@ pub struct Queue {
 }
 
 impl Queue {
-    /// An empty queue.
-    ///
-    /// # Errors
-    /// If the operating system has no file descriptor left.
+    /// Fails if the process is out of file descriptors.
     pub fn new() -> io::Result<Arc<Queue>> {
         // SAFETY: eventfd takes no pointers; the result is checked before it is used.
         let fd = unsafe { libc::eventfd(0, libc::EFD_NONBLOCK | libc::EFD_CLOEXEC) };
         if fd < 0 {
             return Err(io::Error::last_os_error());
         }
-        // SAFETY: the call above succeeded, so the descriptor is open and nobody else's.
+        // SAFETY: the call above succeeded, so the descriptor is open and has no other owner.
         let event = unsafe { OwnedFd::from_raw_fd(fd) };
         Ok(Arc::new(Queue {
             event,
@@ -46,28 +42,28 @@ impl Queue {
         }))
     }
 
-    /// The descriptor that is readable while completions wait.
+    /// Returns a descriptor that is readable while completions are queued.
     pub fn fileno(&self) -> RawFd {
         self.event.as_raw_fd()
     }
 
-    /// Takes a place for a request, or says that all are taken.
+    /// Reserves a slot for a request, or fails with `Busy`.
     pub fn open(self: &Arc<Self>) -> Result<Slot, Failure> {
-        let taken = self.open.fetch_add(1, Ordering::AcqRel);
-        if taken >= MAX_REQUESTS {
+        let in_flight = self.open.fetch_add(1, Ordering::AcqRel);
+        if in_flight >= MAX_REQUESTS {
             self.open.fetch_sub(1, Ordering::AcqRel);
-            let message = format!("{MAX_REQUESTS} requests to the engine are under way");
+            let message = format!("too many engine requests in flight (limit {MAX_REQUESTS})");
             return Err(Failure::new(Code::Busy, message));
         }
         let id = self.next_id.fetch_add(1, Ordering::Relaxed);
-        Ok(Slot { id, queue: self.clone(), answered: false })
+        Ok(Slot { id, queue: self.clone(), completed: false })
     }
 
-    /// Everything that is done, oldest first.
+    /// Returns all completions, oldest first.
     pub fn drain(&self) -> Vec<Completion> {
         let mut count = 0u64;
-        // SAFETY: the buffer is eight bytes, as an eventfd's read wants; the descriptor is open
-        // as long as self. EAGAIN (nothing waits) is fine, as nothing is read from the buffer.
+        // SAFETY: the buffer has the eight bytes that an eventfd read requires, and the descriptor
+        // lives as long as self. EAGAIN is harmless, because the buffer is not used.
         unsafe { libc::read(self.event.as_raw_fd(), (&raw mut count).cast(), 8) };
         let done = std::mem::take(&mut *self.done.lock().unwrap_or_else(PoisonError::into_inner));
         self.open.fetch_sub(done.len(), Ordering::AcqRel);
@@ -76,30 +72,28 @@ impl Queue {
 
     fn push(&self, completion: Completion) {
         self.done.lock().unwrap_or_else(PoisonError::into_inner).push(completion);
-        let one = 1u64;
+        let increment = 1u64;
         // SAFETY: writes eight bytes from a live u64 to a descriptor that is open as long as
         // self. It cannot block or overflow: at most MAX_REQUESTS are added between two reads.
-        unsafe { libc::write(self.event.as_raw_fd(), (&raw const one).cast(), 8) };
+        unsafe { libc::write(self.event.as_raw_fd(), (&raw const increment).cast(), 8) };
     }
 }
 
-/// A request's place. It is answered exactly once: dropping it unanswered (the operation
-/// panicked, or the engine stopped) answers with an error, so nobody waits in Python forever.
+/// A reserved completion. If it is dropped early (on a panic or at shutdown), it completes with an
+/// error, so that Python never waits forever.
 pub struct Slot {
     id: u64,
     queue: Arc<Queue>,
-    answered: bool,
+    completed: bool,
 }
 
 impl Slot {
-    /// The request's id.
     pub fn id(&self) -> u64 {
         self.id
     }
 
-    /// Gives the answer.
     pub fn answer(mut self, outcome: Result<String, Failure>) {
-        self.answered = true;
+        self.completed = true;
         let (ok, json) = match outcome {
             Ok(json) => (true, json),
             Err(failure) => (false, failure.to_json()),
@@ -110,7 +104,7 @@ impl Slot {
 
 impl Drop for Slot {
     fn drop(&mut self) {
-        if !self.answered {
+        if !self.completed {
             let failure = if std::thread::panicking() {
                 Failure::new(Code::Internal, "the operation failed unexpectedly; see the log")
             } else {

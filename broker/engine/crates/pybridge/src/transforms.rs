@@ -1,4 +1,4 @@
-//! Transforms in Python: a worker's loop around a function, and a worker without a cluster.
+//! The worker loop for Python transforms, and local test runs without a cluster.
 
 use std::path::PathBuf;
 
@@ -17,19 +17,18 @@ use pyo3::types::{PyBytes, PyCFunction, PyDict, PyTuple};
 /// Kafka's default for the largest batch.
 const MAX_BATCH_BYTES: usize = 1_048_588;
 
-/// Headers as Python has them.
 type Headers = Vec<(String, Option<PyBackedBytes>)>;
-/// Which output, key, value, headers, time.
-type Returned = (usize, Option<PyBackedBytes>, Option<PyBackedBytes>, Headers, i64);
-/// Offset, time, key, value, headers.
-type Given = (i64, i64, Option<PyBackedBytes>, Option<PyBackedBytes>, Headers);
-/// Topic, key, value, headers, time.
-type Shown = (String, Option<Vec<u8>>, Option<Vec<u8>>, Vec<(String, Option<Vec<u8>>)>, i64);
-/// Results, why it failed, and what was logged: whether as a warning, and the text.
-type Tried = (Vec<Shown>, Option<String>, Vec<(bool, String)>);
+/// (output index, key, value, headers, timestamp).
+type ReturnedRecord = (usize, Option<PyBackedBytes>, Option<PyBackedBytes>, Headers, i64);
+/// (offset, timestamp, key, value, headers).
+type InputRecord = (i64, i64, Option<PyBackedBytes>, Option<PyBackedBytes>, Headers);
+/// (topic, key, value, headers, timestamp).
+type OutputRecord = (String, Option<Vec<u8>>, Option<Vec<u8>>, Vec<(String, Option<Vec<u8>>)>, i64);
+/// (output records, error, log lines as (is a warning, text)).
+type TrialResult = (Vec<OutputRecord>, Option<String>, Vec<(bool, String)>);
 
-/// Runs this process as a worker until its node is gone. `load` makes a function of a folder of
-/// code, once the process is locked.
+/// Runs this process as a worker until the node exits. Once the process is sandboxed, `load` builds
+/// the transform function from the code directory.
 #[pyfunction]
 pub fn run_transform(
     py: Python<'_>,
@@ -37,30 +36,34 @@ pub fn run_transform(
     readable: Vec<PathBuf>,
     is_locked: bool,
 ) -> PyResult<()> {
-    let gone = |error: std::io::Error| PyOSError::new_err(error.to_string());
-    let mut feed = Feed::connect().map_err(gone)?;
+    let os_error = |error: std::io::Error| PyOSError::new_err(error.to_string());
+    let mut feed = Feed::connect().map_err(os_error)?;
     if is_locked {
-        if let Err(why) = lock(&feed, &readable) {
-            return feed.refuse(&format!("its worker cannot be locked: {why}")).map_err(gone);
+        if let Err(reason) = lock(&feed, &readable) {
+            return feed.refuse(&format!("cannot sandbox the worker: {reason}")).map_err(os_error);
         }
     }
     if feed.setup().language == Language::Wasm {
         return match std::fs::read(feed.setup().folder.join("module.wasm")) {
-            Ok(code) => py.detach(|| wasm::run(feed, &code)).map_err(gone),
-            Err(error) => feed.refuse(&format!("its module is unreadable: {error}")).map_err(gone),
+            Ok(code) => py.detach(|| wasm::run(feed, &code)).map_err(os_error),
+            Err(error) => feed
+                .refuse(&format!("cannot read the WebAssembly module: {error}"))
+                .map_err(os_error),
         };
     }
     let function = match function(py, load, &feed) {
         Ok(function) => function,
-        Err(error) => return feed.refuse(&error.value(py).to_string()).map_err(gone),
+        Err(error) => return feed.refuse(&error.value(py).to_string()).map_err(os_error),
     };
     loop {
-        feed.next_batch().map_err(gone)?;
-        while let Some(record) = feed.next_record().map_err(gone)? {
+        feed.next_batch().map_err(os_error)?;
+        while let Some(record) = feed.next_record().map_err(os_error)? {
             let outcome = call(py, &function, record)?;
             match outcome {
-                Ok(results) => results.into_iter().for_each(|(to, result)| feed.write(to, result)),
-                Err(why) => feed.fail(&why),
+                Ok(results) => {
+                    results.into_iter().for_each(|(output, result)| feed.write(output, result))
+                }
+                Err(reason) => feed.fail(&reason),
             }
         }
     }
@@ -72,17 +75,17 @@ fn function<'py>(
     feed: &Feed,
 ) -> PyResult<Bound<'py, PyAny>> {
     let lines = feed.lines();
-    let say = move |said: &Bound<'_, PyTuple>, _: Option<&Bound<'_, PyDict>>| {
-        let (is_warning, text): (bool, String) = said.extract()?;
+    let log = move |args: &Bound<'_, PyTuple>, _: Option<&Bound<'_, PyDict>>| {
+        let (is_warning, text): (bool, String) = args.extract()?;
         lines.say(is_warning, &text);
         PyResult::Ok(())
     };
-    let say = PyCFunction::new_closure(py, None, None, say)?;
+    let log = PyCFunction::new_closure(py, None, None, log)?;
     let Setup { folder, input, outputs, environment, .. } = feed.setup();
-    load.call1((folder, input, outputs.clone(), environment.clone(), say))
+    load.call1((folder, input, outputs.clone(), environment.clone(), log))
 }
 
-/// Results with their outputs, or why there are none.
+/// The records with their output indexes, or the transform's error.
 type Outcome = Result<Vec<(usize, Record)>, String>;
 
 fn call(py: Python<'_>, function: &Bound<'_, PyAny>, record: &Record) -> PyResult<Outcome> {
@@ -91,18 +94,18 @@ fn call(py: Python<'_>, function: &Bound<'_, PyAny>, record: &Record) -> PyResul
     let headers: Vec<_> =
         headers.map(|h| (String::from_utf8_lossy(&h.key), bytes(&h.value))).collect();
     let (key, value) = (bytes(&record.key), bytes(&record.value));
-    let found = function.call1((key, value, headers, record.timestamp_ms, record.offset))?;
-    if let Ok(why) = found.extract::<String>() {
-        return Ok(Err(why));
+    let returned = function.call1((key, value, headers, record.timestamp_ms, record.offset))?;
+    if let Ok(reason) = returned.extract::<String>() {
+        return Ok(Err(reason));
     }
-    let results: Vec<Returned> = found.extract()?;
-    let results = results.into_iter().map(|(to, key, value, headers, timestamp_ms)| {
-        (to, made(0, timestamp_ms, key, value, headers))
+    let results: Vec<ReturnedRecord> = returned.extract()?;
+    let results = results.into_iter().map(|(output, key, value, headers, timestamp_ms)| {
+        (output, to_record(0, timestamp_ms, key, value, headers))
     });
     Ok(Ok(results.collect()))
 }
 
-fn made(
+fn to_record(
     offset: i64,
     timestamp_ms: i64,
     key: Option<PyBackedBytes>,
@@ -123,14 +126,14 @@ pub fn try_transform(
     py: Python<'_>,
     command: Vec<String>,
     setup: &str,
-    records: Vec<Given>,
-) -> PyResult<Vec<Tried>> {
+    records: Vec<InputRecord>,
+) -> PyResult<Vec<TrialResult>> {
     let setup: Setup = serde_json::from_str(setup)
-        .map_err(|error| PyValueError::new_err(format!("the transform: {error}")))?;
+        .map_err(|error| PyValueError::new_err(format!("invalid transform setup: {error}")))?;
     let setup = Setup { on_error: OnError::Stop, dead_letters: None, ..setup };
     let records: Vec<Record> = records
         .into_iter()
-        .map(|(offset, time, key, value, headers)| made(offset, time, key, value, headers))
+        .map(|(offset, time, key, value, headers)| to_record(offset, time, key, value, headers))
         .collect();
     py.detach(|| {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
@@ -144,43 +147,44 @@ async fn try_each(
     command: &[String],
     setup: &Setup,
     records: &[Record],
-) -> Result<Vec<Tried>, String> {
-    let mut early = Vec::new();
-    let start = |early| Worker::start(command, setup, None, early);
-    let mut worker = start(&mut |line: Line| early.push((line.is_warning, line.text))).await?;
-    let place = Place { partitions: 1, max_batch_bytes: MAX_BATCH_BYTES };
-    let places = vec![place; setup.outputs.len()];
-    let mut tried = Vec::with_capacity(records.len());
+) -> Result<Vec<TrialResult>, String> {
+    let mut startup_lines = Vec::new();
+    let start = |startup_lines| Worker::start(command, setup, None, startup_lines);
+    let mut worker =
+        start(&mut |line: Line| startup_lines.push((line.is_warning, line.text))).await?;
+    let destination = Place { partitions: 1, max_batch_bytes: MAX_BATCH_BYTES };
+    let destinations = vec![destination; setup.outputs.len()];
+    let mut trials = Vec::with_capacity(records.len());
     for record in records {
-        let mut lines = std::mem::take(&mut early);
-        let mut say = |line: Line| lines.push((line.is_warning, line.text));
+        let mut lines = std::mem::take(&mut startup_lines);
+        let mut log = |line: Line| lines.push((line.is_warning, line.text));
         let mut batch = BatchBuilder::new();
         let batch = batch.push_record(record).build().map_err(|error| error.to_string())?;
         let mut batch = Vec::from(batch);
         stamp(&mut batch, record.offset, 0);
-        let turn = Turn { from: record.offset, places: places.clone(), ..Turn::default() };
-        let outcome = worker.turn(&turn, &[batch.into()], &mut say).await;
-        tried.push(match outcome {
-            Ok((done, results)) => {
-                let mut shown = Vec::new();
-                for (at, batch) in done.batches.iter().zip(results) {
+        let request = Turn { from: record.offset, places: destinations.clone(), ..Turn::default() };
+        let outcome = worker.turn(&request, &[batch.into()], &mut log).await;
+        trials.push(match outcome {
+            Ok((response, results)) => {
+                let mut outputs = Vec::new();
+                for (header, batch) in response.batches.iter().zip(results) {
                     let records = read_all(batch).map_err(|error| error.to_string())?;
-                    let topic = &setup.outputs[at.place];
-                    shown.extend(records.into_iter().map(|record| show(topic, record)));
+                    let topic = &setup.outputs[header.place];
+                    outputs.extend(records.into_iter().map(|record| to_output(topic, record)));
                 }
-                (shown, done.stopped.map(|stopped| stopped.error), lines)
+                (outputs, response.stopped.map(|stopped| stopped.error), lines)
             }
-            Err(death) => {
-                // the next record gets a worker of its own
+            Err(crash) => {
+                // Start a new worker for the next record.
                 worker = Worker::start(command, setup, None, &mut |_| {}).await?;
-                (Vec::new(), Some(death.why), lines)
+                (Vec::new(), Some(crash.why), lines)
             }
         });
     }
-    Ok(tried)
+    Ok(trials)
 }
 
-fn show(topic: &str, record: Record) -> Shown {
+fn to_output(topic: &str, record: Record) -> OutputRecord {
     let headers = record.headers.into_iter();
     let headers = headers.map(|header| {
         (String::from_utf8_lossy(&header.key).into_owned(), header.value.map(Vec::from))

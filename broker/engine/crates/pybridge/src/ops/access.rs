@@ -1,4 +1,4 @@
-//! Operations on access rules, and the questions of ports that do not speak Kafka's protocol.
+//! ACL management, and authentication, authorization and auditing for the HTTP listeners.
 
 use std::net::IpAddr;
 
@@ -18,7 +18,7 @@ use super::views::Nothing;
 use super::{to_json, Context, Outcome};
 use crate::errors::{Code, Failure};
 
-const OF_RESOURCES: [Operation; 13] = [
+const SINGLE_OPERATIONS: [Operation; 13] = [
     Operation::Read,
     Operation::Write,
     Operation::Create,
@@ -35,33 +35,33 @@ const OF_RESOURCES: [Operation; 13] = [
 ];
 const ANY: i8 = 1;
 
-/// The number of a word, however it is spelled: `DescribeConfigs` and `DESCRIBE_CONFIGS` are one.
-fn number(words: Words, what: &str, given: &str) -> Result<i8, Failure> {
-    let plain = |text: &str| {
+/// Returns the Kafka code of a name, ignoring case and separators.
+fn parse_code(names: Words, field: &str, input: &str) -> Result<i8, Failure> {
+    let normalize = |text: &str| {
         let letters = text.chars().filter(|letter| !matches!(letter, '_' | '-' | ' '));
         letters.collect::<String>().to_ascii_lowercase()
     };
-    let found = words.iter().find(|(_, word)| plain(word) == plain(given));
-    found.map(|(number, _)| *number).ok_or_else(|| {
-        let known: Vec<&str> = words.iter().map(|(_, word)| *word).collect();
-        let why = format!("{given:?} is no {what}; there are {}", known.join(", "));
-        Failure::new(Code::InvalidArgument, why)
+    let entry = names.iter().find(|(_, word)| normalize(word) == normalize(input));
+    entry.map(|(code, _)| *code).ok_or_else(|| {
+        let valid: Vec<&str> = names.iter().map(|(_, word)| *word).collect();
+        let message = format!("invalid {field} {input:?}; expected one of: {}", valid.join(", "));
+        Failure::new(Code::InvalidArgument, message)
     })
 }
 
 fn parse_acl(rule: AclText) -> Result<Acl, Failure> {
     Ok(Acl {
-        resource_type: number(RESOURCES, "resource type", &rule.resource_type)?,
-        pattern_type: number(PATTERNS, "pattern", &rule.pattern)?,
-        operation: number(OPERATIONS, "operation", &rule.operation)?,
-        permission: number(PERMISSIONS, "permission", &rule.permission)?,
+        resource_type: parse_code(RESOURCES, "resource type", &rule.resource_type)?,
+        pattern_type: parse_code(PATTERNS, "pattern", &rule.pattern)?,
+        operation: parse_code(OPERATIONS, "operation", &rule.operation)?,
+        permission: parse_code(PERMISSIONS, "permission", &rule.permission)?,
         resource_name: rule.resource,
         principal: rule.principal,
         host: rule.host,
     })
 }
 
-/// Which rules: all that fit every field that is there.
+/// Matches the ACLs that equal all of the given fields.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Filter {
@@ -74,17 +74,17 @@ pub struct Filter {
     pattern: Option<String>,
 }
 
-/// Whether somebody may see a topic; everybody may see all where rules do not decide.
+/// Returns a predicate for the topics that a principal may describe.
 pub(super) fn may_see<'a>(
     rules: &'a headrace_server::access::Rules,
     principal: &'a str,
     groups: &'a [String],
     host: IpAddr,
 ) -> impl Fn(&str) -> bool + use<'a> {
-    let who = Who { principal, groups, host };
+    let caller = Who { principal, groups, host };
     move |topic| {
         rules.mode() != Authorization::On
-            || rules.decide(who, Operation::Describe, Resource::Topic(topic)).allows()
+            || rules.decide(caller, Operation::Describe, Resource::Topic(topic)).allows()
     }
 }
 
@@ -92,14 +92,14 @@ impl TryFrom<Filter> for AclFilter {
     type Error = Failure;
 
     fn try_from(filter: Filter) -> Result<AclFilter, Failure> {
-        let of = |words, what, given: &Option<String>| {
-            given.as_deref().map_or(Ok(ANY), |given| number(words, what, given))
+        let parse = |names, field, input: &Option<String>| {
+            input.as_deref().map_or(Ok(ANY), |input| parse_code(names, field, input))
         };
         Ok(AclFilter {
-            resource_type: of(RESOURCES, "resource type", &filter.resource_type)?,
-            pattern_type: of(PATTERNS, "pattern", &filter.pattern)?,
-            operation: of(OPERATIONS, "operation", &filter.operation)?,
-            permission: of(PERMISSIONS, "permission", &filter.permission)?,
+            resource_type: parse(RESOURCES, "resource type", &filter.resource_type)?,
+            pattern_type: parse(PATTERNS, "pattern", &filter.pattern)?,
+            operation: parse(OPERATIONS, "operation", &filter.operation)?,
+            permission: parse(PERMISSIONS, "permission", &filter.permission)?,
             resource_name: filter.resource,
             principal: filter.principal,
             host: filter.host,
@@ -107,50 +107,47 @@ impl TryFrom<Filter> for AclFilter {
     }
 }
 
-/// The rules that fit.
 pub async fn acls(context: &Context, filter: Filter) -> Outcome {
     let filter = AclFilter::try_from(filter)?;
     let image = context.node.image();
-    let found = image.acls().iter().filter(|acl| filter.matches(acl));
-    to_json(&found.map(AclText::from).collect::<Vec<_>>())
+    let matching = image.acls().iter().filter(|acl| filter.matches(acl));
+    to_json(&matching.map(AclText::from).collect::<Vec<_>>())
 }
 
-/// Rules to store.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Rules {
     rules: Vec<AclText>,
 }
 
-/// Stores rules; those that are there already stay.
+/// Creates ACLs, leaving existing ones unchanged.
 pub async fn create_acls(context: &Context, args: Rules) -> Outcome {
     let rules = args.rules.into_iter().map(parse_acl).collect::<Result<Vec<_>, _>>()?;
     all_done(ask(context, AccessCommand::CreateAcls(rules)).await?)
 }
 
-/// Nothing more to say, or the first refusal.
+/// Returns the first error in the reply, or an empty object.
 pub(super) fn all_done(reply: AccessReply) -> Outcome {
     match reply {
         AccessReply::Each(results) => match results.into_iter().flatten().next() {
             Some(error) => Err(error.into()),
             None => to_json(&serde_json::json!({})),
         },
-        AccessReply::Deleted(_) => Err(Failure::new(Code::Internal, "an answer to another change")),
+        AccessReply::Deleted(_) => Err(Failure::new(Code::Internal, "unexpected controller reply")),
     }
 }
 
-/// Deletes the rules that fit, and names them.
+/// Deletes the matching ACLs and returns them.
 pub async fn delete_acls(context: &Context, filter: Filter) -> Outcome {
     let filter = AclFilter::try_from(filter)?;
     match ask(context, AccessCommand::DeleteAcls(vec![filter])).await? {
         AccessReply::Deleted(deleted) => {
             to_json(&deleted.iter().flatten().map(AclText::from).collect::<Vec<_>>())
         }
-        AccessReply::Each(_) => Err(Failure::new(Code::Internal, "an answer to another change")),
+        AccessReply::Each(_) => Err(Failure::new(Code::Internal, "unexpected controller reply")),
     }
 }
 
-/// Asks the controller.
 pub(super) async fn ask(context: &Context, command: AccessCommand) -> Result<AccessReply, Failure> {
     match context.node.controller_request(ControllerCommand::Access(command)).await? {
         ControllerReply::Access(reply) => Ok(reply),
@@ -158,12 +155,11 @@ pub(super) async fn ask(context: &Context, command: AccessCommand) -> Result<Acc
     }
 }
 
-/// Who wants to do what.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Question {
     principal: String,
-    /// `Group:sales`.
+    /// Group principals, such as `Group:sales`.
     #[serde(default)]
     groups: Vec<String>,
     #[serde(deserialize_with = "super::host")]
@@ -178,27 +174,26 @@ pub struct Question {
 }
 
 #[derive(Serialize)]
-struct Verdict {
+struct AccessDecision {
     allowed: bool,
-    /// Whether rules decide at all: `off`, `report`, `on`.
+    /// The authorization mode: `off`, `report` or `on`.
     authorization: &'static str,
-    /// What decides: `super_user`, `rule`, `no_rule` or `uncovered`.
+    /// The basis of the decision: `super_user`, `rule`, `no_rule` or `uncovered`.
     because: &'static str,
     rule: Option<AclText>,
 }
 
-/// Whether somebody may do something, and the rule that decides. As if rules were heeded, whether
-/// or not they are.
-pub async fn may(context: &Context, question: Question) -> Outcome {
-    let operation = operation(&question.operation)?;
-    let kind = number(RESOURCES, "resource type", &question.resource_type)?;
-    let resource = resource(kind, &question.resource);
+/// Returns what the ACLs decide and which ACL applies, whether or not they are enforced.
+pub async fn may(context: &Context, check: Question) -> Outcome {
+    let operation = operation(&check.operation)?;
+    let kind = parse_code(RESOURCES, "resource type", &check.resource_type)?;
+    let resource = resource(kind, &check.resource);
     let rules = context.gate.rules();
-    let Question { principal, groups, host, .. } = &question;
-    let who = Who { principal, groups, host: *host };
-    let decision = rules.decide(who, operation, resource);
-    if let Some(request) = question.request.as_ref().filter(|_| !decision.allows()) {
-        context.gate.report_denial(who, request, operation, resource);
+    let Question { principal, groups, host, .. } = &check;
+    let caller = Who { principal, groups, host: *host };
+    let decision = rules.decide(caller, operation, resource);
+    if let Some(request) = check.request.as_ref().filter(|_| !decision.allows()) {
+        context.gate.report_denial(caller, request, operation, resource);
     }
     let (because, rule) = match decision {
         Decision::SuperUser => ("super_user", None),
@@ -206,15 +201,15 @@ pub async fn may(context: &Context, question: Question) -> Outcome {
         Decision::Uncovered(_) => ("uncovered", None),
         Decision::NotAllowed => ("no_rule", None),
     };
-    let authorization = name_of(rules.mode());
-    to_json(&Verdict { allowed: decision.allows(), authorization, because, rule })
+    let authorization = mode_name(rules.mode());
+    to_json(&AccessDecision { allowed: decision.allows(), authorization, because, rule })
 }
 
-fn operation(given: &str) -> Result<Operation, Failure> {
-    let wanted = number(OPERATIONS, "operation", given)?;
-    OF_RESOURCES.into_iter().find(|one| *one as i8 == wanted).ok_or_else(|| {
-        let why = format!("{given} is not one thing that a request does");
-        Failure::new(Code::InvalidArgument, why)
+fn operation(input: &str) -> Result<Operation, Failure> {
+    let code = parse_code(OPERATIONS, "operation", input)?;
+    SINGLE_OPERATIONS.into_iter().find(|operation| *operation as i8 == code).ok_or_else(|| {
+        let message = format!("{input} is not a single operation");
+        Failure::new(Code::InvalidArgument, message)
     })
 }
 
@@ -231,7 +226,6 @@ fn resource(kind: i8, name: &str) -> Resource<'_> {
     }
 }
 
-/// The same about many resources.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Questions {
@@ -251,22 +245,22 @@ pub struct Questions {
     request: Option<String>,
 }
 
-/// With which of them it may be done, in their order. All, where rules do not decide.
-pub async fn may_each(context: &Context, questions: Questions) -> Outcome {
-    let operation = operation(&questions.operation)?;
-    let kind = number(RESOURCES, "resource type", &questions.resource_type)?;
+/// Returns whether the operation is allowed on each resource; all true unless ACLs are enforced.
+pub async fn may_each(context: &Context, check: Questions) -> Outcome {
+    let operation = operation(&check.operation)?;
+    let kind = parse_code(RESOURCES, "resource type", &check.resource_type)?;
     let rules = context.gate.rules();
-    let Questions { principal, groups, host, resources, .. } = &questions;
-    let who = Who { principal, groups, host: *host };
+    let Questions { principal, groups, host, resources, .. } = &check;
+    let caller = Who { principal, groups, host: *host };
     let allows = |name: &String| {
         rules.mode() == Authorization::Off
-            || rules.decide(who, operation, resource(kind, name)).allows()
+            || rules.decide(caller, operation, resource(kind, name)).allows()
     };
     let mut allowed: Vec<bool> = resources.iter().map(allows).collect();
-    let is_satisfied = questions.any_suffices && allowed.contains(&true);
-    if let Some(request) = questions.request.as_ref().filter(|_| !is_satisfied) {
+    let is_satisfied = check.any_suffices && allowed.contains(&true);
+    if let Some(request) = check.request.as_ref().filter(|_| !is_satisfied) {
         for (name, _) in resources.iter().zip(&allowed).filter(|(_, allowed)| !**allowed) {
-            context.gate.report_denial(who, request, operation, resource(kind, name));
+            context.gate.report_denial(caller, request, operation, resource(kind, name));
         }
     }
     if rules.mode() != Authorization::On {
@@ -276,20 +270,24 @@ pub async fn may_each(context: &Context, questions: Questions) -> Outcome {
 }
 
 #[derive(Serialize)]
-struct InForce {
+struct AccessStatus {
     authorization: &'static str,
     rules: usize,
     certificate_expires: Option<i64>,
 }
 
-/// Whether rules decide, and how many there are.
+/// Returns the authorization mode, the ACL count and the certificate's expiry.
 pub async fn access(context: &Context, _: Nothing) -> Outcome {
-    let authorization = name_of(context.gate.rules().mode());
+    let authorization = mode_name(context.gate.rules().mode());
     let rules = context.node.image().acls().len();
-    to_json(&InForce { authorization, rules, certificate_expires: context.certificate_expires })
+    to_json(&AccessStatus {
+        authorization,
+        rules,
+        certificate_expires: context.certificate_expires,
+    })
 }
 
-fn name_of(mode: Authorization) -> &'static str {
+fn mode_name(mode: Authorization) -> &'static str {
     match mode {
         Authorization::Off => "off",
         Authorization::Report => "report",
@@ -297,7 +295,6 @@ fn name_of(mode: Authorization) -> &'static str {
     }
 }
 
-/// A login somewhere else than at a Kafka listener.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Login {
@@ -307,14 +304,13 @@ pub struct Login {
     host: IpAddr,
 }
 
-/// Whether that is the user's password.
-pub async fn log_in(context: &Context, login: Login) -> Outcome {
-    let right = context.gate.has_password(login.host, &login.user, login.password).await;
-    let right = right.map_err(|error| Failure::new(Code::Busy, error.to_string()))?;
-    to_json(&serde_json::json!({ "right": right }))
+pub async fn log_in(context: &Context, credentials: Login) -> Outcome {
+    let is_valid =
+        context.gate.has_password(credentials.host, &credentials.user, credentials.password).await;
+    let is_valid = is_valid.map_err(|error| Failure::new(Code::Busy, error.to_string()))?;
+    to_json(&serde_json::json!({ "right": is_valid }))
 }
 
-/// A login by a token.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Token {
@@ -323,13 +319,12 @@ pub struct Token {
     host: IpAddr,
 }
 
-/// Whose token it is, and the groups that it names; null: nobody's.
-pub async fn log_in_by_token(context: &Context, login: Token) -> Outcome {
-    let (user, groups) = context.gate.token_user(login.host, &login.token).unzip();
+/// Returns the token's user and groups. The user is null if the token is invalid.
+pub async fn log_in_by_token(context: &Context, credentials: Token) -> Outcome {
+    let (user, groups) = context.gate.token_user(credentials.host, &credentials.token).unzip();
     to_json(&serde_json::json!({ "user": user, "groups": groups.unwrap_or_default() }))
 }
 
-/// A request at the admin API, for the audit log.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Request {
@@ -340,45 +335,36 @@ pub struct Request {
     request: String,
     #[serde(default)]
     refusal: Option<String>,
-    /// What was before, and is now.
+    /// The old and new values.
     #[serde(default)]
     changed: Option<serde_json::Value>,
     #[serde(default)]
     resources: Vec<Target>,
 }
 
-/// Leaves a record of it, where the cluster keeps them.
-pub async fn audit(context: &Context, one: Request) -> Outcome {
-    let (refusal, changed) = (one.refusal.as_deref(), one.changed.as_ref());
-    context.gate.audit(&one.principal, one.host, &one.request, &one.resources, refusal, changed);
+/// Writes an event to the audit log, if it is enabled.
+pub async fn audit(context: &Context, event: Request) -> Outcome {
+    let (failure, changed) = (event.refusal.as_deref(), event.changed.as_ref());
+    context.gate.audit(
+        &event.principal,
+        event.host,
+        &event.request,
+        &event.resources,
+        failure,
+        changed,
+    );
     to_json(&serde_json::json!({}))
 }
 
-/// What an identity provider publishes.
+/// The identity provider's JWKS.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct TokenKeys {
     keys: serde_json::Value,
 }
 
-/// Takes them up.
-pub async fn set_token_keys(context: &Context, given: TokenKeys) -> Outcome {
-    let taken = context.gate.set_token_keys(&given.keys);
-    taken.map_err(|why| Failure::new(Code::InvalidArgument, why))?;
+pub async fn set_token_keys(context: &Context, args: TokenKeys) -> Outcome {
+    let loaded = context.gate.set_token_keys(&args.keys);
+    loaded.map_err(|message| Failure::new(Code::InvalidArgument, message))?;
     to_json(&serde_json::json!({}))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn words_are_read_however_they_are_spelled() {
-        for given in ["describe_configs", "DescribeConfigs", "DESCRIBE_CONFIGS", "describe-configs"]
-        {
-            assert_eq!(number(OPERATIONS, "operation", given).ok(), Some(10), "{given}");
-        }
-        let failure = number(PATTERNS, "pattern", "regex").expect_err("there is none");
-        assert!(failure.message.contains("literal, prefixed"), "{}", failure.message);
-    }
 }

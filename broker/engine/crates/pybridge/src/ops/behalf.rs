@@ -1,4 +1,4 @@
-//! What other ports ask in the name of their users, and of the same ports of other nodes.
+//! Kafka requests that the HTTP listeners send as their users, and control plane peer requests.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -14,7 +14,7 @@ use serde_json::Value;
 use super::{to_json, Context, Outcome};
 use crate::errors::{Code, Failure};
 
-/// A Kafka request, and who is to answer it: this node, another, or a group's coordinator.
+/// A Kafka request for this broker, for `node`, or for the coordinator of `group`.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Call {
@@ -27,21 +27,19 @@ pub struct Call {
     group: Option<String>,
 }
 
-/// Has it answered.
 pub async fn call(context: &Context, Call { user, api, request, node, group }: Call) -> Outcome {
-    let at = match (node, group) {
+    let destination = match (node, group) {
         (Some(node), _) => At::Node(node),
         (None, Some(group)) => At::Group(group),
         (None, None) => At::Here,
     };
-    let answer = context.deputy.call(Some(&User::from(&user)), &api, at, request).await;
-    answer.map_err(|(code, text)| match code {
+    let response = context.deputy.call(Some(&User::from(&user)), &api, destination, request).await;
+    response.map_err(|(code, text)| match code {
         ErrorCode::InvalidRequest => Failure::new(Code::InvalidArgument, format!("{api}: {text}")),
         _ => Failure::new(Code::NoLeader, text),
     })
 }
 
-/// Records for a topic.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Produce {
@@ -50,37 +48,34 @@ pub struct Produce {
     records: Vec<ToProduce>,
 }
 
-/// Writes them.
 pub async fn produce(context: &Context, args: Produce) -> Outcome {
     let user = User::from(&args.user);
     let produced = context.deputy.produce(&user, &args.topic, args.records).await;
-    to_json(&produced.map_err(|why| Failure::new(Code::Busy, why))?)
+    to_json(&produced.map_err(|reason| Failure::new(Code::Busy, reason))?)
 }
 
-/// Where to read on, and how much.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Fetch {
     user: UserParts,
     partitions: Vec<Wanted>,
     how: HowToFetch,
-    /// Fields that are hidden, by topic.
+    /// The fields to mask, by topic.
     #[serde(default)]
     masks: HashMap<String, Vec<String>>,
 }
 
 fn masks(by_topic: HashMap<String, Vec<String>>) -> Result<Masks, Failure> {
-    Masks::parse(by_topic).map_err(|why| Failure::new(Code::InvalidArgument, why))
+    Masks::parse(by_topic).map_err(|reason| Failure::new(Code::InvalidArgument, reason))
 }
 
-/// Reads records.
 pub async fn fetch(context: &Context, args: Fetch) -> Outcome {
     let masks = masks(args.masks)?;
-    let found = context.deputy.fetch(&User::from(&args.user), &args.partitions, args.how).await;
-    to_json(&found.into_iter().map(|one| one.masked(&masks)).collect::<Vec<_>>())
+    let fetched = context.deputy.fetch(&User::from(&args.user), &args.partitions, args.how).await;
+    to_json(&fetched.into_iter().map(|partition| partition.masked(&masks)).collect::<Vec<_>>())
 }
 
-/// Which records, and what they are like.
+/// Offset ranges to search, with a filter expression in `like`.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Scan {
@@ -92,18 +87,17 @@ pub struct Scan {
     masks: HashMap<String, Vec<String>>,
 }
 
-fn filter(typed: &str) -> Result<Filter, Failure> {
-    let mistaken = |mistake: Mistake| Failure::new(Code::InvalidArgument, mistake.to_string());
-    Filter::parse(typed).map_err(mistaken)
+fn filter(expression: &str) -> Result<Filter, Failure> {
+    let invalid = |error: Mistake| Failure::new(Code::InvalidArgument, error.to_string());
+    Filter::parse(expression).map_err(invalid)
 }
 
-/// Finds them.
 pub async fn scan(context: &Context, args: Scan) -> Outcome {
     let (filter, masks, user) = (filter(&args.like)?, masks(args.masks)?, User::from(&args.user));
     to_json(&context.deputy.scan(&user, args.ranges, filter, masks, args.how).await)
 }
 
-/// Records that are decoded by now.
+/// Records that Python has decoded, with a filter expression in `like`.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Fitting {
@@ -111,12 +105,11 @@ pub struct Fitting {
     records: Vec<Decoded>,
 }
 
-/// Which of them are like that.
+/// Evaluates the filter on each record.
 pub async fn fitting(_: &Context, args: Fitting) -> Outcome {
     to_json(&behalf::fitting(&filter(&args.like)?, &args.records))
 }
 
-/// Offsets that are looked for.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Offsets {
@@ -126,14 +119,12 @@ pub struct Offsets {
     read_committed: bool,
 }
 
-/// Finds them.
 pub async fn offsets(context: &Context, args: Offsets) -> Outcome {
     let user = User::from(&args.user);
-    let (sought, committed) = (args.partitions, args.read_committed);
-    to_json(&context.deputy.list_offsets(Some(&user), sought, committed).await)
+    let (queries, committed) = (args.partitions, args.read_committed);
+    to_json(&context.deputy.list_offsets(Some(&user), queries, committed).await)
 }
 
-/// A question to the same program on another node.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct AskNode {
@@ -142,28 +133,27 @@ pub struct AskNode {
     wait_ms: u64,
 }
 
-/// Waits for its answer.
+/// Sends a request to a peer's control plane and waits for the response.
 pub async fn ask_node(context: &Context, args: AskNode) -> Outcome {
-    let patience = Duration::from_millis(args.wait_ms);
-    let answer = context.deputy.ask_neighbour(args.node, &args.question, patience).await;
-    let silent = |why| Failure::new(Code::NoLeader, format!("node {}: {why}", args.node));
-    to_json(&answer.map_err(silent)?)
+    let timeout = Duration::from_millis(args.wait_ms);
+    let response = context.deputy.ask_neighbour(args.node, &args.question, timeout).await;
+    let unavailable =
+        |reason| Failure::new(Code::NoLeader, format!("node {}: {reason}", args.node));
+    to_json(&response.map_err(unavailable)?)
 }
 
-/// How long to wait for one.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Wait {
     wait_ms: u64,
 }
 
-/// A question of another node, with its number; null: there was none so long.
+/// Returns the next peer request with its ID, or null on timeout.
 pub async fn next_question(context: &Context, wait: Wait) -> Outcome {
-    let patience = Duration::from_millis(wait.wait_ms);
-    to_json(&tokio::time::timeout(patience, context.deputy.next_question()).await.ok())
+    let timeout = Duration::from_millis(wait.wait_ms);
+    to_json(&tokio::time::timeout(timeout, context.deputy.next_question()).await.ok())
 }
 
-/// The answer to one.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Answer {
@@ -171,7 +161,6 @@ pub struct Answer {
     answer: String,
 }
 
-/// Takes an answer.
 pub async fn answer(context: &Context, Answer { number, answer }: Answer) -> Outcome {
     context.deputy.answer(number, answer);
     to_json(&serde_json::json!({}))

@@ -1,23 +1,21 @@
-//! Operations that change the cluster: each is a command to the controller.
+//! Operations that change the cluster through controller commands.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use headrace_cluster::controller::command::{
-    ConfigChange, ConfigOp, ConfigOpKind, ConfigResource, NewTopic, Reassignment, TopicRef,
-    TopicResult,
+    ConfigChange, ConfigOp, ConfigOpKind, ConfigResource, Reassignment,
 };
 use headrace_cluster::controller::Sizes;
 use headrace_cluster::controller::{ControllerCommand, ControllerReply};
-use headrace_cluster::identity::random_uuid;
 use headrace_cluster::image::{NodeId, CONTROLLER_GROUP};
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 
 use super::views::known_node;
 use super::{to_json, Context, Outcome};
 use crate::errors::{Code, Failure};
 
-/// Properties to set and to take back to their defaults.
+/// Properties to set, and properties to reset to their defaults.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct SetConfig {
@@ -31,7 +29,7 @@ pub struct SetConfig {
     by: Option<By>,
 }
 
-/// Who wants it, for the audit log.
+/// The caller, for the audit log.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct By {
@@ -42,49 +40,12 @@ pub struct By {
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct TopicWish {
-    name: String,
-    #[serde(default = "by_default")]
-    partitions: i32,
-    #[serde(default = "by_default_factor")]
-    replication_factor: i16,
-    #[serde(default)]
-    configs: BTreeMap<String, String>,
-}
-
-fn by_default() -> i32 {
-    -1
-}
-
-fn by_default_factor() -> i16 {
-    -1
-}
-
-/// Topics to create.
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct CreateTopics {
-    topics: Vec<TopicWish>,
-    #[serde(default)]
-    validate_only: bool,
-}
-
-/// Topics to delete.
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct DeleteTopics {
-    names: Vec<String>,
-}
-
-/// A node into maintenance, or out.
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
 pub struct Maintenance {
     node_id: NodeId,
     on: bool,
 }
 
-/// Leadership of a partition to another replica; `topic` absent: the controller's.
+/// A leadership transfer. Without `topic`, it applies to the controller.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Transfer {
@@ -96,7 +57,6 @@ pub struct Transfer {
     target: Option<NodeId>,
 }
 
-/// Other replicas for a partition.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Reassign {
@@ -105,12 +65,12 @@ pub struct Reassign {
     replicas: Vec<NodeId>,
 }
 
-/// A reply of another kind than the command's: the controller and we are of different minds.
+/// Returns the error for a reply that does not match its command.
 pub(super) fn unexpected(reply: &ControllerReply) -> Failure {
-    Failure::new(Code::Internal, format!("unexpected reply of the controller: {reply:?}"))
+    Failure::new(Code::Internal, format!("unexpected controller reply: {reply:?}"))
 }
 
-/// Changes properties of the cluster, all of them or none.
+/// Changes cluster properties atomically.
 pub async fn set_cluster_config(context: &Context, args: SetConfig) -> Outcome {
     let SetConfig { set, remove, validate_only, by } = args;
     let resource = ConfigResource::Cluster;
@@ -124,8 +84,8 @@ pub async fn set_cluster_config(context: &Context, args: SetConfig) -> Outcome {
     let ops: Vec<ConfigOp> = sets.chain(removes).collect();
     let image = context.node.image();
     let sizes = Sizes { image: &image, request_max_bytes: context.request_max_bytes };
-    let fits = sizes.check_change(&resource, &ops);
-    fits.map_err(|why| Failure::new(Code::InvalidArgument, why))?;
+    let size_check = sizes.check_change(&resource, &ops);
+    size_check.map_err(|reason| Failure::new(Code::InvalidArgument, reason))?;
     let changes = vec![ConfigChange { resource: resource.clone(), ops: ops.clone() }];
     let command = ControllerCommand::AlterConfigs { changes, validate_only, replace: false };
     match context.node.controller_request(command).await? {
@@ -144,67 +104,7 @@ pub async fn set_cluster_config(context: &Context, args: SetConfig) -> Outcome {
     }
 }
 
-#[derive(Serialize)]
-struct Refusal {
-    code: String,
-    message: String,
-}
-
-#[derive(Serialize)]
-struct TopicOutcome {
-    name: String,
-    topic_id: Option<String>,
-    partitions: i32,
-    replication_factor: i16,
-    error: Option<Refusal>,
-}
-
-fn topic_outcome(result: TopicResult) -> TopicOutcome {
-    let error = result
-        .error
-        .map(|e| Refusal { code: Failure::from(e.clone()).code.name().into(), message: e.message });
-    TopicOutcome {
-        name: result.name,
-        topic_id: error.is_none().then(|| result.topic_id.to_string()),
-        partitions: result.partitions,
-        replication_factor: result.replication_factor,
-        error,
-    }
-}
-
-async fn topics(context: &Context, command: ControllerCommand) -> Outcome {
-    match context.node.controller_request(command).await? {
-        ControllerReply::Topics(results) => {
-            let outcomes: Vec<TopicOutcome> = results.into_iter().map(topic_outcome).collect();
-            to_json(&outcomes)
-        }
-        other => Err(unexpected(&other)),
-    }
-}
-
-/// Creates topics; each has its own outcome.
-pub async fn create_topics(context: &Context, args: CreateTopics) -> Outcome {
-    let image = context.node.image();
-    let avoid = image.nodes().map(|n| n.id).filter(|id| !context.node.is_alive(*id)).collect();
-    let new = |wish: TopicWish| NewTopic {
-        partitions: wish.partitions,
-        replication_factor: wish.replication_factor,
-        configs: wish.configs.into_iter().map(|(key, value)| (key, Some(value))).collect(),
-        ..NewTopic::with_defaults(wish.name, random_uuid(context.env.random.as_ref()))
-    };
-    let new_topics = args.topics.into_iter().map(new).collect();
-    let validate_only = args.validate_only;
-    topics(context, ControllerCommand::CreateTopics { topics: new_topics, validate_only, avoid })
-        .await
-}
-
-/// Deletes topics; each has its own outcome.
-pub async fn delete_topics(context: &Context, args: DeleteTopics) -> Outcome {
-    let names = args.names.into_iter().map(TopicRef::Name).collect();
-    topics(context, ControllerCommand::DeleteTopics { topics: names }).await
-}
-
-/// Sets or ends a node's maintenance.
+/// Enters or exits maintenance mode.
 pub async fn maintenance(context: &Context, args: Maintenance) -> Outcome {
     let command = ControllerCommand::SetMaintenance { node_id: args.node_id, on: args.on };
     match context.node.controller_request(command).await? {
@@ -213,7 +113,7 @@ pub async fn maintenance(context: &Context, args: Maintenance) -> Outcome {
     }
 }
 
-/// Has a partition's replicas moved; answers when that has begun.
+/// Starts a reassignment without waiting for it to complete.
 pub async fn reassign(context: &Context, args: Reassign) -> Outcome {
     let Reassign { topic, partition, replicas } = args;
     let change = Reassignment { topic, partition, replicas: Some(replicas) };
@@ -231,14 +131,14 @@ pub async fn reassign(context: &Context, args: Reassign) -> Outcome {
     }
 }
 
-/// Moves leadership; answers with the new leader.
+/// Transfers leadership and returns the new leader.
 pub async fn transfer_leadership(context: &Context, args: Transfer) -> Outcome {
     let image = context.node.image();
     let (group, replicas) = match &args.topic {
         None => (CONTROLLER_GROUP, context.node.controller_voters()),
         Some(topic) => {
             let partition = image.partition(topic, args.partition).ok_or_else(|| {
-                let message = format!("there is no partition {topic}/{}", args.partition);
+                let message = format!("partition {topic}/{} not found", args.partition);
                 Failure::new(Code::NotFound, message)
             })?;
             (partition.group, partition.replicas.clone())
@@ -247,7 +147,7 @@ pub async fn transfer_leadership(context: &Context, args: Transfer) -> Outcome {
     if let Some(target) = args.target {
         known_node(&image, target)?;
         if !replicas.contains(&target) {
-            let message = format!("node {target} holds no replica; those that do: {replicas:?}");
+            let message = format!("node {target} holds no replica; the replicas are {replicas:?}");
             return Err(Failure::new(Code::InvalidArgument, message));
         }
     }

@@ -1,4 +1,4 @@
-//! Lists for people, cut to a page.
+//! Paginated and aggregated views for the console.
 
 use std::net::IpAddr;
 
@@ -10,7 +10,6 @@ use super::access::may_see;
 use super::views::{over_all, NodeView, Nothing};
 use super::{to_json, Context, Outcome};
 
-/// Which topics, and who asks.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Topics {
@@ -23,49 +22,47 @@ pub struct Topics {
 }
 
 #[derive(Serialize)]
-struct Page {
+struct TopicsPage {
     #[serde(flatten)]
     page: lists::TopicsPage,
-    /// Nodes whose disks are not known: what they hold is missing in the sizes.
+    /// Nodes that did not report their disk usage. Sizes exclude their replicas.
     silent: Vec<NodeId>,
 }
 
-/// A page of topics.
 pub async fn topics(context: &Context, args: Topics) -> Outcome {
     let Topics { principal, groups, host, wanted } = &args;
     let sizes = context.weights.get(&context.node).await;
     let rules = context.gate.rules();
-    let may_see = may_see(&rules, principal, groups, *host);
-    let weigh = |group| sizes.weight(group);
+    let is_visible = may_see(&rules, principal, groups, *host);
+    let usage_of = |group| sizes.weight(group);
     let view = NodeView::of(context);
-    let page = over_all(|| lists::topics_page(&view, wanted, may_see, weigh));
-    let nodes = context.node.image();
-    let silent = nodes.nodes().map(|node| node.id).filter(|id| sizes.disk(*id).is_none());
-    to_json(&Page { page, silent: silent.collect() })
+    let page = over_all(|| lists::topics_page(&view, wanted, is_visible, usage_of));
+    let image = context.node.image();
+    let silent = image.nodes().map(|node| node.id).filter(|id| sizes.disk(*id).is_none());
+    to_json(&TopicsPage { page, silent: silent.collect() })
 }
 
 #[derive(Serialize)]
-struct Carried {
+struct NodeUsage {
     #[serde(flatten)]
     load: lists::NodeLoad,
-    /// None: the node has not answered lately.
+    /// `None` if the node has not responded recently.
     disk_bytes: Option<u64>,
     free_bytes: Option<u64>,
 }
 
-/// What each node carries.
+/// Returns the load and disk usage of each node.
 pub async fn balance(context: &Context, _: Nothing) -> Outcome {
     let sizes = context.weights.get(&context.node).await;
-    let carried = |load: lists::NodeLoad| {
+    let with_disk = |load: lists::NodeLoad| {
         let (disk_bytes, free_bytes) = sizes.disk(load.node_id).unzip();
-        Carried { load, disk_bytes, free_bytes }
+        NodeUsage { load, disk_bytes, free_bytes }
     };
     let view = NodeView::of(context);
     let loads = over_all(|| lists::balance(&view, |group| sizes.weight(group)));
-    to_json(&loads.into_iter().map(carried).collect::<Vec<_>>())
+    to_json(&loads.into_iter().map(with_disk).collect::<Vec<_>>())
 }
 
-/// What the map shows, and who asks.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Lanes {
@@ -78,13 +75,13 @@ pub struct Lanes {
     columns: usize,
 }
 
-/// All partitions at a glance.
+/// Returns the load per node for ranges of partitions.
 pub async fn lanes(context: &Context, args: Lanes) -> Outcome {
     let Lanes { principal, groups, host, measure, columns } = &args;
     let sizes = context.weights.get(&context.node).await;
     let rules = context.gate.rules();
-    let may_see = may_see(&rules, principal, groups, *host);
-    let weigh = |group| sizes.weight(group);
+    let is_visible = may_see(&rules, principal, groups, *host);
+    let usage_of = |group| sizes.weight(group);
     let view = NodeView::of(context);
-    to_json(&over_all(|| lanes::lanes(&view, *measure, *columns, may_see, weigh)))
+    to_json(&over_all(|| lanes::lanes(&view, *measure, *columns, is_visible, usage_of)))
 }

@@ -1,4 +1,4 @@
-//! Partitions on their way to other nodes, nodes on their way out, and who may restart nodes.
+//! Reassignments, decommissioning and the restart permit.
 
 use std::collections::HashMap;
 
@@ -13,7 +13,6 @@ use super::views::{known_node, Nothing};
 use super::{to_json, Context, Outcome};
 use crate::errors::{Code, Failure};
 
-/// A node is to leave the cluster, or to stay after all.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Decommission {
@@ -21,102 +20,97 @@ pub struct Decommission {
     on: bool,
 }
 
-/// Somebody is about to stop a node, or goes on restarting nodes.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Permit {
     holder: String,
     #[serde(default)]
     node_id: Option<NodeId>,
-    /// 0: it is done.
+    /// 0 releases the permit.
     for_ms: i64,
 }
 
-/// What somebody wants of the partitions' places.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Propose {
     aim: Aim,
 }
 
-/// Other replicas for partitions.
 #[derive(Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
-pub struct Change {
+pub struct Assignment {
     topic: String,
     partition: i32,
     replicas: Vec<NodeId>,
 }
 
-/// For several.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Changes {
-    changes: Vec<Change>,
+    changes: Vec<Assignment>,
 }
 
 #[derive(Serialize)]
-struct Proposed {
+struct PlannedReassignment {
     #[serde(flatten)]
-    change: Change,
+    change: Assignment,
     before: Vec<NodeId>,
-    /// Of one copy.
+    /// The size of one replica.
     bytes: u64,
 }
 
 #[derive(Serialize)]
-struct Move<'a> {
+struct ReassignmentProgress<'a> {
     topic: &'a str,
     partition_id: i32,
     /// Nodes that lose a replica.
     from: &'a [NodeId],
-    /// Nodes that get one.
+    /// Nodes that gain a replica.
     to: &'a [NodeId],
-    /// Its size, and what is still to be copied.
     size_bytes: u64,
     left_bytes: u64,
 }
 
 #[derive(Serialize)]
-struct Leaving {
+struct DecommissionProgress {
     node_id: NodeId,
     replicas: usize,
     left_bytes: u64,
-    /// Replicas of partitions without a leader: nothing can be copied from them.
+    /// Replicas of leaderless partitions, which cannot be reassigned yet.
     leaderless: usize,
 }
 
 #[derive(Serialize)]
-struct Moves<'a> {
-    moves: Vec<Move<'a>>,
+struct ReassignmentStatus<'a> {
+    moves: Vec<ReassignmentProgress<'a>>,
     left_bytes: u64,
-    leaving: Vec<Leaving>,
+    leaving: Vec<DecommissionProgress>,
     permit: Option<headrace_cluster::image::Permit>,
     balancer: bool,
 }
 
-async fn done(context: &Context, command: ControllerCommand) -> Outcome {
+async fn execute(context: &Context, command: ControllerCommand) -> Outcome {
     match context.node.controller_request(command).await? {
         ControllerReply::Done => to_json(&serde_json::json!({})),
         other => Err(unexpected(&other)),
     }
 }
 
-/// Empties a node and lets it go, or keeps it.
+/// Starts or cancels a node's decommissioning.
 pub async fn decommission(context: &Context, args: Decommission) -> Outcome {
     let Decommission { node_id, on } = args;
     known_node(&context.node.image(), node_id)?;
-    done(context, ControllerCommand::Decommission { node_id, on }).await
+    execute(context, ControllerCommand::Decommission { node_id, on }).await
 }
 
-/// Asks for the permission to restart nodes, or gives it back.
+/// Acquires, renews or releases the restart permit.
 pub async fn permit(context: &Context, args: Permit) -> Outcome {
     let Permit { holder, node_id, for_ms } = args;
-    // The controller's leader puts in the time.
-    done(context, ControllerCommand::TakePermit { holder, node_id, now_ms: 0, for_ms }).await
+    // The active controller fills in the time.
+    execute(context, ControllerCommand::TakePermit { holder, node_id, now_ms: 0, for_ms }).await
 }
 
-/// Takes up what all nodes know.
+/// Raises the feature level to the highest that all nodes support.
 pub async fn finalize(context: &Context, _: Nothing) -> Outcome {
     let image = context.node.image();
     let level = image.nodes().map(|node| node.feature_level_max).min().unwrap_or_default();
@@ -127,58 +121,63 @@ pub async fn finalize(context: &Context, _: Nothing) -> Outcome {
     }
 }
 
-/// A proposal for evenness looks at each partition for each move: so many take about a second.
-const LOOKS_MAX: usize = 10_000_000;
-const MOVES_MAX: usize = 10_000;
+/// Planning a rebalance visits every partition per reassignment. This budget takes about a second.
+const MAX_PLANNING_STEPS: usize = 10_000_000;
+const MAX_PLAN_SIZE: usize = 10_000;
 
-/// The moves that would bring that about; nothing moves yet.
-pub async fn propose(context: &Context, Propose { aim }: Propose) -> Outcome {
+/// Returns the reassignments that would achieve a goal, without starting them.
+pub async fn propose(context: &Context, Propose { aim: goal }: Propose) -> Outcome {
     let image = context.node.image();
-    match &aim {
+    match &goal {
         Aim::Even => {}
         Aim::Empty(node) => drop(known_node(&image, *node)?),
-        Aim::Copies(topic, copies) => {
+        Aim::Copies(topic, factor) => {
             let nodes = image.nodes().filter(|node| !node.leaving).count();
             if image.topic(topic).is_none() {
-                return Err(Failure::new(Code::NotFound, format!("there is no topic '{topic}'")));
+                return Err(Failure::new(Code::NotFound, format!("topic '{topic}' not found")));
             }
-            if !(1..=nodes).contains(copies) {
-                let why = match copies {
-                    0 => "a partition has at least one copy".to_owned(),
+            if !(1..=nodes).contains(factor) {
+                let message = match factor {
+                    0 => "the replication factor must be at least 1".to_owned(),
                     _ => {
-                        format!("{copies} copies need {copies} nodes, and the cluster has {nodes}")
+                        format!("replication factor {factor} exceeds the number of nodes ({nodes})")
                     }
                 };
-                return Err(Failure::new(Code::InvalidArgument, why));
+                return Err(Failure::new(Code::InvalidArgument, message));
             }
         }
     }
     let sizes = context.weights.get(&context.node).await;
-    let held: usize = image.partitions().map(|p| p.replicas.len()).sum();
-    let room = match aim {
-        Aim::Even => (LOOKS_MAX / (held * image.nodes().len()).max(1)).clamp(10, MOVES_MAX),
-        _ => MOVES_MAX,
+    let replica_count: usize = image.partitions().map(|p| p.replicas.len()).sum();
+    let limit = match goal {
+        Aim::Even => (MAX_PLANNING_STEPS / (replica_count * image.nodes().len()).max(1))
+            .clamp(10, MAX_PLAN_SIZE),
+        _ => MAX_PLAN_SIZE,
     };
     let (node, weights) = (context.node.clone(), sizes.clone());
-    let planned = tokio::task::spawn_blocking(move || node.propose(&weights, &aim, room)).await;
+    let planned = tokio::task::spawn_blocking(move || node.propose(&weights, &goal, limit)).await;
     let planned = planned.map_err(|error| Failure::new(Code::Internal, error.to_string()))?;
     let proposed = planned.into_iter().filter_map(|change| {
         let Reassignment { topic, partition, replicas } = change;
-        let present = image.partition(&topic, partition)?;
-        let (before, bytes) = (present.target(), sizes.weight(present.group).bytes);
-        Some(Proposed { change: Change { topic, partition, replicas: replicas? }, before, bytes })
+        let current = image.partition(&topic, partition)?;
+        let (before, bytes) = (current.target(), sizes.weight(current.group).bytes);
+        Some(PlannedReassignment {
+            change: Assignment { topic, partition, replicas: replicas? },
+            before,
+            bytes,
+        })
     });
     to_json(&proposed.collect::<Vec<_>>())
 }
 
-/// Has them moved; answers with the refusals, when the others have begun.
+/// Starts the valid reassignments and returns an error message for each rejected one.
 pub async fn reassign_each(context: &Context, Changes { changes }: Changes) -> Outcome {
     let names: Vec<_> =
-        changes.iter().map(|one| format!("{}/{}", one.topic, one.partition)).collect();
-    let change = |one: Change| Reassignment {
-        topic: one.topic,
-        partition: one.partition,
-        replicas: Some(one.replicas),
+        changes.iter().map(|target| format!("{}/{}", target.topic, target.partition)).collect();
+    let change = |target: Assignment| Reassignment {
+        topic: target.topic,
+        partition: target.partition,
+        replicas: Some(target.replicas),
     };
     let command = ControllerCommand::AlterReassignments {
         changes: changes.into_iter().map(change).collect(),
@@ -187,84 +186,94 @@ pub async fn reassign_each(context: &Context, Changes { changes }: Changes) -> O
     };
     match context.node.controller_request(command).await? {
         ControllerReply::Reassignments(results) => {
-            let refused = names.iter().zip(results);
-            let refused =
-                refused.filter_map(|(name, why)| Some(format!("{name}: {}", why?.message)));
-            to_json(&serde_json::json!({ "refused": refused.collect::<Vec<_>>() }))
+            let rejected = names.iter().zip(results);
+            let rejected =
+                rejected.filter_map(|(name, error)| Some(format!("{name}: {}", error?.message)));
+            to_json(&serde_json::json!({ "refused": rejected.collect::<Vec<_>>() }))
         }
         other => Err(unexpected(&other)),
     }
 }
 
-/// Lets the balancer move what people have placed.
+/// Allows the balancer to reassign manually placed partitions.
 pub async fn release_partitions(context: &Context, _: Nothing) -> Outcome {
-    done(context, ControllerCommand::ReleasePartitions).await
+    execute(context, ControllerCommand::ReleasePartitions).await
 }
 
-fn all(image: &Image) -> impl Iterator<Item = (&Topic, i32, &Partition)> {
-    image.topics().flat_map(|t| (0..).zip(&t.partitions).map(move |(at, p)| (&**t, at, p)))
+fn all_partitions(image: &Image) -> impl Iterator<Item = (&Topic, i32, &Partition)> {
+    image.topics().flat_map(|t| (0..).zip(&t.partitions).map(move |(index, p)| (&**t, index, p)))
 }
 
-/// Leaves all partitions where they were before their moves.
 pub async fn cancel_moves(context: &Context, _: Nothing) -> Outcome {
     let image = context.node.image();
-    let back = |(topic, partition, _): (&Topic, i32, &Partition)| Reassignment {
+    let cancellation = |(topic, partition, _): (&Topic, i32, &Partition)| Reassignment {
         topic: topic.name.to_string(),
         partition,
         replicas: None,
     };
     let changes: Vec<Reassignment> =
-        all(&image).filter(|(_, _, p)| p.is_moving()).map(back).collect();
+        all_partitions(&image).filter(|(_, _, p)| p.is_moving()).map(cancellation).collect();
     let allow_factor_change = true;
     let command =
         ControllerCommand::AlterReassignments { changes, allow_factor_change, automatic: true };
     match context.node.controller_request(command).await? {
         ControllerReply::Reassignments(results) => {
-            let cancelled = results.iter().filter(|refused| refused.is_none()).count();
+            let cancelled = results.iter().filter(|error| error.is_none()).count();
             to_json(&serde_json::json!({ "cancelled": cancelled }))
         }
         other => Err(unexpected(&other)),
     }
 }
 
-/// What moves, and how much is left to copy.
+/// Returns the ongoing reassignments and decommissions, with the bytes left to copy.
 pub async fn moves(context: &Context, _: Nothing) -> Outcome {
     let image = context.node.image();
-    let is_busy = all(&image).any(|(_, _, p)| p.is_moving()) || image.nodes().any(|n| n.leaving);
-    let mut held: HashMap<RaftGroupId, Vec<(NodeId, u64)>> = HashMap::new();
+    let is_busy =
+        all_partitions(&image).any(|(_, _, p)| p.is_moving()) || image.nodes().any(|n| n.leaving);
+    let mut replica_sizes: HashMap<RaftGroupId, Vec<(NodeId, u64)>> = HashMap::new();
     if is_busy {
         for (node, load) in context.node.loads().await {
             for replica in load.replicas {
-                held.entry(replica.group).or_default().push((node, replica.bytes));
+                replica_sizes.entry(replica.group).or_default().push((node, replica.bytes));
             }
         }
     }
-    let sizes = |group: RaftGroupId| held.get(&group).map_or(&[][..], Vec::as_slice);
+    let sizes = |group: RaftGroupId| replica_sizes.get(&group).map_or(&[][..], Vec::as_slice);
     let size = |group| sizes(group).iter().map(|(_, bytes)| *bytes).max().unwrap_or(0);
-    let moving = all(&image).filter(|(_, _, p)| p.is_moving()).map(|(topic, partition_id, p)| {
-        let size_bytes = size(p.group);
-        let has = |node: &NodeId| {
-            sizes(p.group).iter().find(|(at, _)| at == node).map_or(0, |(_, bytes)| *bytes)
-        };
-        let left_bytes = p.adding.iter().map(|node| size_bytes.saturating_sub(has(node))).sum();
-        let (from, to) = (&p.removing[..], &p.adding[..]);
-        Move { topic: &topic.name, partition_id, from, to, size_bytes, left_bytes }
-    });
-    let moves: Vec<Move<'_>> = moving.collect();
+    let moving =
+        all_partitions(&image).filter(|(_, _, p)| p.is_moving()).map(|(topic, partition_id, p)| {
+            let size_bytes = size(p.group);
+            let copied = |node: &NodeId| {
+                sizes(p.group).iter().find(|(host, _)| host == node).map_or(0, |(_, bytes)| *bytes)
+            };
+            let left_bytes =
+                p.adding.iter().map(|node| size_bytes.saturating_sub(copied(node))).sum();
+            let (from, to) = (&p.removing[..], &p.adding[..]);
+            ReassignmentProgress {
+                topic: &topic.name,
+                partition_id,
+                from,
+                to,
+                size_bytes,
+                left_bytes,
+            }
+        });
+    let moves: Vec<ReassignmentProgress<'_>> = moving.collect();
     let leaving = image.nodes().filter(|node| node.leaving).map(|node| {
-        let here: Vec<_> = all(&image).filter(|(_, _, p)| p.replicas.contains(&node.id)).collect();
-        let is_led = |p: &Partition| {
+        let hosted: Vec<_> =
+            all_partitions(&image).filter(|(_, _, p)| p.replicas.contains(&node.id)).collect();
+        let has_leader = |p: &Partition| {
             context.node.leader(p.group).is_some_and(|info| context.node.is_alive(info.leader))
         };
-        Leaving {
+        DecommissionProgress {
             node_id: node.id,
-            replicas: here.len(),
-            left_bytes: here.iter().map(|(_, _, p)| size(p.group)).sum(),
-            leaderless: here.iter().filter(|(_, _, p)| !is_led(p)).count(),
+            replicas: hosted.len(),
+            left_bytes: hosted.iter().map(|(_, _, p)| size(p.group)).sum(),
+            leaderless: hosted.iter().filter(|(_, _, p)| !has_leader(p)).count(),
         }
     });
-    to_json(&Moves {
-        left_bytes: moves.iter().map(|one| one.left_bytes).sum(),
+    to_json(&ReassignmentStatus {
+        left_bytes: moves.iter().map(|progress| progress.left_bytes).sum(),
         leaving: leaving.collect(),
         moves,
         permit: image.permit().cloned(),

@@ -9,31 +9,29 @@ use super::views::Nothing;
 use super::{access, to_json, Context, Outcome};
 use crate::errors::{Code, Failure};
 
-/// Somebody's quotas.
 #[derive(Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 pub struct Quota {
-    /// Names by kind (`user`, `client-id`, `ip`); null stands for everybody without a quota.
+    /// Names by entity type (`user`, `client-id`, `ip`); null is the default entity.
     entity: QuotaEntity,
-    /// Null takes a quota away.
+    /// Null removes a quota.
     values: BTreeMap<String, Option<f64>>,
 }
 
-/// All quotas.
 pub async fn quotas(context: &Context, _: Nothing) -> Outcome {
     let image = context.node.image();
-    let each = image.quotas().iter().map(|(entity, values)| Quota {
+    let quotas = image.quotas().iter().map(|(entity, values)| Quota {
         entity: entity.clone(),
         values: values.iter().map(|(key, rate)| (key.clone(), Some(rate.value()))).collect(),
     });
-    to_json(&each.collect::<Vec<_>>())
+    to_json(&quotas.collect::<Vec<_>>())
 }
 
-/// Sets the quotas that are named, and leaves the others.
+/// Changes the given quotas and leaves the others unchanged.
 pub async fn set_quotas(context: &Context, quota: Quota) -> Outcome {
     let rate = |value: f64| {
-        let why = format!("{value} is no quota");
-        Rate::new(value).ok_or_else(|| Failure::new(Code::InvalidArgument, why))
+        let message = format!("invalid quota value {value}");
+        Rate::new(value).ok_or_else(|| Failure::new(Code::InvalidArgument, message))
     };
     let ops = quota.values.into_iter().map(|(key, value)| Ok((key, value.map(rate).transpose()?)));
     let ops = ops.collect::<Result<Vec<_>, Failure>>()?;

@@ -1,4 +1,4 @@
-//! What is left of a partition that has lost its leader for good, and which copy goes on.
+//! Recovery of replica groups that have permanently lost their quorum.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::{to_json, Context, Outcome};
 use crate::errors::{Code, Failure};
 
-/// What is left of a partition on some nodes; `topic` absent: of the controller's group.
+/// The replicas to inspect. Without `topic`, those of the controller.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Copies {
@@ -20,7 +20,7 @@ pub struct Copies {
     nodes: Vec<NodeId>,
 }
 
-/// The replica that shall go on by itself; `topic` as above.
+/// The replica that becomes the only member. Without `topic`, that of the controller.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct GoAlone {
@@ -33,44 +33,45 @@ pub struct GoAlone {
     above_term: u64,
 }
 
-/// One node's answer.
 #[derive(Default, Serialize)]
-struct Copy {
+struct ReplicaLog {
     #[serde(flatten)]
     copy: Option<LogCopy>,
-    /// Why nothing can be said of it.
+    /// Why the replica could not be inspected.
     error: Option<String>,
 }
 
 fn group(context: &Context, topic: Option<&str>, partition: i32) -> Result<RaftGroupId, Failure> {
     let Some(topic) = topic else { return Ok(CONTROLLER_GROUP) };
-    let found = context.node.image().partition(topic, partition).map(|found| found.group);
-    found.ok_or_else(|| {
-        Failure::new(Code::NotFound, format!("there is no partition {topic}/{partition}"))
+    let group = context.node.image().partition(topic, partition).map(|state| state.group);
+    group.ok_or_else(|| {
+        Failure::new(Code::NotFound, format!("partition {topic}/{partition} not found"))
     })
 }
 
-/// Asks all the nodes at once.
+/// Queries the nodes concurrently.
 pub async fn copies(context: &Context, args: Copies) -> Outcome {
     let group = group(context, args.topic.as_deref(), args.partition)?;
-    let mut asked = tokio::task::JoinSet::new();
+    let mut requests = tokio::task::JoinSet::new();
     for id in args.nodes {
         let node = context.node.clone();
-        asked.spawn(async move {
+        requests.spawn(async move {
             let copy = match node.copy(group, id).await {
-                Ok(copy) => Copy { copy, error: None },
-                Err(why) => Copy { copy: None, error: Some(why) },
+                Ok(copy) => ReplicaLog { copy, error: None },
+                Err(reason) => ReplicaLog { copy: None, error: Some(reason) },
             };
             (id, copy)
         });
     }
-    to_json(&asked.join_all().await.into_iter().collect::<BTreeMap<_, _>>())
+    to_json(&requests.join_all().await.into_iter().collect::<BTreeMap<_, _>>())
 }
 
-/// Answers when the replica is open again and will lead.
+/// Returns once the replica has been reopened and is about to become the leader.
 pub async fn go_alone(context: &Context, args: GoAlone) -> Outcome {
     let group = group(context, args.topic.as_deref(), args.partition)?;
-    let done = context.node.go_alone(group, args.node_id, args.above_term).await;
-    done.map_err(|why| Failure::new(Code::Refused, format!("node {}: {why}", args.node_id)))?;
+    let forced = context.node.go_alone(group, args.node_id, args.above_term).await;
+    forced.map_err(|reason| {
+        Failure::new(Code::Refused, format!("node {}: {reason}", args.node_id))
+    })?;
     to_json(&serde_json::json!({}))
 }

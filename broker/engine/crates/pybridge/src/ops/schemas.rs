@@ -1,4 +1,4 @@
-//! What the schema registry asks: its log, and ids that no schema had before.
+//! Operations for the schema registry: its log, ID allocation and schema validation lookups.
 
 use std::time::Duration;
 
@@ -11,7 +11,6 @@ use super::views::Nothing;
 use super::{to_json, Context, Outcome};
 use crate::errors::{Code, Failure};
 
-/// Where to read on.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct From {
@@ -20,31 +19,29 @@ pub struct From {
 
 #[derive(Serialize)]
 struct Page {
-    /// None: nobody has registered anything yet.
+    /// The topic ID; `None` until the first write creates the topic.
     topic: Option<String>,
-    /// Offset, key, value; null where they are no text.
+    /// (offset, key, value); null for a missing or non-UTF-8 key or value.
     records: Vec<(i64, Option<String>, Option<String>)>,
     next: i64,
     end: i64,
 }
 
-/// The records from an offset on.
 pub async fn read(context: &Context, from: From) -> Outcome {
     read_log(&context.schemas.log, from).await
 }
 
-/// The records of a log from an offset on.
 pub(super) async fn read_log(log: &SharedLog, from: From) -> Outcome {
     let page = log.read(from.offset).await.map_err(failure)?;
     let text =
         |bytes: Option<bytes::Bytes>| bytes.and_then(|bytes| String::from_utf8(bytes.into()).ok());
     let records = page.records.into_iter();
-    let records = records.map(|one| (one.offset, text(one.key), text(one.value)));
+    let records = records.map(|record| (record.offset, text(record.key), text(record.value)));
     let topic = page.topic.map(|id| id.to_string());
     to_json(&Page { topic, records: records.collect(), next: page.next, end: page.end })
 }
 
-/// What to write, and the end of what was read.
+/// Changes to append, and the end offset that the writer has read up to.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Append {
@@ -52,12 +49,11 @@ pub struct Append {
     changes: Vec<Change>,
 }
 
-/// Writes, unless somebody else was faster.
 pub async fn append(context: &Context, args: Append) -> Outcome {
     append_to(&context.schemas.log, args).await
 }
 
-/// As [`append`], to any such log.
+/// Appends unless another writer has advanced the end offset.
 pub(super) async fn append_to(log: &SharedLog, args: Append) -> Outcome {
     let appended = log.append(args.end, &args.changes).await.map_err(failure)?;
     to_json(&serde_json::json!({ "appended": appended }))
@@ -70,10 +66,10 @@ fn failure((code, text): (ErrorCode, String)) -> Failure {
         ErrorCode::RequestTimedOut => Code::TimedOut,
         _ => Code::NoLeader,
     };
-    Failure::new(kind, format!("the topic cannot be reached: {text}"))
+    Failure::new(kind, format!("the topic is unavailable: {text}"))
 }
 
-/// As [`ControllerCommand::CountSchemas`].
+/// The arguments of the controller's schema ID command.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Count {
@@ -82,7 +78,6 @@ pub struct Count {
     take: bool,
 }
 
-/// An id for a schema.
 pub async fn count(context: &Context, Count { context: name, known, take }: Count) -> Outcome {
     let command = ControllerCommand::CountSchemas { context: name, known, take };
     match context.node.controller_request(command).await? {
@@ -91,20 +86,18 @@ pub async fn count(context: &Context, Count { context: name, known, take }: Coun
     }
 }
 
-/// How long to wait for one.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Wait {
     wait_ms: u64,
 }
 
-/// A schema that a producer used and nobody has looked up yet; null: there was none so long.
+/// Returns the next schema that produce validation needs looked up, or null on timeout.
 pub async fn question(context: &Context, wait: Wait) -> Outcome {
-    let patience = Duration::from_millis(wait.wait_ms);
-    to_json(&tokio::time::timeout(patience, context.schemas.question()).await.ok())
+    let timeout = Duration::from_millis(wait.wait_ms);
+    to_json(&tokio::time::timeout(timeout, context.schemas.question()).await.ok())
 }
 
-/// An answer to it.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Answer {
@@ -112,13 +105,12 @@ pub struct Answer {
     verdict: Verdict,
 }
 
-/// Takes an answer.
 pub async fn answer(context: &Context, Answer { question, verdict }: Answer) -> Outcome {
     context.schemas.answer(question, verdict);
     to_json(&serde_json::json!({}))
 }
 
-/// Schemas were deleted: producers' are looked up again.
+/// Invalidates the cached lookups after schemas were deleted.
 pub async fn forget(context: &Context, _: Nothing) -> Outcome {
     context.schemas.forget_answers();
     to_json(&serde_json::json!({}))

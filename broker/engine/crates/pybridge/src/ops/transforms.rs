@@ -1,4 +1,4 @@
-//! Data transforms: where the cluster has them, and those of this node.
+//! Operations on data transforms: the definitions log and this node's processors.
 
 use headrace_groups::TRANSFORMS_PREFIX;
 use headrace_server::behalf::{At, Sought};
@@ -11,17 +11,15 @@ use super::views::Nothing;
 use super::{to_json, Context, Outcome};
 use crate::errors::{Code, Failure};
 
-/// The records from an offset on.
 pub async fn read(context: &Context, from: From) -> Outcome {
     read_log(&context.transforms.definitions, from).await
 }
 
-/// Writes, unless somebody else was faster.
 pub async fn append(context: &Context, args: Append) -> Outcome {
     append_to(&context.transforms.definitions, args).await
 }
 
-/// All transforms that this node shall run, and how a worker is started.
+/// The transforms that this node should run, and the command that starts a worker.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Set {
@@ -29,13 +27,12 @@ pub struct Set {
     transforms: Vec<Definition>,
 }
 
-/// Has the node run these, and no others.
+/// Replaces the set of running transforms.
 pub async fn set(context: &Context, args: Set) -> Outcome {
     context.transforms.set(&args.command, args.transforms);
     to_json(&serde_json::json!({}))
 }
 
-/// Code that is on this node.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Check {
@@ -43,14 +40,13 @@ pub struct Check {
     setup: Setup,
 }
 
-/// Tries whether it can be run.
+/// Checks that a worker can load the code.
 pub async fn check(context: &Context, args: Check) -> Outcome {
     let checked = context.transforms.check(&args.command, &args.setup).await;
-    checked.map_err(|why| Failure::new(Code::InvalidArgument, why))?;
+    checked.map_err(|reason| Failure::new(Code::InvalidArgument, reason))?;
     to_json(&serde_json::json!({}))
 }
 
-/// A topic, and where in it.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Offsets {
@@ -59,31 +55,30 @@ pub struct Offsets {
     timestamp: i64,
 }
 
-/// The offsets of all partitions, in order; as this node sees them, whoever asks.
+/// Returns an offset for each partition in order, bypassing ACLs.
 pub async fn offsets(context: &Context, Offsets { topic, timestamp }: Offsets) -> Outcome {
     let partitions = context.node.image().topic(&topic).map_or(0, |topic| topic.partitions.len());
-    let sought = (0..partitions).filter_map(|partition| {
+    let queries = (0..partitions).filter_map(|partition| {
         Some(Sought { topic: topic.clone(), partition: i32::try_from(partition).ok()?, timestamp })
     });
-    to_json(&context.deputy.list_offsets(None, sought.collect(), true).await)
+    to_json(&context.deputy.list_offsets(None, queries.collect(), true).await)
 }
 
-/// A transform that is gone.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Forget {
     name: String,
 }
 
-/// Deletes its offsets.
+/// Deletes the committed offsets of a deleted transform.
 pub async fn forget(context: &Context, Forget { name }: Forget) -> Outcome {
     let group = format!("{TRANSFORMS_PREFIX}{name}");
     let request = serde_json::json!({ "groups_names": [group] });
-    let answer = context.deputy.call(None, "DeleteGroups", At::Group(group), request).await;
-    answer.map_err(|(_, why)| Failure::new(Code::NoLeader, why))
+    let response = context.deputy.call(None, "DeleteGroups", At::Group(group), request).await;
+    response.map_err(|(_, reason)| Failure::new(Code::NoLeader, reason))
 }
 
-/// How those of this node get on.
+/// Returns the progress of the transforms on this node.
 pub async fn status(context: &Context, _: Nothing) -> Outcome {
     to_json(&context.transforms.status())
 }

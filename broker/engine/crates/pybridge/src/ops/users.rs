@@ -1,4 +1,4 @@
-//! Operations on the users that may log in.
+//! Operations on SCRAM users and console session keys.
 
 use std::collections::BTreeMap;
 
@@ -14,20 +14,18 @@ use super::views::Nothing;
 use super::{to_json, Context, Outcome};
 use crate::errors::{Code, Failure};
 
-/// A password for a user.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct SetPassword {
     user: String,
     password: String,
-    /// Of SCRAM; none: each.
+    /// The SCRAM mechanism; `None` means all.
     #[serde(default)]
     mechanism: Option<String>,
-    /// The user must be new, or else must not be.
+    /// If true, the user must not exist yet; otherwise it must exist.
     new: bool,
 }
 
-/// A user.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct User {
@@ -35,46 +33,47 @@ pub struct User {
 }
 
 #[derive(Serialize)]
-struct UserLine {
+struct UserSummary {
     name: String,
     mechanisms: Vec<&'static str>,
 }
 
-/// All users by name, with the ways in which they can log in.
+/// Returns all users with their mechanisms, ordered by name.
 pub async fn users(context: &Context, _: Nothing) -> Outcome {
     let image = context.node.image();
-    let mut found: BTreeMap<&str, Vec<&'static str>> = BTreeMap::new();
-    for (user, number) in image.scram().keys() {
-        let names = SCRAM_MECHANISMS.iter().filter(|(_, known)| known == number);
-        found.entry(user).or_default().extend(names.map(|(name, _)| name));
+    let mut by_user: BTreeMap<&str, Vec<&'static str>> = BTreeMap::new();
+    for (user, mechanism) in image.scram().keys() {
+        let names = SCRAM_MECHANISMS.iter().filter(|(_, code)| code == mechanism);
+        by_user.entry(user).or_default().extend(names.map(|(name, _)| name));
     }
-    let line = |(name, mechanisms): (&str, Vec<_>)| UserLine { name: name.to_owned(), mechanisms };
-    to_json(&found.into_iter().map(line).collect::<Vec<_>>())
+    let summary =
+        |(name, mechanisms): (&str, Vec<_>)| UserSummary { name: name.to_owned(), mechanisms };
+    to_json(&by_user.into_iter().map(summary).collect::<Vec<_>>())
 }
 
 fn mechanisms_of(context: &Context, user: &str) -> Vec<i8> {
     let image = context.node.image();
-    let numbers = image.scram().keys().filter(|(name, _)| name == user).map(|(_, number)| *number);
-    numbers.collect()
+    let codes = image.scram().keys().filter(|(name, _)| name == user).map(|(_, code)| *code);
+    codes.collect()
 }
 
-/// What changes with the user's password; null: there is no such user.
+/// Returns a value that changes with the user's password; null for an unknown user.
 pub async fn mark(context: &Context, args: User) -> Outcome {
     to_json(&context.gate.mark_of(&args.user))
 }
 
-/// A key is in use for so long: a session that it has signed holds for less.
-const KEY_AGE_MS: i64 = 24 * 3_600_000;
-/// The feature level that such keys came with.
+/// The key rotation interval, which exceeds the lifetime of a session.
+const KEY_ROTATION_MS: i64 = 24 * 3_600_000;
+/// The feature level that introduced session keys.
 const KEYS_SINCE_LEVEL: i32 = 2;
 
-/// What web consoles sign sessions with, in hexadecimal, the newest key first. None as long as
-/// nodes of an older release are in the cluster.
+/// Returns the keys that sign console sessions, hex-encoded and newest first. The list is empty
+/// below the required feature level.
 pub async fn session_keys(context: &Context, _: Nothing) -> Outcome {
     let image = context.node.image();
     let made_ms = image.session_keys().first().map_or(0, |key| key.made_ms);
     let now_ms = context.env.clock.now_ms();
-    if image.feature_level() >= KEYS_SINCE_LEVEL && now_ms - made_ms > KEY_AGE_MS {
+    if image.feature_level() >= KEYS_SINCE_LEVEL && now_ms - made_ms > KEY_ROTATION_MS {
         let random = || context.env.random.next_u64().to_be_bytes();
         let secret = Secret((0..4).flat_map(|_| random()).collect());
         let key = SessionKey { made_ms: now_ms, secret };
@@ -84,19 +83,19 @@ pub async fn session_keys(context: &Context, _: Nothing) -> Outcome {
     to_json(&context.node.image().session_keys().iter().map(hex).collect::<Vec<String>>())
 }
 
-/// Makes a user, or gives it another password.
+/// Creates a user or changes its password.
 pub async fn set_password(context: &Context, args: SetPassword) -> Outcome {
-    let known = mechanisms_of(context, &args.user);
-    let chosen = chosen(args.mechanism.as_deref())?;
-    if known == chosen && is_password(context, &args) {
+    let existing = mechanisms_of(context, &args.user);
+    let chosen = select_mechanisms(args.mechanism.as_deref())?;
+    if existing == chosen && password_matches(context, &args) {
         return to_json(&serde_json::json!({ "changed": false }));
     }
-    match (args.new, known.is_empty()) {
+    match (args.new, existing.is_empty()) {
         (true, false) => {
-            let why = format!("there is a user {:?} already", args.user);
-            return Err(Failure::new(Code::AlreadyExists, why));
+            let message = format!("user {:?} already exists", args.user);
+            return Err(Failure::new(Code::AlreadyExists, message));
         }
-        (false, true) => return Err(unknown(&args.user)),
+        (false, true) => return Err(user_not_found(&args.user)),
         _ => {}
     }
     if args.password.is_empty() {
@@ -108,8 +107,8 @@ pub async fn set_password(context: &Context, args: SetPassword) -> Outcome {
         mechanism,
         credential: credential(&args.password, mechanism, random),
     };
-    // an old password must not go on working by another mechanism
-    let obsolete = known.into_iter().filter(|number| !chosen.contains(number));
+    // The old password must not remain valid under another mechanism.
+    let obsolete = existing.into_iter().filter(|code| !chosen.contains(code));
     if context.node.image().feature_level() >= CREDENTIALS_COUNT_APART {
         let deletion = |mechanism| ScramDeletion { user: args.user.clone(), mechanism };
         let deletions = obsolete.map(deletion).collect();
@@ -117,7 +116,7 @@ pub async fn set_password(context: &Context, args: SetPassword) -> Outcome {
         alter(context, AccessCommand::AlterScram { deletions, upsertions }).await?;
     } else {
         for mechanism in obsolete {
-            forget(context, &args.user, mechanism).await?;
+            delete_credential(context, &args.user, mechanism).await?;
         }
         for &mechanism in &chosen {
             let upsertions = vec![change(mechanism)];
@@ -127,48 +126,48 @@ pub async fn set_password(context: &Context, args: SetPassword) -> Outcome {
     to_json(&serde_json::json!({ "changed": true }))
 }
 
-/// The mechanisms that somebody wants, by their numbers; all if none is named.
-fn chosen(name: Option<&str>) -> Result<Vec<i8>, Failure> {
-    let wanted = name.map(str::to_ascii_uppercase);
-    let fits = |known: &str| wanted.as_ref().is_none_or(|wanted| wanted == known);
-    let fitting = SCRAM_MECHANISMS.iter().filter(|(known, _)| fits(known));
-    let numbers: Vec<i8> = fitting.map(|(_, number)| *number).collect();
-    if numbers.is_empty() {
+/// Returns the code of the named mechanism, or of all mechanisms.
+fn select_mechanisms(name: Option<&str>) -> Result<Vec<i8>, Failure> {
+    let requested = name.map(str::to_ascii_uppercase);
+    let is_requested =
+        |candidate: &str| requested.as_ref().is_none_or(|requested| requested == candidate);
+    let matching = SCRAM_MECHANISMS.iter().filter(|(candidate, _)| is_requested(candidate));
+    let codes: Vec<i8> = matching.map(|(_, code)| *code).collect();
+    if codes.is_empty() {
         let names = SCRAM_MECHANISMS.map(|(name, _)| name).join(" or ");
         return Err(Failure::new(Code::InvalidArgument, format!("the algorithm must be {names}")));
     }
-    Ok(numbers)
+    Ok(codes)
 }
 
-/// Whether the user has that password, by each mechanism.
-fn is_password(context: &Context, args: &SetPassword) -> bool {
+/// Returns whether the password matches all of the user's stored credentials.
+fn password_matches(context: &Context, args: &SetPassword) -> bool {
     let image = context.node.image();
     let stored = image.scram().iter().filter(|((user, _), _)| *user == args.user);
-    let mut stored = stored.map(|((_, mechanism), one)| fits(&args.password, *mechanism, one));
-    stored.all(|fits| fits)
+    let mut stored = stored.map(|((_, mechanism), scram)| fits(&args.password, *mechanism, scram));
+    stored.all(|is_match| is_match)
 }
 
-/// Credentials are altered one by one: a cluster in which release 0.1.0 still runs takes no more at
-/// once.
-async fn forget(context: &Context, user: &str, mechanism: i8) -> Result<(), Failure> {
+/// Deletes one credential per command, because release 0.1.0 accepts no more.
+async fn delete_credential(context: &Context, user: &str, mechanism: i8) -> Result<(), Failure> {
     let deletions = vec![ScramDeletion { user: user.to_owned(), mechanism }];
     alter(context, AccessCommand::AlterScram { deletions, upsertions: Vec::new() }).await
 }
 
-/// Forgets a user: its connections end with their next request.
+/// Deletes a user. Its connections are closed at their next request.
 pub async fn delete_user(context: &Context, args: User) -> Outcome {
-    let known = mechanisms_of(context, &args.user);
-    if known.is_empty() {
-        return Err(unknown(&args.user));
+    let existing = mechanisms_of(context, &args.user);
+    if existing.is_empty() {
+        return Err(user_not_found(&args.user));
     }
-    for mechanism in known {
-        forget(context, &args.user, mechanism).await?;
+    for mechanism in existing {
+        delete_credential(context, &args.user, mechanism).await?;
     }
     to_json(&serde_json::json!({}))
 }
 
-fn unknown(user: &str) -> Failure {
-    Failure::new(Code::NotFound, format!("there is no user {user:?}"))
+fn user_not_found(user: &str) -> Failure {
+    Failure::new(Code::NotFound, format!("user {user:?} not found"))
 }
 
 async fn alter(context: &Context, command: AccessCommand) -> Result<(), Failure> {

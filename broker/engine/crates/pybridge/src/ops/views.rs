@@ -1,4 +1,4 @@
-//! Operations that only look.
+//! Read-only operations.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,27 +14,25 @@ use serde::{Deserialize, Serialize};
 use super::{to_json, Context, Outcome};
 use crate::errors::{Code, Failure};
 
-/// Partitions that a list names unless the caller wants more or fewer.
+/// The default number of partitions per list.
 const DEFAULT_LIMIT: usize = 128;
-const LONGEST_WAIT_MS: u64 = 600_000;
+const MAX_WAIT_MS: u64 = 600_000;
 
 fn default_limit() -> usize {
     DEFAULT_LIMIT
 }
 
-/// No arguments.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Nothing {}
 
-/// How long to wait.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct WaitReady {
     timeout_ms: u64,
 }
 
-/// How many partitions a list names.
+/// The maximum number of partitions per list.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Limit {
@@ -42,7 +40,6 @@ pub struct Limit {
     limit: usize,
 }
 
-/// Which node, and how many partitions a list names.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Probe {
@@ -51,7 +48,6 @@ pub struct Probe {
     limit: usize,
 }
 
-/// All partitions, or one topic's.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Partitions {
@@ -59,25 +55,24 @@ pub struct Partitions {
     topic: Option<String>,
 }
 
-/// Which topic.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Topic {
     name: String,
 }
 
-/// What this node knows, held still while a question is answered.
+/// A snapshot of the metadata and of node liveness for one request.
 pub(super) struct NodeView {
     image: Arc<Image>,
     node: Node,
-    /// Looked up once: a question may be about a hundred thousand partitions.
+    /// Computed once, because a request may cover 100,000 partitions.
     alive: Vec<NodeId>,
 }
 
 impl NodeView {
     pub(super) fn of(context: &Context) -> NodeView {
         let (image, node) = (context.node.image(), context.node.clone());
-        let alive = image.nodes().map(|known| known.id).filter(|id| node.is_alive(*id)).collect();
+        let alive = image.nodes().map(|info| info.id).filter(|id| node.is_alive(*id)).collect();
         NodeView { image, node, alive }
     }
 }
@@ -111,9 +106,9 @@ impl View for NodeView {
 
 /// Waits until the node has joined its cluster.
 pub async fn wait_ready(context: &Context, args: WaitReady) -> Outcome {
-    let timeout = Duration::from_millis(args.timeout_ms.min(LONGEST_WAIT_MS));
+    let timeout = Duration::from_millis(args.timeout_ms.min(MAX_WAIT_MS));
     if let Err(missing) = context.node.wait_ready(timeout).await {
-        // What waiting does not mend has a reason of its own.
+        // A fatal startup error takes precedence over the timeout.
         return Err(match context.node.failure() {
             Some(failure) => Failure::from(&*failure),
             None => Failure::new(Code::NotReady, missing.to_string()),
@@ -129,7 +124,6 @@ struct Broker<'a> {
     info: &'a NodeInfo,
 }
 
-/// Every registered node.
 pub async fn brokers(context: &Context, _: Nothing) -> Outcome {
     let image = context.node.image();
     let brokers: Vec<Broker<'_>> = image
@@ -139,20 +133,19 @@ pub async fn brokers(context: &Context, _: Nothing) -> Outcome {
     to_json(&brokers)
 }
 
-/// Partitions with their leaders and replicas.
 pub async fn partitions(context: &Context, args: Partitions) -> Outcome {
     let view = NodeView::of(context);
     if let Some(name) = &args.topic {
-        known_topic(&view.image, name)?;
+        require_topic(&view.image, name)?;
     }
     let states: Vec<_> = health::partition_states(&view, args.topic.as_deref()).collect();
     to_json(&states)
 }
 
-fn known_topic<'a>(image: &'a Image, name: &str) -> Result<&'a Arc<TopicInfo>, Failure> {
+fn require_topic<'a>(image: &'a Image, name: &str) -> Result<&'a Arc<TopicInfo>, Failure> {
     image
         .topic(name)
-        .ok_or_else(|| Failure::new(Code::NotFound, format!("there is no topic '{name}'")))
+        .ok_or_else(|| Failure::new(Code::NotFound, format!("topic '{name}' not found")))
 }
 
 #[derive(Serialize)]
@@ -168,7 +161,7 @@ struct Replica {
     fenced: Option<String>,
 }
 
-/// What this node itself holds.
+/// Returns the replicas hosted on this node.
 pub async fn replicas(context: &Context, _: Nothing) -> Outcome {
     let image = context.node.image();
     let replicas: Vec<Replica> = context
@@ -194,7 +187,7 @@ pub async fn replicas(context: &Context, _: Nothing) -> Outcome {
 }
 
 #[derive(Serialize)]
-struct TopicLine<'a> {
+struct TopicSummary<'a> {
     name: &'a str,
     topic_id: String,
     internal: bool,
@@ -202,8 +195,8 @@ struct TopicLine<'a> {
     replication_factor: usize,
 }
 
-fn topic_line(topic: &TopicInfo) -> TopicLine<'_> {
-    TopicLine {
+fn topic_summary(topic: &TopicInfo) -> TopicSummary<'_> {
+    TopicSummary {
         name: &topic.name,
         topic_id: topic.id.to_string(),
         internal: topic.internal,
@@ -212,22 +205,21 @@ fn topic_line(topic: &TopicInfo) -> TopicLine<'_> {
     }
 }
 
-/// Every topic.
 pub async fn topics(context: &Context, _: Nothing) -> Outcome {
     let image = context.node.image();
-    let lines: Vec<TopicLine<'_>> = image.topics().map(|t| topic_line(t)).collect();
-    to_json(&lines)
+    let summaries: Vec<TopicSummary<'_>> = image.topics().map(|t| topic_summary(t)).collect();
+    to_json(&summaries)
 }
 
 #[derive(Serialize)]
-struct ConfigLine {
+struct ConfigProperty {
     name: String,
     value: String,
     source: &'static str,
     doc: String,
 }
 
-fn config_line(entry: ConfigEntry) -> ConfigLine {
+fn config_property(entry: ConfigEntry) -> ConfigProperty {
     let source = match entry.source {
         ConfigSource::Topic => "topic",
         ConfigSource::Node => "node",
@@ -237,47 +229,45 @@ fn config_line(entry: ConfigEntry) -> ConfigLine {
         ConfigSource::ClientMetrics => "client-metrics",
         ConfigSource::Group => "group",
     };
-    ConfigLine { name: entry.name, value: entry.value, source, doc: entry.doc }
+    ConfigProperty { name: entry.name, value: entry.value, source, doc: entry.doc }
 }
 
 #[derive(Serialize)]
 struct TopicDetail<'a> {
     #[serde(flatten)]
-    line: TopicLine<'a>,
-    configs: Vec<ConfigLine>,
+    summary: TopicSummary<'a>,
+    configs: Vec<ConfigProperty>,
 }
 
-/// One topic with its configuration.
 pub async fn topic(context: &Context, args: Topic) -> Outcome {
     let image = context.node.image();
-    let topic = known_topic(&image, &args.name)?;
+    let topic = require_topic(&image, &args.name)?;
     let configs = describe_topic(&topic.overrides, image.layers(context.node.node_id()));
-    let configs = configs.into_iter().map(config_line).collect();
-    to_json(&TopicDetail { line: topic_line(topic), configs })
+    let configs = configs.into_iter().map(config_property).collect();
+    to_json(&TopicDetail { summary: topic_summary(topic), configs })
 }
 
-/// Is the cluster whole?
 pub async fn health(context: &Context, args: Limit) -> Outcome {
     let view = NodeView::of(context);
     to_json(&over_all(|| health::overview(&view, args.limit)))
 }
 
-/// Looks at all partitions, which takes a while where there are very many: others get on meanwhile.
-pub(super) fn over_all<T>(look: impl FnOnce() -> T) -> T {
-    tokio::task::block_in_place(look)
+/// Runs a potentially long scan of all partitions without blocking the runtime's other tasks.
+pub(super) fn over_all<T>(scan: impl FnOnce() -> T) -> T {
+    tokio::task::block_in_place(scan)
 }
 
-/// What this node counts, in the Prometheus text format, without what it counts by topic.
+/// Returns this node's counters in Prometheus text format, without per-topic series.
 pub async fn counters(context: &Context, _: Nothing) -> Outcome {
     to_json(&(context.node.counters() + &context.gate.counters()))
 }
 
-/// Offsets given out in partitions that this node leads, by topic.
+/// Returns, per topic, the sum of the end offsets of the partitions that this node leads.
 pub async fn topic_ends(context: &Context, _: Nothing) -> Outcome {
     to_json(&over_all(|| context.node.topic_ends()))
 }
 
-/// May this node be stopped, and is it whole again?
+/// Returns the risks of stopping a node, and how many of its replicas are in sync.
 pub async fn restart_probe(context: &Context, args: Probe) -> Outcome {
     let view = NodeView::of(context);
     known_node(&view.image, args.node_id)?;
@@ -285,7 +275,7 @@ pub async fn restart_probe(context: &Context, args: Probe) -> Outcome {
 }
 
 pub(super) fn known_node(image: &Image, id: NodeId) -> Result<&Arc<NodeInfo>, Failure> {
-    image.node(id).ok_or_else(|| Failure::new(Code::NotFound, format!("there is no node {id}")))
+    image.node(id).ok_or_else(|| Failure::new(Code::NotFound, format!("node {id} not found")))
 }
 
 #[derive(Serialize)]
@@ -300,7 +290,6 @@ struct ClusterInfo {
     ready: bool,
 }
 
-/// The cluster and this node's place in it.
 pub async fn cluster_info(context: &Context, _: Nothing) -> Outcome {
     let (node, image) = (&context.node, context.node.image());
     to_json(&ClusterInfo {
@@ -315,10 +304,10 @@ pub async fn cluster_info(context: &Context, _: Nothing) -> Outcome {
     })
 }
 
-/// The cluster's properties in force.
+/// Returns the effective cluster properties.
 pub async fn cluster_config(context: &Context, _: Nothing) -> Outcome {
     let image = context.node.image();
-    let lines: Vec<ConfigLine> =
-        describe_cluster(image.layers(None)).into_iter().map(config_line).collect();
-    to_json(&lines)
+    let properties: Vec<ConfigProperty> =
+        describe_cluster(image.layers(None)).into_iter().map(config_property).collect();
+    to_json(&properties)
 }

@@ -1,4 +1,4 @@
-//! What partitions weigh: asked of all nodes when a page wants to know, and kept for a while.
+//! A cache of partition sizes, rates and disk usage, refreshed from all nodes on demand.
 
 use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
@@ -6,44 +6,41 @@ use std::time::Duration;
 use headrace_cluster::{Node, Sizes};
 use tokio::sync::Mutex;
 
-/// How old they may be.
-const FRESH: Duration = Duration::from_secs(30);
-/// A node that is slow does not hold a page up: that shows what was known before.
-const PATIENCE: Duration = Duration::from_millis(30);
-/// Where nothing was known yet.
-const FIRST_PATIENCE: Duration = Duration::from_millis(500);
+const MAX_AGE: Duration = Duration::from_secs(30);
+/// After this wait the stale values are returned, so that a slow node does not delay a page.
+const REFRESH_WAIT: Duration = Duration::from_millis(30);
+/// The wait while the cache is still empty.
+const INITIAL_WAIT: Duration = Duration::from_millis(500);
 
-/// The last that was heard.
 #[derive(Default)]
 pub struct Weights {
-    known: RwLock<Arc<Sizes>>,
-    asking: Mutex<()>,
+    cached: RwLock<Arc<Sizes>>,
+    refresh_lock: Mutex<()>,
 }
 
 impl Weights {
-    fn now(&self) -> Arc<Sizes> {
-        Arc::clone(&self.known.read().unwrap_or_else(PoisonError::into_inner))
+    fn current(&self) -> Arc<Sizes> {
+        Arc::clone(&self.cached.read().unwrap_or_else(PoisonError::into_inner))
     }
 
-    async fn ask(&self, node: &Node) {
-        let _only_one = self.asking.lock().await;
-        let known = self.now();
-        if !known.is_fresh(FRESH) {
-            let mut sizes = (*known).clone();
-            node.refresh(&mut sizes, FRESH).await;
-            *self.known.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(sizes);
+    async fn refresh(&self, node: &Node) {
+        let _guard = self.refresh_lock.lock().await;
+        let cached = self.current();
+        if !cached.is_fresh(MAX_AGE) {
+            let mut sizes = (*cached).clone();
+            node.refresh(&mut sizes, MAX_AGE).await;
+            *self.cached.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(sizes);
         }
     }
 
-    /// Partitions' sizes and rates, and nodes' disks.
     pub async fn get(self: &Arc<Self>, node: &Node) -> Arc<Sizes> {
-        if !self.now().is_fresh(FRESH) {
-            let (weights, node) = (Arc::clone(self), node.clone());
-            let asked = tokio::spawn(async move { weights.ask(&node).await });
-            let is_known = self.now().is_fresh(Duration::MAX);
-            let patience = if is_known { PATIENCE } else { FIRST_PATIENCE };
-            let _ = tokio::time::timeout(patience, asked).await;
+        if !self.current().is_fresh(MAX_AGE) {
+            let (cache, node) = (Arc::clone(self), node.clone());
+            let refresh = tokio::spawn(async move { cache.refresh(&node).await });
+            let is_populated = self.current().is_fresh(Duration::MAX);
+            let wait = if is_populated { REFRESH_WAIT } else { INITIAL_WAIT };
+            let _ = tokio::time::timeout(wait, refresh).await;
         }
-        self.now()
+        self.current()
     }
 }

@@ -1,4 +1,4 @@
-"""The description in /openapi.json is complete enough to derive requests from, and true."""
+"""The OpenAPI schema is complete and matches the responses."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ schema = schemathesis.openapi.from_asgi("/openapi.json", app, config=schemathesi
 
 @pytest.mark.random
 @schema.parametrize()
-def test_answers_are_as_described(case):
+def test_responses_match_the_schema(case):
     case.call_and_validate(excluded_checks=beyond_description(case))
 
 
@@ -31,17 +31,17 @@ def operations():
 
 
 @pytest.mark.parametrize(("path", "method", "operation"), list(operations()))
-def test_every_operation_is_explained(path, method, operation):
+def test_every_operation_is_documented(path, method, operation):
     assert operation["description"]
     for parameter in operation.get("parameters", []):
         assert parameter.get("description"), f"{method} {path}: {parameter['name']}"
     assert "422" not in operation["responses"]
     page = (OPERATE / "admin-api.md").read_text(encoding="utf-8")
-    assert f"`{method.upper()} {path}`" in page, "docs/operate/admin-api.md lacks it"
+    assert f"`{method.upper()} {path}`" in page, "missing from docs/operate/admin-api.md"
 
 
-def test_the_page_shows_every_operation(ask):
-    page = ask("GET", "/docs")
+def test_docs_page_lists_every_operation(send):
+    page = send("GET", "/docs")
     assert page.headers["content-type"].startswith("text/html")
     assert "<script" not in page.text
     assert "//cdn" not in page.text

@@ -1,4 +1,4 @@
-"""Foreign web pages can neither write to an HTTP port nor read it through DNS rebinding."""
+"""Other sites can neither write to an HTTP listener nor read it through DNS rebinding."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ def urls(request, dev_cluster) -> list[str]:
     return [f"http://{address}{path}" for path in PATHS[request.param]]
 
 
-def test_writes_from_foreign_pages_are_refused(urls):
+def test_cross_origin_writes_are_rejected(urls):
     with httpx.Client() as client:
         for headers in (
             {"origin": "http://foreign.example"},
@@ -38,14 +38,14 @@ def test_writes_from_foreign_pages_are_refused(urls):
                 assert response.status_code == 403, (method, headers)
 
 
-def test_own_pages_and_programs_reach_the_handler(urls):
-    own = {"origin": f"http://{httpx.URL(urls[1]).netloc.decode()}", **BROWSER}
-    for headers in (own, {"host": "service.example"}):
+def test_same_origin_and_non_browser_requests_pass(urls):
+    same_origin = {"origin": f"http://{httpx.URL(urls[1]).netloc.decode()}", **BROWSER}
+    for headers in (same_origin, {"host": "service.example"}):
         assert httpx.get(urls[0], headers=headers).status_code == 200
         assert httpx.post(urls[1], content=b"{", headers=headers).status_code in {400, 422}
 
 
-def test_a_rebound_name_cannot_be_read(urls):
+def test_dns_rebinding_is_rejected(urls):
     response = httpx.get(urls[0], headers={"host": "rebound.example", **BROWSER})
     assert response.status_code == 403
     assert "allowed_hosts" in response.text

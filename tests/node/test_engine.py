@@ -1,4 +1,4 @@
-"""The node's Python side: engine configuration, systemd, properties, errors, the bridge."""
+"""The node's engine configuration, errors, systemd notifications, properties and logging."""
 
 from __future__ import annotations
 
@@ -17,6 +17,10 @@ from freeport import free_port
 
 from headrace import __version__
 from headrace.bridge.client import Engine, load_engine
+from headrace.cluster.api import KafkaAdmin
+from headrace.cluster.errors import KafkaError
+from headrace.cluster.kafka import ANONYMOUS, Kafka, User
+from headrace.cluster.topic_spec import TopicSpec
 from headrace.errors import (
     TABLE,
     AddressInUseError,
@@ -29,15 +33,15 @@ from headrace.errors import (
 from headrace.node.engine_config import config_hash, engine_config, engine_config_json
 from headrace.node.logs import JsonFormatter, TextFormatter
 from headrace.node.main import explain
-from headrace.node.properties import CLUSTER_KEYS, file_values, tell_differences
+from headrace.node.properties import CLUSTER_KEYS, file_values, warn_about_overrides
 from headrace.node.systemd import Notifier
 from headrace.settings import Settings, check, parse
 from headrace.settings.table import REPLICATED_BATCH_MAX_BYTES, SHARDS_BY_DEFAULT_MAX, NodeSettings
 from headrace.web.listener import bind
 
 CONFIG = Path("/etc/headrace/headrace.yaml")
-# What says which node it is, and on which machine: the engine has no default for it.
-OF_ONE_NODE = {
+# Keys for which the engine has no meaningful default.
+NODE_SPECIFIC = {
     "data_dir",
     "rpc_listen",
     "rpc_advertised",
@@ -49,8 +53,8 @@ OF_ONE_NODE = {
     "config_hash",
     "listeners",
 }
-# What another property must be for a bound to make sense.
-BESIDE = {
+# A second setting that must change for a boundary value to be valid.
+COMPANION_SETTINGS = {
     "raft_election_timeout_ms": "raft_heartbeat_interval_ms: 10",
     "raft_heartbeat_interval_ms": "raft_election_timeout_ms: 60000",
     "kafka_request_max_bytes": "message_max_bytes: 1024",
@@ -61,14 +65,16 @@ BESIDE = {
 
 
 def bounds() -> list[tuple[str, int]]:
-    """Every number of the node's table with its least and its largest value."""
-    found = []
+    """Return the minimum and maximum of every numeric setting."""
+    cases = []
     for name, field in NodeSettings.model_fields.items():
         limits: dict[str, Any] = {}
-        for item in field.metadata:
-            limits |= {key: getattr(item, key) for key in ("ge", "le") if hasattr(item, key)}
-        found += [(name, value) for value in limits.values()]
-    return found
+        for constraint in field.metadata:
+            limits |= {
+                key: getattr(constraint, key) for key in ("ge", "le") if hasattr(constraint, key)
+            }
+        cases += [(name, value) for value in limits.values()]
+    return cases
 
 
 @pytest.fixture
@@ -89,7 +95,7 @@ def settings(tmp_path) -> Settings:
 
 
 class TestEngineConfig:
-    def test_a_node_without_seeds_is_its_own(self, settings):
+    def test_node_without_seeds_seeds_itself(self, settings):
         node = engine_config(settings)["node"]
         assert node["seeds"] == [node["rpc_advertised"]]
         assert node["data_dir"] == str(settings.headrace.data_directory)
@@ -97,10 +103,10 @@ class TestEngineConfig:
 
     def test_seeds_keep_their_order(self):
         seeds = [{"host": f"10.0.0.{n}", "port": 33145} for n in (3, 1, 2)]
-        given = Settings.model_validate({"headrace": {"seed_servers": seeds}})
-        assert engine_config(given)["node"]["seeds"] == seeds
+        settings = Settings.model_validate({"headrace": {"seed_servers": seeds}})
+        assert engine_config(settings)["node"]["seeds"] == seeds
 
-    def test_the_hash_changes_with_the_node_and_not_with_the_tuner(self):
+    def test_hash_covers_node_settings_but_not_the_tuner(self):
         def digest(text: str) -> str:
             return config_hash(Settings.model_validate(json.loads(text)))
 
@@ -109,49 +115,53 @@ class TestEngineConfig:
         assert digest('{"tuner": {"tune_network": false}}') == base
         assert digest('{"headrace": {"rack": "a"}}') != base
 
-    def test_the_engine_knows_every_key(self, settings):
-        """The real engine refuses unknown keys, so it reads our JSON or the two have drifted."""
+    def test_engine_accepts_every_key(self, settings):
+        """The engine rejects unknown keys, which reveals drift between the two sides."""
         module = load_engine()
         module.Engine(engine_config_json(settings))
-        wrong = engine_config(settings)
-        wrong["node"]["surprise"] = 1
+        invalid = engine_config(settings)
+        invalid["node"]["surprise"] = 1
         with pytest.raises(module.EngineError) as caught:
-            module.Engine(json.dumps(wrong))
+            module.Engine(json.dumps(invalid))
         code, message, _ = caught.value.args
         assert code == "config_invalid"
         assert "surprise" in message
 
 
 class TestBounds:
-    """The table of a node's properties is the one source of defaults and bounds."""
+    """The settings table is the single source of defaults and bounds."""
 
-    def test_the_engine_begins_from_the_defaults_of_the_table(self):
+    def test_engine_defaults_match_the_table(self):
         module = load_engine()
-        theirs = json.loads(module.DEFAULTS)
+        engine_defaults = json.loads(module.DEFAULTS)
         for section, values in engine_config(Settings()).items():
-            own = {key: value for key, value in values.items() if key not in OF_ONE_NODE}
-            assert own == {key: theirs[section][key] for key in own}, section
+            table_defaults = {
+                key: value for key, value in values.items() if key not in NODE_SPECIFIC
+            }
+            assert table_defaults == {
+                key: engine_defaults[section][key] for key in table_defaults
+            }, section
         assert module.MAX_REPLICATED_BATCH_BYTES == REPLICATED_BATCH_MAX_BYTES
 
     @pytest.mark.parametrize(("name", "value"), bounds())
-    def test_the_engine_takes_what_the_table_allows(self, name, value):
+    def test_engine_accepts_boundary_values(self, name, value):
         text = f"headrace:\n  {name}: {value}\n"
-        if name in BESIDE:
-            text += f"  {BESIDE[name]}\n"
+        if name in COMPANION_SETTINGS:
+            text += f"  {COMPANION_SETTINGS[name]}\n"
         load_engine().Engine(engine_config_json(check(parse(text, Path("f")))))
 
-    def test_many_cores_are_no_more_shards_than_are_of_use(self, monkeypatch):
+    def test_default_shard_count_is_capped(self, monkeypatch):
         monkeypatch.setattr(os, "sched_getaffinity", lambda _: set(range(384)))
         assert engine_config(Settings())["node"]["shards"] == SHARDS_BY_DEFAULT_MAX
         load_engine().Engine(engine_config_json(Settings()))
 
     @staticmethod
     async def check_cluster(engine: Engine) -> None:
-        """The same for the file's cluster properties, which a new cluster begins with."""
+        """Check the defaults and bounds of the cluster properties in the file."""
         entries = await engine.call("cluster_config")
-        in_force = {entry["name"]: entry["value"] for entry in entries}
-        own = file_values(Settings().headrace)
-        assert own == {key: in_force[key] for key in own}
+        effective = {entry["name"]: entry["value"] for entry in entries}
+        table_defaults = file_values(Settings().headrace)
+        assert table_defaults == {key: effective[key] for key in table_defaults}
         for name, value in bounds():
             if name in CLUSTER_KEYS and name != "message_max_bytes":
                 change = {"set": {CLUSTER_KEYS[name]: str(value)}, "validate_only": True}
@@ -162,22 +172,22 @@ class TestBounds:
 
 
 class TestErrors:
-    def test_the_table_has_every_code_of_the_engine_and_no_other(self):
+    def test_table_matches_the_engine_codes(self):
         assert set(load_engine().ERROR_CODES) == set(TABLE)
 
-    def test_a_code_that_the_table_lacks_is_said(self):
+    def test_unknown_code_is_an_internal_error(self):
         error = engine_error_from_json('{"code": "new", "message": "m", "setting": ""}')
         assert isinstance(error, InternalError)
         assert "'new'" in str(error)
 
     def test_one_line_names_the_setting_its_value_and_the_file(self, settings):
         error = DataDirectoryError("other_cluster", "belongs to\nanother", "data_directory")
-        folder = settings.headrace.data_directory
+        directory = settings.headrace.data_directory
         line = explain(error, settings, CONFIG)
-        assert line == f"belongs to another (headrace.data_directory: {folder}, in {CONFIG})"
+        assert line == f"belongs to another (headrace.data_directory: {directory}, in {CONFIG})"
         assert explain(HeadraceError("plain"), settings, CONFIG) == "plain"
 
-    def test_a_taken_admin_port_is_named(self):
+    def test_bind_errors_name_the_cause(self):
         with socket.create_server(("127.0.0.1", 0)) as other:
             port = other.getsockname()[1]
             with pytest.raises(AddressInUseError, match=f"{port} is in use"):
@@ -192,13 +202,13 @@ class TestSystemd:
         with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as manager:
             manager.bind(str(path))
             notifier = Notifier({"NOTIFY_SOCKET": str(path), "WATCHDOG_USEC": "10000000"})
-            notifier.ready("node 0 serves")
+            notifier.ready("node 0 is ready")
             notifier.watchdog()
             notifier.stopping("leaving")
-            heard = [manager.recv(1000).decode() for _ in range(3)]
-        assert heard[0] == "READY=1\nSTATUS=node 0 serves"
-        assert heard[1] == "WATCHDOG=1"
-        assert heard[2].startswith("STOPPING=1\n")
+            messages = [manager.recv(1000).decode() for _ in range(3)]
+        assert messages[0] == "READY=1\nSTATUS=node 0 is ready"
+        assert messages[1] == "WATCHDOG=1"
+        assert messages[2].startswith("STOPPING=1\n")
         assert notifier.watchdog_interval_s == 5
 
     def test_abstract_names(self):
@@ -216,45 +226,45 @@ class TestSystemd:
 
 
 class TestProperties:
-    def test_every_key_is_a_property_of_the_file_and_text_for_kafka(self, settings):
+    def test_file_values_are_strings_by_kafka_key(self, settings):
         values = file_values(settings.headrace)
         assert set(values) <= set(CLUSTER_KEYS.values())
         assert values["auto.create.topics.enable"] in {"true", "false"}
         assert values["num.partitions"] == "1"
 
-    def tell(self, headrace: dict, in_force: list[tuple[str, str, str]]) -> FakeEngine:
+    def compare(self, headrace: dict, effective: list[tuple[str, str, str]]) -> FakeEngine:
         node = Settings.model_validate({"headrace": headrace}).headrace
-        known = {name: (value, source) for name, value, source in in_force}
+        overrides = {name: (value, source) for name, value, source in effective}
         engine = FakeEngine()
-        engine.answers["cluster_config"] = [
+        engine.results["cluster_config"] = [
             dict(
                 zip(
                     ("name", "value", "source"),
-                    (key, *known.get(key, (file_values(node).get(key, "3"), "default"))),
+                    (key, *overrides.get(key, (file_values(node).get(key, "3"), "default"))),
                     strict=True,
                 )
             )
             for key in CLUSTER_KEYS.values()
         ]
         engine._check = lambda _: None
-        asyncio.run(tell_differences(engine, node))
+        asyncio.run(warn_about_overrides(engine, node))
         return engine
 
-    def test_the_engine_sets_them_before_it_serves(self):
+    def test_file_values_are_passed_to_the_engine(self):
         config = engine_config(Settings.model_validate({"headrace": {"num_partitions": 6}}))
         assert config["node"]["cluster_properties"]["num.partitions"] == "6"
         assert "default.replication.factor" not in config["node"]["cluster_properties"]
 
-    def test_the_cluster_counts_where_it_has_one_and_the_log_says_so(self, caplog):
-        engine = self.tell({"num_partitions": 6}, [("num.partitions", "9", "cluster")])
-        assert [op for op, _ in engine.asked] == ["cluster_config"]
+    def test_overridden_file_value_is_logged(self, caplog):
+        engine = self.compare({"num_partitions": 6}, [("num.partitions", "9", "cluster")])
+        assert [op for op, _ in engine.calls] == ["cluster_config"]
         assert "headrace.num_partitions is 6" in caplog.text
         caplog.clear()
-        self.tell({}, [("num.partitions", "9", "cluster")])
+        self.compare({}, [("num.partitions", "9", "cluster")])
         assert not caplog.text, "a file that does not mention it is not in conflict"
 
 
-def test_log_lines_have_the_engines_form():
+def test_log_format_matches_the_engine():
     record = logging.LogRecord("headrace.node", logging.WARNING, "", 1, "n %d", (1,), None)
     record.created = 0.5
     line = "1970-01-01T00:00:00.500000Z  WARN headrace.node: n 1"
@@ -265,10 +275,10 @@ def test_log_lines_have_the_engines_form():
 
 
 class TestBridge:
-    """The real engine in this process, as a cluster of one."""
+    """The real engine in this process, as a single-node cluster."""
 
-    def test_a_node_lives_and_answers(self, settings):
-        async def live() -> None:
+    def test_engine_lifecycle(self, settings):
+        async def scenario() -> None:
             engine = Engine(engine_config_json(settings))
             assert engine.status()["state"] == "created"
             with pytest.raises(HeadraceError, match="created"):
@@ -277,15 +287,16 @@ class TestBridge:
             await engine.call("wait_ready", {"timeout_ms": 30_000}, timeout_s=60)
             (node,) = await engine.call("brokers")
             assert node["id"] == engine.status()["node_id"] == 0
-            wanted = {"topics": [{"name": "t", "partitions": 2}, {"name": "no/slash"}]}
-            made, refused = await engine.call("create_topics", wanted)
-            assert made["error"] is None
-            assert refused["error"]["code"] == "invalid_argument"
-            many = await asyncio.gather(*(engine.call("topics") for _ in range(200)))
-            assert all([t["name"] for t in topics] == ["t"] for topics in many)
+            admin = KafkaAdmin(Kafka(engine, User(ANONYMOUS, "127.0.0.1")))
+            assert await admin.topics.create(TopicSpec("t", 2)) == TopicSpec("t", 2, 1)
+            with pytest.raises(KafkaError) as caught:
+                await admin.topics.create(TopicSpec("no/slash"))
+            assert caught.value.name == "INVALID_TOPIC_EXCEPTION"
+            listings = await asyncio.gather(*(engine.call("topics") for _ in range(200)))
+            assert all([t["name"] for t in topics] == ["t"] for topics in listings)
             assert "headrace_" in engine.metrics()
             await TestBounds.check_cluster(engine)
-            with pytest.raises(HeadraceError, match="there is no operation 'dance'"):
+            with pytest.raises(HeadraceError, match="unknown operation 'dance'"):
                 await engine.call("dance")
             with pytest.raises(HeadraceError, match="unknown field"):
                 await engine.call("brokers", {"colour": "blue"})
@@ -294,22 +305,22 @@ class TestBridge:
                 await engine.call("brokers")
             engine.close()
 
-        asyncio.run(live())
+        asyncio.run(scenario())
 
-    def test_a_node_that_opens_its_data_for_long_can_be_looked_at(self, settings):
-        """Whoever asks waits on the event loop, on which systemd is told that the node lives."""
-        folder = settings.headrace.data_directory
-        folder.mkdir()
-        identity = folder / "identity.json"
-        # Opening it to read takes until somebody opens it to write.
+    def test_status_does_not_block_during_a_slow_start(self, settings):
+        """A blocking call would stall the event loop, which also pings systemd's watchdog."""
+        directory = settings.headrace.data_directory
+        directory.mkdir()
+        identity = directory / "identity.json"
+        # Opening a FIFO for reading blocks until it has a writer.
         os.mkfifo(identity)
 
-        def end_of_wait() -> None:
-            # It may have seen an empty file and gone before anything is written.
+        def unblock() -> None:
+            # The engine may have read an empty file and closed it already.
             with contextlib.suppress(BrokenPipeError):
                 identity.write_text("{")
 
-        async def live() -> None:
+        async def scenario() -> None:
             engine = Engine(engine_config_json(settings))
             starting = asyncio.create_task(engine.start())
             while True:
@@ -318,23 +329,25 @@ class TestBridge:
                     break
             assert not engine.status()["ready"]
             assert engine.metrics() == ""
-            await asyncio.get_running_loop().run_in_executor(None, end_of_wait)
+            await asyncio.get_running_loop().run_in_executor(None, unblock)
             with pytest.raises(HeadraceError, match=r"identity\.json"):
                 await starting
             await engine.stop()
             engine.close()
 
-        asyncio.run(live())
+        asyncio.run(scenario())
 
-    def test_a_folder_in_use_and_a_taken_port_are_told(self, settings):
-        async def refused(configuration: str, kind: type[HeadraceError], said: str) -> None:
+    def test_locked_directory_and_port_conflict_are_reported(self, settings):
+        async def assert_start_fails(
+            configuration: str, kind: type[HeadraceError], message: str
+        ) -> None:
             engine = Engine(configuration)
-            with pytest.raises(kind, match=said):
+            with pytest.raises(kind, match=message):
                 await engine.start()
             await engine.stop()
             engine.close()
 
-        async def live() -> None:
+        async def scenario() -> None:
             first = Engine(engine_config_json(settings))
             await first.start()
             other = engine_config(settings)
@@ -342,21 +355,23 @@ class TestBridge:
             other["kafka"]["listeners"][0]["port"] = free_port()
             rpc = {"host": "127.0.0.1", "port": free_port()}
             other["node"] |= {"rpc_listen": rpc, "rpc_advertised": rpc, "seeds": [rpc]}
-            await refused(json.dumps(other), DataDirectoryError, "in use by another process")
+            await assert_start_fails(
+                json.dumps(other), DataDirectoryError, "in use by another process"
+            )
             other["node"]["data_dir"] += "-2"
             other["kafka"]["listeners"][0]["port"] = port
-            await refused(json.dumps(other), AddressInUseError, f"{port} is in use")
+            await assert_start_fails(json.dumps(other), AddressInUseError, f"{port} is in use")
             await first.stop()
             first.close()
 
-        asyncio.run(live())
+        asyncio.run(scenario())
 
-    def test_a_configuration_without_sense_names_the_setting(self, settings):
-        async def live() -> None:
-            wrong = engine_config(settings)
-            wrong["node"]["election_timeout_ms"] = 1
+    def test_invalid_configuration_names_the_setting(self, settings):
+        async def scenario() -> None:
+            invalid = engine_config(settings)
+            invalid["node"]["election_timeout_ms"] = 1
             with pytest.raises(ConfigurationError) as caught:
-                Engine(json.dumps(wrong))
+                Engine(json.dumps(invalid))
             assert caught.value.setting == "raft_election_timeout_ms"
 
-        asyncio.run(live())
+        asyncio.run(scenario())
