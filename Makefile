@@ -95,6 +95,7 @@ tidy: build test-tools ## check formatting, lints, types and repository conventi
 	cargo fmt --check --manifest-path bench/load/Cargo.toml
 	ruff format --check -q . && ruff check -q .
 	mypy broker/headrace pulumi/headrace_infra bench roles/headrace_tls/files
+	PYTHONPATH=broker lint-imports --no-cache
 	yamllint --strict .
 	ANSIBLE_CONFIG=ansible/ansible.cfg ansible-lint --offline -q --profile production
 	shellcheck $$(git ls-files -co --exclude-standard | xargs -r -d '\n' grep -lsE \

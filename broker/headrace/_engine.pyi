@@ -40,6 +40,9 @@ def request_certificate(
     name: str, hosts: list[str], cluster: str | None = None, known: str | None = None
 ) -> tuple[str, str]: ...
 
+# Return the JSON Schema from which headrace.bridge.models is generated.
+def result_schema() -> str: ...
+
 # Compile a .proto file and its imports, given as (name, source), to a FileDescriptorSet. Raises
 # ValueError with the location of the error.
 def compile_protobuf(name: str, files: list[tuple[str, str]]) -> bytes: ...

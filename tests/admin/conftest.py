@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import functools
 from typing import TYPE_CHECKING, Any
 
 import httpx
@@ -25,9 +26,11 @@ def state() -> AdminState:
 @pytest.fixture
 def send(state: AdminState) -> Send:
     """Send a request in-process: `send("GET", "/v1/brokers")`."""
+    # Built on first use, so that a test can change the settings beforehand.
+    app = functools.cache(lambda: create_app(state))
 
     async def request(method: str, path: str, **options: Any) -> httpx.Response:
-        transport = httpx.ASGITransport(create_app(state), raise_app_exceptions=False)
+        transport = httpx.ASGITransport(app(), raise_app_exceptions=False)
         async with httpx.AsyncClient(transport=transport, base_url="http://node") as client:
             return await client.request(method, path, **options)
 

@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
@@ -30,7 +31,9 @@ pub const CONTROLLER_GROUP: RaftGroupId = 0;
 /// The default replication factor, given enough nodes.
 const DEFAULT_REPLICAS: i16 = 3;
 
-#[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(
+    Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
+)]
 pub struct HostPort {
     /// Name, IPv4 address, or IPv6 address without brackets.
     pub host: String,
@@ -48,7 +51,7 @@ impl std::fmt::Display for HostPort {
 }
 
 /// A Kafka listener. Clients are directed to the listener of the same name on other nodes.
-#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
 pub struct Listener {
     /// `internal`, `external`, …
     pub name: String,
@@ -58,7 +61,7 @@ pub struct Listener {
 }
 
 /// A registered node.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct NodeInfo {
     pub id: NodeId,
     /// The UUID of the node's data directory.
@@ -95,7 +98,8 @@ fn is_zero(number: &u64) -> bool {
 }
 
 /// The exclusive permit to restart nodes, one at a time.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "RestartPermit")]
 pub struct Permit {
     /// A human-readable name, such as `ann@ops1, rolling restart at 12:30`.
     pub holder: String,

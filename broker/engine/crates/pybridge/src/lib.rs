@@ -138,6 +138,11 @@ fn compile_protobuf(py: Python<'_>, name: &str, files: Vec<(String, String)>) ->
     py.detach(|| protobuf::compile(name, files)).map_err(PyValueError::new_err)
 }
 
+#[pyfunction]
+fn result_schema() -> String {
+    ops::result_schema()
+}
+
 /// Returns the topic configs that are accepted but have no effect.
 fn without_effect() -> Vec<&'static str> {
     let ignored = TOPIC.iter().filter(|p| matches!(p.honour, Honour::NoEffect(_)));
@@ -167,5 +172,6 @@ fn _engine(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_function(wrap_pyfunction!(compile_protobuf, module)?)?;
     module.add_function(wrap_pyfunction!(transforms::run_transform, module)?)?;
     module.add_function(wrap_pyfunction!(transforms::try_transform, module)?)?;
+    module.add_function(wrap_pyfunction!(result_schema, module)?)?;
     module.add_class::<Engine>()
 }

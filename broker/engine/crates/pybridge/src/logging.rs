@@ -111,6 +111,6 @@ fn log_panics() {
         let location = info.location().map(ToString::to_string).unwrap_or_default();
         let thread = std::thread::current().name().unwrap_or("unnamed").to_string();
         let backtrace = std::backtrace::Backtrace::capture();
-        tracing::error!(%location, %thread, %backtrace, "panic: {text}");
+        tracing::error!(at = %location, %thread, %backtrace, "panic: {text}");
     }));
 }

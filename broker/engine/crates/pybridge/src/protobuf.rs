@@ -29,7 +29,7 @@ impl FileResolver for InMemoryResolver {
 pub fn compile(name: &str, files: Vec<(String, String)>) -> Result<Vec<u8>, String> {
     for (name, text) in &files {
         if nesting(text) > MAX_NESTING {
-            return Err(format!("{name}: blocks are nested more than {NESTED_MAX} deep"));
+            return Err(format!("{name}: blocks are nested more than {MAX_NESTING} deep"));
         }
     }
     let resolver = InMemoryResolver {

@@ -3,6 +3,7 @@
 //! As in the admin API, partitions are named `kafka/<topic>/<index>` and the controller group is
 //! `headrace/controller/0`.
 
+use schemars::JsonSchema;
 use serde::Serialize;
 
 use super::internal_topics::{self, BelowTarget};
@@ -35,7 +36,8 @@ pub trait View {
 }
 
 /// A node that is running but degraded.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
+#[schemars(rename = "DegradedNode")]
 pub struct Troubled {
     pub node_id: NodeId,
     /// The problem and its remedy.
@@ -43,7 +45,7 @@ pub struct Troubled {
 }
 
 /// A partition's current state.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct PartitionState {
     /// The namespace, always `kafka`.
     pub ns: &'static str,
@@ -141,7 +143,8 @@ impl TruncatedList {
 }
 
 /// The cluster's health.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
+#[schemars(rename = "HealthOverview")]
 pub struct Overview {
     pub is_healthy: bool,
     /// Any of `nodes_down`, `nodes_out_of_service`, `no_elected_controller`,
@@ -224,7 +227,8 @@ pub fn overview(view: &impl View, limit: usize) -> Overview {
 }
 
 /// The impact of stopping a node. The lists are truncated.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, JsonSchema)]
+#[schemars(rename = "RestartRisks")]
 pub struct Risks {
     /// Partitions whose only replica is on this node.
     pub rf1_offline: Vec<String>,
@@ -235,7 +239,7 @@ pub struct Risks {
 }
 
 /// Whether a node is safe to stop, and whether it has caught up after a restart.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct RestartProbe {
     pub node_id: NodeId,
     /// Nothing is at risk.

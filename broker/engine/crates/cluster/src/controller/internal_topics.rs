@@ -1,5 +1,6 @@
 //! Internal topics' replication factors follow the cluster size, up to the configured value.
 
+use schemars::JsonSchema;
 use serde::Serialize;
 
 use super::names::{self, CONSUMER_OFFSETS, SHARE_GROUP_STATE, TRANSACTION_STATE};
@@ -11,7 +12,8 @@ pub const DEFAULT_REPLICATION_FACTOR: i16 = 3;
 pub(crate) const SINCE_LEVEL: i32 = 3;
 
 /// An internal topic with fewer replicas than the cluster allows.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
+#[schemars(rename = "TopicBelowTarget")]
 pub struct BelowTarget {
     pub topic: String,
     /// The minimum across partitions, excluding replicas that are still being added.

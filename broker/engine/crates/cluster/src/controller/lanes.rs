@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::health::{in_sync, View};
@@ -24,7 +25,8 @@ pub enum Measure {
 }
 
 /// A range of consecutive partitions.
-#[derive(Clone, Debug, Default, PartialEq, Serialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, JsonSchema)]
+#[schemars(rename = "PartitionMapColumn")]
 pub struct Column {
     /// The first partition's topic.
     pub topic: String,
@@ -38,7 +40,8 @@ pub struct Column {
     pub amounts: Vec<u64>,
 }
 
-#[derive(Clone, Debug, Default, PartialEq, Serialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, JsonSchema)]
+#[schemars(rename = "PartitionMap")]
 pub struct Lanes {
     /// All nodes, by ID.
     pub nodes: Vec<NodeId>,

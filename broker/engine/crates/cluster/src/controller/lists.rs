@@ -4,6 +4,7 @@
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::health::{in_sync, is_led_and_short, View};
@@ -68,7 +69,8 @@ pub struct Wanted {
 }
 
 /// A topic in a list.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
+#[schemars(rename = "TopicRow")]
 pub struct TopicLine {
     pub name: String,
     pub internal: bool,
@@ -116,7 +118,7 @@ impl TopicLine {
 }
 
 /// A page of topics.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct TopicsPage {
     /// The number of user topics.
     pub own: usize,
@@ -174,7 +176,7 @@ pub fn topics_page(
     page
 }
 
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct NodeLoad {
     pub node_id: NodeId,
     /// Partitions that the node currently leads.

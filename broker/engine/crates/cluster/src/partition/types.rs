@@ -1,6 +1,7 @@
 //! Request and response types of partition operations.
 
 use headrace_log::Remaining;
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::image::NodeId;
@@ -133,7 +134,7 @@ pub struct LeadershipEvent {
 }
 
 /// The part of a log that a node would retain in a forced recovery.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct LogCopy {
     pub log_start: i64,
     /// The offset at which appends would resume.

@@ -12,6 +12,7 @@ use headrace_server::access::acl_text::{
 };
 use headrace_server::access::{Decision, Operation, Resource, Who};
 use headrace_server::Target;
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::views::Nothing;
@@ -173,8 +174,8 @@ pub struct Question {
     request: Option<String>,
 }
 
-#[derive(Serialize)]
-struct AccessDecision {
+#[derive(Serialize, JsonSchema)]
+pub struct AccessDecision {
     allowed: bool,
     /// The authorization mode: `off`, `report` or `on`.
     authorization: &'static str,
@@ -269,8 +270,8 @@ pub async fn may_each(context: &Context, check: Questions) -> Outcome {
     to_json(&allowed)
 }
 
-#[derive(Serialize)]
-struct AccessStatus {
+#[derive(Serialize, JsonSchema)]
+pub struct AccessStatus {
     authorization: &'static str,
     rules: usize,
     certificate_expires: Option<i64>,

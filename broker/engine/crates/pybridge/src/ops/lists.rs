@@ -4,6 +4,7 @@ use std::net::IpAddr;
 
 use headrace_cluster::controller::{lanes, lists};
 use headrace_cluster::image::NodeId;
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::access::may_see;
@@ -21,8 +22,8 @@ pub struct Topics {
     wanted: lists::Wanted,
 }
 
-#[derive(Serialize)]
-struct TopicsPage {
+#[derive(Serialize, JsonSchema)]
+pub struct TopicsPage {
     #[serde(flatten)]
     page: lists::TopicsPage,
     /// Nodes that did not report their disk usage. Sizes exclude their replicas.
@@ -42,8 +43,8 @@ pub async fn topics(context: &Context, args: Topics) -> Outcome {
     to_json(&TopicsPage { page, silent: silent.collect() })
 }
 
-#[derive(Serialize)]
-struct NodeUsage {
+#[derive(Serialize, JsonSchema)]
+pub struct NodeUsage {
     #[serde(flatten)]
     load: lists::NodeLoad,
     /// `None` if the node has not responded recently.

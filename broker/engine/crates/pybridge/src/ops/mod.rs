@@ -8,6 +8,7 @@ mod lists;
 mod moves;
 mod quotas;
 mod recovery;
+mod result_schema;
 mod roles;
 mod schemas;
 mod transforms;
@@ -26,6 +27,7 @@ use serde::de::{DeserializeOwned, Deserializer};
 use serde::{Deserialize, Serialize};
 
 use crate::errors::{Code, Failure};
+pub use result_schema::result_schema;
 pub use weights::Weights;
 
 pub struct Context {

@@ -6,6 +6,7 @@ use headrace_cluster::controller::balance::Aim;
 use headrace_cluster::controller::command::Reassignment;
 use headrace_cluster::controller::{ControllerCommand, ControllerReply};
 use headrace_cluster::image::{Image, NodeId, Partition, RaftGroupId, Topic};
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::changes::unexpected;
@@ -36,7 +37,7 @@ pub struct Propose {
     aim: Aim,
 }
 
-#[derive(Deserialize, Serialize)]
+#[derive(Deserialize, Serialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Assignment {
     topic: String,
@@ -50,8 +51,8 @@ pub struct Changes {
     changes: Vec<Assignment>,
 }
 
-#[derive(Serialize)]
-struct PlannedReassignment {
+#[derive(Serialize, JsonSchema)]
+pub struct PlannedReassignment {
     #[serde(flatten)]
     change: Assignment,
     before: Vec<NodeId>,
@@ -59,7 +60,7 @@ struct PlannedReassignment {
     bytes: u64,
 }
 
-#[derive(Serialize)]
+#[derive(Serialize, JsonSchema)]
 struct ReassignmentProgress<'a> {
     topic: &'a str,
     partition_id: i32,
@@ -71,7 +72,7 @@ struct ReassignmentProgress<'a> {
     left_bytes: u64,
 }
 
-#[derive(Serialize)]
+#[derive(Serialize, JsonSchema)]
 struct DecommissionProgress {
     node_id: NodeId,
     replicas: usize,
@@ -80,8 +81,8 @@ struct DecommissionProgress {
     leaderless: usize,
 }
 
-#[derive(Serialize)]
-struct ReassignmentStatus<'a> {
+#[derive(Serialize, JsonSchema)]
+pub struct ReassignmentStatus<'a> {
     moves: Vec<ReassignmentProgress<'a>>,
     left_bytes: u64,
     leaving: Vec<DecommissionProgress>,

@@ -3,13 +3,14 @@
 use std::collections::BTreeMap;
 
 use headrace_cluster::controller::access::{AccessCommand, QuotaChange, QuotaEntity, Rate};
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::views::Nothing;
 use super::{access, to_json, Context, Outcome};
 use crate::errors::{Code, Failure};
 
-#[derive(Deserialize, Serialize)]
+#[derive(Deserialize, Serialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Quota {
     /// Names by entity type (`user`, `client-id`, `ip`); null is the default entity.

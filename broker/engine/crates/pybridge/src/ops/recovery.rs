@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use headrace_cluster::image::CONTROLLER_GROUP;
 use headrace_cluster::{LogCopy, NodeId, RaftGroupId};
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::{to_json, Context, Outcome};
@@ -33,8 +34,8 @@ pub struct GoAlone {
     above_term: u64,
 }
 
-#[derive(Default, Serialize)]
-struct ReplicaLog {
+#[derive(Default, Serialize, JsonSchema)]
+pub struct ReplicaLog {
     #[serde(flatten)]
     copy: Option<LogCopy>,
     /// Why the replica could not be inspected.

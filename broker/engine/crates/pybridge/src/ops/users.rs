@@ -8,6 +8,7 @@ use headrace_cluster::controller::access::{
 };
 use headrace_cluster::controller::{ControllerCommand, ControllerReply};
 use headrace_server::{credential, fits, SCRAM_MECHANISMS};
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::views::Nothing;
@@ -32,8 +33,8 @@ pub struct User {
     user: String,
 }
 
-#[derive(Serialize)]
-struct UserSummary {
+#[derive(Serialize, JsonSchema)]
+pub struct UserSummary {
     name: String,
     mechanisms: Vec<&'static str>,
 }

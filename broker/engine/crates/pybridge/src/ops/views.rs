@@ -9,6 +9,7 @@ use headrace_cluster::controller::properties::{
 };
 use headrace_cluster::image::{Image, NodeId, NodeInfo, RaftGroupId, Topic as TopicInfo};
 use headrace_cluster::Node;
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::{to_json, Context, Outcome};
@@ -117,8 +118,8 @@ pub async fn wait_ready(context: &Context, args: WaitReady) -> Outcome {
     to_json(&serde_json::json!({ "ready": true }))
 }
 
-#[derive(Serialize)]
-struct Broker<'a> {
+#[derive(Serialize, JsonSchema)]
+pub struct Broker<'a> {
     is_alive: bool,
     #[serde(flatten)]
     info: &'a NodeInfo,
@@ -148,8 +149,8 @@ fn require_topic<'a>(image: &'a Image, name: &str) -> Result<&'a Arc<TopicInfo>,
         .ok_or_else(|| Failure::new(Code::NotFound, format!("topic '{name}' not found")))
 }
 
-#[derive(Serialize)]
-struct Replica {
+#[derive(Serialize, JsonSchema)]
+pub struct Replica {
     group: RaftGroupId,
     topic: Option<String>,
     partition_id: i32,
@@ -186,8 +187,8 @@ pub async fn replicas(context: &Context, _: Nothing) -> Outcome {
     to_json(&replicas)
 }
 
-#[derive(Serialize)]
-struct TopicSummary<'a> {
+#[derive(Serialize, JsonSchema)]
+pub struct TopicSummary<'a> {
     name: &'a str,
     topic_id: String,
     internal: bool,
@@ -211,7 +212,7 @@ pub async fn topics(context: &Context, _: Nothing) -> Outcome {
     to_json(&summaries)
 }
 
-#[derive(Serialize)]
+#[derive(Serialize, JsonSchema)]
 struct ConfigProperty {
     name: String,
     value: String,
@@ -232,8 +233,8 @@ fn config_property(entry: ConfigEntry) -> ConfigProperty {
     ConfigProperty { name: entry.name, value: entry.value, source, doc: entry.doc }
 }
 
-#[derive(Serialize)]
-struct TopicDetail<'a> {
+#[derive(Serialize, JsonSchema)]
+pub struct TopicDetail<'a> {
     #[serde(flatten)]
     summary: TopicSummary<'a>,
     configs: Vec<ConfigProperty>,
@@ -278,8 +279,8 @@ pub(super) fn known_node(image: &Image, id: NodeId) -> Result<&Arc<NodeInfo>, Fa
     image.node(id).ok_or_else(|| Failure::new(Code::NotFound, format!("node {id} not found")))
 }
 
-#[derive(Serialize)]
-struct ClusterInfo {
+#[derive(Serialize, JsonSchema)]
+pub struct ClusterInfo {
     cluster_uuid: Option<String>,
     node_id: Option<NodeId>,
     node_uuid: Option<String>,

@@ -1,6 +1,7 @@
 //! ACLs with names instead of Kafka's numeric codes, for the admin API and the audit log.
 
 use headrace_cluster::controller::access::{Acl, REGISTRY, SUBJECT};
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// Maps Apache Kafka's numeric codes to names.
@@ -39,8 +40,9 @@ fn name_of(names: Words, code: i8) -> &'static str {
 }
 
 /// An [`Acl`] in text form.
-#[derive(Deserialize, Serialize)]
+#[derive(Deserialize, Serialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
+#[schemars(rename = "Acl")]
 pub struct AclText {
     /// For example `User:ann`.
     pub principal: String,

@@ -1,0 +1,31 @@
+//! The JSON Schema of the operations' results, from which `headrace/bridge/models.py` is generated.
+
+use headrace_cluster::controller::{health, lanes};
+use schemars::generate::SchemaSettings;
+
+use super::{access, lists, moves, quotas, recovery, users, views};
+
+/// Returns a schema that defines the listed types and all types that they contain.
+pub fn result_schema() -> String {
+    let mut generator = SchemaSettings::draft2020_12().for_serialize().into_generator();
+    generator.subschema_for::<access::AccessDecision>();
+    generator.subschema_for::<access::AccessStatus>();
+    generator.subschema_for::<lists::NodeUsage>();
+    generator.subschema_for::<lists::TopicsPage>();
+    generator.subschema_for::<moves::Assignment>();
+    generator.subschema_for::<moves::PlannedReassignment>();
+    generator.subschema_for::<moves::ReassignmentStatus<'_>>();
+    generator.subschema_for::<quotas::Quota>();
+    generator.subschema_for::<recovery::ReplicaLog>();
+    generator.subschema_for::<users::UserSummary>();
+    generator.subschema_for::<views::Broker<'_>>();
+    generator.subschema_for::<views::ClusterInfo>();
+    generator.subschema_for::<views::Replica>();
+    generator.subschema_for::<views::TopicDetail<'_>>();
+    generator.subschema_for::<views::TopicSummary<'_>>();
+    generator.subschema_for::<health::Overview>();
+    generator.subschema_for::<health::PartitionState>();
+    generator.subschema_for::<health::RestartProbe>();
+    generator.subschema_for::<lanes::Lanes>();
+    serde_json::json!({ "$defs": generator.definitions() }).to_string()
+}
