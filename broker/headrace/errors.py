@@ -38,7 +38,6 @@ class CodedError(HeadraceError):
         self.code = code
         self.message = message
         self.http_status = int(str(code)[:3])
-        self.status = self.http_status  # OLD
 
 
 class VersionMismatchError(HeadraceError):

@@ -104,7 +104,7 @@ def create_app(state: AdminState) -> FastAPI:
     app.add_middleware(
         BodyLimit,
         max_bytes=BODY_MAX_BYTES,
-        refusal=lambda reason: error_response(413, "too_large", reason),
+        reject=lambda reason: error_response(413, "too_large", reason),
         # Transform code has its own, higher limit.
         streams=lambda scope: scope["path"] == transforms.DEPLOY,
     )
@@ -112,7 +112,7 @@ def create_app(state: AdminState) -> FastAPI:
     app.add_middleware(
         OriginGuard,
         listener=state.settings.admin,
-        refusal=lambda reason: error_response(403, "forbidden", reason),
+        reject=lambda reason: error_response(403, "forbidden", reason),
         alias=str(state.settings.admin_advertised()),
     )
     return app

@@ -7,9 +7,7 @@ from typing import Any
 from fastapi.responses import JSONResponse
 
 from headrace.admin.models import ErrorBody
-from headrace.web import errors  # OLD
 
-problems = errors.validation_message  # OLD
 DESCRIPTIONS = {
     400: "The request is invalid.",
     401: "Authentication is required.",

@@ -30,7 +30,7 @@ class Peers:
         """Register the handler of a service. Its responses must be JSON-serializable."""
         self._handlers[service] = handler
 
-    async def ask(self, node: int, service: str, request: dict[str, Any], wait_s: float) -> Any:
+    async def request(self, node: int, service: str, request: dict[str, Any], wait_s: float) -> Any:
         """Send a request to a peer and return the response. Raises EngineError on timeout."""
         envelope = json.dumps({"port": service, "question": request})
         arguments = {"node": node, "question": envelope, "wait_ms": int(wait_s * 1000)}
@@ -45,7 +45,7 @@ class Peers:
         peers = [
             broker["id"] for broker in brokers if broker["is_alive"] and broker["id"] != node_id
         ]
-        requests = (self.ask(node, service, request, wait_s) for node in peers)
+        requests = (self.request(node, service, request, wait_s) for node in peers)
         responses = await asyncio.gather(*requests, return_exceptions=True)
         return {
             node: response

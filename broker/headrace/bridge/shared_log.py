@@ -67,7 +67,7 @@ class SharedLog(Generic[S]):
         self._next_read: asyncio.Task[None] | None = None
         self._write_lock = asyncio.Lock()
 
-    def not_now(self, reason: str) -> Exception:
+    def unavailable(self, reason: str) -> Exception:
         """Return the exception to raise when the log is unavailable."""
         return UnavailableError("no_leader", reason)
 
@@ -96,7 +96,7 @@ class SharedLog(Generic[S]):
                         reason = str(error)
                         await asyncio.sleep(RETRY_INTERVAL_S)
         except TimeoutError:
-            raise self.not_now(reason) from None
+            raise self.unavailable(reason) from None
 
     async def read(self) -> None:
         """Read to the end. Concurrent callers share one read that starts after their calls."""
@@ -152,7 +152,7 @@ class SharedLog(Generic[S]):
                 if not changes or await self._write(end, changes):
                     await self.catch_up()
                     return outcome
-        raise self.not_now("too many concurrent changes; try again")
+        raise self.unavailable("too many concurrent changes; try again")
 
     async def _write(self, end: int, changes: list[Change]) -> bool:
         size = sum(len(key.encode()) + len((value or "").encode()) for key, value in changes)

@@ -55,7 +55,6 @@ class KafkaError(RequestError):
     def __init__(self, number: int, message: str | None = None, about: str = "") -> None:
         unknown = ("UNKNOWN_SERVER_ERROR", False, "unknown error")
         self.name, self.is_retriable, default_message = _kafka_errors().get(number, unknown)
-        self.is_passing = self.is_retriable  # OLD
         message = message or default_message
         code = CODE_BY_KAFKA_ERROR.get(self.name, FAILED_RETRIABLE if self.is_retriable else FAILED)
         super().__init__(code, f"{about}: {message}" if about else message)

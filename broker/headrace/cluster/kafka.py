@@ -30,7 +30,6 @@ BROADCAST_TIMEOUT_S = 2.0
 COORDINATOR_ERRORS = frozenset(
     {"COORDINATOR_LOAD_IN_PROGRESS", "COORDINATOR_NOT_AVAILABLE", "NOT_COORDINATOR"}
 )
-MOVING = COORDINATOR_ERRORS  # OLD
 LATEST, EARLIEST = -1, -2
 # From this feature level on, every node runs version 0.3 or later.
 UPGRADED_LEVEL = 3
@@ -72,8 +71,6 @@ class User:
     def identity(self) -> dict[str, Any]:
         """Return the arguments that identify the caller in an authorization check."""
         return {"principal": self.principal, "groups": list(self.names[1:]), "host": self.host}
-
-    asking = identity  # OLD
 
 
 class Kafka:
@@ -143,9 +140,6 @@ class Kafka:
             api, request, group, lambda response: raise_for_error(response["groups"][0], group)
         )
         return response["groups"][0]
-
-    async def of_group(self, api: str, request: Any, group: str, **_: str) -> Any:  # OLD
-        return await self.call_coordinator(api, request, group)  # OLD
 
     async def _retry_coordinator(
         self, api: str, request: dict[str, Any], group: str, check: Callable[[dict[str, Any]], None]

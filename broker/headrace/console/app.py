@@ -54,7 +54,7 @@ def create_app(console: Console) -> ASGIApp:
     app.add_middleware(AuditMiddleware, engine=console.engine)
     app.state.console = console
     limited = BodyLimit(
-        app, max_bytes=FORM_MAX_BYTES, refusal=lambda message: PlainTextResponse(message, 413)
+        app, max_bytes=FORM_MAX_BYTES, reject=lambda message: PlainTextResponse(message, 413)
     )
     return SecurityMiddleware(limited, console)
 

@@ -184,7 +184,7 @@ class Consumers:
         request = {"user": [user.names, user.host], "key": key, "do": action, **arguments}
         try:
             timeout_s = wait_ms / 1000 + PEER_TIMEOUT_S
-            response = await self._peers.ask(owner, PEER_SERVICE, request, timeout_s)
+            response = await self._peers.request(owner, PEER_SERVICE, request, timeout_s)
         except EngineError as error:
             # Consumers do not survive their node.
             log.info("consumer owner unreachable: node=%s error=%s", owner, error)

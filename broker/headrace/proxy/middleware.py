@@ -105,7 +105,7 @@ def with_middleware(app: FastAPI, proxy: Proxy) -> ASGIApp:
     inner: ASGIApp = BodyLimit(
         app,
         max_bytes=BODY_MAX_BYTES,
-        refusal=lambda _: confluent_error(413, TOO_LARGE),
+        reject=lambda _: confluent_error(413, TOO_LARGE),
         max_values=lambda scope: None if RECORDS_PATH.fullmatch(scope["path"]) else BODY_MAX_VALUES,
         streams=lambda scope: (
             scope["path"].startswith("/v3/") and scope["path"].endswith("/records")
@@ -115,7 +115,7 @@ def with_middleware(app: FastAPI, proxy: Proxy) -> ASGIApp:
     outer: ASGIApp = OriginGuard(
         ProduceFastPath(protocol, proxy),
         proxy.settings,
-        refusal=lambda reason: error_response(
+        reject=lambda reason: error_response(
             RequestError(UNAUTHORIZED, f"{reason} (see also headrace.http_proxy.allow_origins)")
         ),
         alias=proxy.settings.public_url,

@@ -64,7 +64,7 @@ def create_app(registry: Registry, engine: EngineApi, *, login: bool) -> FastAPI
     app.add_middleware(
         BodyLimit,
         max_bytes=BODY_MAX_BYTES,
-        refusal=lambda reason: confluent_error(TOO_LARGE, f"Schema is too large: {reason}"),
+        reject=lambda reason: confluent_error(TOO_LARGE, f"Schema is too large: {reason}"),
     )
     return app
 

@@ -27,7 +27,7 @@ class SchemaLog(SharedLog[State]):
     def __init__(self, engine: EngineApi) -> None:
         super().__init__(engine, "schema", State)
 
-    def not_now(self, reason: str) -> Exception:
+    def unavailable(self, reason: str) -> Exception:
         return RegistryError(UNAVAILABLE, f"the schema registry is unavailable: {reason}")
 
     def too_large(self, reason: str) -> Exception:

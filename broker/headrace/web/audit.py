@@ -7,7 +7,6 @@ from http import HTTPStatus
 from http.client import responses
 from typing import TYPE_CHECKING
 
-from headrace.bridge import audit
 from headrace.bridge.audit import PENDING, PendingEvent
 from headrace.errors import EngineError
 
@@ -17,9 +16,6 @@ if TYPE_CHECKING:
     from headrace.bridge.client import EngineApi
 
 log = logging.getLogger(__name__)
-
-
-begin, discard = audit.begin, audit.discard  # OLD
 
 
 class AuditMiddleware:

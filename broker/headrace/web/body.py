@@ -20,7 +20,7 @@ class BodyLimit:
         self,
         app: ASGIApp,
         max_bytes: int,
-        refusal: Callable[[str], Response],
+        reject: Callable[[str], Response],
         streams: Callable[[Scope], bool] = lambda _: False,
         max_values: Callable[[Scope], int | None] = lambda _: None,
     ) -> None:
@@ -32,7 +32,7 @@ class BodyLimit:
         self._streams = streams
         self.app = app
         self._max_bytes = max_bytes
-        self._reject = refusal
+        self._reject = reject
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         if scope["type"] != "http" or self._streams(scope):

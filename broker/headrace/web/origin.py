@@ -81,14 +81,14 @@ class OriginGuard:
         self,
         app: ASGIApp,
         listener: AdminListener | ProxyListener | RegistryListener,
-        refusal: Callable[[str], Response],
+        reject: Callable[[str], Response],
         alias: str | None = None,
         origins: Collection[str] = (),
     ) -> None:
         """`alias` is the listener's advertised address or URL; pages of `origins` are trusted."""
         self._app = app
         self._listener = listener
-        self._reject = refusal
+        self._reject = reject
         self._alias = alias
         self._origins = {urlsplit(url).netloc or url for url in (*origins, alias) if url}
 

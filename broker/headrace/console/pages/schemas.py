@@ -76,9 +76,7 @@ async def _render_subject(
         text = await registry.reader.run(name, jobs.indented, text)
         if previous:
             old = previous.content.text
-            changes = await registry.reader.run(
-                name, jobs.diff, old, previous.number, text, number
-            )
+            changes = await registry.reader.run(name, jobs.diff, old, previous.number, text, number)
     except RegistryError as error:
         changes = [f"Cannot show the changes: {error.message.removeprefix('Invalid schema: ')}"]
     return context.render(
