@@ -16,3 +16,64 @@ validation:
   absolute_links: warn
   unrecognized_links: warn
   anchors: warn
+nav:
+  - Home: README.md
+  - Plan:
+      - Limits: operate/limits.md
+      - Sizing: operate/sizing.md
+      - Performance: operate/performance.md
+      - Durability: operate/durability.md
+      - Ports: operate/ports.md
+  - Deploy:
+      - Install a cluster: operate/install.md
+      - Kubernetes: operate/kubernetes.md
+      - Host tuning: operate/tuning.md
+      - Migrate from Apache Kafka: operate/migrate.md
+      - Security: operate/security.md
+      - Node certificates: operate/certificates.md
+  - Build applications:
+      - Client settings: operate/clients.md
+      - Schema registry: operate/schema-registry.md
+      - HTTP proxy: operate/http-proxy.md
+      - Data transforms: operate/transforms.md
+  - Operate:
+      - Topics and consumer groups: operate/topics-and-groups.md
+      - Web console: operate/console.md
+      - Metrics and alerts: operate/metrics.md
+      - Scaling: operate/scaling.md
+      - Rolling restarts and upgrades: operate/rolling.md
+      - Upgrade notes: operate/upgrade-notes.md
+      - Backup and restore: operate/backup.md
+  - Troubleshoot:
+      - Troubleshooting: operate/troubleshooting.md
+      - Failure scenarios: operate/reliability.md
+      - Recover from quorum loss: operate/recovery.md
+  - Reference:
+      - CLI: operate/cli.md
+      - Node configuration: operate/configuration.md
+      - Topic and cluster configuration: protocol/configuration-keys.md
+      - Admin API: operate/admin-api.md
+      - Glossary: glossary.md
+      - Protocol compatibility:
+          - Overview: protocol/README.md
+          - protocol/api-versions.md
+          - protocol/differences.md
+          - protocol/http-proxy.md
+          - protocol/record-formats.md
+          - protocol/schema-registry.md
+          - protocol/semantics.md
+      - Deployment tooling compared: operate/bundle.md
+      - Design decisions:
+          - Overview: decisions/README.md
+          - decisions/0001-one-cargo-profile.md
+          - decisions/0002-generated-messages-are-committed.md
+          - decisions/0003-share-groups.md
+          - decisions/0004-compacted-segments.md
+          - decisions/0005-write-caching.md
+          - decisions/0006-journal-around-the-page-cache.md
+          - decisions/0007-segments-through-the-page-cache.md
+          - decisions/0008-allocator.md
+          - decisions/0009-small-tails-cold-reads.md
+          - decisions/0010-batches-are-written-twice.md
+          - decisions/0011-staggered-checkpoints.md
+          - decisions/0012-retention-by-the-leader.md
