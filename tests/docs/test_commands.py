@@ -1,4 +1,4 @@
-"""Each command block of README and docs/operate runs here, or has a row that says why not."""
+"""Run every command block in README.md and docs/operate, unless another test covers it."""
 
 from __future__ import annotations
 
@@ -32,23 +32,27 @@ PAGES = [ROOT / "README.md", *sorted((ROOT / "docs/operate").glob("*.md"))]
 
 HOSTS = "needs Linux hosts"
 KUBERNETES = "needs Kubernetes"
-# By page and first line. Each names the test that runs such a command where it belongs.
-NOT_HERE = {
+# Maps "page: start of the block" to the reason for skipping it and the test that covers it.
+TESTED_ELSEWHERE = {
     "README.md: make up": (HOSTS, "e2e/test_cluster.py::test_readme_commands_work"),
     "README.md: make dev": (
-        "compiles; the command that it defines is on PATH here",
+        "compiles the engine",
         "unit/test_dev_cluster.py::test_up_status_down_and_up_again",
     ),
     "durability.md: kafka-configs.sh": (
         "needs Apache Kafka",
         "clients/test_java_tools.py::test_config_command",
     ),
+    "topics-and-groups.md: kafka-consumer-groups.sh": (
+        "needs Apache Kafka",
+        "clients/test_java_tools.py::test_consumer_groups_command",
+    ),
     "scaling.md: headrace cluster decommission": (
         "needs a cluster of four nodes",
         "cluster/test_scaling.py::test_nodes_come_leave_and_are_lost_while_clients_write",
     ),
     "install.md: curl -fsSLO https://packages.example.com/setup.sh": (
-        "that server is yours to run",
+        "needs a package repository",
         "package/test_repository.py::test_a_host_gets_headrace_from_the_repository",
     ),
     "rolling.md: ansible-playbook ansible/roll-upgrade.yml": (
@@ -111,7 +115,7 @@ NOT_HERE = {
         "needs the image",
         "kube/test_image.py::test_container_keeps_records_on_its_volume",
     ),
-    "rolling.md: headrace node leave": (
+    "rolling.md: headrace node drain": (
         HOSTS,
         "cluster/test_leaving.py::test_one_node_at_a_time_may_stop",
     ),
@@ -120,7 +124,7 @@ NOT_HERE = {
         "registry/test_cli.py::test_schemas_are_copied_with_their_ids",
     ),
     "security.md: headrace topic consume __audit_log": (
-        "nothing has happened there yet",
+        "the audit log is empty",
         "clients/test_access.py::test_the_audit_log_says_who_did_what",
     ),
     "tuning.md: sudo headrace tune all": (
@@ -128,13 +132,13 @@ NOT_HERE = {
         "unit/test_tuner.py::test_apply_tunes_all_and_a_second_run_changes_nothing",
     ),
 }
-# What runs here changes nothing outside of the test's folder and cluster.
+# Commands that affect only the test's directory and cluster.
 HARMLESS = re.compile(
     r"headrace (acl|config|group|mode|partition|quota|registry|role|security|topic|user)\b"
-    r"|headrace transform\b"
+    r"|headrace transform\b|headrace cluster (apply|backup|health|restore)\b"
     r"|curl -s .*\$PROXY/|headrace tune (all --(check|dry-run)|help|list)\b|printf "
 )
-# What it finds on this host is not the page's business.
+# The result depends on how this host is tuned.
 MAY_FAIL = {"1: headrace tune all --check"}
 
 FENCE = re.compile(r"^( *)```(\w*)\n(.*?)^\1```$", re.MULTILINE | re.DOTALL)
@@ -143,37 +147,39 @@ RECORDS = 3000
 
 
 class Block(NamedTuple):
-    """Commands, and what the page says that they print."""
+    """A command block and its documented output."""
 
     page: str
     commands: str
     output: str | None
 
-    def row(self) -> str | None:
-        """The key of its row in NOT_HERE."""
+    def skip_key(self) -> str | None:
+        """Return the longest matching key of TESTED_ELSEWHERE, if any."""
         start = f"{self.page}: {self.commands}"
-        return max((key for key in NOT_HERE if start.startswith(key)), key=len, default=None)
+        return max(
+            (key for key in TESTED_ELSEWHERE if start.startswith(key)), key=len, default=None
+        )
 
 
 def blocks(page: Path) -> list[Block]:
-    found: list[Block] = []
+    parsed: list[Block] = []
     for indent, language, indented in FENCE.findall(page.read_text(encoding="utf-8")):
         text = re.sub(f"^{indent}", "", indented, flags=re.MULTILINE)
         if language == "text":
-            found[-1] = found[-1]._replace(output=text)
+            parsed[-1] = parsed[-1]._replace(output=text)
             continue
-        if language in {"yaml", "js", "python"}:
+        if language in {"yaml", "js", "python", "properties"}:
             continue
-        assert language in {"sh", "console"}, f"{page.name}: is this a command or output?\n{text}"
+        assert language in {"sh", "console"}, f"{page.name}: unknown code block language\n{text}"
         lines = text.splitlines(keepends=True)
         if language == "console":
             lines = [line[2:] for line in lines if line.startswith("$ ")]
-        found.append(Block(page.name, "".join(lines), None))
-    return found
+        parsed.append(Block(page.name, "".join(lines), None))
+    return parsed
 
 
-def test_examples_of_the_configuration_are_sound(tmp_path):
-    """They name files and addresses, so that only their keys and values are looked at."""
+def test_yaml_examples_are_valid(tmp_path):
+    """Validate keys and values only, because the example files and addresses do not exist."""
     examples = [
         (page, text)
         for page in PAGES
@@ -193,12 +199,11 @@ def test_examples_of_the_configuration_are_sound(tmp_path):
             check(parse(text, tmp_path / page.name))
     specs = [file.read_text() for file in (ROOT / "roles").glob("*/meta/argument_specs.yml")]
     for text in inventories:
-        # files for `headrace security apply` have the same keys
+        # CLI manifests use the same keys without the prefix.
         access = {}
         for key, value in yaml.safe_load(text).items():
-            assert any(f"{key} |" in spec for spec in specs), f"no role takes {key}"
+            assert any(f"{key} |" in spec for spec in specs), f"no role accepts {key}"
             access[key.removeprefix("headrace_").removesuffix("_users")] = value
-        # for `headrace cluster apply`, or for `headrace security apply`
         if "cluster_properties" in access:
             access["properties"] = access.pop("cluster_properties")
             clusterapply.read(json.dumps(access), "the example")
@@ -207,21 +212,21 @@ def test_examples_of_the_configuration_are_sound(tmp_path):
 
 
 BLOCKS = [block for page in PAGES for block in blocks(page)]
-HERE = [block for block in BLOCKS if block.row() is None]
+RUNNABLE = [block for block in BLOCKS if block.skip_key() is None]
 
 
 @pytest.fixture(scope="module")
 def whole_cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
-    """A folder in which, and below which, commands find a cluster of three nodes."""
-    folder = tmp_path_factory.mktemp("whole")
-    cluster = DevCluster.up(folder / "headrace-dev", 3)
-    yield folder
+    """Yield a directory in which the CLI discovers a three-node dev cluster."""
+    directory = tmp_path_factory.mktemp("whole")
+    cluster = DevCluster.up(directory / "headrace-dev", 3)
+    yield directory
     cluster.down()
 
 
 @pytest.fixture
 def open_cluster(tmp_path: Path) -> Iterator[Path]:
-    """A cluster that nobody else uses, and that asks nobody for a login yet."""
+    """Yield the directory of a dedicated cluster without authentication."""
     cluster = DevCluster.up(tmp_path / "headrace-dev", 1)
     yield tmp_path
     cluster.down()
@@ -229,18 +234,21 @@ def open_cluster(tmp_path: Path) -> Iterator[Path]:
 
 @pytest.fixture
 def one_node_left(tmp_path: Path) -> Iterator[Path]:
-    """The same, after nodes 0 and 1 of the three were lost."""
+    """Yield the directory of a three-node cluster that has lost nodes 0 and 1."""
     cluster = DevCluster.up(tmp_path / "headrace-dev", 3)
     try:
-        lose_most_nodes(cluster)
+        lose_quorum(cluster)
         yield tmp_path
     finally:
         cluster.down()
 
 
-# Where a page's commands run; the others need no cluster.
-PLACES = {
+# Pages that are not listed need no cluster.
+CLUSTER_FIXTURES = {
     "README.md": "whole_cluster",
+    "backup.md": "whole_cluster",
+    "topics-and-groups.md": "open_cluster",
+    "troubleshooting.md": "open_cluster",
     "http-proxy.md": "open_cluster",
     "durability.md": "whole_cluster",
     "recovery.md": "one_node_left",
@@ -250,98 +258,98 @@ PLACES = {
 }
 
 
-def proxy_near(place: Path) -> str:
-    """The proxy of the cluster that commands find there, if there is one."""
-    for file in place.parent.glob("headrace-dev/node-0/headrace.yaml"):
+def proxy_url(workdir: Path) -> str:
+    """Return the proxy URL of the dev cluster in the parent directory, or an empty string."""
+    for file in workdir.parent.glob("headrace-dev/node-0/headrace.yaml"):
         listener = yaml.safe_load(file.read_text())["headrace"]["http_proxy"]
         return f"http://{listener['address']}:{listener['port']}"
     return ""
 
 
-def lose_most_nodes(cluster: DevCluster) -> None:
-    """Leaves node 2, with all the records of the topic `flights`."""
+def lose_quorum(cluster: DevCluster) -> None:
+    """Kill nodes 0 and 1 after `flights` is fully replicated."""
     lines = cluster.folder / "lines"
     lines.write_text("EWR to IAH\n" * RECORDS)
     make_topic(cluster.bootstrap, "flights", 1)
     headrace("topic", "produce", "flights", "--file", str(lines), "-b", cluster.bootstrap)
     admin = cluster.node(2)["admin"]
 
-    def all_have_all() -> bool:
+    def fully_replicated() -> bool:
         copies = admin_get(admin, "/v1/partitions/kafka/flights/0/copies")["copies"]
         return [copy["log_end"] for copy in copies] == [RECORDS] * 3
 
-    eventually(all_have_all, "three whole copies")
+    eventually(fully_replicated, "three complete replicas")
     cluster.kill(0)
     cluster.kill(1)
 
-    def is_alone() -> bool:
+    def peers_are_down() -> bool:
         health = admin_get(admin, "/v1/cluster/health_overview")
         return health["controller_id"] is None and health["nodes_down"] == [0, 1]
 
-    eventually(is_alone, "node 2 has missed the others")
+    eventually(peers_are_down, "node 2 reports its peers as down")
 
 
-@pytest.mark.parametrize("page", sorted({block.page for block in HERE}))
-def test_a_page_s_commands_do_what_it_says(page: str, request: pytest.FixtureRequest) -> None:
-    place = request.getfixturevalue(PLACES.get(page, "tmp_path")) / page
-    place.mkdir()
-    assert run(["config", "init", "--config", str(place / "headrace.yaml")]) == 0
-    # what a server refuses is no success
-    (place / ".curlrc").write_text("fail-with-body\n")
-    command = place / "bin/headrace"
+@pytest.mark.parametrize("page", sorted({block.page for block in RUNNABLE}))
+def test_commands_work_as_documented(page: str, request: pytest.FixtureRequest) -> None:
+    workdir = request.getfixturevalue(CLUSTER_FIXTURES.get(page, "tmp_path")) / page
+    workdir.mkdir()
+    assert run(["config", "init", "--config", str(workdir / "headrace.yaml")]) == 0
+    # Make curl fail on HTTP errors.
+    (workdir / ".curlrc").write_text("fail-with-body\n")
+    command = workdir / "bin/headrace"
     command.parent.mkdir()
     command.write_text(f'#!/bin/sh\nexec {sys.executable} -m headrace "$@"\n')
     command.chmod(0o755)
-    mine = [block for block in HERE if block.page == page]
-    unknown = [s for b in mine for s in b.commands.splitlines() if not HARMLESS.match(s)]
-    assert not unknown, "neither harmless nor in a row of NOT_HERE"
+    page_blocks = [block for block in RUNNABLE if block.page == page]
+    unknown = [s for b in page_blocks for s in b.commands.splitlines() if not HARMLESS.match(s)]
+    assert not unknown, "add these commands to HARMLESS or TESTED_ELSEWHERE"
     script = "set -o pipefail; trap 'echo \"$?: $BASH_COMMAND\" >> failed' ERR\n"
-    for number, block in enumerate(mine):
+    for number, block in enumerate(page_blocks):
         script += f"exec > {number}.out 2>&1\n{block.commands}"
     subprocess.run(
         ["bash", "-c", script],
         check=False,
-        cwd=place,
+        cwd=workdir,
         env={
             "PATH": f"{command.parent}:{os.environ['PATH']}",
             "PYTHONPATH": str(ROOT / "broker"),
-            "HOME": str(place),
-            "PROXY": proxy_near(place),
-            "HEADRACE_CONFIG": str(place / "headrace.yaml"),
+            "HOME": str(workdir),
+            "PROXY": proxy_url(workdir),
+            "HEADRACE_CONFIG": str(workdir / "headrace.yaml"),
         },
         stdin=subprocess.DEVNULL,
         timeout=200,
     )
-    printed = [(place / f"{number}.out").read_text() for number in range(len(mine))]
-    failed = place / "failed"
+    outputs = [(workdir / f"{number}.out").read_text() for number in range(len(page_blocks))]
+    failed = workdir / "failed"
     failures = set(failed.read_text().splitlines()) if failed.exists() else set()
-    assert failures <= MAY_FAIL, "\n".join(printed)
-    for block, output in zip(mine, printed, strict=True):
+    assert failures <= MAY_FAIL, "\n".join(outputs)
+    for block, output in zip(page_blocks, outputs, strict=True):
         if block.output is not None:
             assert TIME.sub("TIME", output) == TIME.sub("TIME", block.output), block.commands
 
 
-def test_what_does_not_run_here_runs_elsewhere() -> None:
-    assert {block.row() for block in BLOCKS} - {None} == NOT_HERE.keys()
-    for row, (_, test) in NOT_HERE.items():
+def test_skipped_blocks_are_tested_elsewhere() -> None:
+    assert {block.skip_key() for block in BLOCKS} - {None} == TESTED_ELSEWHERE.keys()
+    for skip_key, (_, test) in TESTED_ELSEWHERE.items():
         file, _, name = test.partition("::")
-        assert f"def {name}(" in (ROOT / "tests" / file).read_text(encoding="utf-8"), row
+        assert f"def {name}(" in (ROOT / "tests" / file).read_text(encoding="utf-8"), skip_key
 
 
 def commands_of(program: str) -> list[list[str]]:
-    """The arguments of each call of a program in the blocks that do not run here."""
-    lines = [line for b in BLOCKS if b.row() is not None for line in b.commands.splitlines()]
+    """Return the arguments of each call to `program` in the skipped blocks."""
+    lines = [line for b in BLOCKS if b.skip_key() is not None for line in b.commands.splitlines()]
     words = [shlex.split(line, comments=True) for line in lines]
-    return [each[1:] for each in words if each[:1] == [program]]
+    return [argv[1:] for argv in words if argv[:1] == [program]]
 
 
-def test_make_knows_every_target() -> None:
+def test_documented_make_targets_exist() -> None:
     texts = "\n".join(page.read_text(encoding="utf-8") for page in PAGES)
     targets = set(re.findall(r"`(?:\w+=\S+ )?make ([\w-]+)`", texts))
     targets.update(target for arguments in commands_of("make") for target in arguments)
     assert {"up", "down", "dev", "test"} <= targets
     environment = {name: v for name, v in os.environ.items() if not name.startswith("MAKE")}
-    done = subprocess.run(
+    process = subprocess.run(
         ["make", "-n", *sorted(targets)],
         check=False,
         cwd=ROOT,
@@ -350,18 +358,18 @@ def test_make_knows_every_target() -> None:
         text=True,
         timeout=60,
     )
-    assert done.returncode == 0, done.stderr
+    assert process.returncode == 0, process.stderr
 
 
-def test_playbooks_take_their_options() -> None:
+def test_playbooks_accept_documented_options() -> None:
     calls = commands_of("ansible-playbook")
     assert len(calls) > 4
-    # One start of Ansible for all: the playbooks, then the options of every call.
+    # Ansible starts slowly, so check all playbooks and options in one run.
     playbooks = dict.fromkeys(call[0] for call in calls)
     options = [
         re.sub("^inventories/.*", "inventories/example", word) for c in calls for word in c[1:]
     ]
-    done = subprocess.run(
+    process = subprocess.run(
         ["ansible-playbook", *playbooks, *options, "--syntax-check"],
         check=False,
         cwd=ROOT,
@@ -370,14 +378,14 @@ def test_playbooks_take_their_options() -> None:
         text=True,
         timeout=100,
     )
-    assert done.returncode == 0, done.stderr
+    assert process.returncode == 0, process.stderr
 
 
-def test_every_variable_has_a_role_that_takes_it() -> None:
+def test_documented_role_variables_exist() -> None:
     specs = [*ROOT.glob("roles/*/meta/argument_specs.yml"), *ROOT.glob("ansible/*.yml")]
-    known = set(re.findall(r"headrace_\w+", "\n".join(path.read_text() for path in specs)))
-    for name in ("install.md", "rolling.md"):
+    declared = set(re.findall(r"headrace_\w+", "\n".join(path.read_text() for path in specs)))
+    for name in ("install.md", "rolling.md", "ports.md", "backup.md", "transforms.md"):
         text = (ROOT / "docs/operate" / name).read_text(encoding="utf-8")
-        named = set(re.findall(r"(?:`|-e )(headrace_\w+)", text))
-        assert named
-        assert named <= known
+        cited = set(re.findall(r"(?:`|-e )(headrace_\w+)", text))
+        assert cited
+        assert cited <= declared

@@ -1,4 +1,4 @@
-"""The reference pages say what the code says."""
+"""Check that the reference pages match the code."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from headrace.tuner import tuners
 OPERATE = Path(__file__).parents[2] / "docs" / "operate"
 
 
-def test_the_page_on_configuration_is_current() -> None:
+def test_configuration_reference_is_current() -> None:
     text = (OPERATE / "configuration.md").read_text(encoding="utf-8")
     assert text == settings_reference.page(), "run `python -m headrace.settings.generate_reference`"
     for key in properties():
@@ -20,14 +20,14 @@ def test_the_page_on_configuration_is_current() -> None:
             assert f"### `{key}`\n" in text
 
 
-def test_the_page_on_the_command_is_current() -> None:
+def test_cli_reference_is_current() -> None:
     text = (OPERATE / "cli.md").read_text(encoding="utf-8")
     assert text == cli_reference.page(), "run `python -m headrace.cli.generate_reference`"
     for name, _ in cli_reference.commands():
         assert f"## `{name}`\n" in text
 
 
-def test_the_page_on_tuning_names_every_tuner_and_setting() -> None:
+def test_every_tuner_is_documented() -> None:
     text = (OPERATE / "tuning.md").read_text(encoding="utf-8")
     for tuner in tuners():
         assert f"`{tuner.name}`" in text, tuner.name
