@@ -91,4 +91,4 @@ def test_the_engine_is_reached_from_python_in_one_place():
         for path in (ROOT / "broker/headrace").rglob("*.py")
         if re.search(r"headrace\._engine|from headrace import _engine", path.read_text())
     }
-    assert importing <= {"node", "cli", "transforms", "errors.py"}
+    assert importing <= {"bridge", "cli", "transforms", "errors.py"}

@@ -63,7 +63,8 @@ class _NodeCollector:
             yield from _proxy(state.proxy)
         if state.lags is not None:
             yield from _consumer_lag(state.lags)
-        yield from PROCESS_COLLECTOR.collect()
+        # Virtual size mostly reflects address space that the allocator has reserved.
+        yield from (m for m in PROCESS_COLLECTOR.collect() if "virtual_memory" not in m.name)
         threads = len(list(Path("/proc/self/task").iterdir()))
         yield Gauge("process_threads", "Number of OS threads.", threads)
 

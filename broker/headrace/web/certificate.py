@@ -7,6 +7,7 @@ import logging
 import ssl
 from typing import TYPE_CHECKING
 
+from headrace.bridge.client import load_engine
 from headrace.errors import ConfigurationError
 from headrace.retry import LogOnce
 
@@ -22,10 +23,8 @@ TLS_VERSIONS = {"1.2": ssl.TLSVersion.TLSv1_2, "1.3": ssl.TLSVersion.TLSv1_3}
 
 def lacks_node_mark(files: TlsFiles) -> bool:
     """Return whether the certificate has no URI `urn:headrace:cluster:NAME`."""
-    from headrace._engine import certificate_cluster  # noqa: PLC0415 - `load_engine` comes first
-
     try:
-        return certificate_cluster(files.certificate.read_bytes()) is None
+        return load_engine().certificate_cluster(files.certificate.read_bytes()) is None
     except OSError:
         # The engine logs this and keeps the certificate that it has loaded.
         return False

@@ -258,7 +258,9 @@ impl Engine {
             let leave = async {
                 tokio::select! {
                     () = node.leave() => {}
-                    _ = hurry.wait_for(|requested| *requested) => tracing::warn!("skipping leadership transfer"),
+                    _ = hurry.wait_for(|skip| *skip) => {
+                        tracing::warn!("skipping leadership transfer");
+                    }
                 }
             };
             // The timeout covers only the transfer and the drain; the logs must always be closed
