@@ -22,14 +22,14 @@ pub struct Clocks {
 
 impl Clocks {
     /// Records a peer's reported time.
-    pub fn hear(&mut self, node: NodeId, wall_ms: Option<i64>, monotonic_ms: i64) {
+    pub fn record(&mut self, node: NodeId, wall_ms: Option<i64>, monotonic_ms: i64) {
         let origin_ms = wall_ms.map(|wall_ms| origin_ms(Moment { wall_ms, monotonic_ms }));
         self.origins_ms.insert(node, origin_ms);
     }
 
     /// Returns whether a majority of the nodes, including this one, agree with the local clock.
     /// Nodes that have not reported yet disagree; nodes that cannot report are excluded.
-    pub fn confirm(&self, local_id: NodeId, nodes: &[NodeId], now: Moment) -> bool {
+    pub fn is_confirmed(&self, local_id: NodeId, nodes: &[NodeId], now: Moment) -> bool {
         let reporting =
             nodes.iter().filter(|node| self.origins_ms.get(node) != Some(&None)).count();
         let agreeing = self
@@ -39,7 +39,7 @@ impl Clocks {
     }
 
     /// Returns the nodes whose clock is not confirmed by a majority of the known clocks.
-    pub fn wrong(&self, local_id: NodeId, nodes: &[NodeId], now: Moment) -> Vec<NodeId> {
+    pub fn skewed_nodes(&self, local_id: NodeId, nodes: &[NodeId], now: Moment) -> Vec<NodeId> {
         let known_origins: Vec<(NodeId, i64)> = self.known_origins(local_id, nodes, now).collect();
         let agreeing = |reference| {
             known_origins.iter().filter(|&&(_, origin)| agree(origin, reference)).count()
@@ -83,7 +83,7 @@ mod tests {
         let mut clocks = Clocks::default();
         for (node, ahead_ms) in (1..).zip(ahead_ms) {
             let wall_ms = ahead_ms.map(|ahead_ms| NOW.wall_ms + ahead_ms);
-            clocks.hear(node, wall_ms, NOW.monotonic_ms);
+            clocks.record(node, wall_ms, NOW.monotonic_ms);
         }
         clocks
     }
@@ -93,7 +93,7 @@ mod tests {
         let evaluate = |ahead_ms: &[Option<i64>], nodes: NodeId| {
             let nodes: Vec<NodeId> = (0..nodes).collect();
             let clocks = clocks(ahead_ms);
-            (clocks.confirm(0, &nodes, NOW), clocks.wrong(0, &nodes, NOW))
+            (clocks.is_confirmed(0, &nodes, NOW), clocks.skewed_nodes(0, &nodes, NOW))
         };
         assert_eq!(evaluate(&[], 1), (true, vec![]), "a single node trusts its own clock");
         assert_eq!(evaluate(&[Some(900), Some(-20_000)], 3), (true, vec![]));
@@ -110,8 +110,8 @@ mod tests {
     fn local_clock_step_is_detected_before_the_next_report() {
         let clocks = clocks(&[Some(0), Some(0)]);
         let later = Moment { wall_ms: NOW.wall_ms + WEEK_MS, monotonic_ms: 50_000 + WEEK_MS };
-        assert!(clocks.confirm(0, &[0, 1, 2], later), "a week has passed");
+        assert!(clocks.is_confirmed(0, &[0, 1, 2], later), "a week has passed");
         let stepped = Moment { monotonic_ms: 50_001, ..later };
-        assert!(!clocks.confirm(0, &[0, 1, 2], stepped));
+        assert!(!clocks.is_confirmed(0, &[0, 1, 2], stepped));
     }
 }

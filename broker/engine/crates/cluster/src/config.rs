@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use headrace_tls::Files;
+use headrace_tls::TlsFiles;
 use serde::{Deserialize, Serialize};
 
 use crate::error::StartError;
 use crate::image::{HostPort, Listener, NodeId};
-use crate::rpc::door::RpcTls;
+use crate::rpc::transport::RpcTls;
 
 /// A node's startup configuration.
 ///
@@ -27,7 +27,7 @@ pub struct NodeConfig {
     /// Whether connections between nodes are encrypted.
     pub rpc_tls: RpcTls,
     /// This node's certificate and the CA that verifies peers.
-    pub tls: Option<Files>,
+    pub tls: Option<TlsFiles>,
     /// RPC address advertised to peers.
     pub rpc_advertised: HostPort,
     /// Listeners advertised to Kafka clients.

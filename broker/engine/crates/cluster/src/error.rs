@@ -137,7 +137,7 @@ impl StartError {
 pub enum ControllerError {
     /// The state machine rejected the command.
     #[error(transparent)]
-    Refused(#[from] controller::ControllerError),
+    Rejected(#[from] controller::ControllerError),
     #[error("the cluster has no controller")]
     NoLeader,
     /// The command may still be applied.

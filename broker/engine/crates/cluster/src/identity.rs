@@ -25,7 +25,7 @@ const MAX_FILE_BYTES: u64 = 64 * 1024;
 
 /// One of the controller group's initial voters.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Founder {
+pub struct InitialMember {
     pub node_id: NodeId,
     /// The UUID of its data directory.
     pub node_uuid: Uuid,
@@ -42,9 +42,9 @@ pub struct Identity {
     /// The cluster, once the node belongs to one.
     pub cluster_uuid: Option<Uuid>,
     /// The controller group's initial voters. Empty until known.
-    pub founders: Vec<Founder>,
+    pub initial_members: Vec<InitialMember>,
     /// The configured node ID, if the node lost its data and rejoined under a new ID.
-    pub instead_of: Option<NodeId>,
+    pub replaces_id: Option<NodeId>,
 }
 
 /// The reason a data directory is unusable.
@@ -77,7 +77,7 @@ pub enum IdentityError {
         "this node was decommissioned and its replicas were reassigned; start it with an empty \
          data_directory to join as a new node"
     )]
-    Left,
+    Decommissioned,
     /// The data belongs to another node of the cluster.
     #[error(
         "the data directory belongs to node {found}, but this node is configured as {expected}; \
@@ -97,9 +97,11 @@ struct File {
     node_uuid: Uuid,
     node_id: Option<NodeId>,
     cluster_uuid: Option<Uuid>,
-    founders: Vec<Founder>,
+    #[serde(rename = "founders")]
+    initial_members: Vec<InitialMember>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    instead_of: Option<NodeId>,
+    #[serde(rename = "instead_of")]
+    replaces_id: Option<NodeId>,
     crc32c: u32,
 }
 
@@ -110,13 +112,13 @@ struct FormatHeader {
 
 impl Identity {
     /// Creates an identity with a random UUID and no cluster.
-    pub fn fresh(random: &dyn Random) -> Identity {
+    pub fn generate(random: &dyn Random) -> Identity {
         Identity {
             node_uuid: random_uuid(random),
             node_id: None,
             cluster_uuid: None,
-            founders: Vec::new(),
-            instead_of: None,
+            initial_members: Vec::new(),
+            replaces_id: None,
         }
     }
 
@@ -150,7 +152,7 @@ impl Identity {
     /// [`IdentityError::OtherNode`].
     pub fn check_node(&self, expected: NodeId) -> Result<(), IdentityError> {
         match self.node_id {
-            _ if self.instead_of == Some(expected) => Ok(()),
+            _ if self.replaces_id == Some(expected) => Ok(()),
             Some(found) if found != expected => Err(IdentityError::OtherNode { found, expected }),
             _ => Ok(()),
         }
@@ -163,10 +165,10 @@ impl Identity {
             self.node_id.map_or("-".to_string(), |id| id.to_string()),
             self.cluster_uuid.map_or("-".to_string(), |uuid| uuid.to_string()),
         );
-        for member in &self.founders {
+        for member in &self.initial_members {
             text += &format!("/{}/{}/{}", member.node_id, member.node_uuid, member.rpc);
         }
-        if let Some(replaced_id) = self.instead_of {
+        if let Some(replaced_id) = self.replaces_id {
             text += &format!("/instead of {replaced_id}");
         }
         crc32c::crc32c(text.as_bytes())
@@ -233,8 +235,8 @@ fn parse(bytes: &[u8], path: &Path) -> Result<Identity, IdentityError> {
         node_uuid: file.node_uuid,
         node_id: file.node_id,
         cluster_uuid: file.cluster_uuid,
-        founders: file.founders,
-        instead_of: file.instead_of,
+        initial_members: file.initial_members,
+        replaces_id: file.replaces_id,
     };
     if identity.checksum() != file.crc32c {
         return Err(damaged("checksum mismatch".to_string()));
@@ -252,8 +254,8 @@ pub fn write(disk: &dyn Disk, data_dir: &Path, identity: &Identity) -> Result<()
         node_uuid: identity.node_uuid,
         node_id: identity.node_id,
         cluster_uuid: identity.cluster_uuid,
-        founders: identity.founders.clone(),
-        instead_of: identity.instead_of,
+        initial_members: identity.initial_members.clone(),
+        replaces_id: identity.replaces_id,
         crc32c: identity.checksum(),
     };
     let temporary = data_dir.join(TEMPORARY_NAME);
@@ -287,7 +289,7 @@ pub fn load_or_create(env: &Env, data_dir: &Path) -> Result<Identity, IdentityEr
     let identity = match read(disk, data_dir)? {
         Some(identity) if backup_matches(disk, data_dir) => return Ok(identity),
         Some(identity) => identity,
-        None => Identity::fresh(env.random.as_ref()),
+        None => Identity::generate(env.random.as_ref()),
     };
     write(disk, data_dir, &identity)?;
     Ok(identity)
@@ -322,18 +324,19 @@ mod tests {
         let cluster = random_uuid(sim.env.random.as_ref());
         let mut member = first.clone().joined(cluster, 2).unwrap();
         let rpc = HostPort { host: "::1".into(), port: 33145 };
-        member.founders = vec![Founder { node_id: 2, node_uuid: first.node_uuid, rpc }];
-        member.instead_of = Some(1);
+        member.initial_members =
+            vec![InitialMember { node_id: 2, node_uuid: first.node_uuid, rpc }];
+        member.replaces_id = Some(1);
         write(sim.env.disk.as_ref(), &dir(), &member).unwrap();
         assert_eq!(load_or_create(&sim.env, &dir()).unwrap(), member);
-        assert_ne!(Identity::fresh(sim.env.random.as_ref()).node_uuid, first.node_uuid);
+        assert_ne!(Identity::generate(sim.env.random.as_ref()).node_uuid, first.node_uuid);
     }
 
     #[test]
     fn mismatched_cluster_or_node_is_rejected() {
         let sim = SimEnv::new(1);
         let cluster = random_uuid(sim.env.random.as_ref());
-        let member = Identity::fresh(sim.env.random.as_ref()).joined(cluster, 2).unwrap();
+        let member = Identity::generate(sim.env.random.as_ref()).joined(cluster, 2).unwrap();
         let other_cluster = random_uuid(sim.env.random.as_ref());
         let message = member.clone().joined(other_cluster, 2).unwrap_err().to_string();
         assert!(message.contains(&cluster.to_string()), "{message}");
@@ -343,7 +346,7 @@ mod tests {
             Err(IdentityError::OtherNode { found: 2, expected: 3 })
         ));
         assert_eq!(member.clone().joined(cluster, 2).unwrap(), member);
-        let rejoined = Identity { instead_of: Some(0), ..member };
+        let rejoined = Identity { replaces_id: Some(0), ..member };
         assert!(rejoined.check_node(0).is_ok() && rejoined.check_node(2).is_ok());
         assert!(rejoined.check_node(1).is_err(), "other node IDs are still rejected");
     }

@@ -15,7 +15,7 @@ use crate::controller::access::{
 };
 use crate::controller::command::ConfigResource;
 pub use crate::controller::properties::{
-    CleanupPolicy, ClusterConfig, SchemaRules, SubjectNames, TimestampType, TopicConfig,
+    CleanupPolicy, ClusterConfig, SchemaValidation, SubjectNameStrategy, TimestampType, TopicConfig,
 };
 use crate::controller::properties::{
     Layers, Overrides, CONTROLLER_VOTER, DEFAULT_REPLICATION_FACTOR, GROUP,
@@ -24,9 +24,9 @@ use crate::controller::properties::{
 /// A node's ID, which is its Kafka broker ID.
 pub type NodeId = i32;
 /// A Raft group's ID. 0 is the controller; partitions' IDs are never reused.
-pub type RaftGroupId = u64;
+pub type ReplicaGroupId = u64;
 
-pub const CONTROLLER_GROUP: RaftGroupId = 0;
+pub const CONTROLLER_GROUP: ReplicaGroupId = 0;
 
 /// The default replication factor, given enough nodes.
 const DEFAULT_REPLICAS: i16 = 3;
@@ -86,7 +86,8 @@ pub struct NodeInfo {
     pub maintenance: bool,
     /// The node is being drained of replicas and will then be removed.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub leaving: bool,
+    #[serde(rename = "leaving")]
+    pub decommissioning: bool,
     /// Number of shard threads, or 0 if not reported yet.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub shards: u64,
@@ -100,13 +101,14 @@ fn is_zero(number: &u64) -> bool {
 /// The exclusive permit to restart nodes, one at a time.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "RestartPermit")]
-pub struct Permit {
+pub struct RestartPermit {
     /// A human-readable name, such as `ann@ops1, rolling restart at 12:30`.
     pub holder: String,
     /// The node that may be stopped. It stays in maintenance mode while the permit names it.
     pub node_id: Option<NodeId>,
     /// Expiry time, Unix ms.
-    pub until_ms: i64,
+    #[serde(rename = "until_ms")]
+    pub expires_ms: i64,
 }
 
 impl NodeInfo {
@@ -118,13 +120,14 @@ impl NodeInfo {
 /// A partition's replica assignment. Its index is its position in [`Topic::partitions`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Partition {
-    pub group: RaftGroupId,
+    pub group: ReplicaGroupId,
     /// Preferred leader first. During a reassignment, the target replicas followed by those being
     /// removed.
     pub replicas: Vec<NodeId>,
     /// The group's initial members. Empty until the first reassignment.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub founders: Vec<NodeId>,
+    #[serde(rename = "founders")]
+    pub initial_members: Vec<NodeId>,
     /// Replicas that a reassignment adds.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub adding: Vec<NodeId>,
@@ -133,34 +136,36 @@ pub struct Partition {
     pub removing: Vec<NodeId>,
     /// The replicas before the current reassignment.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub before: Vec<NodeId>,
+    #[serde(rename = "before")]
+    pub original_replicas: Vec<NodeId>,
     /// The controller log index of the last target change, or 0 if never reassigned.
     #[serde(default)]
     pub target_version: u64,
     /// An operator chose the replicas, so the balancer does not move them.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub by_hand: bool,
+    #[serde(rename = "by_hand")]
+    pub manually_assigned: bool,
 }
 
 impl Partition {
     /// Returns a partition that was never reassigned.
-    pub fn new(group: RaftGroupId, replicas: Vec<NodeId>) -> Partition {
+    pub fn new(group: ReplicaGroupId, replicas: Vec<NodeId>) -> Partition {
         let (initial_members, adding, removing, original_replicas) = Default::default();
         let (target_version, manually_assigned) = (0, false);
         Partition {
             group,
             replicas,
-            founders: initial_members,
+            initial_members,
             adding,
             removing,
-            before: original_replicas,
+            original_replicas,
             target_version,
-            by_hand: manually_assigned,
+            manually_assigned,
         }
     }
 
     /// Returns whether a reassignment is in progress.
-    pub fn is_moving(&self) -> bool {
+    pub fn is_reassigning(&self) -> bool {
         !self.adding.is_empty() || !self.removing.is_empty()
     }
 
@@ -170,22 +175,22 @@ impl Partition {
     }
 
     /// Returns the target and its version.
-    pub fn goal(&self) -> Goal {
-        Goal { nodes: self.target(), version: self.target_version }
+    pub fn goal(&self) -> ReplicaGoal {
+        ReplicaGoal { nodes: self.target(), version: self.target_version }
     }
 
     /// Returns the voters that the group was created with.
-    pub fn first_members(&self) -> &[NodeId] {
-        match self.founders.is_empty() {
+    pub fn initial_voters(&self) -> &[NodeId] {
+        match self.initial_members.is_empty() {
             true => &self.replicas,
-            false => &self.founders,
+            false => &self.initial_members,
         }
     }
 }
 
 /// A replica group's target membership.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Goal {
+pub struct ReplicaGoal {
     pub nodes: Vec<NodeId>,
     /// [`Partition::target_version`].
     pub version: u64,
@@ -223,9 +228,9 @@ pub struct Image {
     pub(crate) nodes: Arc<BTreeMap<NodeId, Arc<NodeInfo>>>,
     pub(crate) topics: Arc<BTreeMap<Arc<str>, Arc<Topic>>>,
     pub(crate) ids: Arc<BTreeMap<Uuid, Arc<str>>>,
-    pub(crate) groups: Arc<BTreeMap<RaftGroupId, GroupOwner>>,
+    pub(crate) groups: Arc<BTreeMap<ReplicaGroupId, GroupOwner>>,
     pub(crate) cluster: Arc<ClusterConfig>,
-    pub(crate) here: Arc<ClusterConfig>,
+    pub(crate) local_config: Arc<ClusterConfig>,
     pub(crate) node_configs: Arc<BTreeMap<NodeId, Overrides>>,
     pub(crate) group_configs: Arc<BTreeMap<String, Overrides>>,
     pub(crate) client_metrics: Arc<BTreeMap<String, Overrides>>,
@@ -234,15 +239,15 @@ pub struct Image {
     pub(crate) scram: Arc<Credentials>,
     pub(crate) roles: Arc<Roles>,
     pub(crate) tokens: Arc<DelegationTokens>,
-    pub(crate) next_group: RaftGroupId,
+    pub(crate) next_group: ReplicaGroupId,
     pub(crate) next_producer_id: i64,
     /// Length of the seed list at bootstrap.
     pub(crate) seed_nodes: i32,
     /// Whether the default replication factor follows the node count. Fixed at bootstrap.
     pub(crate) replicated_by_default: bool,
     /// Data directory UUIDs of decommissioned nodes.
-    pub(crate) left: Arc<BTreeSet<Uuid>>,
-    pub(crate) permit: Option<Arc<Permit>>,
+    pub(crate) decommissioned: Arc<BTreeSet<Uuid>>,
+    pub(crate) permit: Option<Arc<RestartPermit>>,
     pub(crate) session_keys: Arc<Vec<SessionKey>>,
     pub(crate) decoy_key: Option<Secret>,
 }
@@ -272,22 +277,22 @@ impl Image {
     }
 
     /// Returns whether the node with this data directory was decommissioned.
-    pub fn has_left(&self, node_uuid: Uuid) -> bool {
-        self.left.contains(&node_uuid)
+    pub fn is_decommissioned(&self, node_uuid: Uuid) -> bool {
+        self.decommissioned.contains(&node_uuid)
     }
 
     /// Returns the restart permit, which may have expired.
-    pub fn permit(&self) -> Option<&Permit> {
+    pub fn permit(&self) -> Option<&RestartPermit> {
         self.permit.as_deref()
     }
 
     /// Returns the number of replicas assigned to a node.
-    pub fn replicas_of(&self, id: NodeId) -> usize {
+    pub fn replica_count(&self, id: NodeId) -> usize {
         self.partitions().filter(|p| p.replicas.contains(&id)).count()
     }
 
     /// Returns the node's `controller.voter` override, or `None` for automatic selection.
-    pub fn votes(&self, id: NodeId) -> Option<bool> {
+    pub fn voter_override(&self, id: NodeId) -> Option<bool> {
         self.node_configs.get(&id)?.get(CONTROLLER_VOTER)?.parse().ok()
     }
 
@@ -319,7 +324,7 @@ impl Image {
     }
 
     /// Returns the partition that a group replicates.
-    pub fn group(&self, group: RaftGroupId) -> Option<(&Arc<Topic>, i32, &Partition)> {
+    pub fn group(&self, group: ReplicaGroupId) -> Option<(&Arc<Topic>, i32, &Partition)> {
         let owner = self.groups.get(&group)?;
         let topic = self.topics.get(&owner.topic)?;
         let partition = topic.partitions.get(usize::try_from(owner.partition).ok()?)?;
@@ -327,7 +332,7 @@ impl Image {
     }
 
     /// Returns all partitions' groups with their owners, by group ID.
-    pub fn groups(&self) -> impl ExactSizeIterator<Item = (&RaftGroupId, &GroupOwner)> {
+    pub fn groups(&self) -> impl ExactSizeIterator<Item = (&ReplicaGroupId, &GroupOwner)> {
         self.groups.iter()
     }
 
@@ -339,35 +344,35 @@ impl Image {
 
     /// Caps a replication factor at the node count. Unregistered seeds are included, so that a
     /// bootstrapping cluster waits for them instead of creating unreplicated topics.
-    pub fn factor_upto(&self, factor: i16) -> i16 {
+    pub fn capped_factor(&self, factor: i16) -> i16 {
         let registered = i32::try_from(self.nodes.len()).unwrap_or(i32::MAX);
         let nodes = registered.max(self.seed_nodes);
         factor.min(i16::try_from(nodes).unwrap_or(i16::MAX))
     }
 
     /// Returns whether the default of this cluster property follows the number of nodes.
-    pub(crate) fn follows_nodes(&self, key: &str) -> bool {
+    pub(crate) fn default_follows_node_count(&self, key: &str) -> bool {
         self.replicated_by_default && key == DEFAULT_REPLICATION_FACTOR
     }
 
     /// Returns the default replication factor derived from the node count, or `None` if the
     /// property is set or the cluster uses the fixed default.
-    pub(crate) fn replicas_by_nodes(&self) -> Option<i16> {
+    pub(crate) fn automatic_replication_factor(&self) -> Option<i16> {
         let set = self.cluster.overrides.contains_key(DEFAULT_REPLICATION_FACTOR);
-        let follows = !set && self.follows_nodes(DEFAULT_REPLICATION_FACTOR);
-        follows.then(|| self.factor_upto(DEFAULT_REPLICAS))
+        let follows = !set && self.default_follows_node_count(DEFAULT_REPLICATION_FACTOR);
+        follows.then(|| self.capped_factor(DEFAULT_REPLICAS))
     }
 
     /// Returns this node's effective configuration, including its overrides (KIP-226).
-    pub fn here(&self) -> &Arc<ClusterConfig> {
-        &self.here
+    pub fn local_config(&self) -> &Arc<ClusterConfig> {
+        &self.local_config
     }
 
     /// Returns the cluster's overrides and, optionally, a node's.
     pub fn layers(&self, node: Option<NodeId>) -> Layers<'_> {
         let mut cluster = Layers::cluster(&self.cluster.overrides);
-        if self.follows_nodes(DEFAULT_REPLICATION_FACTOR) {
-            cluster.replicas = self.factor_upto(DEFAULT_REPLICAS);
+        if self.default_follows_node_count(DEFAULT_REPLICATION_FACTOR) {
+            cluster.replicas = self.capped_factor(DEFAULT_REPLICAS);
         }
         let explicit = node.and_then(|id| self.node_configs.get(&id));
         Layers { node: explicit.unwrap_or(cluster.node), ..cluster }
@@ -393,7 +398,7 @@ impl Image {
     pub fn group_property(&self, group: &str, key: &str) -> Option<&str> {
         let property = GROUP.iter().find(|p| p.name == key)?;
         let explicit = self.group_config(group).and_then(|set| set.get(key));
-        let inherited = || self.here.overrides.get(property.broker_key?);
+        let inherited = || self.local_config.overrides.get(property.broker_key?);
         Some(explicit.or_else(inherited).map_or(property.default, String::as_str))
     }
 
@@ -440,7 +445,7 @@ impl Image {
     }
 
     /// Returns the group ID that the next partition gets.
-    pub fn next_group(&self) -> RaftGroupId {
+    pub fn next_group(&self) -> ReplicaGroupId {
         self.next_group
     }
 

@@ -21,14 +21,16 @@ pub mod shard;
 pub use config::NodeConfig;
 pub use controller::{ControllerCommand, ControllerReply};
 pub use error::{ControllerError, ForwardError, NotReady, PartitionError, StartError};
-pub use image::{HostPort, Image, Listener, NodeId, RaftGroupId};
+pub use image::{HostPort, Image, Listener, NodeId, ReplicaGroupId};
 pub use metrics::Metrics;
-pub use node::{BoxFuture, ForwardHandler, Held, Identity, Load, Node, ReplicaStatus, Sizes};
+pub use node::{
+    BoxFuture, ClusterUsage, ForwardHandler, Identity, Node, NodeUsage, ReplicaStatus, ReplicaUsage,
+};
 pub use partition::{
     AbortedTxn, AbortedTxns, Acks, AppendOptions, Appended, Isolation, LeaderInfo, LeadershipEvent,
-    LogCopy, Offsets, PartitionConfig, PeerProgress, ProducerInfo, ProducerRules, Progress,
+    Offsets, PartitionConfig, PeerProgress, ProducerChecks, ProducerInfo, Progress, RecoverableLog,
     TimestampedOffset,
 };
-pub use rpc::door::RpcTls;
 pub use rpc::frame::MAX_REPLICATED_BATCH_BYTES;
+pub use rpc::transport::RpcTls;
 pub use shard::{PartitionHandle, ReadResult};

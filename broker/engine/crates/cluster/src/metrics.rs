@@ -17,7 +17,7 @@ pub struct Metrics {
     pub(crate) elections_won: Counter,
     pub(crate) leaderships_lost: Counter,
     pub(crate) journal_backlog_bytes: Gauge,
-    pub(crate) group_sleeps: Counter,
+    pub(crate) group_quiescences: Counter,
     pub(crate) rpc_sent_bytes: Counter,
     pub(crate) rpc_received_bytes: Counter,
     pub(crate) rpc_dropped_frames: Counter,
@@ -30,7 +30,7 @@ pub struct Metrics {
     pub(crate) replicas: Gauge,
     pub(crate) leaders: Gauge,
     pub(crate) under_replicated: Gauge,
-    pub(crate) wrong_clocks: Gauge,
+    pub(crate) skewed_clocks: Gauge,
     pub(crate) leaderless: Gauge,
 }
 
@@ -67,7 +67,7 @@ impl Default for Metrics {
                 "journal_backlog_bytes",
                 "Bytes waiting for a journal fsync",
             ),
-            group_sleeps: counter(r, "group_sleeps", "Times a local replica quiesced"),
+            group_quiescences: counter(r, "group_sleeps", "Times a local replica quiesced"),
             rpc_sent_bytes: counter(r, "rpc_sent_bytes", "Bytes sent to peers"),
             rpc_received_bytes: counter(r, "rpc_received_bytes", "Bytes received from peers"),
             rpc_dropped_frames: counter(
@@ -92,7 +92,7 @@ impl Default for Metrics {
                 "under_replicated_partitions",
                 "Under-replicated partitions led by this node",
             ),
-            wrong_clocks: gauge(
+            skewed_clocks: gauge(
                 r,
                 "nodes_with_wrong_clock",
                 "Nodes whose clock disagrees with the majority, as seen by this node",
@@ -108,7 +108,7 @@ impl Default for Metrics {
 }
 
 impl Metrics {
-    pub(crate) fn disk(&self, space: Space, reserve: u64) {
+    pub(crate) fn record_disk_space(&self, space: Space, reserve: u64) {
         let bytes = |count: u64| i64::try_from(count).unwrap_or(i64::MAX);
         self.disk_total_bytes.set(bytes(space.total));
         self.disk_free_bytes.set(bytes(space.usable));
@@ -116,7 +116,7 @@ impl Metrics {
     }
 
     /// Records a dropped outgoing frame.
-    pub(crate) fn dropped(&self, bytes: usize) {
+    pub(crate) fn record_dropped_frame(&self, bytes: usize) {
         self.rpc_dropped_frames.inc();
         self.rpc_dropped_bytes.inc_by(bytes as u64);
     }

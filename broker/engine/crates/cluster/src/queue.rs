@@ -10,7 +10,7 @@ use std::time::Instant;
 
 /// Returns the item that could not be queued.
 #[derive(Debug)]
-pub(crate) enum Refused<T> {
+pub(crate) enum TrySendError<T> {
     Full(T),
     /// The receiver was dropped.
     Closed(T),
@@ -90,13 +90,13 @@ impl<T> Drop for Sender<T> {
 
 impl<T> Sender<T> {
     /// Queues `item` without blocking.
-    pub fn try_send(&self, item: T) -> Result<(), Refused<T>> {
+    pub fn try_send(&self, item: T) -> Result<(), TrySendError<T>> {
         let state = self.0.state();
         if state.closed {
-            return Err(Refused::Closed(item));
+            return Err(TrySendError::Closed(item));
         }
         if state.waiting.len() >= self.0.max {
-            return Err(Refused::Full(item));
+            return Err(TrySendError::Full(item));
         }
         self.put(state, item);
         Ok(())
@@ -228,13 +228,13 @@ mod tests {
         let (sender, mut receiver) = queue(2);
         sender.try_send(1).expect("has capacity");
         sender.try_send(2).expect("has capacity");
-        assert!(matches!(sender.try_send(3), Err(Refused::Full(3))));
+        assert!(matches!(sender.try_send(3), Err(TrySendError::Full(3))));
         assert_eq!(receiver.try_recv(), Some(1));
         sender.try_send(3).expect("capacity was freed");
         assert_eq!((receiver.try_recv(), receiver.try_recv()), (Some(2), Some(3)));
         assert_eq!(receiver.try_recv(), None);
         drop(receiver);
-        assert!(matches!(sender.try_send(4), Err(Refused::Closed(4))));
+        assert!(matches!(sender.try_send(4), Err(TrySendError::Closed(4))));
         assert_eq!(sender.send(5), Err(5));
     }
 

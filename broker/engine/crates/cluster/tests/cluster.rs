@@ -5,7 +5,7 @@ mod common;
 use std::sync::Arc;
 
 use common::{batch, free_port, idempotent_batch, local, read_values, Cluster};
-use headrace_cluster::{Acks, AppendOptions, Isolation, PartitionError, RaftGroupId};
+use headrace_cluster::{Acks, AppendOptions, Isolation, PartitionError, ReplicaGroupId};
 use headrace_env::sim::SimDisk;
 use headrace_env::{Clock, Env};
 use headrace_wire::records::BatchBuilder;
@@ -174,7 +174,7 @@ async fn retention_is_replicated_and_pauses_on_clock_skew() {
     cluster.start_all();
     cluster.ready().await;
     for index in 0..3 {
-        let is_reported = |c: &Cluster| (c.node(index).wrong_clocks() == [1]).then_some(());
+        let is_reported = |c: &Cluster| (c.node(index).skewed_clocks() == [1]).then_some(());
         cluster.until("clock skew to be reported", is_reported).await;
     }
     let groups = cluster.create_topic(0, "t", 3, 3, &[("retention.ms", "60000")]).await;
@@ -187,7 +187,7 @@ async fn retention_is_replicated_and_pauses_on_clock_skew() {
         let index = cluster.leader(group).await;
         led.push((group, index, epoch(&cluster, index, group)));
     }
-    let starts = |c: &Cluster, group: RaftGroupId| -> Vec<i64> {
+    let starts = |c: &Cluster, group: ReplicaGroupId| -> Vec<i64> {
         c.up().filter_map(|node| Some(node.partition(group)?.offsets().log_start)).collect()
     };
     for &(group, ..) in led.iter().filter(|(_, index, _)| *index != 1) {
@@ -202,7 +202,7 @@ async fn retention_is_replicated_and_pauses_on_clock_skew() {
     cluster.stop_all().await;
 }
 
-fn epoch(cluster: &Cluster, index: usize, group: RaftGroupId) -> i32 {
+fn epoch(cluster: &Cluster, index: usize, group: ReplicaGroupId) -> i32 {
     cluster.node(index).partition(group).expect("is hosted").offsets().epoch
 }
 
@@ -251,9 +251,9 @@ async fn a_node_whose_journal_failed_is_not_ready() {
     let handle = cluster.node(0).partition(group).expect("hosted");
     handle.append(batch("y"), ALL).await.expect_err("not durable");
     cluster.until("the failure to show", |c| (!c.node(0).is_ready()).then_some(())).await;
-    let reason = cluster.node(0).own_trouble().expect("degraded");
+    let reason = cluster.node(0).local_degraded_reason().expect("degraded");
     assert!(reason.contains("a journal failed"), "{reason}");
-    assert_eq!(cluster.node(0).broken(), Some(reason));
+    assert_eq!(cluster.node(0).fatal_error(), Some(reason));
     let metrics = cluster.node(0).metrics_text();
     for line in ["headrace_failed_journals 1\n", "headrace_fenced_replicas_total "] {
         assert!(metrics.contains(line), "{metrics}");

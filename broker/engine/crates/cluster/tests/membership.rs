@@ -180,7 +180,7 @@ async fn draining_node_transfers_all_leadership_and_receives_none() {
     for &group in &groups {
         cluster.append(group, batch("x")).await;
     }
-    cluster.node(0).leave().await;
+    cluster.node(0).drain_leadership().await;
     let led = |c: &Cluster| {
         let led = |g: &&u64| c.node(0).partition(**g).is_some_and(|h| h.offsets().is_leader);
         groups.iter().filter(led).count()
@@ -301,7 +301,7 @@ async fn wait_for_reassignment(cluster: &Cluster, topic: &str, group: u64, repli
                 let p = image.partition(topic, 0).expect("exists");
                 let hosts = node.partition(group).is_some();
                 let assigned = node.node_id().is_some_and(|id| replicas.contains(&id));
-                !p.is_moving() && p.replicas == replicas && hosts == assigned
+                !p.is_reassigning() && p.replicas == replicas && hosts == assigned
             };
             c.up().all(converged).then_some(())
         })
@@ -399,7 +399,7 @@ fn lose_journals(cluster: &Cluster, index: usize) {
 async fn internal_topics_follow_the_size_of_the_cluster() {
     let mut cluster = Cluster::started(1).await;
     let mut groups = Vec::new();
-    for topic in names::MADE_BY_NODES.into_iter().chain(["orders"]) {
+    for topic in names::SYSTEM_TOPICS.into_iter().chain(["orders"]) {
         groups.push(cluster.create_topic(0, topic, 1, 1, &[]).await[0]);
         cluster.append(groups[groups.len() - 1], batch(topic)).await;
     }
@@ -436,7 +436,7 @@ async fn internal_topics_follow_the_size_of_the_cluster() {
     cluster.until("node 0 to leave", |c| c.node(1).image().node(0).is_none().then_some(())).await;
     cluster.stop(0).await;
     assert_eq!(factors(&cluster), [2, 2, 2, 2, 2, 2, 2, 1]);
-    for (topic, &group) in names::MADE_BY_NODES.into_iter().zip(&groups) {
+    for (topic, &group) in names::SYSTEM_TOPICS.into_iter().zip(&groups) {
         assert_eq!(cluster.read_all(group).await, [topic]);
     }
     cluster.stop_all().await;

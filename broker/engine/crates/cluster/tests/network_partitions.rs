@@ -7,14 +7,14 @@ use std::time::Duration;
 use common::proxy::Network;
 use common::{batch, Cluster, WAIT};
 use headrace_cluster::image::CONTROLLER_GROUP;
-use headrace_cluster::{Node, NodeConfig, RaftGroupId};
+use headrace_cluster::{Node, NodeConfig, ReplicaGroupId};
 
 /// Three nodes that reach each other through `network`.
 async fn start(network: &Network) -> Cluster {
     let mut cluster = Cluster::new(3, false);
     let listening = cluster.seeds.clone();
     for (id, address) in (0..).zip(&listening) {
-        cluster.seeds[id as usize] = network.way_to(id, address).await;
+        cluster.seeds[id as usize] = network.add_proxy(id, address).await;
     }
     for (index, rpc_listen) in listening.into_iter().enumerate() {
         let config = NodeConfig { rpc_listen, ..cluster.config(index) };
@@ -26,8 +26,8 @@ async fn start(network: &Network) -> Cluster {
 }
 
 /// Waits until all `groups` are led by nodes other than node 0.
-async fn wait_for_failover(cluster: &Cluster, groups: &[RaftGroupId]) {
-    let serves = |node: &Node, group: RaftGroupId| {
+async fn wait_for_failover(cluster: &Cluster, groups: &[ReplicaGroupId]) {
+    let serves = |node: &Node, group: ReplicaGroupId| {
         node.partition(group).is_some_and(|handle| handle.offsets().is_leader)
     };
     cluster
@@ -46,14 +46,17 @@ async fn leader_that_can_send_but_not_receive_is_replaced() {
     for &group in &groups {
         cluster.append(group, batch("x")).await;
     }
-    let all: Vec<RaftGroupId> = groups.iter().copied().chain([CONTROLLER_GROUP]).collect();
+    let all: Vec<ReplicaGroupId> = groups.iter().copied().chain([CONTROLLER_GROUP]).collect();
     for node in [1, 2] {
         network.cut(node, 0);
     }
     wait_for_failover(&cluster, &all).await;
-    cluster.until("node 0 to notice", |c| (!c.node(0).is_in_touch()).then_some(())).await;
+    cluster.until("node 0 to notice", |c| (!c.node(0).has_quorum()).then_some(())).await;
     let isolated = cluster.node(0);
-    assert!([0, 1, 2].iter().all(|&id| isolated.is_known(id)), "all brokers are still advertised");
+    assert!(
+        [0, 1, 2].iter().all(|&id| isolated.is_advertised(id)),
+        "all brokers are still advertised"
+    );
     assert!(groups.iter().all(|&g| !isolated.partition(g).expect("hosted").offsets().is_leader));
     cluster.create_topic(1, "u", 1, 2, &[]).await;
     network.heal();
@@ -61,7 +64,7 @@ async fn leader_that_can_send_but_not_receive_is_replaced() {
         cluster.append(group, batch("y")).await;
         cluster.caught_up(group).await;
     }
-    cluster.until("node 0 to be back", |c| c.node(0).is_in_touch().then_some(())).await;
+    cluster.until("node 0 to be back", |c| c.node(0).has_quorum().then_some(())).await;
     cluster.stop_all().await;
 }
 
@@ -74,10 +77,10 @@ async fn a_partition_without_a_majority_is_leaderless_everywhere() {
         cluster.append(group, batch("x")).await;
     }
     cluster.stop(1).await;
-    let is_affected = |group: &&RaftGroupId| {
+    let is_affected = |group: &&ReplicaGroupId| {
         image.group(**group).is_some_and(|(_, _, partition)| partition.replicas.contains(&1))
     };
-    let affected: Vec<RaftGroupId> = group.iter().filter(is_affected).copied().collect();
+    let affected: Vec<ReplicaGroupId> = group.iter().filter(is_affected).copied().collect();
     assert!(!affected.is_empty());
     let gauge = |leaderless: usize| format!("headrace_leaderless_partitions {leaderless}\n");
     cluster

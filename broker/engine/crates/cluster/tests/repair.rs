@@ -72,7 +72,7 @@ async fn a_follower_behind_the_controllers_log_gets_its_snapshot() {
     }
     cluster
         .until("the log to be truncated", |c| {
-            let status = c.node(0).hosted().into_iter().find(|s| s.group == 0)?;
+            let status = c.node(0).local_replicas().into_iter().find(|s| s.group == 0)?;
             (status.offsets.log_start > 900).then_some(())
         })
         .await;

@@ -6,20 +6,25 @@ use std::time::Duration;
 
 use common::{batch, free_port, local, Cluster, WAIT};
 use headrace_cluster::{ControllerCommand, HostPort, Node, NodeConfig, RpcTls};
-use headrace_tls::{Authority, ClientCertificates, Files, MinVersion, Stream, Tls};
+use headrace_tls::{CertificateAuthority, ClientCertificates, MinVersion, Stream, Tls, TlsFiles};
 use serde_json::{json, Value};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 /// Writes a node certificate for `cluster`, with its key and CA certificate.
-fn files(fixture: &Cluster, ca: &Authority, name: &str, cluster: Option<&str>) -> Files {
+fn files(
+    fixture: &Cluster,
+    ca: &CertificateAuthority,
+    name: &str,
+    cluster: Option<&str>,
+) -> TlsFiles {
     let issued = ca.issue(name, &["127.0.0.1"], cluster).expect("a certificate");
     let write = |kind: &str, text: &str| {
         let file = fixture.dir.path().join(format!("{name}.{kind}"));
         std::fs::write(&file, text).expect("is written");
         file
     };
-    Files {
+    TlsFiles {
         certificate: write("crt", &issued.certificate),
         key: write("key", &issued.key),
         ca: Some(write("ca", ca.certificate())),
@@ -34,7 +39,7 @@ fn start(config: NodeConfig) -> Node {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rolling_migration_to_tls_loses_no_records() {
-    let ca = Authority::new("one").expect("a CA");
+    let ca = CertificateAuthority::new("one").expect("a CA");
     let mut cluster = Cluster::started(3).await;
     let files = [0, 1, 2].map(|index| files(&cluster, &ca, &format!("node-{index}"), Some("blue")));
     let group = cluster.create_topic(0, "t", 1, 3, &[("min.insync.replicas", "2")]).await[0];
@@ -62,7 +67,7 @@ async fn rolling_migration_to_tls_loses_no_records() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn node_with_a_foreign_certificate_cannot_join() {
-    let ca = Authority::new("one").expect("a CA");
+    let ca = CertificateAuthority::new("one").expect("a CA");
     let mut cluster = Cluster::new(1, true);
     let secured = |cluster: &Cluster, name: &str, cluster_name: &str| NodeConfig {
         rpc_tls: RpcTls::Required,
@@ -99,7 +104,7 @@ impl Caller {
     const REQUEST: u8 = 6;
 
     /// Returns `None` if the node closes the connection.
-    async fn connect(address: &HostPort, files: &Files, hello: &Value) -> Option<Caller> {
+    async fn connect(address: &HostPort, files: &TlsFiles, hello: &Value) -> Option<Caller> {
         let tls = Tls::open(files.clone()).expect("valid files");
         let socket = TcpStream::connect(address.to_string()).await.expect("listens");
         let mut caller = Caller(tls.connect(&address.host, socket).await.expect("trusted"));
@@ -142,7 +147,7 @@ fn hello_of(node: &Node) -> Value {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn certificates_are_marked_node_by_node_and_clients_never_connect() {
-    let ca = Authority::new("one").expect("a CA");
+    let ca = CertificateAuthority::new("one").expect("a CA");
     let mut cluster = Cluster::new(3, false);
     let start_with = |cluster: &mut Cluster, index: usize, mark: Option<&str>| {
         let tls = Some(files(cluster, &ca, &format!("node-{index}"), mark));
@@ -174,7 +179,7 @@ async fn certificates_are_marked_node_by_node_and_clients_never_connect() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn only_current_members_are_served() {
-    let ca = Authority::new("one").expect("a CA");
+    let ca = CertificateAuthority::new("one").expect("a CA");
     let mut cluster = Cluster::new(1, true);
     let files = files(&cluster, &ca, "node", Some("blue"));
     let config =

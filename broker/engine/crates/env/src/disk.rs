@@ -115,7 +115,7 @@ pub trait DiskFile: Send + Sync {
     }
 
     /// Reads exactly `len` bytes into a new buffer.
-    fn read_new_at(&self, len: usize, position: u64) -> io::Result<Vec<u8>> {
+    fn read_vec_at(&self, len: usize, position: u64) -> io::Result<Vec<u8>> {
         let mut data = vec![0; len];
         self.read_exact_at(&mut data, position)?;
         Ok(data)
@@ -138,5 +138,5 @@ pub trait DiskFile: Send + Sync {
     fn start_writeback(&self, position: u64, len: u64);
 
     /// Hints that a range will be read soon.
-    fn start_reading(&self, _position: u64, _len: u64) {}
+    fn prefetch(&self, _position: u64, _len: u64) {}
 }

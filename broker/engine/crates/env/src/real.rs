@@ -208,7 +208,7 @@ impl DiskFile for RealFile {
 
     // Avoids zeroing the buffer: the allocator zeroes large blocks by releasing their pages, and
     // each page would then fault again.
-    fn read_new_at(&self, len: usize, position: u64) -> io::Result<Vec<u8>> {
+    fn read_vec_at(&self, len: usize, position: u64) -> io::Result<Vec<u8>> {
         let mut data = Vec::with_capacity(len);
         while data.len() < len {
             let from = position + data.len() as u64;
@@ -248,7 +248,7 @@ impl DiskFile for RealFile {
         }
     }
 
-    fn start_reading(&self, position: u64, len: u64) {
+    fn prefetch(&self, position: u64, len: u64) {
         let Some(len) = NonZeroU64::new(len) else { return };
         // Only a hint: the actual read reports any error.
         let _ = rustix::fs::fadvise(&self.0, position, Some(len), rustix::fs::Advice::WillNeed);
@@ -311,9 +311,9 @@ mod tests {
         let mut buf = [0; 8];
         assert_eq!(file.read_at(&mut buf, 12_005).unwrap(), 2);
         assert!(file.read_exact_at(&mut buf, 12_005).is_err());
-        assert_eq!(file.read_new_at(5, 9).unwrap(), contents[2..7]);
-        assert_eq!(file.read_new_at(0, 9).unwrap(), []);
-        let error = file.read_new_at(8, 12_005).expect_err("only two bytes remain");
+        assert_eq!(file.read_vec_at(5, 9).unwrap(), contents[2..7]);
+        assert_eq!(file.read_vec_at(0, 9).unwrap(), []);
+        let error = file.read_vec_at(8, 12_005).expect_err("only two bytes remain");
         assert_eq!(error.kind(), io::ErrorKind::UnexpectedEof);
     }
 

@@ -30,7 +30,7 @@ pub type WriteId = u64;
 
 /// The client identity and API version of a request.
 #[derive(Clone, Debug)]
-pub struct Call {
+pub struct GroupRequestContext {
     pub token: Token,
     /// The API version, which affects the semantics of some responses.
     pub version: i16,
@@ -65,7 +65,7 @@ pub enum Request {
     EndTransaction {
         marker: Marker,
         /// Whether the marker's epoch was bumped past the transaction's (KIP-890).
-        second_protocol: bool,
+        transaction_v2: bool,
         /// An exclusive upper bound on the transaction's first offset.
         began_before: Option<i64>,
     },
@@ -151,7 +151,7 @@ pub enum Effect {
         write: WriteId,
         marker: Marker,
         /// From [`Request::EndTransaction`].
-        second_protocol: bool,
+        transaction_v2: bool,
         /// From [`Request::EndTransaction`].
         began_before: Option<i64>,
     },

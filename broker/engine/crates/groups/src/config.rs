@@ -50,7 +50,7 @@ pub enum MigrationPolicy {
 
 impl MigrationPolicy {
     /// Parses a policy name, ignoring case.
-    pub fn named(name: &str) -> Option<Self> {
+    pub fn from_name(name: &str) -> Option<Self> {
         match name.to_ascii_lowercase().as_str() {
             "bidirectional" => Some(MigrationPolicy::Bidirectional),
             "upgrade" => Some(MigrationPolicy::Upgrade),
@@ -60,11 +60,11 @@ impl MigrationPolicy {
         }
     }
 
-    pub(crate) fn upgrades(self) -> bool {
+    pub(crate) fn allows_upgrade(self) -> bool {
         matches!(self, MigrationPolicy::Bidirectional | MigrationPolicy::Upgrade)
     }
 
-    pub(crate) fn downgrades(self) -> bool {
+    pub(crate) fn allows_downgrade(self) -> bool {
         matches!(self, MigrationPolicy::Bidirectional | MigrationPolicy::Downgrade)
     }
 }

@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use headrace_wire::ErrorCode;
 
-use crate::consumer::{Hosted, State};
+use crate::consumer::{ConsumerGroup, ConsumerState};
 use crate::member::Member;
 use crate::offsets::Offsets;
 use crate::records::{subscribed_topics, GroupValue};
@@ -85,9 +85,9 @@ pub(crate) struct Group {
     pub(crate) assigning: bool,
     pub(crate) offsets: Offsets,
     /// Set for a consumer group (KIP-848). The classic fields above then have their initial values.
-    pub(crate) consumer: Option<Box<Hosted>>,
+    pub(crate) consumer: Option<Box<ConsumerGroup>>,
     /// Set for a streams group, like `consumer`.
-    pub(crate) streams: Option<Box<streams::Hosted>>,
+    pub(crate) streams: Option<Box<streams::StreamsGroup>>,
     /// The deadline of this group's earliest coordinator timer.
     pub(crate) scheduled_ms: Option<i64>,
 }
@@ -122,22 +122,23 @@ impl Group {
     /// Returns whether the group has no members and no membership write in flight.
     pub(crate) fn has_no_members(&self) -> bool {
         let no_consumers =
-            |hosted: &Hosted| hosted.state.members.is_empty() && !hosted.is_writing();
-        let no_streams =
-            |hosted: &streams::Hosted| hosted.state.members.is_empty() && !hosted.is_writing();
+            |hosted: &ConsumerGroup| hosted.state.members.is_empty() && !hosted.is_writing();
+        let no_streams = |hosted: &streams::StreamsGroup| {
+            hosted.state.members.is_empty() && !hosted.is_writing()
+        };
         self.is(GroupState::Empty)
             && self.consumer.as_deref().is_none_or(no_consumers)
             && self.streams.as_deref().is_none_or(no_streams)
     }
 
     /// Returns the durable streams group state, if any.
-    pub(crate) fn streams_state(&self) -> Option<&streams::State> {
+    pub(crate) fn streams_state(&self) -> Option<&streams::StreamsState> {
         let durable = self.streams.as_ref()?.durable();
         (!durable.has_no_records()).then_some(durable)
     }
 
     /// Returns the durable consumer group state, if any.
-    pub(crate) fn consumer_state(&self) -> Option<&State> {
+    pub(crate) fn consumer_state(&self) -> Option<&ConsumerState> {
         let durable = self.consumer.as_ref()?.durable();
         (!durable.has_no_records()).then_some(durable)
     }
@@ -152,7 +153,7 @@ impl Group {
             && self.streams.is_none()
     }
 
-    pub(crate) fn enter(&mut self, state: GroupState, now_ms: i64) {
+    pub(crate) fn transition_to(&mut self, state: GroupState, now_ms: i64) {
         self.state = state;
         self.state_since_ms = now_ms;
     }
@@ -231,7 +232,7 @@ impl Group {
         self.pending.is_empty() && self.members.values().all(|member| member.join.is_some())
     }
 
-    pub(crate) fn joined(&self) -> usize {
+    pub(crate) fn joined_count(&self) -> usize {
         self.members.values().filter(|member| member.join.is_some()).count()
     }
 

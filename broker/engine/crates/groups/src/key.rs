@@ -1,7 +1,7 @@
 //! `__consumer_offsets` record keys.
 
 use crate::consumer::records::{parse_key as parse_consumers_key, Entry as ConsumersEntry};
-use crate::records::{In, RecordError, GROUP_KEY_VERSION};
+use crate::records::{Decoder, RecordError, GROUP_KEY_VERSION};
 use crate::streams::records::{parse_key as parse_streams_key, Entry as StreamsEntry};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -23,7 +23,7 @@ pub enum Key {
 /// # Errors
 /// [`RecordError`] if the key is truncated or malformed.
 pub fn parse_key(data: &[u8]) -> Result<Key, RecordError> {
-    let mut input = In::new(data)?;
+    let mut input = Decoder::new(data)?;
     match input.version {
         0 | 1 => {
             Ok(Key::Offset { group: input.text()?, topic: input.text()?, partition: input.i32()? })

@@ -24,14 +24,17 @@ pub mod share;
 mod streams;
 mod topics;
 
-pub use api::{Call, Effect, Request, Response, Token, TransactionalOffsets, WriteError, WriteId};
+pub use api::{
+    Effect, GroupRequestContext, Request, Response, Token, TransactionalOffsets, WriteError,
+    WriteId,
+};
 pub use config::{
     Config, ConsumerConfig, MigrationPolicy, MAX_NAME_BYTES, NEW_MEMBER_JOIN_TIMEOUT_MS,
 };
 pub use coordinator::Coordinator;
 pub use group::GroupState;
 pub use key::{parse_key, Key};
-pub use topics::{TopicFilter, TopicShape, Topics};
+pub use topics::{AssignableTopic, TopicFilter, Topics};
 
 /// The group ID prefix of data transforms. Offsets of these groups never expire.
 pub const TRANSFORMS_PREFIX: &str = "headrace.transform.";

@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 
 use crate::records::{offset_key, OffsetValue, Record};
 
-pub(crate) type Place = (String, i32);
+pub(crate) type TopicPartition = (String, i32);
 
 /// Committed offsets and the number of in-flight writes per partition.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Offsets {
     committed: BTreeMap<String, BTreeMap<i32, OffsetValue>>,
-    writing: BTreeMap<Place, u32>,
+    writing: BTreeMap<TopicPartition, u32>,
 }
 
 impl Offsets {
@@ -21,7 +21,7 @@ impl Offsets {
 
     /// Returns whether `topic_partitions` covers all offsets and no write is in flight. Each
     /// partition must have a committed offset.
-    pub(crate) fn is_only(&self, topic_partitions: &[Place]) -> bool {
+    pub(crate) fn contains_only(&self, topic_partitions: &[TopicPartition]) -> bool {
         self.writing.is_empty() && self.iter().count() == topic_partitions.len()
     }
 
@@ -30,7 +30,7 @@ impl Offsets {
     }
 
     /// Returns whether the partition has a committed offset or an in-flight write.
-    pub(crate) fn has(&self, topic_partition: &Place) -> bool {
+    pub(crate) fn has(&self, topic_partition: &TopicPartition) -> bool {
         self.get(&topic_partition.0, topic_partition.1).is_some()
             || self.writing.contains_key(topic_partition)
     }
@@ -67,7 +67,7 @@ impl Offsets {
 
     /// Returns whether the same offset was committed within `rewrite_interval_ms` and no write is
     /// in flight.
-    pub(crate) fn holds(
+    pub(crate) fn is_recent_duplicate(
         &self,
         topic: &str,
         partition: i32,
@@ -85,12 +85,12 @@ impl Offsets {
     }
 
     /// Tracks an in-flight commit or tombstone.
-    pub(crate) fn begin(&mut self, topic: &str, partition: i32) {
+    pub(crate) fn begin_write(&mut self, topic: &str, partition: i32) {
         *self.writing.entry((topic.to_owned(), partition)).or_default() += 1;
     }
 
     /// Stops tracking a write, whether it succeeded or failed.
-    pub(crate) fn end(&mut self, topic_partition: &Place) {
+    pub(crate) fn end_write(&mut self, topic_partition: &TopicPartition) {
         if let Some(count) = self.writing.get_mut(topic_partition) {
             *count -= 1;
             if *count == 0 {
@@ -100,8 +100,8 @@ impl Offsets {
     }
 
     /// Returns every partition with a committed offset or an in-flight write.
-    pub(crate) fn topic_partitions(&self) -> Vec<Place> {
-        let mut topic_partitions: Vec<Place> =
+    pub(crate) fn topic_partitions(&self) -> Vec<TopicPartition> {
+        let mut topic_partitions: Vec<TopicPartition> =
             self.iter().map(|(topic, partition, _)| (topic.to_owned(), partition)).collect();
         let uncommitted = self
             .writing
@@ -112,7 +112,10 @@ impl Offsets {
     }
 
     /// Returns the partitions that match `predicate` and have no write in flight.
-    pub(crate) fn select(&self, predicate: impl Fn(&str, &OffsetValue) -> bool) -> Vec<Place> {
+    pub(crate) fn select(
+        &self,
+        predicate: impl Fn(&str, &OffsetValue) -> bool,
+    ) -> Vec<TopicPartition> {
         let matching = self.iter().filter(|(topic, _, value)| predicate(topic, value));
         let topic_partitions = matching.map(|(topic, partition, _)| (topic.to_owned(), partition));
         topic_partitions
@@ -121,7 +124,7 @@ impl Offsets {
     }
 }
 
-pub(crate) fn tombstones(group: &str, topic_partitions: &[Place]) -> Vec<Record> {
+pub(crate) fn tombstones(group: &str, topic_partitions: &[TopicPartition]) -> Vec<Record> {
     let records = topic_partitions.iter().map(|(topic, partition)| Record {
         key: offset_key(group, topic, *partition),
         value: None,

@@ -29,7 +29,7 @@ pub(crate) const VALUE_VERSION: i16 = 0;
 
 /// Encodes `prefix` followed by the message. Cannot fail, because the coordinator rejects oversized
 /// names. Ignoring a failure would produce a tombstone with the wrong key.
-pub(crate) fn bytes(prefix: i16, message: &impl Message) -> Bytes {
+pub(crate) fn encode_prefixed(prefix: i16, message: &impl Message) -> Bytes {
     let mut out = BytesMut::new();
     out.put_i16(prefix);
     match message.to_bytes(VALUE_VERSION) {
@@ -40,13 +40,13 @@ pub(crate) fn bytes(prefix: i16, message: &impl Message) -> Bytes {
 }
 
 pub(crate) fn put(key: Bytes, value: &impl Message) -> Record {
-    Record { key, value: Some(bytes(VALUE_VERSION, value)) }
+    Record { key, value: Some(encode_prefixed(VALUE_VERSION, value)) }
 }
 
-pub(crate) fn delete(key: Bytes) -> Record {
+pub(crate) fn tombstone(key: Bytes) -> Record {
     Record { key, value: None }
 }
 
-pub(crate) fn message<M: Message>(body: &[u8], version: i16) -> Result<M, RecordError> {
+pub(crate) fn decode_message<M: Message>(body: &[u8], version: i16) -> Result<M, RecordError> {
     M::from_bytes(Bytes::copy_from_slice(body), version).map_err(|_| RecordError::Truncated)
 }

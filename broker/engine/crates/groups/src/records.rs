@@ -113,7 +113,7 @@ impl OffsetValue {
     /// # Errors
     /// [`RecordError`] if it is malformed or has another version.
     pub fn parse(data: &[u8]) -> Result<Self, RecordError> {
-        let mut input = In::new(data)?;
+        let mut input = Decoder::new(data)?;
         let version = input.known_version()?;
         let offset = input.i64()?;
         let leader_epoch = if version >= 3 { input.i32()? } else { -1 };
@@ -165,7 +165,7 @@ impl GroupValue {
     /// # Errors
     /// [`RecordError`] if it is malformed or has another version.
     pub fn parse(data: &[u8]) -> Result<Self, RecordError> {
-        let mut input = In::new(data)?;
+        let mut input = Decoder::new(data)?;
         let version = input.known_version()?;
         let mut value = GroupValue {
             protocol_type: input.text()?,
@@ -246,14 +246,14 @@ fn floor_char(text: &str, limit: usize) -> usize {
 }
 
 /// Reads one key or value, checking every length against the remaining bytes.
-pub(crate) struct In<'a> {
+pub(crate) struct Decoder<'a> {
     pub rest: &'a [u8],
     pub version: i16,
 }
 
-impl<'a> In<'a> {
+impl<'a> Decoder<'a> {
     pub fn new(data: &'a [u8]) -> Result<Self, RecordError> {
-        let mut input = In { rest: data, version: 0 };
+        let mut input = Decoder { rest: data, version: 0 };
         input.version = i16::from_be_bytes(input.array()?);
         Ok(input)
     }
@@ -371,7 +371,7 @@ impl<'a> In<'a> {
 /// Returns the topics of a `ConsumerProtocolSubscription` of any version, or `None` if the metadata
 /// has another format.
 pub fn subscribed_topics(metadata: &[u8]) -> Option<Vec<String>> {
-    let mut input = In::new(metadata).ok()?;
+    let mut input = Decoder::new(metadata).ok()?;
     if input.version < 0 {
         return None;
     }

@@ -8,7 +8,7 @@ use headrace_wire::messages::{
 use headrace_wire::ErrorCode;
 
 use crate::api::{Request, Response};
-use crate::consumer::Refusal;
+use crate::consumer::Rejection;
 use crate::responses::{
     commit_error, delete_result, heartbeat, join_error, leave_error, offset_delete_error,
     sync_error, txn_commit_response,
@@ -39,7 +39,7 @@ impl Request {
     }
 
     /// Builds the response that rejects this request with `code`.
-    pub fn refuse(&self, version: i16, code: ErrorCode) -> Response {
+    pub fn error_response(&self, version: i16, code: ErrorCode) -> Response {
         match self {
             Request::Join(request) => Response::Join(join_error(&request.member_id, version, code)),
             Request::Sync(_) => Response::Sync(sync_error(code)),
@@ -79,8 +79,8 @@ impl Request {
                 })
             }
             Request::StreamsHeartbeat(_) => {
-                let rejection = Refusal::new(code, code.text());
-                Response::StreamsHeartbeat(streams::refused(rejection), Vec::new())
+                let rejection = Rejection::new(code, code.text());
+                Response::StreamsHeartbeat(streams::error_response(rejection), Vec::new())
             }
             Request::DescribeStreams(group) => {
                 Response::DescribeStreams(streams_group_describe::DescribedGroup {

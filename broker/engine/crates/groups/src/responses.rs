@@ -98,7 +98,7 @@ pub(crate) fn offset_delete_response(
 /// The first LeaveGroup version that supports multiple members.
 const BATCHED_FROM: i16 = 3;
 
-pub(crate) fn leaving(version: i16, request: &LeaveGroupRequest) -> Vec<MemberIdentity> {
+pub(crate) fn leaving_members(version: i16, request: &LeaveGroupRequest) -> Vec<MemberIdentity> {
     if version >= BATCHED_FROM {
         return request.members.clone();
     }

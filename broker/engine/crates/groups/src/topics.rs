@@ -7,7 +7,7 @@ use uuid::Uuid;
 
 /// The topic metadata needed for assignment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct TopicShape {
+pub struct AssignableTopic {
     pub id: Uuid,
     /// The partition count.
     pub partitions: i32,
@@ -23,10 +23,10 @@ pub trait TopicFilter: std::fmt::Debug + Send + Sync {
 
 /// A snapshot of cluster metadata.
 pub trait Topics: std::fmt::Debug + Send + Sync {
-    fn find(&self, name: &str) -> Option<TopicShape>;
+    fn find(&self, name: &str) -> Option<AssignableTopic>;
     fn name(&self, id: Uuid) -> Option<&str>;
     /// Calls `visit` with every topic name.
-    fn each_name(&self, visit: &mut dyn FnMut(&str));
+    fn for_each_name(&self, visit: &mut dyn FnMut(&str));
 
     /// `consumer.session.timeout.ms` of a group.
     fn consumer_session_timeout_ms(&self, _group: &str) -> i32 {
@@ -76,7 +76,7 @@ pub(crate) fn hash(names: BTreeSet<&str>, topics: &dyn Topics) -> i64 {
 struct NoTopics;
 
 impl Topics for NoTopics {
-    fn find(&self, _name: &str) -> Option<TopicShape> {
+    fn find(&self, _name: &str) -> Option<AssignableTopic> {
         None
     }
 
@@ -84,7 +84,7 @@ impl Topics for NoTopics {
         None
     }
 
-    fn each_name(&self, _visit: &mut dyn FnMut(&str)) {}
+    fn for_each_name(&self, _visit: &mut dyn FnMut(&str)) {}
 }
 
 pub(crate) fn no_topics() -> Arc<dyn Topics> {

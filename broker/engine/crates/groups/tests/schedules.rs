@@ -7,7 +7,8 @@ use std::collections::{BTreeMap, VecDeque};
 use bytes::Bytes;
 use headrace_groups::records::Record;
 use headrace_groups::{
-    Call, Config, Coordinator, Effect, GroupState, Request, Response, Token, WriteError, WriteId,
+    Config, Coordinator, Effect, GroupRequestContext, GroupState, Request, Response, Token,
+    WriteError, WriteId,
 };
 use headrace_wire::messages::describe_groups::DescribedGroup;
 use headrace_wire::messages::join_group::JoinGroupRequestProtocol;
@@ -124,7 +125,7 @@ impl Harness {
         let token = self.next_token;
         self.next_token += 1;
         self.in_flight.insert(token, (client, request.clone()));
-        let caller = Call {
+        let caller = GroupRequestContext {
             token,
             version: VERSION.min(if matches!(request, Request::Leave(_)) { 5 } else { 9 }),
             client_id: client.map(|client| format!("client{client}")).unwrap_or_default(),
@@ -390,7 +391,7 @@ impl Harness {
 }
 
 fn query(coordinator: &mut Coordinator, request: Request) -> Response {
-    let caller = Call {
+    let caller = GroupRequestContext {
         token: Token::MAX,
         version: 5,
         client_id: String::new(),

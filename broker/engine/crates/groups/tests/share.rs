@@ -4,8 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use headrace_groups::records::Record;
 use headrace_groups::share::{
-    assign, Appetite, GroupsConfig, Heartbeat, Limits, MemberKey, Sessions, ShareGroups,
-    SharePartition, ShareStates, StateBatch, StateKey, StateWrite, Update, CLOSE, OPEN,
+    assign, AcquireLimits, GroupsConfig, Heartbeat, MemberKey, Sessions, ShareGroups,
+    SharePartition, SharePartitionLimits, ShareStates, StateBatch, StateKey, StateUpdate,
+    StateWrite, CLOSE, OPEN,
 };
 use headrace_wire::messages::share_acknowledge::AcknowledgementBatch;
 use headrace_wire::messages::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse};
@@ -13,8 +14,10 @@ use headrace_wire::{ErrorCode, Str};
 use proptest::prelude::*;
 use uuid::Uuid;
 
-const LIMITS: Limits = Limits { deliveries: 3, window: 20, lock_ms: 1_000 };
-const LARGE_FETCH: Appetite = Appetite { records: 100, strict: false, range: 100 };
+const LIMITS: SharePartitionLimits =
+    SharePartitionLimits { max_deliveries: 3, window: 20, lock_ms: 1_000 };
+const LARGE_FETCH: AcquireLimits =
+    AcquireLimits { max_records: 100, strict: false, range_size: 100 };
 
 fn acks(first_offset: i64, last_offset: i64, types: &[i8]) -> Vec<AcknowledgementBatch> {
     let acknowledge_types = types.to_vec();
@@ -31,7 +34,7 @@ fn acquire(window: &mut SharePartition, member: &str, batch: (i64, i64)) -> Vec<
 /// Settles an update as durable and returns what it wrote.
 fn durable(
     window: &mut SharePartition,
-    update: Result<Update, ErrorCode>,
+    update: Result<StateUpdate, ErrorCode>,
 ) -> (i64, i32, Vec<StateBatch>) {
     let update = update.expect("accepted");
     let written = (update.start, update.complete, update.batches.clone());
@@ -118,7 +121,8 @@ fn acquire_respects_fetch_and_window_limits() {
         let acquired = window.acquire("a", (0, 25), &batches, acquire_limits, 0);
         acquired.iter().map(|r| (r.first_offset, r.last_offset)).collect::<Vec<_>>()
     };
-    let acquire_limits = |records, strict, range| Appetite { records, strict, range };
+    let acquire_limits =
+        |records, strict, range| AcquireLimits { max_records: records, strict, range_size: range };
     assert_eq!(ranges(acquire_limits(7, false, 100)), [(0, 9)], "whole batches");
     assert_eq!(ranges(acquire_limits(7, true, 100)), [(0, 6)], "strict limit");
     assert_eq!(ranges(acquire_limits(100, false, 10)), [(0, 9), (10, 19)], "window limit");
@@ -129,7 +133,7 @@ fn acquire_respects_fetch_and_window_limits() {
 
 /// Returns the ranges delivered to a member that releases every record it gets.
 fn failures(deliveries: i16, batches: &[(i64, i64)]) -> Vec<(i64, i64, i16)> {
-    let limits = Limits { deliveries, window: 1_000, lock_ms: 1_000 };
+    let limits = SharePartitionLimits { max_deliveries: deliveries, window: 1_000, lock_ms: 1_000 };
     let mut window = SharePartition::new(limits, 0, &[]);
     let end = batches.last().map_or(0, |(_, last)| last + 1);
     let mut delivered = Vec::new();
@@ -168,7 +172,7 @@ fn repeated_failures_shrink_deliveries() {
 #[test]
 fn poison_record_is_archived_alone() {
     const POISON: i64 = 7;
-    let limits = Limits { deliveries: 5, window: 1_000, lock_ms: 1_000 };
+    let limits = SharePartitionLimits { max_deliveries: 5, window: 1_000, lock_ms: 1_000 };
     let mut window = SharePartition::new(limits, 0, &[]);
     let mut processed = Vec::new();
     while let Some(from) = window.next_fetch().filter(|from| *from < 20) {
@@ -217,14 +221,14 @@ fn sessions_track_epochs_and_partitions() {
     assert_eq!(sessions.advance(&key("b"), OPEN, 8), Ok(()));
     assert_eq!(sessions.advance(&key("c"), OPEN, 8), Err(ErrorCode::ShareSessionLimitReached));
     let (p0, p1) = ((Uuid::from_u128(1), 0), (Uuid::from_u128(1), 1));
-    sessions.change(&key("a"), [p0, p1], []);
-    let (first, second) = (sessions.places(&key("a")), sessions.places(&key("a")));
+    sessions.update_partitions(&key("a"), [p0, p1], []);
+    let (first, second) = (sessions.partitions(&key("a")), sessions.partitions(&key("a")));
     assert!(first.len() == 2 && first != second, "partition order rotates");
-    sessions.change(&key("a"), [], [p0]);
-    assert_eq!(sessions.places(&key("a")), [p1]);
+    sessions.update_partitions(&key("a"), [], [p0]);
+    assert_eq!(sessions.partitions(&key("a")), [p1]);
     assert_eq!(sessions.disconnected(8), [key("b")]);
     assert_eq!(sessions.advance(&key("a"), CLOSE, 7), Ok(()));
-    assert!(sessions.close(&key("a")) && !sessions.any_of("g"));
+    assert!(sessions.close(&key("a")) && !sessions.has_group("g"));
 }
 
 #[test]
@@ -342,7 +346,7 @@ fn members_join_expire_and_leave() {
     assert_eq!(left.member_epoch, -1);
     assert_eq!(harness.reloaded().list(), [("g".to_owned(), "Empty")]);
     assert_eq!(
-        harness.reloaded().started("g").expect("group exists").len(),
+        harness.reloaded().initialized_partitions("g").expect("group exists").len(),
         1,
         "share state is still tracked"
     );
@@ -452,7 +456,7 @@ impl Harness {
         self.batches.last().map_or(0, |(_, last)| last + 1)
     }
 
-    fn write(&mut self, update: Update, durable: bool) {
+    fn write(&mut self, update: StateUpdate, durable: bool) {
         if durable {
             let write = StateWrite {
                 state_epoch: 0,
@@ -470,18 +474,18 @@ impl Harness {
     fn fetch(&mut self, member: usize, records: usize, strict: bool) {
         let Some(from) = self.window.next_fetch() else { return };
         let read: Vec<_> = self.batches.iter().copied().filter(|(_, l)| *l >= from).collect();
-        let acquire_limits = Appetite { records, strict, range: 4 };
+        let acquire_limits = AcquireLimits { max_records: records, strict, range_size: 4 };
         let span = (from, self.end());
         let name = format!("m{member}");
         let acquired = self.window.acquire(&name, span, &read, acquire_limits, self.now_ms);
         let mut count = 0;
-        let is_last = acquired.iter().any(|range| range.delivery_count == LIMITS.deliveries);
+        let is_last = acquired.iter().any(|range| range.delivery_count == LIMITS.max_deliveries);
         for range in acquired {
             for offset in range.first_offset..=range.last_offset {
                 count += 1;
                 assert!(!self.accepted.contains(&offset), "{offset} redelivered after accept");
                 assert!(!self.archived.contains(&offset), "{offset} redelivered after archive");
-                assert!(range.delivery_count <= LIMITS.deliveries, "{offset} beyond its limit");
+                assert!(range.delivery_count <= LIMITS.max_deliveries, "{offset} beyond its limit");
                 assert!(!self.held.keys().any(|(_, held)| *held == offset), "{offset} held twice");
                 let before = self.delivered.entry(offset).or_default();
                 *before += 1;
@@ -517,7 +521,7 @@ impl Harness {
 
     /// Marks a released record as archived if it reached the delivery limit.
     fn archive_if_exhausted(&mut self, offset: i64) {
-        if self.delivered.get(&offset) == Some(&LIMITS.deliveries) {
+        if self.delivered.get(&offset) == Some(&LIMITS.max_deliveries) {
             self.archived.insert(offset);
         }
     }
@@ -601,7 +605,7 @@ impl Harness {
         let lost: Vec<_> = all.difference(&completed).collect();
         // After a failover, the model can miss that a record reached its delivery limit.
         let hit_limit =
-            |offset: &i64| self.total_deliveries.get(offset) >= Some(&LIMITS.deliveries);
+            |offset: &i64| self.total_deliveries.get(offset) >= Some(&LIMITS.max_deliveries);
         assert!(lost.iter().all(|offset| hit_limit(offset)), "lost: {lost:?}");
         assert_eq!(self.window.start(), self.end());
     }

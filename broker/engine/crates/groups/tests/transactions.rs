@@ -5,7 +5,8 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 use headrace_groups::records::Record;
 use headrace_groups::{
-    Call, Config, Coordinator, Effect, Request, Response, TransactionalOffsets, WriteError,
+    Config, Coordinator, Effect, GroupRequestContext, Request, Response, TransactionalOffsets,
+    WriteError,
 };
 use headrace_wire::marker::Marker;
 use headrace_wire::messages::offset_commit::{
@@ -48,7 +49,7 @@ impl Harness {
     }
 
     fn send(&mut self, request: Request) -> Response {
-        let caller = Call {
+        let caller = GroupRequestContext {
             token: 1,
             version: 5,
             client_id: String::new(),
@@ -126,7 +127,7 @@ impl Harness {
         let marker = Marker { producer_id, producer_epoch: 1, commit, coordinator_epoch: 0 };
         match self.send(Request::EndTransaction {
             marker,
-            second_protocol: true,
+            transaction_v2: true,
             began_before: None,
         }) {
             Response::TransactionEnded(code) => code,
@@ -250,7 +251,7 @@ impl Harness {
                 LogEntry::Record(producer, key, value) => {
                     let loaded = match producer {
                         Some(producer) => {
-                            self.coordinator.load_open(*producer, key, value.as_deref())
+                            self.coordinator.load_transactional(*producer, key, value.as_deref())
                         }
                         None => self.coordinator.load(key, value.as_deref()),
                     };

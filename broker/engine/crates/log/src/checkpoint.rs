@@ -7,16 +7,16 @@ use std::sync::Arc;
 use headrace_env::Disk;
 
 use crate::journal::JournalFile;
-use crate::log::SmallFile;
-use crate::segment::{Body, Segment};
+use crate::log::MetadataFile;
+use crate::segment::{Segment, SegmentState};
 use crate::{Store, StoreError};
 
 /// A checkpoint in progress. [`CheckpointJob::run`] blocks and may run on any thread.
 pub struct CheckpointJob {
     disk: Arc<dyn Disk>,
     /// Segments to sync, with their state and generation when the job was created.
-    segments: Vec<(Arc<Segment>, Body, u64)>,
-    starts: Vec<SmallFile>,
+    segments: Vec<(Arc<Segment>, SegmentState, u64)>,
+    starts: Vec<MetadataFile>,
     dirs: Vec<PathBuf>,
     retired: Vec<JournalFile>,
     /// The next journal file, to be preallocated.
@@ -39,13 +39,13 @@ impl CheckpointJob {
         retired: Vec<JournalFile>,
         poisoned: Arc<AtomicBool>,
     ) -> CheckpointJob {
-        let mut job = Self::preparing(store, None, poisoned);
+        let mut job = Self::preallocate_only(store, None, poisoned);
         job.retired = retired;
         job.dirs.push(store.dir.join("groups"));
         // Sync segments pending removal too: a crash could still lose the new log start.
-        for segment in store.leaving_segments() {
+        for segment in store.segments_pending_removal() {
             if segment.take_dirty() {
-                let (body, generation) = (segment.body(), segment.cuts());
+                let (body, generation) = (segment.body(), segment.generation());
                 job.segments.push((segment, body, generation));
             }
         }
@@ -62,7 +62,7 @@ impl CheckpointJob {
             let dirty = |segment: &&Arc<Segment>| segment.take_dirty();
             log.with(|state| {
                 for segment in state.segments.iter().filter(dirty) {
-                    job.segments.push((segment.clone(), segment.body(), segment.cuts()));
+                    job.segments.push((segment.clone(), segment.body(), segment.generation()));
                 }
             });
         }
@@ -70,7 +70,7 @@ impl CheckpointJob {
     }
 
     /// Creates a job that only preallocates a spare file.
-    pub(crate) fn preparing(
+    pub(crate) fn preallocate_only(
         store: &Store,
         spare: Option<JournalFile>,
         poisoned: Arc<AtomicBool>,
@@ -110,7 +110,7 @@ impl CheckpointJob {
         }
         // Journal files may be retired only after everything above is durable.
         self.retired.iter_mut().try_for_each(JournalFile::retire)?;
-        self.spare.as_mut().map_or(Ok(()), |file| file.prepare(self.journal_bytes))
+        self.spare.as_mut().map_or(Ok(()), |file| file.preallocate(self.journal_bytes))
     }
 
     /// Ignores the error if the log directory was removed while the job ran.
@@ -129,8 +129,8 @@ impl CheckpointJob {
     pub(crate) fn finish(self, disk: &dyn Disk) -> Result<Vec<JournalFile>, StoreError> {
         self.result.unwrap_or(Err(StoreError::Poisoned))?;
         for (segment, body, generation) in self.segments {
-            if segment.cuts() == generation && disk.exists(&segment.path) {
-                segment.write_side(disk, &body)?;
+            if segment.generation() == generation && disk.exists(&segment.path) {
+                segment.write_index(disk, &body)?;
             }
         }
         Ok(self.spare.into_iter().chain(self.retired).collect())

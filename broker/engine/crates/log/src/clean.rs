@@ -158,7 +158,7 @@ impl CleanJob {
             out.put(cleaned.unwrap_or(entry.batch))?;
         }
         match changed {
-            true => out.finish()?.dated_as(segment).map(Some),
+            true => out.finish()?.with_mtime_of(segment).map(Some),
             false => out.abandon(&*self.disk).map(|()| None),
         }
     }
@@ -177,7 +177,7 @@ impl Store {
         }
         // Skip logs with segments pending removal. A crash could restore those segments after
         // compaction has dropped the tombstones for their records.
-        let removing = self.leaving_segments();
+        let removing = self.segments_pending_removal();
         let mut best: Option<(u64, CleanJob)> = None;
         for id in self.log_ids() {
             if removing.iter().any(|s| s.path.parent() == Some(&self.logs[&id].dir)) {
@@ -238,9 +238,10 @@ impl Store {
             }
             total += segment.len();
             dirty += if is_dirty { segment.len() } else { 0 };
-            let past_max_lag = || now_ms.saturating_sub(segment.begun_ms()) >= config.max_lag_ms;
+            let past_max_lag =
+                || now_ms.saturating_sub(segment.first_timestamp_ms()) >= config.max_lag_ms;
             overdue = overdue || is_dirty && past_max_lag();
-            pending.push_back((segment.clone(), segment.cuts()));
+            pending.push_back((segment.clone(), segment.generation()));
         }
         let dirty_ratio = dirty.saturating_mul(1_000_000) / total.max(1);
         let due = dirty > 0 && (overdue || dirty_ratio >= u64::from(config.min_dirty_ppm));
@@ -254,7 +255,7 @@ impl Store {
     /// `Io` if the files cannot be swapped, which poisons the store.
     pub fn clean_done(&mut self, mut job: CleanJob) -> Result<Option<CleanJob>, StoreError> {
         self.cleaning = false;
-        self.usable()?;
+        self.check_usable()?;
         let disk = self.disk.clone();
         let outcome = job.result.take().unwrap_or(Err(StoreError::Poisoned));
         let (Some(log), Some((old, generation))) =
@@ -266,7 +267,7 @@ impl Store {
             Ok(None) => {}
             Ok(Some(new)) => {
                 let replaced = log.replace(&*disk, &old, generation, new);
-                if !self.guard(replaced)? {
+                if !self.poison_on_io_error(replaced)? {
                     return Ok(None);
                 }
             }

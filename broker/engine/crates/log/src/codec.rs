@@ -43,11 +43,11 @@ pub(crate) fn put_bytes(out: &mut BytesMut, data: &[u8]) {
     out.put_slice(data);
 }
 
-pub(crate) fn hard(input: &mut Bytes) -> Decoded<HardState> {
+pub(crate) fn hard_state(input: &mut Bytes) -> Decoded<HardState> {
     Ok(HardState { term: u64(input)?, vote: u64(input)?, commit: u64(input)? })
 }
 
-pub(crate) fn put_hard(out: &mut BytesMut, hard: HardState) {
+pub(crate) fn put_hard_state(out: &mut BytesMut, hard: HardState) {
     out.put_u64(hard.term);
     out.put_u64(hard.vote);
     out.put_u64(hard.commit);
@@ -68,24 +68,24 @@ pub(crate) fn put_meta(out: &mut BytesMut, meta: LogMeta) {
 }
 
 /// Reads a log start without application state.
-pub(crate) fn place(input: &mut Bytes) -> Decoded<LogStart> {
+pub(crate) fn start_position(input: &mut Bytes) -> Decoded<LogStart> {
     Ok(LogStart { index: u64(input)?, term: u64(input)?, offset: i64(input)?, app: Bytes::new() })
 }
 
-pub(crate) fn put_place(out: &mut BytesMut, start: &LogStart) {
+pub(crate) fn put_start_position(out: &mut BytesMut, start: &LogStart) {
     out.put_u64(start.index);
     out.put_u64(start.term);
     out.put_i64(start.offset);
 }
 
 pub(crate) fn start(input: &mut Bytes) -> Decoded<LogStart> {
-    let mut start = place(input)?;
+    let mut start = start_position(input)?;
     start.app = bytes(input)?;
     Ok(start)
 }
 
 pub(crate) fn put_start(out: &mut BytesMut, start: &LogStart) {
-    put_place(out, start);
+    put_start_position(out, start);
     put_bytes(out, &start.app);
 }
 
@@ -100,7 +100,7 @@ pub(crate) fn put_end(out: &mut BytesMut, end: LogEnd) {
 }
 
 /// Appends a CRC-32C.
-pub(crate) fn sealed(mut out: BytesMut) -> Bytes {
+pub(crate) fn with_checksum(mut out: BytesMut) -> Bytes {
     let crc = crc32c::crc32c(&out);
     // Inverted so that an all-zero file is invalid.
     out.put_u32(!crc);
@@ -108,7 +108,7 @@ pub(crate) fn sealed(mut out: BytesMut) -> Bytes {
 }
 
 /// Verifies and strips the trailing CRC-32C.
-pub(crate) fn unsealed(mut data: Bytes) -> Decoded<Bytes> {
+pub(crate) fn verify_checksum(mut data: Bytes) -> Decoded<Bytes> {
     let body = data.len().checked_sub(4).ok_or(Malformed)?;
     let stored = u32(&mut data.split_off(body))?;
     if !crc32c::crc32c(&data) != stored {
@@ -126,16 +126,16 @@ mod tests {
         let mut out = BytesMut::new();
         let start = LogStart { index: 7, term: 3, offset: 90, app: Bytes::from_static(b"state") };
         put_start(&mut out, &start);
-        let encoded = sealed(out);
-        let mut body = unsealed(encoded.clone()).unwrap();
+        let encoded = with_checksum(out);
+        let mut body = verify_checksum(encoded.clone()).unwrap();
         assert_eq!(self::start(&mut body), Ok(start));
         for position in 0..encoded.len() {
             let mut bad = encoded.to_vec();
             bad[position] ^= 1;
-            assert_eq!(unsealed(Bytes::from(bad)), Err(Malformed), "byte {position}");
+            assert_eq!(verify_checksum(Bytes::from(bad)), Err(Malformed), "byte {position}");
         }
         for len in 0..encoded.len() {
-            assert_eq!(unsealed(encoded.slice(..len)), Err(Malformed), "length {len}");
+            assert_eq!(verify_checksum(encoded.slice(..len)), Err(Malformed), "length {len}");
         }
     }
 

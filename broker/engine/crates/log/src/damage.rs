@@ -13,10 +13,10 @@ use headrace_env::{Disk, DiskFile, OpenMode};
 use headrace_wire::batch::{self, BatchHeader};
 
 use crate::codec::{self, Decoded};
-use crate::log::{Log, SmallFile};
-use crate::segment::{Header, Mark, Segment, TermMark, HEADER_BYTES};
+use crate::log::{Log, MetadataFile};
+use crate::segment::{Header, IndexEntry, Segment, TermStart, HEADER_BYTES};
 use crate::types::{LogEnd, LogEntry, LogMeta};
-use crate::walk::{Place, Walker};
+use crate::walk::{LogCursor, Walker};
 use crate::{LogId, Store, StoreError};
 
 /// Placeholder for an unknown last term. No candidate's log compares as more up to date.
@@ -34,7 +34,7 @@ const QUARANTINE_INDEX_SUFFIX: &str = "aside-idx";
 pub(crate) const CHUNK_BYTES: usize = 1 << 20;
 
 /// Whether a file must be kept when the log is reset.
-pub(crate) fn is_kept(name: &str) -> bool {
+pub(crate) fn survives_reset(name: &str) -> bool {
     [DAMAGE_FILE, MISSING_FILE].contains(&name)
         || name.ends_with(QUARANTINE_SUFFIX)
         || name.ends_with(QUARANTINE_INDEX_SUFFIX)
@@ -42,7 +42,7 @@ pub(crate) fn is_kept(name: &str) -> bool {
 
 /// The parts of a damaged log beyond its valid prefix.
 #[derive(Debug, Default)]
-pub(crate) struct Remains {
+pub(crate) struct DamagedSuffix {
     /// Segments that were not loaded.
     pub(crate) files: Vec<PathBuf>,
     /// Whether the last segment has invalid trailing bytes.
@@ -61,11 +61,11 @@ impl Log {
     }
 
     /// Durably quarantines `remains` and records `end` as the previous log end.
-    pub(crate) fn set_aside(
+    pub(crate) fn quarantine(
         &mut self,
         disk: &dyn Disk,
         end: LogEnd,
-        remains: Remains,
+        remains: DamagedSuffix,
     ) -> Result<LogEnd, StoreError> {
         let end = self.resolve_last_term(disk, end)?;
         // If earlier damage is still unrepaired, keep the later of the two ends.
@@ -79,41 +79,43 @@ impl Log {
         }
         if let Some(last) = self.with(|state| state.segments.last().cloned()) {
             // The index may cover bytes that are about to be overwritten.
-            last.forget_side(disk)?;
+            last.remove_index(disk)?;
             if remains.torn {
                 quarantine.take(&last.path)?;
                 let position = self.with(|state| state.segments.len() - 1);
-                self.swap(position, last.copy_sound_part(disk)?);
+                self.swap(position, last.copy_valid_prefix(disk)?);
             }
         }
         let mut out = BytesMut::new();
         codec::put_end(&mut out, end);
-        self.side_file(DAMAGE_FILE, codec::sealed(out)).write(disk)?;
+        self.metadata_file(DAMAGE_FILE, codec::with_checksum(out)).write(disk)?;
         disk.sync_dir(&self.dir).map_err(StoreError::io("sync", &self.dir))?;
         self.damage = Some(end);
         Ok(end)
     }
 
     /// Quarantines the unreadable entry at `index` and everything after it.
-    fn give_up(&mut self, disk: &dyn Disk, index: u64) -> Result<(), StoreError> {
+    fn quarantine_from(&mut self, disk: &dyn Disk, index: u64) -> Result<(), StoreError> {
         let end = self.end();
         let segments = self.with(|state| state.segments.clone());
         let from = segments.partition_point(|segment| segment.next_index() <= index);
         // Corruption earlier in the segment may be what makes `index` unreachable.
-        let index = segments.get(from).map_or(index, |s| Pieces::of(s).first_gap().min(index));
+        let index = segments
+            .get(from)
+            .map_or(index, |s| LenientReader::for_segment(s).first_gap().min(index));
         if index <= self.first_index() {
-            let remains = Remains { files: self.take_segments(), ..Remains::default() };
-            return self.set_aside(disk, end, remains).map(|_| ());
+            let remains = DamagedSuffix { files: self.take_segments(), ..DamagedSuffix::default() };
+            return self.quarantine(disk, end, remains).map(|_| ());
         }
         let quarantine = Quarantine::new(disk, &self.dir)?;
         for segment in &segments[from..] {
             quarantine.take(&segment.path)?;
         }
         if let Some(segment) = segments.get(from) {
-            self.swap(from, segment.copy_sound_part(disk)?);
+            self.swap(from, segment.copy_valid_prefix(disk)?);
         }
         self.truncate(disk, index)?;
-        self.set_aside(disk, end, Remains::default()).map(|_| ())
+        self.quarantine(disk, end, DamagedSuffix::default()).map(|_| ())
     }
 
     /// Looks up the last term in the index files, because old baselines do not record it.
@@ -123,8 +125,8 @@ impl Log {
         }
         let names = disk.list(&self.dir).map_err(StoreError::io("list", &self.dir))?;
         for name in names.iter().rev().filter(|name| name.ends_with(".log")) {
-            let index_path = Segment::side_path(&self.dir.join(name));
-            let Some(body) = Segment::read_side(disk, &index_path) else { continue };
+            let index_path = Segment::index_path(&self.dir.join(name));
+            let Some(body) = Segment::read_index(disk, &index_path) else { continue };
             let term = body.terms.iter().rev().find(|mark| mark.index <= end.index);
             if let Some(mark) = term.filter(|_| body.next_index > end.index) {
                 let last = body.next_index == end.index + 1;
@@ -136,9 +138,9 @@ impl Log {
     }
 
     /// Removes the quarantined files and the damage marker.
-    fn forget_damage(&mut self, disk: &dyn Disk) -> Result<(), StoreError> {
+    fn clear_damage(&mut self, disk: &dyn Disk) -> Result<(), StoreError> {
         let names = disk.list(&self.dir).map_err(StoreError::io("list", &self.dir))?;
-        for name in names.iter().filter(|name| is_kept(name) && *name != MISSING_FILE) {
+        for name in names.iter().filter(|name| survives_reset(name) && *name != MISSING_FILE) {
             let path = self.dir.join(name);
             disk.remove_file(&path).map_err(StoreError::io("remove", &path))?;
         }
@@ -148,10 +150,10 @@ impl Log {
 }
 
 /// Marks a log as damaged with an unknown end.
-pub(crate) fn distrust(disk: &dyn Disk, dir: &Path) -> Result<(), StoreError> {
+pub(crate) fn mark_end_unknown(disk: &dyn Disk, dir: &Path) -> Result<(), StoreError> {
     let mut out = BytesMut::new();
     codec::put_end(&mut out, LogEnd { index: 0, term: UNKNOWN_TERM, offset: 0 });
-    SmallFile::new(dir, DAMAGE_FILE, codec::sealed(out)).write(disk)?;
+    MetadataFile::new(dir, DAMAGE_FILE, codec::with_checksum(out)).write(disk)?;
     disk.sync_dir(dir).map_err(StoreError::io("sync", dir))
 }
 
@@ -167,14 +169,14 @@ fn decode_ranges(mut from: Bytes) -> Decoded<Vec<(i64, i64)>> {
     (0..count).map(|_| Ok((codec::i64(&mut from)?, codec::i64(&mut from)?))).collect()
 }
 
-pub(crate) fn ranges(parts: &[(i64, i64)]) -> Bytes {
+pub(crate) fn encode_ranges(parts: &[(i64, i64)]) -> Bytes {
     let mut out = BytesMut::new();
     out.put_u32(u32::try_from(parts.len()).expect("the range count fits in u32"));
     for &(from, upto) in parts {
         out.put_i64(from);
         out.put_i64(upto);
     }
-    codec::sealed(out)
+    codec::with_checksum(out)
 }
 
 /// Quarantines files under a new generation number.
@@ -185,7 +187,7 @@ struct Quarantine<'a> {
 }
 
 /// Parses a quarantined file's name into base offset, base index and generation.
-pub(crate) fn parts(name: &str) -> Option<(i64, u64, u32)> {
+pub(crate) fn parse_quarantine_name(name: &str) -> Option<(i64, u64, u32)> {
     let mut parts = name.strip_suffix(QUARANTINE_SUFFIX)?.strip_suffix('.')?.split('-');
     let parsed =
         (parts.next()?.parse().ok()?, parts.next()?.parse().ok()?, parts.next()?.parse().ok()?);
@@ -195,7 +197,8 @@ pub(crate) fn parts(name: &str) -> Option<(i64, u64, u32)> {
 impl<'a> Quarantine<'a> {
     fn new(disk: &'a dyn Disk, dir: &'a Path) -> Result<Quarantine<'a>, StoreError> {
         let names = disk.list(dir).map_err(StoreError::io("list", dir))?;
-        let generation = names.iter().filter_map(|name| parts(name)).map(|parts| parts.2).max();
+        let generation =
+            names.iter().filter_map(|name| parse_quarantine_name(name)).map(|parts| parts.2).max();
         Ok(Quarantine { disk, dir, generation: generation.unwrap_or(0) + 1 })
     }
 
@@ -206,7 +209,7 @@ impl<'a> Quarantine<'a> {
     /// Quarantines a segment and its index file.
     fn take(&self, path: &Path) -> Result<(), StoreError> {
         let stem = path.file_stem().and_then(|stem| stem.to_str()).unwrap_or_default();
-        let index_path = Segment::side_path(path);
+        let index_path = Segment::index_path(path);
         for (from, kind) in [(path, QUARANTINE_SUFFIX), (&index_path, QUARANTINE_INDEX_SUFFIX)] {
             if self.disk.exists(from) {
                 let renamed = self.disk.rename(from, &self.path(stem, kind));
@@ -236,58 +239,59 @@ impl<'a> Quarantine<'a> {
 }
 
 /// Reads a segment's valid batches, skipping corrupt ones.
-pub(crate) struct Pieces {
+pub(crate) struct LenientReader {
     pub(crate) path: PathBuf,
     file: Arc<dyn DiskFile>,
     end: u64,
-    marks: Vec<Mark>,
-    terms: Vec<TermMark>,
+    marks: Vec<IndexEntry>,
+    terms: Vec<TermStart>,
     walker: Walker,
     /// Whether nothing has been skipped so far.
-    pub(crate) whole: bool,
+    pub(crate) intact: bool,
     /// In a compacted segment, a corrupt batch may be a pack with any number of entries.
     has_packs: bool,
     /// Whether the caller tolerates underestimated indexes.
     may_guess: bool,
 }
 
-impl Pieces {
+impl LenientReader {
     /// Opens a quarantined segment.
     pub(crate) fn open(
         disk: &dyn Disk,
         path: PathBuf,
         base: (i64, u64),
-    ) -> Result<Pieces, StoreError> {
+    ) -> Result<LenientReader, StoreError> {
         let file = disk.open(&path, OpenMode::Read).map_err(StoreError::io("open", &path))?;
         let end = file.len().map_err(StoreError::io("read", &path))?;
-        let body = Segment::read_side(disk, &path.with_extension(QUARANTINE_INDEX_SUFFIX));
+        let body = Segment::read_index(disk, &path.with_extension(QUARANTINE_INDEX_SUFFIX));
         let (marks, terms) = body.map_or_else(Default::default, |body| (body.marks, body.terms));
         let header = Segment::stored_header(disk, &path);
         let has_packs = header.is_none_or(|header| header.cleaned_ms > 0);
         let reader = Self::new(path, file, end, (marks, terms), base);
-        Ok(Pieces { has_packs, may_guess: true, ..reader })
+        Ok(LenientReader { has_packs, may_guess: true, ..reader })
     }
 
     /// Reads a live segment up to its current length.
-    pub(crate) fn of(segment: &Segment) -> Pieces {
+    pub(crate) fn for_segment(segment: &Segment) -> LenientReader {
         let snapshot = segment.with(|body| (body.len, (body.marks.clone(), body.terms.clone())));
         let base = (segment.header.base_offset, segment.header.base_index);
         let reader =
             Self::new(segment.path.clone(), segment.file.clone(), snapshot.0, snapshot.1, base);
-        Pieces { has_packs: segment.header.cleaned_ms > 0, ..reader }
+        LenientReader { has_packs: segment.header.cleaned_ms > 0, ..reader }
     }
 
     fn new(
         path: PathBuf,
         file: Arc<dyn DiskFile>,
         end: u64,
-        (marks, terms): (Vec<Mark>, Vec<TermMark>),
+        (marks, terms): (Vec<IndexEntry>, Vec<TermStart>),
         (offset, index): (i64, u64),
-    ) -> Pieces {
-        let cursor = Place { index, offset: Some(offset), terms: terms.clone() };
-        let walker = Walker::new(&path, file.clone(), HEADER_BYTES, end, CHUNK_BYTES).at(cursor);
+    ) -> LenientReader {
+        let cursor = LogCursor { index, offset: Some(offset), terms: terms.clone() };
+        let walker =
+            Walker::new(&path, file.clone(), HEADER_BYTES, end, CHUNK_BYTES).with_cursor(cursor);
         let (has_packs, may_guess) = (false, false);
-        Pieces { path, file, end, marks, terms, walker, whole: true, has_packs, may_guess }
+        LenientReader { path, file, end, marks, terms, walker, intact: true, has_packs, may_guess }
     }
 
     pub(crate) fn next(&mut self) -> Option<(u64, BatchHeader, Bytes)> {
@@ -298,7 +302,7 @@ impl Pieces {
                 // Corruption and I/O errors are handled alike.
                 Err(error) => {
                     tracing::warn!(%error, "skipping unreadable log data");
-                    self.whole = false;
+                    self.intact = false;
                     self.skip_corrupt()?;
                 }
             }
@@ -306,7 +310,7 @@ impl Pieces {
     }
 
     /// Returns the end offset of the batch at `index`, using the next batch if it is unreadable.
-    pub(crate) fn find(mut self, index: u64) -> Option<i64> {
+    pub(crate) fn end_offset_at(mut self, index: u64) -> Option<i64> {
         while let Some((entry_index, header, _)) = self.next() {
             if entry_index == index {
                 return Some(header.next_offset());
@@ -343,13 +347,13 @@ impl Pieces {
 
     fn after_length(&self) -> Option<Walker> {
         let (position, index) = (self.walker.position(), self.walker.index());
-        let (next, _) = self.behind(position, index)?;
+        let (next, _) = self.batch_after(position, index)?;
         Some(self.walk(next, index + 1, None))
     }
 
     /// Returns the position and offset of the batch after a corrupt one, if the length field leads
     /// to a valid batch.
-    pub(crate) fn behind(&self, damaged_at: u64, index: u64) -> Option<(u64, i64)> {
+    pub(crate) fn batch_after(&self, damaged_at: u64, index: u64) -> Option<(u64, i64)> {
         let mut length = [0; 4];
         self.file.read_exact_at(&mut length, damaged_at + 8).ok()?;
         let length = u64::from(u32::from_be_bytes(length));
@@ -366,8 +370,8 @@ impl Pieces {
     }
 
     fn walk(&self, from: u64, index: u64, offset: Option<i64>) -> Walker {
-        let cursor = Place { index, offset, terms: self.terms.clone() };
-        Walker::new(&self.path, self.file.clone(), from, self.end, CHUNK_BYTES).at(cursor)
+        let cursor = LogCursor { index, offset, terms: self.terms.clone() };
+        Walker::new(&self.path, self.file.clone(), from, self.end, CHUNK_BYTES).with_cursor(cursor)
     }
 }
 
@@ -385,23 +389,23 @@ impl Store {
     }
 
     /// Removes the quarantined files of a log that has been repaired.
-    pub fn forget_damage(&mut self, id: LogId) -> Result<(), StoreError> {
-        self.usable()?;
+    pub fn clear_damage(&mut self, id: LogId) -> Result<(), StoreError> {
+        self.check_usable()?;
         let disk = self.disk.clone();
         let log = self.logs.get_mut(&id).ok_or(StoreError::UnknownLog(id))?;
         if log.damage.is_none() {
             return Ok(());
         }
-        let result = log.forget_damage(&*disk);
-        self.guard(result)
+        let result = log.clear_damage(&*disk);
+        self.poison_on_io_error(result)
     }
 
     /// Marks a log as damaged and quarantines its entries from `index` onward.
-    pub fn give_up(&mut self, id: LogId, index: u64) -> Result<(), StoreError> {
-        self.usable()?;
+    pub fn quarantine_from(&mut self, id: LogId, index: u64) -> Result<(), StoreError> {
+        self.check_usable()?;
         let disk = self.disk.clone();
         let log = self.logs.get_mut(&id).ok_or(StoreError::UnknownLog(id))?;
-        let result = log.give_up(&*disk, index);
-        self.guard(result)
+        let result = log.quarantine_from(&*disk, index);
+        self.poison_on_io_error(result)
     }
 }

@@ -60,17 +60,17 @@ impl Change {
                 out.put_u32(u32::try_from(entry.batch.len()).expect("a batch is below 2 GiB"));
                 return Some(entry.batch.clone());
             }
-            Change::Hard(hard) => codec::put_hard(out, *hard),
+            Change::Hard(hard) => codec::put_hard_state(out, *hard),
             Change::Reset(start, hard) => {
                 codec::put_start(out, start);
-                codec::put_hard(out, *hard);
+                codec::put_hard_state(out, *hard);
             }
             Change::Start(start) => codec::put_start(out, start),
-            Change::Retain(start) => codec::put_place(out, start),
+            Change::Retain(start) => codec::put_start_position(out, start),
             Change::Baseline { meta, hard, start, end } => {
                 codec::put_meta(out, *meta);
-                codec::put_hard(out, *hard);
-                codec::put_place(out, start);
+                codec::put_hard_state(out, *hard);
+                codec::put_start_position(out, start);
                 codec::put_end(out, *end);
             }
         }
@@ -87,14 +87,14 @@ impl Change {
                 let (index, term) = (codec::u64(input)?, codec::u64(input)?);
                 Change::Append(LogEntry { index, term, batch: codec::bytes(input)? })
             }
-            4 => Change::Hard(codec::hard(input)?),
-            5 => Change::Reset(codec::start(input)?, codec::hard(input)?),
+            4 => Change::Hard(codec::hard_state(input)?),
+            5 => Change::Reset(codec::start(input)?, codec::hard_state(input)?),
             6 => Change::Start(codec::start(input)?),
-            7 => Change::Retain(codec::place(input)?),
+            7 => Change::Retain(codec::start_position(input)?),
             SHORT_BASELINE | 9 => Change::Baseline {
                 meta: codec::meta(input)?,
-                hard: codec::hard(input)?,
-                start: codec::place(input)?,
+                hard: codec::hard_state(input)?,
+                start: codec::start_position(input)?,
                 end: match kind {
                     SHORT_BASELINE => {
                         LogEnd { index: codec::u64(input)?, term: UNKNOWN_TERM, offset: -1 }
@@ -165,8 +165,8 @@ mod tests {
         out.put_u8(SHORT_BASELINE);
         out.put_u64(5);
         codec::put_meta(&mut out, LogMeta::default());
-        codec::put_hard(&mut out, HardState::default());
-        codec::put_place(&mut out, &LogStart::default());
+        codec::put_hard_state(&mut out, HardState::default());
+        codec::put_start_position(&mut out, &LogStart::default());
         out.put_u64(8);
         let (log_id, change) = Change::decode(&mut out.freeze()).unwrap();
         let end = LogEnd { index: 8, term: UNKNOWN_TERM, offset: -1 };

@@ -70,12 +70,12 @@ impl JournalFile {
         out.put_u16(VERSION);
         out.put_u64(seq);
         out.put_bytes(0, HEADER_BYTES as usize - 4 - out.len());
-        let mut block = BytesMut::from(codec::sealed(out));
+        let mut block = BytesMut::from(codec::with_checksum(out));
         block.resize(DIRECT_BLOCK_BYTES as usize, 0);
         block.freeze()
     }
 
-    fn with(path: PathBuf, file: Arc<dyn DiskFile>, allocated: u64) -> Self {
+    fn new(path: PathBuf, file: Arc<dyn DiskFile>, allocated: u64) -> Self {
         let layout = Layout::NEWEST;
         let position = layout.first;
         JournalFile { path, file, seq: 0, layout, position, allocated, is_damaged: false }
@@ -86,14 +86,14 @@ impl JournalFile {
         let path = dir.join(name);
         let file = disk.open(&path, OpenMode::Direct).map_err(StoreError::io("create", &path))?;
         disk.sync_dir(dir).map_err(StoreError::io("sync", dir))?;
-        Ok(JournalFile::with(path, file, 0))
+        Ok(JournalFile::new(path, file, 0))
     }
 
     /// Opens a file and reads its sequence number, from the first round if the header is corrupt.
     pub(crate) fn open(disk: &dyn Disk, path: PathBuf) -> Result<Self, StoreError> {
         let file = disk.open(&path, OpenMode::Direct).map_err(StoreError::io("open", &path))?;
         let allocated = file.len().map_err(StoreError::io("read", &path))?;
-        let mut journal = JournalFile::with(path, file, allocated);
+        let mut journal = JournalFile::new(path, file, allocated);
         let mut head = vec![0; HEADER_BYTES as usize];
         let readable = journal.file.read_exact_at(&mut head, 0).is_ok();
         if !readable || head.iter().all(|&byte| byte == 0) {
@@ -115,7 +115,7 @@ impl JournalFile {
     }
 
     fn read_header(head: Bytes) -> Option<(Layout, u64)> {
-        let mut head = codec::unsealed(head).ok()?;
+        let mut head = codec::verify_checksum(head).ok()?;
         let magic = head.split_to(8);
         let version = codec::u16(&mut head).ok()?;
         let layout = Layout::of(version).filter(|_| magic == MAGIC[..])?;
@@ -151,13 +151,13 @@ impl JournalFile {
     }
 
     /// Whether at least `limit` bytes are preallocated.
-    pub(crate) fn is_prepared(&self, limit: u64) -> bool {
+    pub(crate) fn is_preallocated(&self, limit: u64) -> bool {
         self.allocated >= limit
     }
 
     /// Zero-fills the file up to `limit` so that later syncs need not allocate blocks. This is
     /// slow: call it only on spare files, from a background thread.
-    pub(crate) fn prepare(&mut self, limit: u64) -> Result<(), StoreError> {
+    pub(crate) fn preallocate(&mut self, limit: u64) -> Result<(), StoreError> {
         let zeros = vec![0; ZERO_STEP_BYTES as usize];
         let mut position = self.allocated / DIRECT_BLOCK_BYTES * DIRECT_BLOCK_BYTES;
         while position < limit {
@@ -215,9 +215,9 @@ impl JournalFile {
         &self,
         skip_corrupt: bool,
         mut apply: impl FnMut(Vec<(LogId, Change)>) -> Result<(), StoreError>,
-    ) -> Result<Rounds, StoreError> {
+    ) -> Result<ReplaySummary, StoreError> {
         let len = self.file.len().map_err(StoreError::io("read", &self.path))?;
-        let mut rounds = Rounds::default();
+        let mut rounds = ReplaySummary::default();
         let mut position = self.layout.first;
         loop {
             let Some((number, payload)) = self.read_round(position, len)? else {
@@ -294,7 +294,7 @@ impl JournalFile {
     }
 
     /// Renames a corrupt file so that it is kept for inspection but never replayed.
-    pub(crate) fn set_aside(&self, disk: &dyn Disk) -> Result<(), StoreError> {
+    pub(crate) fn quarantine(&self, disk: &dyn Disk) -> Result<(), StoreError> {
         let renamed = disk.rename(&self.path, &self.path.with_extension("damaged"));
         renamed.map_err(StoreError::io("rename", &self.path))
     }
@@ -302,7 +302,7 @@ impl JournalFile {
 
 /// Summary of a replayed file.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Rounds {
+pub(crate) struct ReplaySummary {
     /// Number of the first round.
     pub(crate) first: Option<u64>,
     /// One past the number of the last round.
@@ -363,8 +363,8 @@ mod tests {
         let file = sim.disk.open(&path, OpenMode::Create).unwrap();
         let mut head = JournalFile::header(7)[..HEADER_BYTES as usize - 4].to_vec();
         head[MAGIC.len()..MAGIC.len() + 2].copy_from_slice(&1u16.to_be_bytes());
-        file.write_all_at(&codec::sealed(BytesMut::from(&head[..])), 0).unwrap();
-        let mut old = JournalFile::with(path.clone(), file, 0);
+        file.write_all_at(&codec::with_checksum(BytesMut::from(&head[..])), 0).unwrap();
+        let mut old = JournalFile::new(path.clone(), file, 0);
         (old.seq, old.layout) = (7, Layout::of(1).unwrap());
         old.position = old.layout.first;
         let change = |n| (n, Change::Hard(HardState { term: n, vote: 0, commit: 0 }));
@@ -380,7 +380,7 @@ mod tests {
             Ok(())
         });
         assert_eq!(seen, vec![change(1), change(2), change(3)]);
-        let expected = Rounds { first: Some(1), next: Some(4), damaged_at: None };
+        let expected = ReplaySummary { first: Some(1), next: Some(4), damaged_at: None };
         assert_eq!(rounds.unwrap(), expected);
     }
 }

@@ -3,7 +3,6 @@
 //!
 //! One thread per shard writes through [`Store`]; any thread reads through [`LogReader`].
 
-mod bridge;
 mod checkpoint;
 mod clean;
 mod codec;
@@ -13,26 +12,27 @@ mod frame;
 mod journal;
 mod log;
 mod maintain;
-mod mend;
 mod pack;
 mod reader;
 mod recovery;
+mod repair;
+mod salvage;
 mod segment;
 mod store;
 mod types;
 mod walk;
 
-pub use bridge::Survey;
 pub use checkpoint::CheckpointJob;
 pub use clean::CleanJob;
 pub use error::{ReadError, StoreError};
 pub use journal::Round;
 pub use log::Log;
-pub use mend::{MendJob, Mended};
 pub use reader::LogReader;
+pub use repair::{RepairJob, RepairStatus};
+pub use salvage::InspectJob;
 pub use store::Store;
 pub use types::{
     Cleanable, Compaction, Damage, HardState, LogConfig, LogEnd, LogEntry, LogId, LogMeta,
-    LogSlice, LogStart, RecoveryReport, Remaining, Removable, RetentionLook, StoreConfig,
+    LogSlice, LogStart, RecoveryReport, Removable, RetentionCheck, SalvagePreview, StoreConfig,
     TimestampedOffset,
 };

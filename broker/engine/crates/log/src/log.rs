@@ -8,8 +8,8 @@ use bytes::{BufMut, Bytes, BytesMut};
 use headrace_env::{Disk, OpenMode};
 use headrace_wire::batch::BatchHeader;
 
-use crate::reader::{LogReader, State, TailBatch};
-use crate::segment::{Header, Segment, TermMark};
+use crate::reader::{LogReader, LogState, TailBatch};
+use crate::segment::{Header, Segment, TermStart};
 use crate::types::{HardState, LogConfig, LogEnd, LogEntry, LogMeta, LogStart};
 use crate::{clean, codec, damage};
 use crate::{LogId, StoreError};
@@ -19,26 +19,29 @@ const START_FILE: &str = "start";
 /// A second copy, written when there is application state, which cannot be rebuilt.
 const START_COPY_FILE: &str = "start-copy";
 /// Holds the latest [`TruncationMarker`].
-const CUT_FILE: &str = "cut";
+const TRUNCATION_FILE: &str = "cut";
 
 /// Records that a conflict truncates the log at `index` in journal round `round`. It is synced
 /// before the truncation, so that recovery does not mistake the missing, uncommitted entries for
 /// damage if a crash loses the round.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct CutMark {
+pub(crate) struct TruncationMarker {
     pub(crate) index: u64,
     pub(crate) round: u64,
 }
 
-impl CutMark {
-    pub(crate) fn read(disk: &dyn Disk, dir: &Path) -> Option<CutMark> {
-        let mut data = SmallFile::read(disk, &dir.join(CUT_FILE))?;
-        Some(CutMark { index: codec::u64(&mut data).ok()?, round: codec::u64(&mut data).ok()? })
+impl TruncationMarker {
+    pub(crate) fn read(disk: &dyn Disk, dir: &Path) -> Option<TruncationMarker> {
+        let mut data = MetadataFile::read(disk, &dir.join(TRUNCATION_FILE))?;
+        Some(TruncationMarker {
+            index: codec::u64(&mut data).ok()?,
+            round: codec::u64(&mut data).ok()?,
+        })
     }
 
     /// Removes the marker if it exists. The caller syncs the directory.
     pub(crate) fn remove(disk: &dyn Disk, dir: &Path) -> Result<(), StoreError> {
-        let path = dir.join(CUT_FILE);
+        let path = dir.join(TRUNCATION_FILE);
         match disk.exists(&path) {
             true => disk.remove_file(&path).map_err(StoreError::io("remove", &path)),
             false => Ok(()),
@@ -59,10 +62,10 @@ pub struct Log {
     pub(crate) start_dirty: bool,
     /// Compaction has mapped all keys below this offset. Segment headers may cover more.
     pub(crate) cleaned_before: i64,
-    cut: Option<CutMark>,
+    truncation: Option<TruncationMarker>,
     /// The round with the latest creation, reset or truncation. Until it is durable, a restart may
     /// discard staged entries.
-    pub(crate) settled_in: u64,
+    pub(crate) barrier_round: u64,
     /// The previous log end, while the log is damaged.
     pub(crate) damage: Option<LogEnd>,
     /// Offset ranges that are permanently lost.
@@ -91,7 +94,7 @@ pub(crate) struct OpenedLog {
     pub(crate) reason: Option<String>,
     /// Segments that were not loaded because loading stopped early.
     pub(crate) stale: Vec<PathBuf>,
-    pub(crate) cut: Option<CutMark>,
+    pub(crate) truncation: Option<TruncationMarker>,
 }
 
 impl Log {
@@ -104,7 +107,7 @@ impl Log {
         config: LogConfig,
     ) -> Result<Log, StoreError> {
         disk.create_dir_all(&dir).map_err(StoreError::io("create", &dir))?;
-        let state = State {
+        let state = LogState {
             start: LogStart::default(),
             segments: Vec::new(),
             terms: Vec::new(),
@@ -113,7 +116,7 @@ impl Log {
             tail: Default::default(),
         };
         let reader =
-            LogReader { log_id, state: Arc::new(RwLock::new(state)), alarm: Arc::default() };
+            LogReader { log_id, state: Arc::new(RwLock::new(state)), suspect: Arc::default() };
         let hard = HardState::default();
         let mut log = Log {
             reader,
@@ -124,8 +127,8 @@ impl Log {
             dirty: true,
             start_dirty: false,
             cleaned_before: 0,
-            cut: None,
-            settled_in: 0,
+            truncation: None,
+            barrier_round: 0,
             damage: None,
             missing: Vec::new(),
         };
@@ -144,7 +147,10 @@ impl Log {
         choose_start: impl FnOnce(Option<LogStart>) -> LogStart,
     ) -> Result<(Log, OpenedLog), StoreError> {
         let mut log = Log::create(disk, log_id, dir, meta, config)?;
-        let mut opened = OpenedLog { cut: CutMark::read(disk, &log.dir), ..OpenedLog::default() };
+        let mut opened = OpenedLog {
+            truncation: TruncationMarker::read(disk, &log.dir),
+            ..OpenedLog::default()
+        };
         let stored = log.read_start(disk);
         let start = choose_start(stored.clone());
         let start_index = start.index;
@@ -198,7 +204,7 @@ impl Log {
             log.push_segment(segment);
         }
         // Now that the last segment's end is known, it may turn out to precede the start too.
-        for segment in log.advance(start) {
+        for segment in log.advance_start(start) {
             segment.remove(disk)?;
         }
         log.start_dirty = start_dirty;
@@ -242,7 +248,7 @@ impl Log {
         state.segments.push(Arc::new(segment));
     }
 
-    fn write(&mut self) -> std::sync::RwLockWriteGuard<'_, State> {
+    fn write(&mut self) -> std::sync::RwLockWriteGuard<'_, LogState> {
         self.reader.state.write().expect("lock poisoned")
     }
 
@@ -320,7 +326,7 @@ impl Log {
         for (entry, header) in entries.iter().zip(headers) {
             if state.terms.last().is_none_or(|last| last.term != entry.term) {
                 let (term, index, offset) = (entry.term, entry.index, header.base_offset);
-                state.terms.push(TermMark { term, index, offset });
+                state.terms.push(TermStart { term, index, offset });
             }
             state.last_index = entry.index;
             state.end_offset = header.next_offset();
@@ -391,8 +397,8 @@ impl Log {
         }
         let last = segments.last().expect("a log with entries has a segment");
         last.truncate(disk, index.max(last.header.base_index))?;
-        if last.gave_alarm() {
-            self.reader.raise_alarm(last);
+        if last.is_suspect() {
+            self.reader.flag_suspect(last);
         }
         let (next_index, next_offset) = last.with(|body| (body.next_index, body.next_offset));
         self.dirty = true;
@@ -410,7 +416,7 @@ impl Log {
     /// Replaces the log with an empty one that begins at `start`.
     pub(crate) fn reset(&mut self, disk: &dyn Disk, start: LogStart) -> Result<(), StoreError> {
         let names = disk.list(&self.dir).map_err(StoreError::io("list", &self.dir))?;
-        let is_removable = |name: &&String| *name != START_FILE && !damage::is_kept(name);
+        let is_removable = |name: &&String| *name != START_FILE && !damage::survives_reset(name);
         for name in names.iter().filter(is_removable) {
             let path = self.dir.join(name);
             disk.remove_file(&path).map_err(StoreError::io("remove", &path))?;
@@ -420,7 +426,7 @@ impl Log {
         self.dirty = true;
         self.start_dirty = true;
         self.cleaned_before = 0;
-        self.cut = None;
+        self.truncation = None;
         Ok(())
     }
 
@@ -436,17 +442,17 @@ impl Log {
     ) -> Result<bool, StoreError> {
         let position =
             self.with(|s| s.segments.iter().position(|segment| Arc::ptr_eq(segment, old)));
-        let position = position.filter(|_| old.cuts() == generation);
+        let position = position.filter(|_| old.generation() == generation);
         let Some(position) = position else {
             // A reset has already removed the file.
             let _ = disk.remove_file(&Segment::rewrite_path(&new.path));
             return Ok(false);
         };
-        old.forget_side(disk)?;
+        old.remove_index(disk)?;
         let renamed = disk.rename(&Segment::rewrite_path(&new.path), &new.path);
         renamed.map_err(StoreError::io("rename", &new.path))?;
         disk.sync_dir(&self.dir).map_err(StoreError::io("sync", &self.dir))?;
-        new.write_side(disk, &new.body())?;
+        new.write_index(disk, &new.body())?;
         let next_index = new.next_index();
         let mut state = self.write();
         state.segments[position] = Arc::new(new);
@@ -458,34 +464,34 @@ impl Log {
     }
 
     /// Durably records an upcoming truncation, if it removes any entries.
-    pub(crate) fn mark_cut(
+    pub(crate) fn mark_truncation(
         &mut self,
         disk: &dyn Disk,
-        mut mark: CutMark,
+        mut mark: TruncationMarker,
         done_round: u64,
     ) -> Result<(), StoreError> {
         if mark.index > self.last_index() {
             return Ok(());
         }
         // One marker covers all truncations that are not yet durable.
-        if let Some(before) = self.cut.filter(|before| before.round > done_round) {
+        if let Some(before) = self.truncation.filter(|before| before.round > done_round) {
             mark.index = mark.index.min(before.index);
         }
-        self.settled_in = mark.round;
-        if self.cut != Some(mark) {
+        self.barrier_round = mark.round;
+        if self.truncation != Some(mark) {
             let mut out = BytesMut::new();
             out.put_u64(mark.index);
             out.put_u64(mark.round);
-            self.side_file(CUT_FILE, codec::sealed(out)).write(disk)?;
+            self.metadata_file(TRUNCATION_FILE, codec::with_checksum(out)).write(disk)?;
             disk.sync_dir(&self.dir).map_err(StoreError::io("sync", &self.dir))?;
-            self.cut = Some(mark);
+            self.truncation = Some(mark);
         }
         Ok(())
     }
 
     /// Advances the log start and returns the segments entirely before it. Their files may be
     /// removed once the new start is durable.
-    pub(crate) fn advance(&mut self, start: LogStart) -> Vec<Arc<Segment>> {
+    pub(crate) fn advance_start(&mut self, start: LogStart) -> Vec<Arc<Segment>> {
         self.start_dirty = true;
         let mut state = self.write();
         if start.index >= state.last_index {
@@ -495,7 +501,7 @@ impl Log {
             // A crash may have restored truncated entries with stale terms.
             state.terms.clear();
             let (term, index, offset) = (start.term, start.index + 1, start.offset);
-            state.terms.extend((term > 0).then_some(TermMark { term, index, offset }));
+            state.terms.extend((term > 0).then_some(TermStart { term, index, offset }));
         }
         while state.tail.front().is_some_and(|batch| batch.index <= start.index) {
             state.tail.pop_front();
@@ -535,42 +541,42 @@ impl Log {
 
     /// Reads a metadata file. Returns `None` if it is missing or corrupt.
     pub(crate) fn read_file(&self, disk: &dyn Disk, name: &str) -> Option<Bytes> {
-        SmallFile::read(disk, &self.dir.join(name))
+        MetadataFile::read(disk, &self.dir.join(name))
     }
 
     /// Encodes the start file and, if needed, its copy.
-    pub(crate) fn start_files(&self) -> Vec<SmallFile> {
+    pub(crate) fn start_files(&self) -> Vec<MetadataFile> {
         let start = self.start();
         let mut out = BytesMut::new();
         codec::put_start(&mut out, &start);
-        let content = codec::sealed(out);
+        let content = codec::with_checksum(out);
         let copy = (!start.app.is_empty()).then_some(START_COPY_FILE);
         let names = [Some(START_FILE), copy].into_iter().flatten();
-        names.map(|name| self.side_file(name, content.clone())).collect()
+        names.map(|name| self.metadata_file(name, content.clone())).collect()
     }
 
-    pub(crate) fn side_file(&self, name: &'static str, content: Bytes) -> SmallFile {
-        SmallFile::new(&self.dir, name, content)
+    pub(crate) fn metadata_file(&self, name: &'static str, content: Bytes) -> MetadataFile {
+        MetadataFile::new(&self.dir, name, content)
     }
 }
 
 /// A small metadata file that is written atomically.
-pub(crate) struct SmallFile {
+pub(crate) struct MetadataFile {
     dir: PathBuf,
     name: &'static str,
     content: Bytes,
 }
 
-impl SmallFile {
-    pub(crate) fn new(dir: &Path, name: &'static str, content: Bytes) -> SmallFile {
-        SmallFile { dir: dir.to_path_buf(), name, content }
+impl MetadataFile {
+    pub(crate) fn new(dir: &Path, name: &'static str, content: Bytes) -> MetadataFile {
+        MetadataFile { dir: dir.to_path_buf(), name, content }
     }
 
     fn read(disk: &dyn Disk, path: &Path) -> Option<Bytes> {
         let file = disk.open(path, OpenMode::Read).ok()?;
         let mut data = vec![0; usize::try_from(file.len().ok()?).ok()?];
         file.read_exact_at(&mut data, 0).ok()?;
-        codec::unsealed(Bytes::from(data)).ok()
+        codec::verify_checksum(Bytes::from(data)).ok()
     }
 
     pub(crate) fn dir(&self) -> &Path {

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use crate::frame::Change;
 use crate::log::Log;
 use crate::segment::{Segment, NO_TIMESTAMP_MS};
-use crate::types::{LogStart, Removable, RetentionLook};
+use crate::types::{LogStart, Removable, RetentionCheck};
 use crate::{LogId, Store, StoreError};
 
 /// A `segment.ms` or `retention.ms` below this is evaluated on every check.
@@ -20,14 +20,14 @@ impl Store {
         now_ms: i64,
         bounds: &dyn Fn(LogId) -> Removable,
     ) -> Result<(), StoreError> {
-        self.usable()?;
+        self.check_usable()?;
         let disk = self.disk.clone();
         for id in self.log_ids() {
             let removable = bounds(id);
             let log = self.logs.get_mut(&id).expect("the ID came from log_ids");
             if log.should_roll(now_ms, &removable) {
                 let rolled = log.roll(&*disk);
-                self.guard(rolled)?;
+                self.poison_on_io_error(rolled)?;
             }
             let log = &self.logs[&id];
             if let Some(start) = log.removable_start(&removable) {
@@ -49,7 +49,7 @@ impl Segment {
         }
     }
 
-    pub(crate) fn begun_ms(&self) -> i64 {
+    pub(crate) fn first_timestamp_ms(&self) -> i64 {
         match self.with(|body| body.first_timestamp_ms) {
             NO_TIMESTAMP_MS => self.file.times().map_or(i64::MAX, |times| times.created_ms),
             first => first,
@@ -64,7 +64,7 @@ impl Log {
     /// A record's timestamp can already be expired on arrival. Limits of five minutes or more
     /// therefore apply only when [`RetentionCheck::by_age`] is set, which gives consumers until the
     /// next such check, as in Apache Kafka.
-    pub fn retained_from(&self, check: &RetentionLook) -> i64 {
+    pub fn retention_start(&self, check: &RetentionCheck) -> i64 {
         let mut start = check.deleted_before.max(self.start_offset());
         let keep_ms = self.config.retention_ms;
         let check_age = keep_ms >= 0 && (check.by_age || keep_ms < SHORT_AGE_MS);
@@ -107,7 +107,7 @@ impl Log {
         }
         let segment_ms = self.config.segment_ms;
         let check_age = removable.by_age || segment_ms < SHORT_AGE_MS;
-        let aged = || check_age && now_ms.saturating_sub(active.begun_ms()) >= segment_ms;
+        let aged = || check_age && now_ms.saturating_sub(active.first_timestamp_ms()) >= segment_ms;
         next_offset <= removable.deleted_before || aged()
     }
 

@@ -27,7 +27,7 @@ pub(crate) struct Pack {
 
 impl Pack {
     /// Adds a batch, or returns it if it cannot join this pack.
-    pub(crate) fn take(&mut self, batch: Bytes, header: BatchHeader) -> Option<Bytes> {
+    pub(crate) fn try_push(&mut self, batch: Bytes, header: BatchHeader) -> Option<Bytes> {
         let packable = header.is_emptied() || header.is_control();
         let same_term =
             self.batches.first().is_none_or(|(_, first)| first.leader_epoch == header.leader_epoch);
@@ -41,25 +41,28 @@ impl Pack {
     }
 
     /// Drains the batches, packing them if there are enough.
-    pub(crate) fn finish(&mut self) -> Vec<Stored> {
+    pub(crate) fn finish(&mut self) -> Vec<StoredBatches> {
         self.bytes = 0;
         let batches = std::mem::take(&mut self.batches);
         match batches.len() < BATCHES_MIN {
-            true => batches.into_iter().map(|(batch, header)| Stored::one(batch, header)).collect(),
+            true => batches
+                .into_iter()
+                .map(|(batch, header)| StoredBatches::single(batch, header))
+                .collect(),
             false => vec![pack(&batches)],
         }
     }
 }
 
 /// The on-disk form of one batch or one pack.
-pub(crate) struct Stored {
+pub(crate) struct StoredBatches {
     pub(crate) bytes: Bytes,
     pub(crate) headers: Vec<BatchHeader>,
 }
 
-impl Stored {
-    pub(crate) fn one(bytes: Bytes, header: BatchHeader) -> Stored {
-        Stored { bytes, headers: vec![header] }
+impl StoredBatches {
+    pub(crate) fn single(bytes: Bytes, header: BatchHeader) -> StoredBatches {
+        StoredBatches { bytes, headers: vec![header] }
     }
 }
 
@@ -88,7 +91,7 @@ impl Context {
     }
 }
 
-fn pack(batches: &[(Bytes, BatchHeader)]) -> Stored {
+fn pack(batches: &[(Bytes, BatchHeader)]) -> StoredBatches {
     let (mut plain, mut context) = (Vec::new(), Context::default());
     for (batch, header) in batches {
         let start = plain.len();
@@ -120,7 +123,10 @@ fn pack(batches: &[(Bytes, BatchHeader)]) -> Stored {
     let count = i32::try_from(batches.len()).expect("bounded by BYTES_MAX");
     bytes[57..61].copy_from_slice(&count.to_be_bytes());
     batch::seal(&mut bytes);
-    Stored { bytes: bytes.into(), headers: batches.iter().map(|(_, header)| *header).collect() }
+    StoredBatches {
+        bytes: bytes.into(),
+        headers: batches.iter().map(|(_, header)| *header).collect(),
+    }
 }
 
 /// Returns the batches in a pack, or `None` if `batch` is not a pack. The caller has verified its
@@ -130,11 +136,11 @@ pub(crate) fn unpack(
     batch: &Bytes,
 ) -> Result<Option<Vec<(Bytes, BatchHeader)>>, BatchError> {
     let mut payload = &batch[HEADER_BYTES..];
-    if !header.takes_no_offset() || header.record_count == 0 || payload.len() < 4 {
+    if !header.is_raft_only() || header.record_count == 0 || payload.len() < 4 {
         return Ok(None);
     }
     let len = (payload.get_u32() as usize).min(BYTES_MAX);
-    let plain = compression::expand(Codec::Zstd, payload, len)
+    let plain = compression::decompress(Codec::Zstd, payload, len)
         .map_err(|_| BatchError::Inconsistent("cannot decompress a pack"))?;
     let mut remaining = BytesMut::from(&plain[..]);
     let (mut out, mut context) = (Vec::new(), Context::default());
@@ -199,7 +205,7 @@ mod tests {
         }
         let mut pack = Pack::default();
         for (batch, header) in batches.iter().zip(headers(&batches)) {
-            assert!(pack.take(batch.clone(), header).is_none());
+            assert!(pack.try_push(batch.clone(), header).is_none());
         }
         let [stored] = &pack.finish()[..] else { panic!("expected one pack") };
         assert_eq!(stored.headers, headers(&batches));
@@ -224,10 +230,10 @@ mod tests {
         builder.push(5, Some(b"k"), Some(b"v"), &[]);
         let full = builder.build().unwrap();
         let mut pack = Pack::default();
-        assert!(pack.take(full.clone(), headers(&[full])[0]).is_some());
+        assert!(pack.try_push(full.clone(), headers(&[full])[0]).is_some());
         let few = [emptied(0, 1, 0, 1), emptied(1, 1, 1, 1)];
         for (batch, header) in few.iter().zip(headers(&few)) {
-            assert!(pack.take(batch.clone(), header).is_none());
+            assert!(pack.try_push(batch.clone(), header).is_none());
         }
         let stored = pack.finish();
         assert_eq!(

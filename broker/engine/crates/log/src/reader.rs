@@ -8,8 +8,8 @@ use bytes::{Bytes, BytesMut};
 use headrace_wire::batch::BatchHeader;
 use headrace_wire::scan::{RecordHead, Scan};
 
-use crate::damage::Pieces;
-use crate::segment::{Segment, TermMark};
+use crate::damage::LenientReader;
+use crate::segment::{Segment, TermStart};
 use crate::types::{LogEnd, LogSlice, LogStart, TimestampedOffset};
 use crate::walk::{Next, Walker};
 use crate::{LogEntry, LogId, ReadError, StoreError};
@@ -29,19 +29,19 @@ pub(crate) struct TailBatch {
 }
 
 /// Log state shared between the writer and readers.
-pub(crate) struct State {
+pub(crate) struct LogState {
     pub(crate) start: LogStart,
     /// Oldest first; the last one is active.
     pub(crate) segments: Vec<Arc<Segment>>,
     /// The first entry of each term that is still in a segment.
-    pub(crate) terms: Vec<TermMark>,
+    pub(crate) terms: Vec<TermStart>,
     pub(crate) last_index: u64,
     pub(crate) end_offset: i64,
     /// The newest batches, without gaps up to `last_index`; may be empty.
     pub(crate) tail: VecDeque<TailBatch>,
 }
 
-impl State {
+impl LogState {
     fn last_term(&self) -> u64 {
         self.terms.last().map_or(self.start.term, |t| t.term.max(self.start.term))
     }
@@ -81,9 +81,9 @@ impl State {
 #[derive(Clone)]
 pub struct LogReader {
     pub(crate) log_id: LogId,
-    pub(crate) state: Arc<RwLock<State>>,
+    pub(crate) state: Arc<RwLock<LogState>>,
     /// Whether any segment was flagged as suspect.
-    pub(crate) alarm: Arc<AtomicBool>,
+    pub(crate) suspect: Arc<AtomicBool>,
 }
 
 impl std::fmt::Debug for LogReader {
@@ -93,19 +93,19 @@ impl std::fmt::Debug for LogReader {
 }
 
 impl LogReader {
-    pub(crate) fn with<T>(&self, read: impl FnOnce(&State) -> T) -> T {
+    pub(crate) fn with<T>(&self, read: impl FnOnce(&LogState) -> T) -> T {
         read(&self.state.read().expect("lock poisoned"))
     }
 
     /// Flags an unreadable segment for verification and repair.
-    pub(crate) fn raise_alarm(&self, segment: &Segment) {
-        segment.raise_alarm();
-        self.alarm.store(true, Ordering::Release);
+    pub(crate) fn flag_suspect(&self, segment: &Segment) {
+        segment.flag_suspect();
+        self.suspect.store(true, Ordering::Release);
     }
 
     /// Whether a segment was flagged since the last call.
-    pub(crate) fn gave_alarm(&self) -> bool {
-        self.alarm.load(Ordering::Relaxed) && self.alarm.swap(false, Ordering::AcqRel)
+    pub(crate) fn take_suspect(&self) -> bool {
+        self.suspect.load(Ordering::Relaxed) && self.suspect.swap(false, Ordering::AcqRel)
     }
 
     fn flag_on_error<T>(
@@ -113,7 +113,7 @@ impl LogReader {
         segment: &Segment,
         read: Result<T, StoreError>,
     ) -> Result<T, StoreError> {
-        read.inspect_err(|_| self.raise_alarm(segment))
+        read.inspect_err(|_| self.flag_suspect(segment))
     }
 
     /// The oldest index in the log; `last_index() + 1` when it is empty.
@@ -132,7 +132,7 @@ impl LogReader {
 
     /// The newest entry's term, or the start term if the log is empty.
     pub fn last_term(&self) -> u64 {
-        self.with(State::last_term)
+        self.with(LogState::last_term)
     }
 
     /// The term at `index`, for `first_index() - 1 ..= last_index()`.
@@ -166,11 +166,11 @@ impl LogReader {
     /// to what the log holds.
     pub fn end_offset_at(&self, index: u64) -> i64 {
         // Fall back to the start, which is safe. Reading the batch will report the error.
-        self.known_end_offset_at(index).unwrap_or_else(|| self.start_offset())
+        self.try_end_offset_at(index).unwrap_or_else(|| self.start_offset())
     }
 
     /// Like [`LogReader::end_offset_at`], but returns `None` if the batch is unreadable.
-    pub fn known_end_offset_at(&self, index: u64) -> Option<i64> {
+    pub fn try_end_offset_at(&self, index: u64) -> Option<i64> {
         let (cached, segment) = self.with(|s| {
             let cached = if index >= s.last_index {
                 Some(s.end_offset)
@@ -195,7 +195,7 @@ impl LogReader {
             entry_index += 1;
         }
         // This batch or an earlier one is corrupt, so retry while skipping corrupt batches.
-        let next = Pieces::of(&segment).find(index);
+        let next = LenientReader::for_segment(&segment).end_offset_at(index);
         next.or_else(|| segment.with(|b| (b.next_index == index + 1).then_some(b.next_offset)))
     }
 
@@ -366,7 +366,7 @@ impl LogReader {
             while let Some(entry) = self.flag_on_error(&segment, walker.next())? {
                 let header = entry.header;
                 let passed = header.base_offset >= upto_offset;
-                if passed && !header.takes_no_offset() {
+                if passed && !header.is_raft_only() {
                     return Ok(None);
                 }
                 let candidate = !header.is_control()
@@ -436,10 +436,10 @@ impl LogReader {
             if requested == s.last_term() {
                 return (epoch, s.end_offset.max(start));
             }
-            let start_of = |mark: &TermMark| mark.offset.max(start);
+            let start_of = |mark: &TermStart| mark.offset.max(start);
             let next = s.terms.partition_point(|mark| mark.term <= requested);
             let end = s.terms.get(next).map_or(start, start_of);
-            let has_records = |mark: &&TermMark| start_of(mark) < end;
+            let has_records = |mark: &&TermStart| start_of(mark) < end;
             let latest = s.terms[..next].iter().rev().find(has_records);
             (latest.map_or(epoch, |mark| i32::try_from(mark.term).unwrap_or(i32::MAX)), end)
         })
@@ -536,7 +536,7 @@ impl SliceBuilder {
 
     /// Adds a batch. Returns false once the size or offset limit is reached.
     fn take(&mut self, header: &BatchHeader, batch: &Bytes, position: Option<u64>) -> bool {
-        if header.takes_no_offset() {
+        if header.is_raft_only() {
             self.end_run();
             return true;
         }

@@ -17,10 +17,10 @@ use std::path::Path;
 use headrace_env::Disk;
 use headrace_wire::batch::BatchHeader;
 
-use crate::damage::{self, Remains, UNKNOWN_TERM};
+use crate::damage::{self, DamagedSuffix, UNKNOWN_TERM};
 use crate::frame::Change;
 use crate::journal::JournalFile;
-use crate::log::{log_dir, CutMark, Log, OpenedLog};
+use crate::log::{log_dir, Log, OpenedLog, TruncationMarker};
 use crate::types::{Damage, HardState, LogConfig, LogEnd, LogEntry, LogMeta, LogStart};
 use crate::{LogId, RecoveryReport, StoreError};
 
@@ -134,7 +134,8 @@ pub(crate) fn recover(disk: &dyn Disk, dir: &Path) -> Result<Recovered, StoreErr
         journal.damage.get_or_insert_with(|| "there are logs but no journal".to_string());
     }
     // A crash loses two rounds at most: the one in flight and the one being staged.
-    let mut marks = log_dirs.iter().filter_map(|name| CutMark::read(disk, &logs_dir.join(name)));
+    let mut marks =
+        log_dirs.iter().filter_map(|name| TruncationMarker::read(disk, &logs_dir.join(name)));
     if marks.any(|mark| mark.round > next_round + 1) {
         journal.damage.get_or_insert_with(|| "the journal is older than the logs".to_string());
     }
@@ -147,7 +148,7 @@ pub(crate) fn recover(disk: &dyn Disk, dir: &Path) -> Result<Recovered, StoreErr
     }
     if let Some(reason) = &journal.damage {
         tracing::error!(dir = %dir.display(), reason, "the journal is damaged");
-        replay.distrust(&log_dirs)?;
+        replay.mark_ends_unknown(&log_dirs)?;
     }
     let Journal { live, mut spare, broken, .. } = journal;
     let next_journal_seq = live.last().map_or(1, |file| file.seq + 1);
@@ -234,15 +235,15 @@ impl ReplayPlan {
 impl Replay<'_> {
     /// Marks every log's end as unknown, because lost rounds may have held entries and votes.
     /// Segment contents are kept.
-    fn distrust(&mut self, log_dirs: &[String]) -> Result<(), StoreError> {
+    fn mark_ends_unknown(&mut self, log_dirs: &[String]) -> Result<(), StoreError> {
         for name in log_dirs {
             let Ok(id) = LogId::from_str_radix(name, 16) else { continue };
             if !self.replayed.contains_key(&id) {
                 let dir = log_dir(self.dir, id);
                 let Some(meta) = Log::stored_meta(self.disk, &dir)? else {
                     // The log is empty. Leave a marker that takes effect when it is recreated.
-                    CutMark::remove(self.disk, &dir)?;
-                    damage::distrust(self.disk, &dir)?;
+                    TruncationMarker::remove(self.disk, &dir)?;
+                    damage::mark_end_unknown(self.disk, &dir)?;
                     self.unknown.push(id);
                     continue;
                 };
@@ -299,7 +300,7 @@ impl Replay<'_> {
             }
         })?;
         let journal_damaged = self.report.journal.is_some();
-        let cut = opened.cut.filter(|cut| !journal_damaged && cut.round >= self.next_round);
+        let cut = opened.truncation.filter(|cut| !journal_damaged && cut.round >= self.next_round);
         let end = end_of(&log.start());
         let truncated_from = cut.map(|cut| cut.index);
         let mut state =
@@ -383,7 +384,7 @@ impl Replay<'_> {
         let mut journal_entries = entries_of(journal, &ids)?;
         for (id, reason, mut state) in damaged {
             let entries = journal_entries.remove(&id).unwrap_or_default();
-            let end = state.set_aside(self.disk, entries)?;
+            let end = state.quarantine(self.disk, entries)?;
             let LogMeta { topic_id, partition } = state.log.meta;
             tracing::error!(%topic_id, partition, reason, "log is damaged and needs repair");
             self.report.damaged.push(Damage { log_id: id, reason, end });
@@ -511,12 +512,13 @@ impl ReplayedLog {
     }
 
     /// Quarantines everything after the valid prefix and returns the previous log end.
-    fn set_aside(
+    fn quarantine(
         &mut self,
         disk: &dyn Disk,
         mut entries: BTreeMap<u64, LogEntry>,
     ) -> Result<LogEnd, StoreError> {
-        let mut remains = Remains { torn: self.opened.torn_bytes > 0, ..Remains::default() };
+        let mut remains =
+            DamagedSuffix { torn: self.opened.torn_bytes > 0, ..DamagedSuffix::default() };
         if self.first_stored().is_some_and(|first| first > self.log.start().index + 1) {
             (remains.files, remains.torn) = (self.log.take_segments(), false);
         }
@@ -526,7 +528,7 @@ impl ReplayedLog {
         }
         remains.entries = entries.split_off(&(self.log.last_index() + 1)).into_values().collect();
         self.adopt_last_term();
-        self.log.set_aside(disk, self.end, remains)
+        self.log.quarantine(disk, self.end, remains)
     }
 
     /// Discards invalid data after replay. Returns a reason instead if the log is damaged.
@@ -534,8 +536,8 @@ impl ReplayedLog {
         let start = self.log.start();
         let last = self.log.last_index();
         let reason = self.opened.reason.take();
-        if self.opened.cut.is_some() {
-            CutMark::remove(disk, &self.log.dir)?;
+        if self.opened.truncation.is_some() {
+            TruncationMarker::remove(disk, &self.log.dir)?;
             self.log.dirty = true;
         }
         if self.first_stored().is_some_and(|first| first > start.index + 1) {

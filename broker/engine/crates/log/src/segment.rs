@@ -14,9 +14,9 @@ use headrace_env::{Disk, DiskFile, OpenMode};
 use headrace_wire::batch::BatchHeader;
 
 use crate::codec::{self, Decoded, Malformed};
-use crate::damage::Pieces;
-use crate::pack::{Pack, Stored};
-use crate::walk::{Frame, Next, Place, Walker};
+use crate::damage::LenientReader;
+use crate::pack::{Pack, StoredBatches};
+use crate::walk::{Frame, LogCursor, Next, Walker};
 use crate::{LogMeta, StoreError};
 
 const MAGIC: &[u8; 8] = b"HRSEGMNT";
@@ -55,11 +55,11 @@ impl Header {
         out.put_u64(self.base_term);
         out.put_uint(self.cleaned_ms.min(CLEANED_MS_MAX), 6);
         assert_eq!(out.len(), HEADER_BYTES as usize - 4, "the checksum takes the last 4 bytes");
-        codec::sealed(out)
+        codec::with_checksum(out)
     }
 
     fn decode(data: Bytes) -> Decoded<Header> {
-        let mut data = codec::unsealed(data)?;
+        let mut data = codec::verify_checksum(data)?;
         if data.len() < 8 || data.split_to(8) != MAGIC[..] || codec::u16(&mut data)? != VERSION {
             return Err(Malformed);
         }
@@ -75,7 +75,7 @@ impl Header {
 
 /// A sparse index entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Mark {
+pub(crate) struct IndexEntry {
     pub(crate) index: u64,
     pub(crate) offset: i64,
     pub(crate) position: u64,
@@ -85,7 +85,7 @@ pub(crate) struct Mark {
 
 /// The first entry of a term.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct TermMark {
+pub(crate) struct TermStart {
     pub(crate) term: u64,
     pub(crate) index: u64,
     pub(crate) offset: i64,
@@ -93,22 +93,22 @@ pub(crate) struct TermMark {
 
 /// The extent and index of a segment's valid data.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Body {
+pub(crate) struct SegmentState {
     pub(crate) len: u64,
     pub(crate) next_index: u64,
     pub(crate) next_offset: i64,
     pub(crate) max_timestamp_ms: i64,
     /// Used for time-based rolling.
     pub(crate) first_timestamp_ms: i64,
-    pub(crate) marks: Vec<Mark>,
-    pub(crate) terms: Vec<TermMark>,
+    pub(crate) marks: Vec<IndexEntry>,
+    pub(crate) terms: Vec<TermStart>,
     interval_bytes: u64,
     next_mark_at: u64,
 }
 
-impl Body {
-    fn empty(header: &Header, interval_bytes: u32) -> Body {
-        Body {
+impl SegmentState {
+    fn empty(header: &Header, interval_bytes: u32) -> SegmentState {
+        SegmentState {
             len: HEADER_BYTES,
             next_index: header.base_index,
             next_offset: header.base_offset,
@@ -122,7 +122,7 @@ impl Body {
     }
 
     /// Records an appended batch.
-    pub(crate) fn note(&mut self, header: &BatchHeader) {
+    pub(crate) fn record_batch(&mut self, header: &BatchHeader) {
         self.record_stored(header.size_bytes, std::slice::from_ref(header));
     }
 
@@ -132,7 +132,7 @@ impl Body {
         let term = first.leader_epoch as u64;
         if self.terms.last().is_none_or(|last| last.term != term) {
             let (index, offset) = (self.next_index, self.next_offset);
-            self.terms.push(TermMark { term, index, offset });
+            self.terms.push(TermStart { term, index, offset });
         }
         if self.len >= self.next_mark_at {
             self.mark();
@@ -140,7 +140,7 @@ impl Body {
         self.len += bytes as u64;
         self.next_index += headers.len() as u64;
         self.next_offset = headers[headers.len() - 1].next_offset();
-        for header in headers.iter().filter(|header| !header.takes_no_offset()) {
+        for header in headers.iter().filter(|header| !header.is_raft_only()) {
             self.max_timestamp_ms = self.max_timestamp_ms.max(header.max_timestamp_ms);
             if self.first_timestamp_ms == NO_TIMESTAMP_MS {
                 self.first_timestamp_ms = header.max_timestamp_ms;
@@ -149,7 +149,7 @@ impl Body {
     }
 
     fn mark(&mut self) {
-        self.marks.push(Mark {
+        self.marks.push(IndexEntry {
             index: self.next_index,
             offset: self.next_offset,
             position: self.len,
@@ -167,7 +167,7 @@ impl Body {
     }
 
     /// Returns the last index entry that satisfies `before`.
-    pub(crate) fn seek(&self, before: impl Fn(&Mark) -> bool) -> Option<Mark> {
+    pub(crate) fn seek(&self, before: impl Fn(&IndexEntry) -> bool) -> Option<IndexEntry> {
         let at = self.marks.partition_point(before);
         at.checked_sub(1).map(|at| self.marks[at])
     }
@@ -195,11 +195,11 @@ impl Body {
             out.put_u64(term.index);
             out.put_i64(term.offset);
         }
-        codec::sealed(out)
+        codec::with_checksum(out)
     }
 
-    fn decode(data: Bytes) -> Decoded<Body> {
-        let from = &mut codec::unsealed(data)?;
+    fn decode(data: Bytes) -> Decoded<SegmentState> {
+        let from = &mut codec::verify_checksum(data)?;
         if from.len() < 8 || from.split_to(8) != INDEX_MAGIC[..] || codec::u16(from)? != VERSION {
             return Err(Malformed);
         }
@@ -209,7 +209,7 @@ impl Body {
         let (max_timestamp_ms, first_timestamp_ms) = (codec::i64(from)?, codec::i64(from)?);
         let marks = (0..codec::u32(from)?)
             .map(|_| {
-                Ok(Mark {
+                Ok(IndexEntry {
                     index: codec::u64(from)?,
                     offset: codec::i64(from)?,
                     position: codec::u64(from)?,
@@ -219,14 +219,14 @@ impl Body {
             .collect::<Decoded<Vec<_>>>()?;
         let terms = (0..codec::u32(from)?)
             .map(|_| {
-                Ok(TermMark {
+                Ok(TermStart {
                     term: codec::u64(from)?,
                     index: codec::u64(from)?,
                     offset: codec::i64(from)?,
                 })
             })
             .collect::<Decoded<Vec<_>>>()?;
-        Ok(Body {
+        Ok(SegmentState {
             len,
             next_index,
             next_offset,
@@ -245,11 +245,11 @@ pub(crate) struct Segment {
     pub(crate) path: PathBuf,
     pub(crate) file: Arc<dyn DiskFile>,
     pub(crate) header: Header,
-    pub(crate) body: RwLock<Body>,
+    pub(crate) body: RwLock<SegmentState>,
     /// Whether it was modified since the last checkpoint.
     dirty: AtomicBool,
     /// Incremented on truncation, replacement and removal to invalidate jobs in flight.
-    cuts: AtomicU64,
+    generation: AtomicU64,
     /// Whether a read failed.
     suspect: AtomicBool,
 }
@@ -259,15 +259,16 @@ struct InPlaceWriter<'a> {
     segment: &'a Segment,
     parts: Vec<Bytes>,
     bytes: usize,
-    at: u64,
+    position: u64,
 }
 
 impl<'a> InPlaceWriter<'a> {
     /// Starts after the synced prefix, or at the header if there is none.
-    fn new(segment: &'a Segment, synced: &Body) -> InPlaceWriter<'a> {
-        let mut writer = InPlaceWriter { segment, parts: Vec::new(), bytes: 0, at: synced.len };
+    fn new(segment: &'a Segment, synced: &SegmentState) -> InPlaceWriter<'a> {
+        let mut writer =
+            InPlaceWriter { segment, parts: Vec::new(), bytes: 0, position: synced.len };
         if synced.len == HEADER_BYTES {
-            writer.at = 0;
+            writer.position = 0;
             writer.bytes = HEADER_BYTES as usize;
             writer.parts.push(segment.header.encode());
         }
@@ -285,9 +286,9 @@ impl<'a> InPlaceWriter<'a> {
 
     fn write(&mut self) -> Result<(), StoreError> {
         let Segment { file, path, .. } = self.segment;
-        let written = file.write_vectored_all_at(&self.parts, self.at);
+        let written = file.write_vectored_all_at(&self.parts, self.position);
         written.map_err(StoreError::io("write", path))?;
-        self.at += self.bytes as u64;
+        self.position += self.bytes as u64;
         (self.parts, self.bytes) = (Vec::new(), 0);
         Ok(())
     }
@@ -302,7 +303,7 @@ const REWRITE_BYTES: usize = 1 << 20;
 pub(crate) struct Rewrite {
     /// Has the final path, not the temporary one.
     segment: Segment,
-    pending: Vec<Stored>,
+    pending: Vec<StoredBatches>,
     pending_bytes: usize,
     pack: Pack,
 }
@@ -317,7 +318,7 @@ impl Rewrite {
             // It may begin the next pack.
             if let Some(batch) = self.try_pack(batch, header) {
                 self.pending_bytes += batch.len();
-                self.pending.push(Stored::one(batch, header));
+                self.pending.push(StoredBatches::single(batch, header));
             }
         }
         if self.pending_bytes >= REWRITE_BYTES {
@@ -330,7 +331,7 @@ impl Rewrite {
     fn try_pack(&mut self, batch: Bytes, header: BatchHeader) -> Option<Bytes> {
         match self.segment.header.cleaned_ms {
             0 => Some(batch),
-            _ => self.pack.take(batch, header),
+            _ => self.pack.try_push(batch, header),
         }
     }
 
@@ -364,7 +365,7 @@ impl Rewrite {
 
 /// The result of scanning a segment.
 #[derive(Debug, Default)]
-pub(crate) struct Opened {
+pub(crate) struct ScanResult {
     /// Bytes after the last valid batch.
     pub(crate) torn_bytes: u64,
     /// Why the scan stopped before the end of the file.
@@ -376,7 +377,7 @@ impl Segment {
         format!("{base_offset:020}-{base_index:020}.log")
     }
 
-    pub(crate) fn side_path(path: &Path) -> PathBuf {
+    pub(crate) fn index_path(path: &Path) -> PathBuf {
         path.with_extension("idx")
     }
 
@@ -394,18 +395,18 @@ impl Segment {
             file.write_all_at(&header.encode(), 0)
         };
         write().map_err(StoreError::io("write", &path))?;
-        let index_file = Self::side_path(&path);
+        let index_file = Self::index_path(&path);
         if disk.exists(&index_file) {
             disk.remove_file(&index_file).map_err(StoreError::io("remove", &index_file))?;
             disk.sync_dir(dir).map_err(StoreError::io("sync", dir))?;
         }
-        Ok(Segment::new(path, file, header, Body::empty(&header, interval_bytes)))
+        Ok(Segment::new(path, file, header, SegmentState::empty(&header, interval_bytes)))
     }
 
-    fn new(path: PathBuf, file: Arc<dyn DiskFile>, header: Header, body: Body) -> Segment {
+    fn new(path: PathBuf, file: Arc<dyn DiskFile>, header: Header, body: SegmentState) -> Segment {
         let (dirty, cuts, suspect) =
             (AtomicBool::new(true), AtomicU64::new(0), AtomicBool::new(false));
-        Segment { path, file, header, body: RwLock::new(body), dirty, cuts, suspect }
+        Segment { path, file, header, body: RwLock::new(body), dirty, generation: cuts, suspect }
     }
 
     /// Whether it was written to since the last call.
@@ -417,20 +418,20 @@ impl Segment {
         self.dirty.load(Ordering::Acquire)
     }
 
-    pub(crate) fn gave_alarm(&self) -> bool {
+    pub(crate) fn is_suspect(&self) -> bool {
         self.suspect.load(Ordering::Acquire)
     }
 
-    pub(crate) fn raise_alarm(&self) {
+    pub(crate) fn flag_suspect(&self) {
         self.suspect.store(true, Ordering::Release);
     }
 
-    pub(crate) fn end_alarm(&self) {
+    pub(crate) fn clear_suspect(&self) {
         self.suspect.store(false, Ordering::Release);
     }
 
-    pub(crate) fn cuts(&self) -> u64 {
-        self.cuts.load(Ordering::Acquire)
+    pub(crate) fn generation(&self) -> u64 {
+        self.generation.load(Ordering::Acquire)
     }
 
     /// Opens a segment and validates every batch that its index file does not cover. `terms`
@@ -441,7 +442,7 @@ impl Segment {
         meta: LogMeta,
         interval_bytes: u32,
         terms: impl FnOnce() -> RangeInclusive<u64>,
-    ) -> Result<(Segment, Opened), StoreError> {
+    ) -> Result<(Segment, ScanResult), StoreError> {
         let file = disk.open(path, OpenMode::ReadWrite).map_err(StoreError::io("open", path))?;
         let file_len = file.len().map_err(StoreError::io("read", path))?;
         let mut head = vec![0; HEADER_BYTES as usize];
@@ -458,14 +459,14 @@ impl Segment {
         if header.meta != meta {
             return Err(corrupt("the segment belongs to another partition"));
         }
-        let index_file = Self::side_path(path);
-        let covered = Self::read_side(disk, &index_file).filter(|body| body.len <= file_len);
+        let index_file = Self::index_path(path);
+        let covered = Self::read_index(disk, &index_file).filter(|body| body.len <= file_len);
         let synced = covered.as_ref().is_some_and(|body| body.len == file_len);
-        let body = covered.unwrap_or_else(|| Body::empty(&header, interval_bytes));
+        let body = covered.unwrap_or_else(|| SegmentState::empty(&header, interval_bytes));
         let segment = Segment::new(path.to_path_buf(), file, header, body);
         segment.dirty.store(!synced, Ordering::Release);
         let opened = match synced {
-            true => Opened::default(),
+            true => ScanResult::default(),
             false => segment.scan(file_len, &terms())?,
         };
         Ok((segment, opened))
@@ -491,11 +492,11 @@ impl Segment {
         u64::try_from(first.header.leader_epoch).ok()
     }
 
-    pub(crate) fn read_side(disk: &dyn Disk, index_file: &Path) -> Option<Body> {
+    pub(crate) fn read_index(disk: &dyn Disk, index_file: &Path) -> Option<SegmentState> {
         let index_file = disk.open(index_file, OpenMode::Read).ok()?;
         let mut data = vec![0; usize::try_from(index_file.len().ok()?).ok()?];
         index_file.read_exact_at(&mut data, 0).ok()?;
-        Body::decode(Bytes::from(data)).ok()
+        SegmentState::decode(Bytes::from(data)).ok()
     }
 
     /// Validates and rewrites the data after the synced prefix. After a failed sync the kernel
@@ -503,14 +504,14 @@ impl Segment {
     ///
     /// The CRC does not cover the leader epoch, so it must be nondecreasing and within `terms`. If
     /// two epochs conflict, neither is trusted.
-    fn scan(&self, file_len: u64, terms: &RangeInclusive<u64>) -> Result<Opened, StoreError> {
+    fn scan(&self, file_len: u64, terms: &RangeInclusive<u64>) -> Result<ScanResult, StoreError> {
         let mut body = self.body.write().expect("lock poisoned");
-        let mut opened = Opened::default();
+        let mut opened = ScanResult::default();
         let mut walker = Walker::new(&self.path, self.file.clone(), body.len, file_len, 1 << 20);
         let times = self.file.times().map_err(StoreError::io("read", &self.path))?;
         let mut writer = InPlaceWriter::new(self, &body);
         // The segment state just before each new term, for rolling back.
-        let mut term_starts: Vec<(u64, Body)> = Vec::new();
+        let mut term_starts: Vec<(u64, SegmentState)> = Vec::new();
         loop {
             match walker.next_stored() {
                 Ok(None) => break,
@@ -560,10 +561,10 @@ impl Segment {
         parts: &[Bytes],
         headers: &[BatchHeader],
     ) -> Result<(), StoreError> {
-        self.write_at_end(parts, |body| headers.iter().for_each(|header| body.note(header)))
+        self.write_at_end(parts, |body| headers.iter().for_each(|header| body.record_batch(header)))
     }
 
-    fn append_stored(&self, stored: &[Stored]) -> Result<(), StoreError> {
+    fn append_stored(&self, stored: &[StoredBatches]) -> Result<(), StoreError> {
         let parts: Vec<Bytes> = stored.iter().map(|stored| stored.bytes.clone()).collect();
         self.write_at_end(&parts, |body| {
             stored.iter().for_each(|unit| body.record_stored(unit.bytes.len(), &unit.headers));
@@ -573,7 +574,7 @@ impl Segment {
     fn write_at_end(
         &self,
         parts: &[Bytes],
-        update: impl FnOnce(&mut Body),
+        update: impl FnOnce(&mut SegmentState),
     ) -> Result<(), StoreError> {
         self.dirty.store(true, Ordering::Release);
         let position = self.len();
@@ -589,9 +590,9 @@ impl Segment {
     }
 
     /// Durably removes the index file and stops checkpoints in flight from recreating it.
-    pub(crate) fn forget_side(&self, disk: &dyn Disk) -> Result<(), StoreError> {
-        self.cuts.fetch_add(1, Ordering::AcqRel);
-        let index_file = Self::side_path(&self.path);
+    pub(crate) fn remove_index(&self, disk: &dyn Disk) -> Result<(), StoreError> {
+        self.generation.fetch_add(1, Ordering::AcqRel);
+        let index_file = Self::index_path(&self.path);
         if disk.exists(&index_file) {
             disk.remove_file(&index_file).map_err(StoreError::io("remove", &index_file))?;
             let dir = self.path.parent().expect("a segment has a parent directory");
@@ -601,7 +602,7 @@ impl Segment {
     }
 
     /// Copies the valid prefix of a quarantined segment back to its original path.
-    pub(crate) fn copy_sound_part(&self, disk: &dyn Disk) -> Result<Segment, StoreError> {
+    pub(crate) fn copy_valid_prefix(&self, disk: &dyn Disk) -> Result<Segment, StoreError> {
         let body = self.body();
         let copy = || {
             let file = disk.open(&self.path, OpenMode::Create)?;
@@ -609,17 +610,17 @@ impl Segment {
             let mut position = 0;
             while position < body.len {
                 let part = (body.len - position).min(REWRITE_BYTES as u64);
-                file.write_all_at(&self.file.read_new_at(part as usize, position)?, position)?;
+                file.write_all_at(&self.file.read_vec_at(part as usize, position)?, position)?;
                 position += part;
             }
             file.sync_data().map(|()| file)
         };
         let file = copy().map_err(StoreError::io("write", &self.path))?;
-        Segment::new(self.path.clone(), file, self.header, body).dated_as(self)
+        Segment::new(self.path.clone(), file, self.header, body).with_mtime_of(self)
     }
 
     /// Copies the modification time of `old`, so that records without timestamps keep their age.
-    pub(crate) fn dated_as(self, old: &Segment) -> Result<Segment, StoreError> {
+    pub(crate) fn with_mtime_of(self, old: &Segment) -> Result<Segment, StoreError> {
         let kept = old.file.times().and_then(|times| self.file.set_modified(times.modified_ms));
         kept.map_err(StoreError::io("set the modification time of", &self.path))?;
         Ok(self)
@@ -638,7 +639,7 @@ impl Segment {
         written.map_err(StoreError::io("write", &path))?;
         let interval = self.with(|body| body.interval_bytes);
         let interval = u32::try_from(interval).unwrap_or(u32::MAX);
-        let body = Body::empty(&header, interval);
+        let body = SegmentState::empty(&header, interval);
         let segment = Segment::new(self.path.clone(), file, header, body);
         Ok(Rewrite { segment, pending: Vec::new(), pending_bytes: 0, pack: Pack::default() })
     }
@@ -647,10 +648,10 @@ impl Segment {
     /// covers overwritten bytes.
     pub(crate) fn truncate(&self, disk: &dyn Disk, index: u64) -> Result<(), StoreError> {
         self.dirty.store(true, Ordering::Release);
-        self.forget_side(disk)?;
+        self.remove_index(disk)?;
         let entry = self.body().seek(|mark| mark.index <= index);
         let body = self.body();
-        let mut kept = Body::empty(&self.header, 1);
+        let mut kept = SegmentState::empty(&self.header, 1);
         kept.interval_bytes = body.interval_bytes;
         if let Some(mark) = entry {
             kept.len = mark.position;
@@ -701,12 +702,13 @@ impl Segment {
 
     /// Counts a corrupt batch as one entry and flags it for repair. Returns the position of the
     /// next batch, or `None` if the batch cannot be skipped safely.
-    fn keep_damaged(&self, kept: &mut Body, original: &Body) -> Option<u64> {
+    fn keep_damaged(&self, kept: &mut SegmentState, original: &SegmentState) -> Option<u64> {
         if self.header.cleaned_ms > 0 {
             return None; // It may be a pack with any number of entries.
         }
-        let (next, offset) = Pieces::of(self).behind(kept.len, kept.next_index)?;
-        self.raise_alarm();
+        let (next, offset) =
+            LenientReader::for_segment(self).batch_after(kept.len, kept.next_index)?;
+        self.flag_suspect();
         (kept.len, kept.next_index, kept.next_offset) = (next, kept.next_index + 1, offset);
         // The batch's timestamps are unknown. Use the segment's so that retention is not early.
         kept.max_timestamp_ms = original.max_timestamp_ms;
@@ -721,8 +723,12 @@ impl Segment {
 
     /// Writes the index file for `body`, which must be synced. The index itself is not synced,
     /// because its checksum detects a torn write.
-    pub(crate) fn write_side(&self, disk: &dyn Disk, body: &Body) -> Result<(), StoreError> {
-        let index_file = Self::side_path(&self.path);
+    pub(crate) fn write_index(
+        &self,
+        disk: &dyn Disk,
+        body: &SegmentState,
+    ) -> Result<(), StoreError> {
+        let index_file = Self::index_path(&self.path);
         let temporary = index_file.with_extension("idx.tmp");
         let write = || {
             // Do not overwrite a leftover file: after another crash, its stale but valid contents
@@ -738,8 +744,8 @@ impl Segment {
     }
 
     pub(crate) fn remove(&self, disk: &dyn Disk) -> Result<(), StoreError> {
-        self.cuts.fetch_add(1, Ordering::AcqRel);
-        for path in [Self::side_path(&self.path), self.path.clone()] {
+        self.generation.fetch_add(1, Ordering::AcqRel);
+        for path in [Self::index_path(&self.path), self.path.clone()] {
             match disk.remove_file(&path) {
                 Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
                     return Err(StoreError::io("remove", &path)(error));
@@ -750,12 +756,12 @@ impl Segment {
         Ok(())
     }
 
-    pub(crate) fn body(&self) -> Body {
+    pub(crate) fn body(&self) -> SegmentState {
         self.body.read().expect("lock poisoned").clone()
     }
 
     /// Runs `read` on the body without copying it.
-    pub(crate) fn with<T>(&self, read: impl FnOnce(&Body) -> T) -> T {
+    pub(crate) fn with<T>(&self, read: impl FnOnce(&SegmentState) -> T) -> T {
         read(&self.body.read().expect("lock poisoned"))
     }
 
@@ -768,13 +774,17 @@ impl Segment {
     }
 
     /// Returns a walker and its starting index, at the last index entry that satisfies `before`.
-    pub(crate) fn walk(&self, before: impl Fn(&Mark) -> bool, chunk_bytes: usize) -> (u64, Walker) {
+    pub(crate) fn walk(
+        &self,
+        before: impl Fn(&IndexEntry) -> bool,
+        chunk_bytes: usize,
+    ) -> (u64, Walker) {
         let (mark, len, terms) =
             self.with(|body| (body.seek(before), body.len, body.terms.clone()));
         let first = (self.header.base_index, self.header.base_offset, HEADER_BYTES);
         let (index, offset, position) =
             mark.map_or(first, |mark| (mark.index, mark.offset, mark.position));
         let walker = Walker::new(&self.path, self.file.clone(), position, len, chunk_bytes);
-        (index, walker.at(Place { index, offset: Some(offset), terms }))
+        (index, walker.with_cursor(LogCursor { index, offset: Some(offset), terms }))
     }
 }

@@ -14,8 +14,8 @@ use headrace_env::{Disk, Env};
 use crate::checkpoint::CheckpointJob;
 use crate::frame::Change;
 use crate::journal::{JournalFile, Round};
-use crate::log::{log_dir, CutMark, Log};
-use crate::mend::Scrub;
+use crate::log::{log_dir, Log, TruncationMarker};
+use crate::repair::Scrub;
 use crate::segment::Segment;
 use crate::types::{HardState, LogConfig, LogEntry, LogMeta, LogStart, StoreConfig};
 use crate::{recovery, LogId, RecoveryReport, StoreError};
@@ -129,7 +129,7 @@ impl Store {
         store.checkpoint_now()?;
         let journal = store.dir.join("journal");
         for file in &recovered.broken {
-            file.set_aside(&*store.disk)?;
+            file.quarantine(&*store.disk)?;
             store.disk.sync_dir(&journal).map_err(StoreError::io("sync", &journal))?;
         }
         Ok((store, recovered.report))
@@ -160,7 +160,7 @@ impl Store {
         self.poisoned.load(Ordering::Acquire)
     }
 
-    pub(crate) fn usable(&self) -> Result<(), StoreError> {
+    pub(crate) fn check_usable(&self) -> Result<(), StoreError> {
         if self.is_poisoned() {
             return Err(StoreError::Poisoned);
         }
@@ -168,7 +168,10 @@ impl Store {
     }
 
     /// Poisons the store if `result` is an I/O error.
-    pub(crate) fn guard<T>(&self, result: Result<T, StoreError>) -> Result<T, StoreError> {
+    pub(crate) fn poison_on_io_error<T>(
+        &self,
+        result: Result<T, StoreError>,
+    ) -> Result<T, StoreError> {
         if matches!(result, Err(StoreError::Io { .. })) {
             self.poisoned.store(true, Ordering::Release);
         }
@@ -183,7 +186,7 @@ impl Store {
         meta: LogMeta,
         config: LogConfig,
     ) -> Result<(), StoreError> {
-        self.usable()?;
+        self.check_usable()?;
         if let Some(log) = self.logs.get_mut(&id) {
             if log.meta != meta {
                 let reason = "the stored log belongs to another partition".to_string();
@@ -193,8 +196,9 @@ impl Store {
             return Ok(());
         }
         let dir = log_dir(&self.dir, id);
-        let mut created = self.guard(Log::create(&*self.disk, id, dir, meta, config))?;
-        created.settled_in = self.next_round;
+        let mut created =
+            self.poison_on_io_error(Log::create(&*self.disk, id, dir, meta, config))?;
+        created.barrier_round = self.next_round;
         self.logs.insert(id, created);
         self.push(id, Change::Create(meta));
         Ok(())
@@ -209,7 +213,7 @@ impl Store {
 
     /// Removes a log. Its files are deleted once the next round is durable.
     pub fn remove_log(&mut self, id: LogId) -> Result<(), StoreError> {
-        self.usable()?;
+        self.check_usable()?;
         let log = self.logs.remove(&id).ok_or(StoreError::UnknownLog(id))?;
         self.staged.retain(|(log_id, _)| *log_id != id);
         self.push(id, Change::Remove);
@@ -228,17 +232,17 @@ impl Store {
         entries: Vec<LogEntry>,
         hard: Option<HardState>,
     ) -> Result<(), StoreError> {
-        self.usable()?;
+        self.check_usable()?;
         let disk = self.disk.clone();
         let log = self.logs.get_mut(&id).ok_or(StoreError::UnknownLog(id))?;
         let headers = log.check(&entries)?;
         if let Some(first) = entries.first() {
-            let mark = CutMark { index: first.index, round: self.next_round };
+            let mark = TruncationMarker { index: first.index, round: self.next_round };
             let written = log
-                .mark_cut(&*disk, mark, self.done_round)
+                .mark_truncation(&*disk, mark, self.done_round)
                 .and_then(|()| log.truncate(&*disk, first.index))
                 .and_then(|()| log.append(&*disk, &entries, &headers));
-            self.guard(written)?;
+            self.poison_on_io_error(written)?;
         }
         if let Some(hard) = hard {
             self.logs.get_mut(&id).expect("looked up above").hard = hard;
@@ -271,11 +275,11 @@ impl Store {
         start: LogStart,
         hard: HardState,
     ) -> Result<(), StoreError> {
-        self.usable()?;
+        self.check_usable()?;
         let disk = self.disk.clone();
         let log = self.logs.get_mut(&id).ok_or(StoreError::UnknownLog(id))?;
         log.hard = hard;
-        log.settled_in = self.next_round;
+        log.barrier_round = self.next_round;
         // Cancel pending removals, because new segments may reuse those names.
         let dir = log.dir.clone();
         self.cleanups.retain(|(_, cleanup)| match cleanup {
@@ -283,7 +287,7 @@ impl Store {
             Cleanup::Directory(_) => true,
         });
         let result = log.reset(&*disk, start.clone());
-        self.guard(result)?;
+        self.poison_on_io_error(result)?;
         self.push(id, Change::Reset(start, hard));
         Ok(())
     }
@@ -291,7 +295,7 @@ impl Store {
     /// Advances the log start, stores the new application state, and removes earlier segments.
     /// Ignores an older start. Fails with `BadEntry` if `start` is past the last index.
     pub fn truncate_prefix(&mut self, id: LogId, start: LogStart) -> Result<(), StoreError> {
-        self.usable()?;
+        self.check_usable()?;
         let log = self.logs.get(&id).ok_or(StoreError::UnknownLog(id))?;
         if start.index < log.start().index {
             return Ok(());
@@ -307,7 +311,7 @@ impl Store {
 
     pub(crate) fn move_start(&mut self, id: LogId, start: LogStart, change: Change) {
         let log = self.logs.get_mut(&id).expect("checked by the caller");
-        let removed = log.advance(start);
+        let removed = log.advance_start(start);
         self.push(id, change);
         let round = self.next_round;
         self.cleanups.extend(removed.into_iter().map(|s| (round, Cleanup::Segment(s))));
@@ -324,8 +328,8 @@ impl Store {
 
     /// Whether a log's staged entries would survive a process restart with the page cache intact.
     /// This holds unless they depend on a creation, reset or truncation that is not yet durable.
-    pub fn outlives_process(&self, id: LogId) -> bool {
-        self.logs.get(&id).is_some_and(|log| log.settled_in <= self.done_round)
+    pub fn survives_restart(&self, id: LogId) -> bool {
+        self.logs.get(&id).is_some_and(|log| log.barrier_round <= self.done_round)
     }
 
     /// Bytes staged or in flight, which a power loss could discard.
@@ -341,7 +345,7 @@ impl Store {
     /// journal is full and waiting for a checkpoint. Only one round may be in flight, so call
     /// `round_done` before calling this again.
     pub fn take_round(&mut self) -> Result<Option<Round>, StoreError> {
-        self.usable()?;
+        self.check_usable()?;
         if self.staged.is_empty() {
             return Ok(None);
         }
@@ -352,14 +356,14 @@ impl Store {
             return Ok(None);
         }
         // The first file is not preallocated. Switch as soon as a preallocated one is ready.
-        let spare_ready = !self.journal.is_prepared(limit)
+        let spare_ready = !self.journal.is_preallocated(limit)
             && self.retired.is_empty()
-            && self.spare.last().is_some_and(|spare| spare.is_prepared(limit));
+            && self.spare.last().is_some_and(|spare| spare.is_preallocated(limit));
         let staged = std::mem::take(&mut self.staged);
         self.round_bytes = std::mem::take(&mut self.staged_bytes);
         if full || spare_ready {
             let rotated = self.rotate_journal();
-            self.guard(rotated)?;
+            self.poison_on_io_error(rotated)?;
             return Ok(Some(self.build_baseline_round(staged)));
         }
         Ok(Some(self.build_round(staged)))
@@ -427,7 +431,7 @@ impl Store {
                     removed.map_err(StoreError::io("remove", &dir))
                 }
             };
-            self.guard(result)?;
+            self.poison_on_io_error(result)?;
         }
         Ok(())
     }
@@ -449,7 +453,7 @@ impl Store {
             return None;
         }
         let spare = match self.spare.pop() {
-            Some(spare) if spare.is_prepared(self.config.journal_bytes) => {
+            Some(spare) if spare.is_preallocated(self.config.journal_bytes) => {
                 self.spare.push(spare);
                 return None;
             }
@@ -459,7 +463,7 @@ impl Store {
         match spare {
             Ok(spare) => {
                 self.checkpoint_in_flight = true;
-                Some(CheckpointJob::preparing(self, Some(spare), self.poisoned.clone()))
+                Some(CheckpointJob::preallocate_only(self, Some(spare), self.poisoned.clone()))
             }
             Err(error) => {
                 // Not fatal: creation is retried when the file is needed.
@@ -469,7 +473,7 @@ impl Store {
         }
     }
 
-    pub fn checkpoint_is_out(&self) -> bool {
+    pub fn checkpoint_in_flight(&self) -> bool {
         self.checkpoint_in_flight
     }
 
@@ -485,7 +489,7 @@ impl Store {
         while self.spare.len() > 1 {
             let extra = self.spare.pop().expect("more than one");
             let removed = self.disk.remove_file(&extra.path);
-            self.guard(removed.map_err(StoreError::io("remove", &extra.path)))?;
+            self.poison_on_io_error(removed.map_err(StoreError::io("remove", &extra.path)))?;
         }
         Ok(())
     }
@@ -500,7 +504,7 @@ impl Store {
     }
 
     /// Segments that will be removed when a round is durable.
-    pub(crate) fn leaving_segments(&self) -> Vec<Arc<Segment>> {
+    pub(crate) fn segments_pending_removal(&self) -> Vec<Arc<Segment>> {
         let segment = |cleanup: &(u64, Cleanup)| match &cleanup.1 {
             Cleanup::Segment(segment) => Some(segment.clone()),
             Cleanup::Directory(_) => None,
@@ -514,10 +518,10 @@ impl Store {
     /// # Panics
     /// If a checkpoint is in flight.
     pub fn flush_and_close(mut self) -> Result<(), StoreError> {
-        self.usable()?;
+        self.check_usable()?;
         let staged = std::mem::take(&mut self.staged);
         let rotated = self.rotate_journal();
-        self.guard(rotated)?;
+        self.poison_on_io_error(rotated)?;
         let round = self.build_baseline_round(staged);
         round.write_and_sync()?;
         self.round_done(round.seq())?;

@@ -108,7 +108,7 @@ pub struct LogStart {
 
 /// Inputs to [`crate::Log::retention_start`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct RetentionLook {
+pub struct RetentionCheck {
     /// Unix time. `None` if the clock is not trusted, in which case only size limits apply.
     pub now_ms: Option<i64>,
     /// Whether to also apply a `retention.ms` of five minutes or more.
@@ -164,7 +164,7 @@ pub struct Damage {
 
 /// What a log would contain after a salvage.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Remaining {
+pub struct SalvagePreview {
     pub start_offset: i64,
     pub end_offset: i64,
     /// The last index, or 0 if the log never had entries.

@@ -8,11 +8,11 @@ use bytes::{Buf, Bytes};
 use headrace_env::DiskFile;
 use headrace_wire::batch::{BatchError, BatchHeader, HEADER_BYTES};
 
-use crate::pack::{self, Stored};
-use crate::segment::TermMark;
+use crate::pack::{self, StoredBatches};
+use crate::segment::TermStart;
 use crate::StoreError;
 
-pub(crate) struct Found {
+pub(crate) struct LocatedBatch {
     pub(crate) header: BatchHeader,
     /// The whole batch; shares the chunk's memory.
     pub(crate) batch: Bytes,
@@ -22,23 +22,24 @@ pub(crate) struct Found {
 
 /// A unit of storage in a segment file.
 pub(crate) enum Frame {
-    Batch(Found),
+    Batch(LocatedBatch),
     /// The encoded pack and its unpacked batches.
-    Pack(Bytes, Vec<Found>),
+    Pack(Bytes, Vec<LocatedBatch>),
 }
 
 impl Frame {
-    pub(crate) fn stored(self) -> Stored {
+    pub(crate) fn stored(self) -> StoredBatches {
         match self {
-            Frame::Batch(entry) => Stored::one(entry.batch, entry.header),
-            Frame::Pack(bytes, entries) => {
-                Stored { bytes, headers: entries.into_iter().map(|entry| entry.header).collect() }
-            }
+            Frame::Batch(entry) => StoredBatches::single(entry.batch, entry.header),
+            Frame::Pack(bytes, entries) => StoredBatches {
+                bytes,
+                headers: entries.into_iter().map(|entry| entry.header).collect(),
+            },
         }
     }
 }
 
-pub(crate) enum Next<T = Found> {
+pub(crate) enum Next<T = LocatedBatch> {
     Batch(T),
     /// The next batch exceeds the size limit and was not read.
     TooLarge,
@@ -47,16 +48,16 @@ pub(crate) enum Next<T = Found> {
 
 /// Expected values for the batch fields that the CRC does not cover.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Place {
+pub(crate) struct LogCursor {
     /// The next batch's index.
     pub(crate) index: u64,
     /// Its offset, if that is known.
     pub(crate) offset: Option<i64>,
     /// The first entry of each term; empty if unknown.
-    pub(crate) terms: Vec<TermMark>,
+    pub(crate) terms: Vec<TermStart>,
 }
 
-impl Place {
+impl LogCursor {
     fn check(&mut self, header: &BatchHeader) -> Result<(), BatchError> {
         if self.offset.is_some_and(|offset| offset != header.base_offset) {
             return Err(BatchError::Inconsistent("unexpected base offset"));
@@ -80,8 +81,8 @@ pub(crate) struct Walker {
     /// Buffered bytes, starting at `position`.
     chunk: Bytes,
     /// Remaining batches of the current pack.
-    unpacked: VecDeque<Found>,
-    cursor: Place,
+    unpacked: VecDeque<LocatedBatch>,
+    cursor: LogCursor,
 }
 
 impl Walker {
@@ -98,7 +99,7 @@ impl Walker {
     }
 
     /// Sets the expected log position of the first batch.
-    pub(crate) fn at(self, cursor: Place) -> Walker {
+    pub(crate) fn with_cursor(self, cursor: LogCursor) -> Walker {
         Walker { cursor, ..self }
     }
 
@@ -108,7 +109,7 @@ impl Walker {
     }
 
     /// Returns the next batch, or `None` at the end. Fails with `Corrupt` for an invalid batch.
-    pub(crate) fn next(&mut self) -> Result<Option<Found>, StoreError> {
+    pub(crate) fn next(&mut self) -> Result<Option<LocatedBatch>, StoreError> {
         match self.next_within(usize::MAX)? {
             Next::Batch(entry) => Ok(Some(entry)),
             Next::TooLarge | Next::End => Ok(None),
@@ -131,7 +132,7 @@ impl Walker {
     }
 
     /// Returns the next batch or pack in its on-disk form.
-    pub(crate) fn next_stored(&mut self) -> Result<Option<Stored>, StoreError> {
+    pub(crate) fn next_stored(&mut self) -> Result<Option<StoredBatches>, StoreError> {
         match self.next_frame(usize::MAX)? {
             Next::Batch(frame) => Ok(Some(frame.stored())),
             Next::TooLarge | Next::End => Ok(None),
@@ -165,14 +166,14 @@ impl Walker {
         let frame = match pack::unpack(&header, &batch).map_err(corrupt)? {
             None => {
                 self.cursor.check(&header).map_err(corrupt)?;
-                Frame::Batch(Found { header, batch, position })
+                Frame::Batch(LocatedBatch { header, batch, position })
             }
             Some(batches) => {
                 let (mut cursor, mut entries) =
                     (self.cursor.clone(), Vec::with_capacity(batches.len()));
                 for (batch, header) in batches {
                     cursor.check(&header).map_err(corrupt)?;
-                    entries.push(Found { header, batch, position });
+                    entries.push(LocatedBatch { header, batch, position });
                 }
                 self.cursor = cursor;
                 Frame::Pack(batch, entries)
@@ -190,7 +191,7 @@ impl Walker {
     /// Prefetches the next chunk for the consumer's next fetch.
     pub(crate) fn read_ahead(&self) {
         let len = self.end.saturating_sub(self.position).min(self.chunk_bytes as u64);
-        self.file.start_reading(self.position, len);
+        self.file.prefetch(self.position, len);
     }
 
     /// Reads a chunk that begins at `position` and holds at least `need` bytes, which the caller
@@ -198,7 +199,7 @@ impl Walker {
     fn fill(&mut self, need: usize, max_bytes: usize) -> Result<(), StoreError> {
         let remaining = usize::try_from(self.end - self.position).unwrap_or(usize::MAX);
         let len = self.chunk_bytes.min(max_bytes).max(need).min(remaining);
-        let read = self.file.read_new_at(len, self.position);
+        let read = self.file.read_vec_at(len, self.position);
         self.chunk = Bytes::from(read.map_err(StoreError::io("read", &self.path))?);
         Ok(())
     }

@@ -428,7 +428,7 @@ impl Run {
     fn kill(&mut self) {
         let staged = self.current.clone();
         let store = self.store();
-        let intact: Vec<u64> = (1..=LOGS).filter(|&id| store.outlives_process(id)).collect();
+        let intact: Vec<u64> = (1..=LOGS).filter(|&id| store.survives_restart(id)).collect();
         if below(&self.sim.random.clone(), 2) == 0 {
             let _never_written = self.store().take_round();
         }
@@ -479,7 +479,7 @@ impl Run {
         for id in damaged {
             let hard = self.store().hard_state(id);
             let start = LogStart::default();
-            self.store().forget_damage(id).unwrap();
+            self.store().clear_damage(id).unwrap();
             self.store().reset_log(id, start.clone(), hard).unwrap();
             self.current.insert(id, Model { start, entries: Vec::new(), hard });
             self.committed.insert(id, 0);

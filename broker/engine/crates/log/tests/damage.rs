@@ -6,7 +6,7 @@ use bytes::Bytes;
 use headrace_env::sim::SimEnv;
 use headrace_env::{Disk, OpenMode};
 use headrace_log::{
-    HardState, LogConfig, LogEnd, LogEntry, LogMeta, LogStart, Mended, RecoveryReport, Store,
+    HardState, LogConfig, LogEnd, LogEntry, LogMeta, LogStart, RecoveryReport, RepairStatus, Store,
     StoreConfig,
 };
 use headrace_wire::batch::{stamp, BatchHeader};
@@ -127,7 +127,7 @@ fn truncated_segment_keeps_valid_prefix_until_repaired() {
     assert_eq!((report.damaged, store.damage(LOG)), (vec![], Some(END)));
     let last = entry(ENTRIES, END.offset - 2);
     store.stage(LOG, vec![last], None).unwrap();
-    store.forget_damage(LOG).unwrap();
+    store.clear_damage(LOG).unwrap();
     assert_eq!((records(&store), store.damage(LOG)), (all_but(|_| false), None));
     let names = sim.disk.list(&log_dir()).unwrap();
     assert!(!names.iter().any(|name| name.contains("aside")), "{names:?}");
@@ -144,7 +144,7 @@ fn salvage_restores_segments_after_a_missing_one() {
     let prefix = records(&store);
     assert!(prefix.len() > 10 && all_but(|_| false).starts_with(&prefix), "{prefix:?}");
     // A sole replica salvages the remaining segments.
-    store.bridge(LOG).unwrap();
+    store.salvage(LOG).unwrap();
     let missing = store.missing(LOG);
     assert_eq!(missing.len(), 1, "{missing:?}");
     let (from, upto) = missing[0];
@@ -172,7 +172,7 @@ fn salvage_loses_only_the_corrupt_batch() {
     flip(&sim, &last, 64 + 300 + 120);
     let (mut store, report) = open(&sim);
     assert_eq!(report.damaged.len(), 1, "{report:?}");
-    store.bridge(LOG).unwrap();
+    store.salvage(LOG).unwrap();
     let missing = store.missing(LOG);
     assert_eq!(missing.iter().map(|(from, upto)| upto - from).sum::<i64>(), 2, "{missing:?}");
     let is_lost = |index: u64| 2 * (index as i64 - 1) == missing[0].0;
@@ -211,7 +211,7 @@ fn corrupt_epoch_is_detected_without_index_file() {
         let kept = store.log(LOG).unwrap().last_index();
         assert!(kept < corrupt_index, "{kept} entries are kept, and {corrupt_index} is wrong");
         // The records themselves are intact.
-        store.bridge(LOG).unwrap();
+        store.salvage(LOG).unwrap();
         assert_eq!((records(&store), store.missing(LOG)), (all_but(|_| false), vec![]));
     }
 }
@@ -237,14 +237,16 @@ fn log_can_be_truncated_after_a_corrupt_batch() {
             store.log(LOG).unwrap().read(2 * (corrupt_index as i64 - 1), 1, END.offset, true);
         assert!(read.is_err());
 
-        let mut job = Box::new(store.take_mend(0).unwrap());
+        let mut job = Box::new(store.take_repair(0).unwrap());
         job.run();
-        let Ok(Mended::Needs(mut job, gaps)) = store.mend_done(job) else { panic!("{damaged}") };
+        let Ok(RepairStatus::NeedsEntries(mut job, gaps)) = store.repair_done(job) else {
+            panic!("{damaged}")
+        };
         let missing: Vec<u64> = gaps.into_iter().flatten().collect();
         assert_eq!(missing, [corrupt_index]);
         job.fill(vec![entry(corrupt_index, 2 * (corrupt_index as i64 - 1))], 1);
         job.run();
-        assert!(matches!(store.mend_done(job), Ok(Mended::Done)));
+        assert!(matches!(store.repair_done(job), Ok(RepairStatus::Done)));
         assert_eq!(records(&store), all_but(|entry_index| entry_index > index));
     }
 }
@@ -262,15 +264,17 @@ fn repair_skips_entries_before_log_start() {
     // Adjacent corrupt batches form one gap.
     (1..4).for_each(|batch| flip(&sim, &path, epoch_at(&sim, &path, batch) + 60));
     assert!(store.log(LOG).unwrap().read(2 * first as i64 + 2, 1, END.offset, true).is_err());
-    let mut job = Box::new(store.take_mend(0).unwrap());
+    let mut job = Box::new(store.take_repair(0).unwrap());
     job.run();
-    let Ok(Mended::Needs(mut job, gaps)) = store.mend_done(job) else { panic!("expected a gap") };
+    let Ok(RepairStatus::NeedsEntries(mut job, gaps)) = store.repair_done(job) else {
+        panic!("expected a gap")
+    };
     let missing: Vec<u64> = gaps.into_iter().flatten().collect();
     assert!(missing.starts_with(&[first + 1, first + 2, first + 3]), "{missing:?}");
     let available = missing.into_iter().filter(|&index| index > first + 1);
     job.fill(available.map(|index| entry(index, 2 * (index as i64 - 1))).collect(), first + 2);
     job.run();
-    assert!(matches!(store.mend_done(job), Ok(Mended::Done)));
+    assert!(matches!(store.repair_done(job), Ok(RepairStatus::Done)));
     assert_eq!(records(&store), all_but(|index| index <= first + 1));
 }
 
@@ -339,7 +343,7 @@ fn logs_survive_a_lost_or_corrupt_journal() {
     let (mut store, report) = open(&sim);
     assert!(report.journal.is_some_and(|reason| reason.contains("damaged at byte")));
     assert_eq!(records(&store), all_but(|_| false), "the segments are intact");
-    store.bridge(LOG).unwrap();
+    store.salvage(LOG).unwrap();
     assert_eq!((records(&store), store.missing(LOG)), (all_but(|_| false), vec![]));
     round(&mut store);
     drop(store);

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use headrace_env::sim::SimEnv;
 use headrace_env::{Disk, OpenMode};
 use headrace_log::{
-    HardState, LogConfig, LogEntry, LogMeta, LogStart, ReadError, Removable, RetentionLook, Store,
+    HardState, LogConfig, LogEntry, LogMeta, LogStart, ReadError, Removable, RetentionCheck, Store,
     StoreConfig, StoreError,
 };
 use headrace_wire::batch::{raft_only, stamp, BatchHeader};
@@ -118,7 +118,7 @@ proptest! {
     ) {
         let fixture = fixture(&plan, tail, segment);
         let log = fixture.store.log(LOG).unwrap();
-        let expected: Vec<u8> = fixture.written.iter().filter(|e| !header(e).takes_no_offset())
+        let expected: Vec<u8> = fixture.written.iter().filter(|e| !header(e).is_raft_only())
             .flat_map(|e| e.batch.to_vec()).collect();
         let (mut offset, mut seen, end) = (0, Vec::new(), log.end_offset());
         prop_assert_eq!(end, plan.iter().map(|&n| i64::from(n)).sum::<i64>());
@@ -143,7 +143,7 @@ proptest! {
             let h = header(entry);
             prop_assert_eq!(log.term_at(entry.index), Some(entry.term));
             prop_assert_eq!(log.end_offset_at(entry.index), h.next_offset());
-            if !h.takes_no_offset() {
+            if !h.is_raft_only() {
                 prop_assert_eq!(log.index_of_offset(h.last_offset()), Some(entry.index));
                 let hit = log.offset_for_timestamp(h.max_timestamp_ms, 0, log.end_offset());
                 let hit = hit.unwrap().unwrap();
@@ -276,8 +276,8 @@ fn retain(store: &mut Store, now_ms: i64, upto_index: u64, by_age: bool) {
     let log = store.log(LOG).unwrap();
     let upto_offset = log.end_offset_at(upto_index);
     let check =
-        RetentionLook { now_ms: Some(now_ms), by_age, upto_offset, ..RetentionLook::default() };
-    let removable = Removable { upto_index, deleted_before: log.retained_from(&check), by_age };
+        RetentionCheck { now_ms: Some(now_ms), by_age, upto_offset, ..RetentionCheck::default() };
+    let removable = Removable { upto_index, deleted_before: log.retention_start(&check), by_age };
     store.maintain(now_ms, &|_| removable).unwrap();
 }
 
@@ -403,13 +403,13 @@ fn size_retention_applies_without_a_clock() {
     let config = LogConfig { retention_bytes: 3_000, retention_ms: 1, ..LogConfig::default() };
     fixture.store.set_config(LOG, config);
     let log = fixture.store.log(LOG).unwrap();
-    let check = RetentionLook { upto_offset: 60, ..RetentionLook::default() };
-    let start = log.retained_from(&check);
+    let check = RetentionCheck { upto_offset: 60, ..RetentionCheck::default() };
+    let start = log.retention_start(&check);
     assert!((30..50).contains(&start), "{start}");
-    let again = RetentionLook { deleted_before: start, ..check };
-    assert_eq!(log.retained_from(&again), start, "deleted records do not add to the size");
-    let committed = RetentionLook { upto_offset: start - 1, ..check };
-    assert!(log.retained_from(&committed) < start);
+    let again = RetentionCheck { deleted_before: start, ..check };
+    assert_eq!(log.retention_start(&again), start, "deleted records do not add to the size");
+    let committed = RetentionCheck { upto_offset: start - 1, ..check };
+    assert!(log.retention_start(&committed) < start);
 }
 
 #[test]

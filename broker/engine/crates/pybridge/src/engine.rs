@@ -12,7 +12,7 @@ use tokio::runtime::Runtime;
 use tokio::sync::watch;
 
 use crate::config::EngineConfig;
-use crate::errors::{Code, Failure, Shown};
+use crate::errors::{Code, Failure, FailureBody};
 use crate::ops;
 use crate::queue::{Completion, Queue};
 
@@ -26,7 +26,7 @@ struct Running {
     node: Node,
     server: Server,
     env: Env,
-    weights: Arc<ops::Weights>,
+    size_cache: Arc<ops::SizeCache>,
 }
 
 enum Phase {
@@ -54,7 +54,7 @@ pub struct Engine {
     /// Set while `start` holds the `phase` lock to open the data directory, which can take minutes.
     opening: AtomicBool,
     queue: Arc<Queue>,
-    hurry: watch::Sender<bool>,
+    skip_transfer: watch::Sender<bool>,
 }
 
 #[derive(Serialize)]
@@ -69,7 +69,7 @@ struct Status {
     metadata_version: u64,
     kafka: Vec<(String, String)>,
     /// A fatal error that prevents the node from ever serving.
-    failure: Option<Shown>,
+    failure: Option<FailureBody>,
     /// Why the node is out of service.
     trouble: Option<String>,
     /// A failure that only a restart can clear.
@@ -89,7 +89,7 @@ impl Engine {
             .map_err(|e| Failure::new(Code::Storage, format!("cannot create an eventfd: {e}")))?;
         let (hurry, _) = watch::channel(false);
         let (phase, opening) = (Mutex::new(Phase::Created), AtomicBool::new(false));
-        Ok(Engine { config, phase, opening, queue, hurry })
+        Ok(Engine { config, phase, opening, queue, skip_transfer: hurry })
     }
 
     fn phase(&self) -> MutexGuard<'_, Phase> {
@@ -124,7 +124,13 @@ impl Engine {
         match Server::start(self.config.kafka.clone(), node.clone(), env.clone(), handle) {
             Ok(server) => {
                 let weights = Arc::default();
-                *phase = Phase::Running(Box::new(Running { runtime, node, server, env, weights }));
+                *phase = Phase::Running(Box::new(Running {
+                    runtime,
+                    node,
+                    server,
+                    env,
+                    size_cache: weights,
+                }));
                 Ok(())
             }
             Err(error) => {
@@ -151,22 +157,22 @@ impl Engine {
             return Err(Failure::new(code, format!("the engine is {}", phase.name())));
         };
         let operation = ops::Operation::parse(op, args)?;
-        let slot = self.queue.open()?;
+        let slot = self.queue.reserve()?;
         let id = slot.id();
         let context = ops::Context {
             node: running.node.clone(),
             env: running.env.clone(),
-            gate: running.server.gate(),
-            deputy: running.server.deputy(),
+            access: running.server.http_security(),
+            client: running.server.internal_client(),
             schemas: running.server.schemas(),
             transforms: running.server.transforms(),
-            weights: running.weights.clone(),
+            size_cache: running.size_cache.clone(),
             certificate_expires: running.server.certificate_expires(),
             request_max_bytes: self.config.kafka.socket_request_max_bytes,
         };
         running.runtime.spawn(async move {
             let outcome = operation.run(&context).await;
-            slot.answer(outcome);
+            slot.complete(outcome);
         });
         Ok(id)
     }
@@ -212,9 +218,9 @@ impl Engine {
         };
         if let Some(Phase::Running(running)) = phase.as_deref() {
             let (node, identity) = (&running.node, running.node.identity());
-            status.failure = node.failure().map(|e| Failure::from(&*e).shown());
-            status.trouble = node.own_trouble();
-            status.broken = node.broken();
+            status.failure = node.failure().map(|e| Failure::from(&*e).body());
+            status.trouble = node.local_degraded_reason();
+            status.broken = node.fatal_error();
             status.stalled_ms = node.stalled_ms();
             status.ready = node.is_ready() && status.trouble.is_none();
             status.node_id = node.node_id();
@@ -222,7 +228,7 @@ impl Engine {
             status.cluster_uuid = node.image().cluster_uuid().map(|u| u.to_string());
             status.controller_id = node.controller();
             status.metadata_version = node.image().version();
-            status.lacks_token_key = running.server.gate().lacks_token_key();
+            status.lacks_token_key = running.server.http_security().lacks_token_key();
             let addresses = running.server.addresses().iter();
             status.kafka =
                 addresses.map(|(name, address)| (name.clone(), address.to_string())).collect();
@@ -231,8 +237,8 @@ impl Engine {
     }
 
     /// Makes an ongoing shutdown skip the remaining leadership transfers.
-    pub fn hurry(&self) {
-        self.hurry.send_replace(true);
+    pub fn skip_leadership_transfer(&self) {
+        self.skip_transfer.send_replace(true);
     }
 
     /// Transfers leadership, drains requests and closes the logs. Blocks; idempotent.
@@ -253,11 +259,11 @@ impl Engine {
         };
         let Running { runtime, node, server, .. } = *running;
         let limit = Duration::from_millis(self.config.process.stop_timeout_ms);
-        let mut hurry = self.hurry.subscribe();
+        let mut hurry = self.skip_transfer.subscribe();
         runtime.block_on(async {
             let leave = async {
                 tokio::select! {
-                    () = node.leave() => {}
+                    () = node.drain_leadership() => {}
                     _ = hurry.wait_for(|skip| *skip) => {
                         tracing::warn!("skipping leadership transfer");
                     }

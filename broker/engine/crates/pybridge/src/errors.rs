@@ -63,7 +63,7 @@ pub struct Failure {
 
 /// The serialized form of a [`Failure`].
 #[derive(Clone, Debug, Serialize)]
-pub struct Shown {
+pub struct FailureBody {
     code: &'static str,
     message: String,
     setting: &'static str,
@@ -74,13 +74,13 @@ impl Failure {
         Failure { code, message: message.into(), setting: "" }
     }
 
-    pub fn shown(&self) -> Shown {
+    pub fn body(&self) -> FailureBody {
         let (code, message) = (self.code.name(), self.message.clone());
-        Shown { code, message, setting: self.setting }
+        FailureBody { code, message, setting: self.setting }
     }
 
     pub fn to_json(&self) -> String {
-        serde_json::to_string(&self.shown()).unwrap_or_default()
+        serde_json::to_string(&self.body()).unwrap_or_default()
     }
 }
 
@@ -120,7 +120,7 @@ impl From<&StartError> for Failure {
                 IdentityError::Newer { .. } => Code::DataDirNewer,
                 IdentityError::OtherCluster { .. } => Code::OtherCluster,
                 IdentityError::OtherNode { .. } => Code::OtherNode,
-                IdentityError::Left => Code::Decommissioned,
+                IdentityError::Decommissioned => Code::Decommissioned,
             },
             StartError::Locked { .. } => Code::DataDirInUse,
             StartError::Bind { source, .. } => bind_code(source),
@@ -167,7 +167,7 @@ impl From<headrace_cluster::controller::ControllerError> for Failure {
 impl From<ControllerError> for Failure {
     fn from(error: ControllerError) -> Failure {
         match error {
-            ControllerError::Refused(inner) => inner.into(),
+            ControllerError::Rejected(inner) => inner.into(),
             ControllerError::NoLeader => Failure::new(Code::NoLeader, error.to_string()),
             ControllerError::TimedOut => Failure::new(Code::TimedOut, error.to_string()),
             ControllerError::ShuttingDown => Failure::new(Code::ShuttingDown, error.to_string()),

@@ -17,8 +17,8 @@ use pyo3::exceptions::{PyException, PyValueError};
 use pyo3::prelude::*;
 
 use errors::{Code, Failure};
-use headrace_cluster::controller::properties::{Honour, TOPIC};
-use headrace_tls::Authority;
+use headrace_cluster::controller::properties::{Support, TOPIC};
+use headrace_tls::CertificateAuthority;
 
 // Batches are allocated on one thread and freed on another. jemalloc wastes the least memory under
 // that pattern: docs/decisions/0008.
@@ -93,7 +93,7 @@ impl Engine {
     }
 
     fn hurry(&self) {
-        self.inner.hurry();
+        self.inner.skip_leadership_transfer();
     }
 
     fn stop(&self, py: Python<'_>) {
@@ -105,7 +105,7 @@ impl Engine {
 #[pyfunction]
 fn make_certificate(hosts: Vec<String>) -> PyResult<(String, String, String)> {
     let issue = || {
-        let ca = Authority::new("Headrace development CA")?;
+        let ca = CertificateAuthority::new("Headrace development CA")?;
         let hosts: Vec<&str> = hosts.iter().map(String::as_str).collect();
         let node = ca.issue("Headrace development node", &hosts, Some("dev"))?;
         Ok((node.certificate, node.key, ca.certificate().to_owned()))
@@ -145,7 +145,7 @@ fn result_schema() -> String {
 
 /// Returns the topic configs that are accepted but have no effect.
 fn without_effect() -> Vec<&'static str> {
-    let ignored = TOPIC.iter().filter(|p| matches!(p.honour, Honour::NoEffect(_)));
+    let ignored = TOPIC.iter().filter(|p| matches!(p.support, Support::NoEffect(_)));
     ignored.map(|p| p.name).collect()
 }
 

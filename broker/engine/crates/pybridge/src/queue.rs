@@ -48,7 +48,7 @@ impl Queue {
     }
 
     /// Reserves a slot for a request, or fails with `Busy`.
-    pub fn open(self: &Arc<Self>) -> Result<Slot, Failure> {
+    pub fn reserve(self: &Arc<Self>) -> Result<Slot, Failure> {
         let in_flight = self.open.fetch_add(1, Ordering::AcqRel);
         if in_flight >= MAX_REQUESTS {
             self.open.fetch_sub(1, Ordering::AcqRel);
@@ -92,7 +92,7 @@ impl Slot {
         self.id
     }
 
-    pub fn answer(mut self, outcome: Result<String, Failure>) {
+    pub fn complete(mut self, outcome: Result<String, Failure>) {
         self.completed = true;
         let (ok, json) = match outcome {
             Ok(json) => (true, json),

@@ -4,8 +4,8 @@ use std::path::PathBuf;
 
 use bytes::Bytes;
 use headrace_transforms::feed::Feed;
-use headrace_transforms::lock::lock;
-use headrace_transforms::messages::{Language, Line, OnError, Place, Setup, Turn};
+use headrace_transforms::messages::{DestinationTopic, Language, LogLine, OnError, Setup, Task};
+use headrace_transforms::sandbox::enter;
 use headrace_transforms::{wasm, Worker};
 use headrace_wire::batch::stamp;
 use headrace_wire::records::{read_all, BatchBuilder, Record, RecordHeader};
@@ -39,21 +39,21 @@ pub fn run_transform(
     let os_error = |error: std::io::Error| PyOSError::new_err(error.to_string());
     let mut feed = Feed::connect().map_err(os_error)?;
     if is_locked {
-        if let Err(reason) = lock(&feed, &readable) {
-            return feed.refuse(&format!("cannot sandbox the worker: {reason}")).map_err(os_error);
+        if let Err(reason) = enter(&feed, &readable) {
+            return feed.reject(&format!("cannot sandbox the worker: {reason}")).map_err(os_error);
         }
     }
     if feed.setup().language == Language::Wasm {
         return match std::fs::read(feed.setup().folder.join("module.wasm")) {
             Ok(code) => py.detach(|| wasm::run(feed, &code)).map_err(os_error),
             Err(error) => feed
-                .refuse(&format!("cannot read the WebAssembly module: {error}"))
+                .reject(&format!("cannot read the WebAssembly module: {error}"))
                 .map_err(os_error),
         };
     }
     let function = match function(py, load, &feed) {
         Ok(function) => function,
-        Err(error) => return feed.refuse(&error.value(py).to_string()).map_err(os_error),
+        Err(error) => return feed.reject(&error.value(py).to_string()).map_err(os_error),
     };
     loop {
         feed.next_batch().map_err(os_error)?;
@@ -77,7 +77,7 @@ fn function<'py>(
     let lines = feed.lines();
     let log = move |args: &Bound<'_, PyTuple>, _: Option<&Bound<'_, PyDict>>| {
         let (is_warning, text): (bool, String) = args.extract()?;
-        lines.say(is_warning, &text);
+        lines.log(is_warning, &text);
         PyResult::Ok(())
     };
     let log = PyCFunction::new_closure(py, None, None, log)?;
@@ -151,25 +151,26 @@ async fn try_each(
     let mut startup_lines = Vec::new();
     let start = |startup_lines| Worker::start(command, setup, None, startup_lines);
     let mut worker =
-        start(&mut |line: Line| startup_lines.push((line.is_warning, line.text))).await?;
-    let destination = Place { partitions: 1, max_batch_bytes: MAX_BATCH_BYTES };
+        start(&mut |line: LogLine| startup_lines.push((line.is_warning, line.text))).await?;
+    let destination = DestinationTopic { partitions: 1, max_batch_bytes: MAX_BATCH_BYTES };
     let destinations = vec![destination; setup.outputs.len()];
     let mut trials = Vec::with_capacity(records.len());
     for record in records {
         let mut lines = std::mem::take(&mut startup_lines);
-        let mut log = |line: Line| lines.push((line.is_warning, line.text));
+        let mut log = |line: LogLine| lines.push((line.is_warning, line.text));
         let mut batch = BatchBuilder::new();
         let batch = batch.push_record(record).build().map_err(|error| error.to_string())?;
         let mut batch = Vec::from(batch);
         stamp(&mut batch, record.offset, 0);
-        let request = Turn { from: record.offset, places: destinations.clone(), ..Turn::default() };
-        let outcome = worker.turn(&request, &[batch.into()], &mut log).await;
+        let request =
+            Task { from: record.offset, destinations: destinations.clone(), ..Task::default() };
+        let outcome = worker.run_task(&request, &[batch.into()], &mut log).await;
         trials.push(match outcome {
             Ok((response, results)) => {
                 let mut outputs = Vec::new();
                 for (header, batch) in response.batches.iter().zip(results) {
                     let records = read_all(batch).map_err(|error| error.to_string())?;
-                    let topic = &setup.outputs[header.place];
+                    let topic = &setup.outputs[header.destination];
                     outputs.extend(records.into_iter().map(|record| to_output(topic, record)));
                 }
                 (outputs, response.stopped.map(|stopped| stopped.error), lines)
@@ -177,7 +178,7 @@ async fn try_each(
             Err(crash) => {
                 // Start a new worker for the next record.
                 worker = Worker::start(command, setup, None, &mut |_| {}).await?;
-                (Vec::new(), Some(crash.why), lines)
+                (Vec::new(), Some(crash.reason), lines)
             }
         });
     }

@@ -17,14 +17,14 @@ use crate::{PeerId, RaftGroup};
 
 /// The last index that each peer has reported as cached in the current term.
 #[derive(Debug, Default)]
-pub(crate) struct Cached {
+pub(crate) struct CachedIndexes {
     term: u64,
     upto: BTreeMap<PeerId, u64>,
 }
 
-impl Cached {
+impl CachedIndexes {
     /// Records that `peer` has cached the log up to `index` in `term`.
-    pub fn note(&mut self, term: u64, peer: PeerId, index: u64) {
+    pub fn record(&mut self, term: u64, peer: PeerId, index: u64) {
         if self.term != term {
             (self.term, self.upto) = (term, BTreeMap::new());
         }
@@ -32,7 +32,7 @@ impl Cached {
         *upto = index.max(*upto);
     }
 
-    pub fn of(&self, term: u64, peer: PeerId) -> u64 {
+    pub fn get(&self, term: u64, peer: PeerId) -> u64 {
         let upto = (self.term == term).then(|| self.upto.get(&peer).copied());
         upto.flatten().unwrap_or(0)
     }
@@ -42,7 +42,7 @@ impl Cached {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Doubt {
     /// Identifies this process, so that responses to an earlier one are ignored.
-    pub run: u64,
+    pub incarnation: u64,
     /// The responding leader's term and last index, which bounds everything this peer may have
     /// acknowledged.
     pub upto: Option<(u64, u64)>,
@@ -56,7 +56,7 @@ pub(crate) struct Doubt {
 #[derive(Debug, Default)]
 pub(crate) struct Ballots {
     /// The election's term, and whether it is a pre-vote.
-    of: (u64, bool),
+    election: (u64, bool),
     held: BTreeMap<PeerId, RaftMessage>,
 }
 
@@ -68,15 +68,15 @@ pub(crate) struct Electorate {
 
 impl Ballots {
     /// Records a vote. Returns all held votes once it is safe to count them.
-    pub fn take(
+    pub fn record(
         &mut self,
         election: (u64, bool),
         from: PeerId,
         vote: RaftMessage,
         electorate: &Electorate,
     ) -> Vec<(PeerId, RaftMessage)> {
-        if self.of != election {
-            (self.of, self.held) = (election, BTreeMap::new());
+        if self.election != election {
+            (self.election, self.held) = (election, BTreeMap::new());
         }
         self.held.insert(from, vote);
         let Electorate { voters, candidate } = electorate;
@@ -100,7 +100,7 @@ impl RaftGroup {
     pub fn cached(&mut self, waiting: &[(PeerId, RaftMessage)]) -> Vec<(PeerId, RaftMessage)> {
         let (term, last) = (self.raw.raft.term, self.raw.raft.raft_log.last_index());
         if self.raw.raft.state == StateRole::Leader {
-            self.cached.note(term, self.config.peer, last);
+            self.cached.record(term, self.config.peer, last);
         }
         let reports = waiting.iter().filter_map(|(to, message)| match message.body {
             Body::AppendResponse { index, reject: None, .. } => {
@@ -114,7 +114,7 @@ impl RaftGroup {
     /// Returns the last index that this peer has cached or synced.
     pub fn cached_index(&self) -> u64 {
         let raft = &self.raw.raft;
-        self.cached.of(raft.term, self.config.peer).max(raft.raft_log.persisted)
+        self.cached.get(raft.term, self.config.peer).max(raft.raft_log.persisted)
     }
 
     /// Returns the last index that a majority has cached or synced, which is at least the commit
@@ -139,22 +139,22 @@ impl RaftGroup {
     }
 
     /// Handles the write caching messages, which raft-rs does not know.
-    pub(crate) fn take_own(&mut self, from: PeerId, message: &RaftMessage) {
+    pub(crate) fn step_caching(&mut self, from: PeerId, message: &RaftMessage) {
         let raft = &self.raw.raft;
         let (term, last_index) = (raft.term, raft.raft_log.last_index());
         let is_leader = raft.state == StateRole::Leader;
         match message.body {
             _ if message.term != term => {}
             Body::Cached { index } if is_leader => {
-                self.cached.note(term, from, index.min(last_index))
+                self.cached.record(term, from, index.min(last_index))
             }
-            Body::Doubt { run } if is_leader => {
-                let body = Body::LogEnd { run, last_index };
-                self.own_messages.push((from, RaftMessage { term, body }));
+            Body::Doubt { incarnation: run } if is_leader => {
+                let body = Body::LogEnd { incarnation: run, last_index };
+                self.extension_messages.push((from, RaftMessage { term, body }));
             }
-            Body::LogEnd { run, last_index } => {
+            Body::LogEnd { incarnation: run, last_index } => {
                 // Keep the term's first response: entries appended after it cannot have been lost.
-                if let Some(doubt) = self.doubt.as_mut().filter(|doubt| doubt.run == run) {
+                if let Some(doubt) = self.doubt.as_mut().filter(|doubt| doubt.incarnation == run) {
                     doubt.upto =
                         doubt.upto.filter(|upto| upto.0 == term).or(Some((term, last_index)));
                 }
@@ -164,11 +164,12 @@ impl RaftGroup {
     }
 
     /// Requests the leader's last index, if this peer is in doubt and has no response for `term`.
-    pub(crate) fn ask_leader(&mut self, leader: PeerId, term: u64) {
+    pub(crate) fn request_log_end(&mut self, leader: PeerId, term: u64) {
         let is_pending =
             |doubt: &Doubt| doubt.upto.is_none_or(|(response_term, _)| response_term != term);
-        if let Some(Doubt { run, .. }) = self.doubt.filter(is_pending) {
-            self.own_messages.push((leader, RaftMessage { term, body: Body::Doubt { run } }));
+        if let Some(Doubt { incarnation: run, .. }) = self.doubt.filter(is_pending) {
+            self.extension_messages
+                .push((leader, RaftMessage { term, body: Body::Doubt { incarnation: run } }));
         }
     }
 
@@ -189,7 +190,7 @@ impl RaftGroup {
         }
         let voters = raft.prs().conf().voters().ids().iter().collect();
         let candidate = (self.config.peer, self.in_doubt());
-        self.ballots.take((term, pre), from, vote, &Electorate { voters, candidate })
+        self.ballots.record((term, pre), from, vote, &Electorate { voters, candidate })
     }
 }
 
@@ -209,7 +210,7 @@ mod tests {
             Electorate { voters: (1..=n).collect(), candidate: (1, candidate_doubtful) };
         let mut ballots = Ballots::default();
         let mut take =
-            |&(from, doubtful)| ballots.take((2, false), from, vote(doubtful), &electorate).len();
+            |&(from, doubtful)| ballots.record((2, false), from, vote(doubtful), &electorate).len();
         votes.iter().map(&mut take).collect()
     }
 
@@ -240,17 +241,17 @@ mod tests {
     fn a_new_candidacy_starts_with_no_votes() {
         let electorate = Electorate { voters: vec![1, 2, 3], candidate: (1, true) };
         let mut ballots = Ballots::default();
-        assert!(ballots.take((2, false), 2, vote(false), &electorate).is_empty());
-        assert!(ballots.take((3, false), 3, vote(false), &electorate).is_empty());
+        assert!(ballots.record((2, false), 2, vote(false), &electorate).is_empty());
+        assert!(ballots.record((3, false), 3, vote(false), &electorate).is_empty());
     }
 
     #[test]
     fn cached_indexes_reset_on_new_term() {
-        let mut cached = Cached::default();
-        cached.note(1, 2, 7);
-        cached.note(1, 2, 5);
-        assert_eq!((cached.of(1, 2), cached.of(1, 3), cached.of(2, 2)), (7, 0, 0));
-        cached.note(2, 3, 1);
-        assert_eq!((cached.of(2, 2), cached.of(2, 3)), (0, 1));
+        let mut cached = CachedIndexes::default();
+        cached.record(1, 2, 7);
+        cached.record(1, 2, 5);
+        assert_eq!((cached.get(1, 2), cached.get(1, 3), cached.get(2, 2)), (7, 0, 0));
+        cached.record(2, 3, 1);
+        assert_eq!((cached.get(2, 2), cached.get(2, 3)), (0, 1));
     }
 }

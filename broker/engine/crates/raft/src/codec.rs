@@ -90,13 +90,13 @@ impl FrameWriter {
 
 /// Decodes values from a received frame.
 #[derive(Debug)]
-pub struct FrameReader {
+pub struct FrameDecoder {
     data: Bytes,
 }
 
-impl FrameReader {
+impl FrameDecoder {
     pub fn new(data: Bytes) -> Self {
-        FrameReader { data }
+        FrameDecoder { data }
     }
 
     pub fn remaining(&self) -> usize {
@@ -214,7 +214,7 @@ pub fn encode_message(group: u64, message: &RaftMessage, out: &mut FrameWriter) 
             out.put_u8(u8::from(*doubtful));
         }
         Body::Heartbeat { commit } => head(kind::HEARTBEAT, &[*commit]),
-        Body::Sleep { commit } => head(kind::QUIESCE, &[*commit]),
+        Body::Quiesce { commit } => head(kind::QUIESCE, &[*commit]),
         Body::HeartbeatResponse { commit } => head(kind::HEARTBEAT_RESPONSE, &[*commit]),
         Body::Snapshot { index, log_term, members, data } => {
             head(kind::SNAPSHOT, &[*index, *log_term]);
@@ -227,8 +227,8 @@ pub fn encode_message(group: u64, message: &RaftMessage, out: &mut FrameWriter) 
         Body::TimeoutNow => head(kind::TIMEOUT_NOW, &[]),
         Body::LostLog { last_index } => head(kind::LOST_LOG, &[*last_index]),
         Body::Cached { index } => head(kind::CACHED, &[*index]),
-        Body::Doubt { run } => head(kind::DOUBT, &[*run]),
-        Body::LogEnd { run, last_index } => head(kind::LOG_END, &[*run, *last_index]),
+        Body::Doubt { incarnation: run } => head(kind::DOUBT, &[*run]),
+        Body::LogEnd { incarnation: run, last_index } => head(kind::LOG_END, &[*run, *last_index]),
     }
 }
 
@@ -252,7 +252,7 @@ fn encode_entry(entry: &RaftEntry, out: &mut FrameWriter) {
 }
 
 /// Decodes a group ID and message. After an error, discard the rest of the frame.
-pub fn decode_message(input: &mut FrameReader) -> Result<(u64, RaftMessage), DecodeError> {
+pub fn decode_message(input: &mut FrameDecoder) -> Result<(u64, RaftMessage), DecodeError> {
     let group = input.varint()?;
     let kind = input.u8()?;
     let term = input.number()?;
@@ -282,7 +282,7 @@ pub fn decode_message(input: &mut FrameReader) -> Result<(u64, RaftMessage), Dec
             doubtful: input.flag()?,
         },
         kind::HEARTBEAT => Body::Heartbeat { commit: input.number()? },
-        kind::QUIESCE => Body::Sleep { commit: input.number()? },
+        kind::QUIESCE => Body::Quiesce { commit: input.number()? },
         kind::HEARTBEAT_RESPONSE => Body::HeartbeatResponse { commit: input.number()? },
         kind::SNAPSHOT => Body::Snapshot {
             index: input.number()?,
@@ -293,14 +293,14 @@ pub fn decode_message(input: &mut FrameReader) -> Result<(u64, RaftMessage), Dec
         kind::TIMEOUT_NOW => Body::TimeoutNow,
         kind::LOST_LOG => Body::LostLog { last_index: input.number()? },
         kind::CACHED => Body::Cached { index: input.number()? },
-        kind::DOUBT => Body::Doubt { run: input.number()? },
-        kind::LOG_END => Body::LogEnd { run: input.number()?, last_index: input.number()? },
+        kind::DOUBT => Body::Doubt { incarnation: input.number()? },
+        kind::LOG_END => Body::LogEnd { incarnation: input.number()?, last_index: input.number()? },
         other => return Err(DecodeError::Kind(other)),
     };
     Ok((group, RaftMessage { term, body }))
 }
 
-fn decode_append(input: &mut FrameReader) -> Result<Body, DecodeError> {
+fn decode_append(input: &mut FrameDecoder) -> Result<Body, DecodeError> {
     let index = input.number()?;
     let log_term = input.number()?;
     let commit = input.number()?;
@@ -315,7 +315,7 @@ fn decode_append(input: &mut FrameReader) -> Result<Body, DecodeError> {
     Ok(Body::Append { index, log_term, commit, entries })
 }
 
-fn decode_entry(input: &mut FrameReader) -> Result<RaftEntry, DecodeError> {
+fn decode_entry(input: &mut FrameDecoder) -> Result<RaftEntry, DecodeError> {
     let term = input.number()?;
     let payload = match input.u8()? {
         kind::ENTRY_EMPTY => Payload::Empty,
@@ -329,7 +329,7 @@ fn decode_entry(input: &mut FrameReader) -> Result<RaftEntry, DecodeError> {
     Ok(RaftEntry { term, payload })
 }
 
-fn peers(input: &mut FrameReader) -> Result<Vec<u64>, DecodeError> {
+fn peers(input: &mut FrameDecoder) -> Result<Vec<u64>, DecodeError> {
     let count = input.varint()?;
     if count > MAX_MEMBERS {
         return Err(DecodeError::Number);
@@ -401,8 +401,8 @@ mod tests {
             Body::TimeoutNow,
             Body::LostLog { last_index: 12 },
             Body::Cached { index: 300 },
-            Body::Doubt { run: 1 << 41 },
-            Body::LogEnd { run: 1 << 41, last_index: 8 },
+            Body::Doubt { incarnation: 1 << 41 },
+            Body::LogEnd { incarnation: 1 << 41, last_index: 8 },
         ];
         bodies.into_iter().map(|body| RaftMessage { term: 6, body }).collect()
     }
@@ -420,7 +420,7 @@ mod tests {
         for (group, message) in samples().iter().enumerate() {
             encode_message(group as u64 * 1000, message, &mut out);
         }
-        let mut input = FrameReader::new(joined(out));
+        let mut input = FrameDecoder::new(joined(out));
         for (group, message) in samples().into_iter().enumerate() {
             assert_eq!(decode_message(&mut input), Ok((group as u64 * 1000, message)));
         }
@@ -434,7 +434,7 @@ mod tests {
             encode_message(8, &message, &mut out);
             let encoded = joined(out);
             for len in 0..encoded.len() {
-                assert!(decode_message(&mut FrameReader::new(encoded.slice(..len))).is_err());
+                assert!(decode_message(&mut FrameDecoder::new(encoded.slice(..len))).is_err());
             }
         }
     }
@@ -453,14 +453,14 @@ mod tests {
         for number in [1, u64::from(kind::APPEND), 1, 0, 0, 0, 1 << 40] {
             out.put_varint(number);
         }
-        let result = decode_message(&mut FrameReader::new(joined(out)));
+        let result = decode_message(&mut FrameDecoder::new(joined(out)));
         assert_eq!(result, Err(DecodeError::Truncated));
     }
 
     proptest! {
         #[test]
         fn random_bytes_never_panic(data in proptest::collection::vec(any::<u8>(), 0..200)) {
-            let mut input = FrameReader::new(Bytes::from(data));
+            let mut input = FrameDecoder::new(Bytes::from(data));
             while input.remaining() > 0 && decode_message(&mut input).is_ok() {}
         }
 
@@ -468,7 +468,7 @@ mod tests {
         fn varints_round_trip(value in any::<u64>()) {
             let mut out = FrameWriter::new();
             out.put_varint(value);
-            prop_assert_eq!(FrameReader::new(joined(out)).varint(), Ok(value));
+            prop_assert_eq!(FrameDecoder::new(joined(out)).varint(), Ok(value));
         }
     }
 }

@@ -112,14 +112,14 @@ pub enum Payload {
 impl Payload {
     /// raft-rs parses a proposed membership change's `data` as protobuf, so membership and log
     /// start payloads use `context` instead. Network input is never parsed as protobuf.
-    pub(crate) fn of(entry: &Entry) -> Option<Payload> {
+    pub(crate) fn from_entry(entry: &Entry) -> Option<Payload> {
         if entry.get_entry_type() != EntryType::EntryNormal {
             return Membership::decode(&entry.context);
         }
         if entry.data.is_empty() {
             return match entry.context.is_empty() {
                 true => Some(Payload::Empty),
-                false => start(&entry.context),
+                false => decode_start(&entry.context),
             };
         }
         Some(Payload::Batch(entry.data.clone()))
@@ -147,7 +147,7 @@ impl Payload {
             Payload::Batch(batch) => {
                 let header = BatchHeader::parse(&batch)
                     .map_err(|_| SourceError::corrupt("an entry is not a batch"))?;
-                if header.base_offset != offset || header.takes_no_offset() {
+                if header.base_offset != offset || header.is_raft_only() {
                     let reason = format!(
                         "batch in term {term} has base offset {}, but the log ends at {offset}",
                         header.base_offset
@@ -177,14 +177,14 @@ impl Payload {
     pub(crate) fn from_batch(batch: &Bytes) -> Result<(Payload, BatchHeader), SourceError> {
         let header = BatchHeader::parse(batch)
             .map_err(|_| SourceError::corrupt("a stored entry is not a batch"))?;
-        if !header.takes_no_offset() {
+        if !header.is_raft_only() {
             return Ok((Payload::Batch(batch.clone()), header));
         }
         let payload = &batch[HEADER_BYTES..header.size_bytes];
         let parsed = match payload.split_first() {
             Some((&KIND_EMPTY, [])) => Some(Payload::Empty),
             Some((&KIND_MEMBERSHIP, rest)) => Membership::decode(rest),
-            Some((&KIND_START, rest)) => start(rest),
+            Some((&KIND_START, rest)) => decode_start(rest),
             _ => None,
         };
         let payload = parsed.ok_or(SourceError::corrupt("unknown Raft-only batch kind"))?;
@@ -192,7 +192,7 @@ impl Payload {
     }
 }
 
-fn start(data: &[u8]) -> Option<Payload> {
+fn decode_start(data: &[u8]) -> Option<Payload> {
     let offset = i64::from_be_bytes(data.try_into().ok()?);
     (offset >= 0).then_some(Payload::Start(offset))
 }

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use raft::eraftpb::{Entry, EntryType, Message, MessageType};
 use raft::{Config, ProgressState, RawNode, ReadOnlyOption, SnapshotStatus, StateRole};
 
-use crate::cached::{Ballots, Cached, Doubt};
+use crate::cached::{Ballots, CachedIndexes, Doubt};
 use crate::entry::{Membership, Payload};
 use crate::message::{Body, RaftMessage};
 use crate::source::{Adapter, ConfState, EntrySource, HardState, SourceError, StoredEntry};
@@ -56,7 +56,7 @@ pub struct LostLog {
 
 /// The persisted state from which a group is opened.
 #[derive(Clone, Debug)]
-pub struct Durable {
+pub struct PersistedState {
     pub hard_state: HardState,
     /// The members as of `applied`.
     pub members: ConfState,
@@ -181,10 +181,10 @@ pub struct RaftGroup {
     applied_to: u64,
     /// Set while recovering from a damaged log.
     lost: Option<LogRecovery>,
-    pub(crate) cached: Cached,
+    pub(crate) cached: CachedIndexes,
     pub(crate) doubt: Option<Doubt>,
     pub(crate) ballots: Ballots,
-    pub(crate) own_messages: Vec<(PeerId, RaftMessage)>,
+    pub(crate) extension_messages: Vec<(PeerId, RaftMessage)>,
     /// Ticks since a snapshot was sent, by peer.
     snapshot_ticks: BTreeMap<PeerId, usize>,
     /// Set when committed entries are unreadable. Applying is retried on the next tick.
@@ -201,7 +201,7 @@ impl RaftGroup {
     /// Opens a group from its persisted state. Fails if that or the configuration is invalid.
     pub fn new(
         config: GroupConfig,
-        durable: Durable,
+        durable: PersistedState,
         source: Box<dyn EntrySource>,
     ) -> Result<Self, RaftError> {
         let applied = durable.applied.max(source.first_index() - 1);
@@ -233,17 +233,17 @@ impl RaftGroup {
         let adapter = Adapter::new(source, hard_state, durable.members);
         let raw = RawNode::new(&raft_config, adapter, &logger::logger(config.name.clone()))?;
         let lost = config.lost_log.map(|log| LogRecovery { log, ..LogRecovery::default() });
-        let doubt = config.doubt.map(|run| Doubt { run, upto: None });
+        let doubt = config.doubt.map(|run| Doubt { incarnation: run, upto: None });
         Ok(RaftGroup {
             raw,
             config,
             ready: None,
             applied_to: applied,
             lost,
-            cached: Cached::default(),
+            cached: CachedIndexes::default(),
             doubt,
             ballots: Ballots::default(),
-            own_messages: Vec::new(),
+            extension_messages: Vec::new(),
             snapshot_ticks: BTreeMap::new(),
             paused: false,
         })
@@ -274,7 +274,7 @@ impl RaftGroup {
         prs.iter().map(move |(&peer, progress)| PeerStatus {
             peer,
             matched: progress.matched,
-            cached: self.cached.of(self.raw.raft.term, peer).max(progress.matched),
+            cached: self.cached.get(self.raw.raft.term, peer).max(progress.matched),
             replicating: progress.state == ProgressState::Replicate,
             voter: prs.conf().voters().contains(peer),
         })
@@ -292,11 +292,11 @@ impl RaftGroup {
 
     /// Whether [`RaftGroup::ready`] would return something.
     pub fn has_ready(&self) -> bool {
-        (self.raw.has_ready() && !self.paused) || !self.own_messages.is_empty()
+        (self.raw.has_ready() && !self.paused) || !self.extension_messages.is_empty()
     }
 
     /// Whether every entry is durable, committed, applied and, on a leader, fully replicated.
-    pub fn is_at_rest(&self) -> bool {
+    pub fn is_idle(&self) -> bool {
         let raft = &self.raw.raft;
         let (log, last) = (&raft.raft_log, raft.raft_log.last_index());
         let fully_replicated = || {
@@ -356,7 +356,7 @@ impl RaftGroup {
         self.raw.tick();
         if let Some(successor) = successor.filter(|_| self.raw.raft.state != StateRole::Leader) {
             let term = self.raw.raft.term;
-            self.own_messages.push((successor, RaftMessage { term, body: Body::TimeoutNow }));
+            self.extension_messages.push((successor, RaftMessage { term, body: Body::TimeoutNow }));
         }
         self.retry_snapshots();
     }
@@ -375,7 +375,7 @@ impl RaftGroup {
     }
 
     /// Counts skipped ticks toward a leader's next quorum check.
-    pub fn make_up(&mut self, ticks: usize) {
+    pub fn add_skipped_ticks(&mut self, ticks: usize) {
         let (raft, timeout) = (&mut self.raw.raft, self.config.election_ticks);
         if raft.state == StateRole::Leader {
             raft.election_elapsed = (raft.election_elapsed + ticks).min(timeout);
@@ -421,9 +421,11 @@ impl RaftGroup {
                 return self.reset_progress(from, message.term, last_index);
             }
             Body::Cached { .. } | Body::Doubt { .. } | Body::LogEnd { .. } => {
-                return self.take_own(from, &message);
+                return self.step_caching(from, &message);
             }
-            Body::Heartbeat { .. } | Body::Sleep { .. } => self.ask_leader(from, message.term),
+            Body::Heartbeat { .. } | Body::Quiesce { .. } => {
+                self.request_log_end(from, message.term)
+            }
             _ => {}
         }
         if let Some(lost) = self.lost {
@@ -469,20 +471,20 @@ impl RaftGroup {
             Body::TimeoutNow => false,
             // A heartbeat's commit is capped at the receiver's match index, so 0 confirms the
             // reset.
-            Body::Heartbeat { commit: 0 } | Body::Sleep { commit: 0 }
+            Body::Heartbeat { commit: 0 } | Body::Quiesce { commit: 0 }
                 if !was_reset && term >= self.raw.raft.term =>
             {
                 self.lost = Some(LogRecovery { reset_term: term, upto: None, ..lost });
                 true
             }
-            Body::Heartbeat { .. } | Body::Sleep { .. } if !was_reset => {
+            Body::Heartbeat { .. } | Body::Quiesce { .. } if !was_reset => {
                 let last_index = self.raw.raft.raft_log.last_index();
                 let reply = RaftMessage { term, body: Body::LostLog { last_index } };
-                self.own_messages.push((from, reply));
+                self.extension_messages.push((from, reply));
                 false
             }
             // Drop delayed heartbeats from before the reset.
-            Body::Heartbeat { commit } | Body::Sleep { commit } => {
+            Body::Heartbeat { commit } | Body::Quiesce { commit } => {
                 commit <= self.raw.raft.raft_log.last_index()
             }
             Body::Append { commit, .. } if was_reset => {
@@ -609,15 +611,15 @@ impl RaftGroup {
         let mut ready = self.raw.ready();
         self.raw.store().applying.set(false);
         self.paused = self.raw.store().unreadable.get();
-        let mut messages_now = self.out(ready.take_messages());
-        messages_now.append(&mut self.own_messages);
+        let mut messages_now = self.outgoing(ready.take_messages());
+        messages_now.append(&mut self.extension_messages);
         let snapshot = install(ready.snapshot());
         let entries = self.to_store(ready.take_entries(), snapshot.as_ref())?;
         let hard_state = self.hard_state();
         let mut changes = Vec::new();
         let mut committed = Vec::with_capacity(ready.committed_entries().len());
         for entry in ready.take_committed_entries() {
-            let payload = Payload::of(&entry)
+            let payload = Payload::from_entry(&entry)
                 .ok_or(SourceError::corrupt("unknown kind of committed entry"))?;
             if let Payload::Membership { change, .. } = payload {
                 changes.push(change);
@@ -635,7 +637,7 @@ impl RaftGroup {
             entries,
             hard_state,
             must_sync: ready.must_sync(),
-            messages_after_persist: self.out(ready.take_persisted_messages()),
+            messages_after_persist: self.outgoing(ready.take_persisted_messages()),
             committed,
             token: Token(ready.number()),
         };
@@ -656,7 +658,8 @@ impl RaftGroup {
         };
         let mut stored = Vec::with_capacity(entries.len());
         for entry in entries {
-            let payload = Payload::of(&entry).ok_or(SourceError::corrupt("unknown entry kind"))?;
+            let payload =
+                Payload::from_entry(&entry).ok_or(SourceError::corrupt("unknown entry kind"))?;
             let batch = payload
                 .into_batch(offset, entry.term)
                 .map_err(|error| SourceError::Corrupt(format!("entry {}: {error}", entry.index)))?;
@@ -698,7 +701,7 @@ impl RaftGroup {
     }
 
     /// Steps down without choosing a successor.
-    pub fn resign(&mut self) {
+    pub fn step_down(&mut self) {
         let raft = &mut self.raw.raft;
         if raft.state == StateRole::Leader {
             raft.become_follower(raft.term, raft::INVALID_ID);
@@ -729,7 +732,7 @@ impl RaftGroup {
             .filter(|d| !is_leader && d.upto.is_none_or(|(_, upto)| durable_commit < upto));
     }
 
-    fn out(&self, messages: Vec<Message>) -> Vec<(PeerId, RaftMessage)> {
+    fn outgoing(&self, messages: Vec<Message>) -> Vec<(PeerId, RaftMessage)> {
         let mut out: Vec<_> = messages.into_iter().filter_map(RaftMessage::from_raft).collect();
         for (_, message) in &mut out {
             if let Body::VoteResponse { doubtful, .. } = &mut message.body {

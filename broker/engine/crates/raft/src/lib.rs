@@ -12,10 +12,10 @@ mod message;
 mod source;
 mod timeout;
 
-pub use codec::{decode_message, encode_message, DecodeError, FrameReader, FrameWriter};
+pub use codec::{decode_message, encode_message, DecodeError, FrameDecoder, FrameWriter};
 pub use entry::{Membership, Payload};
 pub use group::{
-    Committed, Durable, GroupConfig, GroupReady, InstallSnapshot, LostLog, PeerStatus,
+    Committed, GroupConfig, GroupReady, InstallSnapshot, LostLog, PeerStatus, PersistedState,
     ProposeError, RaftError, RaftGroup, Role, Status, Token,
 };
 pub use message::{Body, RaftEntry, RaftMessage};

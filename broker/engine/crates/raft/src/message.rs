@@ -73,7 +73,7 @@ pub enum Body {
     },
     /// A final heartbeat: the group is idle and the follower is caught up, so heartbeats stop until
     /// there is new activity.
-    Sleep {
+    Quiesce {
         /// The commit index, which equals the last index.
         commit: u64,
     },
@@ -103,12 +103,12 @@ pub enum Body {
     /// Requests the leader's last index after a power loss on the sender.
     Doubt {
         /// Distinguishes the sender's current process from earlier ones.
-        run: u64,
+        incarnation: u64,
     },
     /// The response to [`Body::Doubt`].
     LogEnd {
         /// Echoed from the request.
-        run: u64,
+        incarnation: u64,
         /// The leader's last index.
         last_index: u64,
     },
@@ -204,7 +204,7 @@ impl RaftMessage {
                 m.reject = reject;
                 (m.commit, m.commit_term) = (commit, commit_term);
             }
-            Body::Heartbeat { commit } | Body::Sleep { commit } => {
+            Body::Heartbeat { commit } | Body::Quiesce { commit } => {
                 m.set_msg_type(MessageType::MsgHeartbeat);
                 m.commit = commit;
             }
@@ -231,5 +231,5 @@ impl RaftMessage {
 }
 
 fn entry_out(entry: &eraftpb::Entry) -> Option<RaftEntry> {
-    Some(RaftEntry { term: entry.term, payload: Payload::of(entry)? })
+    Some(RaftEntry { term: entry.term, payload: Payload::from_entry(entry)? })
 }

@@ -1,10 +1,10 @@
 //! Kafka server configuration. Names follow Apache Kafka's, with underscores instead of dots.
 
-use headrace_tls::Files;
+use headrace_tls::TlsFiles;
 use serde::{Deserialize, Serialize};
 
-use crate::access::Names;
-use crate::login::{Mechanism, TokenConfig};
+use crate::access::PrincipalMapper;
+use crate::auth::{Mechanism, TokenConfig};
 
 #[derive(Clone, Debug, Deserialize, Serialize, PartialEq, Eq)]
 #[serde(deny_unknown_fields)]
@@ -17,7 +17,7 @@ pub struct ListenerConfig {
     pub port: u16,
     /// The server certificate. Without one, the listener is plaintext.
     #[serde(default)]
-    pub tls: Option<Files>,
+    pub tls: Option<TlsFiles>,
     /// Enabled SASL mechanisms. If empty, SASL is disabled.
     #[serde(default)]
     pub sasl: Vec<Mechanism>,
@@ -25,7 +25,7 @@ pub struct ListenerConfig {
 
 impl ListenerConfig {
     /// Creates a plaintext listener without authentication.
-    pub fn open(name: impl Into<String>, host: impl Into<String>, port: u16) -> Self {
+    pub fn plaintext(name: impl Into<String>, host: impl Into<String>, port: u16) -> Self {
         ListenerConfig { name: name.into(), host: host.into(), port, tls: None, sasl: Vec::new() }
     }
 }
@@ -107,7 +107,7 @@ impl ServerConfig {
                 return Err(format!("listeners: the name {:?} is used twice", listener.name));
             }
         }
-        Names::read(&self.principal_mapping_rules)?;
+        PrincipalMapper::parse(&self.principal_mapping_rules)?;
         if !(MIN_REQUEST_LIMIT..=i32::MAX as usize).contains(&self.socket_request_max_bytes) {
             return Err("socket_request_max_bytes must be between 64 KiB and 2 GiB".to_owned());
         }
@@ -135,7 +135,7 @@ mod tests {
     use super::*;
 
     fn one_listener() -> ServerConfig {
-        let listener = ListenerConfig::open("a", "127.0.0.1", 0);
+        let listener = ListenerConfig::plaintext("a", "127.0.0.1", 0);
         ServerConfig { listeners: vec![listener], ..ServerConfig::default() }
     }
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use headrace_cluster::controller::Sizes;
+use headrace_cluster::controller::SizeLimits;
 use headrace_cluster::image::{Image, NodeInfo};
 use headrace_cluster::{
     controller, ControllerError, Isolation, LeaderInfo, Node, NodeId, PartitionError,
@@ -13,20 +13,20 @@ use headrace_env::Env;
 use headrace_wire::messages::ResponseHeader;
 use headrace_wire::{api, ApiKey, EncodeError, ErrorCode, Message, Str, Writer};
 
-use crate::access::{Access, Names, Operation, Resource};
+use crate::access::{Access, Operation, PrincipalMapper, Resource};
 use crate::audit::{Actor, Target};
-use crate::behalf::Neighbours;
+use crate::auth::{AuthThrottle, HttpAuthLimits, TokenValidator, Users};
 use crate::config::ServerConfig;
-use crate::coordinator::{Caller, Coordinators, Transactions};
+use crate::coordinator::{Caller, GroupCoordinators, TransactionCoordinators};
 use crate::disk::DiskReads;
 use crate::fetch_sessions::FetchSessions;
 use crate::handlers::schema_checks::SchemaChecks;
-use crate::login::{HttpLogins, LoginThrottle, Tokens, Users};
+use crate::internal_client::PeerRequests;
 use crate::metrics::Metrics;
-use crate::net::{Answers, Rarely, Reply, Share};
+use crate::net::{LogLimiter, MemoryLease, Reply, ResponseMemory};
 use crate::peers::Peers;
 use crate::producer_ids::ProducerIds;
-use crate::quotas::{Limit, Quotas, Used};
+use crate::quotas::{Quota, QuotaManager, QuotaType};
 use crate::session::Session;
 use crate::share::ShareService;
 use crate::telemetry::Telemetry;
@@ -34,9 +34,9 @@ use crate::telemetry::Telemetry;
 /// State shared by all Kafka connections of a node.
 pub(crate) struct Broker {
     pub node: Node,
-    pub coordinators: Coordinators,
+    pub coordinators: GroupCoordinators,
     pub shares: Arc<ShareService>,
-    pub transactions: Transactions,
+    pub transactions: TransactionCoordinators,
     pub peers: Peers,
     pub config: ServerConfig,
     pub metrics: Metrics,
@@ -45,28 +45,28 @@ pub(crate) struct Broker {
     pub telemetry: Telemetry,
     pub fetch_sessions: FetchSessions,
     /// Memory for fetched records waiting to be sent.
-    pub answers: Answers,
+    pub response_memory: ResponseMemory,
     pub disk: Arc<DiskReads>,
     pub users: Users,
     /// Validates OAUTHBEARER tokens.
-    pub tokens: Tokens,
-    pub names: Names,
-    pub login_throttle: LoginThrottle,
-    pub http_logins: HttpLogins,
-    pub quotas: Quotas,
+    pub tokens: TokenValidator,
+    pub principal_mapper: PrincipalMapper,
+    pub auth_throttle: AuthThrottle,
+    pub http_auth: HttpAuthLimits,
+    pub quotas: QuotaManager,
     pub access: Arc<Access>,
-    pub neighbours: Neighbours,
-    pub refused_logins: Rarely,
+    pub peer_requests: PeerRequests,
+    pub auth_failure_log: LogLimiter,
     pub env: Env,
 }
 
 impl Broker {
     /// Records a failed authentication in the metrics, the audit log and the rate-limited node log.
-    pub fn refuse_login(&self, actor: Actor<'_>, reason: &str) {
-        self.metrics.login_refused();
-        self.access.audit.login(actor, Some(reason));
-        let Actor { host, door: listener, .. } = actor;
-        if let Some(suppressed) = self.refused_logins.allow() {
+    pub fn record_auth_failure(&self, actor: Actor<'_>, reason: &str) {
+        self.metrics.auth_failed();
+        self.access.audit.record_authentication(actor, Some(reason));
+        let Actor { host, listener, .. } = actor;
+        if let Some(suppressed) = self.auth_failure_log.allow() {
             tracing::info!(%host, listener, suppressed, "authentication failed: {reason}");
         }
     }
@@ -150,8 +150,8 @@ impl RequestContext {
     }
 
     /// Shorthand for [`Session::is_allowed`].
-    pub fn may(&self, op: Operation, resource: Resource<'_>) -> bool {
-        self.session.may(op, resource)
+    pub fn is_allowed(&self, op: Operation, resource: Resource<'_>) -> bool {
+        self.session.is_allowed(op, resource)
     }
 
     /// Runs a blocking disk read off the network threads.
@@ -208,28 +208,33 @@ impl RequestContext {
     }
 
     /// Returns the user name and client ID that quotas are keyed by.
-    fn who(&self) -> (&str, &str) {
+    fn quota_identity(&self) -> (&str, &str) {
         (self.session.principal().name(), self.client_id.as_deref().unwrap_or_default())
     }
 
     /// Returns the client's quota of this type, if any.
-    pub fn limit(&self, quota_type: Used) -> Option<Limit> {
+    pub fn quota(&self, quota_type: QuotaType) -> Option<Quota> {
         if self.session.is_node() {
             return None;
         }
-        self.session.limit(&self.image(), quota_type, self.who().1)
+        self.session.quota(&self.image(), quota_type, self.quota_identity().1)
     }
 
     /// Records quota usage and returns `throttle_time_ms`. The connection is muted for that time.
-    pub fn spend(&self, quota_type: Used, amount: f64) -> i32 {
-        let Some(limit) = self.limit(quota_type) else { return 0 };
+    pub fn record_usage(&self, quota_type: QuotaType, amount: f64) -> i32 {
+        let Some(limit) = self.quota(quota_type) else { return 0 };
         let now = Instant::now();
-        self.pause(self.broker.quotas.spend((quota_type, limit), self.who(), amount, now))
+        self.throttle(self.broker.quotas.record(
+            (quota_type, limit),
+            self.quota_identity(),
+            amount,
+            now,
+        ))
     }
 
     /// Returns the largest response that the client's quota allows.
-    pub fn burst(&self, quota_type: Used) -> usize {
-        self.limit(quota_type).map_or(usize::MAX, |limit| limit.burst() as usize)
+    pub fn burst(&self, quota_type: QuotaType) -> usize {
+        self.quota(quota_type).map_or(usize::MAX, |limit| limit.burst() as usize)
     }
 
     /// Charges the creation or deletion of `partitions` to the controller mutation quota.
@@ -237,9 +242,14 @@ impl RequestContext {
     /// # Errors
     /// `THROTTLING_QUOTA_EXCEEDED` if the quota is exhausted and the request version is at least
     /// `strict_since`.
-    pub fn mutate(&self, partitions: usize, strict_since: i16) -> Result<(), ErrorCode> {
-        let Some(limit) = self.limit(Used::Mutations) else { return Ok(()) };
-        let delay = self.broker.quotas.mutate(limit, self.who(), partitions as f64, Instant::now());
+    pub fn charge_mutations(&self, partitions: usize, strict_since: i16) -> Result<(), ErrorCode> {
+        let Some(limit) = self.quota(QuotaType::Mutations) else { return Ok(()) };
+        let delay = self.broker.quotas.charge_mutations(
+            limit,
+            self.quota_identity(),
+            partitions as f64,
+            Instant::now(),
+        );
         match delay.is_zero() || self.version < strict_since {
             true => Ok(()),
             false => Err(ErrorCode::ThrottlingQuotaExceeded),
@@ -247,14 +257,19 @@ impl RequestContext {
     }
 
     /// Applies the controller mutation throttle and returns `throttle_time_ms`.
-    pub fn pause_for_mutations(&self) -> i32 {
-        let Some(limit) = self.limit(Used::Mutations) else { return 0 };
-        self.pause(self.broker.quotas.mutate(limit, self.who(), 0.0, Instant::now()))
+    pub fn throttle_mutations(&self) -> i32 {
+        let Some(limit) = self.quota(QuotaType::Mutations) else { return 0 };
+        self.throttle(self.broker.quotas.charge_mutations(
+            limit,
+            self.quota_identity(),
+            0.0,
+            Instant::now(),
+        ))
     }
 
-    fn pause(&self, delay: Duration) -> i32 {
+    fn throttle(&self, delay: Duration) -> i32 {
         if !delay.is_zero() {
-            self.session.pause(delay);
+            self.session.mute(delay);
             self.broker.metrics.throttled(delay);
         }
         i32::try_from(delay.as_millis()).unwrap_or(i32::MAX)
@@ -263,7 +278,8 @@ impl RequestContext {
     /// Returns the node if it appears reachable for clients of this listener.
     pub fn reachable<'i>(&self, image: &'i Image, node: NodeId) -> Option<&'i NodeInfo> {
         let info = image.node(node)?;
-        (self.node().is_known(node) && info.listener(self.listener()).is_some()).then_some(&**info)
+        (self.node().is_advertised(node) && info.listener(self.listener()).is_some())
+            .then_some(&**info)
     }
 
     /// Returns the partition's leader if it is alive as far as this node knows.
@@ -278,8 +294,8 @@ impl RequestContext {
     }
 
     /// Returns the limits used to validate maximum batch size settings.
-    pub fn sizes<'i>(&self, image: &'i Image) -> Sizes<'i> {
-        Sizes { image, request_max_bytes: self.broker.config.socket_request_max_bytes }
+    pub fn sizes<'i>(&self, image: &'i Image) -> SizeLimits<'i> {
+        SizeLimits { image, request_max_bytes: self.broker.config.socket_request_max_bytes }
     }
 
     /// Returns the nodes that new replicas should not be placed on.
@@ -288,13 +304,13 @@ impl RequestContext {
     }
 
     /// Reserves up to `max_bytes` of response memory, waiting until some is available.
-    pub async fn room(&self, max_bytes: usize) -> Share {
-        let max_bytes = max_bytes.min(self.session.peer.pace.bytes());
-        self.broker.answers.take(self.session.user(), max_bytes).await
+    pub async fn reserve_response_memory(&self, max_bytes: usize) -> MemoryLease {
+        let max_bytes = max_bytes.min(self.session.peer.send_window.bytes());
+        self.broker.response_memory.acquire(self.session.memory_account(), max_bytes).await
     }
 
     /// Encodes a response. `lease` is released once it has been written to the socket.
-    pub fn reply<M: Message>(&self, response: &M, lease: Share) -> Reply {
+    pub fn reply<M: Message>(&self, response: &M, lease: MemoryLease) -> Reply {
         let frame = || -> Result<_, EncodeError> {
             let mut out = Writer::new();
             let header = ResponseHeader { correlation_id: self.correlation_id };
@@ -302,7 +318,7 @@ impl RequestContext {
             response.encode(&mut out, self.version)?;
             out.into_frame()
         };
-        self.broker.metrics.answered(self.api, self.arrived.elapsed());
+        self.broker.metrics.request_completed(self.api, self.arrived.elapsed());
         match frame() {
             Ok(chunks) => Reply::Send(chunks, lease),
             Err(error) => {
@@ -317,7 +333,7 @@ impl RequestContext {
 }
 
 /// Maps a partition error to a Kafka error.
-pub(crate) fn partition_refusal(error: PartitionError) -> ApiError {
+pub(crate) fn partition_error(error: PartitionError) -> ApiError {
     use PartitionError as E;
     match error {
         E::NotLeader { .. } | E::ShuttingDown => ErrorCode::NotLeaderOrFollower.into(),
@@ -353,14 +369,14 @@ pub(crate) fn partition_refusal(error: PartitionError) -> ApiError {
 }
 
 /// Converts a controller error code to the wire type.
-pub(crate) fn code_of(code: controller::ErrorCode) -> ErrorCode {
+pub(crate) fn wire_code(code: controller::ErrorCode) -> ErrorCode {
     ErrorCode::try_from(code.0).unwrap_or(ErrorCode::UnknownServerError)
 }
 
 /// Maps a controller error to a Kafka error.
-pub(crate) fn controller_refusal(error: ControllerError) -> ApiError {
+pub(crate) fn controller_error(error: ControllerError) -> ApiError {
     match error {
-        ControllerError::Refused(error) => ApiError::new(code_of(error.code), error.message),
+        ControllerError::Rejected(error) => ApiError::new(wire_code(error.code), error.message),
         ControllerError::NoLeader => {
             ApiError::new(ErrorCode::NotController, "the cluster has no active controller")
         }

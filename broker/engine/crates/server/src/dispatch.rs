@@ -15,13 +15,13 @@ use headrace_wire::{api, ApiKey, DecodeError, ErrorCode, Reader, Request};
 use tokio::sync::watch;
 
 use crate::audit::Audited;
-use crate::behalf::{self, Neighbours, Sessions, User};
+use crate::auth::SaslState;
 use crate::context::{Broker, RequestContext};
 use crate::handlers;
-use crate::login::Login;
-use crate::net::{Answer, Call, Peer, Reply, Service, Share};
-use crate::peers::{without_length, AnswersNodes};
-use crate::quotas::Used;
+use crate::internal_client::{self, PeerRequests, User, UserSessions};
+use crate::net::{Call, MemoryLease, Peer, Reply, ReplyFuture, Service};
+use crate::peers::{strip_length, PeerHandler};
+use crate::quotas::QuotaType;
 use crate::session::Session;
 
 /// Short, because a client may connect as soon as another listener reports the node ready.
@@ -35,14 +35,14 @@ const NOT_READY_LOG_INTERVAL: Duration = Duration::from_secs(30);
 pub(crate) struct KafkaService {
     broker: Arc<Broker>,
     nodes: OnceLock<Arc<Session>>,
-    users: Sessions,
+    users: UserSessions,
     closing: watch::Sender<bool>,
 }
 
 impl KafkaService {
     pub fn new(broker: Arc<Broker>) -> Self {
         let closing = watch::channel(false).0;
-        KafkaService { broker, nodes: OnceLock::new(), users: Sessions::default(), closing }
+        KafkaService { broker, nodes: OnceLock::new(), users: UserSessions::default(), closing }
     }
 
     /// Returns the session shared by all inter-node requests.
@@ -50,7 +50,7 @@ impl KafkaService {
         let open = || {
             let peer = self.internal_peer([127, 0, 0, 1].into(), INTER_NODE_LISTENER);
             let metrics = self.broker.metrics.clone();
-            Arc::new(Session::open(peer, None, None, &self.broker.names, metrics))
+            Arc::new(Session::open(peer, None, None, &self.broker.principal_mapper, metrics))
         };
         Arc::clone(self.nodes.get_or_init(open))
     }
@@ -62,7 +62,7 @@ impl KafkaService {
             address: (address, 0).into(),
             listener: Arc::from(listener),
             closing: self.closing.subscribe(),
-            pace: Arc::default(),
+            send_window: Arc::default(),
             subject: None,
         }
     }
@@ -72,16 +72,16 @@ impl KafkaService {
     fn internal_session(&self, user: Option<User>) -> Result<Arc<Session>, String> {
         let Some(user) = user else { return Ok(self.node_session()) };
         let first = self.broker.config.listeners.first().map_or("", |listener| &listener.name);
-        self.users.of(&user, &self.broker, |host| self.internal_peer(host, first))
+        self.users.get_or_create(&user, &self.broker, |host| self.internal_peer(host, first))
     }
 
     /// Decodes a request and selects its handler. Also returns whether it can be pipelined.
-    fn route(&self, session: &Arc<Session>, frame: Bytes) -> Result<(Answer, bool), String> {
+    fn route(&self, session: &Arc<Session>, frame: Bytes) -> Result<(ReplyFuture, bool), String> {
         let Some((key, version, correlation_id)) = peek(&frame) else {
             return Err("the frame is too short for a request header".to_owned());
         };
         let api = ApiKey::try_from(key).map_err(|key| format!("unknown API key {key}"))?;
-        session.admits(api, &self.broker.node.image())?;
+        session.check_request(api, &self.broker.node.image())?;
         let mut cx = RequestContext {
             broker: Arc::clone(&self.broker),
             session: Arc::clone(session),
@@ -92,12 +92,12 @@ impl KafkaService {
             size: frame.len(),
             arrived: Instant::now(),
         };
-        if !api::is_answered(api, version) {
+        if !api::is_supported(api, version) {
             if api == ApiKey::ApiVersions {
                 cx.version = 0;
                 let pending = Box::pin(async move {
                     let response = handlers::api_versions::unsupported(&cx);
-                    cx.reply(&response, Share::default())
+                    cx.reply(&response, MemoryLease::default())
                 });
                 return Ok((pending, false));
             }
@@ -109,8 +109,8 @@ impl KafkaService {
         let header = RequestHeader::decode(&mut body, header_version).map_err(malformed)?;
         cx.client_id = header.client_id;
         // Only Produce is pipelined. Other requests must observe the effects of earlier ones.
-        let pipelined = api == ApiKey::Produce && handlers::produce::overlaps(version, &body);
-        let metered = cx.limit(Used::Processing).map(|_| cx.clone());
+        let pipelined = api == ApiKey::Produce && handlers::produce::can_pipeline(version, &body);
+        let metered = cx.quota(QuotaType::Request).map(|_| cx.clone());
         let pending = decode(cx, &mut body).map_err(malformed)?;
         let pending = match metered {
             Some(cx) => Box::pin(meter(cx, pending)),
@@ -121,7 +121,7 @@ impl KafkaService {
 }
 
 /// Charges the time spent polling the handler to the client's request quota.
-async fn meter(cx: RequestContext, mut pending: Answer) -> Reply {
+async fn meter(cx: RequestContext, mut pending: ReplyFuture) -> Reply {
     let mut busy = Duration::ZERO;
     let reply = poll_fn(|task| {
         let started = Instant::now();
@@ -130,7 +130,7 @@ async fn meter(cx: RequestContext, mut pending: Answer) -> Reply {
         polled
     });
     let reply = reply.await;
-    cx.spend(Used::Processing, 100.0 * busy.as_secs_f64());
+    cx.record_usage(QuotaType::Request, 100.0 * busy.as_secs_f64());
     reply
 }
 
@@ -142,11 +142,11 @@ fn retry_key(frame: &Bytes) -> Option<Bytes> {
 }
 
 /// Mutes the connection briefly if its client keeps repeating this request although it fails.
-async fn pace_retries(session: Arc<Session>, body: Bytes, pending: Answer) -> Reply {
+async fn pace_retries(session: Arc<Session>, body: Bytes, pending: ReplyFuture) -> Reply {
     session.retries.begin();
     let reply = pending.await;
     if let Some(backoff) = session.retries.finish(&body, Instant::now()) {
-        session.pause(backoff);
+        session.mute(backoff);
     }
     reply
 }
@@ -158,19 +158,19 @@ fn peek(frame: &Bytes) -> Option<(i16, i16, i32)> {
     Some((key, version, i32::from_be_bytes([c0, c1, c2, c3])))
 }
 
-impl AnswersNodes for KafkaService {
-    fn answer(self: Arc<Self>, frame: Bytes) -> BoxFuture<Result<Bytes, String>> {
+impl PeerHandler for KafkaService {
+    fn handle(self: Arc<Self>, frame: Bytes) -> BoxFuture<Result<Bytes, String>> {
         Box::pin(async move {
-            if let Some(request) = Neighbours::question(&frame) {
-                return self.broker.neighbours.ask(request).await;
+            if let Some(request) = PeerRequests::decode(&frame) {
+                return self.broker.peer_requests.call(request).await;
             }
             let (user, frame) = User::split(frame)?;
             let session = self.internal_session(user)?;
             let (pending, _) = self.route(&session, frame)?;
             let pending = pending.await;
-            behalf::hold_up(&session).await;
+            internal_client::throttle(&session).await;
             match pending {
-                Reply::Send(chunks, _) | Reply::Last(chunks, _) => Ok(without_length(chunks)),
+                Reply::Send(chunks, _) | Reply::SendAndClose(chunks, _) => Ok(strip_length(chunks)),
                 Reply::Close(reason) => Err(reason),
                 Reply::Nothing => Err("the request produced no response".to_owned()),
             }
@@ -200,20 +200,20 @@ impl Service for KafkaService {
         let listeners = &self.broker.config.listeners;
         let listener = listeners.iter().find(|config| config.name == *peer.listener);
         let mechanisms = listener.map_or(&[][..], |listener| &listener.sasl);
-        let sasl = (!mechanisms.is_empty()).then(|| Login::new(mechanisms));
+        let sasl = (!mechanisms.is_empty()).then(|| SaslState::new(mechanisms));
         let access = Some(Arc::clone(&self.broker.access));
-        Arc::new(Session::open(peer, access, sasl, &self.broker.names, metrics))
+        Arc::new(Session::open(peer, access, sasl, &self.broker.principal_mapper, metrics))
     }
 
-    fn is_known(&self, session: &Session) -> bool {
-        session.is_known()
+    fn is_authenticated(&self, session: &Session) -> bool {
+        session.is_authenticated()
     }
 
     fn call(&self, session: &Arc<Session>, frame: Bytes) -> Call {
-        if session.login.as_ref().is_some_and(Login::is_bare) {
+        if session.sasl.as_ref().is_some_and(SaslState::expects_raw_message) {
             let pending =
-                handlers::sasl::bare_message(Arc::clone(&self.broker), Arc::clone(session), frame);
-            return Call::Run { answer: Box::pin(pending), overlaps: false };
+                handlers::sasl::raw_message(Arc::clone(&self.broker), Arc::clone(session), frame);
+            return Call::Run { reply: Box::pin(pending), pipelined: false };
         }
         let body = retry_key(&frame);
         match self.route(session, frame) {
@@ -221,20 +221,20 @@ impl Service for KafkaService {
                 if let Some(body) = body {
                     pending = Box::pin(pace_retries(Arc::clone(session), body, pending));
                 }
-                Call::Run { answer: pending, overlaps: pipelined }
+                Call::Run { reply: pending, pipelined }
             }
             Err(reason) => {
-                self.broker.metrics.refused();
+                self.broker.metrics.request_rejected();
                 Call::Close(reason)
             }
         }
     }
 
-    fn paused(&self, session: &Session) -> Option<Instant> {
-        session.paused()
+    fn muted_until(&self, session: &Session) -> Option<Instant> {
+        session.muted_until()
     }
 
-    fn holds_up(&self, address: IpAddr) -> Duration {
+    fn connection_throttle(&self, address: IpAddr) -> Duration {
         let image = self.broker.node.image();
         if image.quotas().is_empty() {
             return Duration::ZERO;
@@ -248,7 +248,11 @@ impl Service for KafkaService {
 }
 
 /// Wraps a handler that maps a request to a response.
-fn simple<Q, F, A>(cx: RequestContext, body: &mut Reader, handler: F) -> Result<Answer, DecodeError>
+fn simple<Q, F, A>(
+    cx: RequestContext,
+    body: &mut Reader,
+    handler: F,
+) -> Result<ReplyFuture, DecodeError>
 where
     Q: Request + Send + 'static,
     Q::Response: Send,
@@ -258,7 +262,7 @@ where
     let request = Q::decode(body, cx.version)?;
     Ok(Box::pin(async move {
         let response = handler(cx.clone(), request).await;
-        cx.reply(&response, Share::default())
+        cx.reply(&response, MemoryLease::default())
     }))
 }
 
@@ -268,7 +272,7 @@ fn detached<Q, F, A>(
     cx: RequestContext,
     body: &mut Reader,
     handler: F,
-) -> Result<Answer, DecodeError>
+) -> Result<ReplyFuture, DecodeError>
 where
     Q: Request + Send + 'static,
     Q::Response: Send,
@@ -295,7 +299,7 @@ fn audited<Q, F, A>(
     cx: RequestContext,
     body: &mut Reader,
     handler: F,
-) -> Result<Answer, DecodeError>
+) -> Result<ReplyFuture, DecodeError>
 where
     Q: Audited + Clone + Send + 'static,
     Q::Response: Send,
@@ -319,7 +323,7 @@ fn discovery<Q, F, A>(
     cx: RequestContext,
     body: &mut Reader,
     handler: F,
-) -> Result<Answer, DecodeError>
+) -> Result<ReplyFuture, DecodeError>
 where
     Q: Request + Send + 'static,
     Q::Response: Send,
@@ -330,15 +334,19 @@ where
     let pending = simple(cx, body, handler)?;
     Ok(Box::pin(async move {
         let reply = pending.await;
-        match node.is_in_touch() {
+        match node.has_quorum() {
             true => reply,
-            false => reply.and_end(),
+            false => reply.then_close(),
         }
     }))
 }
 
 /// Wraps a handler that builds its own [`Reply`], to omit the response or attach a memory lease.
-fn raw<Q, F, A>(cx: RequestContext, body: &mut Reader, handler: F) -> Result<Answer, DecodeError>
+fn raw<Q, F, A>(
+    cx: RequestContext,
+    body: &mut Reader,
+    handler: F,
+) -> Result<ReplyFuture, DecodeError>
 where
     Q: Request + Send + 'static,
     F: FnOnce(RequestContext, Q) -> A + Send + 'static,
@@ -349,7 +357,7 @@ where
 }
 
 /// Continues [`decode`] for the share group APIs.
-fn decode_share(cx: RequestContext, body: &mut Reader) -> Result<Answer, DecodeError> {
+fn decode_share(cx: RequestContext, body: &mut Reader) -> Result<ReplyFuture, DecodeError> {
     use handlers::{share_fetch, share_groups};
     match cx.api {
         ApiKey::ShareGroupHeartbeat => simple(cx, body, share_groups::share_group_heartbeat),
@@ -373,7 +381,7 @@ fn decode_share(cx: RequestContext, body: &mut Reader) -> Result<Answer, DecodeE
 
 /// Decodes the request and pairs it with its handler. Bytes after the last field are ignored, as
 /// Apache Kafka ignores them.
-fn decode(cx: RequestContext, body: &mut Reader) -> Result<Answer, DecodeError> {
+fn decode(cx: RequestContext, body: &mut Reader) -> Result<ReplyFuture, DecodeError> {
     match cx.api {
         ApiKey::Produce => raw(cx, body, handlers::produce::produce),
         ApiKey::Fetch => raw(cx, body, handlers::fetch::fetch),
@@ -423,7 +431,7 @@ fn decode(cx: RequestContext, body: &mut Reader) -> Result<Answer, DecodeError> 
 }
 
 /// Continues [`decode`] for the administrative, security, telemetry and streams APIs.
-fn decode_admin(cx: RequestContext, body: &mut Reader) -> Result<Answer, DecodeError> {
+fn decode_admin(cx: RequestContext, body: &mut Reader) -> Result<ReplyFuture, DecodeError> {
     match cx.api {
         ApiKey::AlterPartitionReassignments => {
             audited(cx, body, handlers::reassignments::alter_partition_reassignments)

@@ -8,7 +8,7 @@ use headrace_wire::records::BatchBuilder;
 use tokio::sync::{mpsc, Mutex};
 
 use crate::context::Broker;
-use crate::coordinator::topic::{ensure, leader_of};
+use crate::coordinator::topic::{ensure_exists, leader_of};
 
 const QUEUE_CAPACITY: usize = 2_000;
 /// A batch is closed once it reaches this size.
@@ -27,38 +27,38 @@ pub(crate) struct Event {
 
 /// The sending side of the queue. Cheap to clone.
 #[derive(Clone)]
-pub(crate) struct Queue {
+pub(crate) struct EventQueue {
     queue: mpsc::Sender<Event>,
     dropped: Arc<AtomicU64>,
 }
 
 /// The receiving side of the queue.
-pub(crate) struct Events {
+pub(crate) struct EventWriter {
     topic: &'static str,
     queue: mpsc::Receiver<Event>,
     dropped: Arc<AtomicU64>,
 }
 
 /// Creates an event queue. The topic is created when the first event is written.
-pub(crate) fn queue(topic: &'static str) -> (Queue, Events) {
+pub(crate) fn queue(topic: &'static str) -> (EventQueue, EventWriter) {
     let (queue, receiver) = mpsc::channel(QUEUE_CAPACITY);
     let dropped = Arc::new(AtomicU64::new(0));
-    let events = Events { topic, queue: receiver, dropped: Arc::clone(&dropped) };
-    (Queue { queue, dropped }, events)
+    let events = EventWriter { topic, queue: receiver, dropped: Arc::clone(&dropped) };
+    (EventQueue { queue, dropped }, events)
 }
 
-impl Queue {
+impl EventQueue {
     /// Enqueues an event if more than `reserved` slots are free; otherwise counts it as dropped.
-    pub fn put(&self, reserved: usize, event: impl FnOnce() -> Event) {
+    pub fn push(&self, reserved: usize, event: impl FnOnce() -> Event) {
         if self.queue.capacity() <= reserved || self.queue.try_send(event()).is_err() {
             self.dropped.fetch_add(1, Ordering::Relaxed);
         }
     }
 }
 
-impl Events {
+impl EventWriter {
     /// Writes events until the server shuts down.
-    pub async fn write(mut self, broker: Weak<Broker>) {
+    pub async fn run(mut self, broker: Weak<Broker>) {
         let (topic, creating) = (self.topic, Mutex::default());
         while let Some(first) = self.queue.recv().await {
             tokio::time::sleep(LINGER).await;
@@ -97,7 +97,7 @@ async fn write_all(
     events: &[Event],
 ) -> Result<(), String> {
     let text = |error: headrace_wire::ErrorCode| error.text().to_owned();
-    ensure(&broker.node, &broker.env, creating, topic).await.map_err(text)?;
+    ensure_exists(&broker.node, &broker.env, creating, topic).await.map_err(text)?;
     let leader = leader_of(&broker.node, topic, "").await.map_err(text)?;
     let mut batch = BatchBuilder::new();
     for event in events {

@@ -121,14 +121,14 @@ impl Session {
 }
 
 /// How a request relates to a fetch session.
-pub(crate) enum Turn {
-    Alone,
+pub(crate) enum FetchContext {
+    Sessionless,
     /// A full fetch that creates a session.
-    Begin {
+    NewSession {
         by_id: bool,
         topics: Vec<FetchTopic>,
     },
-    GoOn {
+    Incremental {
         id: i32,
         next_epoch: i32,
     },
@@ -155,15 +155,15 @@ impl FetchSessions {
         request: &mut FetchRequest,
         by_id: bool,
         now_ms: i64,
-    ) -> Result<(Vec<FetchTopic>, Turn), ErrorCode> {
+    ) -> Result<(Vec<FetchTopic>, FetchContext), ErrorCode> {
         let id = request.session_id;
         let topics = std::mem::take(&mut request.topics);
         if matches!(request.session_epoch, INITIAL_EPOCH | FINAL_EPOCH) {
             // A full fetch closes the client's previous session.
             self.lock().remove(&id);
             let context = match request.session_epoch {
-                INITIAL_EPOCH => Turn::Begin { by_id, topics: topics.clone() },
-                _ => Turn::Alone,
+                INITIAL_EPOCH => FetchContext::NewSession { by_id, topics: topics.clone() },
+                _ => FetchContext::Sessionless,
             };
             return Ok((topics, context));
         }
@@ -187,7 +187,7 @@ impl FetchSessions {
         }
         if session.partitions.is_empty() {
             sessions.remove(&id);
-            return Ok((Vec::new(), Turn::Alone));
+            return Ok((Vec::new(), FetchContext::Sessionless));
         }
         if session.partitions.len() > MAX_PARTITIONS {
             sessions.remove(&id);
@@ -195,20 +195,20 @@ impl FetchSessions {
         }
         session.used_ms = now_ms;
         session.epoch = session.epoch.checked_add(1).unwrap_or(1);
-        Ok((session.topics(), Turn::GoOn { id, next_epoch: session.epoch }))
+        Ok((session.topics(), FetchContext::Incremental { id, next_epoch: session.epoch }))
     }
 
     /// Removes unchanged partitions from an incremental response, or creates the new session.
     pub fn end(
         &self,
-        context: Turn,
+        context: FetchContext,
         response: &mut FetchResponse,
         random: &dyn Random,
         now_ms: i64,
     ) {
         match context {
-            Turn::Alone => {}
-            Turn::Begin { by_id, topics } => {
+            FetchContext::Sessionless => {}
+            FetchContext::NewSession { by_id, topics } => {
                 let mut session = Session {
                     by_id,
                     epoch: 1,
@@ -225,7 +225,7 @@ impl FetchSessions {
                 update_session(&mut session, response, false);
                 response.session_id = self.insert(session, random, now_ms);
             }
-            Turn::GoOn { id, next_epoch } => {
+            FetchContext::Incremental { id, next_epoch } => {
                 let mut sessions = self.lock();
                 let session = sessions.get_mut(&id).filter(|s| s.epoch == next_epoch);
                 if let Some(session) = session {

@@ -6,7 +6,7 @@
 
 pub mod access;
 mod audit;
-pub mod behalf;
+mod auth;
 pub mod config;
 mod context;
 pub mod coordinator;
@@ -16,7 +16,7 @@ mod events;
 mod fetch_sessions;
 mod handlers;
 mod ids;
-mod login;
+pub mod internal_client;
 mod metrics;
 pub mod net;
 mod peers;
@@ -32,9 +32,11 @@ mod telemetry;
 mod transforms;
 
 pub use audit::Target;
+pub use auth::{
+    credential, password_matches, HttpSecurity, Mechanism, TooManyAttempts, SCRAM_MECHANISMS,
+};
 pub use config::{ListenerConfig, ServerConfig};
-pub use handlers::schema_checks::{SchemaQuestion, Verdict};
-pub use login::{credential, fits, Gate, Mechanism, TooManyLogins, SCRAM_MECHANISMS};
+pub use handlers::schema_checks::{SchemaLookup, SchemaVerdict};
 pub use metrics::Metrics;
 pub use schemas::Schemas;
 pub use server::{Server, ServerError};

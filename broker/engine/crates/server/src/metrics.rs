@@ -13,7 +13,7 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::{exponential_buckets, Histogram};
 use prometheus_client::registry::Registry;
 
-use crate::net::Usage;
+use crate::net::MemoryUsage;
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
 struct ApiLabels {
@@ -149,18 +149,18 @@ impl Metrics {
     }
 
     /// Updates the response memory gauges.
-    pub(crate) fn answers(&self, usage: &[Usage]) {
+    pub(crate) fn set_response_memory(&self, usage: &[MemoryUsage]) {
         self.0.response_bytes.clear();
         self.0.waiting_fetches.clear();
         let number = |count| i64::try_from(count).unwrap_or(i64::MAX);
-        for Usage { user, bytes, waiting } in usage {
+        for MemoryUsage { user, bytes, waiting } in usage {
             let label = UserName { user: user.to_string() };
             self.0.response_bytes.get_or_create(&label).set(number(*bytes));
             self.0.waiting_fetches.get_or_create(&label).set(number(*waiting));
         }
     }
 
-    pub(crate) fn answered(&self, api: ApiKey, elapsed: Duration) {
+    pub(crate) fn request_completed(&self, api: ApiKey, elapsed: Duration) {
         let label = ApiLabels { api: api.name() };
         self.0.requests.get_or_create(&label).inc();
         self.0.seconds.get_or_create(&label).observe(elapsed.as_secs_f64());
@@ -171,11 +171,11 @@ impl Metrics {
         self.0.errors.get_or_create(&label).inc();
     }
 
-    pub(crate) fn refused(&self) {
+    pub(crate) fn request_rejected(&self) {
         self.0.rejected_requests.inc();
     }
 
-    pub(crate) fn login_refused(&self) {
+    pub(crate) fn auth_failed(&self) {
         self.0.auth_failures.inc();
     }
 
@@ -215,11 +215,19 @@ mod tests {
     #[test]
     fn output_has_api_and_error_labels() {
         let metrics = Metrics::new();
-        metrics.answered(ApiKey::Produce, Duration::from_millis(3));
+        metrics.request_completed(ApiKey::Produce, Duration::from_millis(3));
         metrics.error(ApiKey::Produce, ErrorCode::NotLeaderOrFollower);
         metrics.opened("internal");
-        metrics.answers(&[Usage { user: Arc::from("gone"), bytes: 7, waiting: 0 }]);
-        metrics.answers(&[Usage { user: Arc::from("10.0.0.5"), bytes: 1_024, waiting: 2 }]);
+        metrics.set_response_memory(&[MemoryUsage {
+            user: Arc::from("gone"),
+            bytes: 7,
+            waiting: 0,
+        }]);
+        metrics.set_response_memory(&[MemoryUsage {
+            user: Arc::from("10.0.0.5"),
+            bytes: 1_024,
+            waiting: 2,
+        }]);
         let text = metrics.text();
         for line in [
             "headrace_kafka_requests_total{api=\"Produce\"} 1",

@@ -14,7 +14,7 @@ use headrace_wire::{api, DecodeError, EncodeError, Message, Reader, Request, Str
 use tokio::runtime::Handle;
 use tokio::task::JoinSet;
 
-use crate::behalf::User;
+use crate::internal_client::User;
 
 const TIMEOUT: Duration = Duration::from_secs(15);
 /// How long a batch may take to be committed.
@@ -25,12 +25,12 @@ const PRODUCE_VERSION: i16 = 12;
 const LENGTH_BYTES: usize = 4;
 
 /// Handles a request frame (header and body, without the length prefix).
-pub(crate) trait AnswersNodes: Send + Sync {
-    fn answer(self: Arc<Self>, frame: Bytes) -> BoxFuture<Result<Bytes, String>>;
+pub(crate) trait PeerHandler: Send + Sync {
+    fn handle(self: Arc<Self>, frame: Bytes) -> BoxFuture<Result<Bytes, String>>;
 }
 
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum AskError {
+pub(crate) enum PeerError {
     #[error("the request cannot be encoded: {0}")]
     Encode(#[from] EncodeError),
     #[error("invalid response: {0}")]
@@ -39,14 +39,14 @@ pub(crate) enum AskError {
     #[error("node unreachable: {0}")]
     NotSent(String),
     #[error("no response: {0}")]
-    Silent(String),
+    NoResponse(String),
 }
 
 /// A client for any node in the cluster, including this one. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct Peers {
     node: Node,
-    local: Arc<OnceLock<Weak<dyn AnswersNodes>>>,
+    local: Arc<OnceLock<Weak<dyn PeerHandler>>>,
 }
 
 impl Peers {
@@ -56,7 +56,7 @@ impl Peers {
 
     /// Registers the local request handler; call once. Peer requests run on `runtime`, so that they
     /// do not delay the RPC threads that carry Raft traffic.
-    pub fn serve(&self, service: &Arc<dyn AnswersNodes>, runtime: Handle) {
+    pub fn serve(&self, service: &Arc<dyn PeerHandler>, runtime: Handle) {
         if self.local.set(Arc::downgrade(service)).is_err() {
             tracing::error!("a peer request handler is already registered");
             return;
@@ -77,30 +77,30 @@ impl Peers {
     ///
     /// # Errors
     /// The request may have been executed despite a decode error or a missing response.
-    pub async fn ask<Q: Request>(
+    pub async fn send<Q: Request>(
         &self,
         node: NodeId,
         version: i16,
         request: &Q,
-    ) -> Result<Q::Response, AskError> {
-        self.ask_for(None, node, version, request, TIMEOUT).await
+    ) -> Result<Q::Response, PeerError> {
+        self.send_as(None, node, version, request, TIMEOUT).await
     }
 
     /// Sends a request to `node` as `user`, or as this node.
     ///
     /// # Errors
     /// See [`Self::send`].
-    pub async fn ask_for<Q: Request>(
+    pub async fn send_as<Q: Request>(
         &self,
         user: Option<&User>,
         node: NodeId,
         version: i16,
         request: &Q,
         timeout: Duration,
-    ) -> Result<Q::Response, AskError> {
+    ) -> Result<Q::Response, PeerError> {
         let mut out = Writer::new();
         if let Some(user) = user {
-            user.put(&mut out);
+            user.write_prefix(&mut out);
         }
         let header = RequestHeader {
             request_api_key: Q::KEY as i16,
@@ -112,12 +112,12 @@ impl Peers {
         request.encode(&mut out, version)?;
         let frame = out.into_bytes();
         let response = if self.node.node_id() == Some(node) {
-            handle_locally(&self.local, frame).await.map_err(AskError::Silent)?
+            handle_locally(&self.local, frame).await.map_err(PeerError::NoResponse)?
         } else {
             let response = self.node.forward(node, frame, timeout).await;
             response.map_err(|error| match error {
-                ForwardError::NotSent(reason) => AskError::NotSent(reason),
-                ForwardError::Unknown(reason) => AskError::Silent(reason),
+                ForwardError::NotSent(reason) => PeerError::NotSent(reason),
+                ForwardError::Unknown(reason) => PeerError::NoResponse(reason),
             })?
         };
         let mut body = Reader::new(response);
@@ -136,7 +136,7 @@ impl Peers {
         leader: NodeId,
         topic: &str,
         batch: Bytes,
-    ) -> Result<PartitionProduceResponse, AskError> {
+    ) -> Result<PartitionProduceResponse, PeerError> {
         let partition = PartitionProduceData { index: 0, records: Some(batch.into()) };
         let topic = TopicProduceData {
             name: Str::from(topic),
@@ -149,27 +149,27 @@ impl Peers {
             timeout_ms: WRITE_TIMEOUT_MS,
             topic_data: vec![topic],
         };
-        let response = self.ask(leader, PRODUCE_VERSION, &request).await?;
+        let response = self.send(leader, PRODUCE_VERSION, &request).await?;
         let mut partitions =
             response.responses.into_iter().flat_map(|topic| topic.partition_responses);
         partitions
             .next()
-            .ok_or_else(|| AskError::Silent("the topic is missing from the reply".to_owned()))
+            .ok_or_else(|| PeerError::NoResponse("the topic is missing from the reply".to_owned()))
     }
 }
 
 fn handle_locally(
-    local: &OnceLock<Weak<dyn AnswersNodes>>,
+    local: &OnceLock<Weak<dyn PeerHandler>>,
     frame: Bytes,
 ) -> BoxFuture<Result<Bytes, String>> {
     match local.get().and_then(Weak::upgrade) {
-        Some(service) => service.answer(frame),
+        Some(service) => service.handle(frame),
         None => Box::pin(async { Err("this node is starting or stopping".to_owned()) }),
     }
 }
 
 /// Joins a response's chunks and strips the length prefix.
-pub(crate) fn without_length(chunks: Vec<Bytes>) -> Bytes {
+pub(crate) fn strip_length(chunks: Vec<Bytes>) -> Bytes {
     let mut frame = Bytes::from(chunks.concat());
     frame.split_off(LENGTH_BYTES.min(frame.len()))
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use headrace_cluster::controller::names::SCHEMAS;
 
 use crate::context::Broker;
-use crate::handlers::schema_checks::{SchemaQuestion, Verdict};
+use crate::handlers::schema_checks::{SchemaLookup, SchemaVerdict};
 use crate::shared_log::SharedLog;
 
 /// The schema registry's side of the engine.
@@ -21,16 +21,16 @@ impl Schemas {
     }
 
     /// Waits for the next schema that a produce request needs looked up.
-    pub async fn question(&self) -> SchemaQuestion {
-        self.broker.schema_checks.question().await
+    pub async fn next_lookup(&self) -> SchemaLookup {
+        self.broker.schema_checks.next_lookup().await
     }
 
-    pub fn answer(&self, lookup: SchemaQuestion, verdict: Verdict) {
-        self.broker.schema_checks.answer(lookup, verdict);
+    pub fn complete_lookup(&self, lookup: SchemaLookup, verdict: SchemaVerdict) {
+        self.broker.schema_checks.complete_lookup(lookup, verdict);
     }
 
     /// Invalidates cached lookups after schemas have been deleted.
-    pub fn forget_answers(&self) {
-        self.broker.schema_checks.forget();
+    pub fn clear_lookup_cache(&self) {
+        self.broker.schema_checks.clear_cache();
     }
 }

@@ -8,22 +8,24 @@ use headrace_cluster::Node;
 use headrace_env::Env;
 use tokio::runtime::Handle;
 
-use crate::access::{Access, Names};
+use crate::access::{Access, PrincipalMapper};
 use crate::audit::Audit;
-use crate::behalf::{Deputy, Neighbours};
+use crate::auth::{
+    ensure_decoy_key, AuthThrottle, HttpAuthLimits, HttpSecurity, TokenValidator, Users,
+};
 use crate::config::ServerConfig;
 use crate::context::Broker;
-use crate::coordinator::{Coordinators, Transactions};
+use crate::coordinator::{GroupCoordinators, TransactionCoordinators};
 use crate::disk::DiskReads;
 use crate::dispatch::KafkaService;
 use crate::fetch_sessions::FetchSessions;
 use crate::handlers::schema_checks::SchemaChecks;
-use crate::login::{ensure_decoy_key, Gate, HttpLogins, LoginThrottle, Tokens, Users};
+use crate::internal_client::{InternalClient, PeerRequests};
 use crate::metrics::Metrics;
-use crate::net::{Answers, BindError, Budget, Limits, Listeners, Rarely};
-use crate::peers::{AnswersNodes, Peers};
+use crate::net::{BindError, Budget, ConnectionLimits, Listeners, LogLimiter, ResponseMemory};
+use crate::peers::{PeerHandler, Peers};
 use crate::producer_ids::ProducerIds;
-use crate::quotas::Quotas;
+use crate::quotas::QuotaManager;
 use crate::schemas::Schemas;
 use crate::share::ShareService;
 use crate::telemetry::Telemetry;
@@ -34,7 +36,7 @@ const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Dependencies shared by the background services. Cheap to clone.
 #[derive(Clone)]
-pub(crate) struct Around {
+pub(crate) struct ServiceDeps {
     pub node: Node,
     pub env: Env,
     pub disk: Arc<DiskReads>,
@@ -67,9 +69,9 @@ pub struct Server {
     listeners: Listeners,
     broker: Arc<Broker>,
     /// Keeps the handler alive, since [`Peers`] holds only a weak reference.
-    _peer_handler: Arc<dyn AnswersNodes>,
+    _peer_handler: Arc<dyn PeerHandler>,
     schemas: Arc<Schemas>,
-    deputy: Deputy,
+    internal_client: InternalClient,
     transforms: Transforms,
     grace: Duration,
 }
@@ -88,8 +90,8 @@ impl Server {
     ) -> Result<Server, ServerError> {
         config.validate().map_err(ServerError::Config)?;
         let principal_mapper =
-            Names::read(&config.principal_mapping_rules).map_err(ServerError::Config)?;
-        let limits = Limits {
+            PrincipalMapper::parse(&config.principal_mapping_rules).map_err(ServerError::Config)?;
+        let limits = ConnectionLimits {
             budget: Budget::new(config.request_budget_bytes()),
             request_max_bytes: config.socket_request_max_bytes,
             in_flight: config.max_in_flight_requests_per_connection,
@@ -99,11 +101,11 @@ impl Server {
         };
         let disk = Arc::new(DiskReads::default());
         let peers = Peers::new(node.clone());
-        let deps = Around { node, env, disk, runtime };
-        let coordinators = Coordinators::start(deps.clone());
+        let deps = ServiceDeps { node, env, disk, runtime };
+        let coordinators = GroupCoordinators::start(deps.clone());
         let shares = ShareService::start(deps.clone(), peers.clone());
-        let transactions = Transactions::start(deps.clone(), peers.clone());
-        let Around { node, env, disk, runtime } = deps;
+        let transactions = TransactionCoordinators::start(deps.clone(), peers.clone());
+        let ServiceDeps { node, env, disk, runtime } = deps;
         let (audit, events) = Audit::new(node.clone(), Arc::clone(&env.clock));
         let access = Arc::new(Access::new(node.clone(), audit));
         let broker = Arc::new(Broker {
@@ -117,39 +119,39 @@ impl Server {
             schema_checks: SchemaChecks::default(),
             telemetry: Telemetry::default(),
             fetch_sessions: FetchSessions::new(config.max_fetch_sessions),
-            answers: Answers::new(config.queued_max_response_bytes),
+            response_memory: ResponseMemory::new(config.queued_max_response_bytes),
             users: Users::new(&env),
-            tokens: Tokens::new(config.tokens.clone()),
-            names: principal_mapper,
-            login_throttle: LoginThrottle::default(),
-            http_logins: HttpLogins::default(),
-            quotas: Quotas::default(),
+            tokens: TokenValidator::new(config.tokens.clone()),
+            principal_mapper,
+            auth_throttle: AuthThrottle::default(),
+            http_auth: HttpAuthLimits::default(),
+            quotas: QuotaManager::default(),
             access,
-            neighbours: Neighbours::default(),
-            refused_logins: Rarely::every(LOG_INTERVAL),
+            peer_requests: PeerRequests::default(),
+            auth_failure_log: LogLimiter::every(LOG_INTERVAL),
             disk,
             env,
             config,
         });
-        runtime.spawn(events.write(Arc::downgrade(&broker)));
+        runtime.spawn(events.run(Arc::downgrade(&broker)));
         if broker.config.listeners.iter().any(|listener| !listener.sasl.is_empty()) {
             runtime.spawn(ensure_decoy_key(Arc::downgrade(&broker)));
         }
         let grace = limits.grace;
         let service = Arc::new(KafkaService::new(Arc::clone(&broker)));
-        let peer_handler: Arc<dyn AnswersNodes> = service.clone();
+        let peer_handler: Arc<dyn PeerHandler> = service.clone();
         broker.peers.serve(&peer_handler, runtime.clone());
         let listeners = Listeners::start(&broker.config, limits, service, &runtime);
         let listeners = listeners.inspect_err(|_| stop_coordinators(&broker))?;
         let schemas = Arc::new(Schemas::new(&broker));
-        let internal_client = Deputy::new(&broker);
+        let internal_client = InternalClient::new(&broker);
         let transforms = Transforms::start(&broker, runtime);
         Ok(Server {
             listeners,
             broker,
             _peer_handler: peer_handler,
             schemas,
-            deputy: internal_client,
+            internal_client,
             transforms,
             grace,
         })
@@ -161,8 +163,8 @@ impl Server {
     }
 
     /// Returns authentication and authorization for the HTTP listeners.
-    pub fn gate(&self) -> Gate {
-        Gate::new(&self.broker)
+    pub fn http_security(&self) -> HttpSecurity {
+        HttpSecurity::new(&self.broker)
     }
 
     /// Returns the schema registry's interface to the engine.
@@ -175,8 +177,8 @@ impl Server {
     }
 
     /// Returns the client that sends Kafka requests for HTTP users.
-    pub fn deputy(&self) -> Deputy {
-        self.deputy.clone()
+    pub fn internal_client(&self) -> InternalClient {
+        self.internal_client.clone()
     }
 
     /// Returns the earliest expiry of any listener certificate, in Unix seconds.
@@ -186,7 +188,7 @@ impl Server {
 
     /// Returns Prometheus text without the final `# EOF`.
     pub fn metrics_text(&self) -> String {
-        self.broker.metrics.answers(&self.broker.answers.usage());
+        self.broker.metrics.set_response_memory(&self.broker.response_memory.usage());
         for (listener, expires) in self.listeners.certificates() {
             self.broker.metrics.certificate(listener, expires);
         }

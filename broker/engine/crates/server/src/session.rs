@@ -12,12 +12,14 @@ use headrace_cluster::image::Image;
 use headrace_groups::TopicFilter;
 use headrace_wire::{ApiKey, ErrorCode, Str};
 
-use crate::access::{Access, DescribableTopics, Names, Operation, Resource, Verdicts, Who};
-use crate::audit::{Actor, Deed, Target};
-use crate::login::Login;
+use crate::access::{
+    Access, DecisionCache, DescribableTopics, Operation, PrincipalMapper, Requester, Resource,
+};
+use crate::audit::{Activity, Actor, Target};
+use crate::auth::SaslState;
 use crate::metrics::Metrics;
 use crate::net::Peer;
-use crate::quotas::{Limit, Used};
+use crate::quotas::{Quota, QuotaType};
 use crate::retries::Retries;
 
 /// An ACL principal, such as `User:ann`.
@@ -60,7 +62,7 @@ impl std::fmt::Display for Principal {
 pub struct Session {
     pub peer: Peer,
     /// Set if the listener requires SASL.
-    pub(crate) login: Option<Login>,
+    pub(crate) sasl: Option<SaslState>,
     /// Unset until the client has authenticated.
     principal: OnceLock<Principal>,
     /// Group principals from the most recent token, for example `Group:sales`.
@@ -69,14 +71,14 @@ pub struct Session {
     software: OnceLock<(Str, Str)>,
     /// `None` for cluster nodes, which bypass authorization.
     access: Option<Arc<Access>>,
-    decisions: Mutex<Verdicts>,
+    decisions: Mutex<DecisionCache>,
     pub(crate) retries: Retries,
     quota_cache: Mutex<QuotaCache>,
-    paused: Mutex<Option<Instant>>,
+    muted_until: Mutex<Option<Instant>>,
     /// Held by a produce request until its batches are submitted.
     pub(crate) produce_order: tokio::sync::Mutex<()>,
     /// The listener name recorded in the audit log.
-    door: Arc<str>,
+    listener: Arc<str>,
     /// `None` for HTTP users, whose listener counts its own connections.
     _gauge: Option<ConnectionGauge>,
 }
@@ -86,7 +88,7 @@ pub struct Session {
 struct QuotaCache {
     version: u64,
     client: String,
-    cached: Vec<(Used, Option<Limit>)>,
+    cached: Vec<(QuotaType, Option<Quota>)>,
 }
 
 /// Counts an open connection in the metrics until dropped.
@@ -109,26 +111,26 @@ impl Session {
     pub(crate) fn open(
         peer: Peer,
         access: Option<Arc<Access>>,
-        sasl: Option<Login>,
-        mapper: &Names,
+        sasl: Option<SaslState>,
+        mapper: &PrincipalMapper,
         metrics: Metrics,
     ) -> Self {
         let principal = OnceLock::new();
         if sasl.is_none() {
             // The certificate determines the principal only on listeners without SASL.
             let mapped = match &peer.subject {
-                Some(subject) => mapper.user_of(subject).as_deref().map(Principal::user),
+                Some(subject) => mapper.user_name(subject).as_deref().map(Principal::user),
                 None => Some(Principal::anonymous()),
             };
             let _ = mapped.map(|mapped| principal.set(mapped));
         }
         let listener = Arc::clone(&peer.listener);
         let _gauge = Some(ConnectionGauge::new(metrics, &listener));
-        Session { login: sasl, principal, _gauge, ..Session::new(peer, listener, access) }
+        Session { sasl, principal, _gauge, ..Session::new(peer, listener, access) }
     }
 
     /// Creates a session for a user authenticated by an HTTP listener.
-    pub(crate) fn of_user(
+    pub(crate) fn for_http_user(
         peer: Peer,
         listener: &str,
         access: Arc<Access>,
@@ -145,7 +147,7 @@ impl Session {
         Session {
             address: Arc::from(peer.address.ip().to_string()),
             peer,
-            login: None,
+            sasl: None,
             principal: OnceLock::new(),
             groups: Mutex::default(),
             software: OnceLock::new(),
@@ -153,9 +155,9 @@ impl Session {
             decisions: Mutex::default(),
             retries: Retries::default(),
             quota_cache: Mutex::default(),
-            paused: Mutex::default(),
+            muted_until: Mutex::default(),
             produce_order: tokio::sync::Mutex::default(),
-            door: listener,
+            listener,
             _gauge: None,
         }
     }
@@ -166,14 +168,14 @@ impl Session {
     }
 
     /// Returns the key for response memory accounting: the principal, or the address if anonymous.
-    pub(crate) fn user(&self) -> &Arc<str> {
+    pub(crate) fn memory_account(&self) -> &Arc<str> {
         match self.principal.get() {
             Some(principal) if *principal != Principal::anonymous() => &principal.0,
             _ => &self.address,
         }
     }
 
-    pub(crate) fn is_known(&self) -> bool {
+    pub(crate) fn is_authenticated(&self) -> bool {
         self.principal.get().is_some()
     }
 
@@ -181,17 +183,17 @@ impl Session {
     ///
     /// # Errors
     /// Returns the reason to close the connection.
-    pub(crate) fn admits(&self, api: ApiKey, image: &Image) -> Result<(), String> {
-        let Some(sasl) = &self.login else {
+    pub(crate) fn check_request(&self, api: ApiKey, image: &Image) -> Result<(), String> {
+        let Some(sasl) = &self.sasl else {
             let subject = self.peer.subject.as_deref().unwrap_or_default();
             let unmapped = || format!("no rule in principal_mapping_rules matches {subject}");
             return self.principal.get().map(|_| ()).ok_or_else(unmapped);
         };
-        sasl.admits(api, self.principal.get().map(Principal::name), image)
+        sasl.check_request(api, self.principal.get().map(Principal::name), image)
     }
 
     /// Records a successful authentication. Returns false if it would change the principal.
-    pub(crate) fn logged_in(&self, user: &str, groups: &[String]) -> bool {
+    pub(crate) fn set_authenticated(&self, user: &str, groups: &[String]) -> bool {
         let principal = Principal::user(user);
         if *self.principal.get_or_init(|| principal.clone()) != principal {
             return false;
@@ -200,15 +202,16 @@ impl Session {
         if *current != groups {
             groups.clone_into(&mut current);
             drop(current);
-            *self.decisions.lock().unwrap_or_else(PoisonError::into_inner) = Verdicts::default();
+            *self.decisions.lock().unwrap_or_else(PoisonError::into_inner) =
+                DecisionCache::default();
         }
         true
     }
 
     /// Returns whether delegation token requests are allowed. A token holder could otherwise extend
     /// its access forever, and an anonymous token would belong to everyone.
-    pub(crate) fn may_have_tokens(&self) -> bool {
-        let by_token = self.login.as_ref().is_some_and(Login::is_by_token);
+    pub(crate) fn allows_token_requests(&self) -> bool {
+        let by_token = self.sasl.as_ref().is_some_and(SaslState::used_delegation_token);
         !by_token && *self.principal() != Principal::anonymous()
     }
 
@@ -232,7 +235,12 @@ impl Session {
     }
 
     /// Returns the quota for this user and client ID.
-    pub(crate) fn limit(&self, image: &Image, quota_type: Used, client: &str) -> Option<Limit> {
+    pub(crate) fn quota(
+        &self,
+        image: &Image,
+        quota_type: QuotaType,
+        client: &str,
+    ) -> Option<Quota> {
         if image.quotas().is_empty() {
             return None;
         }
@@ -244,19 +252,19 @@ impl Session {
         if let Some((_, cached)) = quota_cache.cached.iter().find(|(kind, _)| *kind == quota_type) {
             return *cached;
         }
-        let quota = Limit::find(image.quotas(), quota_type, self.principal().name(), client);
+        let quota = Quota::find(image.quotas(), quota_type, self.principal().name(), client);
         quota_cache.cached.push((quota_type, quota));
         quota
     }
 
     /// Stops reading from the connection for at least `duration`.
-    pub(crate) fn pause(&self, duration: Duration) {
-        let mut paused = self.paused.lock().unwrap_or_else(PoisonError::into_inner);
+    pub(crate) fn mute(&self, duration: Duration) {
+        let mut paused = self.muted_until.lock().unwrap_or_else(PoisonError::into_inner);
         *paused = (*paused).max(Some(Instant::now() + duration));
     }
 
-    pub(crate) fn paused(&self) -> Option<Instant> {
-        *self.paused.lock().unwrap_or_else(PoisonError::into_inner)
+    pub(crate) fn muted_until(&self) -> Option<Instant> {
+        *self.muted_until.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Authorizes an operation and reports any denial.
@@ -274,7 +282,7 @@ impl Session {
         };
         access.report_denial(self.actor(), api.name(), op, resource, mode);
         match mode {
-            Authorization::On => Err(resource.refusal()),
+            Authorization::On => Err(resource.denial_code()),
             Authorization::Report | Authorization::Off => Ok(()),
         }
     }
@@ -297,7 +305,7 @@ impl Session {
 
     /// Returns whether this session's changes are written to the audit log.
     pub(crate) fn is_audited(&self) -> bool {
-        self.access.as_ref().is_some_and(|access| access.audit.is_on())
+        self.access.as_ref().is_some_and(|access| access.audit.is_enabled())
     }
 
     /// Audits the outcome of a change. `changed` holds old and new configuration values.
@@ -324,22 +332,23 @@ impl Session {
             error => Some(error.text()),
         };
         let operation = &format!("{op:?}");
-        let activity = Deed { api: api.name(), operation, resources: &[target], times: 1, changed };
-        access.audit.request(self.actor(), &activity, failure);
+        let activity =
+            Activity { api: api.name(), operation, resources: &[target], count: 1, changed };
+        access.audit.record_request(self.actor(), &activity, failure);
     }
 
     fn actor(&self) -> Actor<'_> {
-        Actor { name: &self.principal().0, host: self.host(), door: &self.door }
+        Actor { name: &self.principal().0, host: self.host(), listener: &self.listener }
     }
 
     /// Like [`Self::authorize`], but reports no denial. Use it to filter responses.
-    pub fn may(&self, op: Operation, resource: Resource<'_>) -> bool {
+    pub fn is_allowed(&self, op: Operation, resource: Resource<'_>) -> bool {
         self.denial_mode(op, resource) != Some(Authorization::On)
     }
 
     /// Returns the authorization mode if the ACLs deny the operation, otherwise `None`.
     fn denial_mode(&self, op: Operation, resource: Resource<'_>) -> Option<Authorization> {
-        let authorizer = self.access.as_ref()?.rules();
+        let authorizer = self.access.as_ref()?.authorizer();
         if authorizer.mode() == Authorization::Off {
             return None;
         }
@@ -352,38 +361,33 @@ impl Session {
 
     /// Returns whether the ACLs allow this on some topic (KIP-679). Also evaluated in `report`
     /// mode.
-    pub fn may_on_some_topic(&self, op: Operation) -> bool {
+    pub fn is_allowed_on_any_topic(&self, op: Operation) -> bool {
         let Some(access) = &self.access else { return true };
-        let authorizer = access.rules();
+        let authorizer = access.authorizer();
         authorizer.mode() == Authorization::Off
-            || self.with_requester(|requester| authorizer.allows_on_some_topic(requester, op))
+            || self.with_requester(|requester| authorizer.allows_on_any_topic(requester, op))
     }
 
     /// Returns the topics that this session may describe; `None` where ACLs are not enforced.
     pub(crate) fn topic_filter(&self) -> Option<Arc<dyn TopicFilter>> {
-        let authorizer = self.access.as_ref()?.rules();
+        let authorizer = self.access.as_ref()?.authorizer();
         if authorizer.mode() != Authorization::On {
             return None;
         }
         let groups = self.groups.lock().unwrap_or_else(PoisonError::into_inner).clone();
         let principal = Arc::clone(&self.principal().0);
-        Some(Arc::new(DescribableTopics {
-            rules: authorizer,
-            principal,
-            groups,
-            host: self.host(),
-        }))
+        Some(Arc::new(DescribableTopics { authorizer, principal, groups, host: self.host() }))
     }
 
-    fn with_requester(&self, check: impl FnOnce(Who<'_>) -> bool) -> bool {
+    fn with_requester(&self, check: impl FnOnce(Requester<'_>) -> bool) -> bool {
         let groups = self.groups.lock().unwrap_or_else(PoisonError::into_inner);
         let principal = &self.principal().0;
-        check(Who { principal, groups: &groups, host: self.host() })
+        check(Requester { principal, groups: &groups, host: self.host() })
     }
 
     /// Returns the `authorized_operations` bitmask, in which bit `n` represents operation `n`.
     pub fn authorized_operations(&self, resource: Resource<'_>) -> i32 {
-        let allowed = |op: &&Operation| self.may(**op, resource);
+        let allowed = |op: &&Operation| self.is_allowed(**op, resource);
         resource.operations().iter().filter(allowed).map(|op| 1 << (*op as u8)).sum()
     }
 }

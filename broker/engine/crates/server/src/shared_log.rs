@@ -17,7 +17,7 @@ use tokio::sync::Mutex;
 use uuid::Uuid;
 
 use crate::context::{ApiError, Broker};
-use crate::coordinator::topic::{ensure, leader_of};
+use crate::coordinator::topic::{ensure_exists, leader_of};
 
 /// These versions identify topics by name.
 const FETCH_VERSION: i16 = 12;
@@ -90,7 +90,7 @@ impl SharedLog {
         };
         let request =
             FetchRequest { max_bytes: PAGE_BYTES, topics: vec![topic], ..Default::default() };
-        let response = self.broker.peers.ask(leader, FETCH_VERSION, &request).await;
+        let response = self.broker.peers.send(leader, FETCH_VERSION, &request).await;
         let response = response.map_err(|error| unreachable(&error))?;
         let mut partitions = response.responses.into_iter().flat_map(|topic| topic.partitions);
         let data = partitions.next().ok_or(ErrorCode::UnknownServerError)?;
@@ -118,7 +118,7 @@ impl SharedLog {
             allow_auto_topic_creation: false,
             ..Default::default()
         };
-        let response = self.broker.peers.ask(controller, METADATA_VERSION, &request).await;
+        let response = self.broker.peers.send(controller, METADATA_VERSION, &request).await;
         let response = response.map_err(|error| unreachable(&error))?;
         let unknown = ErrorCode::UnknownTopicOrPartition.code();
         Ok(response.topics.iter().any(|topic| topic.error_code != unknown))
@@ -135,7 +135,7 @@ impl SharedLog {
 
     async fn write(&self, end: i64, changes: &[Change]) -> Result<bool, ApiError> {
         let broker = &self.broker;
-        ensure(&broker.node, &broker.env, &self.creating, self.topic).await?;
+        ensure_exists(&broker.node, &broker.env, &self.creating, self.topic).await?;
         let leader = leader_of(&broker.node, self.topic, "").await?;
         let mut batch = BatchBuilder::new();
         let now_ms = broker.env.clock.now_ms();

@@ -111,7 +111,12 @@ pub(crate) struct Telemetry {
 
 impl Telemetry {
     /// Handles GetTelemetrySubscriptions, which is allowed once per interval or after a change.
-    pub fn ask(&self, id: Uuid, current: &Subscription, now_ms: i64) -> Result<i32, ErrorCode> {
+    pub fn subscribe(
+        &self,
+        id: Uuid,
+        current: &Subscription,
+        now_ms: i64,
+    ) -> Result<i32, ErrorCode> {
         let subscription = current.id(id);
         let mut instances = self.instances.lock().unwrap_or_else(PoisonError::into_inner);
         let cached = instances.get(&id).filter(|cached| cached.subscription == subscription);
@@ -187,21 +192,24 @@ mod tests {
     #[test]
     fn interval_is_enforced_unless_subscription_changes() {
         let telemetry = Telemetry::default();
-        let id = telemetry.ask(ID, &every(1_000), 0).expect("the first time");
-        assert_eq!(telemetry.ask(ID, &every(1_000), 500), Err(ErrorCode::ThrottlingQuotaExceeded));
+        let id = telemetry.subscribe(ID, &every(1_000), 0).expect("the first time");
+        assert_eq!(
+            telemetry.subscribe(ID, &every(1_000), 500),
+            Err(ErrorCode::ThrottlingQuotaExceeded)
+        );
         assert_eq!(telemetry.push(ID, &every(1_000), id, false, 500), Ok(()), "the first push");
         let push = |now_ms| telemetry.push(ID, &every(1_000), id, false, now_ms);
         assert_eq!(push(1_400), Err(ErrorCode::ThrottlingQuotaExceeded));
         assert_eq!(push(1_500), Ok(()));
         let changed = telemetry.push(ID, &every(2_000), id, false, 1_600);
         assert_eq!(changed, Err(ErrorCode::UnknownSubscriptionId));
-        assert_ne!(telemetry.ask(ID, &every(9_000), 1_700), Ok(id));
+        assert_ne!(telemetry.subscribe(ID, &every(9_000), 1_700), Ok(id));
     }
 
     #[test]
     fn terminating_push_skips_interval_and_is_final() {
         let telemetry = Telemetry::default();
-        let id = telemetry.ask(ID, &every(1_000), 0).expect("the first time");
+        let id = telemetry.subscribe(ID, &every(1_000), 0).expect("the first time");
         assert_eq!(telemetry.push(ID, &every(1_000), id, false, 1), Ok(()));
         assert_eq!(telemetry.push(ID, &every(1_000), id, true, 2), Ok(()));
         let after = telemetry.push(ID, &every(1_000), id, false, 5_000);
@@ -213,7 +221,7 @@ mod tests {
         let telemetry = Telemetry::default();
         for index in 0..=MAX_INSTANCES as u128 {
             let now_ms = i64::try_from(index).expect("small");
-            telemetry.ask(Uuid::from_u128(index), &every(1_000), now_ms).expect("new");
+            telemetry.subscribe(Uuid::from_u128(index), &every(1_000), now_ms).expect("new");
         }
         let instances = telemetry.instances.lock().expect("not poisoned");
         assert_eq!(instances.len(), MAX_INSTANCES);

@@ -16,12 +16,12 @@ use bytes::Bytes;
 use gungraun::{library_benchmark, library_benchmark_group, main};
 use headrace_cluster::shard::{Input, NewReplica, Shard, ShardConfig};
 use headrace_cluster::{
-    Acks, AppendOptions, Appended, Metrics, NodeId, PartitionConfig, PartitionError, RaftGroupId,
+    Acks, AppendOptions, Appended, Metrics, NodeId, PartitionConfig, PartitionError, ReplicaGroupId,
 };
 use headrace_env::sim::SimEnv;
 use headrace_env::Moment;
 use headrace_log::{Log, LogConfig, StoreConfig};
-use headrace_raft::{decode_message, ConfState, FrameReader};
+use headrace_raft::{decode_message, ConfState, FrameDecoder};
 use headrace_wire::messages::fetch::{FetchableTopicResponse, PartitionData};
 use headrace_wire::messages::produce::{PartitionProduceData, TopicProduceData};
 use headrace_wire::messages::{FetchResponse, ProduceRequest};
@@ -38,7 +38,7 @@ static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 #[export_name = "_rjem_malloc_conf"]
 pub static malloc_conf: &[u8; 36] = b"dirty_decay_ms:-1,muzzy_decay_ms:-1\0";
 
-const GROUP: RaftGroupId = 1;
+const GROUP: ReplicaGroupId = 1;
 const NODES: NodeId = 3;
 const TICK_MS: i64 = 10;
 const BATCHES: usize = 200;
@@ -81,8 +81,8 @@ impl Replicas {
         loop {
             let mut idle = true;
             for (from, (_, shard)) in (0..NODES).zip(&mut self.nodes) {
-                let output = shard.turn();
-                idle &= !output.again;
+                let output = shard.run_iteration();
+                idle &= !output.has_more_work;
                 frames.extend(output.frames.into_iter().map(|(to, parts)| (from, to, parts)));
                 if let Some(mut job) = output.checkpoint {
                     job.run();
@@ -106,7 +106,7 @@ impl Replicas {
     }
 
     fn deliver(&mut self, from: NodeId, to: NodeId, frame: Bytes) {
-        let (bytes, mut input, mut messages) = (frame.len(), FrameReader::new(frame), Vec::new());
+        let (bytes, mut input, mut messages) = (frame.len(), FrameDecoder::new(frame), Vec::new());
         while input.remaining() > 0 {
             messages.push(decode_message(&mut input).unwrap());
         }
@@ -155,7 +155,7 @@ fn open(id: NodeId) -> (SimEnv, Shard) {
         max_inflight_bytes: 64 << 20,
         machine_log_entries: 1_000,
         idle_ms: i64::MAX,
-        longest_sleep_ms: 300_000,
+        max_quiescence_ms: 300_000,
         states_interval_ms: i64::MAX,
         throttle: Arc::default(),
     };
@@ -181,8 +181,8 @@ fn open(id: NodeId) -> (SimEnv, Shard) {
         broadcast_commit: false,
         campaign: id == 0,
         goal: None,
-        joins: false,
-        alone: true,
+        joining: false,
+        sole_member: true,
         provisional: false,
     };
     shard.open_now(replica, moment(0)).unwrap();

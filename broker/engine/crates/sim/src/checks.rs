@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, HashMap};
 
 use bytes::Bytes;
 use headrace_cluster::shard::Shard;
-use headrace_cluster::{NodeId, RaftGroupId};
+use headrace_cluster::{NodeId, ReplicaGroupId};
 use headrace_raft::Role;
 use headrace_wire::batch::BatchHeader;
 
@@ -18,19 +18,19 @@ pub struct Checks {
     compact: bool,
     /// Bit rot may empty an entry that all other replicas have already deleted.
     rot: bool,
-    leaders: HashMap<(RaftGroupId, u64), NodeId>,
-    committed: HashMap<(RaftGroupId, u64), (u64, u32)>,
+    leaders: HashMap<(ReplicaGroupId, u64), NodeId>,
+    committed: HashMap<(ReplicaGroupId, u64), (u64, u32)>,
     /// The last commit index compared for each replica since it started.
-    compared: BTreeMap<(NodeId, RaftGroupId), u64>,
-    high_watermarks: HashMap<(NodeId, RaftGroupId, u64), i64>,
+    compared: BTreeMap<(NodeId, ReplicaGroupId), u64>,
+    high_watermarks: HashMap<(NodeId, ReplicaGroupId, u64), i64>,
     /// The offset after the last record that was acknowledged, per group.
-    acknowledged: BTreeMap<RaftGroupId, i64>,
+    acknowledged: BTreeMap<ReplicaGroupId, i64>,
     /// The highest log start offset returned by a deletion, per group.
-    deleted: BTreeMap<RaftGroupId, i64>,
+    deleted: BTreeMap<ReplicaGroupId, i64>,
     /// The retention time, if age is the only reason for deletion.
     retention_ms: Option<i64>,
     /// Creation time of each retained batch, by group and last offset.
-    created: BTreeMap<RaftGroupId, BTreeMap<i64, i64>>,
+    created: BTreeMap<ReplicaGroupId, BTreeMap<i64, i64>>,
 }
 
 impl Checks {
@@ -39,7 +39,7 @@ impl Checks {
     }
 
     /// Records a produce acknowledgment.
-    pub fn acknowledged(&mut self, group: RaftGroupId, last_offset: i64, created_ms: i64) {
+    pub fn acknowledged(&mut self, group: ReplicaGroupId, last_offset: i64, created_ms: i64) {
         // A state machine's log begins at its newest snapshot.
         if group != MACHINE_GROUP {
             self.created.entry(group).or_default().insert(last_offset, created_ms);
@@ -49,13 +49,13 @@ impl Checks {
     }
 
     /// Records a successful deletion up to `offset`.
-    pub fn deleted(&mut self, group: RaftGroupId, offset: i64) {
+    pub fn deleted(&mut self, group: ReplicaGroupId, offset: i64) {
         let start = self.deleted.entry(group).or_insert(0);
         *start = (*start).max(offset);
     }
 
     /// Discards acknowledgments after a cluster-wide power loss, except those of `except`.
-    pub fn forget_acknowledged(&mut self, except: RaftGroupId) {
+    pub fn forget_acknowledged(&mut self, except: ReplicaGroupId) {
         self.acknowledged.retain(|&group, _| group == except);
     }
 
@@ -76,7 +76,7 @@ impl Checks {
     }
 
     /// Checks a node after an iteration.
-    pub fn look(&mut self, node: NodeId, shard: &Shard, now_ms: i64) -> Result<(), String> {
+    pub fn check_node(&mut self, node: NodeId, shard: &Shard, now_ms: i64) -> Result<(), String> {
         for group in shard.groups().collect::<Vec<_>>() {
             let Some(status) = shard.status(group) else { continue };
             if status.role == Role::Leader {
@@ -101,7 +101,7 @@ impl Checks {
     fn check_ages(
         &mut self,
         node: NodeId,
-        group: RaftGroupId,
+        group: ReplicaGroupId,
         shard: &Shard,
         now_ms: i64,
     ) -> Result<(), String> {
@@ -126,7 +126,7 @@ impl Checks {
     fn compare_commits(
         &mut self,
         node: NodeId,
-        group: RaftGroupId,
+        group: ReplicaGroupId,
         commit: u64,
         shard: &Shard,
     ) -> Result<(), String> {
@@ -169,7 +169,7 @@ impl Checks {
     fn check_high_watermark(
         &mut self,
         node: NodeId,
-        group: RaftGroupId,
+        group: ReplicaGroupId,
         term: u64,
         shard: &Shard,
     ) -> Result<(), String> {
@@ -206,7 +206,7 @@ impl Checks {
 /// Whether a batch has no records.
 fn has_no_records(batch: &Bytes) -> bool {
     let header = BatchHeader::parse(batch);
-    header.is_ok_and(|header| header.is_emptied() || header.takes_no_offset())
+    header.is_ok_and(|header| header.is_emptied() || header.is_raft_only())
 }
 
 /// Returns the bytes of a batch that compaction never changes.

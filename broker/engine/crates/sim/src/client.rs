@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, VecDeque};
 use bytes::Bytes;
 use headrace_cluster::shard::Input;
 use headrace_cluster::{
-    Acks, AppendOptions, Appended, NodeId, PartitionError, ProducerRules, RaftGroupId,
+    Acks, AppendOptions, Appended, NodeId, PartitionError, ProducerChecks, ReplicaGroupId,
 };
 use headrace_env::sim::SimRandom;
 use headrace_wire::marker::Marker;
@@ -52,7 +52,7 @@ pub(crate) struct Client {
     /// Markers that were sent, including retries.
     pub markers_sent: i64,
     id: i64,
-    group: RaftGroupId,
+    group: ReplicaGroupId,
     next_sequence: i32,
     pending: VecDeque<PendingBatch>,
     target: Option<NodeId>,
@@ -77,7 +77,7 @@ pub(crate) fn key_of(sequence: i32) -> i32 {
 }
 
 impl Client {
-    pub fn new(id: i64, group: RaftGroupId, idempotent: bool, keyed: bool) -> Client {
+    pub fn new(id: i64, group: ReplicaGroupId, idempotent: bool, keyed: bool) -> Client {
         Client {
             idempotent,
             transactional: idempotent && group % 2 == 1,
@@ -98,7 +98,7 @@ impl Client {
         }
     }
 
-    pub fn group(&self) -> RaftGroupId {
+    pub fn group(&self) -> ReplicaGroupId {
         self.group
     }
 
@@ -110,7 +110,7 @@ impl Client {
         self.pending.is_empty() && self.ending.is_none()
     }
 
-    pub fn made(&self) -> i32 {
+    pub fn record_count(&self) -> i32 {
         self.next_sequence
     }
 
@@ -137,7 +137,7 @@ impl Client {
     }
 
     /// Queues a new batch if the in-flight limit allows it.
-    pub fn make(&mut self, created_ms: i64, random: &SimRandom) {
+    pub fn queue_batch(&mut self, created_ms: i64, random: &SimRandom) {
         if self.in_transaction && self.is_idle() && random.below(4) == 0 {
             self.ending = Some((random.below(2) == 0, None));
         }
@@ -150,7 +150,7 @@ impl Client {
     }
 
     /// Picks a target among the nodes that claim leadership.
-    pub fn choose(&mut self, leaders: &[NodeId], random: &SimRandom) {
+    pub fn choose_target(&mut self, leaders: &[NodeId], random: &SimRandom) {
         let still_leads = self.target.is_some_and(|t| leaders.contains(&t));
         if !still_leads && !leaders.is_empty() {
             let slot = random.below(leaders.len() as u64) as usize;
@@ -174,8 +174,8 @@ impl Client {
             }
             let batch = self.batch(&self.pending[slot]);
             let (reply, response) = oneshot::channel();
-            let producer = ProducerRules { verified: self.guard, ..ProducerRules::default() };
-            let options = AppendOptions::new(Acks::All).with_rules(producer);
+            let producer = ProducerChecks { verified: self.guard, ..ProducerChecks::default() };
+            let options = AppendOptions::new(Acks::All).with_producer_checks(producer);
             node.handle(Input::Append { group: self.group, batch, options, reply });
             self.pending[slot].sent = Some((response, now_ms));
             if random.below(4) == 0 {

@@ -7,9 +7,9 @@
 mod checks;
 mod client;
 mod machine;
-mod moves;
 mod network;
 mod node;
+mod reassignments;
 mod world;
 
 pub use checks::Checks;

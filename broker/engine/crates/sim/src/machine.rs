@@ -15,7 +15,7 @@ thread_local! {
 }
 
 /// Takes the latest violation. Panicking instead would only fence the replica.
-pub(crate) fn broken() -> Option<String> {
+pub(crate) fn take_violation() -> Option<String> {
     VIOLATION.with(|b| b.borrow_mut().take())
 }
 

@@ -9,7 +9,7 @@ use headrace_env::sim::SimRandom;
 
 /// Loss and duplication rates per thousand messages, and the maximum delay.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Weather {
+pub(crate) struct NetworkFaults {
     pub loss: u64,
     pub duplicates: u64,
     pub delay_ms: u64,
@@ -39,7 +39,7 @@ impl Network {
         from: NodeId,
         to: NodeId,
         frame: Bytes,
-        faults: Weather,
+        faults: NetworkFaults,
         random: &SimRandom,
     ) {
         if self.is_cut(from, to) || random.below(1000) < faults.loss {

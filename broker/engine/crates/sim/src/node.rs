@@ -9,13 +9,14 @@ use bytes::Bytes;
 use headrace_cluster::clocks::Clocks;
 use headrace_cluster::image::{Image, Partition};
 use headrace_cluster::shard::{
-    Input, NewReplica, Rates, Room, Shard, ShardConfig, ShardEvent, Throttle, Throttled, Turn,
+    FreeSpace, Input, IterationOutput, NewReplica, Rates, Shard, ShardConfig, ShardEvent, Throttle,
+    Throttled,
 };
-use headrace_cluster::{Metrics, NodeId, PartitionConfig, RaftGroupId};
+use headrace_cluster::{Metrics, NodeId, PartitionConfig, ReplicaGroupId};
 use headrace_env::sim::{SimEnv, SimRandom};
 use headrace_env::{Moment, OpenMode};
 use headrace_log::{CleanJob, Compaction, Log, LogConfig, Round, StoreConfig};
-use headrace_raft::{decode_message, ConfState, FrameReader};
+use headrace_raft::{decode_message, ConfState, FrameDecoder};
 use headrace_wire::batch::BatchHeader;
 use uuid::Uuid;
 
@@ -40,7 +41,7 @@ const COMPACTION: Compaction = Compaction {
     delete_retention_ms: 500,
 };
 /// Group 0 has a state machine, the others are partitions.
-pub(crate) const MACHINE_GROUP: RaftGroupId = 0;
+pub(crate) const MACHINE_GROUP: ReplicaGroupId = 0;
 
 struct PendingRound {
     round: Round,
@@ -61,7 +62,7 @@ pub(crate) struct SimNode {
     /// All node IDs. `clocks` holds the times they have reported since this node started.
     nodes: Vec<NodeId>,
     clocks: Clocks,
-    groups: Vec<RaftGroupId>,
+    groups: Vec<ReplicaGroupId>,
     members: ConfState,
     retention_bytes: i64,
     retention_ms: i64,
@@ -71,18 +72,18 @@ pub(crate) struct SimNode {
     chain: Chain,
     seed: u64,
     /// The group with a truncated segment, until it is repaired.
-    truncated: Option<RaftGroupId>,
+    truncated: Option<ReplicaGroupId>,
     /// The group with a flipped bit, until it is repaired.
-    corrupt: Option<RaftGroupId>,
+    corrupt: Option<ReplicaGroupId>,
     /// Groups that ever had a flipped bit. Corruption before the log start goes unnoticed until a
     /// restart without the index file.
-    ever_corrupt: BTreeSet<RaftGroupId>,
+    ever_corrupt: BTreeSet<ReplicaGroupId>,
     /// Unreadable entries to fetch from peers.
-    pub wanted: Vec<(RaftGroupId, Vec<Range<u64>>)>,
+    pub pending_repairs: Vec<(ReplicaGroupId, Vec<Range<u64>>)>,
     /// Last observed log ends. `replaced` holds logs reset by a snapshot, with the rounds left
     /// until the reset is durable; an earlier crash leaves them damaged.
-    ends: BTreeMap<RaftGroupId, u64>,
-    replaced: BTreeMap<RaftGroupId, u32>,
+    ends: BTreeMap<ReplicaGroupId, u64>,
+    replaced: BTreeMap<ReplicaGroupId, u32>,
     /// This node's metadata. `None` means that every node hosts every group.
     image: Option<Image>,
     write_caching: bool,
@@ -94,7 +95,7 @@ pub(crate) struct SimNode {
 pub(crate) struct NodeSpec {
     pub id: NodeId,
     pub nodes: NodeId,
-    pub groups: Vec<RaftGroupId>,
+    pub groups: Vec<ReplicaGroupId>,
     pub retention_bytes: i64,
     pub retention_ms: i64,
     /// Wall-clock skew.
@@ -119,9 +120,9 @@ impl SimNode {
             let partitions = spec.groups.iter().filter(|&&group| group != MACHINE_GROUP);
             throttle.set(Rates {
                 partitions: partitions.map(|&group| (group, all.clone())).collect(),
-                sent: Some(rate),
-                received: (0..spec.nodes).map(|node| (node, rate)).collect(),
-                moved: Some(rate),
+                leader_rate: Some(rate),
+                follower_rates: (0..spec.nodes).map(|node| (node, rate)).collect(),
+                reassignment_rate: Some(rate),
             });
         }
         SimNode {
@@ -145,7 +146,7 @@ impl SimNode {
             truncated: None,
             corrupt: None,
             ever_corrupt: BTreeSet::new(),
-            wanted: Vec::new(),
+            pending_repairs: Vec::new(),
             ends: BTreeMap::new(),
             replaced: BTreeMap::new(),
             image: spec.image,
@@ -169,8 +170,8 @@ impl SimNode {
     }
 
     /// Records a peer's wall-clock time.
-    pub fn hear_time(&mut self, from: NodeId, wall_ms: i64) {
-        self.clocks.hear(from, Some(wall_ms), self.now().monotonic_ms);
+    pub fn record_peer_time(&mut self, from: NodeId, wall_ms: i64) {
+        self.clocks.record(from, Some(wall_ms), self.now().monotonic_ms);
     }
 
     /// Passes an input to the shard, if it is running.
@@ -196,7 +197,7 @@ impl SimNode {
             max_inflight_bytes: 1 << 20,
             machine_log_entries: 40,
             idle_ms: 60,
-            longest_sleep_ms: 5_000,
+            max_quiescence_ms: 5_000,
             states_interval_ms: 700,
             throttle: self.throttle.clone(),
         };
@@ -210,7 +211,8 @@ impl SimNode {
         let metrics = Arc::new(Metrics::default());
         let (shard, report) = Shard::open(&self.env.env, config, 0, store, metrics)
             .map_err(|e| format!("node {} cannot open its store: {e}", self.id))?;
-        let damaged: Vec<RaftGroupId> = report.damaged.iter().map(|damage| damage.log_id).collect();
+        let damaged: Vec<ReplicaGroupId> =
+            report.damaged.iter().map(|damage| damage.log_id).collect();
         self.truncated =
             self.truncated.or(damaged.iter().copied().find(|g| self.ever_corrupt.contains(g)));
         let expected = |group| self.truncated == Some(group) || self.replaced.contains_key(&group);
@@ -234,24 +236,24 @@ impl SimNode {
     }
 
     /// Returns the group's metadata, if reassignments are enabled.
-    fn partition(&self, group: RaftGroupId) -> Option<&Partition> {
+    fn partition(&self, group: ReplicaGroupId) -> Option<&Partition> {
         Some(self.image.as_ref()?.group(group)?.2)
     }
 
-    fn holds(&self, group: RaftGroupId) -> bool {
+    fn holds(&self, group: ReplicaGroupId) -> bool {
         self.partition(group).is_none_or(|partition| partition.replicas.contains(&self.id))
     }
 
-    pub fn knows(&self) -> u64 {
+    pub fn metadata_version(&self) -> u64 {
         self.image.as_ref().map_or(0, Image::version)
     }
 
     /// Applies new metadata by opening, reconfiguring and removing replicas.
-    pub fn hear(&mut self, image: Image) -> Result<(), String> {
+    pub fn apply_metadata(&mut self, image: Image) -> Result<(), String> {
         self.image = Some(image);
         let now = self.now();
         let Some(mut shard) = self.shard.take() else { return Ok(()) };
-        let open: Vec<RaftGroupId> = shard.groups().collect();
+        let open: Vec<ReplicaGroupId> = shard.groups().collect();
         for &group in self.groups.iter().filter(|&&group| group != MACHINE_GROUP) {
             let new = self.replica(group);
             match (self.holds(group), open.contains(&group)) {
@@ -274,7 +276,7 @@ impl SimNode {
         Ok(())
     }
 
-    fn replica(&self, group: RaftGroupId) -> NewReplica {
+    fn replica(&self, group: ReplicaGroupId) -> NewReplica {
         let machine = group == MACHINE_GROUP;
         let partition = self.partition(group);
         let peers = |nodes: &[NodeId]| -> ConfState {
@@ -290,7 +292,7 @@ impl SimNode {
             name: format!("sim/{group}").into(),
             topic_id: Uuid::from_u128(u128::from(group) + 1),
             partition: 0,
-            members: partition.map_or(self.members.clone(), |p| peers(p.first_members())),
+            members: partition.map_or(self.members.clone(), |p| peers(p.initial_voters())),
             preferred: Some(preferred),
             log: LogConfig {
                 segment_bytes: SEGMENT_BYTES,
@@ -310,8 +312,8 @@ impl SimNode {
             broadcast_commit: machine,
             campaign: preferred == self.id,
             goal: partition.map(Partition::goal),
-            joins: partition.is_some_and(|p| p.adding.contains(&self.id)),
-            alone: false,
+            joining: partition.is_some_and(|p| p.adding.contains(&self.id)),
+            sole_member: false,
             provisional: false,
         }
     }
@@ -345,7 +347,7 @@ impl SimNode {
     }
 
     /// Flips a bit in a closed segment while the node is running.
-    pub fn rot(&mut self, random: &SimRandom) -> Result<(), String> {
+    pub fn flip_bit(&mut self, random: &SimRandom) -> Result<(), String> {
         let group = self.groups[random.below(self.groups.len() as u64) as usize];
         let log_dir = self.dir().join(format!("groups/{group:016x}"));
         let disk = &self.env.env.disk;
@@ -375,14 +377,14 @@ impl SimNode {
     }
 
     /// Whether all of a log can be read.
-    fn can_read(&self, group: RaftGroupId) -> bool {
+    fn can_read(&self, group: ReplicaGroupId) -> bool {
         let read =
             |log: &Log| log.entries(log.first_index(), log.last_index() + 1, u64::MAX).is_ok();
         self.shard.as_ref().and_then(|shard| shard.with_log(group, read)).unwrap_or(false)
     }
 
     /// Returns the groups with an unrepaired truncation and bit flip.
-    pub fn damage_left(&self) -> [Option<RaftGroupId>; 2] {
+    pub fn damage_left(&self) -> [Option<ReplicaGroupId>; 2] {
         [self.truncated, self.corrupt]
     }
 
@@ -393,7 +395,7 @@ impl SimNode {
     /// Batches that compaction has emptied.
     pub fn emptied(&self) -> usize {
         let Some(shard) = &self.shard else { return 0 };
-        let count = |group: RaftGroupId| {
+        let count = |group: ReplicaGroupId| {
             shard.with_log(group, |log| {
                 let all = log.entries(log.first_index(), log.last_index() + 1, u64::MAX);
                 let headers = all.into_iter().flatten();
@@ -419,27 +421,28 @@ impl SimNode {
     }
 
     /// Picks a random free-space level.
-    pub fn change_room(&mut self, random: &SimRandom) {
-        let levels = [Room::Plenty, Room::Scarce, Room::None];
-        self.set_room(levels[random.below(3) as usize]);
+    pub fn randomize_free_space(&mut self, random: &SimRandom) {
+        let levels = [FreeSpace::Sufficient, FreeSpace::Low, FreeSpace::Critical];
+        self.set_free_space(levels[random.below(3) as usize]);
     }
 
-    pub fn set_room(&mut self, level: Room) {
-        self.handle(Input::Room(level));
+    pub fn set_free_space(&mut self, level: FreeSpace) {
+        self.handle(Input::FreeSpace(level));
     }
 
     /// Clears the damage flags of repaired logs.
-    pub fn note_repair(&mut self) {
+    pub fn check_repaired(&mut self) {
         // A stopped node has not detected the damage yet.
         if self.shard.is_none() {
             return;
         }
         self.truncated = self.truncated.filter(|&group| self.has_damage_marker(group));
-        let corrupt = |&group: &RaftGroupId| self.has_damage_marker(group) || !self.can_read(group);
+        let corrupt =
+            |&group: &ReplicaGroupId| self.has_damage_marker(group) || !self.can_read(group);
         self.corrupt = self.corrupt.filter(corrupt);
     }
 
-    fn has_damage_marker(&self, group: RaftGroupId) -> bool {
+    fn has_damage_marker(&self, group: ReplicaGroupId) -> bool {
         self.env.env.disk.exists(&self.dir().join(format!("groups/{group:016x}/damage")))
     }
 
@@ -479,7 +482,7 @@ impl SimNode {
     }
 
     /// Completes due journal rounds and runs timers.
-    pub fn pass_time(&mut self, now_ms: i64) -> Result<(), String> {
+    pub fn run_timers(&mut self, now_ms: i64) -> Result<(), String> {
         let now = self.now();
         let Some(shard) = &mut self.shard else { return Ok(()) };
         if self.writing.as_ref().is_some_and(|w| w.done_ms <= now_ms) {
@@ -500,7 +503,7 @@ impl SimNode {
         }
         if now_ms >= self.next_maintain_ms {
             self.next_maintain_ms = now_ms + MAINTENANCE_INTERVAL_MS;
-            let clock_confirmed = self.clocks.confirm(self.id, &self.nodes, now);
+            let clock_confirmed = self.clocks.is_confirmed(self.id, &self.nodes, now);
             if let Some(states) = shard.maintain(now, clock_confirmed) {
                 let dir = PathBuf::from(format!("/node-{}/shard-0", self.id));
                 states.write(self.env.env.disk.as_ref(), &dir).map_err(|e| e.to_string())?;
@@ -512,11 +515,11 @@ impl SimNode {
 
     pub fn receive(&mut self, from: NodeId, frame: Bytes) -> Result<(), String> {
         if frame.is_empty() {
-            self.handle(Input::Beat { from, shard: 0, shards: 1 });
+            self.handle(Input::ShardHeartbeat { from, shard: 0, shards: 1 });
             return Ok(());
         }
         let bytes = frame.len();
-        let mut input = FrameReader::new(frame);
+        let mut input = FrameDecoder::new(frame);
         let mut messages = Vec::new();
         while input.remaining() > 0 {
             messages.push(decode_message(&mut input).map_err(|e| format!("invalid frame: {e}"))?);
@@ -526,7 +529,7 @@ impl SimNode {
     }
 
     /// Runs one shard iteration and returns the frames to send.
-    pub fn turn(
+    pub fn run_iteration(
         &mut self,
         now_ms: i64,
         sync_ms: u64,
@@ -534,14 +537,23 @@ impl SimNode {
     ) -> Result<Vec<(NodeId, Bytes)>, String> {
         let now = self.now();
         let Some(shard) = &mut self.shard else { return Ok(Vec::new()) };
-        let Turn { frames, beats, round, checkpoint, clean, mend, events, .. } = shard.turn();
-        self.wanted.extend(events.into_iter().filter_map(|event| match event {
-            ShardEvent::Incomplete { group, gaps } => Some((group, gaps)),
+        let IterationOutput {
+            frames,
+            heartbeats: beats,
+            round,
+            checkpoint,
+            clean,
+            repair: mend,
+            events,
+            ..
+        } = shard.run_iteration();
+        self.pending_repairs.extend(events.into_iter().filter_map(|event| match event {
+            ShardEvent::RepairNeeded { group, gaps } => Some((group, gaps)),
             _ => None,
         }));
         if let Some(mut job) = mend {
             job.run();
-            shard.handle(Input::MendDone(Box::new(job)), now);
+            shard.handle(Input::RepairDone(Box::new(job)), now);
         }
         self.track_resets();
         let Some(shard) = &mut self.shard else { return Ok(Vec::new()) };

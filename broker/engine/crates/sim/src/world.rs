@@ -1,12 +1,12 @@
 //! The simulation driver: nodes, network, clients and fault injection.
 
-mod deaf;
+mod asymmetric;
 mod logs;
 
 use std::collections::BTreeSet;
 
-use headrace_cluster::shard::{Input, Room, Shard};
-use headrace_cluster::{NodeId, PartitionError, RaftGroupId};
+use headrace_cluster::shard::{FreeSpace, Input, Shard};
+use headrace_cluster::{NodeId, PartitionError, ReplicaGroupId};
 use headrace_env::sim::SimRandom;
 use headrace_raft::Role;
 
@@ -15,11 +15,11 @@ use tokio::sync::oneshot::error::TryRecvError;
 
 use crate::checks::Checks;
 use crate::client::Client;
-use crate::machine::{broken, Chain};
-use crate::moves::Moves;
-use crate::network::{Network, Weather};
+use crate::machine::{take_violation, Chain};
+use crate::network::{Network, NetworkFaults};
 use crate::node::{NodeSpec, SimNode, MACHINE_GROUP, START_MS};
-use logs::{check_log, client_id, missing, read_log, tail_of, Records, LATER_ID};
+use crate::reassignments::Reassignments;
+use logs::{check_log, client_id, missing, read_log, tail_of, Records, POST_BLACKOUT_ID};
 
 /// How often nodes exchange wall-clock times.
 const GOSSIP_INTERVAL_MS: i64 = 50;
@@ -32,18 +32,18 @@ pub struct Plan {
     /// Number of groups, including the state machine's.
     pub groups: u64,
     /// Duration of the fault injection phase.
-    pub storm_ms: i64,
+    pub fault_phase_ms: i64,
     /// Time allowed for convergence after the faults stop.
-    pub calm_ms: i64,
+    pub converge_timeout_ms: i64,
     /// Idle time at the end of the run.
-    pub rest_ms: i64,
-    pub crash_every_ms: u64,
+    pub idle_ms: i64,
+    pub crash_interval_ms: u64,
     /// Creates or heals a network partition.
-    pub cut_every_ms: u64,
+    pub partition_interval_ms: u64,
     /// Blocks a node's inbound traffic only.
-    pub deafen_every_ms: u64,
+    pub inbound_block_interval_ms: u64,
     /// Pauses a producer for up to a second, which lets its group quiesce.
-    pub pause_every_ms: u64,
+    pub pause_interval_ms: u64,
     /// Lost messages per thousand.
     pub loss: u64,
     /// Duplicated messages per thousand.
@@ -60,23 +60,23 @@ pub struct Plan {
     pub clock_ahead_ms: i64,
     /// Stops a node and truncates a segment. Affects one node at a time, so that a majority stays
     /// intact.
-    pub damage_every_ms: u64,
+    pub damage_interval_ms: u64,
     /// Flips a bit in a running node's closed segment, one node at a time.
-    pub rot_every_ms: u64,
+    pub bit_rot_interval_ms: u64,
     /// Whether half of all crashes also lose the latest replica state file.
     pub lose_states: bool,
-    pub move_every_ms: u64,
+    pub reassign_interval_ms: u64,
     /// Deletes a partition's oldest records.
-    pub delete_every_ms: u64,
+    pub delete_interval_ms: u64,
     /// Changes one node's free-space level.
-    pub room_every_ms: u64,
+    pub free_space_interval_ms: u64,
     /// Records have keys, and partitions are compacted.
     pub compact: bool,
     /// Enables write caching. Power losses are then limited to a minority, and cluster-wide crashes
     /// kill only the processes.
     pub write_caching: bool,
     /// With write caching, the percentage of crashes that kill only the process.
-    pub kills: u64,
+    pub kill_percent: u64,
     /// Whether all nodes lose power after the fault phase, after which new producers start.
     pub blackout: bool,
     /// Per-node replication throttle in bytes per second, in each direction.
@@ -85,18 +85,18 @@ pub struct Plan {
 
 impl Plan {
     /// Generates a random plan.
-    pub fn drawn(seed: u64) -> Plan {
+    pub fn from_seed(seed: u64) -> Plan {
         let random = SimRandom::new(seed ^ 0x706c_616e);
         Plan {
             nodes: if random.below(4) == 0 { 5 } else { 3 },
             groups: 2 + random.below(3),
-            storm_ms: 6_000,
-            calm_ms: 20_000,
-            rest_ms: 0,
-            crash_every_ms: [0, 400, 1_500][random.below(3) as usize],
-            cut_every_ms: [0, 500, 1_500][random.below(3) as usize],
-            deafen_every_ms: 0,
-            pause_every_ms: [0, 300, 1_500][random.below(3) as usize],
+            fault_phase_ms: 6_000,
+            converge_timeout_ms: 20_000,
+            idle_ms: 0,
+            crash_interval_ms: [0, 400, 1_500][random.below(3) as usize],
+            partition_interval_ms: [0, 500, 1_500][random.below(3) as usize],
+            inbound_block_interval_ms: 0,
+            pause_interval_ms: [0, 300, 1_500][random.below(3) as usize],
             loss: [0, 5, 50][random.below(3) as usize],
             duplicates: [0, 20][random.below(2) as usize],
             delay_ms: [1, 10, 40][random.below(3) as usize],
@@ -104,15 +104,15 @@ impl Plan {
             retention_bytes: if random.below(3) == 0 { 48 << 10 } else { -1 },
             retention_ms: -1,
             clock_ahead_ms: 0,
-            damage_every_ms: if random.below(4) == 0 { 1_500 } else { 0 },
-            rot_every_ms: 0,
+            damage_interval_ms: if random.below(4) == 0 { 1_500 } else { 0 },
+            bit_rot_interval_ms: 0,
             lose_states: false,
-            move_every_ms: 0,
-            delete_every_ms: if random.below(2) == 0 { 400 } else { 0 },
-            room_every_ms: 0,
+            reassign_interval_ms: 0,
+            delete_interval_ms: if random.below(2) == 0 { 400 } else { 0 },
+            free_space_interval_ms: 0,
             compact: random.below(3) == 0,
             write_caching: false,
-            kills: 0,
+            kill_percent: 0,
             blackout: false,
             throttle_rate: None,
         }
@@ -120,7 +120,7 @@ impl Plan {
 }
 
 /// A pending deletion: its group and a receiver for the new log start offset.
-type Deletion = (RaftGroupId, oneshot::Receiver<Result<i64, PartitionError>>);
+type Deletion = (ReplicaGroupId, oneshot::Receiver<Result<i64, PartitionError>>);
 
 /// One simulated cluster.
 pub struct World {
@@ -133,8 +133,8 @@ pub struct World {
     clients: Vec<Client>,
     checks: Checks,
     crashes: u64,
-    asleep_ms: u64,
-    moves: Option<Moves>,
+    quiescent_ms: u64,
+    reassignments: Option<Reassignments>,
     /// Acknowledged records lost in a blackout.
     lost: u64,
     deletions: Vec<Deletion>,
@@ -151,9 +151,9 @@ pub struct Summary {
     /// Batches acknowledged.
     pub acknowledged: usize,
     /// Total time that replicas spent quiescent.
-    pub asleep_ms: u64,
+    pub quiescent_ms: u64,
     /// Reassignments completed.
-    pub moves: u64,
+    pub reassignments: u64,
     /// Batches that compaction has emptied, on all nodes.
     pub emptied: usize,
     /// Acknowledged records lost in a blackout.
@@ -166,10 +166,11 @@ pub struct Summary {
 
 impl World {
     pub fn new(seed: u64, plan: Plan) -> World {
-        let groups: Vec<RaftGroupId> = (0..plan.groups).collect();
+        let groups: Vec<ReplicaGroupId> = (0..plan.groups).collect();
         let chain = Chain::default();
-        let moves = (plan.move_every_ms > 0).then(|| {
-            Moves::new(plan.nodes, plan.groups, plan.move_every_ms).expect("valid setup commands")
+        let moves = (plan.reassign_interval_ms > 0).then(|| {
+            Reassignments::new(plan.nodes, plan.groups, plan.reassign_interval_ms)
+                .expect("valid setup commands")
         });
         let skewed = i32::try_from(seed % plan.nodes.unsigned_abs() as u64).unwrap_or(0);
         let node = |id: NodeId| {
@@ -185,10 +186,10 @@ impl World {
                 seed,
                 write_caching: plan.write_caching,
                 throttle_rate: plan.throttle_rate,
-                image: moves.as_ref().map(Moves::image),
+                image: moves.as_ref().map(Reassignments::image),
             })
         };
-        let by_age_alone = plan.retention_bytes < 0 && plan.delete_every_ms == 0;
+        let by_age_alone = plan.retention_bytes < 0 && plan.delete_interval_ms == 0;
         let keep_ms = (plan.retention_ms >= 0 && by_age_alone).then_some(plan.retention_ms);
         World {
             seed,
@@ -201,10 +202,10 @@ impl World {
                 .iter()
                 .map(|&g| Client::new(client_id(g), g, g != MACHINE_GROUP, plan.compact))
                 .collect(),
-            checks: Checks::new(plan.compact, plan.rot_every_ms > 0, keep_ms),
+            checks: Checks::new(plan.compact, plan.bit_rot_interval_ms > 0, keep_ms),
             crashes: 0,
-            asleep_ms: 0,
-            moves,
+            quiescent_ms: 0,
+            reassignments: moves,
             lost: 0,
             deletions: Vec::new(),
         }
@@ -222,8 +223,8 @@ impl World {
             commits: self.checks.commits(),
             crashes: self.crashes,
             acknowledged: self.clients.iter().map(|c| c.acknowledged.len()).sum(),
-            asleep_ms: self.asleep_ms,
-            moves: self.moves.as_ref().map_or(0, |moves| moves.finished),
+            quiescent_ms: self.quiescent_ms,
+            reassignments: self.reassignments.as_ref().map_or(0, |moves| moves.finished),
             emptied: self.nodes.iter().map(|node| node.emptied()).sum(),
             lost: self.lost,
             throttled: self.nodes.iter().map(|node| node.throttle.sent_bytes()).sum(),
@@ -235,7 +236,7 @@ impl World {
         for node in &mut self.nodes {
             node.start(self.now_ms)?;
         }
-        let end_ms = self.now_ms + self.plan.storm_ms;
+        let end_ms = self.now_ms + self.plan.fault_phase_ms;
         while self.now_ms < end_ms {
             self.inject_faults()?;
             self.step(true)?;
@@ -243,8 +244,8 @@ impl World {
         if self.plan.blackout {
             return self.black_out();
         }
-        self.calm_down()?;
-        let end_ms = self.now_ms + self.plan.rest_ms;
+        self.converge()?;
+        let end_ms = self.now_ms + self.plan.idle_ms;
         while self.now_ms < end_ms {
             self.step(false)?;
         }
@@ -261,16 +262,17 @@ impl World {
         }
         self.crashes += self.nodes.len() as u64;
         self.checks.forget_acknowledged(MACHINE_GROUP);
-        let later =
-            |group| Client::new(LATER_ID + group as i64, group, group != MACHINE_GROUP, false);
+        let later = |group| {
+            Client::new(POST_BLACKOUT_ID + group as i64, group, group != MACHINE_GROUP, false)
+        };
         let later = (0..self.plan.groups).map(later).collect();
         let before = std::mem::replace(&mut self.clients, later);
-        let end_ms = self.now_ms + self.plan.storm_ms;
+        let end_ms = self.now_ms + self.plan.fault_phase_ms;
         while self.now_ms < end_ms {
             self.restart_due_nodes(false)?;
             self.step(true)?;
         }
-        self.calm_down()?;
+        self.converge()?;
         for (before, later) in before.iter().zip(&self.clients) {
             let group = before.group();
             let shards = self.nodes.iter().filter_map(|node| node.shard.as_ref());
@@ -299,14 +301,14 @@ impl World {
     }
 
     /// Stops all faults and runs until clients finish and replicas catch up.
-    fn calm_down(&mut self) -> Result<(), String> {
+    fn converge(&mut self) -> Result<(), String> {
         self.network.heal();
-        self.nodes.iter_mut().for_each(|node| node.set_room(Room::Plenty));
+        self.nodes.iter_mut().for_each(|node| node.set_free_space(FreeSpace::Sufficient));
         (self.plan.loss, self.plan.duplicates) = (0, 0);
-        let end_ms = self.now_ms + self.plan.calm_ms;
-        while !self.is_calm() {
+        let end_ms = self.now_ms + self.plan.converge_timeout_ms;
+        while !self.has_converged() {
             if self.now_ms >= end_ms {
-                return Err(format!("not converged after {} ms", self.plan.calm_ms));
+                return Err(format!("not converged after {} ms", self.plan.converge_timeout_ms));
             }
             self.restart_due_nodes(true)?;
             self.step(false)?;
@@ -315,18 +317,18 @@ impl World {
     }
 
     /// Returns the distinct log start offsets of a group's replicas.
-    fn starts(&self, group: RaftGroupId) -> BTreeSet<i64> {
+    fn starts(&self, group: ReplicaGroupId) -> BTreeSet<i64> {
         let holders = self.nodes.iter().filter(|node| self.holds(node.id, group));
         let shared = holders.filter_map(|node| node.shard.as_ref()?.shared(group));
         shared.map(|shared| shared.offsets().log_start).collect()
     }
 
-    fn holds(&self, node: NodeId, group: RaftGroupId) -> bool {
-        self.moves.as_ref().is_none_or(|moves| moves.holds(node, group))
+    fn holds(&self, node: NodeId, group: ReplicaGroupId) -> bool {
+        self.reassignments.as_ref().is_none_or(|moves| moves.holds(node, group))
     }
 
-    fn is_calm(&mut self) -> bool {
-        self.nodes.iter_mut().for_each(SimNode::note_repair);
+    fn has_converged(&mut self) -> bool {
+        self.nodes.iter_mut().for_each(SimNode::check_repaired);
         !self.nodes.iter().any(SimNode::is_damaged) && self.is_idle() && self.can_read_all()
     }
 
@@ -334,11 +336,11 @@ impl World {
     fn can_read_all(&self) -> bool {
         let shards = || self.nodes.iter().filter_map(|node| node.shard.as_ref());
         let reads = |group| shards().all(|shard| read_log(shard, group).is_ok());
-        self.plan.rot_every_ms == 0 || (0..self.plan.groups).all(reads)
+        self.plan.bit_rot_interval_ms == 0 || (0..self.plan.groups).all(reads)
     }
 
     fn is_idle(&self) -> bool {
-        self.moves.as_ref().is_none_or(|moves| moves.is_calm(&self.nodes))
+        self.reassignments.as_ref().is_none_or(|moves| moves.has_converged(&self.nodes))
             && self.clients.iter().all(Client::is_idle)
             && self.nodes.iter().all(|n| n.shard.is_some())
             && (0..self.plan.groups).all(|group| {
@@ -349,7 +351,7 @@ impl World {
                 };
                 let last = statuses[0].last_index;
                 let shards = self.nodes.iter().filter_map(|node| node.shard.as_ref());
-                let isr_sizes = shards.filter_map(|shard| shard.told_in_sync(group));
+                let isr_sizes = shards.filter_map(|shard| shard.published_isr(group));
                 isr_sizes.max().is_some_and(|(_, in_sync)| in_sync == statuses.len())
                     && statuses.iter().all(|s| s.applied == last && s.last_index == last)
             })
@@ -371,7 +373,7 @@ impl World {
                 "\n client of {}: idle={} records={}",
                 client.group(),
                 client.is_idle(),
-                client.made()
+                client.record_count()
             );
         }
         text
@@ -386,12 +388,12 @@ impl World {
     }
 
     fn inject_faults(&mut self) -> Result<(), String> {
-        if self.chance(self.plan.crash_every_ms) {
+        if self.chance(self.plan.crash_interval_ms) {
             // Occasionally crash all nodes at once. Acknowledged records must survive that too.
             let all = self.random.below(8) == 0;
             let victim = self.any_node();
             let kill = self.plan.write_caching
-                && (self.random.below(100) < self.plan.kills
+                && (self.random.below(100) < self.plan.kill_percent
                     || all
                     || !self.can_lose_entries(victim));
             for node in &mut self.nodes {
@@ -409,18 +411,18 @@ impl World {
                 }
             }
         }
-        if self.chance(self.plan.damage_every_ms) {
+        if self.chance(self.plan.damage_interval_ms) {
             self.damage()?;
         }
-        if self.chance(self.plan.rot_every_ms) {
-            self.rot()?;
+        if self.chance(self.plan.bit_rot_interval_ms) {
+            self.flip_bit()?;
         }
         self.restart_due_nodes(false)?;
-        if self.chance(self.plan.room_every_ms) {
+        if self.chance(self.plan.free_space_interval_ms) {
             let node = self.any_node() as usize;
-            self.nodes[node].change_room(&self.random);
+            self.nodes[node].randomize_free_space(&self.random);
         }
-        if self.chance(self.plan.cut_every_ms) {
+        if self.chance(self.plan.partition_interval_ms) {
             if self.network.has_cuts() && self.random.below(2) == 0 {
                 self.network.heal();
             } else {
@@ -432,12 +434,12 @@ impl World {
                 }
             }
         }
-        if self.chance(self.plan.deafen_every_ms) {
+        if self.chance(self.plan.inbound_block_interval_ms) {
             if self.network.has_cuts() {
                 self.network.heal();
             } else {
                 let node = self.any_node();
-                self.deafen(node);
+                self.block_inbound(node);
             }
         }
         Ok(())
@@ -445,7 +447,7 @@ impl World {
 
     /// Whether `victim` can lose acknowledged entries while a majority stays intact.
     fn can_lose_entries(&mut self, victim: NodeId) -> bool {
-        self.nodes.iter_mut().for_each(SimNode::note_repair);
+        self.nodes.iter_mut().for_each(SimNode::check_repaired);
         let others = self.nodes.iter_mut().filter(|node| node.id != victim);
         let lacking = others.map(|node| usize::from(node.lacks_entries())).sum::<usize>();
         lacking < (self.nodes.len() - 1) / 2
@@ -453,7 +455,7 @@ impl World {
 
     /// A stopped node loses half of a segment.
     fn damage(&mut self) -> Result<(), String> {
-        self.nodes.iter_mut().for_each(SimNode::note_repair);
+        self.nodes.iter_mut().for_each(SimNode::check_repaired);
         if self.nodes.iter().any(SimNode::is_damaged) {
             return Ok(());
         }
@@ -473,20 +475,20 @@ impl World {
     }
 
     /// Flips a bit on a running node's disk.
-    fn rot(&mut self) -> Result<(), String> {
-        self.nodes.iter_mut().for_each(SimNode::note_repair);
+    fn flip_bit(&mut self) -> Result<(), String> {
+        self.nodes.iter_mut().for_each(SimNode::check_repaired);
         if self.nodes.iter().any(SimNode::is_damaged) {
             return Ok(());
         }
         let victim = self.any_node();
         let node = self.nodes.iter_mut().find(|node| node.id == victim && node.shard.is_some());
-        node.map_or(Ok(()), |node| node.rot(&self.random))
+        node.map_or(Ok(()), |node| node.flip_bit(&self.random))
     }
 
     /// Serves repair requests from peers that have the entries.
     fn serve_repairs(&mut self) {
         for requester in 0..self.nodes.len() {
-            for (group, gaps) in std::mem::take(&mut self.nodes[requester].wanted) {
+            for (group, gaps) in std::mem::take(&mut self.nodes[requester].pending_repairs) {
                 let read = |log: &headrace_log::Log| {
                     let ranges = gaps.iter().map(|gap| log.entries(gap.start, gap.end, u64::MAX));
                     ranges.collect::<Result<Vec<_>, _>>().map(|count| count.concat())
@@ -533,7 +535,7 @@ impl World {
         self.now_ms += 1;
         for node in &mut self.nodes {
             node.env.clock.advance_ms(1);
-            node.pass_time(self.now_ms)?;
+            node.run_timers(self.now_ms)?;
         }
         if self.now_ms % GOSSIP_INTERVAL_MS == 0 {
             self.gossip_clocks();
@@ -543,28 +545,28 @@ impl World {
                 node.receive(from, frame)?;
             }
         }
-        if let Some(moves) = &mut self.moves {
-            moves.act(&mut self.nodes, produce, &self.random)?;
+        if let Some(moves) = &mut self.reassignments {
+            moves.step(&mut self.nodes, produce, &self.random)?;
         }
         self.step_clients(produce)?;
-        let faults = Weather {
+        let faults = NetworkFaults {
             loss: self.plan.loss,
             duplicates: self.plan.duplicates,
             delay_ms: self.plan.delay_ms,
         };
         for node in &mut self.nodes {
-            let frames = node.turn(self.now_ms, self.plan.sync_ms, &self.random)?;
+            let frames = node.run_iteration(self.now_ms, self.plan.sync_ms, &self.random)?;
             for (to, frame) in frames {
                 self.network.send(self.now_ms, node.id, to, frame, faults, &self.random);
             }
             if let Some(shard) = &node.shard {
-                self.checks.look(node.id, shard, self.now_ms)?;
-                let quiescent = (0..self.plan.groups).filter(|&group| shard.is_asleep(group));
-                self.asleep_ms += quiescent.count() as u64;
+                self.checks.check_node(node.id, shard, self.now_ms)?;
+                let quiescent = (0..self.plan.groups).filter(|&group| shard.is_quiescent(group));
+                self.quiescent_ms += quiescent.count() as u64;
             }
         }
         self.serve_repairs();
-        broken().map_or(Ok(()), Err)
+        take_violation().map_or(Ok(()), Err)
     }
 
     /// Exchanges wall-clock times between running nodes.
@@ -573,7 +575,7 @@ impl World {
         let times: Vec<(NodeId, i64)> = up.map(|node| (node.id, node.now().wall_ms)).collect();
         for node in &mut self.nodes {
             for &(from, wall_ms) in &times {
-                node.hear_time(from, wall_ms);
+                node.record_peer_time(from, wall_ms);
             }
         }
     }
@@ -581,7 +583,7 @@ impl World {
     /// Occasionally requests deletion of a partition's oldest records.
     fn delete(&mut self, client: usize) {
         let (group, target) = (self.clients[client].group(), self.clients[client].target());
-        if group == MACHINE_GROUP || !self.chance(self.plan.delete_every_ms) {
+        if group == MACHINE_GROUP || !self.chance(self.plan.delete_interval_ms) {
             return;
         }
         let Some(node) = target.and_then(|target| self.nodes.get_mut(target as usize)) else {
@@ -616,12 +618,14 @@ impl World {
             for (last, created_ms) in client.collect(self.now_ms)? {
                 self.checks.acknowledged(client.group(), last, created_ms);
             }
-            if self.plan.pause_every_ms > 0 && self.random.below(self.plan.pause_every_ms) == 0 {
+            if self.plan.pause_interval_ms > 0
+                && self.random.below(self.plan.pause_interval_ms) == 0
+            {
                 client.pause_until_ms = self.now_ms + self.random.below(1_000) as i64;
             }
             let produce = produce && client.pause_until_ms <= self.now_ms;
             if produce && self.random.below(10) == 0 {
-                client.make(self.now_ms, &self.random);
+                client.queue_batch(self.now_ms, &self.random);
             }
             let group = client.group();
             let leads = |shard: &Shard| shard.status(group).is_some_and(|s| s.role == Role::Leader);
@@ -631,7 +635,7 @@ impl World {
                 .filter(|n| n.shard.as_ref().is_some_and(leads))
                 .map(|n| n.id)
                 .collect();
-            client.choose(&leaders, &self.random);
+            client.choose_target(&leaders, &self.random);
             let target = client.target().and_then(|t| self.nodes.get_mut(t as usize));
             if let Some(node) = target.filter(|node| node.shard.is_some()) {
                 client.send(node, self.now_ms, &self.random);
@@ -652,7 +656,7 @@ impl World {
             let shards = self.nodes.iter().filter_map(|node| node.shard.as_ref());
             let starts =
                 shards.filter_map(|s| s.with_log(client.group(), |log| log.start_offset()));
-            let deleted = starts.max().filter(|_| self.plan.rot_every_ms > 0).unwrap_or(0);
+            let deleted = starts.max().filter(|_| self.plan.bit_rot_interval_ms > 0).unwrap_or(0);
             for node in &self.nodes {
                 let shard = node.shard.as_ref().ok_or("a node is still down")?;
                 if !self.holds(node.id, client.group()) {
@@ -663,7 +667,7 @@ impl World {
                 })?;
             }
             // A producer may have been paused for the entire run.
-            if client.acknowledged.is_empty() && client.made() > 0 {
+            if client.acknowledged.is_empty() && client.record_count() > 0 {
                 return Err(format!("nothing was acknowledged in group {}", client.group()));
             }
         }

@@ -10,7 +10,7 @@ use headrace_sim::{Plan, World};
 #[test]
 fn invariants_hold_for_many_seeds() {
     for seed in seeds(30) {
-        let summary = World::new(seed, Plan::drawn(seed)).run();
+        let summary = World::new(seed, Plan::from_seed(seed)).run();
         assert!(summary.commits > 0, "seed {seed} committed nothing");
     }
 }
@@ -19,7 +19,7 @@ fn invariants_hold_for_many_seeds() {
 #[test]
 fn crash_during_truncation_is_not_damage() {
     for seed in [354, 493] {
-        let base = Plan { damage_every_ms: 0, delete_every_ms: 0, ..Plan::drawn(seed) };
+        let base = Plan { damage_interval_ms: 0, delete_interval_ms: 0, ..Plan::from_seed(seed) };
         let plan = Plan { compact: false, ..base };
         World::new(seed, plan).run();
     }
@@ -28,7 +28,7 @@ fn crash_during_truncation_is_not_damage() {
 /// A damaged replica must not count as recovered while the leader still has its old match index.
 #[test]
 fn lost_entries_do_not_count_toward_commit() {
-    let base = Plan { pause_every_ms: 0, delete_every_ms: 0, ..Plan::drawn(77) };
+    let base = Plan { pause_interval_ms: 0, delete_interval_ms: 0, ..Plan::from_seed(77) };
     let plan = Plan { compact: false, ..base };
     World::new(77, plan).run();
 }
@@ -36,13 +36,13 @@ fn lost_entries_do_not_count_toward_commit() {
 /// A deletion must hold on later leaders even if retention had already removed the records locally.
 #[test]
 fn deleted_records_stay_deleted_after_leader_change() {
-    World::new(961, Plan::drawn(961)).run();
+    World::new(961, Plan::from_seed(961)).run();
 }
 
 #[test]
 fn the_same_seed_gives_the_same_run() {
     for seed in [3, 11] {
-        let run = || World::new(seed, Plan::drawn(seed)).run();
+        let run = || World::new(seed, Plan::from_seed(seed)).run();
         assert_eq!(run(), run(), "seed {seed}");
     }
 }
@@ -51,13 +51,13 @@ fn fault_free() -> Plan {
     Plan {
         nodes: 3,
         groups: 3,
-        storm_ms: 4_000,
-        calm_ms: 5_000,
-        rest_ms: 0,
-        crash_every_ms: 0,
-        cut_every_ms: 0,
-        deafen_every_ms: 0,
-        pause_every_ms: 0,
+        fault_phase_ms: 4_000,
+        converge_timeout_ms: 5_000,
+        idle_ms: 0,
+        crash_interval_ms: 0,
+        partition_interval_ms: 0,
+        inbound_block_interval_ms: 0,
+        pause_interval_ms: 0,
         loss: 0,
         duplicates: 0,
         delay_ms: 1,
@@ -65,15 +65,15 @@ fn fault_free() -> Plan {
         retention_bytes: -1,
         retention_ms: -1,
         clock_ahead_ms: 0,
-        damage_every_ms: 0,
-        rot_every_ms: 0,
+        damage_interval_ms: 0,
+        bit_rot_interval_ms: 0,
         lose_states: false,
-        move_every_ms: 0,
-        delete_every_ms: 0,
-        room_every_ms: 0,
+        reassign_interval_ms: 0,
+        delete_interval_ms: 0,
+        free_space_interval_ms: 0,
         compact: false,
         write_caching: false,
-        kills: 0,
+        kill_percent: 0,
         blackout: false,
         throttle_rate: None,
     }
@@ -84,7 +84,8 @@ fn fault_free() -> Plan {
 #[test]
 fn full_disks_lose_nothing() {
     for seed in seeds(20) {
-        let summary = World::new(seed, Plan { room_every_ms: 300, ..Plan::drawn(seed) }).run();
+        let summary =
+            World::new(seed, Plan { free_space_interval_ms: 300, ..Plan::from_seed(seed) }).run();
         assert!(summary.commits > 0, "seed {seed} committed nothing");
     }
 }
@@ -93,12 +94,12 @@ fn full_disks_lose_nothing() {
 #[test]
 fn throttled_replicas_lose_nothing_and_catch_up() {
     let plan = |seed, rate| {
-        let plan = Plan { crash_every_ms: 400, damage_every_ms: 0, ..Plan::drawn(seed) };
-        let reassigning = Plan { nodes: 5, move_every_ms: 400, ..plan };
+        let plan = Plan { crash_interval_ms: 400, damage_interval_ms: 0, ..Plan::from_seed(seed) };
+        let reassigning = Plan { nodes: 5, reassign_interval_ms: 400, ..plan };
         let plan = if seed % 4 == 3 { reassigning } else { plan };
         // Allow time to copy entire logs at the throttled rate.
-        let plan = Plan { calm_ms: 100_000, ..plan };
-        Plan { throttle_rate: Some(rate), retention_bytes: -1, delete_every_ms: 0, ..plan }
+        let plan = Plan { converge_timeout_ms: 100_000, ..plan };
+        Plan { throttle_rate: Some(rate), retention_bytes: -1, delete_interval_ms: 0, ..plan }
     };
     let mut throttled = 0;
     for seed in seeds(20) {
@@ -114,11 +115,11 @@ fn throttled_replicas_lose_nothing_and_catch_up() {
 #[test]
 fn cached_writes_survive_process_crashes() {
     for seed in seeds(20) {
-        let base = Plan::drawn(seed);
-        let crash_interval_ms = base.crash_every_ms.max(400);
-        let plan =
-            Plan { write_caching: true, kills: 100, crash_every_ms: crash_interval_ms, ..base };
-        let reassigning = Plan { nodes: 5, move_every_ms: 400, damage_every_ms: 0, ..plan };
+        let base = Plan::from_seed(seed);
+        let crash_interval_ms = base.crash_interval_ms.max(400);
+        let plan = Plan { write_caching: true, kill_percent: 100, crash_interval_ms, ..base };
+        let reassigning =
+            Plan { nodes: 5, reassign_interval_ms: 400, damage_interval_ms: 0, ..plan };
         let summary = World::new(seed, if seed % 4 == 3 { reassigning } else { plan }).run();
         assert!(summary.commits > 0, "seed {seed} committed nothing");
     }
@@ -128,11 +129,11 @@ fn cached_writes_survive_process_crashes() {
 #[test]
 fn cached_writes_survive_minority_power_loss() {
     for seed in seeds(60) {
-        let base = Plan::drawn(seed);
-        let crash_interval_ms = base.crash_every_ms.max(400);
-        let plan =
-            Plan { write_caching: true, kills: 30, crash_every_ms: crash_interval_ms, ..base };
-        let summary = World::new(seed, Plan { cut_every_ms: 500, sync_ms: 30, ..plan }).run();
+        let base = Plan::from_seed(seed);
+        let crash_interval_ms = base.crash_interval_ms.max(400);
+        let plan = Plan { write_caching: true, kill_percent: 30, crash_interval_ms, ..base };
+        let summary =
+            World::new(seed, Plan { partition_interval_ms: 500, sync_ms: 30, ..plan }).run();
         assert!(summary.commits > 0, "seed {seed} committed nothing");
     }
 }
@@ -142,11 +143,13 @@ fn cached_writes_survive_minority_power_loss() {
 fn blackout_loses_only_the_newest_cached_writes() {
     let mut lost = 0;
     for seed in seeds(20) {
-        let base = Plan { damage_every_ms: 0, compact: false, ..Plan::drawn(seed) };
-        let plan = Plan { retention_bytes: -1, delete_every_ms: 0, sync_ms: 30, ..base };
-        let summary =
-            World::new(seed, Plan { write_caching: true, blackout: true, kills: 100, ..plan })
-                .run();
+        let base = Plan { damage_interval_ms: 0, compact: false, ..Plan::from_seed(seed) };
+        let plan = Plan { retention_bytes: -1, delete_interval_ms: 0, sync_ms: 30, ..base };
+        let summary = World::new(
+            seed,
+            Plan { write_caching: true, blackout: true, kill_percent: 100, ..plan },
+        )
+        .run();
         lost += summary.lost;
     }
     assert!(lost > 0, "no blackout came between a write and its sync");
@@ -156,7 +159,8 @@ fn blackout_loses_only_the_newest_cached_writes() {
 #[test]
 fn corrupt_segments_are_repaired_under_load() {
     for seed in seeds(20) {
-        let plan = Plan { damage_every_ms: 0, rot_every_ms: 300, ..Plan::drawn(seed) };
+        let plan =
+            Plan { damage_interval_ms: 0, bit_rot_interval_ms: 300, ..Plan::from_seed(seed) };
         let summary = World::new(seed, plan).run();
         assert!(summary.commits > 0, "seed {seed} committed nothing");
     }
@@ -166,9 +170,14 @@ fn corrupt_segments_are_repaired_under_load() {
 #[test]
 fn lost_states_file_loses_no_data() {
     for seed in seeds(20) {
-        let plan = Plan { nodes: 5, move_every_ms: 400, damage_every_ms: 0, ..Plan::drawn(seed) };
+        let plan = Plan {
+            nodes: 5,
+            reassign_interval_ms: 400,
+            damage_interval_ms: 0,
+            ..Plan::from_seed(seed)
+        };
         let plan = Plan { retention_bytes: 16 << 10, lose_states: true, ..plan };
-        let summary = World::new(seed, Plan { crash_every_ms: 400, ..plan }).run();
+        let summary = World::new(seed, Plan { crash_interval_ms: 400, ..plan }).run();
         assert!(summary.commits > 0, "seed {seed} committed nothing");
     }
 }
@@ -178,8 +187,9 @@ fn lost_states_file_loses_no_data() {
 fn compacted_partitions_keep_the_newest_of_every_key() {
     let mut emptied = 0;
     for seed in seeds(30) {
-        let plan = Plan { compact: true, ..Plan::drawn(seed) };
-        let reassigning = Plan { nodes: 5, move_every_ms: 400, damage_every_ms: 0, ..plan };
+        let plan = Plan { compact: true, ..Plan::from_seed(seed) };
+        let reassigning =
+            Plan { nodes: 5, reassign_interval_ms: 400, damage_interval_ms: 0, ..plan };
         let summary = World::new(seed, if seed % 2 == 0 { plan } else { reassigning }).run();
         assert!(summary.commits > 0, "seed {seed} committed nothing");
         emptied += summary.emptied;
@@ -196,26 +206,31 @@ fn fault_free_run_elects_once_per_group() {
 
 #[test]
 fn idle_groups_quiesce_and_wake_without_an_election() {
-    let summary = World::new(2, Plan { pause_every_ms: 500, ..fault_free() }).run();
+    let summary = World::new(2, Plan { pause_interval_ms: 500, ..fault_free() }).run();
     assert_eq!(summary.elections, 3, "one leader per group");
-    assert!(summary.asleep_ms > 2_000, "{summary:?}");
+    assert!(summary.quiescent_ms > 2_000, "{summary:?}");
 }
 
 /// A leader wakes its followers at the maximum quiescence time, without triggering an election.
 #[test]
 fn long_idle_period_keeps_leaders() {
-    let summary = World::new(3, Plan { rest_ms: 400_000, ..fault_free() }).run();
+    let summary = World::new(3, Plan { idle_ms: 400_000, ..fault_free() }).run();
     assert_eq!(summary.elections, 3, "one leader per group");
-    assert!(summary.asleep_ms > 400_000, "{summary:?}");
+    assert!(summary.quiescent_ms > 400_000, "{summary:?}");
 }
 
 /// Quiescent groups must detect failed leaders despite lost heartbeats.
 #[test]
 fn quiescent_groups_survive_crashes_and_partitions() {
-    let faulty =
-        Plan { groups: 12, pause_every_ms: 200, crash_every_ms: 600, loss: 20, ..fault_free() };
-    for plan in [faulty, Plan { crash_every_ms: 0, cut_every_ms: 400, ..faulty }] {
-        let quiescent_ms: u64 = (0..10).map(|seed| World::new(seed, plan).run().asleep_ms).sum();
+    let faulty = Plan {
+        groups: 12,
+        pause_interval_ms: 200,
+        crash_interval_ms: 600,
+        loss: 20,
+        ..fault_free()
+    };
+    for plan in [faulty, Plan { crash_interval_ms: 0, partition_interval_ms: 400, ..faulty }] {
+        let quiescent_ms: u64 = (0..10).map(|seed| World::new(seed, plan).run().quiescent_ms).sum();
         assert!(quiescent_ms > 1_000, "{quiescent_ms} ms quiescent: {plan:?}");
     }
 }
@@ -225,7 +240,7 @@ fn quiescent_groups_survive_crashes_and_partitions() {
 fn clock_skew_does_not_delete_records_early() {
     let mut deleted = 0;
     for seed in seeds(20) {
-        let base = Plan { retention_bytes: -1, delete_every_ms: 0, ..Plan::drawn(seed) };
+        let base = Plan { retention_bytes: -1, delete_interval_ms: 0, ..Plan::from_seed(seed) };
         let clock_ahead_ms = if seed % 4 == 0 { -604_800_000 } else { 604_800_000 };
         // Compaction would remove records before they expire.
         let plan = Plan { retention_ms: 1_500, clock_ahead_ms, compact: false, ..base };
@@ -241,9 +256,9 @@ fn leader_that_cannot_receive_steps_down() {
     const DAY_MS: i64 = 86_400_000;
     for (quiescent, clock_step_ms) in [(false, 0), (true, 0), (false, -DAY_MS), (true, -DAY_MS)] {
         for seed in 0..20 {
-            let plan = Plan { groups: 6, storm_ms: 1_000, ..fault_free() };
+            let plan = Plan { groups: 6, fault_phase_ms: 1_000, ..fault_free() };
             let (led, taken_over) =
-                World::new(seed, plan).deaf_leader(quiescent, clock_step_ms).unwrap();
+                World::new(seed, plan).isolate_leader(quiescent, clock_step_ms).unwrap();
             let context = format!(
                 "seed {seed}, clock step {clock_step_ms} ms: step-down {led}, failover \
                  {taken_over}"
@@ -254,7 +269,12 @@ fn leader_that_cannot_receive_steps_down() {
 }
 
 fn reassigning(seed: u64) -> World {
-    let plan = Plan { nodes: 5, move_every_ms: 400, damage_every_ms: 0, ..Plan::drawn(seed) };
+    let plan = Plan {
+        nodes: 5,
+        reassign_interval_ms: 400,
+        damage_interval_ms: 0,
+        ..Plan::from_seed(seed)
+    };
     World::new(seed, plan)
 }
 
@@ -278,7 +298,7 @@ fn reassignments_complete_under_load_and_crashes() {
     for seed in seeds(30) {
         let summary = reassigning(seed).run();
         assert!(summary.commits > 0, "seed {seed} committed nothing");
-        moves += summary.moves;
+        moves += summary.reassignments;
     }
     assert!(moves > 0, "no replica was moved");
 }

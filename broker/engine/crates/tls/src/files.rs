@@ -15,7 +15,7 @@ use x509_parser::parse_x509_certificate;
 /// A listener's TLS files and settings.
 #[derive(Clone, Debug, Deserialize, Serialize, PartialEq, Eq)]
 #[serde(deny_unknown_fields)]
-pub struct Files {
+pub struct TlsFiles {
     /// The PEM certificate, followed by any intermediates.
     pub certificate: PathBuf,
     /// The unencrypted PEM private key.
@@ -57,21 +57,21 @@ pub enum LoadError {
     #[error("{path}: {reason}")]
     Content { path: PathBuf, reason: String },
     #[error("client certificate authentication requires a CA file; set `ca`")]
-    NoAuthority,
+    MissingCa,
 }
 
 /// The configurations built from one version of the files.
 pub(crate) struct Loaded {
     /// The raw file contents, for change detection.
-    read: Vec<Vec<u8>>,
-    pub accepts: Arc<ServerConfig>,
-    pub connects: Arc<ClientConfig>,
+    contents: Vec<Vec<u8>>,
+    pub server: Arc<ServerConfig>,
+    pub client: Arc<ClientConfig>,
     pub certificate: CertificateDer<'static>,
     /// The earliest certificate expiry, in Unix seconds.
     pub expires: i64,
 }
 
-impl Files {
+impl TlsFiles {
     fn paths(&self) -> impl Iterator<Item = &Path> {
         [Some(&self.certificate), Some(&self.key), self.ca.as_ref()]
             .into_iter()
@@ -123,7 +123,7 @@ fn versions(minimum: MinVersion) -> &'static [&'static SupportedProtocolVersion]
 }
 
 impl Loaded {
-    pub fn read(files: &Files) -> Result<Loaded, LoadError> {
+    pub fn read(files: &TlsFiles) -> Result<Loaded, LoadError> {
         let read = files.paths().map(read).collect::<Result<Vec<_>, _>>()?;
         let chain = certificates(&files.certificate, &read[0])?;
         let secret = key(&files.key, &read[1])?;
@@ -139,30 +139,31 @@ impl Loaded {
         // Pass the provider explicitly: rustls has no default when two are linked.
         let provider = Arc::new(aws_lc_rs::default_provider());
         let trusted = Arc::new(trusted);
-        let server = accepts(files, &provider, &trusted, (chain.clone(), secret.clone_key()))?;
-        let client = connects(files, &provider, &trusted, (chain.clone(), secret))?;
+        let server =
+            server_config(files, &provider, &trusted, (chain.clone(), secret.clone_key()))?;
+        let client = client_config(files, &provider, &trusted, (chain.clone(), secret))?;
         let certificate = chain[0].clone();
         Ok(Loaded {
-            read,
-            accepts: Arc::new(server),
-            connects: Arc::new(client),
+            contents: read,
+            server: Arc::new(server),
+            client: Arc::new(client),
             certificate,
             expires,
         })
     }
 
     /// Whether the files are unchanged. An unreadable file counts as changed.
-    pub fn is_current(&self, files: &Files) -> bool {
+    pub fn is_current(&self, files: &TlsFiles) -> bool {
         let same =
             |(path, before): (&Path, &Vec<u8>)| fs::read(path).is_ok_and(|now| now == *before);
-        files.paths().zip(&self.read).all(same)
+        files.paths().zip(&self.contents).all(same)
     }
 }
 
 type Identity = (Vec<CertificateDer<'static>>, PrivateKeyDer<'static>);
 
-fn accepts(
-    files: &Files,
+fn server_config(
+    files: &TlsFiles,
     provider: &Arc<CryptoProvider>,
     trusted: &Arc<RootCertStore>,
     (chain, key): Identity,
@@ -173,7 +174,7 @@ fn accepts(
     let builder = if files.client_certificates == ClientCertificates::None {
         builder.with_no_client_auth()
     } else {
-        let ca = files.ca.as_ref().ok_or(LoadError::NoAuthority)?;
+        let ca = files.ca.as_ref().ok_or(LoadError::MissingCa)?;
         let verifier =
             WebPkiClientVerifier::builder_with_provider(Arc::clone(trusted), Arc::clone(provider));
         let verifier = match files.client_certificates {
@@ -196,8 +197,8 @@ fn accepts(
     Ok(config)
 }
 
-fn connects(
-    files: &Files,
+fn client_config(
+    files: &TlsFiles,
     provider: &Arc<CryptoProvider>,
     trusted: &Arc<RootCertStore>,
     (chain, key): Identity,

@@ -12,7 +12,7 @@ use crate::names::CLUSTER;
 const VALIDITY: Duration = Duration::days(3650);
 
 /// A CA whose private key exists only in memory.
-pub struct Authority {
+pub struct CertificateAuthority {
     issuer: Issuer<'static, KeyPair>,
     certificate: String,
 }
@@ -66,16 +66,16 @@ fn node_params(
     Ok(params)
 }
 
-impl Authority {
+impl CertificateAuthority {
     /// Creates a self-signed CA.
-    pub fn new(name: &str) -> Result<Authority, String> {
+    pub fn new(name: &str) -> Result<CertificateAuthority, String> {
         let build = || {
             let mut params = params(name, Vec::new())?;
             params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
             params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
             let key = new_key()?;
             let certificate = params.self_signed(&key)?.pem();
-            Ok(Authority { issuer: Issuer::new(params, key), certificate })
+            Ok(CertificateAuthority { issuer: Issuer::new(params, key), certificate })
         };
         build().map_err(|error: rcgen::Error| error.to_string())
     }

@@ -16,8 +16,8 @@ use rustls::pki_types::ServerName;
 use tokio::net::TcpStream;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
-pub use files::{ClientCertificates, Files, LoadError, MinVersion};
-pub use issue::{request, Authority, Issued};
+pub use files::{ClientCertificates, LoadError, MinVersion, TlsFiles};
+pub use issue::{request, CertificateAuthority, Issued};
 pub use names::{cluster_of, cluster_of_pem, node_marks, subject, Subject};
 pub use rustls::pki_types::CertificateDer;
 pub use stream::Stream;
@@ -32,7 +32,7 @@ const RELOAD_INTERVAL: Duration = Duration::from_secs(10);
 pub struct Tls(Arc<Inner>);
 
 struct Inner {
-    files: Files,
+    files: TlsFiles,
     loaded: ArcSwap<Loaded>,
 }
 
@@ -44,7 +44,7 @@ impl std::fmt::Debug for Tls {
 
 impl Tls {
     /// Loads and validates the files.
-    pub fn open(files: Files) -> Result<Tls, LoadError> {
+    pub fn open(files: TlsFiles) -> Result<Tls, LoadError> {
         let loaded = ArcSwap::from_pointee(Loaded::read(&files)?);
         Ok(Tls(Arc::new(Inner { files, loaded })))
     }
@@ -60,7 +60,7 @@ impl Tls {
     }
 
     /// Reloads the files periodically until the future is dropped.
-    pub async fn follow_files(&self) {
+    pub async fn watch_files(&self) {
         let certificate = self.0.files.certificate.display().to_string();
         let mut last_error = String::new();
         loop {
@@ -95,7 +95,7 @@ impl Tls {
 
     /// Performs the server side of the handshake.
     pub async fn accept(&self, stream: TcpStream) -> io::Result<Stream> {
-        let config = Arc::clone(&self.0.loaded.load().accepts);
+        let config = Arc::clone(&self.0.loaded.load().server);
         let stream = TlsAcceptor::from(config).accept(stream).await?;
         Ok(Stream::Tls(Box::new(stream.into())))
     }
@@ -103,7 +103,7 @@ impl Tls {
     /// Performs the client side of the handshake and verifies the certificate against `host`.
     pub async fn connect(&self, host: &str, stream: TcpStream) -> io::Result<Stream> {
         let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
-        let config = Arc::clone(&self.0.loaded.load().connects);
+        let config = Arc::clone(&self.0.loaded.load().client);
         let stream = TlsConnector::from(config).connect(name, stream).await?;
         Ok(Stream::Tls(Box::new(stream.into())))
     }

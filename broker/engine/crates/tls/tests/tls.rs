@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::Path;
 
-use headrace_tls::{cluster_of, subject, ClientCertificates, Files, MinVersion, Stream, Tls};
+use headrace_tls::{cluster_of, subject, ClientCertificates, MinVersion, Stream, Tls, TlsFiles};
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair, SanType, PKCS_ED25519,
 };
@@ -26,7 +26,7 @@ impl TestCa {
     }
 
     /// Writes a localhost certificate, its key and the CA certificate.
-    fn issue(&self, dir: &Path, name: &str) -> Files {
+    fn issue(&self, dir: &Path, name: &str) -> TlsFiles {
         let mut params = CertificateParams::new(vec!["localhost".to_owned()]).unwrap();
         let uri = "urn:headrace:cluster:blue".try_into().unwrap();
         params.subject_alt_names.push(SanType::URI(uri));
@@ -35,7 +35,7 @@ impl TestCa {
         params.distinguished_name.push(DnType::CommonName, name);
         let key = KeyPair::generate_for(&PKCS_ED25519).unwrap();
         let certificate = params.signed_by(&key, &self.issuer).unwrap();
-        let files = Files {
+        let files = TlsFiles {
             certificate: dir.join(format!("{name}.crt")),
             key: dir.join(format!("{name}.key")),
             ca: Some(dir.join(format!("{name}-ca.crt"))),
@@ -81,13 +81,13 @@ async fn mutual_tls_succeeds_with_a_shared_ca() {
     let caller = accepted.peer_certificate().unwrap().clone();
     assert_eq!(subject(&caller).as_deref(), Some("CN=client,O=Acme\\, Inc."));
     assert_eq!(cluster_of(&caller).as_deref(), Some("blue"));
-    assert!(connected.is_quiet(), "no session ticket is pending");
+    assert!(connected.is_idle(), "no session ticket is pending");
     accepted.write_all(b"hello").await.unwrap();
     accepted.shutdown().await.unwrap();
     let mut received = Vec::new();
     connected.read_to_end(&mut received).await.unwrap();
     assert_eq!(received, b"hello");
-    assert!(!connected.is_quiet(), "closed");
+    assert!(!connected.is_idle(), "closed");
 }
 
 #[tokio::test]
@@ -138,13 +138,14 @@ async fn renewal_applies_once_key_and_certificate_match() {
 fn invalid_files_produce_specific_errors() {
     let dir = tempfile::tempdir().unwrap();
     let files = TestCa::new("one").issue(dir.path(), "server");
-    let error_of = |files: &Files| Tls::open(files.clone()).expect_err("invalid files").to_string();
-    let swapped = Files { key: files.certificate.clone(), ..files.clone() };
+    let error_of =
+        |files: &TlsFiles| Tls::open(files.clone()).expect_err("invalid files").to_string();
+    let swapped = TlsFiles { key: files.certificate.clone(), ..files.clone() };
     assert!(error_of(&swapped).contains("no PEM private key"));
-    let swapped = Files { certificate: files.key.clone(), ..files.clone() };
+    let swapped = TlsFiles { certificate: files.key.clone(), ..files.clone() };
     assert!(error_of(&swapped).contains("no PEM certificate"));
-    let missing = Files { ca: Some("/none/ca.crt".into()), ..files.clone() };
+    let missing = TlsFiles { ca: Some("/none/ca.crt".into()), ..files.clone() };
     assert!(error_of(&missing).starts_with("/none/ca.crt: "));
-    let no_ca = Files { ca: None, client_certificates: ClientCertificates::Requested, ..files };
+    let no_ca = TlsFiles { ca: None, client_certificates: ClientCertificates::Requested, ..files };
     assert!(error_of(&no_ca).contains("requires a CA file"));
 }

@@ -12,14 +12,17 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use headrace_wire::aborted::Aborted;
+use headrace_wire::aborted::AbortedFilter;
 use headrace_wire::batch::BatchHeader;
 use headrace_wire::compression::Codec;
 use headrace_wire::partitioner;
 use headrace_wire::records::{batches, Record, RecordHeader, RecordIter};
 
 use crate::frame::Channel;
-use crate::messages::{Answer, Done, Found, Line, OnError, Order, Setup, Stopped, Turn, Wanted};
+use crate::messages::{
+    LogLine, NodeMessage, OnError, SchemaQuery, SchemaResponse, Setup, Stopped, Task, TaskResult,
+    WorkerMessage,
+};
 use crate::outputs::Outputs;
 use crate::progress::Progress;
 
@@ -30,34 +33,35 @@ const TASK_OUTPUT_BYTES: usize = 8 << 20;
 /// Maximum length of a log line.
 const LINE_CHARS: usize = 2_000;
 /// Maximum log lines per task, so that a print loop cannot fill the disk.
-const LINES: u32 = 200;
+const MAX_LINES: u32 = 200;
 
 /// Sends user log output to the node. Cheap to clone.
 #[derive(Clone)]
-pub struct Lines(Arc<Said>);
+pub struct Logger(Arc<LoggerState>);
 
-struct Said {
+struct LoggerState {
     channel: Channel,
-    at: Mutex<Option<(i32, i64)>>,
+    position: Mutex<Option<(i32, i64)>>,
     remaining: AtomicU32,
 }
 
-impl Lines {
+impl Logger {
     /// Sends a line immediately, so that it survives a later crash.
-    pub fn say(&self, is_warning: bool, text: &str) {
+    pub fn log(&self, is_warning: bool, text: &str) {
         let text = match self.0.remaining.load(Ordering::Relaxed) {
             0 => return,
             1 => "further log lines were dropped".to_owned(),
             _ => text.chars().take(LINE_CHARS).collect(),
         };
         self.0.remaining.fetch_sub(1, Ordering::Relaxed);
-        let position = *self.0.at.lock().unwrap_or_else(PoisonError::into_inner);
+        let position = *self.0.position.lock().unwrap_or_else(PoisonError::into_inner);
         // Ignore the error: the node has disconnected.
-        let _ = self.0.channel.send(&Answer::Line(Line { at: position, is_warning, text }), &[]);
+        let _ =
+            self.0.channel.send(&WorkerMessage::Line(LogLine { position, is_warning, text }), &[]);
     }
 
     fn set_position(&self, position: Option<(i32, i64)>) {
-        *self.0.at.lock().unwrap_or_else(PoisonError::into_inner) = position;
+        *self.0.position.lock().unwrap_or_else(PoisonError::into_inner) = position;
     }
 }
 
@@ -65,41 +69,41 @@ impl Lines {
 pub struct Feed {
     setup: Setup,
     codec: Option<Codec>,
-    lines: Lines,
+    lines: Logger,
     progress: Progress,
     count: u64,
     is_ready: bool,
-    turn: Option<UnderWay>,
+    task: Option<ActiveTask>,
 }
 
-struct UnderWay {
-    turn: Turn,
+struct ActiveTask {
+    request: Task,
     deadline: Instant,
     batches: VecDeque<(BatchHeader, Bytes)>,
-    aborted: Aborted,
+    aborted: AbortedFilter,
     records: Option<(BatchHeader, RecordIter)>,
     /// The record being processed.
     record: Option<Record>,
     /// The current record's output, with output topic indexes.
     results: Vec<(usize, Record)>,
     outputs: Outputs,
-    done: Done,
+    done: TaskResult,
 }
 
-impl UnderWay {
-    fn begin(request: Turn, body: Bytes) -> io::Result<UnderWay> {
+impl ActiveTask {
+    fn begin(request: Task, body: Bytes) -> io::Result<ActiveTask> {
         let batches: Result<VecDeque<_>, _> = batches(body).collect();
         let aborted = request.aborted.iter().copied();
-        Ok(UnderWay {
+        Ok(ActiveTask {
             deadline: Instant::now() + TASK_TIME_LIMIT,
             batches: batches.map_err(io::Error::other)?,
-            aborted: Aborted::new(aborted),
+            aborted: AbortedFilter::new(aborted),
             records: None,
             record: None,
             results: Vec::new(),
-            outputs: Outputs::new(request.places.clone(), request.producer),
-            done: Done { next: request.from, ..Done::default() },
-            turn: request,
+            outputs: Outputs::new(request.destinations.clone(), request.producer),
+            done: TaskResult { next: request.from, ..TaskResult::default() },
+            request,
         })
     }
 
@@ -149,21 +153,25 @@ impl Feed {
 
     pub(crate) fn new(channel: Channel, progress: Progress) -> io::Result<Feed> {
         let setup = match channel.receive()? {
-            (Order::Setup(setup), _) => setup,
+            (NodeMessage::Setup(setup), _) => setup,
             _ => return Err(io::Error::other("expected a setup message")),
         };
-        let state = Said { channel, at: Mutex::default(), remaining: AtomicU32::new(LINES) };
-        let lines = Lines(Arc::new(state));
+        let state = LoggerState {
+            channel,
+            position: Mutex::default(),
+            remaining: AtomicU32::new(MAX_LINES),
+        };
+        let lines = Logger(Arc::new(state));
         let codec = setup.compression.as_deref().map(codec_of).transpose();
         let codec = codec.map_err(io::Error::other)?;
-        Ok(Feed { setup, codec, lines, progress, count: 0, is_ready: false, turn: None })
+        Ok(Feed { setup, codec, lines, progress, count: 0, is_ready: false, task: None })
     }
 
     pub fn setup(&self) -> &Setup {
         &self.setup
     }
 
-    pub fn lines(&self) -> Lines {
+    pub fn lines(&self) -> Logger {
         self.lines.clone()
     }
 
@@ -173,16 +181,16 @@ impl Feed {
     }
 
     /// Reports to the node that the user code cannot run.
-    pub fn refuse(&self, reason: &str) -> io::Result<()> {
-        self.lines.0.channel.send(&Answer::Refused(reason.to_owned()), &[])
+    pub fn reject(&self, reason: &str) -> io::Result<()> {
+        self.lines.0.channel.send(&WorkerMessage::Rejected(reason.to_owned()), &[])
     }
 
     /// Looks up a schema through the node. Returns `None` if the schema registry is disabled.
-    pub(crate) fn ask(&self, query: Wanted) -> io::Result<Option<Found>> {
+    pub(crate) fn look_up_schema(&self, query: SchemaQuery) -> io::Result<Option<SchemaResponse>> {
         let channel = &self.lines.0.channel;
-        channel.send(&Answer::Ask(query), &[])?;
+        channel.send(&WorkerMessage::LookUpSchema(query), &[])?;
         match channel.receive()? {
-            (Order::Told(response), _) => Ok(response),
+            (NodeMessage::Schema(response), _) => Ok(response),
             _ => Err(io::Error::other("expected a schema response")),
         }
     }
@@ -194,7 +202,7 @@ impl Feed {
 
     /// Returns the record being processed.
     pub fn record(&self) -> Option<&Record> {
-        self.turn.as_ref()?.record.as_ref()
+        self.task.as_ref()?.record.as_ref()
     }
 
     /// Blocks for the next record, across batches and tasks, and returns it with its batch header.
@@ -202,7 +210,7 @@ impl Feed {
         while self.next_record()?.is_none() {
             self.next_batch()?;
         }
-        let batch = self.turn.as_ref().and_then(|task| task.records.as_ref());
+        let batch = self.task.as_ref().and_then(|task| task.records.as_ref());
         let current = batch.map(|(header, _)| *header).zip(self.record());
         current.ok_or_else(|| io::Error::other("a record has no batch"))
     }
@@ -211,7 +219,7 @@ impl Feed {
     pub fn next_batch(&mut self) -> io::Result<BatchHeader> {
         loop {
             self.finish_record();
-            match &mut self.turn {
+            match &mut self.task {
                 None => self.wait()?,
                 Some(task) if task.is_over() => self.send_result()?,
                 Some(task) => {
@@ -223,7 +231,7 @@ impl Feed {
                         self.send_result()?;
                         continue;
                     };
-                    if !task.aborted.passes(&header) || header.next_offset() <= task.turn.from {
+                    if !task.aborted.accepts(&header) || header.next_offset() <= task.request.from {
                         task.done.next = task.done.next.max(header.next_offset());
                         continue;
                     }
@@ -231,7 +239,7 @@ impl Feed {
                         Ok(records) => task.records = Some((header, records)),
                         Err(error) => {
                             let reason = format!("cannot decode the batch: {error}");
-                            task.stop(header.base_offset.max(task.turn.from), reason);
+                            task.stop(header.base_offset.max(task.request.from), reason);
                             continue;
                         }
                     }
@@ -245,13 +253,13 @@ impl Feed {
     pub fn next_record(&mut self) -> io::Result<Option<&Record>> {
         loop {
             self.finish_record();
-            let Some(task) = self.turn.as_mut().filter(|task| !task.is_over()) else {
+            let Some(task) = self.task.as_mut().filter(|task| !task.is_over()) else {
                 return Ok(None);
             };
             let next = task.records.as_mut().and_then(|(_, records)| records.next());
             let record = match next {
                 None => return Ok(None),
-                Some(Ok(record)) if record.offset < task.turn.from => continue,
+                Some(Ok(record)) if record.offset < task.request.from => continue,
                 Some(Ok(record)) => record,
                 Some(Err(error)) => {
                     task.stop(task.done.next, format!("cannot decode the record: {error}"));
@@ -260,10 +268,10 @@ impl Feed {
             };
             let offset = record.offset;
             let crash =
-                task.turn.condemned.iter().find(|(crash_offset, _)| *crash_offset == offset);
+                task.request.crashed.iter().find(|(crash_offset, _)| *crash_offset == offset);
             let crash = crash.map(|(_, reason)| reason.clone());
             task.record = Some(record);
-            self.lines.set_position(Some((task.turn.partition, offset)));
+            self.lines.set_position(Some((task.request.partition, offset)));
             if let Some(reason) = crash {
                 self.fail(&reason);
                 continue;
@@ -276,14 +284,14 @@ impl Feed {
 
     /// Buffers an output of the current record. `output` indexes [`Setup::outputs`].
     pub fn write(&mut self, output: usize, result: Record) {
-        if let Some(task) = self.turn.as_mut().filter(|task| task.record.is_some()) {
+        if let Some(task) = self.task.as_mut().filter(|task| task.record.is_some()) {
             task.results.push((output, result));
         }
     }
 
     /// Fails the current record: discards its output and applies the error policy.
     pub fn fail(&mut self, reason: &str) {
-        let Some(task) = &mut self.turn else { return };
+        let Some(task) = &mut self.task else { return };
         task.results.clear();
         let Some(record) = task.record.take() else { return };
         task.done.counts.read += 1;
@@ -293,11 +301,11 @@ impl Feed {
             OnError::Stop => Err(reason.to_owned()),
             OnError::Skip => Ok("skipped"),
             OnError::DeadLetter => {
-                let letter = dead_letter(record, &self.setup, task.turn.partition, reason);
+                let letter = dead_letter(record, &self.setup, task.request.partition, reason);
                 let output = self.setup.outputs.len();
                 let codec = self.codec.unwrap_or(task.codec());
-                let partitions = task.outputs.places()[output].partitions;
-                let target = (output, output_partition(task.turn.partition, partitions));
+                let partitions = task.outputs.destinations()[output].partitions;
+                let target = (output, output_partition(task.request.partition, partitions));
                 match task.outputs.check(output, &letter, codec) {
                     Ok(()) => {
                         task.outputs.put(target, &letter, codec);
@@ -310,10 +318,10 @@ impl Feed {
         match outcome {
             Ok(action) => {
                 task.done.next = offset + 1;
-                self.lines.say(true, &format!("{action}: {reason}"));
+                self.lines.log(true, &format!("{action}: {reason}"));
             }
             Err(reason) => {
-                self.lines.say(true, &format!("stopped: {reason}"));
+                self.lines.log(true, &format!("stopped: {reason}"));
                 task.stop(offset, reason);
             }
         }
@@ -321,7 +329,7 @@ impl Feed {
 
     /// Accepts the current record's output.
     fn finish_record(&mut self) {
-        let Some(task) = self.turn.as_mut().filter(|task| task.record.is_some()) else { return };
+        let Some(task) = self.task.as_mut().filter(|task| task.record.is_some()) else { return };
         let codec = self.codec.unwrap_or(task.codec());
         let check = |(output, result): &(usize, Record)| task.outputs.check(*output, result, codec);
         if let Some(reason) = task.results.iter().find_map(|result| check(result).err()) {
@@ -333,10 +341,10 @@ impl Feed {
         counts.written += results.len() as u64;
         counts.dropped += u64::from(results.is_empty());
         for (output, result) in results {
-            let partitions = task.outputs.places()[output].partitions;
+            let partitions = task.outputs.destinations()[output].partitions;
             let partition = match &result.key {
                 Some(key) if self.setup.by_key => partitioner::partition(key, partitions),
-                _ => output_partition(task.turn.partition, partitions),
+                _ => output_partition(task.request.partition, partitions),
             };
             task.outputs.put((output, partition), &result, codec);
         }
@@ -350,30 +358,30 @@ impl Feed {
         let channel = &self.lines.0.channel;
         if !self.is_ready {
             self.is_ready = true;
-            channel.send(&Answer::Ready, &[])?;
+            channel.send(&WorkerMessage::Ready, &[])?;
         }
-        self.turn = match channel.receive()? {
-            (Order::Turn(request), body) => Some(UnderWay::begin(request, body)?),
+        self.task = match channel.receive()? {
+            (NodeMessage::Task(request), body) => Some(ActiveTask::begin(request, body)?),
             _ => return Err(io::Error::other("expected a task")),
         };
-        self.lines.0.remaining.store(LINES, Ordering::Relaxed);
+        self.lines.0.remaining.store(MAX_LINES, Ordering::Relaxed);
         Ok(())
     }
 
     /// Sends the task's result to the node.
     fn send_result(&mut self) -> io::Result<()> {
-        let Some(task) = self.turn.take() else { return Ok(()) };
+        let Some(task) = self.task.take() else { return Ok(()) };
         self.lines.set_position(None);
         self.progress.set(self.count, None)?;
         let (done, bytes) = match task.outputs.finish() {
-            Ok((batches, bytes)) => (Done { batches, ..task.done }, bytes),
+            Ok((batches, bytes)) => (TaskResult { batches, ..task.done }, bytes),
             Err(error) => {
-                let offset = task.turn.from;
+                let offset = task.request.from;
                 let stopped = Some(Stopped { offset, error });
-                (Done { next: offset, stopped, ..Done::default() }, Vec::new())
+                (TaskResult { next: offset, stopped, ..TaskResult::default() }, Vec::new())
             }
         };
-        self.lines.0.channel.send(&Answer::Done(done), &bytes)
+        self.lines.0.channel.send(&WorkerMessage::Done(done), &bytes)
     }
 }
 

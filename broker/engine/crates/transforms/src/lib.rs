@@ -2,14 +2,14 @@
 
 pub mod feed;
 mod frame;
-pub mod lock;
 pub mod messages;
 mod outputs;
 mod process;
 mod progress;
+pub mod sandbox;
 mod spawner;
 #[cfg(test)]
 mod testing;
 pub mod wasm;
 
-pub use process::{usage, Death, Schemas, Worker};
+pub use process::{usage, Schemas, Worker, WorkerFailure};

@@ -53,21 +53,21 @@ pub struct Setup {
 
 impl Setup {
     /// Returns the output topics, followed by the dead-letter topic.
-    pub fn places(&self) -> impl Iterator<Item = &String> {
+    pub fn destinations(&self) -> impl Iterator<Item = &String> {
         self.outputs.iter().chain(&self.dead_letters)
     }
 }
 
 /// The properties of an output or dead-letter topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Place {
+pub struct DestinationTopic {
     pub partitions: i32,
     pub max_batch_bytes: usize,
 }
 
 /// A request to transform batches from one partition.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub struct Turn {
+pub struct Task {
     pub partition: i32,
     /// The first offset to process.
     pub from: i64,
@@ -76,9 +76,11 @@ pub struct Turn {
     /// Producer ID and epoch for transactional output.
     pub producer: Option<(i64, i16)>,
     /// In the order of [`Setup::destinations`].
-    pub places: Vec<Place>,
+    #[serde(rename = "places")]
+    pub destinations: Vec<DestinationTopic>,
     /// Offset and reason for each record that crashed a worker. These fail without being run.
-    pub condemned: Vec<(i64, String)>,
+    #[serde(rename = "condemned")]
+    pub crashed: Vec<(i64, String)>,
 }
 
 /// The record at which a partition has stopped.
@@ -102,13 +104,14 @@ pub struct Counts {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Batch {
     /// Index into [`Task::destinations`].
-    pub place: usize,
+    #[serde(rename = "place")]
+    pub destination: usize,
     pub partition: i32,
     pub bytes: usize,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Done {
+pub struct TaskResult {
     /// The next input offset.
     pub next: i64,
     /// Set if a failure stopped the partition.
@@ -119,9 +122,10 @@ pub struct Done {
 
 /// A line printed or logged by user code.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Line {
+pub struct LogLine {
     /// The partition and offset being processed, if any.
-    pub at: Option<(i32, i64)>,
+    #[serde(rename = "at")]
+    pub position: Option<(i32, i64)>,
     /// Whether the level is warning or higher.
     pub is_warning: bool,
     pub text: String,
@@ -129,14 +133,14 @@ pub struct Line {
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Wanted {
+pub enum SchemaQuery {
     Id(i32),
     /// A version of a subject; -1 is the latest.
     Version(String, i32),
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Found {
+pub struct SchemaResponse {
     /// `None` if the schema was not found.
     pub schema: Option<Schema>,
 }
@@ -155,21 +159,25 @@ pub struct Schema {
 
 /// A message from the node to a worker.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) enum Order {
+pub(crate) enum NodeMessage {
     Setup(Setup),
-    Turn(Turn),
+    #[serde(rename = "Turn")]
+    Task(Task),
     /// The result of a schema lookup, or `None` if the schema registry is disabled.
-    Told(Option<Found>),
+    #[serde(rename = "Told")]
+    Schema(Option<SchemaResponse>),
 }
 
 /// A message from a worker to the node.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) enum Answer {
+pub(crate) enum WorkerMessage {
     /// The user code is ready for records.
     Ready,
     /// The user code cannot run.
-    Refused(String),
-    Ask(Wanted),
-    Line(Line),
-    Done(Done),
+    #[serde(rename = "Refused")]
+    Rejected(String),
+    #[serde(rename = "Ask")]
+    LookUpSchema(SchemaQuery),
+    Line(LogLine),
+    Done(TaskResult),
 }

@@ -7,7 +7,7 @@ use headrace_wire::batch::{advance_sequence, BatchHeader, HEADER_BYTES};
 use headrace_wire::compression::{Codec, BODY_MAX_BYTES};
 use headrace_wire::records::{recompress, BatchBuilder, Record};
 
-use crate::messages::{Batch, Place};
+use crate::messages::{Batch, DestinationTopic};
 
 /// Maximum batch size, even if the topic allows more.
 const BATCH_BYTES: usize = 1 << 20;
@@ -18,7 +18,7 @@ const HEADER_FRAME_BYTES: usize = 10;
 /// The output of one task.
 #[derive(Debug)]
 pub(crate) struct Outputs {
-    places: Vec<Place>,
+    destinations: Vec<DestinationTopic>,
     producer: Option<(i64, i16)>,
     /// Keyed by destination and partition.
     open: BTreeMap<(usize, i32), OpenBatch>,
@@ -54,13 +54,13 @@ fn seal(builder: &BatchBuilder, codec: Codec) -> Result<Bytes, String> {
 }
 
 impl Outputs {
-    pub fn new(destinations: Vec<Place>, producer: Option<(i64, i16)>) -> Outputs {
+    pub fn new(destinations: Vec<DestinationTopic>, producer: Option<(i64, i16)>) -> Outputs {
         let (open, closed) = (BTreeMap::new(), Vec::new());
-        Outputs { places: destinations, producer, open, closed, bytes: 0, failed: None }
+        Outputs { destinations, producer, open, closed, bytes: 0, failed: None }
     }
 
-    pub fn places(&self) -> &[Place] {
-        &self.places
+    pub fn destinations(&self) -> &[DestinationTopic] {
+        &self.destinations
     }
 
     /// Returns the estimated size of the output so far.
@@ -70,7 +70,7 @@ impl Outputs {
 
     /// Checks that the record fits within the topic's maximum batch size.
     pub fn check(&self, destination: usize, record: &Record, codec: Codec) -> Result<(), String> {
-        let limit = self.places[destination].max_batch_bytes;
+        let limit = self.destinations[destination].max_batch_bytes;
         if HEADER_BYTES + max_encoded_bytes(record) <= limit {
             return Ok(());
         }
@@ -85,7 +85,7 @@ impl Outputs {
     /// Adds a record that passed [`Outputs::check`].
     pub fn put(&mut self, target: (usize, i32), record: &Record, codec: Codec) {
         let size = max_encoded_bytes(record);
-        let limit = self.places[target.0].max_batch_bytes.min(BATCH_BYTES);
+        let limit = self.destinations[target.0].max_batch_bytes.min(BATCH_BYTES);
         let is_full =
             |open: &OpenBatch| open.codec != codec || open.builder.size_bytes() + size > limit;
         let sequence = match self.open.get(&target).is_some_and(is_full) {
@@ -110,8 +110,7 @@ impl Outputs {
         let (destination, partition) = target;
         match seal(&open.builder, open.codec) {
             Ok(batch) => {
-                self.closed
-                    .push((Batch { place: destination, partition, bytes: batch.len() }, batch));
+                self.closed.push((Batch { destination, partition, bytes: batch.len() }, batch));
             }
             Err(reason) => self.failed = Some(reason),
         }
@@ -140,7 +139,7 @@ mod tests {
 
     #[test]
     fn batches_respect_size_limit_and_sequence() {
-        let destination = Place { partitions: 2, max_batch_bytes: 1_000 };
+        let destination = DestinationTopic { partitions: 2, max_batch_bytes: 1_000 };
         let mut outputs = Outputs::new(vec![destination], Some((7, 3)));
         for number in 0..100u8 {
             let record = record(vec![number; 90]);
@@ -166,7 +165,7 @@ mod tests {
 
     #[test]
     fn a_record_too_large_for_its_topic_may_fit_when_compressed() {
-        let destination = Place { partitions: 1, max_batch_bytes: 1_000 };
+        let destination = DestinationTopic { partitions: 1, max_batch_bytes: 1_000 };
         let outputs = Outputs::new(vec![destination], None);
         let large = record(vec![7; 50_000]);
         let reason = outputs.check(0, &large, Codec::None).expect_err("too large");

@@ -16,7 +16,9 @@ use tokio::net::UnixStream;
 use tokio::time::Instant;
 
 use crate::frame::{receive, send};
-use crate::messages::{Answer, Done, Found, Line, Order, Setup, Turn, Wanted};
+use crate::messages::{
+    LogLine, NodeMessage, SchemaQuery, SchemaResponse, Setup, Task, TaskResult, WorkerMessage,
+};
 use crate::progress::Progress;
 use crate::spawner;
 
@@ -31,15 +33,18 @@ const STDERR_CHARS: usize = 600;
 
 /// The reason a worker exited or was killed.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Death {
+pub struct WorkerFailure {
     /// The offset being processed at the time.
-    pub at: Option<i64>,
-    pub why: String,
+    pub offset: Option<i64>,
+    pub reason: String,
 }
 
 /// Looks up a schema. Returns `None` if the schema registry is disabled.
-pub type Schemas =
-    Arc<dyn Fn(Wanted) -> Pin<Box<dyn Future<Output = Option<Found>> + Send>> + Send + Sync>;
+pub type Schemas = Arc<
+    dyn Fn(SchemaQuery) -> Pin<Box<dyn Future<Output = Option<SchemaResponse>> + Send>>
+        + Send
+        + Sync,
+>;
 
 /// A process that runs one transform. Dropping it kills the process.
 pub struct Worker {
@@ -47,7 +52,7 @@ pub struct Worker {
     schemas: Option<Schemas>,
     socket: UnixStream,
     progress: Progress,
-    places: usize,
+    destinations: usize,
 }
 
 #[derive(Debug)]
@@ -131,19 +136,19 @@ impl Worker {
         command: &[String],
         setup: &Setup,
         schemas: Option<&Schemas>,
-        log: &mut (dyn FnMut(Line) + Send),
+        log: &mut (dyn FnMut(LogLine) + Send),
     ) -> Result<Worker, String> {
-        let mut worker = Worker::spawn(command, setup.places().count())
+        let mut worker = Worker::spawn(command, setup.destinations().count())
             .await
             .map_err(|error| format!("cannot start a worker: {error}"))?;
         worker.schemas = schemas.cloned();
         // If the worker has already exited, `listen` reports why.
-        let _ = send(&mut worker.socket, &Order::Setup(setup.clone()), &[]).await;
+        let _ = send(&mut worker.socket, &NodeMessage::Setup(setup.clone()), &[]).await;
         match worker.listen(log).await {
-            Ok((Answer::Ready, _)) => Ok(worker),
-            Ok((Answer::Refused(reason), _)) => Err(reason),
+            Ok((WorkerMessage::Ready, _)) => Ok(worker),
+            Ok((WorkerMessage::Rejected(reason), _)) => Err(reason),
             Ok(_) => Err("unexpected message from the worker during startup".to_owned()),
-            Err(death) => Err(death.why),
+            Err(death) => Err(death.reason),
         }
     }
 
@@ -169,23 +174,25 @@ impl Worker {
         })
         .await?;
         let socket = UnixStream::from_std(node_end)?;
-        Ok(Worker { process, schemas: None, socket, progress, places: destinations })
+        Ok(Worker { process, schemas: None, socket, progress, destinations })
     }
 
     /// Transforms `batches`. After an error, the worker has exited and cannot be reused.
-    pub async fn turn(
+    pub async fn run_task(
         &mut self,
-        task: &Turn,
+        task: &Task,
         batches: &[Bytes],
-        log: &mut (dyn FnMut(Line) + Send),
-    ) -> Result<(Done, Vec<Bytes>), Death> {
-        let sent = send(&mut self.socket, &Order::Turn(task.clone()), batches).await;
+        log: &mut (dyn FnMut(LogLine) + Send),
+    ) -> Result<(TaskResult, Vec<Bytes>), WorkerFailure> {
+        let sent = send(&mut self.socket, &NodeMessage::Task(task.clone()), batches).await;
         let message = match sent {
             Ok(()) => self.listen(log).await?,
             Err(_) => return Err(self.terminate(None)),
         };
         let results = match message {
-            (Answer::Done(done), body) => validate_output(task, self.places, done, body),
+            (WorkerMessage::Done(done), body) => {
+                validate_output(task, self.destinations, done, body)
+            }
             _ => Err("unexpected message"),
         };
         results.map_err(|reason| self.terminate(Some(format!("invalid worker response: {reason}"))))
@@ -194,19 +201,19 @@ impl Worker {
     /// Waits for a response, handling log lines and schema lookups along the way.
     async fn listen(
         &mut self,
-        log: &mut (dyn FnMut(Line) + Send),
-    ) -> Result<(Answer, Bytes), Death> {
+        log: &mut (dyn FnMut(LogLine) + Send),
+    ) -> Result<(WorkerMessage, Bytes), WorkerFailure> {
         let mut watchdog = Watchdog::new(&self.process, &self.progress);
         let violation = loop {
             match self.next_message(&mut watchdog).await {
-                Ok(Ok((Answer::Line(line), _))) => log(line),
-                Ok(Ok((Answer::Ask(query), _))) => {
+                Ok(Ok((WorkerMessage::Line(line), _))) => log(line),
+                Ok(Ok((WorkerMessage::LookUpSchema(query), _))) => {
                     let response = match &self.schemas {
-                        Some(look_up) => ask(query).await,
+                        Some(look_up) => look_up(query).await,
                         None => None,
                     };
                     // The next receive detects a worker that has exited.
-                    let _ = send(&mut self.socket, &Order::Told(response), &[]).await;
+                    let _ = send(&mut self.socket, &NodeMessage::Schema(response), &[]).await;
                 }
                 Ok(Ok(message)) => return Ok(message),
                 Ok(Err(_)) => break None,
@@ -220,8 +227,8 @@ impl Worker {
     async fn next_message(
         &mut self,
         watchdog: &mut Watchdog,
-    ) -> Result<io::Result<(Answer, Bytes)>, String> {
-        let message = receive::<Answer>(&mut self.socket);
+    ) -> Result<io::Result<(WorkerMessage, Bytes)>, String> {
+        let message = receive::<WorkerMessage>(&mut self.socket);
         tokio::pin!(message);
         loop {
             tokio::select! {
@@ -236,10 +243,10 @@ impl Worker {
     }
 
     /// Kills the worker and reports the record that it was processing.
-    fn terminate(&mut self, reason: Option<String>) -> Death {
+    fn terminate(&mut self, reason: Option<String>) -> WorkerFailure {
         let end = self.process.end();
         let at = self.progress.get().ok().and_then(|(_, offset)| offset);
-        Death { at, why: reason.unwrap_or(end) }
+        WorkerFailure { offset: at, reason: reason.unwrap_or(end) }
     }
 
     /// Returns the process ID.
@@ -275,17 +282,18 @@ pub fn usage(id: u32) -> Option<(u64, Duration)> {
 /// Validates a worker's output. A compromised worker could otherwise impersonate another producer
 /// or forge a transaction marker.
 fn validate_output(
-    task: &Turn,
+    task: &Task,
     destinations: usize,
-    done: Done,
+    done: TaskResult,
     mut body: Bytes,
-) -> Result<(Done, Vec<Bytes>), &'static str> {
+) -> Result<(TaskResult, Vec<Bytes>), &'static str> {
     if done.next < task.from {
         return Err("the next offset moved backward");
     }
     let mut batches = Vec::with_capacity(done.batches.len());
     for batch in &done.batches {
-        let destination = task.places.get(batch.place).filter(|_| batch.place < destinations);
+        let destination =
+            task.destinations.get(batch.destination).filter(|_| batch.destination < destinations);
         let destination = destination.ok_or("unknown output topic")?;
         if !(0..destination.partitions).contains(&batch.partition) || batch.bytes > body.len() {
             return Err("invalid partition or batch length");
@@ -310,7 +318,7 @@ mod tests {
     use headrace_wire::records::BatchBuilder;
 
     use super::*;
-    use crate::messages::{Batch, Place};
+    use crate::messages::{Batch, DestinationTopic};
 
     #[test]
     fn a_worker_outlives_the_thread_that_requested_it() {
@@ -342,18 +350,17 @@ mod tests {
 
     #[test]
     fn invalid_worker_output_is_rejected() {
-        let destinations = vec![Place { partitions: 2, max_batch_bytes: 1_000 }];
-        let task =
-            Turn { from: 5, producer: Some((7, 1)), places: destinations, ..Turn::default() };
+        let destinations = vec![DestinationTopic { partitions: 2, max_batch_bytes: 1_000 }];
+        let task = Task { from: 5, producer: Some((7, 1)), destinations, ..Task::default() };
         let batch = |builder: BatchBuilder| {
             let mut builder = builder;
             builder.push(0, None, Some(b"x"), &[]).build().unwrap()
         };
         let valid = batch(BatchBuilder::new().producer(7, 1, 0).transactional());
-        let done = |next, destination, partition, bytes| Done {
+        let done = |next, destination, partition, bytes| TaskResult {
             next,
-            batches: vec![Batch { place: destination, partition, bytes }],
-            ..Done::default()
+            batches: vec![Batch { destination, partition, bytes }],
+            ..TaskResult::default()
         };
         let size = valid.len();
         let check = |done, body: &Bytes| validate_output(&task, 1, done, body.clone()).map(|_| ());

@@ -12,7 +12,10 @@ use headrace_wire::records::{read_all, BatchBuilder, Record};
 
 use crate::feed::Feed;
 use crate::frame::Channel;
-use crate::messages::{Answer, Done, Language, Line, OnError, Order, Place, Setup, Turn};
+use crate::messages::{
+    DestinationTopic, Language, LogLine, NodeMessage, OnError, Setup, Task, TaskResult,
+    WorkerMessage,
+};
 use crate::progress::Progress;
 
 /// An output record with its destination and partition.
@@ -22,7 +25,7 @@ pub(crate) struct Node {
     channel: Channel,
     worker: Option<JoinHandle<io::Result<()>>>,
     pub progress: Progress,
-    pub lines: Vec<Line>,
+    pub lines: Vec<LogLine>,
 }
 
 pub(crate) fn setup(on_error: OnError) -> Setup {
@@ -54,9 +57,9 @@ pub(crate) fn batch(from: i64, values: &[&str]) -> Bytes {
     batch.into()
 }
 
-pub(crate) fn turn(from: i64) -> Turn {
-    let destination = Place { partitions: 4, max_batch_bytes: 1 << 20 };
-    Turn { partition: 1, from, places: vec![destination; 3], ..Turn::default() }
+pub(crate) fn task(from: i64) -> Task {
+    let destination = DestinationTopic { partitions: 4, max_batch_bytes: 1 << 20 };
+    Task { partition: 1, from, destinations: vec![destination; 3], ..Task::default() }
 }
 
 impl Node {
@@ -64,39 +67,40 @@ impl Node {
         let (node_end, worker_end) = UnixStream::pair().unwrap();
         let [node_end, worker_end] =
             [node_end, worker_end].map(|end| Channel(File::from(OwnedFd::from(end))));
-        node_end.send(&Order::Setup(setup), &[]).unwrap();
+        node_end.send(&NodeMessage::Setup(setup), &[]).unwrap();
         let progress = Progress::new().unwrap();
         let shared = Progress(progress.0.try_clone().unwrap());
         let worker = std::thread::spawn(move || work(Feed::new(worker_end, shared)?));
         Node { channel: node_end, worker: Some(worker), progress, lines: Vec::new() }
     }
 
-    pub fn answer(&mut self) -> (Answer, Bytes) {
+    pub fn receive(&mut self) -> (WorkerMessage, Bytes) {
         loop {
             match self.channel.receive().unwrap() {
-                (Answer::Line(line), _) => self.lines.push(line),
+                (WorkerMessage::Line(line), _) => self.lines.push(line),
                 message => return message,
             }
         }
     }
 
     /// Runs a task and returns its result and output records.
-    pub fn turn(&mut self, task: Turn, batches: &[Bytes]) -> (Done, Vec<OutputRecord>) {
-        self.channel.send(&Order::Turn(task), batches).unwrap();
-        let (Answer::Done(done), mut body) = self.answer() else {
+    pub fn run_task(&mut self, task: Task, batches: &[Bytes]) -> (TaskResult, Vec<OutputRecord>) {
+        self.channel.send(&NodeMessage::Task(task), batches).unwrap();
+        let (WorkerMessage::Done(done), mut body) = self.receive() else {
             panic!("expected a task result")
         };
         let mut results = Vec::new();
         for batch in &done.batches {
             let records = read_all(body.split_to(batch.bytes)).unwrap();
-            results
-                .extend(records.into_iter().map(|record| ((batch.place, batch.partition), record)));
+            results.extend(
+                records.into_iter().map(|record| ((batch.destination, batch.partition), record)),
+            );
         }
         (done, results)
     }
 
     /// Disconnects and returns the worker's result.
-    pub fn end(self) -> io::Result<()> {
+    pub fn disconnect(self) -> io::Result<()> {
         let Node { channel, worker, .. } = self;
         drop(channel);
         worker.unwrap().join().unwrap()

@@ -50,7 +50,7 @@ pub enum Request {
         producer: Producer,
         partitions: Partitions,
         /// Whether the client uses transaction version 2 (KIP-890).
-        second_protocol: bool,
+        transaction_v2: bool,
         /// An exclusive upper bound on the partitions' replica group IDs. Distinguishes them from
         /// the partitions of a recreated topic.
         groups_below: u64,
@@ -64,7 +64,7 @@ pub enum Request {
         /// `false` to abort.
         commit: bool,
         /// Whether the client uses transaction version 2 (KIP-890).
-        second_protocol: bool,
+        transaction_v2: bool,
         /// As in [`Request::Init`].
         fresh_id: Option<i64>,
     },
@@ -98,10 +98,10 @@ pub enum Response {
         missing: Partitions,
     },
     Description(Description),
-    List(Vec<Listed>),
+    List(Vec<TransactionListing>),
     /// The caller must retry with a `fresh_id`.
-    WantsProducerId,
-    Refused(ErrorCode),
+    NeedsProducerId,
+    Rejected(ErrorCode),
 }
 
 /// A DescribeTransactions entry.
@@ -119,7 +119,7 @@ pub struct Description {
 
 /// A ListTransactions entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Listed {
+pub struct TransactionListing {
     pub transactional_id: String,
     pub producer_id: i64,
     pub state: State,
@@ -136,7 +136,7 @@ pub struct Markers {
     /// `false` to abort.
     pub commit: bool,
     /// Whether the epoch was bumped past that of the transaction's records (KIP-890).
-    pub second_protocol: bool,
+    pub transaction_v2: bool,
     pub partitions: Partitions,
     /// See [`Request::Add`]; 0 if unknown.
     pub groups_below: u64,

@@ -13,8 +13,8 @@ pub mod records;
 mod state;
 
 pub use api::{
-    Config, Description, Effect, Listed, Markers, Producer, Request, Response, Token, WriteError,
-    WriteId,
+    Config, Description, Effect, Markers, Producer, Request, Response, Token, TransactionListing,
+    WriteError, WriteId,
 };
 pub use coordinator::Coordinator;
 pub use state::{Partitions, State};

@@ -7,23 +7,23 @@ use crate::batch::BatchHeader;
 
 /// Tracks aborted transactions while batches are read in log order.
 #[derive(Debug, Default)]
-pub struct Aborted {
+pub struct AbortedFilter {
     /// The (first offset, producer ID) of transactions not yet reached, in descending order.
     upcoming: Vec<(i64, i64)>,
     open: HashSet<i64>,
 }
 
-impl Aborted {
+impl AbortedFilter {
     /// Creates a filter from (first offset, producer ID) pairs.
-    pub fn new(transactions: impl IntoIterator<Item = (i64, i64)>) -> Aborted {
+    pub fn new(transactions: impl IntoIterator<Item = (i64, i64)>) -> AbortedFilter {
         let mut upcoming: Vec<(i64, i64)> = transactions.into_iter().collect();
         upcoming.sort_by_key(|txn| Reverse(txn.0));
-        Aborted { upcoming, open: HashSet::new() }
+        AbortedFilter { upcoming, open: HashSet::new() }
     }
 
     /// Advances past `batch` and returns whether its records are visible to `read_committed`
     /// consumers.
-    pub fn passes(&mut self, batch: &BatchHeader) -> bool {
+    pub fn accepts(&mut self, batch: &BatchHeader) -> bool {
         while self.upcoming.last().is_some_and(|txn| txn.0 <= batch.last_offset()) {
             self.open.extend(self.upcoming.pop().map(|(_, producer)| producer));
         }
@@ -51,7 +51,7 @@ mod tests {
             let header = BatchHeader::parse(&batch).expect("valid");
             BatchHeader { base_offset: offset, ..header }
         };
-        let mut aborted = Aborted::new([(14, 7), (10, 7)]);
+        let mut aborted = AbortedFilter::new([(14, 7), (10, 7)]);
         let log = [
             (7, false, 9, true),
             (7, false, 10, false),
@@ -61,7 +61,7 @@ mod tests {
             (7, false, 14, false),
         ];
         for (producer, control, offset, visible) in log {
-            assert_eq!(aborted.passes(&batch(producer, control, offset)), visible, "{offset}");
+            assert_eq!(aborted.accepts(&batch(producer, control, offset)), visible, "{offset}");
         }
     }
 }

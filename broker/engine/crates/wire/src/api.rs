@@ -5,25 +5,25 @@ use crate::generated::keys::{Row, ROWS};
 
 /// The supported version range of an API.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Served {
+pub struct ServedApi {
     pub key: ApiKey,
     /// The lowest version advertised in `ApiVersions`.
     pub min: i16,
     pub max: i16,
     /// The lowest version accepted. Differs from `min` only for Produce.
-    pub min_answered: i16,
+    pub min_supported: i16,
 }
 
-const fn served(key: ApiKey, min: i16, max: i16) -> Served {
-    Served { key, min, max, min_answered: min }
+const fn served(key: ApiKey, min: i16, max: i16) -> ServedApi {
+    ServedApi { key, min, max, min_supported: min }
 }
 
 /// The APIs advertised in `ApiVersions`, sorted by key.
 ///
 /// As in Apache Kafka, Produce is advertised from version 0 because old librdkafka releases infer
 /// the record format from the minimum. Versions below 3 are still rejected (KAFKA-18659).
-pub const SERVED: &[Served] = &[
-    Served { key: ApiKey::Produce, min: 0, max: 13, min_answered: 3 },
+pub const SERVED: &[ServedApi] = &[
+    ServedApi { key: ApiKey::Produce, min: 0, max: 13, min_supported: 3 },
     served(ApiKey::Fetch, 4, 18),
     served(ApiKey::ListOffsets, 1, 11),
     served(ApiKey::Metadata, 0, 13),
@@ -102,14 +102,14 @@ pub const SERVED: &[Served] = &[
     served(ApiKey::DeleteShareGroupOffsets, 0, 0),
 ];
 
-pub fn find(key: ApiKey) -> Option<&'static Served> {
+pub fn find(key: ApiKey) -> Option<&'static ServedApi> {
     SERVED.iter().find(|entry| entry.key == key)
 }
 
 /// Returns whether this API version is supported. An unsupported request closes the connection,
 /// except for a newer `ApiVersions`, which gets a version 0 response (KIP-511).
-pub fn is_answered(key: ApiKey, version: i16) -> bool {
-    find(key).is_some_and(|entry| (entry.min_answered..=entry.max).contains(&version))
+pub fn is_supported(key: ApiKey, version: i16) -> bool {
+    find(key).is_some_and(|entry| (entry.min_supported..=entry.max).contains(&version))
 }
 
 pub fn request_header_version(key: ApiKey, version: i16) -> i16 {
@@ -183,17 +183,17 @@ mod tests {
         assert!(SERVED.windows(2).all(|pair| pair[0].key < pair[1].key));
         for entry in SERVED {
             let (min, max) = entry.key.kafka_broker_versions().expect("a broker's API");
-            assert!(entry.min_answered >= min && entry.max <= max, "{}", entry.key);
-            assert!(entry.min <= entry.min_answered && entry.min_answered <= entry.max);
+            assert!(entry.min_supported >= min && entry.max <= max, "{}", entry.key);
+            assert!(entry.min <= entry.min_supported && entry.min_supported <= entry.max);
         }
     }
 
     #[test]
     fn old_produce_is_advertised_but_rejected() {
         assert_eq!(find(ApiKey::Produce).map(|entry| entry.min), Some(0));
-        assert!(!is_answered(ApiKey::Produce, 2));
-        assert!(is_answered(ApiKey::Produce, 3));
-        assert!(!is_answered(ApiKey::ApiVersions, 99));
+        assert!(!is_supported(ApiKey::Produce, 2));
+        assert!(is_supported(ApiKey::Produce, 3));
+        assert!(!is_supported(ApiKey::ApiVersions, 99));
     }
 
     #[test]

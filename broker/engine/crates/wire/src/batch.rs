@@ -186,7 +186,7 @@ impl BatchHeader {
     }
 
     /// Returns whether this is a Raft-only entry, which has no offsets and is hidden from clients.
-    pub fn takes_no_offset(&self) -> bool {
+    pub fn is_raft_only(&self) -> bool {
         self.last_offset_delta == -1
     }
 
@@ -242,7 +242,7 @@ pub fn set_create_time(batch: &mut [u8], max_timestamp_ms: i64) {
 }
 
 /// Updates the header after records were removed. The caller must recompute the CRC.
-pub(crate) fn set_left(batch: &mut [u8], record_count: i32, max_timestamp_ms: i64) {
+pub(crate) fn set_retained(batch: &mut [u8], record_count: i32, max_timestamp_ms: i64) {
     assert!(batch.len() >= HEADER_BYTES, "set_retained requires a complete batch");
     batch[35..43].copy_from_slice(&max_timestamp_ms.to_be_bytes());
     batch[57..61].copy_from_slice(&record_count.to_be_bytes());
@@ -327,7 +327,7 @@ mod tests {
         let batch = raft_only(41, 7, 1_000, b"members");
         let header = BatchHeader::parse(&batch).expect("valid");
         header.verify_crc(&batch).expect("valid CRC");
-        assert!(header.takes_no_offset() && header.is_control());
+        assert!(header.is_raft_only() && header.is_control());
         assert_eq!((header.next_offset(), header.leader_epoch), (41, 7));
         assert_eq!(&batch[HEADER_BYTES..], b"members");
     }
@@ -337,7 +337,7 @@ mod tests {
         let batch = emptied(41, 7, 10);
         let header = BatchHeader::parse(&batch).expect("valid");
         header.verify_crc(&batch).expect("valid CRC");
-        assert!(header.is_emptied() && !header.takes_no_offset());
+        assert!(header.is_emptied() && !header.is_raft_only());
         assert_eq!((header.next_offset(), header.leader_epoch), (51, 7));
     }
 

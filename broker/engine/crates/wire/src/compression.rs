@@ -89,7 +89,7 @@ pub fn reader(codec: Codec, data: &[u8]) -> io::Result<Box<dyn Read + '_>> {
 ///
 /// # Errors
 /// `Lz4Frame`, or `Trailing` if bytes follow the frame.
-pub fn check_form(codec: Codec, data: &[u8]) -> Result<(), DecodeError> {
+pub fn check_client_compatibility(codec: Codec, data: &[u8]) -> Result<(), DecodeError> {
     if codec != Codec::Lz4 {
         return Ok(());
     }
@@ -132,7 +132,7 @@ pub fn check_form(codec: Codec, data: &[u8]) -> Result<(), DecodeError> {
 ///
 /// # Errors
 /// `TooLarge` if the output exceeds `limit_bytes`; `Compression` if the input is corrupt.
-pub fn expand(codec: Codec, data: &[u8], limit_bytes: usize) -> Result<Vec<u8>, DecodeError> {
+pub fn decompress(codec: Codec, data: &[u8], limit_bytes: usize) -> Result<Vec<u8>, DecodeError> {
     let mut out = Vec::new();
     let mut source = reader(codec, data)?.take(limit_bytes as u64 + 1);
     source.read_to_end(&mut out)?;
@@ -286,10 +286,10 @@ mod tests {
                     let data = text(size);
                     let compressed = compress_bytes(codec, level, &data);
                     assert!(codec == Codec::None || size < 1_000 || compressed.len() < size);
-                    let decompressed = expand(codec, &compressed, size);
+                    let decompressed = decompress(codec, &compressed, size);
                     assert_eq!(decompressed.as_ref(), Ok(&data), "{codec:?} {size}");
                     if size > 0 {
-                        let rejected = expand(codec, &compressed, size - 1);
+                        let rejected = decompress(codec, &compressed, size - 1);
                         assert!(matches!(rejected, Err(DecodeError::TooLarge { .. })), "{codec:?}");
                     }
                 }
@@ -306,13 +306,13 @@ mod tests {
             encoder.write_all(&data).expect("in memory");
             encoder.finish().0
         };
-        let check = |frame: &[u8]| check_form(Codec::Lz4, frame);
+        let check = |frame: &[u8]| check_client_compatibility(Codec::Lz4, frame);
         for size in [lz4::BlockSize::Max64KB, lz4::BlockSize::Max4MB] {
             assert_eq!(check(&frame(lz4::BlockMode::Independent, size.clone())), Ok(()));
             let linked = frame(lz4::BlockMode::Linked, size);
             assert_eq!(check(&linked), Err(DecodeError::Lz4Frame("dependent blocks")));
             // Frames that are already stored remain readable.
-            assert_eq!(expand(Codec::Lz4, &linked, data.len()).as_ref(), Ok(&data));
+            assert_eq!(decompress(Codec::Lz4, &linked, data.len()).as_ref(), Ok(&data));
         }
         let valid = compress_bytes(Codec::Lz4, 1, &data);
         assert_eq!(check(&valid), Ok(()));
@@ -339,7 +339,7 @@ mod tests {
     fn raw_snappy_block_is_accepted() {
         let data = text(100_000);
         let raw = snap::raw::Encoder::new().compress_vec(&data).expect("in memory");
-        assert_eq!(expand(Codec::Snappy, &raw, data.len()), Ok(data));
+        assert_eq!(decompress(Codec::Snappy, &raw, data.len()), Ok(data));
     }
 
     #[test]
@@ -350,7 +350,7 @@ mod tests {
         {
             let compressed = compress_bytes(codec, level, &data);
             assert_eq!(
-                expand(codec, &compressed, data.len()).as_ref(),
+                decompress(codec, &compressed, data.len()).as_ref(),
                 Ok(&data),
                 "{codec:?} {level}"
             );

@@ -154,11 +154,11 @@ impl RecordIter {
         let body = batch.slice(HEADER_BYTES..header.size_bytes);
         let body = match codec {
             Codec::None => body,
-            codec => compression::expand(codec, &body, BODY_MAX_BYTES)?.into(),
+            codec => compression::decompress(codec, &body, BODY_MAX_BYTES)?.into(),
         };
         let reader = Reader::new(body.clone());
         // A Raft-only batch carries its payload where the records would be.
-        let remaining = if header.takes_no_offset() { 0 } else { header.record_count };
+        let remaining = if header.is_raft_only() { 0 } else { header.record_count };
         let remaining =
             usize::try_from(remaining).map_err(|_| DecodeError::Length(i64::from(remaining)))?;
         if remaining.saturating_mul(RECORD_MIN_BYTES) > reader.remaining() {
@@ -305,7 +305,7 @@ pub fn retain(
     let codec = Codec::from_id(header.compression()).filter(|_| count > 0).unwrap_or(Codec::None);
     let out = batch[..HEADER_BYTES].to_vec();
     let mut out = compression::compress(codec.into(), &mut &kept[..], out)?;
-    batch::set_left(&mut out, count, max_timestamp_ms);
+    batch::set_retained(&mut out, count, max_timestamp_ms);
     batch::set_compression(&mut out, codec);
     Ok(Some(out.into()))
 }

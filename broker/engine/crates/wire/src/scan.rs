@@ -74,7 +74,7 @@ impl<'a> Scan<'a> {
                 Source::Compressed(BufReader::new(stream.take(BODY_MAX_BYTES as u64 + 1)))
             }
         };
-        let remaining = if header.takes_no_offset() { 0 } else { header.record_count };
+        let remaining = if header.is_raft_only() { 0 } else { header.record_count };
         Ok(Scan { header, source, remaining, record_bytes: 0 })
     }
 

@@ -13,11 +13,11 @@ use serde::Deserialize;
 
 use super::command::Reassignment;
 use super::internal_topics;
-use crate::image::{Image, NodeId, NodeInfo, RaftGroupId};
+use crate::image::{Image, NodeId, NodeInfo, ReplicaGroupId};
 
 /// The load that a partition puts on each of its replicas.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub struct Size {
+pub struct PartitionLoad {
     /// Bytes on disk.
     pub bytes: u64,
     /// Write rate.
@@ -25,30 +25,33 @@ pub struct Size {
 }
 
 /// The controller leader's view of the cluster.
-pub struct Facts<'a> {
+pub struct BalanceInputs<'a> {
     pub image: &'a Image,
     /// Partitions without an entry are treated as empty.
-    pub sizes: &'a HashMap<RaftGroupId, Size>,
+    pub sizes: &'a HashMap<ReplicaGroupId, PartitionLoad>,
     /// Disk capacity in bytes, where known.
     pub disks: &'a BTreeMap<NodeId, u64>,
     /// Whether a node can currently receive replicas.
-    pub may_take: &'a dyn Fn(NodeId) -> bool,
+    pub can_receive: &'a dyn Fn(NodeId) -> bool,
     /// Whether a partition has a leader, which reassignment requires.
-    pub is_led: &'a dyn Fn(RaftGroupId) -> bool,
+    pub has_leader: &'a dyn Fn(ReplicaGroupId) -> bool,
     /// Whether manual assignments are preserved.
-    pub heeds_hands: bool,
+    pub preserve_manual: bool,
 }
 
 /// The goal of an operator-requested plan.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Aim {
+pub enum BalanceGoal {
     /// Balances load across nodes and spreads replicas across racks.
-    Even,
+    #[serde(rename = "even")]
+    Rebalance,
     /// Moves all replicas off a node.
-    Empty(NodeId),
+    #[serde(rename = "empty")]
+    Drain(NodeId),
     /// Sets a topic's replication factor.
-    Copies(String, usize),
+    #[serde(rename = "copies")]
+    ReplicationFactor(String, usize),
 }
 
 /// The number of balanced dimensions.
@@ -70,13 +73,13 @@ const NO_NODE: NodeId = -1;
 /// Outweighs any gain from balancing.
 const PREFERRED_RACK_BONUS: f64 = 1e12;
 
-struct Side {
+struct NodeLoad {
     id: NodeId,
     rack: Option<String>,
-    may_take: bool,
+    can_receive: bool,
     /// The node's fair fraction of the total load.
     share: Amounts,
-    has: Amounts,
+    load: Amounts,
 }
 
 /// A partition that may be moved.
@@ -84,14 +87,14 @@ struct Movable<'a> {
     topic: &'a str,
     partition: i32,
     replicas: Vec<NodeId>,
-    size: Size,
-    by_hand: bool,
+    size: PartitionLoad,
+    manually_assigned: bool,
     /// Preferred leader racks. Empty means any.
     leader_racks: Vec<&'a str>,
 }
 
 struct Plan<'a> {
-    node_loads: Vec<Side>,
+    node_loads: Vec<NodeLoad>,
     total: Amounts,
     movable: Vec<Movable<'a>>,
     moves: BTreeMap<(&'a str, i32), Vec<NodeId>>,
@@ -100,10 +103,10 @@ struct Plan<'a> {
 
 /// Plans up to `budget` reassignments, plus preferred leader changes. Unless `rebalance` is set,
 /// only drains decommissioning nodes.
-pub fn plan(inputs: &Facts<'_>, budget: usize, rebalance: bool) -> Vec<Reassignment> {
+pub fn plan(inputs: &BalanceInputs<'_>, budget: usize, rebalance: bool) -> Vec<Reassignment> {
     let mut plan = Plan::new(inputs, budget);
     let leaving: BTreeSet<NodeId> =
-        inputs.image.nodes().filter(|node| node.leaving).map(|node| node.id).collect();
+        inputs.image.nodes().filter(|node| node.decommissioning).map(|node| node.id).collect();
     plan.drain(&leaving);
     if rebalance && leaving.is_empty() {
         plan.spread_across_racks();
@@ -115,25 +118,25 @@ pub fn plan(inputs: &Facts<'_>, budget: usize, rebalance: bool) -> Vec<Reassignm
 
 /// Plans up to `budget` reassignments that adapt internal topics to the cluster size. Manually
 /// assigned partitions never grow.
-pub fn plan_internal_topics(inputs: &Facts<'_>, budget: usize) -> Vec<Reassignment> {
+pub fn plan_internal_topics(inputs: &BalanceInputs<'_>, budget: usize) -> Vec<Reassignment> {
     let image = inputs.image;
     let remaining = internal_topics::remaining_nodes(image);
     let mut plan = Plan::new(inputs, budget);
-    let available = plan.node_loads.iter().filter(|node_load| node_load.may_take).count();
+    let available = plan.node_loads.iter().filter(|node_load| node_load.can_receive).count();
     let mut movable = std::mem::take(&mut plan.movable);
     for (topic, target) in internal_topics::targets(image) {
         (plan.movable, movable) = movable.into_iter().partition(|p| *p.topic == *topic.name);
         let too_wide = plan.movable.iter().filter(|p| p.replicas.len() > remaining);
         for partition in too_wide.take(plan.budget) {
             let mut replicas = partition.replicas.clone();
-            replicas.sort_by_key(|&id| image.node(id).is_none_or(|node| node.leaving));
+            replicas.sort_by_key(|&id| image.node(id).is_none_or(|node| node.decommissioning));
             replicas.truncate(remaining);
             plan.moves.insert((partition.topic, partition.partition), replicas);
             plan.budget -= 1;
         }
         // Stopping at two replicas out of three would only add a node that must not fail.
         if available >= target {
-            plan.movable.retain(|p| !p.by_hand && p.replicas.len() < target);
+            plan.movable.retain(|p| !p.manually_assigned && p.replicas.len() < target);
             plan.set_replication_factor(&topic.name, target);
         }
     }
@@ -141,26 +144,32 @@ pub fn plan_internal_topics(inputs: &Facts<'_>, budget: usize) -> Vec<Reassignme
 }
 
 /// Plans up to `budget` reassignments toward `goal`.
-pub fn plan_for(inputs: &Facts<'_>, goal: &Aim, budget: usize) -> Vec<Reassignment> {
+pub fn plan_for(
+    inputs: &BalanceInputs<'_>,
+    goal: &BalanceGoal,
+    budget: usize,
+) -> Vec<Reassignment> {
     let mut plan = Plan::new(inputs, budget);
     match goal {
-        Aim::Even => {
+        BalanceGoal::Rebalance => {
             plan.spread_across_racks();
             plan.balance_replicas();
             plan.balance_leaders();
         }
-        Aim::Empty(node) => plan.drain(&BTreeSet::from([*node])),
-        Aim::Copies(topic, factor) => plan.set_replication_factor(topic, *factor),
+        BalanceGoal::Drain(node) => plan.drain(&BTreeSet::from([*node])),
+        BalanceGoal::ReplicationFactor(topic, factor) => {
+            plan.set_replication_factor(topic, *factor)
+        }
     }
     plan.changes()
 }
 
-fn amounts(size: Size, leads: bool) -> Amounts {
+fn amounts(size: PartitionLoad, leads: bool) -> Amounts {
     [1.0, size.bytes as f64, size.bytes_per_second as f64, f64::from(u8::from(leads))]
 }
 
 impl<'a> Plan<'a> {
-    fn new(inputs: &Facts<'a>, budget: usize) -> Plan<'a> {
+    fn new(inputs: &BalanceInputs<'a>, budget: usize) -> Plan<'a> {
         let nodes: Vec<_> = inputs.image.nodes().collect();
         let disks: Vec<f64> = nodes
             .iter()
@@ -168,17 +177,17 @@ impl<'a> Plan<'a> {
             .collect();
         let (equal, total_capacity) = (1.0 / nodes.len().max(1) as f64, disks.iter().sum::<f64>());
         let capacities_known = disks.iter().all(|&disk| disk > 0.0);
-        let node_load = |(node, disk): (&&Arc<NodeInfo>, &f64)| Side {
+        let node_load = |(node, disk): (&&Arc<NodeInfo>, &f64)| NodeLoad {
             id: node.id,
             rack: node.rack.clone(),
-            may_take: !node.leaving && (inputs.may_take)(node.id),
+            can_receive: !node.decommissioning && (inputs.can_receive)(node.id),
             share: [
                 equal,
                 if capacities_known { disk / total_capacity } else { equal },
                 equal,
                 equal,
             ],
-            has: Amounts::default(),
+            load: Amounts::default(),
         };
         let node_loads = nodes.iter().zip(&disks).map(node_load).collect();
         let (total, movable, moves) = Default::default();
@@ -191,12 +200,18 @@ impl<'a> Plan<'a> {
                 let size = inputs.sizes.get(&p.group).copied().unwrap_or_default();
                 plan.count(&p.target(), size);
                 // Reassignments in progress are left to finish.
-                if !p.is_moving() && (inputs.is_led)(p.group) {
+                if !p.is_reassigning() && (inputs.has_leader)(p.group) {
                     let (topic, replicas) = (&*topic.name, p.replicas.clone());
-                    let by_hand = p.by_hand && inputs.heeds_hands;
+                    let by_hand = p.manually_assigned && inputs.preserve_manual;
                     let leader_racks = leader_racks.clone();
-                    let movable =
-                        Movable { topic, partition, replicas, size, by_hand, leader_racks };
+                    let movable = Movable {
+                        topic,
+                        partition,
+                        replicas,
+                        size,
+                        manually_assigned: by_hand,
+                        leader_racks,
+                    };
                     plan.movable.push(movable);
                 }
             }
@@ -213,19 +228,19 @@ impl<'a> Plan<'a> {
         self.moves.into_iter().map(change).collect()
     }
 
-    fn count(&mut self, replicas: &[NodeId], size: Size) {
+    fn count(&mut self, replicas: &[NodeId], size: PartitionLoad) {
         for (position, node) in replicas.iter().enumerate() {
             let amounts = amounts(size, position == 0);
             (0..DIMENSIONS).for_each(|kind| self.total[kind] += amounts[kind]);
             if let Some(node_load) =
                 self.node_loads.iter_mut().find(|node_load| node_load.id == *node)
             {
-                (0..DIMENSIONS).for_each(|kind| node_load.has[kind] += amounts[kind]);
+                (0..DIMENSIONS).for_each(|kind| node_load.load[kind] += amounts[kind]);
             }
         }
     }
 
-    fn at(&self, node: NodeId) -> Option<usize> {
+    fn node_index(&self, node: NodeId) -> Option<usize> {
         self.node_loads.iter().position(|node_load| node_load.id == node)
     }
 
@@ -238,7 +253,7 @@ impl<'a> Plan<'a> {
                 return 0.0;
             }
             let fair = self.total[kind] * node_load.share[kind];
-            let deviation = ((node_load.has[kind] + sign * added[kind]) / fair - 1.0).abs();
+            let deviation = ((node_load.load[kind] + sign * added[kind]) / fair - 1.0).abs();
             (deviation - TOLERANCE[kind]).max(0.0).powi(2)
         };
         (0..DIMENSIONS).map(cost).sum()
@@ -256,7 +271,7 @@ impl<'a> Plan<'a> {
         let rack = &self.node_loads[node_index].rack;
         let shares = |node: &&NodeId| {
             **node != leaving
-                && self.at(**node).is_some_and(|other| self.node_loads[other].rack == *rack)
+                && self.node_index(**node).is_some_and(|other| self.node_loads[other].rack == *rack)
         };
         if rack.is_none() {
             0
@@ -269,23 +284,24 @@ impl<'a> Plan<'a> {
     fn destinations(&self, replicas: &[NodeId]) -> impl Iterator<Item = usize> + use<'_, 'a> {
         let held: Vec<NodeId> = replicas.to_vec();
         (0..self.node_loads.len()).filter(move |&node_index| {
-            self.node_loads[node_index].may_take && !held.contains(&self.node_loads[node_index].id)
+            self.node_loads[node_index].can_receive
+                && !held.contains(&self.node_loads[node_index].id)
         })
     }
 
     /// Moves one replica, keeping its position in the replica list.
-    fn take(&mut self, movable: usize, from: NodeId, to: usize) {
+    fn move_replica(&mut self, movable: usize, from: NodeId, to: usize) {
         let id = self.node_loads[to].id;
         let candidate = &mut self.movable[movable];
         let Some(position) = candidate.replicas.iter().position(|node| *node == from) else {
             return;
         };
         candidate.replicas[position] = id;
-        let (amounts, from) = (amounts(candidate.size, position == 0), self.at(from));
+        let (amounts, from) = (amounts(candidate.size, position == 0), self.node_index(from));
         for (kind, amount) in amounts.into_iter().enumerate() {
-            self.node_loads[to].has[kind] += amount;
+            self.node_loads[to].load[kind] += amount;
             if let Some(from) = from {
-                self.node_loads[from].has[kind] -= amount;
+                self.node_loads[from].load[kind] -= amount;
             }
         }
         let candidate = &self.movable[movable];
@@ -309,7 +325,7 @@ impl<'a> Plan<'a> {
                     return;
                 }
                 if let Some(to) = self.least_loaded(&self.movable[movable].replicas, from) {
-                    self.take(movable, from, to);
+                    self.move_replica(movable, from, to);
                 }
             }
         }
@@ -329,7 +345,7 @@ impl<'a> Plan<'a> {
 
     fn relative_load(&self, node_index: usize) -> f64 {
         let node_load = &self.node_loads[node_index];
-        let part = |kind: usize| node_load.has[kind] / (node_load.share[kind] * self.total[kind]);
+        let part = |kind: usize| node_load.load[kind] / (node_load.share[kind] * self.total[kind]);
         (0..DIMENSIONS).filter(|&kind| self.total[kind] > 0.0).map(part).sum()
     }
 
@@ -348,7 +364,7 @@ impl<'a> Plan<'a> {
             }
             while replicas.len() > factor.max(1) {
                 let rank = |node: NodeId| {
-                    let node_index = self.at(node);
+                    let node_index = self.node_index(node);
                     let in_same_rack = node_index
                         .map_or(usize::MAX, |node_index| self.in_rack(&replicas, node, node_index));
                     (
@@ -369,7 +385,7 @@ impl<'a> Plan<'a> {
                 let amounts = amounts(size, false);
                 for node_load in &mut self.node_loads {
                     if replicas.contains(&node_load.id) && !before.contains(&node_load.id) {
-                        (0..DIMENSIONS).for_each(|kind| node_load.has[kind] += amounts[kind]);
+                        (0..DIMENSIONS).for_each(|kind| node_load.load[kind] += amounts[kind]);
                     }
                 }
                 self.moves.insert(key, replicas);
@@ -382,11 +398,11 @@ impl<'a> Plan<'a> {
     fn spread_across_racks(&mut self) {
         for movable in 0..self.movable.len() {
             let candidate = &self.movable[movable];
-            if self.budget == 0 || candidate.by_hand {
+            if self.budget == 0 || candidate.manually_assigned {
                 continue;
             }
             let crowded = candidate.replicas.iter().rev().copied().find(|&node| {
-                self.at(node).is_some_and(|node_index| {
+                self.node_index(node).is_some_and(|node_index| {
                     self.in_rack(&candidate.replicas, node, node_index) > 0
                 })
             });
@@ -398,7 +414,7 @@ impl<'a> Plan<'a> {
                 self.cost(a, &amounts, 1.0).total_cmp(&self.cost(b, &amounts, 1.0))
             });
             if let Some(to) = cheapest {
-                self.take(movable, from, to);
+                self.move_replica(movable, from, to);
             }
         }
     }
@@ -407,7 +423,7 @@ impl<'a> Plan<'a> {
     fn balance_replicas(&mut self) {
         while self.budget > 0 {
             let Some((movable, from, to)) = self.best_move() else { return };
-            self.take(movable, from, to);
+            self.move_replica(movable, from, to);
         }
     }
 
@@ -420,12 +436,13 @@ impl<'a> Plan<'a> {
         }
         let mut best: Option<(f64, (usize, NodeId, usize))> = None;
         for (index, candidate) in self.movable.iter().enumerate() {
-            if candidate.by_hand || self.moves.contains_key(&(candidate.topic, candidate.partition))
+            if candidate.manually_assigned
+                || self.moves.contains_key(&(candidate.topic, candidate.partition))
             {
                 continue;
             }
             for (position, &from) in candidate.replicas.iter().enumerate() {
-                let Some(source) = self.at(from) else { continue };
+                let Some(source) = self.node_index(from) else { continue };
                 let amounts = amounts(candidate.size, position == 0);
                 for to in self
                     .destinations(&candidate.replicas)
@@ -457,25 +474,29 @@ impl<'a> Plan<'a> {
             if self.moves.contains_key(&(candidate.topic, candidate.partition)) {
                 continue;
             }
-            let Some(first) = candidate.replicas.first().and_then(|&node| self.at(node)) else {
+            let Some(first) = candidate.replicas.first().and_then(|&node| self.node_index(node))
+            else {
                 continue;
             };
             let others = candidate.replicas.iter().enumerate().skip(1);
             let gains = others.filter_map(|(position, &node)| {
-                let node_index =
-                    self.at(node).filter(|&node_index| self.node_loads[node_index].may_take)?;
+                let node_index = self
+                    .node_index(node)
+                    .filter(|&node_index| self.node_loads[node_index].can_receive)?;
                 let gain = self.gain(first, node_index, &leadership);
                 match (is_preferred(first), is_preferred(node_index)) {
                     // An explicit rack preference takes priority over balance.
                     (false, true) => Some((gain + PREFERRED_RACK_BONUS, position, node_index)),
                     (true, false) => None,
-                    _ => Some((gain, position, node_index)).filter(|_| !candidate.by_hand),
+                    _ => {
+                        Some((gain, position, node_index)).filter(|_| !candidate.manually_assigned)
+                    }
                 }
             });
             let best = gains.max_by(|a, b| a.0.total_cmp(&b.0)).filter(|best| best.0 > MIN_GAIN);
             if let Some((_, position, node_index)) = best {
-                self.node_loads[first].has[LEADERS] -= 1.0;
-                self.node_loads[node_index].has[LEADERS] += 1.0;
+                self.node_loads[first].load[LEADERS] -= 1.0;
+                self.node_loads[node_index].load[LEADERS] += 1.0;
                 let candidate = &mut self.movable[index];
                 candidate.replicas.swap(0, position);
                 self.moves

@@ -9,10 +9,10 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use super::access::{AccessCommand, AccessReply};
-use super::error::{refuse, ControllerError, ErrorCode};
+use super::error::{reject, ControllerError, ErrorCode};
 use super::properties::ConfigEntry;
 pub use super::properties::{ConfigOp, ConfigOpKind};
-use crate::image::{HostPort, Listener, NodeId, RaftGroupId};
+use crate::image::{HostPort, Listener, NodeId, ReplicaGroupId};
 
 /// The encoding version. Nodes reject commands with a newer version.
 pub const COMMAND_VERSION: u32 = 1;
@@ -27,7 +27,8 @@ pub struct NodeRegistration {
     /// Generated at first startup and stored in the data directory.
     pub node_uuid: Uuid,
     /// The node's existing ID, or the one derived from its configuration or the seed list.
-    pub wanted_id: Option<NodeId>,
+    #[serde(rename = "wanted_id")]
+    pub requested_id: Option<NodeId>,
     /// The cluster that the data directory belongs to, if any.
     pub cluster_uuid: Option<Uuid>,
     /// Advertised RPC address.
@@ -94,7 +95,7 @@ pub struct Assignment {
 
 /// One topic of a [`ControllerCommand::CreatePartitions`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct MorePartitions {
+pub struct NewPartitions {
     pub name: String,
     /// The new total partition count.
     pub total: i32,
@@ -163,7 +164,7 @@ pub enum ControllerCommand {
     DeleteTopics { topics: Vec<TopicRef> },
     /// Reply: `Topics`, in request order.
     CreatePartitions {
-        topics: Vec<MorePartitions>,
+        topics: Vec<NewPartitions>,
         validate_only: bool,
         /// As for `CreateTopics`.
         #[serde(default)]
@@ -203,7 +204,8 @@ pub enum ControllerCommand {
         /// The leader's time, Unix ms.
         now_ms: i64,
         /// Time until the permit expires unless renewed. Zero releases it.
-        for_ms: i64,
+        #[serde(rename = "for_ms")]
+        duration_ms: i64,
     },
     /// Removes the restart permit if it has expired. Reply: `Done`.
     EndPermit {
@@ -229,7 +231,7 @@ pub enum ControllerCommand {
     },
     /// Reports that a replica group has reached its target membership. Reply: `Done`.
     FinishReassignment {
-        group: RaftGroupId,
+        group: ReplicaGroupId,
         /// Must match the current target.
         replicas: Vec<NodeId>,
         /// The target version that the leader reached, since a later target may list the same
@@ -240,13 +242,16 @@ pub enum ControllerCommand {
     /// Changes ACLs, quotas or credentials. Reply: `Access`.
     Access(AccessCommand),
     /// Advances the schema ID counter. Reply: `SchemaId`.
-    CountSchemas {
+    #[serde(rename = "count_schemas")]
+    AdvanceSchemaId {
         /// The schema context. Each context has its own counter.
         context: String,
         /// The highest ID already in use, for example by schemas imported from another registry.
-        known: i32,
+        #[serde(rename = "known")]
+        highest_used: i32,
         /// If true, allocates the next ID. Otherwise returns the last allocated ID.
-        take: bool,
+        #[serde(rename = "take")]
+        allocate: bool,
     },
 }
 
@@ -297,14 +302,14 @@ pub struct TopicResult {
     pub replication_factor: i16,
     /// The new replica groups.
     #[serde(default)]
-    pub groups: Vec<RaftGroupId>,
+    pub groups: Vec<ReplicaGroupId>,
     /// The effective configuration of a created topic.
     #[serde(default)]
     pub configs: Vec<ConfigEntry>,
 }
 
 impl TopicResult {
-    pub(crate) fn refused(name: impl Into<String>, id: Uuid, error: ControllerError) -> Self {
+    pub(crate) fn rejected(name: impl Into<String>, id: Uuid, error: ControllerError) -> Self {
         TopicResult {
             name: name.into(),
             topic_id: id,
@@ -357,7 +362,7 @@ impl ControllerCommand {
         };
         let envelope: EnvelopeIn = serde_json::from_slice(value).map_err(invalid)?;
         if envelope.v > COMMAND_VERSION {
-            return refuse(
+            return reject(
                 ErrorCode::UNSUPPORTED_VERSION,
                 format!(
                     "controller command version {} is newer than {COMMAND_VERSION}; \

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use super::command::{
     ConfigChange, ConfigOp, ConfigResource, ConfigResult, ControllerReply, TopicRef,
 };
-use super::error::{refuse, ControllerError, ErrorCode};
+use super::error::{reject, ControllerError, ErrorCode};
 use super::properties::{survives_replace, ClusterConfig, Overrides, Scope, TopicConfig};
 use super::{names, State};
 use crate::image::{NodeId, Topic};
@@ -73,7 +73,7 @@ impl State {
         validate_only: bool,
         replace: bool,
     ) -> Result<(), ControllerError> {
-        let topic = self.known_topic(&TopicRef::Name(name.to_string()))?;
+        let topic = self.require_topic(&TopicRef::Name(name.to_string()))?;
         let base = if replace { Overrides::new() } else { topic.overrides.clone() };
         let cluster = &self.image.cluster.overrides;
         let overrides = Scope::Topic.change(self.image.feature_level, &base, ops, cluster)?;
@@ -81,7 +81,7 @@ impl State {
         if validate_only || overrides == topic.overrides {
             return Ok(());
         }
-        let config = TopicConfig::effective(&overrides, &self.image.here.overrides);
+        let config = TopicConfig::effective(&overrides, &self.image.local_config.overrides);
         let changed = Topic { overrides, config, ..(*topic).clone() };
         Arc::make_mut(&mut self.image.topics).insert(topic.name.clone(), Arc::new(changed));
         Ok(())
@@ -100,7 +100,7 @@ impl State {
         let overrides = Scope::Cluster.change(level, &base, ops, &Overrides::new())?;
         if !validate_only && overrides != *current {
             self.image.cluster = Arc::new(ClusterConfig::from(overrides));
-            self.refresh_in_force();
+            self.refresh_effective_config();
         }
         Ok(())
     }
@@ -112,7 +112,7 @@ impl State {
         validate_only: bool,
         replace: bool,
     ) -> Result<(), ControllerError> {
-        self.known_node(id)?;
+        self.require_node(id)?;
         let current = self.image.node_configs.get(&id);
         let (level, cluster) = (self.image.feature_level, &self.image.cluster.overrides);
         let mut base = current.cloned().unwrap_or_default();
@@ -127,16 +127,16 @@ impl State {
     /// Replaces a node's overrides.
     pub(super) fn set_node_config(&mut self, id: NodeId, overrides: Overrides) {
         put(&mut self.image.node_configs, id, overrides);
-        if self.here == Some(id) {
-            self.refresh_in_force();
+        if self.local_id == Some(id) {
+            self.refresh_effective_config();
         }
     }
 
     /// Recomputes the effective configuration of this node and of all topics. Node overrides take
     /// precedence over cluster properties.
-    pub(super) fn refresh_in_force(&mut self) {
+    pub(super) fn refresh_effective_config(&mut self) {
         let cluster = &self.image.cluster;
-        let node_overrides = self.here.and_then(|id| self.image.node_configs.get(&id));
+        let node_overrides = self.local_id.and_then(|id| self.image.node_configs.get(&id));
         let local_config = node_overrides.map_or_else(
             || cluster.clone(),
             |node_overrides| {
@@ -145,7 +145,7 @@ impl State {
                 Arc::new(ClusterConfig::from(overrides))
             },
         );
-        self.image.here = local_config.clone();
+        self.image.local_config = local_config.clone();
         for topic in Arc::make_mut(&mut self.image.topics).values_mut() {
             let config = TopicConfig::effective(&topic.overrides, &local_config.overrides);
             if topic.config != config {
@@ -166,12 +166,12 @@ fn changed_overrides(
 ) -> Result<Overrides, ControllerError> {
     if name.is_empty() || name.len() > MAX_NAME_BYTES {
         let reason = format!("the resource name must be 1 to {MAX_NAME_BYTES} bytes long");
-        return refuse(ErrorCode::INVALID_REQUEST, reason);
+        return reject(ErrorCode::INVALID_REQUEST, reason);
     }
     let current = resources.get(name);
     if current.is_none() && resources.len() >= MAX_NAMED {
         let reason = format!("at most {MAX_NAMED} resources can have overrides; delete some first");
-        return refuse(ErrorCode::POLICY_VIOLATION, reason);
+        return reject(ErrorCode::POLICY_VIOLATION, reason);
     }
     let base = current.filter(|_| !replace).cloned().unwrap_or_default();
     scope.change(level, &base, ops, inherited)

@@ -7,7 +7,7 @@ use schemars::JsonSchema;
 use serde::Serialize;
 
 use super::internal_topics::{self, BelowTarget};
-use crate::image::{Image, NodeId, Partition, RaftGroupId, Topic, CONTROLLER_GROUP};
+use crate::image::{Image, NodeId, Partition, ReplicaGroupId, Topic, CONTROLLER_GROUP};
 
 /// The display name of the controller group.
 pub const CONTROLLER_NAME: &str = "headrace/controller/0";
@@ -22,26 +22,27 @@ pub struct Leadership {
 }
 
 /// One node's view of the cluster.
-pub trait View {
+pub trait ClusterView {
     fn image(&self) -> &Image;
     /// Returns the last known leadership of a group.
-    fn leadership(&self, group: RaftGroupId) -> Option<Leadership>;
+    fn leadership(&self, group: ReplicaGroupId) -> Option<Leadership>;
     /// Returns whether the node has been heard from recently.
     fn is_alive(&self, node: NodeId) -> bool;
     fn controller_voters(&self) -> Vec<NodeId>;
     /// Returns the last reported reason that a node is degraded.
-    fn trouble(&self, node: NodeId) -> Option<String>;
+    fn degraded_reason(&self, node: NodeId) -> Option<String>;
     /// Returns the live nodes whose clocks disagree with the majority.
-    fn wrong_clocks(&self) -> Vec<NodeId>;
+    fn skewed_clocks(&self) -> Vec<NodeId>;
 }
 
 /// A node that is running but degraded.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 #[schemars(rename = "DegradedNode")]
-pub struct Troubled {
+pub struct DegradedNode {
     pub node_id: NodeId,
     /// The problem and its remedy.
-    pub why: String,
+    #[serde(rename = "why")]
+    pub reason: String,
 }
 
 /// A partition's current state.
@@ -51,7 +52,7 @@ pub struct PartitionState {
     pub ns: &'static str,
     pub topic: String,
     pub partition_id: i32,
-    pub group: RaftGroupId,
+    pub group: ReplicaGroupId,
     /// `None` if the partition has no live leader.
     pub leader_id: Option<NodeId>,
     pub leader_epoch: Option<i32>,
@@ -64,7 +65,7 @@ pub struct PartitionState {
 }
 
 pub fn partition_state(
-    view: &impl View,
+    view: &impl ClusterView,
     topic: &Topic,
     index: i32,
     partition: &Partition,
@@ -86,7 +87,10 @@ pub fn partition_state(
 
 /// Returns the live leader and whether the partition is under-replicated. Cheaper than
 /// [`partition_state`] for aggregating many partitions.
-pub(crate) fn is_led_and_short(view: &impl View, partition: &Partition) -> (Option<NodeId>, bool) {
+pub(crate) fn leader_and_under_replicated(
+    view: &impl ClusterView,
+    partition: &Partition,
+) -> (Option<NodeId>, bool) {
     let leadership = view.leadership(partition.group).filter(|l| view.is_alive(l.leader));
     let under_replicated = leadership.as_ref().is_some_and(|leadership| {
         let caught_up = |n: &NodeId| leadership.in_sync.contains(n) && view.is_alive(*n);
@@ -96,7 +100,7 @@ pub(crate) fn is_led_and_short(view: &impl View, partition: &Partition) -> (Opti
 }
 
 /// Returns partition states ordered by topic and index, optionally for one topic only.
-pub fn partition_states<'a, V: View>(
+pub fn partition_states<'a, V: ClusterView>(
     view: &'a V,
     topic: Option<&'a str>,
 ) -> impl Iterator<Item = PartitionState> + 'a {
@@ -109,8 +113,8 @@ pub fn partition_states<'a, V: View>(
 /// Returns the live leader and the live in-sync replicas. Without a live leader the ISR is unknown
 /// and reported as empty.
 pub(super) fn in_sync(
-    view: &impl View,
-    group: RaftGroupId,
+    view: &impl ClusterView,
+    group: ReplicaGroupId,
     replicas: &[NodeId],
 ) -> (Option<Leadership>, Vec<NodeId>) {
     let Some(leadership) = view.leadership(group).filter(|l| view.is_alive(l.leader)) else {
@@ -145,7 +149,7 @@ impl TruncatedList {
 /// The cluster's health.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 #[schemars(rename = "HealthOverview")]
-pub struct Overview {
+pub struct HealthOverview {
     pub is_healthy: bool,
     /// Any of `nodes_down`, `nodes_out_of_service`, `no_elected_controller`,
     /// `leaderless_partitions` and `under_replicated_partitions`.
@@ -157,7 +161,7 @@ pub struct Overview {
     /// Nodes not heard from recently.
     pub nodes_down: Vec<NodeId>,
     /// Running nodes with a full or failed disk.
-    pub nodes_out_of_service: Vec<Troubled>,
+    pub nodes_out_of_service: Vec<DegradedNode>,
     pub nodes_in_maintenance: Vec<NodeId>,
     /// Nodes with clock skew. They suspend time-based retention but can be restarted normally.
     pub nodes_with_wrong_clock: Vec<NodeId>,
@@ -176,14 +180,14 @@ pub struct Overview {
 }
 
 /// Returns the cluster's health, with at most `limit` partitions per list.
-pub fn overview(view: &impl View, limit: usize) -> Overview {
+pub fn overview(view: &impl ClusterView, limit: usize) -> HealthOverview {
     let image = view.image();
     let all_nodes: Vec<NodeId> = image.nodes().map(|n| n.id).collect();
     let nodes_down: Vec<NodeId> =
         all_nodes.iter().copied().filter(|n| !view.is_alive(*n)).collect();
     let is_live = |id: &NodeId| !nodes_down.contains(id);
-    let degraded = |node_id| Some(Troubled { node_id, why: view.trouble(node_id)? });
-    let nodes_out_of_service: Vec<Troubled> =
+    let degraded = |node_id| Some(DegradedNode { node_id, reason: view.degraded_reason(node_id)? });
+    let nodes_out_of_service: Vec<DegradedNode> =
         all_nodes.iter().copied().filter(is_live).filter_map(degraded).collect();
     let voters = view.controller_voters();
     let (controller, controller_in_sync) = in_sync(view, CONTROLLER_GROUP, &voters);
@@ -208,7 +212,7 @@ pub fn overview(view: &impl View, limit: usize) -> Overview {
         (under_replicated.count > 0, "under_replicated_partitions"),
     ];
     let unhealthy_reasons: Vec<_> = reasons.iter().filter(|r| r.0).map(|r| r.1).collect();
-    Overview {
+    HealthOverview {
         is_healthy: unhealthy_reasons.is_empty(),
         unhealthy_reasons,
         controller_id: controller.map(|c| c.leader),
@@ -216,7 +220,7 @@ pub fn overview(view: &impl View, limit: usize) -> Overview {
         nodes_down,
         nodes_out_of_service,
         nodes_in_maintenance: image.nodes().filter(|n| n.maintenance).map(|n| n.id).collect(),
-        nodes_with_wrong_clock: view.wrong_clocks(),
+        nodes_with_wrong_clock: view.skewed_clocks(),
         leaderless_count: leaderless.count,
         leaderless_partitions: leaderless.names,
         under_replicated_count: under_replicated.count,
@@ -249,7 +253,8 @@ pub struct RestartProbe {
     pub risks: Risks,
     /// Risks that may clear once other replicas catch up (truncated). Waiting does not help the
     /// remaining risks, because all their replicas are already in sync.
-    pub passing_risks: Vec<String>,
+    #[serde(rename = "passing_risks")]
+    pub transient_risks: Vec<String>,
     /// Replicas on the node, including the controller replica.
     pub replicas: usize,
     /// Must equal `replicas` before a rolling restart proceeds to the next node.
@@ -280,8 +285,8 @@ struct Prober {
 impl Prober {
     fn visit(
         &mut self,
-        view: &impl View,
-        group: RaftGroupId,
+        view: &impl ClusterView,
+        group: ReplicaGroupId,
         replicas: &[NodeId],
         min_in_sync: usize,
         name: impl Fn() -> String,
@@ -315,7 +320,7 @@ impl Prober {
 }
 
 /// Returns the impact of stopping `node`, with at most `limit` partitions per list.
-pub fn restart_probe(view: &impl View, node: NodeId, limit: usize) -> RestartProbe {
+pub fn restart_probe(view: &impl ClusterView, node: NodeId, limit: usize) -> RestartProbe {
     let mut prober = Prober {
         node,
         limit,
@@ -350,7 +355,7 @@ pub fn restart_probe(view: &impl View, node: NodeId, limit: usize) -> RestartPro
             unavailable: prober.unavailable.names,
             full_acks_produce_unavailable: prober.full_acks.names,
         },
-        passing_risks: prober.transient.names,
+        transient_risks: prober.transient.names,
         replicas: prober.replicas,
         replicas_in_sync: prober.replicas - prober.lagging.count,
         not_in_sync: prober.lagging.names,

@@ -24,12 +24,12 @@ pub struct BelowTarget {
 
 /// Returns the number of nodes that are not being decommissioned.
 pub(super) fn remaining_nodes(image: &Image) -> usize {
-    image.nodes().filter(|node| !node.leaving).count()
+    image.nodes().filter(|node| !node.decommissioning).count()
 }
 
 /// Returns the existing internal topics with their target replication factors.
 pub(super) fn targets(image: &Image) -> impl Iterator<Item = (&Topic, usize)> {
-    names::MADE_BY_NODES.into_iter().filter_map(|name| {
+    names::SYSTEM_TOPICS.into_iter().filter_map(|name| {
         let configured = match name {
             CONSUMER_OFFSETS => image.cluster().offsets_topic_replication_factor,
             TRANSACTION_STATE => image.cluster().transaction_topic_replication_factor,

@@ -7,13 +7,13 @@ use std::collections::BTreeMap;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::health::{in_sync, is_led_and_short, View};
+use super::health::{in_sync, leader_and_under_replicated, ClusterView};
 use super::names;
-use crate::image::{NodeId, RaftGroupId, Topic};
+use crate::image::{NodeId, ReplicaGroupId, Topic};
 
 /// A partition's disk usage and write rate.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Weight {
+pub struct PartitionUsage {
     /// Size of one replica.
     pub bytes: u64,
     /// Combined size of all replicas.
@@ -24,41 +24,45 @@ pub struct Weight {
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Only {
+pub enum TopicFilter {
     /// Topics created by users.
     #[default]
-    Own,
+    #[serde(rename = "own")]
+    User,
     /// Topics with a leaderless or under-replicated partition.
-    NotWell,
+    #[serde(rename = "not_well")]
+    Unhealthy,
     Internal,
 }
 
 /// The sort key. Ties are broken by name.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Sort {
+pub enum TopicSort {
     #[default]
     Name,
     /// By the number of partitions.
     Partitions,
     /// By the number of unhealthy partitions.
-    Trouble,
+    #[serde(rename = "trouble")]
+    Health,
     /// By disk usage.
     Size,
     /// By write rate.
-    Written,
+    #[serde(rename = "written")]
+    WriteRate,
 }
 
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Wanted {
+pub struct TopicQuery {
     /// A case-insensitive substring of the topic name.
     #[serde(default)]
     pub search: String,
     #[serde(default)]
-    pub only: Only,
+    pub only: TopicFilter,
     #[serde(default)]
-    pub sort: Sort,
+    pub sort: TopicSort,
     #[serde(default)]
     pub descending: bool,
     /// The number of topics to skip.
@@ -71,7 +75,7 @@ pub struct Wanted {
 /// A topic in a list.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 #[schemars(rename = "TopicRow")]
-pub struct TopicLine {
+pub struct TopicSummary {
     pub name: String,
     pub internal: bool,
     pub partitions: usize,
@@ -88,11 +92,15 @@ pub struct TopicLine {
     pub bytes_per_second: u64,
 }
 
-impl TopicLine {
-    fn of(view: &impl View, topic: &Topic, usage_of: &impl Fn(RaftGroupId) -> Weight) -> TopicLine {
-        let mut summary = TopicLine {
+impl TopicSummary {
+    fn of(
+        view: &impl ClusterView,
+        topic: &Topic,
+        usage_of: &impl Fn(ReplicaGroupId) -> PartitionUsage,
+    ) -> TopicSummary {
+        let mut summary = TopicSummary {
             name: topic.name.to_string(),
-            internal: names::is_made_by_nodes(&topic.name),
+            internal: names::is_system_topic(&topic.name),
             partitions: topic.partitions.len(),
             replication_factor: topic.partitions.first().map_or(0, |p| p.replicas.len()),
             leaderless: 0,
@@ -102,7 +110,7 @@ impl TopicLine {
             bytes_per_second: 0,
         };
         for partition in &topic.partitions {
-            let (leader, is_under_replicated) = is_led_and_short(view, partition);
+            let (leader, is_under_replicated) = leader_and_under_replicated(view, partition);
             summary.leaderless += usize::from(leader.is_none());
             summary.under_replicated += usize::from(is_under_replicated);
             let usage = usage_of(partition.group);
@@ -112,7 +120,7 @@ impl TopicLine {
         summary
     }
 
-    fn trouble(&self) -> (usize, usize) {
+    fn unhealthy_counts(&self) -> (usize, usize) {
         (self.leaderless, self.under_replicated)
     }
 }
@@ -121,36 +129,39 @@ impl TopicLine {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct TopicsPage {
     /// The number of user topics.
-    pub own: usize,
+    #[serde(rename = "own")]
+    pub user: usize,
     /// The number of unhealthy topics.
-    pub not_well: usize,
+    #[serde(rename = "not_well")]
+    pub unhealthy: usize,
     /// The number of internal topics.
     pub internal: usize,
     /// The number of topics that match the query.
-    pub found: usize,
-    pub topics: Vec<TopicLine>,
+    #[serde(rename = "found")]
+    pub matching: usize,
+    pub topics: Vec<TopicSummary>,
 }
 
 /// Returns one page of the visible topics that match `query`.
 pub fn topics_page(
-    view: &impl View,
-    query: &Wanted,
+    view: &impl ClusterView,
+    query: &TopicQuery,
     is_visible: impl Fn(&str) -> bool,
-    usage_of: impl Fn(RaftGroupId) -> Weight,
+    usage_of: impl Fn(ReplicaGroupId) -> PartitionUsage,
 ) -> TopicsPage {
     let search = query.search.to_lowercase();
     let mut page = TopicsPage::default();
     let mut matching = Vec::new();
     for topic in view.image().topics().filter(|topic| is_visible(&topic.name)) {
-        let summary = TopicLine::of(view, topic, &usage_of);
-        let is_healthy = summary.trouble() == (0, 0);
-        page.own += usize::from(!summary.internal);
+        let summary = TopicSummary::of(view, topic, &usage_of);
+        let is_healthy = summary.unhealthy_counts() == (0, 0);
+        page.user += usize::from(!summary.internal);
         page.internal += usize::from(summary.internal);
-        page.not_well += usize::from(!is_healthy);
+        page.unhealthy += usize::from(!is_healthy);
         let passes_filter = match query.only {
-            Only::Own => !summary.internal,
-            Only::NotWell => !is_healthy,
-            Only::Internal => summary.internal,
+            TopicFilter::User => !summary.internal,
+            TopicFilter::Unhealthy => !is_healthy,
+            TopicFilter::Internal => summary.internal,
         };
         if passes_filter && (search.is_empty() || summary.name.to_lowercase().contains(&search)) {
             matching.push(summary);
@@ -158,11 +169,11 @@ pub fn topics_page(
     }
     matching.sort_by(|a, b| {
         let order = match query.sort {
-            Sort::Name => Ordering::Equal,
-            Sort::Partitions => a.partitions.cmp(&b.partitions),
-            Sort::Trouble => a.trouble().cmp(&b.trouble()),
-            Sort::Size => a.stored_bytes.cmp(&b.stored_bytes),
-            Sort::Written => a.bytes_per_second.cmp(&b.bytes_per_second),
+            TopicSort::Name => Ordering::Equal,
+            TopicSort::Partitions => a.partitions.cmp(&b.partitions),
+            TopicSort::Health => a.unhealthy_counts().cmp(&b.unhealthy_counts()),
+            TopicSort::Size => a.stored_bytes.cmp(&b.stored_bytes),
+            TopicSort::WriteRate => a.bytes_per_second.cmp(&b.bytes_per_second),
         };
         let order = order.then_with(|| a.name.cmp(&b.name));
         if query.descending {
@@ -171,7 +182,7 @@ pub fn topics_page(
             order
         }
     });
-    page.found = matching.len();
+    page.matching = matching.len();
     page.topics = matching.into_iter().skip(query.from).take(query.limit).collect();
     page
 }
@@ -185,7 +196,8 @@ pub struct NodeLoad {
     pub preferred: usize,
     pub replicas: usize,
     /// Out-of-sync replicas.
-    pub behind: usize,
+    #[serde(rename = "behind")]
+    pub out_of_sync: usize,
     /// Disk usage of its replicas.
     pub bytes: u64,
     /// Combined write rate of its replicas.
@@ -193,7 +205,10 @@ pub struct NodeLoad {
 }
 
 /// Returns each node's load, ordered by node ID.
-pub fn balance(view: &impl View, usage_of: impl Fn(RaftGroupId) -> Weight) -> Vec<NodeLoad> {
+pub fn node_loads(
+    view: &impl ClusterView,
+    usage_of: impl Fn(ReplicaGroupId) -> PartitionUsage,
+) -> Vec<NodeLoad> {
     let mut loads: BTreeMap<NodeId, NodeLoad> = view
         .image()
         .nodes()
@@ -209,7 +224,7 @@ pub fn balance(view: &impl View, usage_of: impl Fn(RaftGroupId) -> Weight) -> Ve
                 load.replicas += 1;
                 load.preferred += usize::from(position == 0);
                 load.leaders += usize::from(leader == Some(*node));
-                load.behind += usize::from(!in_sync.contains(node));
+                load.out_of_sync += usize::from(!in_sync.contains(node));
                 load.bytes += usage.bytes;
                 load.bytes_per_second += usage.bytes_per_second;
             }

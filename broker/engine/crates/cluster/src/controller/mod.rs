@@ -10,10 +10,10 @@ mod configs;
 pub mod error;
 pub mod health;
 pub mod internal_topics;
-pub mod lanes;
 pub mod lists;
 pub mod names;
 mod nodes;
+pub mod partition_map;
 mod permit;
 pub mod placement;
 pub mod properties;
@@ -28,7 +28,7 @@ mod topics;
 pub use command::{ControllerCommand, ControllerReply};
 pub use error::{ControllerError, ErrorCode};
 pub use nodes::FEATURE_LEVEL_MAX;
-pub use sizes::Sizes;
+pub use sizes::SizeLimits;
 pub use snapshot::SnapshotError;
 
 use std::collections::BTreeMap;
@@ -36,7 +36,7 @@ use std::sync::Arc;
 
 use access::{AccessCommand, AccessReply};
 use command::PRODUCER_ID_BLOCK;
-use error::refuse;
+use error::reject;
 
 use crate::image::{Image, NodeId, CONTROLLER_GROUP};
 
@@ -53,7 +53,7 @@ pub struct State {
     schema_ids: BTreeMap<String, i32>,
     /// The node whose overrides apply to the image. Not replicated, so no command's result may
     /// depend on it, or on the derived [`Image::local_config`] and `Topic::config`.
-    here: Option<NodeId>,
+    local_id: Option<NodeId>,
 }
 
 impl Default for State {
@@ -64,7 +64,7 @@ impl Default for State {
             seed_nodes: 1,
             ..Image::default()
         };
-        State { image, next_node: 0, schema_ids: BTreeMap::new(), here: None }
+        State { image, next_node: 0, schema_ids: BTreeMap::new(), local_id: None }
     }
 }
 
@@ -75,9 +75,9 @@ impl State {
     }
 
     /// Returns this state with the overrides of node `local_id` applied to its image.
-    pub fn on(self, local_id: NodeId) -> State {
-        let mut state = State { here: Some(local_id), ..self };
-        state.refresh_in_force();
+    pub fn for_node(self, local_id: NodeId) -> State {
+        let mut state = State { local_id: Some(local_id), ..self };
+        state.refresh_effective_config();
         state
     }
 
@@ -107,7 +107,7 @@ impl State {
         command: ControllerCommand,
     ) -> Result<ControllerReply, ControllerError> {
         if index <= self.image.version {
-            return refuse(
+            return reject(
                 ErrorCode::UNKNOWN_SERVER_ERROR,
                 format!(
                     "controller entry {index} was already applied (at index {})",
@@ -137,7 +137,7 @@ impl State {
             ControllerCommand::AllocateProducerIds { .. } => self.allocate_producer_ids(),
             ControllerCommand::SetMaintenance { node_id, on } => self.set_maintenance(node_id, on),
             ControllerCommand::Decommission { node_id, on } => self.decommission(node_id, on),
-            ControllerCommand::TakePermit { holder, node_id, now_ms, for_ms } => {
+            ControllerCommand::TakePermit { holder, node_id, now_ms, duration_ms: for_ms } => {
                 self.take_permit(holder, node_id, now_ms, for_ms)
             }
             ControllerCommand::EndPermit { now_ms } => Ok(self.end_permit(now_ms)),
@@ -150,8 +150,8 @@ impl State {
                 self.finish_reassignment(group, &replicas, version)
             }
             ControllerCommand::Access(command) => self.change_access(command),
-            ControllerCommand::CountSchemas { context, known, take } => {
-                self.count_schemas(context, known, take)
+            ControllerCommand::AdvanceSchemaId { context, highest_used: known, allocate: take } => {
+                self.advance_schema_id(context, known, take)
             }
         }
     }
@@ -161,7 +161,7 @@ impl State {
         if self.image.feature_level < needed {
             let reason =
                 "this operation becomes available once all nodes run this release or later";
-            return refuse(ErrorCode::UNSUPPORTED_VERSION, reason);
+            return reject(ErrorCode::UNSUPPORTED_VERSION, reason);
         }
         Ok(())
     }
@@ -170,19 +170,19 @@ impl State {
         &mut self,
         command: AccessCommand,
     ) -> Result<ControllerReply, ControllerError> {
-        self.check_level(command.since_level())?;
+        self.check_level(command.required_level())?;
         let image = &mut self.image;
         Ok(ControllerReply::Access(match command {
             AccessCommand::CreateAcls(acls) => {
                 let (level, stored) = (image.feature_level, Arc::make_mut(&mut image.acls));
-                AccessReply::Each(access::create_acls(level, stored, acls))
+                AccessReply::Results(access::create_acls(level, stored, acls))
             }
             AccessCommand::DeleteAcls(filters) => {
                 AccessReply::Deleted(access::delete_acls(Arc::make_mut(&mut image.acls), &filters))
             }
             AccessCommand::AlterQuotas { changes, validate_only } => {
                 let quotas = Arc::make_mut(&mut image.quotas);
-                AccessReply::Each(access::alter_quotas(quotas, changes, validate_only))
+                AccessReply::Results(access::alter_quotas(quotas, changes, validate_only))
             }
             AccessCommand::AlterScram { deletions, upsertions } => {
                 let level = image.feature_level;
@@ -191,28 +191,30 @@ impl State {
                     deletions.iter().map(|deletion| deletion.user.clone()).collect();
                 let results = access::alter_scram(level, scram, deletions, upsertions);
                 self.revoke_tokens_of(&deleted);
-                AccessReply::Each(results)
+                AccessReply::Results(results)
             }
             AccessCommand::AlterRoles(changes) => {
                 let (roles, acls) =
                     (Arc::make_mut(&mut image.roles), Arc::make_mut(&mut image.acls));
-                AccessReply::Each(access::alter_roles(roles, acls, changes))
+                AccessReply::Results(access::alter_roles(roles, acls, changes))
             }
             AccessCommand::CreateToken { id, token } => {
                 let tokens = Arc::make_mut(&mut image.tokens);
-                AccessReply::Each(vec![access::create_token(tokens, id, token).err()])
+                AccessReply::Results(vec![access::create_token(tokens, id, token).err()])
             }
             AccessCommand::ExpireToken { id, expires_ms, now_ms } => {
                 let tokens = Arc::make_mut(&mut image.tokens);
-                AccessReply::Each(vec![access::expire_token(tokens, &id, expires_ms, now_ms).err()])
+                AccessReply::Results(vec![
+                    access::expire_token(tokens, &id, expires_ms, now_ms).err()
+                ])
             }
             AccessCommand::InitDecoyKey(key) => {
                 image.decoy_key.get_or_insert(key);
-                AccessReply::Each(vec![None])
+                AccessReply::Results(vec![None])
             }
             AccessCommand::RenewSessionKey { key, after_ms } => {
                 access::renew(Arc::make_mut(&mut image.session_keys), key, after_ms);
-                AccessReply::Each(vec![None])
+                AccessReply::Results(vec![None])
             }
         }))
     }
@@ -233,7 +235,7 @@ impl State {
     fn allocate_producer_ids(&mut self) -> Result<ControllerReply, ControllerError> {
         let first = self.image.next_producer_id;
         let Some(next) = first.checked_add(PRODUCER_ID_BLOCK) else {
-            return refuse(ErrorCode::UNKNOWN_SERVER_ERROR, "producer IDs are exhausted");
+            return reject(ErrorCode::UNKNOWN_SERVER_ERROR, "producer IDs are exhausted");
         };
         self.image.next_producer_id = next;
         Ok(ControllerReply::ProducerIds { first, count: PRODUCER_ID_BLOCK })

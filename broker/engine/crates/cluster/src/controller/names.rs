@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::error::{refuse, ControllerError, ErrorCode};
+use super::error::{reject, ControllerError, ErrorCode};
 
 /// Kafka's limit, which keeps the name usable as a directory name.
 pub const MAX_NAME_BYTES: usize = 249;
@@ -21,7 +21,7 @@ pub const TRANSFORMS: &str = "_headrace_transforms";
 /// Log output of data transforms, under the name that Redpanda's tools expect.
 pub const TRANSFORM_LOGS: &str = "_redpanda.transform_logs";
 /// Every topic that nodes create for their own use.
-pub const MADE_BY_NODES: [&str; 7] = [
+pub const SYSTEM_TOPICS: [&str; 7] = [
     CONSUMER_OFFSETS,
     TRANSACTION_STATE,
     SHARE_GROUP_STATE,
@@ -39,8 +39,8 @@ pub fn is_internal(name: &str) -> bool {
 }
 
 /// Returns whether nodes create the topic for their own use, even if clients see it as ordinary.
-pub fn is_made_by_nodes(name: &str) -> bool {
-    MADE_BY_NODES.contains(&name)
+pub fn is_system_topic(name: &str) -> bool {
+    SYSTEM_TOPICS.contains(&name)
 }
 
 /// Rejects overrides that are not allowed on this topic.
@@ -53,7 +53,7 @@ pub fn check_overrides(
 ) -> Result<(), ControllerError> {
     if is_internal(name) && overrides.get("write.caching").is_some_and(|value| value == "true") {
         let reason = format!("write.caching cannot be enabled on internal topic '{name}'");
-        return refuse(ErrorCode::INVALID_CONFIG, reason);
+        return reject(ErrorCode::INVALID_CONFIG, reason);
     }
     Ok(())
 }
@@ -63,7 +63,7 @@ pub fn check_overrides(
 /// # Errors
 /// `INVALID_TOPIC_EXCEPTION`, stating the violated rule.
 pub fn check(name: &str) -> Result<(), ControllerError> {
-    let invalid = |reason: String| refuse(ErrorCode::INVALID_TOPIC_EXCEPTION, reason);
+    let invalid = |reason: String| reject(ErrorCode::INVALID_TOPIC_EXCEPTION, reason);
     if name.is_empty() {
         return invalid("a topic name must not be empty".into());
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use uuid::Uuid;
 
 use super::command::{ControllerReply, NodeRegistration};
-use super::error::{refuse, ControllerError, ErrorCode};
+use super::error::{reject, ControllerError, ErrorCode};
 use super::properties::Overrides;
 use super::{internal_topics, names, State};
 use crate::image::{NodeId, NodeInfo, Topic};
@@ -23,7 +23,7 @@ impl State {
         replicated_by_default: bool,
     ) -> Outcome {
         match self.image.cluster_uuid {
-            Some(current) if current != uuid => refuse(
+            Some(current) if current != uuid => reject(
                 ErrorCode::INCONSISTENT_CLUSTER_ID,
                 format!("the cluster UUID is already set to {current}"),
             ),
@@ -42,9 +42,9 @@ impl State {
     pub(super) fn register_node(&mut self, registration: NodeRegistration) -> Outcome {
         self.check_registration(&registration)?;
         let existing = self.image.node_by_uuid(registration.node_uuid).cloned();
-        let id = match (&existing, registration.wanted_id) {
+        let id = match (&existing, registration.requested_id) {
             (Some(node), Some(requested)) if node.id != requested => {
-                return refuse(
+                return reject(
                     ErrorCode::DUPLICATE_BROKER_REGISTRATION,
                     format!(
                         "this data directory belongs to node {}, but node_id is set to {requested}",
@@ -69,7 +69,7 @@ impl State {
             config_hash: registration.config_hash,
             started_at_ms: registration.started_at_ms,
             maintenance: existing.as_ref().is_some_and(|n| n.maintenance),
-            leaving: existing.is_some_and(|n| n.leaving),
+            decommissioning: existing.is_some_and(|n| n.decommissioning),
             // Level 1 releases drop this field, and all nodes must have the same state.
             shards: if self.image.feature_level >= 2 { registration.shards } else { 0 },
         };
@@ -82,21 +82,21 @@ impl State {
         if let (Some(expected), Some(actual)) = (self.image.cluster_uuid, registration.cluster_uuid)
         {
             if expected != actual {
-                return refuse(
+                return reject(
                     ErrorCode::INCONSISTENT_CLUSTER_ID,
                     format!("the node's data belongs to cluster {actual}, not {expected}"),
                 );
             }
         }
-        if self.image.has_left(registration.node_uuid) {
-            return refuse(
+        if self.image.is_decommissioned(registration.node_uuid) {
+            return reject(
                 ErrorCode::DUPLICATE_BROKER_REGISTRATION,
                 "this data directory belongs to a decommissioned node; start with an empty \
                  directory to join as a new node",
             );
         }
         if registration.feature_level_max < self.image.feature_level {
-            return refuse(
+            return reject(
                 ErrorCode::UNSUPPORTED_VERSION,
                 format!(
                     "the cluster is at feature level {}, but version {} supports only up to {}; \
@@ -110,14 +110,14 @@ impl State {
 
     fn check_id_available(&self, requested: NodeId) -> Result<NodeId, ControllerError> {
         if requested < 0 {
-            return refuse(
+            return reject(
                 ErrorCode::INVALID_REQUEST,
                 format!("node id {requested} must not be negative"),
             );
         }
         match self.image.node(requested) {
             None => Ok(requested),
-            Some(other) => refuse(
+            Some(other) => reject(
                 ErrorCode::DUPLICATE_BROKER_REGISTRATION,
                 format!(
                     "node id {requested} belongs to another data directory ({}, last seen at {}); \
@@ -131,13 +131,13 @@ impl State {
     /// Starts or cancels a node's decommission.
     pub(super) fn decommission(&mut self, id: NodeId, on: bool) -> Outcome {
         self.check_level(2)?;
-        let node = self.known_node(id)?;
-        if on && !node.leaving {
+        let node = self.require_node(id)?;
+        if on && !node.decommissioning {
             self.check_capacity_without(id)?;
         }
-        let changed = NodeInfo { leaving: on, ..(*node).clone() };
+        let changed = NodeInfo { decommissioning: on, ..(*node).clone() };
         Arc::make_mut(&mut self.image.nodes).insert(id, Arc::new(changed));
-        if !on && node.leaving {
+        if !on && node.decommissioning {
             self.keep_replicas_on(id);
         }
         Ok(ControllerReply::Done)
@@ -145,13 +145,13 @@ impl State {
 
     /// Checks that every topic can keep its replication factor without this node.
     fn check_capacity_without(&self, id: NodeId) -> Result<(), ControllerError> {
-        let remaining = self.image.nodes().filter(|n| n.id != id && !n.leaving).count();
+        let remaining = self.image.nodes().filter(|n| n.id != id && !n.decommissioning).count();
         let factor = |t: &Arc<Topic>| t.partitions.iter().map(|p| p.target().len()).max();
         let resized = self.image.feature_level >= internal_topics::SINCE_LEVEL;
-        let fixed = self.image.topics().filter(|t| !(resized && names::is_made_by_nodes(&t.name)));
+        let fixed = self.image.topics().filter(|t| !(resized && names::is_system_topic(&t.name)));
         let widest = fixed.max_by_key(|t| factor(t));
         match widest.map(|t| (t, factor(t).unwrap_or(0))) {
-            Some((topic, factor)) if factor > remaining => refuse(
+            Some((topic, factor)) if factor > remaining => reject(
                 ErrorCode::POLICY_VIOLATION,
                 format!(
                     "topic '{}' has {factor} replicas, but only {remaining} nodes would remain; \
@@ -160,23 +160,23 @@ impl State {
                 ),
             ),
             _ if remaining == 0 => {
-                refuse(ErrorCode::POLICY_VIOLATION, "cannot decommission the last node")
+                reject(ErrorCode::POLICY_VIOLATION, "cannot decommission the last node")
             }
             _ => Ok(()),
         }
     }
 
     pub(super) fn unregister_node(&mut self, id: NodeId) -> Outcome {
-        let node = self.known_node(id)?;
-        let count = self.image.replicas_of(id);
+        let node = self.require_node(id)?;
+        let count = self.image.replica_count(id);
         if count > 0 {
-            return refuse(
+            return reject(
                 ErrorCode::INVALID_REQUEST,
                 format!("node {id} still holds {count} replicas; reassign them first"),
             );
         }
-        if node.leaving {
-            Arc::make_mut(&mut self.image.left).insert(node.uuid);
+        if node.decommissioning {
+            Arc::make_mut(&mut self.image.decommissioned).insert(node.uuid);
         }
         Arc::make_mut(&mut self.image.nodes).remove(&id);
         self.set_node_config(id, Overrides::new());
@@ -184,10 +184,10 @@ impl State {
     }
 
     pub(super) fn set_maintenance(&mut self, id: NodeId, on: bool) -> Outcome {
-        let node = self.known_node(id)?;
+        let node = self.require_node(id)?;
         if on {
             if let Some(other) = self.image.nodes().find(|n| n.maintenance && n.id != id) {
-                return refuse(
+                return reject(
                     ErrorCode::POLICY_VIOLATION,
                     format!(
                         "node {} is in maintenance mode; only one node is allowed at a time",
@@ -203,19 +203,19 @@ impl State {
 
     pub(super) fn set_feature_level(&mut self, level: i32) -> Outcome {
         if level < self.image.feature_level {
-            return refuse(
+            return reject(
                 ErrorCode::INVALID_UPDATE_VERSION,
                 format!("the feature level is {} and cannot be lowered", self.image.feature_level),
             );
         }
         if level > FEATURE_LEVEL_MAX {
-            return refuse(
+            return reject(
                 ErrorCode::INVALID_UPDATE_VERSION,
                 format!("feature level {level} is unknown; the highest is {FEATURE_LEVEL_MAX}"),
             );
         }
         if let Some(old) = self.image.nodes().find(|n| n.feature_level_max < level) {
-            return refuse(
+            return reject(
                 ErrorCode::INVALID_UPDATE_VERSION,
                 format!(
                     "node {} runs version {}, which supports only up to level {}; upgrade it \
@@ -228,7 +228,7 @@ impl State {
         Ok(ControllerReply::Done)
     }
 
-    pub(super) fn known_node(&self, id: NodeId) -> Result<Arc<NodeInfo>, ControllerError> {
+    pub(super) fn require_node(&self, id: NodeId) -> Result<Arc<NodeInfo>, ControllerError> {
         self.image.node(id).cloned().ok_or_else(|| {
             ControllerError::new(
                 ErrorCode::BROKER_ID_NOT_REGISTERED,

@@ -5,9 +5,9 @@
 use std::sync::Arc;
 
 use super::command::ControllerReply;
-use super::error::{refuse, ControllerError, ErrorCode};
+use super::error::{reject, ControllerError, ErrorCode};
 use super::State;
-use crate::image::{NodeId, Permit};
+use crate::image::{NodeId, RestartPermit};
 
 /// Keeps the name short enough to display on one line.
 const MAX_HOLDER_BYTES: usize = 200;
@@ -25,19 +25,19 @@ impl State {
         self.check_level(2)?;
         if holder.trim().is_empty() || holder.len() > MAX_HOLDER_BYTES {
             let reason = format!("the holder name must be 1 to {MAX_HOLDER_BYTES} bytes long");
-            return refuse(ErrorCode::INVALID_REQUEST, reason);
+            return reject(ErrorCode::INVALID_REQUEST, reason);
         }
         if !(0..=MAX_HOLD_MS).contains(&duration_ms) {
             let reason =
                 format!("the permit duration must be 0 to {MAX_HOLD_MS} ms, got {duration_ms}");
-            return refuse(ErrorCode::INVALID_REQUEST, reason);
+            return reject(ErrorCode::INVALID_REQUEST, reason);
         }
         if let Some(other) = self.image.permit().filter(|p| p.holder != holder) {
-            let ttl_s = (other.until_ms - now_ms + 999) / 1_000;
+            let ttl_s = (other.expires_ms - now_ms + 999) / 1_000;
             if ttl_s > 0 {
                 let (owner, node) = (&other.holder, other.node_id);
                 let node = node.map_or(String::new(), |id| format!(" (currently node {id})"));
-                return refuse(
+                return reject(
                     ErrorCode::POLICY_VIOLATION,
                     format!(
                         "{owner} is restarting nodes{node}; the restart permit expires in \
@@ -52,14 +52,14 @@ impl State {
             // By requesting the next node, the holder confirms that the previous one is back up.
             let others = self.image.nodes().filter(|n| n.maintenance && Some(n.id) != previous);
             if let Some(other) = others.map(|n| n.id).find(|&other| other != id) {
-                return refuse(
+                return reject(
                     ErrorCode::POLICY_VIOLATION,
                     format!(
                         "node {other} is in maintenance mode; only one node is allowed at a time"
                     ),
                 );
             }
-            self.known_node(id)?;
+            self.require_node(id)?;
         }
         if let Some(id) = previous.filter(|_| previous != next) {
             self.end_maintenance(id);
@@ -68,14 +68,14 @@ impl State {
             self.set_maintenance(id, true)?;
         }
         let until_ms = now_ms.saturating_add(duration_ms);
-        let permit = Permit { holder, node_id: next, until_ms };
+        let permit = RestartPermit { holder, node_id: next, expires_ms: until_ms };
         self.image.permit = (duration_ms > 0).then(|| Arc::new(permit));
         Ok(ControllerReply::Done)
     }
 
     /// Removes an expired permit and takes its node out of maintenance mode.
     pub(super) fn end_permit(&mut self, now_ms: i64) -> ControllerReply {
-        if let Some(permit) = self.image.permit.take_if(|permit| permit.until_ms <= now_ms) {
+        if let Some(permit) = self.image.permit.take_if(|permit| permit.expires_ms <= now_ms) {
             if let Some(id) = permit.node_id {
                 self.end_maintenance(id);
             }

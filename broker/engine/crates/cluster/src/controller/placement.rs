@@ -12,9 +12,9 @@
 
 use std::collections::BTreeMap;
 
-use super::error::{refuse, ControllerError, ErrorCode};
+use super::error::{reject, ControllerError, ErrorCode};
 use crate::image::{Image, NodeId, NodeInfo};
-use crate::RaftGroupId;
+use crate::ReplicaGroupId;
 
 /// Upper bound of the `shards` setting.
 const SHARDS_MAX: usize = 256;
@@ -37,11 +37,11 @@ impl Load {
         Load { shard_replicas, shard_leaders, ..Load::default() }
     }
 
-    fn shard(&self, group: RaftGroupId) -> Option<usize> {
+    fn shard(&self, group: ReplicaGroupId) -> Option<usize> {
         usize::try_from(group.checked_rem(self.shard_leaders.len() as u64)?).ok()
     }
 
-    fn add(&mut self, group: RaftGroupId, is_leader: bool) {
+    fn add(&mut self, group: ReplicaGroupId, is_leader: bool) {
         self.replicas += 1;
         self.leaders += usize::from(is_leader);
         if let Some(shard) = self.shard(group) {
@@ -77,7 +77,7 @@ impl Placer {
         }
         let candidates = image
             .nodes()
-            .filter(|node| !node.leaving)
+            .filter(|node| !node.decommissioning)
             .map(|node| Candidate {
                 id: node.id,
                 rack: node.rack.clone(),
@@ -114,11 +114,11 @@ impl Placer {
         let nodes = self.candidates.len();
         match usize::try_from(factor) {
             Ok(n) if n >= 1 && n <= nodes => Ok(n),
-            Ok(n) if n >= 1 => refuse(
+            Ok(n) if n >= 1 => reject(
                 ErrorCode::INVALID_REPLICATION_FACTOR,
                 format!("replication factor {factor} is larger than the number of nodes, {nodes}"),
             ),
-            _ => refuse(
+            _ => reject(
                 ErrorCode::INVALID_REPLICATION_FACTOR,
                 format!("replication factor {factor} must be at least 1"),
             ),
@@ -126,7 +126,7 @@ impl Placer {
     }
 
     /// Chooses a partition's replicas, preferred leader first. `factor` must already be validated.
-    pub fn place(&mut self, partition: usize, group: RaftGroupId, factor: usize) -> Vec<NodeId> {
+    pub fn place(&mut self, partition: usize, group: ReplicaGroupId, factor: usize) -> Vec<NodeId> {
         let mut chosen: Vec<usize> = Vec::with_capacity(factor);
         while chosen.len() < factor {
             let free = (0..self.candidates.len()).filter(|index| !chosen.contains(index));
@@ -154,7 +154,7 @@ impl Placer {
         index: usize,
         chosen: &[usize],
         partition: usize,
-        group: RaftGroupId,
+        group: ReplicaGroupId,
     ) -> impl Ord {
         let candidate = &self.candidates[index];
         let in_shard =
@@ -174,7 +174,7 @@ impl Placer {
         )
     }
 
-    fn leader_rank(&self, index: usize, partition: usize, group: RaftGroupId) -> impl Ord {
+    fn leader_rank(&self, index: usize, partition: usize, group: ReplicaGroupId) -> impl Ord {
         let candidate = &self.candidates[index];
         let (load, rotation) = (&candidate.load, self.rotation(index, partition));
         let in_shard = load.shard(group).map(|shard| load.shard_leaders[shard]);
@@ -194,7 +194,7 @@ impl Placer {
 /// # Errors
 /// `INVALID_REPLICA_ASSIGNMENT`.
 pub fn check_replicas(image: &Image, replicas: &[NodeId]) -> Result<(), ControllerError> {
-    let invalid = |reason: String| refuse(ErrorCode::INVALID_REPLICA_ASSIGNMENT, reason);
+    let invalid = |reason: String| reject(ErrorCode::INVALID_REPLICA_ASSIGNMENT, reason);
     if replicas.is_empty() {
         return invalid("a partition needs at least one replica".into());
     }

@@ -4,10 +4,10 @@
 use std::sync::Arc;
 
 use super::command::{ControllerReply, Reassignment, TopicRef};
-use super::error::{refuse, ControllerError, ErrorCode};
+use super::error::{reject, ControllerError, ErrorCode};
 use super::placement::check_replicas;
 use super::State;
-use crate::image::{Goal, NodeId, Partition, RaftGroupId, Topic};
+use crate::image::{NodeId, Partition, ReplicaGoal, ReplicaGroupId, Topic};
 
 fn without(from: &[NodeId], excluded: &[NodeId]) -> Vec<NodeId> {
     from.iter().copied().filter(|node| !excluded.contains(node)).collect()
@@ -33,19 +33,19 @@ impl State {
         allow_factor_change: bool,
         automatic: bool,
     ) -> Result<(), ControllerError> {
-        let topic = self.known_topic(&TopicRef::Name(change.topic))?;
+        let topic = self.require_topic(&TopicRef::Name(change.topic))?;
         let existing = usize::try_from(change.partition)
             .ok()
             .and_then(|position| topic.partitions.get(position));
         let Some(current) = existing else {
             let (name, index) = (&topic.name, change.partition);
-            return refuse(
+            return reject(
                 ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
                 format!("topic '{name}' has no partition {index}"),
             );
         };
-        let original = match current.is_moving() {
-            true => current.before.clone(),
+        let original = match current.is_reassigning() {
+            true => current.original_replicas.clone(),
             false => current.replicas.clone(),
         };
         let target = match change.replicas {
@@ -53,9 +53,9 @@ impl State {
                 check_replicas(&self.image, &target)?;
                 target
             }
-            None if current.is_moving() => original.clone(),
+            None if current.is_reassigning() => original.clone(),
             None => {
-                return refuse(
+                return reject(
                     ErrorCode::NO_REASSIGNMENT_IN_PROGRESS,
                     "no reassignment is in progress for this partition",
                 );
@@ -63,7 +63,7 @@ impl State {
         };
         let factor = current.target().len();
         if !allow_factor_change && target.len() != factor {
-            return refuse(
+            return reject(
                 ErrorCode::INVALID_REPLICATION_FACTOR,
                 format!("the replication factor is changed from {factor} to {}", target.len()),
             );
@@ -74,13 +74,13 @@ impl State {
         let moving = !adding.is_empty() || !removing.is_empty();
         let next = Partition {
             group: current.group,
-            founders: current.first_members().to_vec(),
+            initial_members: current.initial_voters().to_vec(),
             adding,
             replicas: target.iter().chain(&removing).copied().collect(),
             removing,
-            before: if moving { original } else { Vec::new() },
+            original_replicas: if moving { original } else { Vec::new() },
             target_version: self.image.version,
-            by_hand: current.by_hand || !automatic,
+            manually_assigned: current.manually_assigned || !automatic,
         };
         self.put_partition(&topic, change.partition, next);
         Ok(())
@@ -88,7 +88,7 @@ impl State {
 
     pub(super) fn finish_reassignment(
         &mut self,
-        group: RaftGroupId,
+        group: ReplicaGroupId,
         replicas: &[NodeId],
         version: Option<u64>,
     ) -> Result<ControllerReply, ControllerError> {
@@ -96,17 +96,28 @@ impl State {
             self.image.group(group).map(|(topic, index, p)| (topic.clone(), index, p.clone()));
         let matches_target = |current: &Partition| {
             let version = version.unwrap_or(current.target_version);
-            current.is_moving() && current.goal() == Goal { nodes: replicas.to_vec(), version }
+            current.is_reassigning()
+                && current.goal() == ReplicaGoal { nodes: replicas.to_vec(), version }
         };
         match existing {
             Some((topic, index, current)) if matches_target(&current) => {
-                let Partition { founders, target_version, by_hand, .. } = current;
+                let Partition {
+                    initial_members: founders,
+                    target_version,
+                    manually_assigned: by_hand,
+                    ..
+                } = current;
                 let next = Partition::new(group, replicas.to_vec());
-                let next = Partition { founders, target_version, by_hand, ..next };
+                let next = Partition {
+                    initial_members: founders,
+                    target_version,
+                    manually_assigned: by_hand,
+                    ..next
+                };
                 self.put_partition(&topic, index, next);
                 Ok(ControllerReply::Done)
             }
-            _ => refuse(
+            _ => reject(
                 ErrorCode::NO_REASSIGNMENT_IN_PROGRESS,
                 format!("group {group} is not being reassigned to these replicas"),
             ),
@@ -118,7 +129,7 @@ impl State {
         let topics: Vec<Arc<Topic>> = self.image.topics().cloned().collect();
         for topic in topics {
             for (partition, p) in (0..).zip(&topic.partitions) {
-                if p.removing.contains(&id) && p.before.contains(&id) {
+                if p.removing.contains(&id) && p.original_replicas.contains(&id) {
                     let (name, replicas) = (topic.name.to_string(), None);
                     let cancellation = Reassignment { topic: name, partition, replicas };
                     // Cannot fail, because a reassignment is in progress.
@@ -131,9 +142,9 @@ impl State {
     /// Clears the manual assignment flag on all partitions.
     pub(super) fn release_partitions(&mut self) -> ControllerReply {
         for topic in Arc::make_mut(&mut self.image.topics).values_mut() {
-            if topic.partitions.iter().any(|p| p.by_hand) {
+            if topic.partitions.iter().any(|p| p.manually_assigned) {
                 let topic = Arc::make_mut(topic);
-                topic.partitions.iter_mut().for_each(|p| p.by_hand = false);
+                topic.partitions.iter_mut().for_each(|p| p.manually_assigned = false);
             }
         }
         ControllerReply::Done

@@ -1,7 +1,7 @@
 //! Schema ID allocation. The counter lives here because the registry forgets deleted schemas, and a
 //! reused ID would decode old records with the wrong schema.
 
-use super::error::{refuse, ControllerError, ErrorCode};
+use super::error::{reject, ControllerError, ErrorCode};
 use super::{ControllerReply, State};
 
 /// The feature level that introduced the schema registry.
@@ -11,7 +11,7 @@ const CONTEXT_BYTES_MAX: usize = 1_024;
 
 impl State {
     /// Raises the counter to `highest_used` and, if `allocate` is set, allocates the next ID.
-    pub(super) fn count_schemas(
+    pub(super) fn advance_schema_id(
         &mut self,
         context: String,
         highest_used: i32,
@@ -19,7 +19,7 @@ impl State {
     ) -> Result<ControllerReply, ControllerError> {
         if self.image.feature_level < SINCE_LEVEL {
             let reason = "schemas can be registered once all nodes run this release or later";
-            return refuse(ErrorCode::UNSUPPORTED_VERSION, reason);
+            return reject(ErrorCode::UNSUPPORTED_VERSION, reason);
         }
         let last = self.schema_ids.get(&context).copied().unwrap_or_default().max(highest_used);
         let is_new = !self.schema_ids.contains_key(&context);
@@ -28,10 +28,10 @@ impl State {
                 "at most {CONTEXTS_MAX} contexts are allowed, with names of up to \
                  {CONTEXT_BYTES_MAX} bytes"
             );
-            return refuse(ErrorCode::POLICY_VIOLATION, reason);
+            return reject(ErrorCode::POLICY_VIOLATION, reason);
         }
         let Some(id) = last.checked_add(i32::from(allocate)) else {
-            return refuse(ErrorCode::POLICY_VIOLATION, "schema IDs are exhausted");
+            return reject(ErrorCode::POLICY_VIOLATION, "schema IDs are exhausted");
         };
         self.schema_ids.insert(context, id);
         Ok(ControllerReply::SchemaId(id))
@@ -51,10 +51,10 @@ mod tests {
             index += 1;
             state.apply(index, command)
         };
-        let advance = |context: &str, highest_used, allocate| ControllerCommand::CountSchemas {
+        let advance = |context: &str, highest_used, allocate| ControllerCommand::AdvanceSchemaId {
             context: context.to_owned(),
-            known: highest_used,
-            take: allocate,
+            highest_used,
+            allocate,
         };
         apply(&mut state, advance(".", 0, true)).expect_err("the feature level is too low");
         apply(&mut state, ControllerCommand::SetFeatureLevel { level: FEATURE_LEVEL_MAX })

@@ -13,13 +13,13 @@ const KEYS: [&str; 2] = ["max.message.bytes", "message.max.bytes"];
 /// The proposer checks these before it submits a command. The state machine cannot, because its
 /// result must not depend on one node's configuration or release.
 #[derive(Clone, Copy, Debug)]
-pub struct Sizes<'a> {
+pub struct SizeLimits<'a> {
     pub image: &'a Image,
     /// The largest request that this node reads from a client.
     pub request_max_bytes: usize,
 }
 
-impl Sizes<'_> {
+impl SizeLimits<'_> {
     /// Rejects a change that would allow batches too large to receive or replicate.
     ///
     /// # Errors

@@ -19,7 +19,7 @@ use super::access::{
 };
 use super::properties::{ClusterConfig, Overrides};
 use super::State;
-use crate::image::{GroupOwner, Image, NodeId, NodeInfo, Permit, RaftGroupId, Topic};
+use crate::image::{GroupOwner, Image, NodeId, NodeInfo, ReplicaGroupId, RestartPermit, Topic};
 
 const MAGIC: &[u8; 8] = b"HRCTRLST";
 const FORMAT: u32 = 1;
@@ -48,7 +48,7 @@ struct SnapshotBody {
     feature_level: i32,
     seed_nodes: i32,
     next_node: NodeId,
-    next_group: RaftGroupId,
+    next_group: ReplicaGroupId,
     next_producer_id: i64,
     nodes: Vec<Arc<NodeInfo>>,
     topics: Vec<Arc<Topic>>,
@@ -76,7 +76,7 @@ struct SnapshotBody {
     #[serde(default)]
     left: BTreeSet<Uuid>,
     #[serde(default)]
-    permit: Option<Permit>,
+    permit: Option<RestartPermit>,
     #[serde(default)]
     session_keys: Vec<SessionKey>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -112,7 +112,7 @@ impl State {
             roles: (*self.image.roles).clone(),
             tokens: (*self.image.tokens).clone(),
             schema_ids: self.schema_ids.clone(),
-            left: (*self.image.left).clone(),
+            left: (*self.image.decommissioned).clone(),
             permit: self.image.permit().cloned(),
             session_keys: (*self.image.session_keys).clone(),
             decoy_key: self.image.decoy_key.clone(),
@@ -174,7 +174,7 @@ impl From<SnapshotBody> for State {
                 ids: Arc::new(saved.topics.iter().map(|t| (t.id, t.name.clone())).collect()),
                 topics: Arc::new(saved.topics.into_iter().map(|t| (t.name.clone(), t)).collect()),
                 groups: Arc::new(groups),
-                here: cluster.clone(),
+                local_config: cluster.clone(),
                 cluster,
                 node_configs: Arc::new(saved.node_configs),
                 group_configs: Arc::new(saved.group_configs),
@@ -188,16 +188,16 @@ impl From<SnapshotBody> for State {
                 next_producer_id: saved.next_producer_id,
                 seed_nodes: saved.seed_nodes,
                 replicated_by_default: saved.replicated_by_default,
-                left: Arc::new(saved.left),
+                decommissioned: Arc::new(saved.left),
                 permit: saved.permit.map(Arc::new),
                 session_keys: Arc::new(saved.session_keys),
                 decoy_key: saved.decoy_key,
             },
             next_node: saved.next_node,
             schema_ids: saved.schema_ids,
-            here: None,
+            local_id: None,
         };
-        state.refresh_in_force();
+        state.refresh_effective_config();
         state
     }
 }

@@ -6,10 +6,10 @@ use std::sync::Arc;
 use uuid::Uuid;
 
 use super::command::{
-    Assignment, ControllerReply, MorePartitions, NewTopic, TopicRef, TopicResult,
+    Assignment, ControllerReply, NewPartitions, NewTopic, TopicRef, TopicResult,
     MAX_PARTITIONS_PER_COMMAND,
 };
-use super::error::{refuse, ControllerError, ErrorCode};
+use super::error::{reject, ControllerError, ErrorCode};
 use super::placement::{check_replicas, Placer};
 use super::properties::{describe_topic, Layers, Overrides, Scope, TopicConfig};
 use super::{names, State};
@@ -18,9 +18,9 @@ use crate::image::{GroupOwner, NodeId, Partition, Topic};
 type Replicas = Vec<Vec<NodeId>>;
 
 /// The replica assignment of new partitions.
-struct Placed {
+struct Placement {
     replicas: Replicas,
-    by_hand: bool,
+    manually_assigned: bool,
 }
 
 impl State {
@@ -45,14 +45,14 @@ impl State {
                         ErrorCode::INVALID_REQUEST,
                         format!("topic '{name}' appears twice in the request"),
                     );
-                    return TopicResult::refused(name, Uuid::nil(), error);
+                    return TopicResult::rejected(name, Uuid::nil(), error);
                 }
                 match self.plan_topic(new, &mut placer, &mut budget) {
                     Ok((overrides, replicas)) => {
-                        let placement = Placed { replicas, by_hand: manually_assigned };
+                        let placement = Placement { replicas, manually_assigned };
                         self.add_topic(name, id, overrides, placement, validate_only)
                     }
-                    Err(error) => TopicResult::refused(name, Uuid::nil(), error),
+                    Err(error) => TopicResult::rejected(name, Uuid::nil(), error),
                 }
             })
             .collect();
@@ -77,7 +77,7 @@ impl State {
             (0..partitions).map(place).collect()
         } else {
             if new.partitions != -1 || new.replication_factor != -1 {
-                return refuse(
+                return reject(
                     ErrorCode::INVALID_REQUEST,
                     "specify either replica assignments or a partition count and replication \
                      factor, not both",
@@ -91,13 +91,13 @@ impl State {
 
     fn check_name_is_free(&self, new: &NewTopic) -> Result<(), ControllerError> {
         if self.image.topic(&new.name).is_some() {
-            return refuse(
+            return reject(
                 ErrorCode::TOPIC_ALREADY_EXISTS,
                 format!("topic '{}' already exists", new.name),
             );
         }
         if let Some(other) = self.image.topics().find(|t| names::collides(&t.name, &new.name)) {
-            return refuse(
+            return reject(
                 ErrorCode::INVALID_TOPIC_EXCEPTION,
                 format!(
                     "topic '{}' collides with '{}': '.' and '_' are indistinguishable in metric \
@@ -107,7 +107,7 @@ impl State {
             );
         }
         if new.topic_id.is_nil() || self.image.topic_by_id(new.topic_id).is_some() {
-            return refuse(ErrorCode::INVALID_REQUEST, "the topic ID is nil or already in use");
+            return reject(ErrorCode::INVALID_REQUEST, "the topic ID is nil or already in use");
         }
         Ok(())
     }
@@ -128,14 +128,14 @@ impl State {
             _ => (cluster.num_partitions, cluster.default_replication_factor),
         };
         let factor = match new.replication_factor {
-            -1 if names::is_internal(&new.name) => self.image.factor_upto(factor),
+            -1 if names::is_internal(&new.name) => self.image.capped_factor(factor),
             -1 => factor,
             requested => requested,
         };
         let partitions = if new.partitions == -1 { partitions } else { new.partitions };
         match usize::try_from(partitions) {
             Ok(n) if n > 0 => Ok((n, factor)),
-            _ => refuse(
+            _ => reject(
                 ErrorCode::INVALID_PARTITIONS,
                 format!("the number of partitions must be at least 1, not {partitions}"),
             ),
@@ -147,14 +147,14 @@ impl State {
         sorted.sort_by_key(|a| a.partition);
         for (index, assignment) in sorted.iter().enumerate() {
             if usize::try_from(assignment.partition) != Ok(index) {
-                return refuse(
+                return reject(
                     ErrorCode::INVALID_REPLICA_ASSIGNMENT,
                     "assigned partitions must be numbered consecutively from 0",
                 );
             }
             check_replicas(&self.image, &assignment.replicas)?;
             if assignment.replicas.len() != sorted[0].replicas.len() {
-                return refuse(
+                return reject(
                     ErrorCode::INVALID_REPLICA_ASSIGNMENT,
                     "every partition must have the same number of replicas",
                 );
@@ -168,7 +168,7 @@ impl State {
         name: String,
         id: Uuid,
         overrides: BTreeMap<String, String>,
-        placement: Placed,
+        placement: Placement,
         validate_only: bool,
     ) -> TopicResult {
         let cluster = &self.image.cluster.overrides;
@@ -190,7 +190,7 @@ impl State {
             id,
             internal: names::is_internal(&name),
             partitions: Vec::new(),
-            config: TopicConfig::effective(&overrides, &self.image.here.overrides),
+            config: TopicConfig::effective(&overrides, &self.image.local_config.overrides),
             overrides,
         };
         Arc::make_mut(&mut self.image.ids).insert(id, name);
@@ -199,7 +199,7 @@ impl State {
     }
 
     /// Appends partitions with new group IDs to `topic` and stores it.
-    fn append_partitions(&mut self, mut topic: Topic, placement: Placed) -> Vec<u64> {
+    fn append_partitions(&mut self, mut topic: Topic, placement: Placement) -> Vec<u64> {
         let owners = Arc::make_mut(&mut self.image.groups);
         let mut groups = Vec::with_capacity(placement.replicas.len());
         for replicas in placement.replicas {
@@ -207,10 +207,10 @@ impl State {
             self.image.next_group += 1;
             let partition = i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX);
             owners.insert(group, GroupOwner { topic: topic.name.clone(), partition });
-            let manually_assigned = placement.by_hand;
+            let manually_assigned = placement.manually_assigned;
             topic
                 .partitions
-                .push(Partition { by_hand: manually_assigned, ..Partition::new(group, replicas) });
+                .push(Partition { manually_assigned, ..Partition::new(group, replicas) });
             groups.push(group);
         }
         let topics = Arc::make_mut(&mut self.image.topics);
@@ -220,7 +220,7 @@ impl State {
 
     pub(super) fn create_partitions(
         &mut self,
-        topics: Vec<MorePartitions>,
+        topics: Vec<NewPartitions>,
         validate_only: bool,
         avoid: &[NodeId],
     ) -> ControllerReply {
@@ -239,7 +239,7 @@ impl State {
                         let manually_assigned = !request.assignments.is_empty();
                         self.append_partitions(
                             (*topic).clone(),
-                            Placed { replicas, by_hand: manually_assigned },
+                            Placement { replicas, manually_assigned },
                         )
                     };
                     let (error, configs) = (None, Vec::new());
@@ -253,7 +253,7 @@ impl State {
                         configs,
                     }
                 }
-                Err(error) => TopicResult::refused(request.name, Uuid::nil(), error),
+                Err(error) => TopicResult::rejected(request.name, Uuid::nil(), error),
             })
             .collect();
         ControllerReply::Topics(results)
@@ -261,15 +261,15 @@ impl State {
 
     fn plan_new_partitions(
         &self,
-        request: &MorePartitions,
+        request: &NewPartitions,
         placer: &mut Placer,
         budget: &mut usize,
     ) -> Result<(Arc<Topic>, Replicas), ControllerError> {
-        let topic = self.known_topic(&TopicRef::Name(request.name.clone()))?;
+        let topic = self.require_topic(&TopicRef::Name(request.name.clone()))?;
         let current = topic.partitions.len();
         if topic.internal {
             // Keys are hashed to partitions: growing would orphan what is stored.
-            return refuse(
+            return reject(
                 ErrorCode::INVALID_PARTITIONS,
                 format!("cannot add partitions to internal topic '{}'", topic.name),
             );
@@ -277,7 +277,7 @@ impl State {
         let added = match usize::try_from(request.total) {
             Ok(total) if total > current => total - current,
             _ => {
-                return refuse(
+                return reject(
                     ErrorCode::INVALID_PARTITIONS,
                     format!(
                         "topic '{}' has {current} partitions; the new total must be larger, \
@@ -297,7 +297,7 @@ impl State {
             return Ok((topic, (0..added).map(place).collect()));
         }
         if request.assignments.len() != added {
-            return refuse(
+            return reject(
                 ErrorCode::INVALID_REPLICA_ASSIGNMENT,
                 format!(
                     "adding {added} partitions, but got {} assignments",
@@ -308,7 +308,7 @@ impl State {
         for replicas in &request.assignments {
             check_replicas(&self.image, replicas)?;
             if replicas.len() != factor {
-                return refuse(
+                return reject(
                     ErrorCode::INVALID_REPLICA_ASSIGNMENT,
                     format!("topic '{}' has replication factor {factor}", topic.name),
                 );
@@ -331,8 +331,8 @@ impl State {
                     configs: Vec::new(),
                 },
                 Err(error) => match topic_ref {
-                    TopicRef::Name(name) => TopicResult::refused(name, Uuid::nil(), error),
-                    TopicRef::Id(id) => TopicResult::refused("", *id, error),
+                    TopicRef::Name(name) => TopicResult::rejected(name, Uuid::nil(), error),
+                    TopicRef::Id(id) => TopicResult::rejected("", *id, error),
                 },
             })
             .collect();
@@ -340,15 +340,15 @@ impl State {
     }
 
     fn delete_topic(&mut self, topic_ref: &TopicRef) -> Result<Arc<Topic>, ControllerError> {
-        let topic = self.known_topic(topic_ref)?;
+        let topic = self.require_topic(topic_ref)?;
         if !self.image.cluster().delete_topic {
-            return refuse(
+            return reject(
                 ErrorCode::TOPIC_DELETION_DISABLED,
                 "topics cannot be deleted while delete.topic.enable is false",
             );
         }
         if topic.internal {
-            return refuse(
+            return reject(
                 ErrorCode::INVALID_REQUEST,
                 format!("'{}' is internal and cannot be deleted", topic.name),
             );
@@ -362,7 +362,10 @@ impl State {
         Ok(topic)
     }
 
-    pub(super) fn known_topic(&self, topic_ref: &TopicRef) -> Result<Arc<Topic>, ControllerError> {
+    pub(super) fn require_topic(
+        &self,
+        topic_ref: &TopicRef,
+    ) -> Result<Arc<Topic>, ControllerError> {
         let (topic, code, label) = match topic_ref {
             TopicRef::Name(name) => (
                 self.image.topic(name),
@@ -383,15 +386,15 @@ impl State {
         let mut overrides = Overrides::new();
         for (key, value) in &new.configs {
             let Some(value) = value else {
-                return refuse(ErrorCode::INVALID_CONFIG, format!("property '{key}' has no value"));
+                return reject(ErrorCode::INVALID_CONFIG, format!("property '{key}' has no value"));
             };
             let value = Scope::Topic.check(level, key, value)?;
             if overrides.insert(key.clone(), value).is_some() {
-                return refuse(ErrorCode::INVALID_CONFIG, format!("property '{key}' is set twice"));
+                return reject(ErrorCode::INVALID_CONFIG, format!("property '{key}' is set twice"));
             }
         }
         names::check_overrides(&new.name, &overrides)?;
-        Scope::Topic.check_together(level, &overrides, &self.image.cluster.overrides)?;
+        Scope::Topic.check_consistency(level, &overrides, &self.image.cluster.overrides)?;
         Ok(overrides)
     }
 }
@@ -402,7 +405,7 @@ fn charge_budget(budget: &mut usize, partitions: usize) -> Result<(), Controller
             *budget = remaining;
             Ok(())
         }
-        None => refuse(
+        None => reject(
             ErrorCode::POLICY_VIOLATION,
             format!(
                 "a request can create at most {MAX_PARTITIONS_PER_COMMAND} partitions; split it \

@@ -14,11 +14,13 @@ use tokio::time::Instant;
 
 use super::controller;
 use super::inner::Inner;
-use crate::controller::balance::{plan, plan_for, plan_internal_topics, Aim, Facts, Size};
+use crate::controller::balance::{
+    plan, plan_for, plan_internal_topics, BalanceGoal, BalanceInputs, PartitionLoad,
+};
 use crate::controller::command::Reassignment;
-use crate::controller::lists::Weight;
+use crate::controller::lists::PartitionUsage;
 use crate::controller::{internal_topics, ControllerCommand};
-use crate::image::{Image, NodeId, Partition, RaftGroupId, CONTROLLER_GROUP};
+use crate::image::{Image, NodeId, Partition, ReplicaGroupId, CONTROLLER_GROUP};
 use crate::rpc::hello::Purpose;
 use crate::rpc::messages::{Request, Response};
 
@@ -35,18 +37,18 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A node's disk and replica usage.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Load {
+pub struct NodeUsage {
     /// Disk capacity.
     pub disk_bytes: u64,
     #[serde(default)]
     pub free_bytes: u64,
-    pub replicas: Vec<Held>,
+    pub replicas: Vec<ReplicaUsage>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Held {
+pub struct ReplicaUsage {
     #[serde(rename = "g")]
-    pub group: RaftGroupId,
+    pub group: ReplicaGroupId,
     #[serde(rename = "b")]
     pub bytes: u64,
     /// Log end offset minus log start offset.
@@ -57,34 +59,43 @@ pub struct Held {
     pub end: i64,
 }
 
-pub(super) async fn own_load(inner: &Arc<Inner>) -> Load {
+pub(super) async fn local_usage(inner: &Arc<Inner>) -> NodeUsage {
     let (disk, dir) = (inner.env.disk.clone(), inner.config.data_dir.clone());
     let space = tokio::task::spawn_blocking(move || disk.space_bytes(&dir)).await;
     let replica = |handle: crate::shard::PartitionHandle| {
         let offsets = handle.offsets();
         let (group, bytes) = (handle.group(), handle.size_bytes());
-        Held { group, bytes, records: offsets.log_end - offsets.log_start, end: offsets.log_end }
+        ReplicaUsage {
+            group,
+            bytes,
+            records: offsets.log_end - offsets.log_start,
+            end: offsets.log_end,
+        }
     };
     let space = space.ok().and_then(Result::ok);
     let (disk_bytes, free_bytes) = space.map_or((0, 0), |space| (space.total, space.usable));
-    Load { disk_bytes, free_bytes, replicas: inner.handles().into_iter().map(replica).collect() }
+    NodeUsage {
+        disk_bytes,
+        free_bytes,
+        replicas: inner.handles().into_iter().map(replica).collect(),
+    }
 }
 
 /// Returns the usage of each live node, omitting nodes that do not respond.
-pub(super) async fn loads(inner: &Arc<Inner>, image: &Image) -> BTreeMap<NodeId, Load> {
+pub(super) async fn node_usages(inner: &Arc<Inner>, image: &Image) -> BTreeMap<NodeId, NodeUsage> {
     let local_id = inner.identity().node_id;
     let mut requests = tokio::task::JoinSet::new();
     for id in image.nodes().map(|node| node.id).filter(|&id| inner.is_alive(id)) {
         let inner = inner.clone();
         requests.spawn(async move {
             if Some(id) == local_id {
-                return Some((id, own_load(&inner).await));
+                return Some((id, local_usage(&inner).await));
             }
             let (address, hello) = (inner.node_address(id)?, inner.hello(Purpose::Requests));
             let response =
-                inner.client.request(&address, &hello, &Request::Load, REQUEST_TIMEOUT).await;
+                inner.client.request(&address, &hello, &Request::Usage, REQUEST_TIMEOUT).await;
             match response {
-                Ok(Response::Load(load)) => Some((id, *load)),
+                Ok(Response::Usage(load)) => Some((id, *load)),
                 _ => None,
             }
         });
@@ -94,21 +105,21 @@ pub(super) async fn loads(inner: &Arc<Inner>, image: &Image) -> BTreeMap<NodeId,
 
 /// Cached disk usage and write rates for the whole cluster.
 #[derive(Clone, Debug, Default)]
-pub struct Sizes {
+pub struct ClusterUsage {
     refreshed_at: Option<Instant>,
-    by_group: HashMap<RaftGroupId, Size>,
-    stored: HashMap<RaftGroupId, u64>,
-    ends: HashMap<RaftGroupId, i64>,
+    by_group: HashMap<ReplicaGroupId, PartitionLoad>,
+    stored: HashMap<ReplicaGroupId, u64>,
+    ends: HashMap<ReplicaGroupId, i64>,
     disks: BTreeMap<NodeId, u64>,
     free: BTreeMap<NodeId, u64>,
 }
 
-impl Sizes {
+impl ClusterUsage {
     /// Returns a partition's usage, or zeros if no node has reported it.
-    pub fn weight(&self, group: RaftGroupId) -> Weight {
+    pub fn partition_usage(&self, group: ReplicaGroupId) -> PartitionUsage {
         let size = self.by_group.get(&group).copied().unwrap_or_default();
         let stored_bytes = self.stored.get(&group).copied().unwrap_or_default();
-        Weight { bytes: size.bytes, stored_bytes, bytes_per_second: size.bytes_per_second }
+        PartitionUsage { bytes: size.bytes, stored_bytes, bytes_per_second: size.bytes_per_second }
     }
 
     /// Returns a node's disk capacity and free bytes, or `None` if it did not respond.
@@ -128,10 +139,10 @@ impl Sizes {
         }
         let elapsed_s = self.refreshed_at.map(|refreshed| refreshed.elapsed().as_secs_f64());
         self.refreshed_at = Some(Instant::now());
-        let loads = loads(inner, image).await;
+        let loads = node_usages(inner, image).await;
         self.disks = loads.iter().map(|(&id, load)| (id, load.disk_bytes)).collect();
         self.free = loads.iter().map(|(&id, load)| (id, load.free_bytes)).collect();
-        let mut largest: HashMap<RaftGroupId, Held> = HashMap::new();
+        let mut largest: HashMap<ReplicaGroupId, ReplicaUsage> = HashMap::new();
         self.stored.clear();
         for replica in loads.into_values().flat_map(|load| load.replicas) {
             *self.stored.entry(replica.group).or_default() += replica.bytes;
@@ -142,7 +153,7 @@ impl Sizes {
         }
         let previous = std::mem::take(&mut self.ends);
         self.ends = largest.iter().map(|(&group, replica)| (group, replica.end)).collect();
-        let size = |(group, replica): (RaftGroupId, Held)| {
+        let size = |(group, replica): (ReplicaGroupId, ReplicaUsage)| {
             // Estimate the bytes written from the average record size.
             let record_bytes = replica.bytes as f64 / replica.records.max(1) as f64;
             let written =
@@ -150,12 +161,12 @@ impl Sizes {
             let rate = elapsed_s.map_or(0.0, |s| written as f64 * record_bytes / s.max(1.0));
             // Smooth the rate, so that a short burst does not trigger a reassignment.
             let rate = (rate + self.rate(group)) / 2.0;
-            (group, Size { bytes: replica.bytes, bytes_per_second: rate as u64 })
+            (group, PartitionLoad { bytes: replica.bytes, bytes_per_second: rate as u64 })
         };
         self.by_group = largest.into_iter().map(size).collect();
     }
 
-    fn rate(&self, group: RaftGroupId) -> f64 {
+    fn rate(&self, group: ReplicaGroupId) -> f64 {
         self.by_group.get(&group).map_or(0.0, |size| size.bytes_per_second as f64)
     }
 }
@@ -184,17 +195,17 @@ impl Stability {
 
 /// Runs until the node stops. Acts only on the controller leader.
 pub(crate) async fn run(inner: Arc<Inner>) {
-    let (mut usage, mut stability) = (Sizes::default(), Stability::default());
+    let (mut usage, mut stability) = (ClusterUsage::default(), Stability::default());
     loop {
         tokio::time::sleep(POLL_INTERVAL).await;
         let leader = inner.leaders.get(CONTROLLER_GROUP).map(|info| info.leader);
         let image = inner.view.image();
         if leader.is_none() || leader != inner.identity().node_id || image.feature_level() < 2 {
-            (usage, stability) = (Sizes::default(), Stability::default());
+            (usage, stability) = (ClusterUsage::default(), Stability::default());
             continue;
         }
         expire_permit(&inner, &image).await;
-        let drained = image.nodes().filter(|n| n.leaving && image.replicas_of(n.id) == 0);
+        let drained = image.nodes().filter(|n| n.decommissioning && image.replica_count(n.id) == 0);
         // The controller leader must transfer leadership before it can be removed.
         if let Some(drained) = drained.map(|n| n.id).find(|&id| Some(id) != leader) {
             match controller::request(
@@ -215,7 +226,7 @@ pub(crate) async fn run(inner: Arc<Inner>) {
         }
         let rebalance =
             stability.observe(is_stable(&inner, &image)) && image.cluster().partition_balancer;
-        if rebalance || image.nodes().any(|node| node.leaving) {
+        if rebalance || image.nodes().any(|node| node.decommissioning) {
             usage.refresh(&inner, &image, USAGE_MAX_AGE).await;
             start_reassignments(&inner, &image, &usage, rebalance).await;
         }
@@ -224,7 +235,7 @@ pub(crate) async fn run(inner: Arc<Inner>) {
 
 async fn expire_permit(inner: &Arc<Inner>, image: &Image) {
     let now_ms = inner.env.clock.now_ms();
-    let Some(permit) = image.permit().filter(|permit| permit.until_ms <= now_ms) else { return };
+    let Some(permit) = image.permit().filter(|permit| permit.expires_ms <= now_ms) else { return };
     tracing::warn!(holder = permit.holder, node = ?permit.node_id,
         "restart permit expired without being released");
     // A failure is retried on the next poll.
@@ -236,19 +247,21 @@ async fn expire_permit(inner: &Arc<Inner>, image: &Image) {
 fn is_stable(inner: &Inner, image: &Image) -> bool {
     let in_sync = |p: &Partition| {
         let info = inner.leaders.get(p.group);
-        p.is_moving() || info.is_some_and(|info| info.in_sync.len() >= p.replicas.len())
+        p.is_reassigning() || info.is_some_and(|info| info.in_sync.len() >= p.replicas.len())
     };
     image.permit().is_none()
         && image.nodes().all(|node| {
-            !node.maintenance && inner.is_alive(node.id) && inner.trouble_of(node.id).is_none()
+            !node.maintenance
+                && inner.is_alive(node.id)
+                && inner.degraded_reason_of(node.id).is_none()
         })
         && image.partitions().all(in_sync)
 }
 
 /// Returns whether reassignments were started. Durability depends on this, so it runs even if the
 /// balancer is disabled.
-async fn resize_internal_topics(inner: &Arc<Inner>, image: &Image, usage: &Sizes) -> bool {
-    let shrinks = image.nodes().any(|node| node.leaving);
+async fn resize_internal_topics(inner: &Arc<Inner>, image: &Image, usage: &ClusterUsage) -> bool {
+    let shrinks = image.nodes().any(|node| node.decommissioning);
     let grows = image.permit().is_none() && !internal_topics::below_target(image).is_empty();
     if image.feature_level() < internal_topics::SINCE_LEVEL || !(shrinks || grows) {
         return false;
@@ -268,7 +281,12 @@ async fn resize_internal_topics(inner: &Arc<Inner>, image: &Image, usage: &Sizes
     true
 }
 
-async fn start_reassignments(inner: &Arc<Inner>, image: &Image, usage: &Sizes, rebalance: bool) {
+async fn start_reassignments(
+    inner: &Arc<Inner>,
+    image: &Image,
+    usage: &ClusterUsage,
+    rebalance: bool,
+) {
     let changes = next_changes(inner, image, usage, rebalance);
     if changes.is_empty() {
         return;
@@ -281,12 +299,12 @@ async fn start_reassignments(inner: &Arc<Inner>, image: &Image, usage: &Sizes, r
     }
 }
 
-fn may_take(inner: &Inner, image: &Image, id: NodeId) -> bool {
+fn can_receive(inner: &Inner, image: &Image, id: NodeId) -> bool {
     let in_service = image.node(id).is_some_and(|node| !node.maintenance);
-    in_service && inner.is_alive(id) && inner.trouble_of(id).is_none()
+    in_service && inner.is_alive(id) && inner.degraded_reason_of(id).is_none()
 }
 
-fn is_led(inner: &Inner, group: RaftGroupId) -> bool {
+fn has_leader(inner: &Inner, group: ReplicaGroupId) -> bool {
     inner.leaders.get(group).is_some_and(|info| inner.is_alive(info.leader))
 }
 
@@ -294,28 +312,40 @@ fn is_led(inner: &Inner, group: RaftGroupId) -> bool {
 fn with_inputs<T>(
     inner: &Inner,
     image: &Image,
-    usage: &Sizes,
+    usage: &ClusterUsage,
     preserve_manual: bool,
-    planner: impl FnOnce(&Facts<'_>) -> T,
+    planner: impl FnOnce(&BalanceInputs<'_>) -> T,
 ) -> T {
-    let (may_take, is_led) = (|id| may_take(inner, image, id), |group| is_led(inner, group));
+    let (may_take, is_led) = (|id| can_receive(inner, image, id), |group| has_leader(inner, group));
     let (may_take, is_led) = (&may_take, &is_led);
     let (usage, disks) = (&usage.by_group, &usage.disks);
-    planner(&Facts { image, sizes: usage, disks, may_take, is_led, heeds_hands: preserve_manual })
+    planner(&BalanceInputs {
+        image,
+        sizes: usage,
+        disks,
+        can_receive: may_take,
+        has_leader: is_led,
+        preserve_manual,
+    })
 }
 
 /// Runs [`plan_for`] on this node's view of the cluster.
-pub(super) fn propose(
+pub(super) fn plan_reassignments(
     inner: &Inner,
-    usage: &Sizes,
-    goal: &Aim,
+    usage: &ClusterUsage,
+    goal: &BalanceGoal,
     budget: usize,
 ) -> Vec<Reassignment> {
     let image = &inner.view.image();
     with_inputs(inner, image, usage, false, |inputs| plan_for(inputs, goal, budget))
 }
 
-fn next_changes(inner: &Inner, image: &Image, usage: &Sizes, rebalance: bool) -> Vec<Reassignment> {
+fn next_changes(
+    inner: &Inner,
+    image: &Image,
+    usage: &ClusterUsage,
+    rebalance: bool,
+) -> Vec<Reassignment> {
     with_inputs(inner, image, usage, true, |inputs| {
         plan(inputs, remaining_budget(image), rebalance)
     })
@@ -323,5 +353,5 @@ fn next_changes(inner: &Inner, image: &Image, usage: &Sizes, rebalance: bool) ->
 
 /// Returns how many more reassignments may start.
 fn remaining_budget(image: &Image) -> usize {
-    MAX_REASSIGNMENTS.saturating_sub(image.partitions().filter(|p| p.is_moving()).count())
+    MAX_REASSIGNMENTS.saturating_sub(image.partitions().filter(|p| p.is_reassigning()).count())
 }

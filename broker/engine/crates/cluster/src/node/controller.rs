@@ -13,7 +13,7 @@ use super::voters;
 use crate::controller::command::NewTopic;
 use crate::controller::{names, ControllerCommand, ControllerReply};
 use crate::error::{ControllerError, PartitionError};
-use crate::image::{NodeId, RaftGroupId, CONTROLLER_GROUP};
+use crate::image::{NodeId, ReplicaGroupId, CONTROLLER_GROUP};
 use crate::partition::{Acks, AppendOptions, Progress};
 use crate::rpc::client::RequestError;
 use crate::rpc::hello::Purpose;
@@ -30,7 +30,7 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 /// How long to wait for an in-flight response after the controller has changed.
 const LATE_RESPONSE_GRACE: Duration = Duration::from_millis(500);
 
-enum Failed {
+enum AttemptError {
     /// The command was not executed, so it is safe to retry.
     Retry,
     Final(ControllerError),
@@ -49,39 +49,39 @@ pub(crate) async fn request(
         match attempt(inner, &command).await {
             Ok((index, reply)) => {
                 wait_applied(inner, index, deadline).await?;
-                return reply.map_err(ControllerError::Refused);
+                return reply.map_err(ControllerError::Rejected);
             }
-            Err(Failed::Final(error)) => return Err(error),
-            Err(Failed::Retry) if Instant::now() >= deadline => {
+            Err(AttemptError::Final(error)) => return Err(error),
+            Err(AttemptError::Retry) if Instant::now() >= deadline => {
                 return Err(ControllerError::NoLeader)
             }
-            Err(Failed::Retry) => tokio::time::sleep(RETRY_INTERVAL).await,
+            Err(AttemptError::Retry) => tokio::time::sleep(RETRY_INTERVAL).await,
         }
     }
 }
 
-async fn attempt(inner: &Arc<Inner>, command: &ControllerCommand) -> Result<Outcome, Failed> {
-    let local_id = inner.identity().node_id.ok_or(Failed::Retry)?;
-    let leader = inner.leaders.get(CONTROLLER_GROUP).ok_or(Failed::Retry)?.leader;
+async fn attempt(inner: &Arc<Inner>, command: &ControllerCommand) -> Result<Outcome, AttemptError> {
+    let local_id = inner.identity().node_id.ok_or(AttemptError::Retry)?;
+    let leader = inner.leaders.get(CONTROLLER_GROUP).ok_or(AttemptError::Retry)?.leader;
     if leader == local_id {
         return propose(inner, command.clone()).await;
     }
-    let address = inner.node_address(leader).ok_or(Failed::Retry)?;
+    let address = inner.node_address(leader).ok_or(AttemptError::Retry)?;
     let hello = inner.hello(Purpose::Requests);
     let request = Request::Controller(Box::new(command.clone()));
     let response = tokio::select! {
         response = inner.client.request(&address, &hello, &request, TIMEOUT) => response,
-        () = superseded(inner, leader) => return Err(Failed::Final(ControllerError::TimedOut)),
+        () = superseded(inner, leader) => return Err(AttemptError::Final(ControllerError::TimedOut)),
     };
     match response {
         Ok(Response::Applied { index, reply }) => Ok((index, reply)),
-        Ok(Response::NotLeader { .. }) | Err(RequestError::NotSent(_)) => Err(Failed::Retry),
+        Ok(Response::NotLeader { .. }) | Err(RequestError::NotSent(_)) => Err(AttemptError::Retry),
         Ok(Response::Failed { .. }) | Err(RequestError::Unknown(_)) => {
-            Err(Failed::Final(ControllerError::TimedOut))
+            Err(AttemptError::Final(ControllerError::TimedOut))
         }
         Ok(other) => {
             tracing::warn!(?other, "unexpected response to a controller request");
-            Err(Failed::Final(ControllerError::TimedOut))
+            Err(AttemptError::Final(ControllerError::TimedOut))
         }
     }
 }
@@ -109,14 +109,14 @@ async fn wait_applied(
 }
 
 /// Proposes a command as the controller's leader.
-async fn propose(inner: &Arc<Inner>, command: ControllerCommand) -> Result<Outcome, Failed> {
-    let handle = inner.partition(CONTROLLER_GROUP).ok_or(Failed::Retry)?;
+async fn propose(inner: &Arc<Inner>, command: ControllerCommand) -> Result<Outcome, AttemptError> {
+    let handle = inner.partition(CONTROLLER_GROUP).ok_or(AttemptError::Retry)?;
     let command = fill_in_inputs(inner, command);
     if let ControllerCommand::UnregisterNode { node_id } = command {
         let image = inner.view.image();
-        let removable = image.node(node_id).is_some() && image.replicas_of(node_id) == 0;
-        if removable && !voters::leave(inner, node_id).await {
-            return Err(Failed::Retry);
+        let removable = image.node(node_id).is_some() && image.replica_count(node_id) == 0;
+        if removable && !voters::remove_member(inner, node_id).await {
+            return Err(AttemptError::Retry);
         }
     }
     let id = inner.env.random.next_u64();
@@ -125,26 +125,26 @@ async fn propose(inner: &Arc<Inner>, command: ControllerCommand) -> Result<Outco
     builder.push(now_ms, Some(&id.to_be_bytes()), Some(&command.encode()), &[]);
     let batch = builder.build().map_err(|error| {
         tracing::error!(%error, "cannot encode a controller command");
-        Failed::Final(ControllerError::TimedOut)
+        AttemptError::Final(ControllerError::TimedOut)
     })?;
-    let response = inner.view.wait_for(id).ok_or(Failed::Retry)?;
+    let response = inner.view.wait_for(id).ok_or(AttemptError::Retry)?;
     let options = AppendOptions::new(Acks::None);
     if let Err(error) = handle.append(batch, options).await {
-        inner.view.forget(id);
+        inner.view.cancel_wait(id);
         return Err(match error {
-            PartitionError::NotLeader { .. } | PartitionError::Overloaded => Failed::Retry,
-            PartitionError::ShuttingDown => Failed::Final(ControllerError::ShuttingDown),
+            PartitionError::NotLeader { .. } | PartitionError::Overloaded => AttemptError::Retry,
+            PartitionError::ShuttingDown => AttemptError::Final(ControllerError::ShuttingDown),
             other => {
                 tracing::error!(error = %other, "cannot append to the controller log");
-                Failed::Final(ControllerError::TimedOut)
+                AttemptError::Final(ControllerError::TimedOut)
             }
         });
     }
     match tokio::time::timeout(APPLY_TIMEOUT, response).await {
         Ok(Ok(outcome)) => Ok(outcome),
         Ok(Err(_)) | Err(_) => {
-            inner.view.forget(id);
-            Err(Failed::Final(ControllerError::TimedOut))
+            inner.view.cancel_wait(id);
+            Err(AttemptError::Final(ControllerError::TimedOut))
         }
     }
 }
@@ -154,7 +154,7 @@ async fn propose(inner: &Arc<Inner>, command: ControllerCommand) -> Result<Outco
 fn fill_in_inputs(inner: &Arc<Inner>, mut command: ControllerCommand) -> ControllerCommand {
     let image = inner.view.image();
     if let (ControllerCommand::CreateTopics { topics, .. }, Some(replicas)) =
-        (&mut command, image.replicas_by_nodes())
+        (&mut command, image.automatic_replication_factor())
     {
         let uses_default =
             |t: &&mut NewTopic| t.replication_factor == -1 && t.assignments.is_empty();
@@ -183,24 +183,24 @@ fn fill_in_inputs(inner: &Arc<Inner>, mut command: ControllerCommand) -> Control
 pub(crate) async fn serve(inner: &Arc<Inner>, command: ControllerCommand) -> Response {
     match propose(inner, command).await {
         Ok((index, reply)) => Response::Applied { index, reply },
-        Err(Failed::Retry) => {
+        Err(AttemptError::Retry) => {
             let leader = inner.leaders.get(CONTROLLER_GROUP).map(|info| info.leader);
             Response::NotLeader { leader }
         }
-        Err(Failed::Final(error)) => Response::Failed { why: error.to_string() },
+        Err(AttemptError::Final(error)) => Response::Failed { reason: error.to_string() },
     }
 }
 
 /// Requests a leadership transfer from the group's leader.
 pub(crate) async fn transfer(
     inner: &Arc<Inner>,
-    group: RaftGroupId,
+    group: ReplicaGroupId,
     to: Option<NodeId>,
 ) -> Result<NodeId, PartitionError> {
     let no_leader = PartitionError::NotLeader { leader: None };
     let leader = inner.leaders.get(group).ok_or(no_leader.clone())?.leader;
     if inner.identity().node_id == Some(leader) {
-        return transfer_here(inner, group, to).await;
+        return transfer_local(inner, group, to).await;
     }
     let address = inner.node_address(leader).ok_or(no_leader)?;
     let hello = inner.hello(Purpose::Requests);
@@ -214,9 +214,9 @@ pub(crate) async fn transfer(
 }
 
 /// Transfers leadership of a group that this node leads.
-pub(crate) async fn transfer_here(
+pub(crate) async fn transfer_local(
     inner: &Arc<Inner>,
-    group: RaftGroupId,
+    group: ReplicaGroupId,
     to: Option<NodeId>,
 ) -> Result<NodeId, PartitionError> {
     let shard = inner.shard(group).ok_or(PartitionError::ShuttingDown)?;
@@ -228,12 +228,12 @@ pub(crate) async fn transfer_here(
 /// Queries a group's leader for replication progress.
 pub(crate) async fn progress(
     inner: &Arc<Inner>,
-    group: RaftGroupId,
+    group: ReplicaGroupId,
 ) -> Result<Progress, PartitionError> {
     let no_leader = PartitionError::NotLeader { leader: None };
     let leader = inner.leaders.get(group).ok_or(no_leader.clone())?.leader;
     if inner.identity().node_id == Some(leader) {
-        return progress_here(inner, group).await;
+        return local_progress(inner, group).await;
     }
     let address = inner.node_address(leader).ok_or(no_leader)?;
     let hello = inner.hello(Purpose::Requests);
@@ -245,9 +245,9 @@ pub(crate) async fn progress(
 }
 
 /// Returns the replication progress of a group that this node leads.
-pub(crate) async fn progress_here(
+pub(crate) async fn local_progress(
     inner: &Arc<Inner>,
-    group: RaftGroupId,
+    group: ReplicaGroupId,
 ) -> Result<Progress, PartitionError> {
     let shard = inner.shard(group).ok_or(PartitionError::ShuttingDown)?;
     let (reply, response) = oneshot::channel();

@@ -59,7 +59,7 @@ impl ControllerView {
         Some(receiver)
     }
 
-    pub fn forget(&self, id: u64) {
+    pub fn cancel_wait(&self, id: u64) {
         self.waiting.lock().unwrap_or_else(|e| e.into_inner()).remove(&id);
     }
 
@@ -80,7 +80,7 @@ pub(crate) struct ControllerMachine {
 
 impl ControllerMachine {
     pub fn new(local_id: NodeId, view: Arc<ControllerView>) -> Self {
-        ControllerMachine { local_id, state: State::new().on(local_id), view }
+        ControllerMachine { local_id, state: State::new().for_node(local_id), view }
     }
 
     fn apply_batch(&mut self, index: u64, batch: &Bytes) {
@@ -131,7 +131,7 @@ impl StateMachine for ControllerMachine {
     }
 
     fn restore(&mut self, data: &Bytes) -> Result<(), String> {
-        self.state = State::restore(data).map_err(|e| e.to_string())?.on(self.local_id);
+        self.state = State::restore(data).map_err(|e| e.to_string())?.for_node(self.local_id);
         self.view.publish(&self.state);
         Ok(())
     }

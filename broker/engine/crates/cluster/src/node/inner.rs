@@ -15,24 +15,26 @@ use tokio::runtime::Handle;
 use tokio::sync::Notify;
 
 use super::controller_machine::ControllerView;
-use super::heard::Heard;
 use super::leaders::Leaders;
+use super::liveness::Liveness;
 use crate::clocks::Clocks;
 use crate::config::NodeConfig;
 use crate::controller::health;
 use crate::error::StartError;
-use crate::identity::{self, Founder, Identity, IdentityError};
-use crate::image::{ClusterConfig, HostPort, NodeId, RaftGroupId, CONTROLLER_GROUP};
+use crate::identity::{self, Identity, IdentityError, InitialMember};
+use crate::image::{ClusterConfig, HostPort, NodeId, ReplicaGroupId, CONTROLLER_GROUP};
 use crate::metrics::Metrics;
 use crate::partition::in_sync::node_of;
-use crate::rpc::beat;
 use crate::rpc::client::Client;
-use crate::rpc::door::Door;
 use crate::rpc::frame::kind;
+use crate::rpc::heartbeat;
 use crate::rpc::hello::{Hello, Purpose};
 use crate::rpc::link::{LinkHost, Links};
+use crate::rpc::transport::Transport;
 use crate::runtime::{start_shard, ShardOutput, ShardThread};
-use crate::shard::{Input, PartitionHandle, Room, ShardConfig, ShardEvent, ShardSender, Throttle};
+use crate::shard::{
+    FreeSpace, Input, PartitionHandle, ShardConfig, ShardEvent, ShardSender, Throttle,
+};
 
 const LOCK_FILE: &str = "lock";
 /// More ticks per heartbeat make timeouts more precise.
@@ -54,9 +56,9 @@ pub type BoxFuture<T> = std::pin::Pin<Box<dyn std::future::Future<Output = T> + 
 
 /// A replica that is open on this node.
 #[derive(Clone, Debug)]
-pub(crate) struct Hosted {
+pub(crate) struct HostedReplica {
     pub handle: PartitionHandle,
-    pub settings: super::reconcile::Settings,
+    pub settings: super::reconcile::ReplicaSettings,
 }
 
 /// All of a node's state outside of its shards.
@@ -70,18 +72,18 @@ pub(crate) struct Inner {
     pub leaders: Leaders,
     pub links: Links,
     pub client: Client,
-    pub door: Arc<Door>,
+    pub transport: Arc<Transport>,
     pub started_at_ms: i64,
-    pub forwarded: OnceLock<ForwardHandler>,
+    pub forward_handler: OnceLock<ForwardHandler>,
     /// Wakes the gossip task.
-    pub news: Notify,
+    pub gossip_wakeup: Notify,
     pub registered: AtomicBool,
-    pub hosted: RwLock<HashMap<RaftGroupId, Hosted>>,
+    pub hosted: RwLock<HashMap<ReplicaGroupId, HostedReplica>>,
     identity: ArcSwap<Identity>,
     senders: ArcSwap<Vec<ShardSender>>,
     threads: Mutex<Vec<ShardThread>>,
     /// Groups found on disk whose metadata is not known yet.
-    pub stored: Mutex<BTreeSet<RaftGroupId>>,
+    pub stored: Mutex<BTreeSet<ReplicaGroupId>>,
     listener: Mutex<Option<std::net::TcpListener>>,
     lock: Mutex<Option<Arc<dyn DiskFile>>>,
     tasks: Mutex<Vec<tokio::task::AbortHandle>>,
@@ -98,7 +100,7 @@ pub(crate) struct Inner {
     degraded_peers: Mutex<BTreeMap<NodeId, String>>,
     clocks: Mutex<Clocks>,
     pub throttle: Arc<Throttle>,
-    heard: Heard,
+    liveness: Liveness,
     /// Addresses that peers announced when they connected.
     addresses: RwLock<BTreeMap<NodeId, HostPort>>,
 }
@@ -118,12 +120,12 @@ impl Inner {
             identity.check_node(configured)?;
         }
         let member = identity.node_id.is_some();
-        if member && identity.founders.is_empty() {
+        if member && identity.initial_members.is_empty() {
             let path = config.data_dir.join(identity::FILE_NAME);
             let reason = "it has a node ID but no initial members".to_string();
             return Err(IdentityError::Damaged { path, reason }.into());
         }
-        let transport = Door::new(config.rpc_tls, config.tls.as_ref())
+        let transport = Transport::new(config.rpc_tls, config.tls.as_ref())
             .map_err(|error| StartError::Config { setting: "tls", reason: error.to_string() })?;
         let transport = Arc::new(transport);
         let (listener, rpc_address) = bind(&config.rpc_listen)?;
@@ -134,10 +136,10 @@ impl Inner {
             leaders: Leaders::new(),
             links: Links::new(transport.clone(), metrics.clone()),
             client: Client::new(transport.clone()),
-            door: transport,
+            transport,
             started_at_ms: env.clock.now_ms(),
-            forwarded: OnceLock::new(),
-            news: Notify::new(),
+            forward_handler: OnceLock::new(),
+            gossip_wakeup: Notify::new(),
             registered: AtomicBool::new(false),
             hosted: RwLock::default(),
             identity: ArcSwap::from_pointee(identity),
@@ -156,7 +158,7 @@ impl Inner {
             degraded_peers: Mutex::default(),
             clocks: Mutex::default(),
             throttle: Arc::default(),
-            heard: Heard::new(monotonic_ms(&env), timeout_ms),
+            liveness: Liveness::new(monotonic_ms(&env), timeout_ms),
             addresses: RwLock::default(),
             config,
             env,
@@ -181,8 +183,8 @@ impl Inner {
         Ok(())
     }
 
-    pub fn founders(&self) -> Vec<Founder> {
-        self.identity.load().founders.clone()
+    pub fn initial_members(&self) -> Vec<InitialMember> {
+        self.identity.load().initial_members.clone()
     }
 
     /// Starts the shards' threads. The node must have its ID.
@@ -242,7 +244,7 @@ impl Inner {
         ShardConfig {
             node,
             dir,
-            seed: self.founders().first().map_or(0, |f| f.node_uuid.as_u64_pair().0),
+            seed: self.initial_members().first().map_or(0, |f| f.node_uuid.as_u64_pair().0),
             tick_ms,
             election_ticks,
             heartbeat_ticks: TICKS_PER_HEARTBEAT as usize,
@@ -252,7 +254,7 @@ impl Inner {
             max_inflight_bytes: self.config.max_inflight_bytes,
             machine_log_entries: MACHINE_LOG_ENTRIES,
             idle_ms: IDLE_MS,
-            longest_sleep_ms: MAX_QUIESCENCE_MS,
+            max_quiescence_ms: MAX_QUIESCENCE_MS,
             states_interval_ms: STATES_INTERVAL_MS,
             throttle: self.throttle.clone(),
         }
@@ -266,7 +268,7 @@ impl Inner {
     }
 
     /// Returns the shard that owns `group`; `None` while there are none.
-    pub fn shard(&self, group: RaftGroupId) -> Option<ShardSender> {
+    pub fn shard(&self, group: ReplicaGroupId) -> Option<ShardSender> {
         let senders = self.senders.load();
         let count = senders.len() as u64;
         senders.get(usize::try_from(group.checked_rem(count)?).ok()?).cloned()
@@ -276,13 +278,13 @@ impl Inner {
         self.senders.load_full()
     }
 
-    pub fn partition(&self, group: RaftGroupId) -> Option<PartitionHandle> {
+    pub fn partition(&self, group: ReplicaGroupId) -> Option<PartitionHandle> {
         let hosted = self.hosted.read().unwrap_or_else(|e| e.into_inner());
         hosted.get(&group).map(|h| h.handle.clone())
     }
 
     /// Returns a group's name for log messages.
-    pub fn name_of(&self, group: RaftGroupId) -> Arc<str> {
+    pub fn name_of(&self, group: ReplicaGroupId) -> Arc<str> {
         let hosted = self.partition(group).map(|handle| handle.name().clone());
         let from_metadata = || {
             let image = self.view.image();
@@ -311,20 +313,20 @@ impl Inner {
         }
     }
 
-    pub fn heard_of(&self, node: NodeId) {
-        self.heard.note(node, monotonic_ms(&self.env));
+    pub fn record_contact(&self, node: NodeId) {
+        self.liveness.record_contact(node, monotonic_ms(&self.env));
     }
 
     /// Marks the node as registered and ready to serve clients.
     pub fn enter_service(&self) {
-        self.heard.begin(monotonic_ms(&self.env));
+        self.liveness.restart_grace_period(monotonic_ms(&self.env));
         self.registered.store(true, Ordering::Release);
     }
 
     /// Records a peer's wall-clock time, or `None` if its release does not report one.
-    pub fn heard_time(&self, node: NodeId, wall_ms: Option<i64>) {
+    pub fn record_peer_time(&self, node: NodeId, wall_ms: Option<i64>) {
         let monotonic_ms = monotonic_ms(&self.env);
-        self.clocks().hear(node, wall_ms, monotonic_ms);
+        self.clocks().record(node, wall_ms, monotonic_ms);
     }
 
     fn clocks(&self) -> std::sync::MutexGuard<'_, Clocks> {
@@ -332,25 +334,25 @@ impl Inner {
     }
 
     /// Returns whether a majority of nodes agree with the local time `wall_ms`.
-    pub fn clock_is_sure(&self, wall_ms: i64) -> bool {
+    pub fn clock_is_confirmed(&self, wall_ms: i64) -> bool {
         let Some(local_id) = self.identity.load().node_id else { return false };
         let nodes: Vec<NodeId> = self.view.image().nodes().map(|node| node.id).collect();
         let now = Moment { wall_ms, monotonic_ms: monotonic_ms(&self.env) };
-        self.clocks().confirm(local_id, &nodes, now)
+        self.clocks().is_confirmed(local_id, &nodes, now)
     }
 
     /// Returns the live nodes whose clocks disagree with the majority.
-    pub fn wrong_clocks(&self) -> Vec<NodeId> {
+    pub fn skewed_clocks(&self) -> Vec<NodeId> {
         let Some(local_id) = self.identity.load().node_id else { return Vec::new() };
         let image = self.view.image();
         let nodes = image.nodes().map(|node| node.id).filter(|&node| self.is_alive(node));
         let nodes: Vec<NodeId> = nodes.collect();
-        self.clocks().wrong(local_id, &nodes, self.env.clock.moment())
+        self.clocks().skewed_nodes(local_id, &nodes, self.env.clock.moment())
     }
 
     pub fn is_alive(&self, node: NodeId) -> bool {
         let is_local = self.identity().node_id == Some(node);
-        is_local || self.heard.is_alive(node, monotonic_ms(&self.env))
+        is_local || self.liveness.is_alive(node, monotonic_ms(&self.env))
     }
 
     /// Returns the controller voters known to this node.
@@ -359,15 +361,16 @@ impl Inner {
         handle.members().voters.iter().map(|&peer| node_of(peer)).collect()
     }
 
-    pub fn is_in_touch(&self) -> bool {
+    pub fn has_quorum(&self) -> bool {
         let Some(local_id) = self.identity().node_id else { return false };
-        self.heard.in_touch(local_id, &self.controller_voters(), monotonic_ms(&self.env))
+        self.liveness.has_quorum(local_id, &self.controller_voters(), monotonic_ms(&self.env))
     }
 
-    pub fn is_known(&self, node: NodeId) -> bool {
+    pub fn is_advertised(&self, node: NodeId) -> bool {
         let Some(local_id) = self.identity().node_id else { return false };
         let now_ms = monotonic_ms(&self.env);
-        node == local_id || self.heard.is_known(node, local_id, &self.controller_voters(), now_ms)
+        node == local_id
+            || self.liveness.is_advertised(node, local_id, &self.controller_voters(), now_ms)
     }
 
     /// Returns a peer's announced address, falling back to its registered or bootstrap address.
@@ -376,17 +379,17 @@ impl Inner {
             self.addresses.read().unwrap_or_else(|e| e.into_inner()).get(&node).cloned();
         let registered = || self.view.image().node(node).map(|info| info.rpc.clone());
         announced.or_else(registered).or_else(|| {
-            let members = self.founders();
+            let members = self.initial_members();
             members.iter().find(|f| f.node_id == node).map(|f| f.rpc.clone())
         })
     }
 
     /// Returns the nodes that have opened a link to this one.
-    pub fn callers(&self) -> Vec<NodeId> {
+    pub fn inbound_peers(&self) -> Vec<NodeId> {
         self.addresses.read().unwrap_or_else(|e| e.into_inner()).keys().copied().collect()
     }
 
-    pub fn note_address(&self, node: NodeId, address: HostPort) {
+    pub fn record_address(&self, node: NodeId, address: HostPort) {
         self.addresses.write().unwrap_or_else(|e| e.into_inner()).insert(node, address);
     }
 
@@ -407,12 +410,13 @@ impl Inner {
     pub fn stalled_ms(&self) -> i64 {
         let now_ms = monotonic_ms(&self.env);
         let threads = self.threads.lock().unwrap_or_else(|e| e.into_inner());
-        let since = |thread: &ShardThread| now_ms - thread.last_turn_ms.load(Ordering::Relaxed);
+        let since =
+            |thread: &ShardThread| now_ms - thread.last_iteration_ms.load(Ordering::Relaxed);
         threads.iter().map(since).max().unwrap_or(0).max(0)
     }
 
     /// Returns the failure that requires a restart, if any.
-    pub fn broken(&self) -> Option<String> {
+    pub fn fatal_error(&self) -> Option<String> {
         if let Some(failure) = self.failure() {
             return Some(failure.to_string());
         }
@@ -421,19 +425,19 @@ impl Inner {
     }
 
     /// Returns the reason this node is degraded, if it is.
-    pub fn trouble(&self) -> Option<String> {
-        self.broken().or_else(|| self.disk_full.load().as_deref().cloned())
+    pub fn degraded_reason(&self) -> Option<String> {
+        self.fatal_error().or_else(|| self.disk_full.load().as_deref().cloned())
     }
 
     /// Returns the last reported reason that `node` is degraded.
-    pub fn trouble_of(&self, node: NodeId) -> Option<String> {
+    pub fn degraded_reason_of(&self, node: NodeId) -> Option<String> {
         if self.identity().node_id == Some(node) {
-            return self.trouble();
+            return self.degraded_reason();
         }
         self.degraded_peers.lock().unwrap_or_else(|e| e.into_inner()).get(&node).cloned()
     }
 
-    pub fn node_troubled(&self, node: NodeId, status: Option<String>) {
+    pub fn set_peer_degraded(&self, node: NodeId, status: Option<String>) {
         let mut others = self.degraded_peers.lock().unwrap_or_else(|e| e.into_inner());
         match status {
             Some(reason) => others.insert(node, reason),
@@ -442,12 +446,12 @@ impl Inner {
     }
 
     /// Records a change in free space. A node that is low on space gives up leadership if it can.
-    pub fn set_room(&self, space: Room, usable: u64, reserve: u64) {
+    pub fn set_free_space(&self, space: FreeSpace, usable: u64, reserve: u64) {
         let dir = self.config.data_dir.display();
         let impact = match space {
-            Room::Plenty => None,
-            Room::Scarce => Some("produce requests are rejected"),
-            Room::None => {
+            FreeSpace::Sufficient => None,
+            FreeSpace::Low => Some("produce requests are rejected"),
+            FreeSpace::Critical => {
                 Some("produce requests are rejected and replication to this node is paused")
             }
         };
@@ -462,18 +466,18 @@ impl Inner {
             None => tracing::info!(usable, reserve, "disk space recovered"),
         }
         self.disk_full.store(text.map(Arc::new));
-        self.tell_draining();
-        self.news.notify_one();
+        self.broadcast_draining();
+        self.gossip_wakeup.notify_one();
     }
 
     /// Returns whether this node should transfer its leaderships away.
-    pub fn shall_not_lead(&self) -> bool {
+    pub fn should_drain_leadership(&self) -> bool {
         self.is_draining() || self.disk_full.load().is_some()
     }
 
     /// Returns the reason the node is not ready, if any.
-    pub fn missing(&self) -> Option<String> {
-        if let Some(error) = self.broken() {
+    pub fn not_ready_reason(&self) -> Option<String> {
+        if let Some(error) = self.fatal_error() {
             return Some(error);
         }
         let identity = self.identity();
@@ -481,7 +485,7 @@ impl Inner {
             "it is shutting down"
         } else if identity.node_id.is_none() {
             let text = "no cluster found yet; check that the seeds are up and list each other";
-            let rejection = self.door.refusal().map(|reason| format!(" ({reason})"));
+            let rejection = self.transport.handshake_error().map(|reason| format!(" ({reason})"));
             return Some(format!("{text}{}", rejection.unwrap_or_default()));
         } else if identity.cluster_uuid.is_none() {
             "cluster bootstrap has not finished; a majority of the seeds must be up"
@@ -501,8 +505,8 @@ impl Inner {
 
     pub fn start_draining(&self) {
         self.draining.store(true, Ordering::Release);
-        self.tell_draining();
-        self.news.notify_one();
+        self.broadcast_draining();
+        self.gossip_wakeup.notify_one();
     }
 
     pub fn is_draining(&self) -> bool {
@@ -510,27 +514,27 @@ impl Inner {
     }
 
     /// Records whether a peer is draining leadership.
-    pub fn node_draining(&self, node: NodeId, draining: bool) {
+    pub fn set_peer_draining(&self, node: NodeId, draining: bool) {
         let mut others = self.draining_peers.lock().unwrap_or_else(|e| e.into_inner());
         let changed = if draining { others.insert(node) } else { others.remove(&node) };
         drop(others);
         if changed {
-            self.tell_draining();
+            self.broadcast_draining();
         }
     }
 
     /// Sends the shards the set of nodes that are draining or in maintenance mode.
-    pub fn tell_draining(&self) {
+    pub fn broadcast_draining(&self) {
         let mut nodes = self.draining_peers.lock().unwrap_or_else(|e| e.into_inner()).clone();
         nodes.extend(self.view.image().nodes().filter(|n| n.maintenance).map(|n| n.id));
-        if let Some(local_id) = self.identity().node_id.filter(|_| self.shall_not_lead()) {
+        if let Some(local_id) = self.identity().node_id.filter(|_| self.should_drain_leadership()) {
             nodes.insert(local_id);
         }
         self.broadcast(|| Input::Draining(nodes.clone()));
     }
 
     /// Sends the shards the housekeeping settings.
-    pub fn tell_housekeeping(&self, config: &ClusterConfig) {
+    pub fn broadcast_housekeeping(&self, config: &ClusterConfig) {
         self.broadcast(|| Input::Housekeeping {
             cleaner_backoff_ms: config.log_cleaner_backoff_ms,
             retention_check_ms: config.log_retention_check_interval_ms,
@@ -546,7 +550,7 @@ impl Inner {
     }
 
     /// Returns whether this node leads a group that has an eligible successor.
-    pub fn leads_what_others_could(&self) -> bool {
+    pub fn has_transferable_leadership(&self) -> bool {
         let Some(local_id) = self.identity().node_id else { return false };
         let draining = self.draining_peers.lock().unwrap_or_else(|e| e.into_inner()).clone();
         self.leaders.served().iter().any(|(_, info)| {
@@ -557,7 +561,7 @@ impl Inner {
     }
 
     /// Registers a task to abort at shutdown.
-    pub fn keep(&self, task: tokio::task::AbortHandle) {
+    pub fn track_task(&self, task: tokio::task::AbortHandle) {
         self.tasks.lock().unwrap_or_else(|e| e.into_inner()).push(task);
     }
 
@@ -620,15 +624,19 @@ impl ShardOutput for Output {
         }
     }
 
-    fn beat(&self, to: NodeId, shard: usize) {
+    fn shard_heartbeat(&self, to: NodeId, shard: usize) {
         if let Some(inner) = self.0.upgrade() {
             let shards = inner.shards().len();
-            inner.links.send(to, kind::BEAT, beat::encode(shard as u64, shards as u64));
+            inner.links.send(
+                to,
+                kind::SHARD_HEARTBEAT,
+                heartbeat::encode(shard as u64, shards as u64),
+            );
         }
     }
 
-    fn clock_is_sure(&self, now_ms: i64) -> bool {
-        self.0.upgrade().is_some_and(|inner| inner.clock_is_sure(now_ms))
+    fn clock_is_confirmed(&self, now_ms: i64) -> bool {
+        self.0.upgrade().is_some_and(|inner| inner.clock_is_confirmed(now_ms))
     }
 
     fn event(&self, event: ShardEvent) {
@@ -636,18 +644,16 @@ impl ShardOutput for Output {
         match event {
             ShardEvent::Leadership { group, info, serving, epoch } => {
                 let Some(local_id) = inner.identity().node_id else { return };
-                if inner.leaders.own(local_id, group, info, serving, epoch) {
-                    inner.news.notify_one();
+                if inner.leaders.update_local(local_id, group, info, serving, epoch) {
+                    inner.gossip_wakeup.notify_one();
                 }
             }
             // The shard has logged it; the handle shows it.
             ShardEvent::Fenced { group, .. } => inner.leaders.remove(group),
-            ShardEvent::Incomplete { group, gaps } => {
-                inner.rt.spawn(super::mending::fetch(inner.clone(), group, gaps));
+            ShardEvent::RepairNeeded { group, gaps } => {
+                inner.rt.spawn(super::repair::fetch(inner.clone(), group, gaps));
             }
-            ShardEvent::StoreFailed { why: reason } => {
-                inner.store_failure.store(Some(Arc::new(reason)))
-            }
+            ShardEvent::StoreFailed { reason } => inner.store_failure.store(Some(Arc::new(reason))),
         }
     }
 }
@@ -665,7 +671,7 @@ impl LinkHost for Inner {
         // The peer may have moved, so fall back to its registered address.
         self.addresses.write().unwrap_or_else(|e| e.into_inner()).remove(&node);
         if reason == io::ErrorKind::ConnectionRefused {
-            self.heard.refused(node);
+            self.liveness.record_refused(node);
         }
         for shard in self.shards().iter() {
             // Best effort: Raft eventually detects this on its own.

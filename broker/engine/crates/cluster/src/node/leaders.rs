@@ -5,7 +5,7 @@ use std::sync::{Mutex, RwLock};
 
 use tokio::sync::broadcast;
 
-use crate::image::{NodeId, RaftGroupId};
+use crate::image::{NodeId, ReplicaGroupId};
 use crate::partition::{LeaderInfo, LeadershipEvent};
 
 /// Events buffered per subscriber before it receives `Lagged`.
@@ -15,13 +15,13 @@ const UNCLAIMED_GRACE_MS: i64 = 500;
 
 #[derive(Debug)]
 pub(crate) struct Leaders {
-    by_group: RwLock<HashMap<RaftGroupId, LeaderInfo>>,
+    by_group: RwLock<HashMap<ReplicaGroupId, LeaderInfo>>,
     /// Groups that this node serves as leader, with their epochs.
-    serving: Mutex<BTreeMap<RaftGroupId, i32>>,
+    serving: Mutex<BTreeMap<ReplicaGroupId, i32>>,
     /// Groups of this node whose leadership changed since the last gossip.
-    changed: Mutex<BTreeSet<RaftGroupId>>,
+    changed: Mutex<BTreeSet<ReplicaGroupId>>,
     /// Groups that this node stopped leading and that have no known successor.
-    orphans: Mutex<BTreeMap<RaftGroupId, Orphan>>,
+    orphans: Mutex<BTreeMap<ReplicaGroupId, Orphan>>,
     unclaimed: Mutex<BTreeMap<NodeId, Unclaimed>>,
     events: broadcast::Sender<LeadershipEvent>,
 }
@@ -30,7 +30,7 @@ pub(crate) struct Leaders {
 #[derive(Debug)]
 struct Unclaimed {
     since_ms: i64,
-    entries: Vec<(RaftGroupId, LeaderInfo)>,
+    entries: Vec<(ReplicaGroupId, LeaderInfo)>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -53,7 +53,7 @@ impl Leaders {
         }
     }
 
-    pub fn get(&self, group: RaftGroupId) -> Option<LeaderInfo> {
+    pub fn get(&self, group: ReplicaGroupId) -> Option<LeaderInfo> {
         self.by_group.read().unwrap_or_else(|e| e.into_inner()).get(&group).cloned()
     }
 
@@ -62,16 +62,16 @@ impl Leaders {
     }
 
     /// Records a local replica's leadership state. Returns whether to gossip it.
-    pub fn own(
+    pub fn update_local(
         &self,
         local_id: NodeId,
-        group: RaftGroupId,
+        group: ReplicaGroupId,
         info: Option<LeaderInfo>,
         serving: bool,
         epoch: i32,
     ) -> bool {
         match info {
-            Some(info) => self.learn(group, info),
+            Some(info) => self.update(group, info),
             None => self.clear_local(local_id, group),
         }
         let mut table = self.serving.lock().unwrap_or_else(|e| e.into_inner());
@@ -107,7 +107,7 @@ impl Leaders {
     }
 
     /// Removes the entry if it names this node as leader.
-    fn clear_local(&self, local_id: NodeId, group: RaftGroupId) {
+    fn clear_local(&self, local_id: NodeId, group: ReplicaGroupId) {
         let mut table = self.by_group.write().unwrap_or_else(|e| e.into_inner());
         if table.get(&group).is_some_and(|info| info.leader == local_id) {
             table.remove(&group);
@@ -115,7 +115,7 @@ impl Leaders {
     }
 
     /// Records a group's leader, unless a newer epoch is known.
-    pub fn learn(&self, group: RaftGroupId, info: LeaderInfo) {
+    pub fn update(&self, group: ReplicaGroupId, info: LeaderInfo) {
         let mut table = self.by_group.write().unwrap_or_else(|e| e.into_inner());
         match table.get_mut(&group) {
             Some(current) if info.epoch < current.epoch => {}
@@ -129,7 +129,7 @@ impl Leaders {
     }
 
     /// Records that `leader` stepped down in `epoch` without a known successor.
-    pub fn withdraw(&self, group: RaftGroupId, leader: NodeId, epoch: i32) {
+    pub fn withdraw(&self, group: ReplicaGroupId, leader: NodeId, epoch: i32) {
         let mut table = self.by_group.write().unwrap_or_else(|e| e.into_inner());
         if table
             .get(&group)
@@ -144,7 +144,7 @@ impl Leaders {
     pub fn expire_unclaimed(
         &self,
         leader: NodeId,
-        claims: Option<&[(RaftGroupId, LeaderInfo)]>,
+        claims: Option<&[(ReplicaGroupId, LeaderInfo)]>,
         now_ms: i64,
     ) {
         let mut unclaimed = self.unclaimed.lock().unwrap_or_else(|e| e.into_inner());
@@ -175,7 +175,7 @@ impl Leaders {
     }
 
     /// Returns the newly orphaned groups, plus those already announced if `all` is set.
-    pub fn take_orphans(&self, all: bool) -> Vec<(RaftGroupId, i32)> {
+    pub fn take_orphans(&self, all: bool) -> Vec<(ReplicaGroupId, i32)> {
         let mut orphans = self.orphans.lock().unwrap_or_else(|e| e.into_inner());
         if orphans.is_empty() {
             return Vec::new();
@@ -188,13 +188,18 @@ impl Leaders {
     }
 
     /// Counts the `groups` whose leader is in `nodes`.
-    pub fn count_led(&self, groups: impl Iterator<Item = RaftGroupId>, nodes: &[NodeId]) -> usize {
+    pub fn count_led(
+        &self,
+        groups: impl Iterator<Item = ReplicaGroupId>,
+        nodes: &[NodeId],
+    ) -> usize {
         let table = self.by_group.read().unwrap_or_else(|e| e.into_inner());
-        let led = |group: &RaftGroupId| table.get(group).is_some_and(|i| nodes.contains(&i.leader));
+        let led =
+            |group: &ReplicaGroupId| table.get(group).is_some_and(|i| nodes.contains(&i.leader));
         groups.filter(led).count()
     }
 
-    pub fn remove(&self, group: RaftGroupId) {
+    pub fn remove(&self, group: ReplicaGroupId) {
         self.orphans.lock().unwrap_or_else(|e| e.into_inner()).remove(&group);
         self.by_group.write().unwrap_or_else(|e| e.into_inner()).remove(&group);
         let mut serving = self.serving.lock().unwrap_or_else(|e| e.into_inner());
@@ -209,14 +214,14 @@ impl Leaders {
     }
 
     /// Returns all groups that this node leads.
-    pub fn served(&self) -> Vec<(RaftGroupId, LeaderInfo)> {
+    pub fn served(&self) -> Vec<(ReplicaGroupId, LeaderInfo)> {
         let serving =
             self.serving.lock().unwrap_or_else(|e| e.into_inner()).keys().copied().collect();
         self.with_infos(serving)
     }
 
     /// Returns the locally led groups that changed since the last call.
-    pub fn take_news(&self) -> Vec<(RaftGroupId, LeaderInfo)> {
+    pub fn take_changed(&self) -> Vec<(ReplicaGroupId, LeaderInfo)> {
         let changed = std::mem::take(&mut *self.changed.lock().unwrap_or_else(|e| e.into_inner()));
         let serving = {
             let serving = self.serving.lock().unwrap_or_else(|e| e.into_inner());
@@ -225,7 +230,7 @@ impl Leaders {
         self.with_infos(serving)
     }
 
-    fn with_infos(&self, serving: Vec<RaftGroupId>) -> Vec<(RaftGroupId, LeaderInfo)> {
+    fn with_infos(&self, serving: Vec<ReplicaGroupId>) -> Vec<(ReplicaGroupId, LeaderInfo)> {
         let table = self.by_group.read().unwrap_or_else(|e| e.into_inner());
         serving.into_iter().filter_map(|g| Some((g, table.get(&g)?.clone()))).collect()
     }
@@ -242,12 +247,12 @@ mod tests {
     #[test]
     fn newer_epoch_wins_and_follower_reports_keep_the_isr() {
         let leaders = Leaders::new();
-        leaders.learn(5, info(1, 3, &[1, 2]));
-        leaders.learn(5, info(1, 3, &[]));
+        leaders.update(5, info(1, 3, &[1, 2]));
+        leaders.update(5, info(1, 3, &[]));
         assert_eq!(leaders.get(5), Some(info(1, 3, &[1, 2])), "the ISR is retained");
-        leaders.learn(5, info(0, 2, &[0]));
+        leaders.update(5, info(0, 2, &[0]));
         assert_eq!(leaders.get(5), Some(info(1, 3, &[1, 2])), "old");
-        leaders.learn(5, info(2, 4, &[]));
+        leaders.update(5, info(2, 4, &[]));
         assert_eq!(leaders.get(5), Some(info(2, 4, &[])));
     }
 
@@ -255,22 +260,22 @@ mod tests {
     fn step_down_without_successor_is_announced() {
         let leaders = Leaders::new();
         for group in [7, 8] {
-            leaders.own(0, group, Some(info(0, 3, &[0, 1])), true, 3);
-            leaders.own(0, group, None, false, 4);
+            leaders.update_local(0, group, Some(info(0, 3, &[0, 1])), true, 3);
+            leaders.update_local(0, group, None, false, 4);
         }
         assert!(leaders.take_orphans(true).is_empty(), "a successor may still appear");
-        leaders.learn(8, info(1, 5, &[1]));
+        leaders.update(8, info(1, 5, &[1]));
         assert_eq!(leaders.take_orphans(false), [(7, 3)]);
         assert!(leaders.take_orphans(false).is_empty(), "announced once");
         assert_eq!(leaders.take_orphans(true), [(7, 3)], "repeated in full gossip");
         let other = Leaders::new();
-        other.learn(7, info(0, 3, &[0, 1]));
-        other.learn(8, info(1, 5, &[1]));
+        other.update(7, info(0, 3, &[0, 1]));
+        other.update(8, info(1, 5, &[1]));
         assert_eq!(other.count_led([7, 8, 9].into_iter(), &[0, 2]), 1);
         other.withdraw(7, 0, 3);
         other.withdraw(8, 0, 3);
         assert_eq!((other.get(7), other.get(8)), (None, Some(info(1, 5, &[1]))));
-        other.learn(7, info(0, 6, &[0]));
+        other.update(7, info(0, 6, &[0]));
         other.withdraw(7, 0, 3);
         assert_eq!(other.get(7), Some(info(0, 6, &[0])), "a stale withdrawal is ignored");
     }
@@ -278,11 +283,11 @@ mod tests {
     #[test]
     fn an_unclaimed_entry_expires_unless_it_is_renewed() {
         let leaders = Leaders::new();
-        (1..=3).for_each(|group| leaders.learn(group, info(0, 3, &[0])));
-        leaders.learn(4, info(1, 3, &[1]));
+        (1..=3).for_each(|group| leaders.update(group, info(0, 3, &[0])));
+        leaders.update(4, info(1, 3, &[1]));
         let led = || (1..=4).filter(|&group| leaders.get(group).is_some()).collect::<Vec<_>>();
         leaders.expire_unclaimed(0, Some(&[(1, info(0, 3, &[0]))]), 0);
-        leaders.learn(2, info(0, 4, &[0]));
+        leaders.update(2, info(0, 4, &[0]));
         leaders.expire_unclaimed(0, None, UNCLAIMED_GRACE_MS - 1);
         assert_eq!(led(), [1, 2, 3, 4]);
         leaders.expire_unclaimed(0, None, UNCLAIMED_GRACE_MS);
@@ -294,12 +299,12 @@ mod tests {
         let leaders = Leaders::new();
         let mut events = leaders.events();
         let event = |epoch, is_leader| LeadershipEvent { group: 9, epoch, is_leader };
-        assert!(leaders.own(0, 9, Some(info(0, 1, &[0])), true, 1));
-        leaders.own(0, 9, Some(info(0, 1, &[0, 1])), true, 1);
-        assert_eq!(leaders.take_news(), [(9, info(0, 1, &[0, 1]))]);
-        assert!(leaders.take_news().is_empty());
+        assert!(leaders.update_local(0, 9, Some(info(0, 1, &[0])), true, 1));
+        leaders.update_local(0, 9, Some(info(0, 1, &[0, 1])), true, 1);
+        assert_eq!(leaders.take_changed(), [(9, info(0, 1, &[0, 1]))]);
+        assert!(leaders.take_changed().is_empty());
         assert_eq!(leaders.served().len(), 1);
-        leaders.own(0, 9, None, false, 2);
+        leaders.update_local(0, 9, None, false, 2);
         assert_eq!(leaders.get(9), None);
         assert_eq!(events.try_recv(), Ok(event(1, true)));
         assert_eq!(events.try_recv(), Ok(event(1, false)));

@@ -1,17 +1,17 @@
 //! [`Node`], the crate's public interface to the local cluster member.
 
 mod balance;
-mod birth;
+mod bootstrap;
 mod controller;
 mod controller_machine;
-mod heard;
 mod inner;
 mod leaders;
-mod mending;
+mod liveness;
 mod properties;
 mod reassign;
 mod reconcile;
 mod recovery;
+mod repair;
 mod space;
 mod successor;
 mod tasks;
@@ -29,16 +29,16 @@ use tokio::time::Instant;
 use uuid::Uuid;
 
 use crate::config::NodeConfig;
-use crate::controller::balance::Aim;
+use crate::controller::balance::BalanceGoal;
 use crate::controller::command::Reassignment;
 use crate::controller::{ControllerCommand, ControllerReply};
 use crate::error::{ControllerError, ForwardError, NotReady, PartitionError, StartError};
-use crate::image::{Image, NodeId, RaftGroupId, CONTROLLER_GROUP};
-use crate::partition::{LeaderInfo, LeadershipEvent, LogCopy, Offsets, Progress};
+use crate::image::{Image, NodeId, ReplicaGroupId, CONTROLLER_GROUP};
+use crate::partition::{LeaderInfo, LeadershipEvent, Offsets, Progress, RecoverableLog};
 use crate::rpc::client::RequestError;
-use crate::runtime::Talk;
+use crate::runtime::RpcRuntime;
 use crate::shard::{Input, PartitionHandle};
-pub use balance::{Held, Load, Sizes};
+pub use balance::{ClusterUsage, NodeUsage, ReplicaUsage};
 use inner::Inner;
 pub use inner::{BoxFuture, ForwardHandler};
 
@@ -60,7 +60,7 @@ pub struct Identity {
 /// A replica on this node, for display.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReplicaStatus {
-    pub group: RaftGroupId,
+    pub group: ReplicaGroupId,
     pub offsets: Offsets,
     pub size_bytes: u64,
     /// The leader known to this replica.
@@ -74,7 +74,7 @@ pub struct ReplicaStatus {
 pub struct Node {
     inner: Arc<Inner>,
     /// Kept outside `inner`, because tasks on this runtime hold `inner`.
-    _rpc_runtime: Arc<Talk>,
+    _rpc_runtime: Arc<RpcRuntime>,
 }
 
 impl Node {
@@ -87,7 +87,7 @@ impl Node {
     /// [`StartError`].
     pub fn start(config: NodeConfig, env: Env) -> Result<Node, StartError> {
         config.check()?;
-        let runtime = Talk::start()?;
+        let runtime = RpcRuntime::start()?;
         let inner = Inner::open(config, env, runtime.handle())?;
         tasks::start(&inner);
         Ok(Node { inner, _rpc_runtime: Arc::new(runtime) })
@@ -116,7 +116,7 @@ impl Node {
     ///
     /// # Errors
     /// `NotLeader` if no leader is known, `TimedOut` if it does not respond.
-    pub async fn progress(&self, group: RaftGroupId) -> Result<Progress, PartitionError> {
+    pub async fn progress(&self, group: ReplicaGroupId) -> Result<Progress, PartitionError> {
         controller::progress(&self.inner, group).await
     }
 
@@ -132,7 +132,7 @@ impl Node {
     pub async fn wait_ready(&self, timeout: Duration) -> Result<(), NotReady> {
         let deadline = Instant::now() + timeout;
         loop {
-            let Some(reason) = self.inner.missing() else { return Ok(()) };
+            let Some(reason) = self.inner.not_ready_reason() else { return Ok(()) };
             if Instant::now() >= deadline || self.inner.failure().is_some() {
                 return Err(NotReady(reason));
             }
@@ -148,13 +148,13 @@ impl Node {
 
     /// Returns whether the node is registered, a controller is known and no journal has failed.
     pub fn is_ready(&self) -> bool {
-        self.inner.missing().is_none()
+        self.inner.not_ready_reason().is_none()
     }
 
     /// Returns the last reported reason that `node` is degraded, such as a failed or full disk. A
     /// degraded node may still serve some partitions.
-    pub fn trouble(&self, node: NodeId) -> Option<String> {
-        self.inner.trouble_of(node)
+    pub fn degraded_reason(&self, node: NodeId) -> Option<String> {
+        self.inner.degraded_reason_of(node)
     }
 
     /// Returns the longest time since any shard finished an iteration. Shards iterate on every
@@ -164,13 +164,13 @@ impl Node {
     }
 
     /// Returns the reason this node is degraded, if it is.
-    pub fn own_trouble(&self) -> Option<String> {
-        self.inner.trouble()
+    pub fn local_degraded_reason(&self) -> Option<String> {
+        self.inner.degraded_reason()
     }
 
     /// Returns the failure that requires a restart, if any.
-    pub fn broken(&self) -> Option<String> {
-        self.inner.broken()
+    pub fn fatal_error(&self) -> Option<String> {
+        self.inner.fatal_error()
     }
 
     /// Returns the current metadata snapshot. Cheap.
@@ -184,7 +184,7 @@ impl Node {
     }
 
     /// Returns the last known leader of a group.
-    pub fn leader(&self, group: RaftGroupId) -> Option<LeaderInfo> {
+    pub fn leader(&self, group: ReplicaGroupId) -> Option<LeaderInfo> {
         self.inner.leaders.get(group)
     }
 
@@ -207,30 +207,30 @@ impl Node {
 
     /// Returns whether a majority of nodes agree with the local time `now_ms` (Unix ms). Time-based
     /// expiry must pause while they do not.
-    pub fn clock_is_sure(&self, now_ms: i64) -> bool {
-        self.inner.clock_is_sure(now_ms)
+    pub fn clock_is_confirmed(&self, now_ms: i64) -> bool {
+        self.inner.clock_is_confirmed(now_ms)
     }
 
     /// Returns the live nodes, possibly including this one, whose clocks disagree with the
     /// majority.
-    pub fn wrong_clocks(&self) -> Vec<NodeId> {
-        self.inner.wrong_clocks()
+    pub fn skewed_clocks(&self) -> Vec<NodeId> {
+        self.inner.skewed_clocks()
     }
 
     /// Returns whether to advertise `node` to clients: it is alive, or was alive when this node
     /// lost contact with the quorum.
-    pub fn is_known(&self, node: NodeId) -> bool {
-        self.inner.is_known(node)
+    pub fn is_advertised(&self, node: NodeId) -> bool {
+        self.inner.is_advertised(node)
     }
 
     /// Returns whether this node can reach a majority of the controller voters. If not, its leader
     /// table may be stale.
-    pub fn is_in_touch(&self) -> bool {
-        self.inner.is_in_touch()
+    pub fn has_quorum(&self) -> bool {
+        self.inner.has_quorum()
     }
 
     /// Returns the replica of `group` on this node.
-    pub fn partition(&self, group: RaftGroupId) -> Option<PartitionHandle> {
+    pub fn partition(&self, group: ReplicaGroupId) -> Option<PartitionHandle> {
         self.inner.partition(group)
     }
 
@@ -273,7 +273,7 @@ impl Node {
     /// Sets the handler for [`Node::forward`] requests from peers. Call it once. The handler runs
     /// on the RPC threads, so it must offload its work.
     pub fn on_forward(&self, handler: ForwardHandler) {
-        if self.inner.forwarded.set(handler).is_err() {
+        if self.inner.forward_handler.set(handler).is_err() {
             tracing::error!("a forward handler is already registered");
         }
     }
@@ -285,7 +285,7 @@ impl Node {
     /// `NotEnoughReplicas` if the target is not in sync, `NotLeader` if no leader is known.
     pub async fn transfer_leadership(
         &self,
-        group: RaftGroupId,
+        group: ReplicaGroupId,
         to: Option<NodeId>,
     ) -> Result<NodeId, PartitionError> {
         controller::transfer(&self.inner, group, to).await
@@ -295,8 +295,12 @@ impl Node {
     ///
     /// # Errors
     /// A message for the operator.
-    pub async fn copy(&self, group: RaftGroupId, node: NodeId) -> Result<Option<LogCopy>, String> {
-        recovery::copy(&self.inner, group, node).await
+    pub async fn inspect_log(
+        &self,
+        group: ReplicaGroupId,
+        node: NodeId,
+    ) -> Result<Option<RecoverableLog>, String> {
+        recovery::inspect_log(&self.inner, group, node).await
     }
 
     /// Forces the replica on `node` to become the only member of a group that cannot elect a
@@ -304,17 +308,17 @@ impl Node {
     ///
     /// # Errors
     /// A message for the operator.
-    pub async fn go_alone(
+    pub async fn force_single_member(
         &self,
-        group: RaftGroupId,
+        group: ReplicaGroupId,
         node: NodeId,
         above_term: u64,
     ) -> Result<(), String> {
-        recovery::go_alone(&self.inner, group, node, above_term).await
+        recovery::force_single_member(&self.inner, group, node, above_term).await
     }
 
     /// Returns the local replicas, including the controller's.
-    pub fn hosted(&self) -> Vec<ReplicaStatus> {
+    pub fn local_replicas(&self) -> Vec<ReplicaStatus> {
         let status = |handle: PartitionHandle| ReplicaStatus {
             group: handle.group(),
             offsets: handle.offsets(),
@@ -326,18 +330,23 @@ impl Node {
     }
 
     /// Returns the usage of each live node, omitting nodes that do not respond.
-    pub async fn loads(&self) -> std::collections::BTreeMap<NodeId, Load> {
-        balance::loads(&self.inner, &self.inner.view.image()).await
+    pub async fn node_usages(&self) -> std::collections::BTreeMap<NodeId, NodeUsage> {
+        balance::node_usages(&self.inner, &self.inner.view.image()).await
     }
 
     /// Refreshes `usage` from all nodes, unless it is more recent than `max_age`.
-    pub async fn refresh(&self, usage: &mut Sizes, max_age: Duration) {
+    pub async fn refresh_usage(&self, usage: &mut ClusterUsage, max_age: Duration) {
         usage.refresh(&self.inner, &self.inner.view.image(), max_age).await;
     }
 
     /// Plans up to `budget` reassignments toward `goal`. Slow with many partitions.
-    pub fn propose(&self, usage: &Sizes, goal: &Aim, budget: usize) -> Vec<Reassignment> {
-        balance::propose(&self.inner, usage, goal, budget)
+    pub fn plan_reassignments(
+        &self,
+        usage: &ClusterUsage,
+        goal: &BalanceGoal,
+        budget: usize,
+    ) -> Vec<Reassignment> {
+        balance::plan_reassignments(&self.inner, usage, goal, budget)
     }
 
     /// Returns all metrics in the Prometheus text format, without the closing `# EOF`.
@@ -351,15 +360,15 @@ impl Node {
     }
 
     /// Returns the sum of the log end offsets of locally led partitions, by topic.
-    pub fn topic_ends(&self) -> std::collections::BTreeMap<String, i64> {
-        topic_metrics::ends(&self.inner)
+    pub fn topic_end_offsets(&self) -> std::collections::BTreeMap<String, i64> {
+        topic_metrics::end_offsets(&self.inner)
     }
 
     /// Stops accepting leadership and transfers existing leaderships, waiting up to ten seconds.
-    pub async fn leave(&self) {
+    pub async fn drain_leadership(&self) {
         self.inner.start_draining();
         let deadline = Instant::now() + DRAIN_TIMEOUT;
-        while Instant::now() < deadline && self.inner.leads_what_others_could() {
+        while Instant::now() < deadline && self.inner.has_transferable_leadership() {
             tokio::time::sleep(POLL_INTERVAL).await;
         }
         let remaining = self.inner.leaders.serving_count();

@@ -18,7 +18,7 @@ use crate::image::Image;
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Waits for bootstrap to finish, then applies the file's properties, retrying on failure.
-pub(crate) async fn settle(inner: &Arc<Inner>) {
+pub(crate) async fn apply_from_file(inner: &Arc<Inner>) {
     let mut changes = inner.view.changes();
     while inner.view.image().cluster_uuid().is_none() {
         // The view lives as long as the node.
@@ -82,7 +82,7 @@ fn missing<'a>(
         let current = effective.iter().find(|entry| entry.name == **key);
         // Keep unknown keys, so that the controller's rejection reports them.
         current.is_none_or(|entry| {
-            let same = entry.value == **value && !image.follows_nodes(key);
+            let same = entry.value == **value && !image.default_follows_node_count(key);
             entry.source == ConfigSource::Default && !same
         })
     };

@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::controller;
 use super::inner::Inner;
 use crate::controller::ControllerCommand;
-use crate::image::{Goal, RaftGroupId};
+use crate::image::{ReplicaGoal, ReplicaGroupId};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
@@ -14,7 +14,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 pub(crate) async fn run(inner: Arc<Inner>) {
     loop {
         tokio::time::sleep(POLL_INTERVAL).await;
-        for (group, Goal { nodes: replicas, version }) in finished(&inner) {
+        for (group, ReplicaGoal { nodes: replicas, version }) in finished(&inner) {
             let (partition, version) = (inner.name_of(group), Some(version));
             let command = ControllerCommand::FinishReassignment { group, replicas, version };
             match controller::request(&inner, command).await {
@@ -26,14 +26,14 @@ pub(crate) async fn run(inner: Arc<Inner>) {
     }
 }
 
-fn finished(inner: &Inner) -> Vec<(RaftGroupId, Goal)> {
+fn finished(inner: &Inner) -> Vec<(ReplicaGroupId, ReplicaGoal)> {
     let image = inner.view.image();
-    let reassigning = image.partitions().filter(|partition| partition.is_moving());
+    let reassigning = image.partitions().filter(|partition| partition.is_reassigning());
     reassigning
         .filter_map(|partition| {
             let group = partition.group;
             // Only the leader publishes the reached version.
-            let done = inner.partition(group)?.reached() == Some(partition.target_version);
+            let done = inner.partition(group)?.reached_goal() == Some(partition.target_version);
             done.then(|| (group, partition.goal()))
         })
         .collect()

@@ -14,12 +14,12 @@ use tokio::sync::oneshot;
 use uuid::Uuid;
 
 use super::controller_machine::ControllerMachine;
-use super::inner::{Hosted, Inner};
+use super::inner::{HostedReplica, Inner};
 use super::throttle;
 use crate::controller::health;
-use crate::identity::Founder;
+use crate::identity::InitialMember;
 use crate::image::{
-    ClusterConfig, Goal, Image, NodeId, Partition, RaftGroupId, TimestampType, Topic,
+    ClusterConfig, Image, NodeId, Partition, ReplicaGoal, ReplicaGroupId, TimestampType, Topic,
     CONTROLLER_GROUP,
 };
 use crate::partition::in_sync::peer_of;
@@ -37,24 +37,24 @@ const CONTROLLER_SEGMENT_BYTES: u64 = 16 << 20;
 
 /// The part of the metadata that configures a replica.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Settings {
+pub(crate) struct ReplicaSettings {
     pub preferred: Option<NodeId>,
     pub log: LogConfig,
     pub config: PartitionConfig,
-    pub goal: Option<Goal>,
+    pub goal: Option<ReplicaGoal>,
 }
 
-struct Wanted {
+struct DesiredReplica {
     name: Arc<str>,
     topic_id: Uuid,
     partition: i32,
-    first_members: Vec<NodeId>,
-    joins: bool,
-    alone: bool,
-    settings: Settings,
+    initial_members: Vec<NodeId>,
+    joining: bool,
+    sole_member: bool,
+    settings: ReplicaSettings,
 }
 
-fn settings(topic: &Topic, node_config: &ClusterConfig, partition: &Partition) -> Settings {
+fn settings(topic: &Topic, node_config: &ClusterConfig, partition: &Partition) -> ReplicaSettings {
     let replicas = &partition.target();
     let config = &topic.config;
     let (retention_ms, retention_bytes) = match config.cleanup_policy.delete {
@@ -62,7 +62,7 @@ fn settings(topic: &Topic, node_config: &ClusterConfig, partition: &Partition) -
         false => (-1, -1),
     };
     let compaction = config.cleanup_policy.compact.then_some(config.compaction);
-    Settings {
+    ReplicaSettings {
         preferred: replicas.first().copied(),
         log: LogConfig {
             segment_bytes: config.segment_bytes,
@@ -91,20 +91,20 @@ fn settings(topic: &Topic, node_config: &ClusterConfig, partition: &Partition) -
 }
 
 /// Returns the replicas assigned to this node.
-fn desired_replicas(image: &Image, local_id: NodeId) -> BTreeMap<RaftGroupId, Wanted> {
+fn desired_replicas(image: &Image, local_id: NodeId) -> BTreeMap<ReplicaGroupId, DesiredReplica> {
     let mut replicas = BTreeMap::new();
     for topic in image.topics() {
         for (partition, p) in topic.partitions.iter().enumerate() {
             if p.replicas.contains(&local_id) {
                 let partition = i32::try_from(partition).unwrap_or(i32::MAX);
-                let desired = Wanted {
+                let desired = DesiredReplica {
                     name: health::name(topic, partition).into(),
                     topic_id: topic.id,
                     partition,
-                    first_members: p.first_members().to_vec(),
-                    joins: p.adding.contains(&local_id),
-                    alone: p.replicas == [local_id],
-                    settings: settings(topic, image.here(), p),
+                    initial_members: p.initial_voters().to_vec(),
+                    joining: p.adding.contains(&local_id),
+                    sole_member: p.replicas == [local_id],
+                    settings: settings(topic, image.local_config(), p),
                 };
                 replicas.insert(p.group, desired);
             }
@@ -114,14 +114,14 @@ fn desired_replicas(image: &Image, local_id: NodeId) -> BTreeMap<RaftGroupId, Wa
 }
 
 /// Returns the controller group's initial Raft configuration.
-pub(super) fn first_members(members: &[Founder]) -> ConfState {
+pub(super) fn initial_conf_state(members: &[InitialMember]) -> ConfState {
     let mut voters: Vec<u64> = members.iter().map(|f| peer_of(f.node_id)).collect();
     voters.sort_unstable();
     ConfState { voters, learners: Vec::new() }
 }
 
 /// Reopens a closed local replica.
-pub(super) async fn reopen(inner: &Arc<Inner>, group: RaftGroupId) -> Result<(), String> {
+pub(super) async fn reopen(inner: &Arc<Inner>, group: ReplicaGroupId) -> Result<(), String> {
     if group == CONTROLLER_GROUP {
         return open_controller(inner).await;
     }
@@ -134,8 +134,8 @@ pub(super) async fn reopen(inner: &Arc<Inner>, group: RaftGroupId) -> Result<(),
 
 /// Opens the local controller replica.
 pub(crate) async fn open_controller(inner: &Arc<Inner>) -> Result<(), String> {
-    let members = inner.founders();
-    let settings = Settings {
+    let members = inner.initial_members();
+    let settings = ReplicaSettings {
         preferred: None,
         log: LogConfig {
             segment_bytes: CONTROLLER_SEGMENT_BYTES,
@@ -158,7 +158,7 @@ pub(crate) async fn open_controller(inner: &Arc<Inner>) -> Result<(), String> {
         name: health::CONTROLLER_NAME.into(),
         topic_id: Uuid::nil(),
         partition: 0,
-        members: first_members(&members),
+        members: initial_conf_state(&members),
         preferred: None,
         log: settings.log.clone(),
         config: settings.config,
@@ -166,9 +166,9 @@ pub(crate) async fn open_controller(inner: &Arc<Inner>) -> Result<(), String> {
         broadcast_commit: true,
         campaign: members.first().is_some_and(|f| f.node_id == local_id),
         goal: None,
-        joins: false,
+        joining: false,
         // With more seeds, a lost log entry may have made another node a voter.
-        alone: members.len() == 1 && inner.config.seeds.len() == 1,
+        sole_member: members.len() == 1 && inner.config.seeds.len() == 1,
         provisional: false,
     };
     open(inner, replica, settings).await
@@ -202,8 +202,8 @@ pub(crate) async fn run(inner: Arc<Inner>) {
             converged =
                 unchanged.then(|| Converged { image: image.clone(), registered, checked_at });
         }
-        inner.tell_draining();
-        inner.tell_housekeeping(image.here());
+        inner.broadcast_draining();
+        inner.broadcast_housekeeping(image.local_config());
         if let Some(local_id) = inner.identity().node_id {
             inner.throttle.set(throttle::rates(&image, local_id, &inner.leaders));
         }
@@ -242,35 +242,35 @@ async fn reconcile(inner: &Arc<Inner>, image: &Image, registered: bool) -> bool 
 }
 
 /// Groups to open, to configure and to remove. The flag means reassigned rather than deleted.
-type Differences = (Vec<RaftGroupId>, Vec<RaftGroupId>, Vec<(RaftGroupId, bool)>);
+type Differences = (Vec<ReplicaGroupId>, Vec<ReplicaGroupId>, Vec<(ReplicaGroupId, bool)>);
 
 fn compare(
     inner: &Inner,
     image: &Image,
     local_id: NodeId,
-    desired: &BTreeMap<RaftGroupId, Wanted>,
+    desired: &BTreeMap<ReplicaGroupId, DesiredReplica>,
     registered: bool,
 ) -> Differences {
     let hosted = inner.hosted.read().unwrap_or_else(|e| e.into_inner());
     let missing = desired.keys().copied().filter(|group| !hosted.contains_key(group)).collect();
-    let changed = |(group, hosted): (&RaftGroupId, &Hosted)| {
+    let changed = |(group, hosted): (&ReplicaGroupId, &HostedReplica)| {
         desired.get(group).filter(|w| w.settings != hosted.settings).map(|_| *group)
     };
     let changed = hosted.iter().filter_map(changed).collect();
     // Group IDs increase and are never reused. An unknown ID below `next_group` was deleted; a
     // higher one has not reached this node's metadata yet.
-    let deleted = |group: RaftGroupId| {
+    let deleted = |group: ReplicaGroupId| {
         group != CONTROLLER_GROUP && group < image.next_group() && image.group(group).is_none()
     };
     // Before registration the metadata may be stale, and the replica may have been reassigned back
     // to this node.
-    let moved = |group: RaftGroupId| {
+    let moved = |group: ReplicaGroupId| {
         let elsewhere = |p: &Partition| !p.replicas.contains(&local_id);
         registered && image.group(group).is_some_and(|(_, _, p)| elsewhere(p))
     };
     let stored = inner.stored.lock().unwrap_or_else(|e| e.into_inner());
     let local = hosted.keys().chain(stored.iter()).copied();
-    let mut obsolete: Vec<(RaftGroupId, bool)> = local
+    let mut obsolete: Vec<(ReplicaGroupId, bool)> = local
         .map(|group| (group, moved(group)))
         .filter(|&(group, moved)| moved || deleted(group))
         .collect();
@@ -282,10 +282,10 @@ fn compare(
 fn prepare(
     inner: &Arc<Inner>,
     local_id: NodeId,
-    group: RaftGroupId,
-    desired: &Wanted,
-) -> (Arc<Inner>, NewReplica, Settings) {
-    let mut voters: Vec<u64> = desired.first_members.iter().map(|&node| peer_of(node)).collect();
+    group: ReplicaGroupId,
+    desired: &DesiredReplica,
+) -> (Arc<Inner>, NewReplica, ReplicaSettings) {
+    let mut voters: Vec<u64> = desired.initial_members.iter().map(|&node| peer_of(node)).collect();
     voters.sort_unstable();
     let replica = NewReplica {
         group,
@@ -300,14 +300,14 @@ fn prepare(
         broadcast_commit: false,
         campaign: desired.settings.preferred == Some(local_id),
         goal: desired.settings.goal.clone(),
-        joins: desired.joins,
-        alone: desired.alone,
+        joining: desired.joining,
+        sole_member: desired.sole_member,
         provisional: false,
     };
     (inner.clone(), replica, desired.settings.clone())
 }
 
-async fn open(inner: &Inner, replica: NewReplica, settings: Settings) -> Result<(), String> {
+async fn open(inner: &Inner, replica: NewReplica, settings: ReplicaSettings) -> Result<(), String> {
     let group = replica.group;
     let shard = inner.shard(group).ok_or("the shards are stopped")?;
     let (reply, opened) = oneshot::channel();
@@ -321,13 +321,13 @@ async fn open(inner: &Inner, replica: NewReplica, settings: Settings) -> Result<
     let handle = PartitionHandle::new(shared, shard);
     inner.stored.lock().unwrap_or_else(|e| e.into_inner()).remove(&group);
     let mut hosted = inner.hosted.write().unwrap_or_else(|e| e.into_inner());
-    hosted.insert(group, Hosted { handle, settings });
+    hosted.insert(group, HostedReplica { handle, settings });
     Ok(())
 }
 
-fn configure(inner: &Inner, group: RaftGroupId, desired: &Wanted) {
+fn configure(inner: &Inner, group: ReplicaGroupId, desired: &DesiredReplica) {
     let Some(shard) = inner.shard(group) else { return };
-    let Settings { preferred, log, config, goal } = desired.settings.clone();
+    let ReplicaSettings { preferred, log, config, goal } = desired.settings.clone();
     if shard.try_send(Input::Configure { group, preferred, log, config, goal }).is_ok() {
         let mut hosted = inner.hosted.write().unwrap_or_else(|e| e.into_inner());
         if let Some(hosted) = hosted.get_mut(&group) {
@@ -336,7 +336,7 @@ fn configure(inner: &Inner, group: RaftGroupId, desired: &Wanted) {
     }
 }
 
-async fn remove(inner: &Inner, group: RaftGroupId, moved: bool) {
+async fn remove(inner: &Inner, group: ReplicaGroupId, moved: bool) {
     let Some(shard) = inner.shard(group) else { return };
     let (reply, removed) = oneshot::channel();
     if shard.try_send(Input::Remove { group, moved, reply }).is_err() {

@@ -9,9 +9,9 @@ use tokio::sync::oneshot;
 
 use super::inner::Inner;
 use super::reconcile;
-use crate::image::{NodeId, RaftGroupId, CONTROLLER_GROUP};
+use crate::image::{NodeId, ReplicaGroupId, CONTROLLER_GROUP};
 use crate::partition::in_sync::peer_of;
-use crate::partition::LogCopy;
+use crate::partition::RecoverableLog;
 use crate::rpc::hello::Purpose;
 use crate::rpc::messages::{Request, Response};
 use crate::shard::Input;
@@ -22,17 +22,17 @@ const TIMEOUT: Duration = Duration::from_secs(600);
 const METADATA_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Returns the recoverable part of a group's log on `node`, or `None` if there is none.
-pub(super) async fn copy(
+pub(super) async fn inspect_log(
     inner: &Arc<Inner>,
-    group: RaftGroupId,
+    group: ReplicaGroupId,
     node: NodeId,
-) -> Result<Option<LogCopy>, String> {
+) -> Result<Option<RecoverableLog>, String> {
     if inner.identity().node_id == Some(node) {
-        return copy_here(inner, group).await;
+        return inspect_local_log(inner, group).await;
     }
-    match send_request(inner, node, Request::Copy { group }).await? {
-        Response::Copy(log) => Ok(log),
-        Response::Failed { why: reason } => Err(reason),
+    match send_request(inner, node, Request::InspectLog { group }).await? {
+        Response::RecoverableLog(log) => Ok(log),
+        Response::Failed { reason } => Err(reason),
         other => Err(format!("unexpected response: {other:?}")),
     }
 }
@@ -51,46 +51,46 @@ async fn send_request(
     response.map_err(|error| error.to_string())
 }
 
-pub(super) async fn copy_here(
+pub(super) async fn inspect_local_log(
     inner: &Arc<Inner>,
-    group: RaftGroupId,
-) -> Result<Option<LogCopy>, String> {
+    group: ReplicaGroupId,
+) -> Result<Option<RecoverableLog>, String> {
     let (reply, survey) = oneshot::channel();
     let shard = inner.shard(group).ok_or("the shards are stopped")?;
-    shard.try_send(Input::Survey { group, reply }).map_err(|e| e.to_string())?;
+    shard.try_send(Input::InspectLog { group, reply }).map_err(|e| e.to_string())?;
     let Some(survey) = survey.await.map_err(|_| "the shard is stopped")? else { return Ok(None) };
     let scanned = tokio::task::spawn_blocking(move || survey.run()).await;
     let remaining = scanned.map_err(|e| e.to_string())?.map_err(|e| e.to_string())?;
-    Ok((remaining.end_index > 0).then(|| LogCopy::from(remaining)))
+    Ok((remaining.end_index > 0).then(|| RecoverableLog::from(remaining)))
 }
 
 /// Makes the replica on `node` the only member of its group. `above_term` is the highest term seen
 /// by any other replica.
-pub(super) async fn go_alone(
+pub(super) async fn force_single_member(
     inner: &Arc<Inner>,
-    group: RaftGroupId,
+    group: ReplicaGroupId,
     node: NodeId,
     above_term: u64,
 ) -> Result<(), String> {
     if inner.identity().node_id == Some(node) {
-        return go_alone_here(inner, group, above_term).await;
+        return force_single_member_local(inner, group, above_term).await;
     }
-    match send_request(inner, node, Request::GoAlone { group, above_term }).await? {
-        Response::Alone => Ok(()),
-        Response::Failed { why: reason } => Err(reason),
+    match send_request(inner, node, Request::ForceSingleMember { group, above_term }).await? {
+        Response::SingleMember => Ok(()),
+        Response::Failed { reason } => Err(reason),
         other => Err(format!("unexpected response: {other:?}")),
     }
 }
 
-pub(super) async fn go_alone_here(
+pub(super) async fn force_single_member_local(
     inner: &Arc<Inner>,
-    group: RaftGroupId,
+    group: ReplicaGroupId,
     above_term: u64,
 ) -> Result<(), String> {
-    let initial_members = first_members(inner, group).await?;
+    let initial_members = wait_for_sole_assignment(inner, group).await?;
     let (reply, done) = oneshot::channel();
     let shard = inner.shard(group).ok_or("the shards are stopped")?;
-    let input = Input::GoAlone { group, first_members: initial_members, above_term, reply };
+    let input = Input::ForceSingleMember { group, initial_members, above_term, reply };
     shard.try_send(input).map_err(|e| e.to_string())?;
     done.await.map_err(|_| "the shard is stopped")?.map_err(|e| e.to_string())?;
     reconcile::reopen(inner, group).await
@@ -98,9 +98,12 @@ pub(super) async fn go_alone_here(
 
 /// Waits until the metadata assigns only this node, then returns the group's initial members. With
 /// stale metadata, the leader would add back replicas whose logs may conflict with its own.
-async fn first_members(inner: &Arc<Inner>, group: RaftGroupId) -> Result<ConfState, String> {
+async fn wait_for_sole_assignment(
+    inner: &Arc<Inner>,
+    group: ReplicaGroupId,
+) -> Result<ConfState, String> {
     if group == CONTROLLER_GROUP {
-        return Ok(reconcile::first_members(&inner.founders()));
+        return Ok(reconcile::initial_conf_state(&inner.initial_members()));
     }
     let local_id = inner.identity().node_id.ok_or("the node has no id")?;
     let assigned = async {
@@ -111,7 +114,7 @@ async fn first_members(inner: &Arc<Inner>, group: RaftGroupId) -> Result<ConfSta
             if let Some((_, _, partition)) =
                 image.group(group).filter(|p| p.2.target() == [local_id])
             {
-                let voters = partition.first_members().iter().map(|&node| peer_of(node)).collect();
+                let voters = partition.initial_voters().iter().map(|&node| peer_of(node)).collect();
                 return ConfState { voters, learners: Vec::new() };
             }
             // The channel cannot close while `inner` is alive.

@@ -7,7 +7,7 @@ use headrace_env::Space;
 
 use super::inner::Inner;
 use crate::config::NodeConfig;
-use crate::shard::{Input, Room};
+use crate::shard::{FreeSpace, Input};
 
 /// Short enough that the writes between two polls fit in the reserve.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -19,7 +19,7 @@ const MARGIN_DIVISOR: u64 = 8;
 
 /// Polls the data volume until the node stops.
 pub(super) async fn watch(inner: Arc<Inner>) {
-    let mut level = Room::Plenty;
+    let mut level = FreeSpace::Sufficient;
     let mut delivered = true;
     loop {
         let (disk, dir) = (inner.env.disk.clone(), inner.config.data_dir.clone());
@@ -27,16 +27,16 @@ pub(super) async fn watch(inner: Arc<Inner>) {
         if let Ok(Ok(space)) = measured {
             let reserve = reserve_bytes(&inner.config, space);
             let new_level = next_level(level, space.usable, reserve);
-            inner.metrics.disk(space, reserve);
+            inner.metrics.record_disk_space(space, reserve);
             if new_level != level {
                 (level, delivered) = (new_level, false);
-                inner.set_room(new_level, space.usable, reserve);
+                inner.set_free_space(new_level, space.usable, reserve);
             }
         }
         // Resend if a queue was full, and while space is low so that newly started shards get it.
-        if !delivered || level != Room::Plenty {
+        if !delivered || level != FreeSpace::Sufficient {
             delivered =
-                inner.shards().iter().all(|shard| shard.try_send(Input::Room(level)).is_ok());
+                inner.shards().iter().all(|shard| shard.try_send(Input::FreeSpace(level)).is_ok());
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
@@ -50,17 +50,17 @@ fn reserve_bytes(config: &NodeConfig, space: Space) -> u64 {
     })
 }
 
-fn next_level(previous: Room, usable: u64, reserve: u64) -> Room {
+fn next_level(previous: FreeSpace, usable: u64, reserve: u64) -> FreeSpace {
     let below = |limit: u64, was_below: bool| {
         let margin = if was_below { limit / MARGIN_DIVISOR } else { 0 };
         usable < limit.saturating_add(margin)
     };
-    if below(reserve / 2, previous == Room::None) {
-        Room::None
-    } else if below(reserve, previous != Room::Plenty) {
-        Room::Scarce
+    if below(reserve / 2, previous == FreeSpace::Critical) {
+        FreeSpace::Critical
+    } else if below(reserve, previous != FreeSpace::Sufficient) {
+        FreeSpace::Low
     } else {
-        Room::Plenty
+        FreeSpace::Sufficient
     }
 }
 
@@ -70,24 +70,24 @@ mod tests {
 
     #[test]
     fn free_space_level_recovers_with_hysteresis() {
-        let mut level = Room::Plenty;
+        let mut level = FreeSpace::Sufficient;
         for (usable, expected) in [
-            (800, Room::Plenty),
-            (799, Room::Scarce),
-            (899, Room::Scarce),
-            (399, Room::None),
-            (449, Room::None),
-            (450, Room::Scarce),
-            (900, Room::Plenty),
-            (0, Room::None),
-            (1_000, Room::Plenty),
+            (800, FreeSpace::Sufficient),
+            (799, FreeSpace::Low),
+            (899, FreeSpace::Low),
+            (399, FreeSpace::Critical),
+            (449, FreeSpace::Critical),
+            (450, FreeSpace::Low),
+            (900, FreeSpace::Sufficient),
+            (0, FreeSpace::Critical),
+            (1_000, FreeSpace::Sufficient),
         ] {
             level = next_level(level, usable, 800);
             assert_eq!(level, expected, "{usable} left");
         }
         assert_eq!(
-            next_level(Room::Plenty, 0, 0),
-            Room::Plenty,
+            next_level(FreeSpace::Sufficient, 0, 0),
+            FreeSpace::Sufficient,
             "a reserve of 0 disables the check"
         );
     }

@@ -41,7 +41,7 @@ pub(crate) async fn run(inner: Arc<Inner>) {
 }
 
 async fn replace_node(inner: &Arc<Inner>, image: &Image, old: NodeId, new: NodeId) {
-    let command = match image.replicas_of(old) {
+    let command = match image.replica_count(old) {
         0 => ControllerCommand::UnregisterNode { node_id: old },
         _ => {
             // Leaderless partitions cannot be reassigned; they may have lost all of their data.
@@ -78,11 +78,11 @@ fn reassignments(
 ) -> Vec<Reassignment> {
     let partitions =
         || image.topics().flat_map(|topic| (0..).zip(&topic.partitions).map(move |p| (topic, p)));
-    let moving = partitions().filter(|(_, (_, p))| p.is_moving() && p.adding.contains(&new));
+    let moving = partitions().filter(|(_, (_, p))| p.is_reassigning() && p.adding.contains(&new));
     let budget = MAX_REASSIGNMENTS.saturating_sub(moving.count());
     let due = partitions().filter(|(_, (_, p))| {
         let only_on_old = p.replicas.contains(&old) && !p.replicas.contains(&new);
-        only_on_old && !p.is_moving() && has_leader(p.group)
+        only_on_old && !p.is_reassigning() && has_leader(p.group)
     });
     let moved = due.take(budget).map(|(topic, (partition, p))| {
         let replicas = p.replicas.iter().map(|&id| if id == old { new } else { id }).collect();

@@ -15,19 +15,19 @@ use uuid::Uuid;
 
 use super::inner::Inner;
 use super::{
-    balance, birth, controller, properties, reassign, reconcile, recovery, space, successor,
+    balance, bootstrap, controller, properties, reassign, reconcile, recovery, space, successor,
     tombstones, voters,
 };
 use crate::controller::{ControllerCommand, ControllerReply, FEATURE_LEVEL_MAX};
 use crate::error::{ControllerError, PartitionError, StartError};
 use crate::identity::random_uuid;
-use crate::image::{HostPort, Image, NodeId, RaftGroupId, CONTROLLER_GROUP};
+use crate::image::{HostPort, Image, NodeId, ReplicaGroupId, CONTROLLER_GROUP};
 use crate::partition::LeaderInfo;
 use crate::rpc::frame::kind;
 use crate::rpc::gossip::Gossip;
 use crate::rpc::hello::{Hello, Purpose};
 use crate::rpc::link::LinkHost;
-use crate::rpc::messages::{About, Request, Response};
+use crate::rpc::messages::{DiscoveryInfo, Request, Response};
 use crate::rpc::server::{serve, ServerHost};
 use crate::shard::Input;
 
@@ -51,7 +51,7 @@ const SHARD_RETRIES: usize = 5_000;
 pub(crate) fn start(inner: &Arc<Inner>) {
     let spawn = |name: &'static str, task: futures::Task| {
         tracing::debug!(name, "starting task");
-        inner.keep(inner.rt.spawn(task).abort_handle());
+        inner.track_task(inner.rt.spawn(task).abort_handle());
     };
     spawn("listen", Box::pin(listen(inner.clone())));
     spawn("space", Box::pin(space::watch(inner.clone())));
@@ -67,10 +67,10 @@ async fn listen(inner: Arc<Inner>) {
     let Some(listener) = inner.take_listener() else { return };
     match TcpListener::from_std(listener) {
         Ok(listener) => {
-            let transport = inner.door.clone();
+            let transport = inner.transport.clone();
             tokio::select! {
                 () = serve(listener, transport.clone(), inner) => {}
-                () = transport.follow_files() => {}
+                () = transport.watch_certificates() => {}
             }
         }
         Err(error) => tracing::error!(%error, "cannot listen for other nodes"),
@@ -78,35 +78,35 @@ async fn listen(inner: Arc<Inner>) {
 }
 
 async fn main(inner: Arc<Inner>) {
-    birth::enter_cluster(&inner).await;
-    inner.keep(inner.rt.spawn(birth::watch_the_seeds(inner.clone())).abort_handle());
+    bootstrap::bootstrap_or_join(&inner).await;
+    inner.track_task(inner.rt.spawn(bootstrap::watch_seeds(inner.clone())).abort_handle());
     if let Err(reason) = reconcile::open_controller(&inner).await {
         tracing::error!(reason, "cannot open the controller replica; this node cannot serve");
         return;
     }
-    inner.keep(inner.rt.spawn(reconcile::run(inner.clone())).abort_handle());
-    inner.keep(inner.rt.spawn(reassign::run(inner.clone())).abort_handle());
-    inner.keep(inner.rt.spawn(successor::run(inner.clone())).abort_handle());
-    inner.keep(inner.rt.spawn(balance::run(inner.clone())).abort_handle());
-    inner.keep(inner.rt.spawn(tombstones::run(inner.clone())).abort_handle());
-    inner.keep(inner.rt.spawn(gossip(inner.clone())).abort_handle());
-    inner.keep(inner.rt.spawn(run_maintenance(inner.clone())).abort_handle());
+    inner.track_task(inner.rt.spawn(reconcile::run(inner.clone())).abort_handle());
+    inner.track_task(inner.rt.spawn(reassign::run(inner.clone())).abort_handle());
+    inner.track_task(inner.rt.spawn(successor::run(inner.clone())).abort_handle());
+    inner.track_task(inner.rt.spawn(balance::run(inner.clone())).abort_handle());
+    inner.track_task(inner.rt.spawn(tombstones::run(inner.clone())).abort_handle());
+    inner.track_task(inner.rt.spawn(gossip(inner.clone())).abort_handle());
+    inner.track_task(inner.rt.spawn(run_maintenance(inner.clone())).abort_handle());
     register(&inner).await;
 }
 
 /// Registers this node with the controller, once per startup.
 async fn register(inner: &Arc<Inner>) {
     loop {
-        let command = ControllerCommand::RegisterNode(birth::registration(inner));
+        let command = ControllerCommand::RegisterNode(bootstrap::registration(inner));
         match controller::request(inner, command).await {
             Ok(ControllerReply::NodeRegistered { node_id, .. }) => {
                 tracing::info!(node_id, "registered with the controller");
-                properties::settle(inner).await;
+                properties::apply_from_file(inner).await;
                 inner.enter_service();
                 return;
             }
             Ok(other) => tracing::error!(?other, "unexpected reply to a registration"),
-            Err(ControllerError::Refused(error)) => {
+            Err(ControllerError::Rejected(error)) => {
                 inner.fail(StartError::Config { setting: "node_id", reason: error.to_string() });
             }
             Err(error) => tracing::warn!(%error, "not registered with the controller yet"),
@@ -121,13 +121,13 @@ async fn gossip(inner: Arc<Inner>) {
     let mut next_orphans = Instant::now();
     let host: Arc<dyn LinkHost> = inner.clone();
     loop {
-        let wait = tokio::time::timeout(GOSSIP_INTERVAL, inner.news.notified());
+        let wait = tokio::time::timeout(GOSSIP_INTERVAL, inner.gossip_wakeup.notified());
         if wait.await.is_ok() {
             tokio::time::sleep(GOSSIP_LINGER).await;
         }
         open_links(&inner, &host);
         let full = Instant::now() >= next_full;
-        let changed = inner.leaders.take_news();
+        let changed = inner.leaders.take_changed();
         let mut leaders = if full { inner.leaders.served() } else { changed };
         if Instant::now() >= next_orphans {
             next_orphans = Instant::now() + GOSSIP_INTERVAL;
@@ -140,16 +140,17 @@ async fn gossip(inner: Arc<Inner>) {
         if full && inner.registered.load(Ordering::Acquire) {
             next_full = Instant::now() + FULL_GOSSIP_INTERVAL;
         }
-        let (draining, degraded_reason) = (inner.shall_not_lead(), inner.trouble());
+        let (draining, degraded_reason) =
+            (inner.should_drain_leadership(), inner.degraded_reason());
         let now_ms = Some(inner.env.clock.now_ms());
         let message =
-            Gossip { draining, complete: full, leaders, now_ms, trouble: degraded_reason }.encode();
+            Gossip { draining, complete: full, leaders, now_ms, degraded_reason }.encode();
         for node in inner.links.nodes() {
             inner.links.send(node, kind::GOSSIP, message.clone());
         }
         if Instant::now() >= next_metrics {
             next_metrics = Instant::now() + METRICS_INTERVAL;
-            count(&inner);
+            update_gauges(&inner);
         }
     }
 }
@@ -158,28 +159,28 @@ async fn gossip(inner: Arc<Inner>) {
 fn open_links(inner: &Arc<Inner>, host: &Arc<dyn LinkHost>) {
     let Some(local_id) = inner.identity().node_id else { return };
     let image = inner.view.image();
-    let initial = inner.founders();
-    let initial = initial.iter().filter(|member| !image.has_left(member.node_uuid));
+    let initial = inner.initial_members();
+    let initial = initial.iter().filter(|member| !image.is_decommissioned(member.node_uuid));
     let peers = image.nodes().map(|n| n.id).chain(initial.map(|f| f.node_id));
     // Until this node catches up, its metadata may lack the controller that it must respond to.
-    let callers = (!inner.registered.load(Ordering::Acquire)).then(|| inner.callers());
+    let callers = (!inner.registered.load(Ordering::Acquire)).then(|| inner.inbound_peers());
     let peers = peers.chain(callers.unwrap_or_default());
     let peers: BTreeSet<NodeId> = peers.filter(|&node| node != local_id).collect();
     for &node in &peers {
         inner.links.open(node, host, &inner.rt);
     }
     if inner.links.count() > peers.len() {
-        inner.links.keep(&peers);
+        inner.links.retain(&peers);
     }
 }
 
-fn count(inner: &Inner) {
+fn update_gauges(inner: &Inner) {
     let hosted = inner.hosted.read().unwrap_or_else(|e| e.into_inner()).len();
     inner.metrics.replicas.set(i64::try_from(hosted).unwrap_or(i64::MAX));
     let served = inner.leaders.served();
     inner.metrics.leaders.set(i64::try_from(served.len()).unwrap_or(i64::MAX));
-    let skewed = inner.wrong_clocks();
-    let before = inner.metrics.wrong_clocks.set(i64::try_from(skewed.len()).unwrap_or(i64::MAX));
+    let skewed = inner.skewed_clocks();
+    let before = inner.metrics.skewed_clocks.set(i64::try_from(skewed.len()).unwrap_or(i64::MAX));
     if !skewed.is_empty() && before == 0 {
         tracing::warn!(nodes = ?skewed, "clock skew detected; time-based retention is paused");
     }
@@ -223,7 +224,7 @@ async fn run_maintenance(inner: Arc<Inner>) {
                 finish_bootstrap(&inner).await;
             }
         } else {
-            voters::follow_nodes(&inner, &image, *leader_since.get_or_insert_with(Instant::now));
+            voters::reconcile(&inner, &image, *leader_since.get_or_insert_with(Instant::now));
             raise_feature_level(&inner, &image).await;
         }
     }
@@ -244,7 +245,7 @@ fn persist_cluster_uuid(inner: &Inner, image: &Image) {
 
 /// Registers again to report the shard count, which the controller ignores below feature level 2.
 async fn report_shard_count(inner: &Arc<Inner>, image: &Image, local_id: NodeId) {
-    let registration = birth::registration(inner);
+    let registration = bootstrap::registration(inner);
     let up_to_date = image.node(local_id).is_none_or(|node| node.shards == registration.shards);
     if up_to_date || image.feature_level() < 2 {
         return;
@@ -258,7 +259,7 @@ async fn report_shard_count(inner: &Arc<Inner>, image: &Image, local_id: NodeId)
 
 /// Returns whether all initial members are registered and can receive replicas.
 fn initial_members_registered(inner: &Inner, image: &Image) -> bool {
-    inner.founders().iter().all(|member| image.node(member.node_id).is_some())
+    inner.initial_members().iter().all(|member| image.node(member.node_id).is_some())
 }
 
 /// Raises the feature level to the highest that all nodes support.
@@ -266,7 +267,7 @@ async fn raise_feature_level(inner: &Arc<Inner>, image: &Image) {
     let supported = image.nodes().map(|node| node.feature_level_max).min();
     let Some(level) = supported.map(|supported| supported.min(FEATURE_LEVEL_MAX)) else { return };
     // A rolling upgrade in progress may still be rolled back.
-    let deferred = !image.cluster().raises_feature_level || image.permit().is_some();
+    let deferred = !image.cluster().auto_raise_feature_level || image.permit().is_some();
     if level <= image.feature_level() || deferred {
         return;
     }
@@ -316,15 +317,16 @@ impl ServerHost for Inner {
         }
         if let (Purpose::Link, Some(id)) = (caller.purpose, caller.node_id) {
             self.admit_link(caller, id)?;
-            self.note_address(id, caller.rpc.clone());
-            self.heard_of(id);
+            self.record_address(id, caller.rpc.clone());
+            self.record_contact(id);
         }
         Ok(self.hello(caller.purpose))
     }
 
     fn peer_addresses(&self) -> Vec<HostPort> {
         let image = self.view.image();
-        let initial = self.founders().into_iter().filter(|f| !image.has_left(f.node_uuid));
+        let initial =
+            self.initial_members().into_iter().filter(|f| !image.is_decommissioned(f.node_uuid));
         let members = image.nodes().map(|node| node.rpc.clone()).chain(initial.map(|f| f.rpc));
         let mut addresses: BTreeSet<_> = members.chain(self.config.seeds.clone()).collect();
         addresses.remove(&self.config.rpc_advertised);
@@ -332,7 +334,7 @@ impl ServerHost for Inner {
     }
 
     fn is_removed(&self, caller: &Hello) -> bool {
-        self.view.image().has_left(caller.node_uuid)
+        self.view.image().is_decommissioned(caller.node_uuid)
     }
 
     fn authorize(&self, caller: &Hello, request: &Request) -> bool {
@@ -344,13 +346,13 @@ impl ServerHost for Inner {
         }
     }
 
-    async fn raft(&self, from: NodeId, messages: Vec<(RaftGroupId, RaftMessage)>, bytes: usize) {
-        self.heard_of(from);
+    async fn raft(&self, from: NodeId, messages: Vec<(ReplicaGroupId, RaftMessage)>, bytes: usize) {
+        self.record_contact(from);
         let shards = self.shards();
         if shards.is_empty() {
             return;
         }
-        let mut parts: Vec<Vec<(RaftGroupId, RaftMessage)>> = vec![Vec::new(); shards.len()];
+        let mut parts: Vec<Vec<(ReplicaGroupId, RaftMessage)>> = vec![Vec::new(); shards.len()];
         for (group, message) in messages {
             parts[(group % shards.len() as u64) as usize].push((group, message));
         }
@@ -370,67 +372,71 @@ impl ServerHost for Inner {
         }
     }
 
-    fn beat(&self, from: NodeId, shard: u64, shards: u64) {
-        self.heard_of(from);
+    fn shard_heartbeat(&self, from: NodeId, shard: u64, shards: u64) {
+        self.record_contact(from);
         for sender in self.shards().iter() {
             // A shard whose queue is full gets the next heartbeat instead.
-            let _ = sender.try_send(Input::Beat { from, shard, shards });
+            let _ = sender.try_send(Input::ShardHeartbeat { from, shard, shards });
         }
     }
 
     fn gossip(&self, from: NodeId, gossip: Gossip) {
-        self.heard_of(from);
-        self.heard_time(from, gossip.now_ms);
-        self.node_draining(from, gossip.draining);
-        self.node_troubled(from, gossip.trouble);
+        self.record_contact(from);
+        self.record_peer_time(from, gossip.now_ms);
+        self.set_peer_draining(from, gossip.draining);
+        self.set_peer_degraded(from, gossip.degraded_reason);
         let claims = gossip.complete.then_some(&gossip.leaders[..]);
         self.leaders.expire_unclaimed(from, claims, self.env.clock.moment().monotonic_ms);
         for (group, info) in gossip.leaders {
             match info.in_sync.is_empty() {
                 true => self.leaders.withdraw(group, from, info.epoch),
-                false => self.leaders.learn(group, info),
+                false => self.leaders.update(group, info),
             }
         }
     }
 
-    async fn entries(self: Arc<Self>, group: RaftGroupId, range: Range<u64>) -> Bytes {
-        super::mending::serve(self.partition(group), range).await
+    async fn entries(self: Arc<Self>, group: ReplicaGroupId, range: Range<u64>) -> Bytes {
+        super::repair::serve(self.partition(group), range).await
     }
 
     async fn request(self: Arc<Self>, caller: Hello, request: Request) -> Response {
         match request {
             // Handled separately, because the response has its own frame kind.
-            Request::Entries { .. } => Response::Failed { why: "unexpected request".to_string() },
+            Request::Entries { .. } => {
+                Response::Failed { reason: "unexpected request".to_string() }
+            }
             Request::Discover => {
-                let caller_decommissioned = self.view.image().has_left(caller.node_uuid);
-                Response::About(Box::new(About {
-                    you_left: caller_decommissioned,
-                    ..birth::about(&self)
+                let caller_decommissioned = self.view.image().is_decommissioned(caller.node_uuid);
+                Response::Discovery(Box::new(DiscoveryInfo {
+                    caller_decommissioned,
+                    ..bootstrap::discovery_info(&self)
                 }))
             }
-            Request::Load => Response::Load(Box::new(balance::own_load(&self).await)),
-            Request::Join(registration) => birth::admit(&self, *registration).await,
+            Request::Usage => Response::Usage(Box::new(balance::local_usage(&self).await)),
+            Request::Join(registration) => bootstrap::handle_join(&self, *registration).await,
             Request::Controller(command) => controller::serve(&self, *command).await,
-            Request::Progress { group } => match controller::progress_here(&self, group).await {
+            Request::Progress { group } => match controller::local_progress(&self, group).await {
                 Ok(progress) => Response::Progress(progress),
                 Err(PartitionError::NotLeader { leader }) => Response::NotLeader { leader },
-                Err(error) => Response::Failed { why: error.to_string() },
+                Err(error) => Response::Failed { reason: error.to_string() },
             },
-            Request::Copy { group } => match recovery::copy_here(&self, group).await {
-                Ok(log) => Response::Copy(log),
-                Err(reason) => Response::Failed { why: reason },
-            },
-            Request::GoAlone { group, above_term } => {
-                match recovery::go_alone_here(&self, group, above_term).await {
-                    Ok(()) => Response::Alone,
-                    Err(reason) => Response::Failed { why: reason },
+            Request::InspectLog { group } => {
+                match recovery::inspect_local_log(&self, group).await {
+                    Ok(log) => Response::RecoverableLog(log),
+                    Err(reason) => Response::Failed { reason },
+                }
+            }
+            Request::ForceSingleMember { group, above_term } => {
+                match recovery::force_single_member_local(&self, group, above_term).await {
+                    Ok(()) => Response::SingleMember,
+                    Err(reason) => Response::Failed { reason },
                 }
             }
             Request::Transfer { group, to } => {
-                match controller::transfer_here(&self, group, to).await {
+                match controller::transfer_local(&self, group, to).await {
                     Ok(to) => Response::Transferring { to },
                     Err(PartitionError::NotLeader { leader }) => Response::NotLeader { leader },
-                    Err(error) => Response::Failed { why: error.to_string() },
+                    Err(error) => Response::Failed { reason: error.to_string() },
                 }
             }
         }
@@ -441,13 +447,13 @@ impl ServerHost for Inner {
         if local.is_none() || caller.cluster_uuid != local || !self.is_member(caller) {
             return Err("only cluster members can forward requests".to_string());
         }
-        match self.forwarded.get() {
+        match self.forward_handler.get() {
             Some(handler) => handler(body).await,
             None => Err("this node is not ready for forwarded requests".to_string()),
         }
     }
 
-    fn received(&self, bytes: usize) {
+    fn record_received(&self, bytes: usize) {
         self.metrics.rpc_received_bytes.inc_by(bytes as u64);
     }
 }
@@ -461,7 +467,9 @@ impl Inner {
     /// Returns the UUID of the data directory that a node ID is bound to.
     fn uuid_of(&self, id: NodeId) -> Option<Uuid> {
         let registered = self.view.image().node(id).map(|node| node.uuid);
-        registered.or_else(|| self.founders().iter().find(|f| f.node_id == id).map(|f| f.node_uuid))
+        registered.or_else(|| {
+            self.initial_members().iter().find(|f| f.node_id == id).map(|f| f.node_uuid)
+        })
     }
 
     fn is_member(&self, caller: &Hello) -> bool {

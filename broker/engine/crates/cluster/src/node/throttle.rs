@@ -20,7 +20,7 @@ enum ThrottledReplicas {
 
 impl ThrottledReplicas {
     fn of(topic: &Topic, image: &Image, key: &str) -> ThrottledReplicas {
-        let set = topic.overrides.get(key).or_else(|| image.here().overrides.get(key));
+        let set = topic.overrides.get(key).or_else(|| image.local_config().overrides.get(key));
         let pair = |item: &str| {
             let (partition, node) = item.split_once(':')?;
             Some((partition.trim().parse().ok()?, node.trim().parse().ok()?))
@@ -53,10 +53,11 @@ fn rate(image: &Image, node: NodeId, key: &str) -> Option<u64> {
 
 /// Returns this node's limits. Leaders that send to the same follower share its rate.
 pub(super) fn rates(image: &Image, local_id: NodeId, leaders: &Leaders) -> Rates {
-    let (sent, moved) = (rate(image, local_id, LEADER_RATE), image.here().partition_move_rate);
-    let mut rates = Rates { sent, moved: Some(moved), ..Rates::default() };
+    let (sent, moved) =
+        (rate(image, local_id, LEADER_RATE), image.local_config().partition_move_rate);
+    let mut rates = Rates { leader_rate: sent, reassignment_rate: Some(moved), ..Rates::default() };
     let is_limited = |node: &Arc<NodeInfo>| rate(image, node.id, FOLLOWER_RATE).is_some();
-    if rates.sent.is_none() && !image.nodes().any(is_limited) {
+    if rates.leader_rate.is_none() && !image.nodes().any(is_limited) {
         // Common case: no throttle is set, so skip the partition scan.
         return rates;
     }
@@ -89,6 +90,6 @@ pub(super) fn rates(image: &Image, local_id: NodeId, leaders: &Leaders) -> Rates
         let senders = senders.get(&node).map_or(1, BTreeSet::len) as u64;
         Some((node, rate(image, node, FOLLOWER_RATE)? / senders))
     };
-    rates.received = followers.into_iter().filter_map(share).collect();
+    rates.follower_rates = followers.into_iter().filter_map(share).collect();
     rates
 }

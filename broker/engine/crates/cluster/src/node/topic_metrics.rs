@@ -26,7 +26,7 @@ fn sums<'i>(inner: &Inner, image: &'i Image) -> BTreeMap<&'i str, TopicTotals> {
 }
 
 /// Returns the sum of the log end offsets of locally led partitions, by topic.
-pub(super) fn ends(inner: &Inner) -> BTreeMap<String, i64> {
+pub(super) fn end_offsets(inner: &Inner) -> BTreeMap<String, i64> {
     let image = inner.view.image();
     let sums = sums(inner, &image).into_iter();
     sums.map(|(topic, sum)| (topic.to_owned(), sum.records)).collect()
@@ -52,7 +52,7 @@ pub(super) fn text(inner: &Inner) -> String {
     for (topic, sum) in &topics {
         let _ = writeln!(text, "headrace_topic_size_bytes{{topic=\"{topic}\"}} {}", sum.bytes);
     }
-    let moving = image.partitions().filter(|p| Partition::is_moving(p));
+    let moving = image.partitions().filter(|p| Partition::is_reassigning(p));
     let _ = writeln!(
         text,
         "# HELP headrace_moving_partitions Partitions being reassigned in the cluster\n\

@@ -14,7 +14,7 @@ use tokio::time::Instant;
 
 use super::inner::Inner;
 use super::successor::successor;
-use crate::identity::Founder;
+use crate::identity::InitialMember;
 use crate::image::{HostPort, Image, NodeId, NodeInfo, CONTROLLER_GROUP};
 use crate::partition::in_sync::{node_of, peer_of};
 use crate::shard::Input;
@@ -29,9 +29,9 @@ const REMOVAL_TIMEOUT: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The controller leader's inputs for choosing the next membership change.
-struct Look<'a> {
+struct VoterPlanner<'a> {
     image: &'a Image,
-    founders: &'a [Founder],
+    initial_members: &'a [InitialMember],
     seeds: &'a [HostPort],
     members: &'a ConfState,
     local_id: NodeId,
@@ -47,7 +47,7 @@ enum Step {
     TransferLeadership(NodeId),
 }
 
-impl Look<'_> {
+impl VoterPlanner<'_> {
     /// Returns whether the node lost its data and rejoined under a new ID. A live node whose
     /// address was taken has merely moved, and must stay a member to register its new address.
     fn is_replaced(&self, node: &NodeInfo) -> bool {
@@ -58,7 +58,7 @@ impl Look<'_> {
     /// harder to reach.
     fn is_permanently_gone(&self, peer: PeerId) -> bool {
         let id = node_of(peer);
-        let initial_member = || self.founders.iter().find(|f| f.node_id == id);
+        let initial_member = || self.initial_members.iter().find(|f| f.node_id == id);
         match self.image.node(id) {
             Some(node) => self.settled && self.is_replaced(node),
             // An initial member may not have registered yet.
@@ -70,18 +70,19 @@ impl Look<'_> {
         }
     }
 
-    fn wish(&self, id: NodeId) -> Option<bool> {
-        let decommissioning = self.image.node(id).is_some_and(|node| node.leaving);
+    fn voter_override(&self, id: NodeId) -> Option<bool> {
+        let decommissioning = self.image.node(id).is_some_and(|node| node.decommissioning);
         if decommissioning {
             Some(false)
         } else {
-            self.image.votes(id)
+            self.image.voter_override(id)
         }
     }
 
     /// Returns the target number of voters.
     fn target_voter_count(&self) -> usize {
-        let eligible = |n: &&Arc<NodeInfo>| self.wish(n.id) != Some(false) && !self.is_replaced(n);
+        let eligible =
+            |n: &&Arc<NodeInfo>| self.voter_override(n.id) != Some(false) && !self.is_replaced(n);
         let nodes = self
             .image
             .nodes()
@@ -118,20 +119,22 @@ impl Look<'_> {
         let ids = |peers: &[PeerId]| peers.iter().map(|&peer| node_of(peer)).collect::<Vec<_>>();
         let (voters, learners) = (ids(voters), ids(learners));
         let ready = || learners.iter().copied().filter(|&id| (self.alive)(id));
-        let staying = voters.iter().filter(|&&id| self.wish(id) != Some(false)).count();
-        let forced = ready().find(|&id| self.wish(id) == Some(true));
-        let next = ready().filter(|&id| self.wish(id).is_none()).min_by_key(|&id| self.rank(id));
+        let staying = voters.iter().filter(|&&id| self.voter_override(id) != Some(false)).count();
+        let forced = ready().find(|&id| self.voter_override(id) == Some(true));
+        let next =
+            ready().filter(|&id| self.voter_override(id).is_none()).min_by_key(|&id| self.rank(id));
         if let Some(id) = forced.or(next.filter(|_| staying < self.target_voter_count())) {
             return change(Membership::AddVoter(peer_of(id)));
         }
-        let excluded = voters.iter().copied().find(|&id| self.wish(id) == Some(false));
-        let automatic = || voters.iter().copied().filter(|&id| self.wish(id).is_none());
+        let excluded = voters.iter().copied().find(|&id| self.voter_override(id) == Some(false));
+        let automatic = || voters.iter().copied().filter(|&id| self.voter_override(id).is_none());
         let spare = automatic().max_by_key(|&id| (!(self.alive)(id), self.rank(id)));
         let demoted =
             excluded.or(spare.filter(|_| automatic().count() > self.target_voter_count()))?;
         let others = || voters.iter().copied().filter(|&id| id != demoted);
         if demoted == self.local_id {
-            let next_leader = others().find(|&id| (self.alive)(id) && self.wish(id) != Some(false));
+            let next_leader =
+                others().find(|&id| (self.alive)(id) && self.voter_override(id) != Some(false));
             return next_leader.map(Step::TransferLeadership);
         }
         // Never demote the last voter, regardless of overrides.
@@ -140,15 +143,15 @@ impl Look<'_> {
 }
 
 /// Takes the next membership step. This node has been controller leader since `since`.
-pub(crate) fn follow_nodes(inner: &Inner, image: &Image, since: Instant) {
+pub(crate) fn reconcile(inner: &Inner, image: &Image, since: Instant) {
     let Some(handle) = inner.partition(CONTROLLER_GROUP) else { return };
     let (Some(local_id), Some(shard)) = (inner.identity().node_id, inner.shard(CONTROLLER_GROUP))
     else {
         return;
     };
-    let planner = Look {
+    let planner = VoterPlanner {
         image,
-        founders: &inner.founders(),
+        initial_members: &inner.initial_members(),
         seeds: &inner.config.seeds,
         members: &handle.members(),
         local_id,
@@ -170,7 +173,7 @@ pub(crate) fn follow_nodes(inner: &Inner, image: &Image, since: Instant) {
 
 /// Removes a node from the controller group, and returns whether it succeeded. Runs on the leader
 /// before unregistration, after which the removal could not be known to be permanent.
-pub(crate) async fn leave(inner: &Inner, node: NodeId) -> bool {
+pub(crate) async fn remove_member(inner: &Inner, node: NodeId) -> bool {
     let deadline = Instant::now() + REMOVAL_TIMEOUT;
     while Instant::now() < deadline {
         let Some(handle) = inner.partition(CONTROLLER_GROUP) else { return false };
@@ -199,7 +202,7 @@ mod tests {
     };
     use crate::controller::{ControllerCommand, State, FEATURE_LEVEL_MAX};
 
-    struct World {
+    struct Fixture {
         state: State,
         members: ConfState,
         seeds: Vec<HostPort>,
@@ -211,11 +214,11 @@ mod tests {
         HostPort { host: format!("node{id}"), port: 1 }
     }
 
-    impl World {
+    impl Fixture {
         /// Creates `nodes` nodes, of which the first `seeds` are initial members.
-        fn new(nodes: NodeId, seeds: NodeId) -> World {
+        fn new(nodes: NodeId, seeds: NodeId) -> Fixture {
             let voters = (0..seeds).map(peer_of).collect();
-            let mut fixture = World {
+            let mut fixture = Fixture {
                 state: State::new(),
                 members: ConfState { voters, learners: Vec::new() },
                 seeds: (0..seeds).map(address).collect(),
@@ -235,7 +238,7 @@ mod tests {
         fn register(&mut self, id: NodeId, rpc: &HostPort, started_at_ms: i64) {
             self.apply(ControllerCommand::RegisterNode(NodeRegistration {
                 node_uuid: Uuid::from_u128(id as u128 + 1),
-                wanted_id: Some(id),
+                requested_id: Some(id),
                 cluster_uuid: None,
                 rpc: rpc.clone(),
                 listeners: Vec::new(),
@@ -249,7 +252,7 @@ mod tests {
             }));
         }
 
-        fn wish(&mut self, id: NodeId, value: &str) {
+        fn set_override(&mut self, id: NodeId, value: &str) {
             let (key, value) = ("controller.voter".into(), Some(value.into()));
             let ops = vec![ConfigOp { key, op: ConfigOpKind::Set, value }];
             let changes = vec![ConfigChange { resource: ConfigResource::Node(id), ops }];
@@ -260,16 +263,16 @@ mod tests {
         /// Applies steps until membership converges, then returns the voters.
         fn settle(&mut self) -> Vec<NodeId> {
             for _ in 0..50 {
-                let founders: Vec<Founder> = (0..)
+                let founders: Vec<InitialMember> = (0..)
                     .zip(&self.seeds)
                     .map(|(id, rpc)| {
                         let node_uuid = Uuid::from_u128(id as u128 + 1);
-                        Founder { node_id: id, node_uuid, rpc: rpc.clone() }
+                        InitialMember { node_id: id, node_uuid, rpc: rpc.clone() }
                     })
                     .collect();
-                let planner = Look {
+                let planner = VoterPlanner {
                     image: &self.state.image(),
-                    founders: &founders,
+                    initial_members: &founders,
                     seeds: &self.seeds,
                     members: &self.members,
                     local_id: self.local_id,
@@ -310,13 +313,17 @@ mod tests {
             [(1, 1, 1), (2, 1, 2), (3, 1, 3), (4, 3, 3), (4, 4, 3), (9, 3, 3), (9, 5, 5), (9, 7, 5)]
         {
             let expected: Vec<NodeId> = (0..voters).collect();
-            assert_eq!(World::new(nodes, seeds).settle(), expected, "{nodes} nodes, {seeds} seeds");
+            assert_eq!(
+                Fixture::new(nodes, seeds).settle(),
+                expected,
+                "{nodes} nodes, {seeds} seeds"
+            );
         }
     }
 
     #[test]
     fn unregistered_voter_is_replaced() {
-        let mut fixture = World::new(5, 3);
+        let mut fixture = Fixture::new(5, 3);
         assert_eq!(fixture.settle(), [0, 1, 2]);
         fixture.dead = vec![1];
         assert_eq!(fixture.settle(), [0, 1, 2], "it may come back");
@@ -331,7 +338,7 @@ mod tests {
 
     #[test]
     fn wiped_seed_is_replaced_by_its_successor() {
-        let mut fixture = World::new(3, 3);
+        let mut fixture = Fixture::new(3, 3);
         fixture.dead = vec![2];
         fixture.register(7, &address(2), 2);
         assert_eq!(fixture.settle(), [0, 1, 7]);
@@ -339,7 +346,7 @@ mod tests {
 
     #[test]
     fn nodes_that_swap_their_addresses_stay_members() {
-        let mut fixture = World::new(3, 3);
+        let mut fixture = Fixture::new(3, 3);
         // Node 2 is alive but has not yet registered at node 1's former address.
         fixture.register(1, &address(2), 2);
         assert_eq!(fixture.settle(), [0, 1, 2]);
@@ -350,16 +357,16 @@ mod tests {
 
     #[test]
     fn voter_override_takes_precedence_over_the_target_count() {
-        let mut fixture = World::new(5, 3);
-        fixture.wish(4, "true");
+        let mut fixture = Fixture::new(5, 3);
+        fixture.set_override(4, "true");
         assert_eq!(fixture.settle(), [0, 1, 2, 4]);
-        fixture.wish(4, "false");
+        fixture.set_override(4, "false");
         assert_eq!(fixture.settle(), [0, 1, 2]);
-        fixture.wish(0, "false");
+        fixture.set_override(0, "false");
         assert_eq!(fixture.settle(), [1, 2, 3], "the leader transferred leadership first");
         assert_ne!(fixture.local_id, 0);
-        let mut alone = World::new(1, 1);
-        alone.wish(0, "false");
+        let mut alone = Fixture::new(1, 1);
+        alone.set_override(0, "false");
         assert_eq!(alone.settle(), [0]);
     }
 }

@@ -60,7 +60,7 @@ impl AbortedTxns {
     }
 
     /// Removes transactions that end before the log start offset.
-    pub(crate) fn forget_before(&self, log_start: i64) {
+    pub(crate) fn remove_before(&self, log_start: i64) {
         let count_expired =
             |list: &[AbortedTxn]| list.partition_point(|txn| txn.last_offset < log_start);
         if count_expired(&self.list.read().unwrap_or_else(PoisonError::into_inner)) > 0 {
@@ -91,7 +91,7 @@ mod tests {
         assert_eq!(index.overlapping(21, 30), []);
         assert!(index.contains(1, 15) && index.contains(2, 9) && !index.contains(2, 11));
         assert!(!index.contains(1, 20), "the marker itself is excluded");
-        index.forget_before(21);
+        index.remove_before(21);
         assert_eq!(index.all(), [all[2]]);
     }
 }

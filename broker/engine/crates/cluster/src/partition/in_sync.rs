@@ -36,7 +36,7 @@ struct Follower {
 
 /// A leader's view of its followers over time.
 #[derive(Debug)]
-pub(crate) struct InSync {
+pub(crate) struct IsrTracker {
     local_id: PeerId,
     lag_ms: i64,
     silence_ms: i64,
@@ -45,10 +45,10 @@ pub(crate) struct InSync {
     /// End of the grace period after the election.
     grace_until_ms: i64,
     /// The ISR size, including potential members during the grace period.
-    possible: usize,
+    potential_size: usize,
 }
 
-impl InSync {
+impl IsrTracker {
     /// Creates the tracker for a newly elected leader, which is initially the only ISR member.
     pub fn new(
         local_id: PeerId,
@@ -56,20 +56,20 @@ impl InSync {
         lag_ms: i64,
         silence_ms: i64,
         now_ms: i64,
-    ) -> InSync {
-        InSync {
+    ) -> IsrTracker {
+        IsrTracker {
             local_id,
             lag_ms,
             silence_ms,
             followers: BTreeMap::new(),
             current: vec![node_of(local_id)],
             grace_until_ms: now_ms + silence_ms,
-            possible: voters.max(1),
+            potential_size: voters.max(1),
         }
     }
 
     /// Records a message from `peer`.
-    pub fn heard(&mut self, peer: PeerId, now_ms: i64) {
+    pub fn record_contact(&mut self, peer: PeerId, now_ms: i64) {
         self.followers.entry(peer).or_default().last_contact_ms = Some(now_ms);
     }
 
@@ -113,8 +113,8 @@ impl InSync {
             }
         }
         current.sort_unstable();
-        let changed = current != self.current || possible != self.possible;
-        (self.current, self.possible) = (current, possible);
+        let changed = current != self.current || possible != self.potential_size;
+        (self.current, self.potential_size) = (current, possible);
         changed
     }
 
@@ -124,17 +124,17 @@ impl InSync {
     }
 
     /// Returns the ISR size, including potential members during the grace period.
-    pub fn possible(&self) -> usize {
-        self.possible
+    pub fn potential_size(&self) -> usize {
+        self.potential_size
     }
 
     /// Returns whether a majority of `voters`, including the leader, responded within `limit_ms`.
-    pub fn majority_heard(&self, voters: &[PeerId], limit_ms: i64, now_ms: i64) -> bool {
+    pub fn majority_responded(&self, voters: &[PeerId], limit_ms: i64, now_ms: i64) -> bool {
         self.count_responded(voters, limit_ms, now_ms) > voters.len() / 2
     }
 
     /// Returns whether all `voters` responded within `limit_ms`.
-    pub fn all_heard(&self, voters: &[PeerId], limit_ms: i64, now_ms: i64) -> bool {
+    pub fn all_responded(&self, voters: &[PeerId], limit_ms: i64, now_ms: i64) -> bool {
         self.count_responded(voters, limit_ms, now_ms) == voters.len()
     }
 
@@ -170,17 +170,17 @@ mod tests {
 
     #[test]
     fn follower_joins_isr_when_caught_up_and_leaves_when_silent_or_lagging() {
-        let mut in_sync = InSync::new(1, 2, 1000, 300, 0);
-        let update = |s: &mut InSync, matched, last, now| {
+        let mut in_sync = IsrTracker::new(1, 2, 1000, 300, 0);
+        let update = |s: &mut IsrTracker, matched, last, now| {
             s.update([peer(1, last), peer(2, matched)].into_iter(), last, now);
             s.nodes().to_vec()
         };
         assert_eq!(update(&mut in_sync, 0, 5, 0), [0], "no response yet");
-        in_sync.heard(2, 10);
+        in_sync.record_contact(2, 10);
         assert_eq!(update(&mut in_sync, 5, 5, 10), [0, 1]);
         assert_eq!(update(&mut in_sync, 5, 9, 300), [0, 1], "lagging only briefly");
         assert_eq!(update(&mut in_sync, 5, 9, 400), [0], "silent");
-        in_sync.heard(2, 1100);
+        in_sync.record_contact(2, 1100);
         assert_eq!(update(&mut in_sync, 6, 90, 1100), [0], "responding, but lagging for too long");
         assert_eq!(update(&mut in_sync, 89, 90, 1150), [0, 1], "reached the mark");
         assert_eq!(in_sync.in_sync_for_ms(1, 1250), Some(100));
@@ -188,12 +188,12 @@ mod tests {
 
     #[test]
     fn followers_are_potentially_in_sync_during_the_grace_period() {
-        let mut in_sync = InSync::new(1, 3, 1000, 300, 0);
-        assert_eq!(in_sync.possible(), 3);
+        let mut in_sync = IsrTracker::new(1, 3, 1000, 300, 0);
+        assert_eq!(in_sync.potential_size(), 3);
         let mut update = |responded: Option<PeerId>, now| {
-            responded.iter().for_each(|&peer| in_sync.heard(peer, now));
+            responded.iter().for_each(|&peer| in_sync.record_contact(peer, now));
             let changed = in_sync.update([peer(1, 5), peer(2, 5), peer(3, 0)].into_iter(), 5, now);
-            (in_sync.nodes().len(), in_sync.possible(), changed)
+            (in_sync.nodes().len(), in_sync.potential_size(), changed)
         };
         assert_eq!(update(None, 10), (1, 3, false));
         assert_eq!(update(Some(2), 20), (2, 3, true));
@@ -204,30 +204,30 @@ mod tests {
 
     #[test]
     fn readded_follower_starts_with_no_progress() {
-        let mut in_sync = InSync::new(1, 3, 1000, 300, 0);
-        in_sync.heard(3, 10);
+        let mut in_sync = IsrTracker::new(1, 3, 1000, 300, 0);
+        in_sync.record_contact(3, 10);
         in_sync.update([peer(2, 5), peer(3, 5)].into_iter(), 5, 10);
         assert_eq!(in_sync.times_ms(3), (Some(10), Some(10)));
         in_sync.update([peer(2, 5)].into_iter(), 5, 20);
-        in_sync.heard(3, 30);
+        in_sync.record_contact(3, 30);
         in_sync.update([peer(2, 5), peer(3, 0)].into_iter(), 5, 30);
         assert_eq!(in_sync.times_ms(3), (Some(30), None), "its log is empty");
     }
 
     #[test]
     fn majority_requires_recent_responses() {
-        let mut in_sync = InSync::new(1, 2, 1000, 300, 0);
-        assert!(in_sync.majority_heard(&[1], 50, 0), "alone");
-        assert!(!in_sync.majority_heard(&[1, 2, 3], 50, 0));
-        in_sync.heard(3, 0);
-        assert!(in_sync.majority_heard(&[1, 2, 3], 50, 50));
-        assert!(!in_sync.majority_heard(&[1, 2, 3], 50, 51));
+        let mut in_sync = IsrTracker::new(1, 2, 1000, 300, 0);
+        assert!(in_sync.majority_responded(&[1], 50, 0), "alone");
+        assert!(!in_sync.majority_responded(&[1, 2, 3], 50, 0));
+        in_sync.record_contact(3, 0);
+        assert!(in_sync.majority_responded(&[1, 2, 3], 50, 50));
+        assert!(!in_sync.majority_responded(&[1, 2, 3], 50, 51));
     }
 
     #[test]
     fn learners_are_not_in_the_isr() {
-        let mut in_sync = InSync::new(1, 2, 1000, 300, 0);
-        in_sync.heard(2, 0);
+        let mut in_sync = IsrTracker::new(1, 2, 1000, 300, 0);
+        in_sync.record_contact(2, 0);
         let learner = PeerStatus { voter: false, ..peer(2, 9) };
         in_sync.update([peer(1, 9), learner].into_iter(), 9, 0);
         assert_eq!(in_sync.nodes(), [0]);

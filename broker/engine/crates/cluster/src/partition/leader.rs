@@ -14,8 +14,8 @@ use headrace_wire::marker::Marker;
 use tokio::sync::oneshot;
 
 use super::producers::{Producers, Verdict};
-use super::types::{Acks, AppendOptions, Appended, PartitionConfig, ProducerRules};
-use super::verification::{Admission, Verifications, VALID_MS};
+use super::types::{Acks, AppendOptions, Appended, PartitionConfig, ProducerChecks};
+use super::verification::{Admission, Verifications, GUARD_TTL_MS};
 use crate::error::PartitionError;
 use crate::image::NodeId;
 
@@ -38,7 +38,7 @@ struct Waiter {
 
 /// The replica's status at the time of an append.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Standing {
+pub(crate) struct LeaderStatus {
     pub established: bool,
     /// A majority's responses were processed recently, so a newer leader is unlikely. This is not a
     /// lease: responses queued during a process pause also set it.
@@ -64,7 +64,7 @@ enum ProducerCheck {
 
 /// Per-partition limits on in-flight appends.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Limits {
+pub(crate) struct InflightLimits {
     pub appends: usize,
     pub bytes: usize,
 }
@@ -74,7 +74,7 @@ pub(crate) struct Leader {
     next_offset: i64,
     producers: Producers,
     verifications: Verifications,
-    limits: Limits,
+    limits: InflightLimits,
     queued: Vec<Bytes>,
     queued_waiters: Vec<Waiter>,
     waiters: VecDeque<Waiter>,
@@ -82,13 +82,13 @@ pub(crate) struct Leader {
     /// Pending deletions with their log indexes.
     deletions: VecDeque<(u64, DeleteReply)>,
     /// The last log start offset proposed by retention.
-    retained_from: i64,
+    retention_start: i64,
     /// There is no transactional batch or marker at or after this offset.
     transactional_end: i64,
 }
 
 /// Replication progress, as input to [`Leader::acknowledge`].
-pub(crate) struct Safe<'a> {
+pub(crate) struct AckProgress<'a> {
     /// The end of the committed records or, with write caching, of those written by a majority.
     pub committed: i64,
     /// The end of the locally fsynced records or, with write caching, of those written locally.
@@ -98,12 +98,17 @@ pub(crate) struct Safe<'a> {
     /// The quorum size.
     pub majority: usize,
     /// Counts the replicas that have fsynced (with write caching: written) up to an offset.
-    pub holders: &'a dyn Fn(i64) -> usize,
+    pub replicas_at: &'a dyn Fn(i64) -> usize,
 }
 
 impl Leader {
     /// `producers` must reflect the log up to `next_offset`.
-    pub fn new(epoch: i32, next_offset: i64, producers: Producers, limits: Limits) -> Leader {
+    pub fn new(
+        epoch: i32,
+        next_offset: i64,
+        producers: Producers,
+        limits: InflightLimits,
+    ) -> Leader {
         Leader {
             epoch,
             next_offset,
@@ -115,7 +120,7 @@ impl Leader {
             waiters: VecDeque::new(),
             bytes: 0,
             deletions: VecDeque::new(),
-            retained_from: 0,
+            retention_start: 0,
             transactional_end: next_offset,
         }
     }
@@ -135,7 +140,7 @@ impl Leader {
         batch: Bytes,
         options: AppendOptions,
         config: &PartitionConfig,
-        status: &Standing,
+        status: &LeaderStatus,
         reply: AppendReply,
     ) {
         if let Err((error, reply)) = self.try_append(batch, options, config, status, reply) {
@@ -149,7 +154,7 @@ impl Leader {
         batch: Bytes,
         options: AppendOptions,
         config: &PartitionConfig,
-        status: &Standing,
+        status: &LeaderStatus,
         reply: AppendReply,
     ) -> Result<(), (PartitionError, AppendReply)> {
         let header = match self.admit(&batch, options, config, status) {
@@ -174,7 +179,7 @@ impl Leader {
         let stamped = self.stamp(batch, config, status.now.wall_ms);
         let header = BatchHeader { base_offset: self.next_offset, ..header };
         // Cannot fail, because `check_producer` already parsed the batch.
-        let _ = self.producers.take(&header, &stamped, status.now.wall_ms);
+        let _ = self.producers.apply(&header, &stamped, status.now.wall_ms);
         self.next_offset = header.next_offset();
         if header.is_transactional() || header.is_control() {
             self.transactional_end = self.next_offset;
@@ -191,8 +196,8 @@ impl Leader {
         &mut self,
         header: &BatchHeader,
         batch: &Bytes,
-        checks: ProducerRules,
-        status: &Standing,
+        checks: ProducerChecks,
+        status: &LeaderStatus,
     ) -> Result<ProducerCheck, PartitionError> {
         let (id, epoch) = (header.producer_id, header.producer_epoch);
         if id < 0 {
@@ -204,7 +209,7 @@ impl Leader {
                 let marker = marker.map_err(|e| PartitionError::InvalidBatch(e.to_string()))?;
                 self.producers.check_marker(&marker, checks)
             }
-            false => self.producers.check(header, checks.second_protocol),
+            false => self.producers.check(header, checks.transaction_v2),
         };
         match verdict {
             Verdict::New => {}
@@ -212,7 +217,7 @@ impl Leader {
                 let (base_offset, end_offset) = (first.base_offset, first.last_offset + 1);
                 return Ok(ProducerCheck::Duplicate { base_offset, end_offset });
             }
-            Verdict::Done => {
+            Verdict::AlreadyEnded => {
                 // The earlier marker may not be replicated yet.
                 let end_offset = self.next_offset;
                 return Ok(ProducerCheck::Duplicate { base_offset: end_offset, end_offset });
@@ -284,7 +289,7 @@ impl Leader {
     /// Expires producers inactive since before `before_ms`, and stale verifications.
     pub fn expire(&mut self, before_ms: i64, now_ms: i64) {
         self.producers.expire(before_ms);
-        self.verifications.expire(now_ms - VALID_MS);
+        self.verifications.expire(now_ms - GUARD_TTL_MS);
     }
 
     fn admit(
@@ -292,7 +297,7 @@ impl Leader {
         batch: &Bytes,
         options: AppendOptions,
         config: &PartitionConfig,
-        status: &Standing,
+        status: &LeaderStatus,
     ) -> Result<BatchHeader, PartitionError> {
         if !status.established || status.transferring {
             return Err(PartitionError::NotLeader { leader: None });
@@ -322,7 +327,7 @@ impl Leader {
         if header.size_bytes != batch.len() {
             return Err(invalid("more than one batch, or trailing bytes".into()));
         }
-        if header.takes_no_offset() {
+        if header.is_raft_only() {
             return Err(invalid("the batch has no offsets".into()));
         }
         Ok(header)
@@ -362,7 +367,7 @@ impl Leader {
     }
 
     /// Completes, in order, the appends that have satisfied their `acks`.
-    pub fn answer(&mut self, config: &PartitionConfig, progress: &Safe<'_>) {
+    pub fn acknowledge(&mut self, config: &PartitionConfig, progress: &AckProgress<'_>) {
         while let Some(front) = self.waiters.front() {
             let response = match front.acks {
                 Acks::None => Ok(front.appended),
@@ -404,19 +409,19 @@ impl Leader {
     }
 
     /// Returns the last log start offset proposed by retention, or 0.
-    pub fn retained_from(&self) -> i64 {
-        self.retained_from
+    pub fn retention_start(&self) -> i64 {
+        self.retention_start
     }
 
     /// Proposes a log start offset for retention. On failure, the next retention check retries.
-    pub fn retain_from(&mut self, raft: &mut RaftGroup, offset: i64) {
+    pub fn propose_retention(&mut self, raft: &mut RaftGroup, offset: i64) {
         if self.propose(raft).and_then(|()| raft.propose_start(offset)).is_ok() {
-            self.retained_from = offset;
+            self.retention_start = offset;
         }
     }
 
     /// Completes deletions up to `index`, which is applied locally and replicated to the whole ISR.
-    pub fn answer_deletions(&mut self, index: u64, log_start: i64) {
+    pub fn acknowledge_deletions(&mut self, index: u64, log_start: i64) {
         while self.deletions.front().is_some_and(|(entry, _)| *entry <= index) {
             let Some((_, reply)) = self.deletions.pop_front() else { return };
             let _ = reply.send(Ok(log_start));
@@ -424,7 +429,7 @@ impl Leader {
     }
 
     /// Fails all pending requests with `NotLeader`.
-    pub fn resign(self, leader: Option<NodeId>) {
+    pub fn step_down(self, leader: Option<NodeId>) {
         for (_, reply) in self.deletions {
             let _ = reply.send(Err(PartitionError::NotLeader { leader }));
         }
@@ -451,9 +456,13 @@ impl Leader {
 
 /// Returns whether the committed `end_offset` satisfies `min.insync.replicas`, or `None` if the ISR
 /// may still get there.
-fn meets_min_isr(config: &PartitionConfig, progress: &Safe<'_>, end_offset: i64) -> Option<bool> {
+fn meets_min_isr(
+    config: &PartitionConfig,
+    progress: &AckProgress<'_>,
+    end_offset: i64,
+) -> Option<bool> {
     let required = config.min_insync_replicas;
-    if required <= progress.majority || (progress.holders)(end_offset) >= required {
+    if required <= progress.majority || (progress.replicas_at)(end_offset) >= required {
         return Some(true);
     }
     if progress.in_sync < required {
@@ -476,8 +485,8 @@ mod tests {
         internal: false,
     };
 
-    fn status() -> Standing {
-        Standing {
+    fn status() -> LeaderStatus {
+        LeaderStatus {
             established: true,
             confirmed: true,
             transferring: false,
@@ -495,7 +504,7 @@ mod tests {
     }
 
     fn leader() -> Leader {
-        Leader::new(4, 100, Producers::default(), Limits { appends: 3, bytes: 10_000 })
+        Leader::new(4, 100, Producers::default(), InflightLimits { appends: 3, bytes: 10_000 })
     }
 
     type Response = oneshot::Receiver<Result<Appended, PartitionError>>;
@@ -510,8 +519,8 @@ mod tests {
         response
     }
 
-    fn progress(committed: i64, written: i64, in_sync: usize) -> Safe<'static> {
-        Safe { committed, written, in_sync, majority: 2, holders: &|_| 2 }
+    fn progress(committed: i64, written: i64, in_sync: usize) -> AckProgress<'static> {
+        AckProgress { committed, written, in_sync, majority: 2, replicas_at: &|_| 2 }
     }
 
     #[test]
@@ -519,10 +528,10 @@ mod tests {
         let mut leader = leader();
         let mut first = append(&mut leader, batch(7, 0), Acks::All, &CONFIG);
         let mut retry = append(&mut leader, batch(7, 0), Acks::All, &CONFIG);
-        leader.answer(&CONFIG, &progress(100, 101, 3));
+        leader.acknowledge(&CONFIG, &progress(100, 101, 3));
         assert_eq!(first.try_recv(), Err(TryRecvError::Empty));
         assert_eq!(retry.try_recv(), Err(TryRecvError::Empty));
-        leader.answer(&CONFIG, &progress(101, 101, 3));
+        leader.acknowledge(&CONFIG, &progress(101, 101, 3));
         for response in [&mut first, &mut retry] {
             assert_eq!(response.try_recv().expect("completed").expect("appended").base_offset, 100);
         }
@@ -534,10 +543,10 @@ mod tests {
         let mut leader = leader();
         let mut disk = append(&mut leader, batch(-1, -1), Acks::Leader, &CONFIG);
         let mut majority = append(&mut leader, batch(-1, -1), Acks::All, &CONFIG);
-        leader.answer(&CONFIG, &progress(100, 102, 3));
+        leader.acknowledge(&CONFIG, &progress(100, 102, 3));
         assert!(disk.try_recv().is_ok());
         assert_eq!(majority.try_recv(), Err(TryRecvError::Empty));
-        leader.answer(&CONFIG, &progress(102, 102, 3));
+        leader.acknowledge(&CONFIG, &progress(102, 102, 3));
         assert_eq!(majority.try_recv().expect("completed").expect("appended").base_offset, 101);
         assert_eq!(leader.waiting(), 0);
     }
@@ -547,9 +556,9 @@ mod tests {
         let strict = PartitionConfig { min_insync_replicas: 3, ..CONFIG };
         let mut leader = leader();
         let mut waiting = append(&mut leader, batch(-1, -1), Acks::All, &strict);
-        leader.answer(&strict, &progress(101, 101, 3));
+        leader.acknowledge(&strict, &progress(101, 101, 3));
         assert_eq!(waiting.try_recv(), Err(TryRecvError::Empty), "the third replica may catch up");
-        leader.answer(&strict, &progress(101, 101, 2));
+        leader.acknowledge(&strict, &progress(101, 101, 2));
         assert_eq!(
             waiting.try_recv(),
             Ok(Err(PartitionError::NotEnoughReplicasAfterAppend)),
@@ -599,7 +608,7 @@ mod tests {
     fn pending_appends_are_redirected_to_the_next_leader() {
         let mut leader = leader();
         let mut response = append(&mut leader, batch(-1, -1), Acks::All, &CONFIG);
-        leader.resign(Some(2));
+        leader.step_down(Some(2));
         assert_eq!(response.try_recv(), Ok(Err(PartitionError::NotLeader { leader: Some(2) })));
     }
 
@@ -618,8 +627,8 @@ mod tests {
         let mut leader = leader();
         let mut try_append = |batch: Bytes, verified| {
             let (reply, mut response) = oneshot::channel();
-            let producer = ProducerRules { second_protocol: true, verified, began_before: None };
-            let options = AppendOptions::new(Acks::All).with_rules(producer);
+            let producer = ProducerChecks { transaction_v2: true, verified, began_before: None };
+            let options = AppendOptions::new(Acks::All).with_producer_checks(producer);
             leader.append(batch, options, &CONFIG, &status(), reply);
             leader.queued_waiters.clear();
             response

@@ -4,16 +4,16 @@ pub(crate) mod aborted;
 pub(crate) mod in_sync;
 pub(crate) mod leader;
 pub(crate) mod producers;
-pub(crate) mod saved;
 pub(crate) mod shared;
+pub(crate) mod snapshot;
 pub(crate) mod types;
 pub(crate) mod verification;
 
 pub use aborted::{AbortedTxn, AbortedTxns};
 pub use producers::ProducerInfo;
 pub use types::{
-    Acks, AppendOptions, Appended, Isolation, LeaderInfo, LeadershipEvent, LogCopy, Offsets,
-    PartitionConfig, PeerProgress, ProducerRules, Progress,
+    Acks, AppendOptions, Appended, Isolation, LeaderInfo, LeadershipEvent, Offsets,
+    PartitionConfig, PeerProgress, ProducerChecks, Progress, RecoverableLog,
 };
 
 pub use headrace_log::TimestampedOffset;

@@ -13,15 +13,15 @@ use headrace_wire::marker::Marker;
 use headrace_wire::DecodeError;
 
 use super::aborted::AbortedTxn;
-use super::types::ProducerRules;
+use super::types::ProducerChecks;
 
 /// Batches retained per producer, matching the client's in-flight limit.
-pub(super) const REMEMBERED: usize = 5;
+pub(super) const RETAINED_BATCHES: usize = 5;
 /// No coordinator has ended a transaction here yet.
 const NO_COORDINATOR: i32 = -1;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Remembered {
+pub(crate) struct BatchMetadata {
     pub first_sequence: i32,
     pub last_sequence: i32,
     pub base_offset: i64,
@@ -32,7 +32,7 @@ pub(crate) struct Remembered {
 pub(super) struct Producer {
     pub epoch: i16,
     pub last_ms: i64,
-    pub batches: VecDeque<Remembered>,
+    pub batches: VecDeque<BatchMetadata>,
     /// The coordinator epoch of the last marker.
     pub coordinator_epoch: i32,
     /// The first offset of the open transaction.
@@ -58,20 +58,20 @@ pub struct ProducerInfo {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
     New,
-    Duplicate(Remembered),
+    Duplicate(BatchMetadata),
     OutOfOrder,
     StaleEpoch,
     /// A record or marker outside of the producer's open transaction.
     NotInTransaction,
     /// The marker's transaction has already ended.
-    Done,
+    AlreadyEnded,
     /// The marker has a stale coordinator epoch.
     CoordinatorFenced,
 }
 
 /// A transaction ended by a marker. It was aborted unless `commit` is set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Ended {
+pub(crate) struct CompletedTxn {
     pub commit: bool,
     pub transaction: AbortedTxn,
 }
@@ -115,7 +115,7 @@ impl Producers {
         if header.producer_epoch > producer.epoch {
             return if first == 0 { Verdict::New } else { Verdict::OutOfOrder };
         }
-        let same = |b: &&Remembered| b.first_sequence == first && b.last_sequence == last;
+        let same = |b: &&BatchMetadata| b.first_sequence == first && b.last_sequence == last;
         if let Some(batch) = producer.batches.iter().find(same) {
             return Verdict::Duplicate(*batch);
         }
@@ -137,7 +137,7 @@ impl Producers {
     /// Classifies a marker. A delayed marker must never end the producer's next transaction. Its
     /// transaction is identified by epoch in protocol version 2 (KIP-890) and by offset in version
     /// 1.
-    pub fn check_marker(&self, marker: &Marker, checks: ProducerRules) -> Verdict {
+    pub fn check_marker(&self, marker: &Marker, checks: ProducerChecks) -> Verdict {
         let Some(producer) = self.by_id.get(&marker.producer_id) else { return Verdict::New };
         if marker.producer_epoch < producer.epoch {
             return Verdict::StaleEpoch;
@@ -146,8 +146,8 @@ impl Producers {
             return Verdict::CoordinatorFenced;
         }
         match (marker.producer_epoch == producer.epoch, producer.txn_start) {
-            (true, None) if checks.second_protocol => Verdict::Done,
-            (true, Some(_)) if checks.second_protocol => Verdict::StaleEpoch,
+            (true, None) if checks.transaction_v2 => Verdict::AlreadyEnded,
+            (true, Some(_)) if checks.transaction_v2 => Verdict::StaleEpoch,
             (true, Some(first)) if checks.began_before.is_some_and(|bound| first >= bound) => {
                 Verdict::NotInTransaction
             }
@@ -162,13 +162,13 @@ impl Producers {
     ///
     /// # Errors
     /// If a control batch is not a valid marker.
-    pub fn take(
+    pub fn apply(
         &mut self,
         header: &BatchHeader,
         batch: &Bytes,
         now_ms: i64,
-    ) -> Result<Option<Ended>, DecodeError> {
-        if header.producer_id < 0 || header.takes_no_offset() {
+    ) -> Result<Option<CompletedTxn>, DecodeError> {
+        if header.producer_id < 0 || header.is_raft_only() {
             return Ok(None);
         }
         if header.is_control() {
@@ -189,10 +189,10 @@ impl Producers {
             return;
         }
         let producer = self.producer(header.producer_id, header.producer_epoch, now_ms);
-        if producer.batches.len() == REMEMBERED {
+        if producer.batches.len() == RETAINED_BATCHES {
             producer.batches.pop_front();
         }
-        producer.batches.push_back(Remembered {
+        producer.batches.push_back(BatchMetadata {
             first_sequence: header.base_sequence,
             last_sequence: header.last_sequence(),
             base_offset: header.base_offset,
@@ -205,7 +205,7 @@ impl Producers {
         let producer = self.by_id.entry(id).or_insert_with(|| Producer {
             epoch,
             last_ms: now_ms,
-            batches: VecDeque::with_capacity(REMEMBERED),
+            batches: VecDeque::with_capacity(RETAINED_BATCHES),
             coordinator_epoch: NO_COORDINATOR,
             txn_start: None,
         });
@@ -218,7 +218,7 @@ impl Producers {
     }
 
     /// Applies the marker at `offset` and returns the transaction that it ends.
-    fn end(&mut self, marker: &Marker, offset: i64, now_ms: i64) -> Option<Ended> {
+    fn end(&mut self, marker: &Marker, offset: i64, now_ms: i64) -> Option<CompletedTxn> {
         let producer = self.producer(marker.producer_id, marker.producer_epoch, now_ms);
         producer.coordinator_epoch = marker.coordinator_epoch;
         let first_offset = producer.txn_start.take()?;
@@ -229,7 +229,7 @@ impl Producers {
             last_offset: offset,
             last_stable: self.first_unstable().unwrap_or(offset + 1),
         };
-        Some(Ended { commit: marker.commit, transaction })
+        Some(CompletedTxn { commit: marker.commit, transaction })
     }
 
     /// Returns the first offset of the oldest open transaction.
@@ -359,20 +359,20 @@ mod tests {
         let ended = producers.end(&marker(0, false, 5), 14, 0).expect("was open");
         let expected =
             AbortedTxn { producer_id: 1, first_offset: 10, last_offset: 14, last_stable: 12 };
-        assert_eq!(ended, Ended { commit: false, transaction: expected });
+        assert_eq!(ended, CompletedTxn { commit: false, transaction: expected });
         assert_eq!(producers.first_unstable(), Some(12));
         assert_eq!(producers.end(&marker(0, true, 5), 15, 0), None, "nothing is open");
         assert_eq!(producers.check(&plain, false), Verdict::New);
     }
 
-    const V1: ProducerRules =
-        ProducerRules { second_protocol: false, verified: None, began_before: None };
-    const V2: ProducerRules = ProducerRules { second_protocol: true, ..V1 };
+    const V1: ProducerChecks =
+        ProducerChecks { transaction_v2: false, verified: None, began_before: None };
+    const V2: ProducerChecks = ProducerChecks { transaction_v2: true, ..V1 };
 
     #[test]
     fn v1_marker_ends_only_its_own_transaction() {
         let mut producers = Producers::default();
-        let before = |offset| ProducerRules { began_before: Some(offset), ..V1 };
+        let before = |offset| ProducerChecks { began_before: Some(offset), ..V1 };
         let abort = marker(0, false, 1);
         producers.record(&transactional(batch(1, 0, 0, 1, 10)), 0);
         assert_eq!(producers.check_marker(&abort, before(11)), Verdict::New);
@@ -396,7 +396,7 @@ mod tests {
         assert_eq!(producers.check_marker(&marker(3, true, 1), V2), Verdict::StaleEpoch);
         assert_eq!(producers.check_marker(&marker(4, true, 1), V2), Verdict::New);
         producers.end(&marker(4, true, 7), 1, 0);
-        assert_eq!(producers.check_marker(&marker(4, true, 7), V2), Verdict::Done);
+        assert_eq!(producers.check_marker(&marker(4, true, 7), V2), Verdict::AlreadyEnded);
         assert_eq!(producers.check_marker(&marker(4, true, 6), V2), Verdict::CoordinatorFenced);
         assert_eq!(producers.check_marker(&marker(5, false, 7), V2), Verdict::New, "it fences");
     }

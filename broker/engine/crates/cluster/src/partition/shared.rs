@@ -10,14 +10,14 @@ use tokio::sync::watch;
 
 use super::aborted::AbortedTxns;
 use super::types::Offsets;
-use crate::image::{NodeId, RaftGroupId};
+use crate::image::{NodeId, ReplicaGroupId};
 
 const NO_LEADER: i32 = -1;
 const NO_VERSION: u64 = u64::MAX;
 
 /// Written by the owning shard and readable from any thread.
 pub struct PartitionShared {
-    pub group: RaftGroupId,
+    pub group: ReplicaGroupId,
     pub name: Arc<str>,
     offsets: watch::Sender<Offsets>,
     pub reader: LogReader,
@@ -25,7 +25,7 @@ pub struct PartitionShared {
     leader: AtomicI32,
     fenced: ArcSwapOption<String>,
     members: ArcSwap<ConfState>,
-    reached: AtomicU64,
+    reached_goal: AtomicU64,
     /// Every member has the records below this offset. Written by `node/tombstones.rs`.
     pub replicated_offset: AtomicI64,
 }
@@ -38,7 +38,7 @@ impl std::fmt::Debug for PartitionShared {
 
 impl PartitionShared {
     pub fn new(
-        group: RaftGroupId,
+        group: ReplicaGroupId,
         name: Arc<str>,
         reader: LogReader,
         aborted: Arc<AbortedTxns>,
@@ -52,7 +52,7 @@ impl PartitionShared {
             leader: AtomicI32::new(NO_LEADER),
             fenced: ArcSwapOption::empty(),
             members: ArcSwap::default(),
-            reached: AtomicU64::new(NO_VERSION),
+            reached_goal: AtomicU64::new(NO_VERSION),
             replicated_offset: AtomicI64::new(0),
         }
     }
@@ -87,13 +87,13 @@ impl PartitionShared {
         self.members.store(Arc::new(members));
     }
 
-    pub fn set_reached(&self, goal_version: Option<u64>) {
-        self.reached.store(goal_version.unwrap_or(NO_VERSION), Ordering::Release);
+    pub fn set_reached_goal(&self, goal_version: Option<u64>) {
+        self.reached_goal.store(goal_version.unwrap_or(NO_VERSION), Ordering::Release);
     }
 
     /// Returns the membership goal version that the group has reached. Set only on the leader.
-    pub fn reached(&self) -> Option<u64> {
-        Some(self.reached.load(Ordering::Acquire)).filter(|&version| version != NO_VERSION)
+    pub fn reached_goal(&self) -> Option<u64> {
+        Some(self.reached_goal.load(Ordering::Acquire)).filter(|&version| version != NO_VERSION)
     }
 
     pub fn set_leader(&self, leader: Option<NodeId>) {

@@ -1,6 +1,6 @@
 //! Request and response types of partition operations.
 
-use headrace_log::Remaining;
+use headrace_log::SalvagePreview;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -24,15 +24,15 @@ pub struct AppendOptions {
     pub expected_epoch: Option<i32>,
     /// Rejects the append if the log end offset differs, which allows compare-and-append.
     pub expected_end: Option<i64>,
-    pub producer: ProducerRules,
+    pub producer: ProducerChecks,
 }
 
 /// Additional inputs for validating a batch that has a producer ID.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct ProducerRules {
+pub struct ProducerChecks {
     /// Transaction protocol version 2 (KIP-890). Each transaction has its own epoch and starts at
     /// sequence 0, and its marker has a higher epoch than its records.
-    pub second_protocol: bool,
+    pub transaction_v2: bool,
     /// The guard from [`crate::PartitionError::Unverified`], once the coordinator has confirmed.
     pub verified: Option<u64>,
     /// Identifies the transaction of a marker: its first offset is below this one.
@@ -42,7 +42,7 @@ pub struct ProducerRules {
 impl AppendOptions {
     /// Creates options for an unconditional append.
     pub const fn new(acks: Acks) -> Self {
-        let producer = ProducerRules { second_protocol: false, verified: None, began_before: None };
+        let producer = ProducerChecks { transaction_v2: false, verified: None, began_before: None };
         AppendOptions { acks, expected_epoch: None, expected_end: None, producer }
     }
 
@@ -59,7 +59,7 @@ impl AppendOptions {
     }
 
     #[must_use]
-    pub const fn with_rules(self, producer: ProducerRules) -> Self {
+    pub const fn with_producer_checks(self, producer: ProducerChecks) -> Self {
         AppendOptions { producer, ..self }
     }
 }
@@ -135,7 +135,7 @@ pub struct LeadershipEvent {
 
 /// The part of a log that a node would retain in a forced recovery.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct LogCopy {
+pub struct RecoverableLog {
     pub log_start: i64,
     /// The offset at which appends would resume.
     pub log_end: i64,
@@ -147,10 +147,10 @@ pub struct LogCopy {
     pub term: u64,
 }
 
-impl From<Remaining> for LogCopy {
-    fn from(remaining: Remaining) -> LogCopy {
-        let Remaining { start_offset, end_offset, term, missing, newest_ms, .. } = remaining;
-        LogCopy { log_start: start_offset, log_end: end_offset, missing, newest_ms, term }
+impl From<SalvagePreview> for RecoverableLog {
+    fn from(remaining: SalvagePreview) -> RecoverableLog {
+        let SalvagePreview { start_offset, end_offset, term, missing, newest_ms, .. } = remaining;
+        RecoverableLog { log_start: start_offset, log_end: end_offset, missing, newest_ms, term }
     }
 }
 
@@ -174,7 +174,8 @@ pub struct PeerProgress {
     /// The log end offset that the member has acknowledged.
     pub log_end: i64,
     /// When the leader last heard from the member, Unix ms.
-    pub heard_ms: Option<i64>,
+    #[serde(rename = "heard_ms")]
+    pub last_contact_ms: Option<i64>,
     /// When the member was last caught up, Unix ms.
     pub caught_up_ms: Option<i64>,
 }

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 /// Maximum number of producers with a pending verification.
 const MAX_PENDING: usize = 10_000;
 /// How long a verification guard stays valid.
-pub(crate) const VALID_MS: i64 = 60_000;
+pub(crate) const GUARD_TTL_MS: i64 = 60_000;
 
 #[derive(Clone, Copy, Debug)]
 struct Pending {

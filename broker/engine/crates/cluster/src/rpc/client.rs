@@ -10,10 +10,10 @@ use headrace_tls::Stream;
 use tokio::time::Instant;
 
 use super::deadline;
-use super::door::Door;
-use super::frame::{kind, read_frame, within, Outgoing, MAX_FRAME_BYTES};
+use super::frame::{kind, read_frame, with_timeout, FrameBatch, MAX_FRAME_BYTES};
 use super::hello::Hello;
 use super::messages::{Request, Response};
+use super::transport::Transport;
 use crate::image::HostPort;
 
 /// Maximum idle connections per address.
@@ -55,7 +55,7 @@ struct Connection {
 
 impl Connection {
     async fn send(&mut self, call: &Call) -> io::Result<()> {
-        let mut frames = Outgoing::default();
+        let mut frames = FrameBatch::default();
         if self.deadlines {
             let deadline = deadline::encode(self.last_received.elapsed() + call.timeout);
             frames.push(kind::DEADLINE, &[deadline])?;
@@ -66,7 +66,8 @@ impl Connection {
 
     async fn exchange(&mut self, call: &Call) -> Result<(u8, Bytes), RequestError> {
         self.send(call).await.map_err(RequestError::NotSent)?;
-        let response = within(call.timeout, read_frame(&mut self.stream, MAX_FRAME_BYTES)).await;
+        let response =
+            with_timeout(call.timeout, read_frame(&mut self.stream, MAX_FRAME_BYTES)).await;
         self.last_received = Instant::now();
         match response.map_err(RequestError::Unknown)? {
             (kind::EXPIRED, _) => Err(RequestError::NotSent(io::ErrorKind::TimedOut.into())),
@@ -77,13 +78,13 @@ impl Connection {
 
 #[derive(Debug, Default)]
 pub(crate) struct Client {
-    door: Arc<Door>,
+    transport: Arc<Transport>,
     idle: Mutex<BTreeMap<HostPort, Vec<Connection>>>,
 }
 
 impl Client {
-    pub fn new(transport: Arc<Door>) -> Client {
-        Client { door: transport, idle: Mutex::default() }
+    pub fn new(transport: Arc<Transport>) -> Client {
+        Client { transport, idle: Mutex::default() }
     }
 
     /// Sends a request to the node at `address`.
@@ -131,7 +132,7 @@ impl Client {
     ) -> Result<Bytes, RequestError> {
         let call = Call { kind: kind::FORWARD, body, timeout };
         match self.exchange(address, hello, call, false).await? {
-            (kind::FORWARDED, body) => Ok(body),
+            (kind::FORWARD_RESPONSE, body) => Ok(body),
             (other, _) => Err(RequestError::Unknown(unexpected_frame(other))),
         }
     }
@@ -157,7 +158,8 @@ impl Client {
                 Err(error) => return Err(error),
             }
         }
-        let (stream, peer) = self.door.call(address, hello).await.map_err(RequestError::NotSent)?;
+        let (stream, peer) =
+            self.transport.connect(address, hello).await.map_err(RequestError::NotSent)?;
         let mut connection =
             Connection { stream, deadlines: peer.deadlines, last_received: Instant::now() };
         let response = connection.exchange(&call).await?;
@@ -169,7 +171,7 @@ impl Client {
         let mut idle = self.idle.lock().unwrap_or_else(|e| e.into_inner());
         // Whatever is readable between requests is the end of the stream or a protocol error.
         let usable = |pooled: &Connection| {
-            pooled.stream.is_quiet() && pooled.last_received.elapsed() < MAX_IDLE_TIME
+            pooled.stream.is_idle() && pooled.last_received.elapsed() < MAX_IDLE_TIME
         };
         idle.get_mut(address)?.pop().filter(usable)
     }
@@ -215,12 +217,14 @@ mod tests {
         // Echo the node ID from each connection's handshake.
         tokio::spawn(async move {
             while let Ok((mut stream, _)) = listener.accept().await {
-                let caller = hello::listen(&mut stream).await.expect("a hello");
-                hello::answer(&mut stream, Ok(&server)).await.expect("open");
+                let caller = hello::receive(&mut stream).await.expect("a hello");
+                hello::respond(&mut stream, Ok(&server)).await.expect("open");
                 tokio::spawn(async move {
                     while read_frame(&mut stream, MAX_FRAME_BYTES).await.is_ok() {
                         let id = Bytes::from(format!("{:?}", caller.node_id));
-                        write_frame(&mut stream, kind::FORWARDED, &[id]).await.expect("open");
+                        write_frame(&mut stream, kind::FORWARD_RESPONSE, &[id])
+                            .await
+                            .expect("open");
                     }
                 });
             }

@@ -20,17 +20,17 @@ pub(super) fn encode(since_last_frame: Duration) -> Bytes {
 }
 
 /// The server's side of a request connection.
-pub(super) struct Requests<S> {
+pub(super) struct RequestStream<S> {
     stream: S,
     last_sent: Instant,
     /// The current request's deadline. Releases before 0.3.0 send none.
     deadline: Option<Instant>,
 }
 
-impl<S: AsyncRead + AsyncWrite + Unpin> Requests<S> {
+impl<S: AsyncRead + AsyncWrite + Unpin> RequestStream<S> {
     /// `handshake_at` is the time just before the handshake response was sent.
     pub fn new(stream: S, handshake_at: Instant) -> Self {
-        Requests { stream, last_sent: handshake_at, deadline: None }
+        RequestStream { stream, last_sent: handshake_at, deadline: None }
     }
 
     /// Returns kind and payload of the next request that arrives before its deadline.

@@ -33,17 +33,17 @@ const GATHER_BYTES: usize = 4 << 10;
 pub(crate) mod kind {
     pub const HELLO: u8 = 1;
     pub const WELCOME: u8 = 2;
-    pub const REFUSED: u8 = 3;
+    pub const REJECTED: u8 = 3;
     pub const RAFT: u8 = 4;
     pub const GOSSIP: u8 = 5;
     pub const REQUEST: u8 = 6;
     pub const RESPONSE: u8 = 7;
-    pub const BEAT: u8 = 8;
+    pub const SHARD_HEARTBEAT: u8 = 8;
     /// An opaque request from a peer's server layer, and its response.
     pub const FORWARD: u8 = 9;
-    pub const FORWARDED: u8 = 10;
+    pub const FORWARD_RESPONSE: u8 = 10;
     /// Handshake response: this node cannot verify the caller yet.
-    pub const NOT_YET: u8 = 11;
+    pub const NOT_READY: u8 = 11;
     pub const ENTRIES: u8 = 12;
     /// The deadline of the request that follows (`deadline.rs`).
     pub const DEADLINE: u8 = 13;
@@ -89,13 +89,13 @@ pub(crate) async fn read_frame(
 
 /// Frames that are written together.
 #[derive(Default)]
-pub(crate) struct Outgoing {
+pub(crate) struct FrameBatch {
     chunks: VecDeque<Bytes>,
     coalesced: BytesMut,
     bytes: usize,
 }
 
-impl Outgoing {
+impl FrameBatch {
     /// Adds a frame made of `parts`. An oversized frame fails with `InvalidData` and is not added.
     pub fn push(&mut self, kind: u8, parts: &[Bytes]) -> io::Result<()> {
         let len = 1 + parts.iter().map(Bytes::len).sum::<usize>();
@@ -131,12 +131,12 @@ impl Outgoing {
         self.chunks.retain(|chunk| !chunk.is_empty());
         let mut chunks = Chunks(self.chunks);
         while chunks.has_remaining() {
-            if within(WRITE_STALL_TIMEOUT, stream.write_buf(&mut chunks)).await? == 0 {
+            if with_timeout(WRITE_STALL_TIMEOUT, stream.write_buf(&mut chunks)).await? == 0 {
                 return Err(io::ErrorKind::WriteZero.into());
             }
         }
         // TLS buffers data while the socket is full.
-        within(WRITE_STALL_TIMEOUT, stream.flush()).await?;
+        with_timeout(WRITE_STALL_TIMEOUT, stream.flush()).await?;
         Ok(self.bytes)
     }
 }
@@ -177,13 +177,13 @@ pub(crate) async fn write_frame(
     kind: u8,
     parts: &[Bytes],
 ) -> io::Result<usize> {
-    let mut frame = Outgoing::default();
+    let mut frame = FrameBatch::default();
     frame.push(kind, parts)?;
     frame.write_to(stream).await
 }
 
 /// Awaits `future`, failing with `TimedOut` after `timeout`.
-pub(crate) async fn within<T>(
+pub(crate) async fn with_timeout<T>(
     timeout: Duration,
     future: impl std::future::Future<Output = io::Result<T>>,
 ) -> io::Result<T> {
@@ -223,7 +223,7 @@ mod tests {
     #[test]
     fn batched_frames_survive_partial_writes() {
         let sizes = [1, GATHER_BYTES, 3 * GATHER_BYTES, 0, 100_000];
-        let mut outgoing = Outgoing::default();
+        let mut outgoing = FrameBatch::default();
         for (kind, &size) in (4..).zip(&sizes) {
             let parts = [Bytes::from(vec![kind; size]), Bytes::from_static(b"end")];
             outgoing.push(kind, &parts).expect("within the size limit");

@@ -4,9 +4,9 @@
 //! heartbeat.
 
 use bytes::Bytes;
-use headrace_raft::{DecodeError, FrameReader, FrameWriter};
+use headrace_raft::{DecodeError, FrameDecoder, FrameWriter};
 
-use crate::image::{NodeId, RaftGroupId};
+use crate::image::{NodeId, ReplicaGroupId};
 use crate::partition::LeaderInfo;
 
 const FORMAT: u8 = 1;
@@ -25,11 +25,11 @@ pub(crate) struct Gossip {
     pub complete: bool,
     /// Groups that the sender leads. An empty ISR means that it stepped down in that epoch without
     /// a successor; older releases ignore such entries.
-    pub leaders: Vec<(RaftGroupId, LeaderInfo)>,
+    pub leaders: Vec<(ReplicaGroupId, LeaderInfo)>,
     /// The sender's wall clock, Unix ms. Older releases omit and ignore this and later fields.
     pub now_ms: Option<i64>,
     /// The reason the sender is degraded, if it is.
-    pub trouble: Option<String>,
+    pub degraded_reason: Option<String>,
 }
 
 impl Gossip {
@@ -49,7 +49,7 @@ impl Gossip {
         }
         let Some(now_ms) = self.now_ms else { return out.into_chunks() };
         out.put_varint(u64::try_from(now_ms).unwrap_or(0));
-        if let Some(degraded_reason) = &self.trouble {
+        if let Some(degraded_reason) = &self.degraded_reason {
             let truncated =
                 &degraded_reason.as_bytes()[..degraded_reason.len().min(MAX_REASON_BYTES)];
             out.put_bytes(&Bytes::copy_from_slice(truncated));
@@ -58,7 +58,7 @@ impl Gossip {
     }
 
     pub fn decode(data: Bytes, sender: NodeId) -> Result<Gossip, DecodeError> {
-        let mut input = FrameReader::new(data);
+        let mut input = FrameDecoder::new(data);
         let format = input.u8()?;
         if format != FORMAT {
             return Err(DecodeError::Kind(format));
@@ -89,7 +89,7 @@ impl Gossip {
             0 => None,
             _ => Some(String::from_utf8_lossy(&input.bytes()?).into_owned()),
         };
-        Ok(Gossip { draining, complete, leaders, now_ms, trouble: degraded_reason })
+        Ok(Gossip { draining, complete, leaders, now_ms, degraded_reason })
     }
 }
 
@@ -105,10 +105,11 @@ mod tests {
     fn gossip_round_trips_and_truncation_is_detected() {
         let info = |epoch| LeaderInfo { leader: 3, epoch, in_sync: vec![0, 3, 900] };
         let leaders = vec![(0, info(1)), (9_999, info(70_000))];
-        let old = Gossip { draining: true, complete: true, leaders, now_ms: None, trouble: None };
+        let old =
+            Gossip { draining: true, complete: true, leaders, now_ms: None, degraded_reason: None };
         let old_len = old.encode().concat().len();
         let gossip = Gossip { now_ms: Some(1_800_000_000_000), ..old.clone() };
-        let degraded = Gossip { trouble: Some("full".into()), ..gossip.clone() };
+        let degraded = Gossip { degraded_reason: Some("full".into()), ..gossip.clone() };
         assert_eq!(Gossip::decode(degraded.encode().concat().into(), 3), Ok(degraded));
         let bytes = Bytes::from(gossip.encode().concat());
         assert_eq!(Gossip::decode(bytes.clone(), 3), Ok(gossip));

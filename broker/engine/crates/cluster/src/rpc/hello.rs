@@ -45,7 +45,7 @@ fn text(body: &[u8]) -> String {
 ///
 /// # Errors
 /// `PermissionDenied` if the peer rejects this node, `NotConnected` if it cannot verify it yet.
-pub(crate) async fn call(
+pub(crate) async fn initiate(
     stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
     hello: &Hello,
 ) -> io::Result<Hello> {
@@ -55,14 +55,14 @@ pub(crate) async fn call(
     let (kind, body) = read_frame(stream, MAX_HELLO_BYTES).await?;
     match kind {
         kind::WELCOME => serde_json::from_slice(&body).map_err(invalid),
-        kind::REFUSED => Err(io::Error::new(io::ErrorKind::PermissionDenied, text(&body))),
-        kind::NOT_YET => Err(io::Error::new(io::ErrorKind::NotConnected, text(&body))),
+        kind::REJECTED => Err(io::Error::new(io::ErrorKind::PermissionDenied, text(&body))),
+        kind::NOT_READY => Err(io::Error::new(io::ErrorKind::NotConnected, text(&body))),
         other => Err(invalid(format!("unexpected frame kind {other} in the handshake"))),
     }
 }
 
 /// Reads the caller's hello. Fails with `InvalidData` if it uses another protocol.
-pub(crate) async fn listen(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<Hello> {
+pub(crate) async fn receive(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<Hello> {
     let mut preface = [0u8; PREFACE.len()];
     stream.read_exact(&mut preface).await?;
     if &preface != PREFACE {
@@ -76,16 +76,16 @@ pub(crate) async fn listen(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<
 }
 
 /// Accepts or rejects the caller.
-pub(crate) async fn answer(
+pub(crate) async fn respond(
     stream: &mut (impl AsyncWrite + Unpin),
     outcome: Result<&Hello, &io::Error>,
 ) -> io::Result<()> {
     let (kind, body) = match outcome {
         Ok(hello) => (kind::WELCOME, Bytes::from(serde_json::to_vec(hello)?)),
         Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
-            (kind::REFUSED, Bytes::from(error.to_string()))
+            (kind::REJECTED, Bytes::from(error.to_string()))
         }
-        Err(error) => (kind::NOT_YET, Bytes::from(error.to_string())),
+        Err(error) => (kind::NOT_READY, Bytes::from(error.to_string())),
     };
     write_frame(stream, kind, &[body]).await?;
     Ok(())
@@ -109,11 +109,11 @@ mod tests {
     async fn handshake(reply: io::Result<Hello>) -> io::Result<Hello> {
         let (mut caller, mut server) = tokio::io::duplex(4096);
         let server = async {
-            assert_eq!(listen(&mut server).await?, hello(1));
-            answer(&mut server, reply.as_ref()).await
+            assert_eq!(receive(&mut server).await?, hello(1));
+            respond(&mut server, reply.as_ref()).await
         };
         let greeting = hello(1);
-        let (caller, server) = tokio::join!(call(&mut caller, &greeting), server);
+        let (caller, server) = tokio::join!(initiate(&mut caller, &greeting), server);
         server?;
         caller
     }
@@ -132,7 +132,7 @@ mod tests {
     #[tokio::test]
     async fn other_protocols_are_rejected() {
         for bytes in [&b"GET / HTTP/1.1\r\n\r\n"[..], b"HRR\x02........", b"HRR"] {
-            assert!(listen(&mut &bytes[..]).await.is_err());
+            assert!(receive(&mut &bytes[..]).await.is_err());
         }
     }
 }

@@ -15,9 +15,9 @@ use tokio::io::AsyncReadExt;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
-use super::door::Door;
-use super::frame::Outgoing;
+use super::frame::FrameBatch;
 use super::hello::Hello;
+use super::transport::Transport;
 use crate::image::{HostPort, NodeId};
 use crate::metrics::Metrics;
 
@@ -53,7 +53,7 @@ struct Queue {
 #[derive(Debug)]
 pub(crate) struct Links {
     queues: RwLock<BTreeMap<NodeId, Queue>>,
-    door: Arc<Door>,
+    transport: Arc<Transport>,
     metrics: Arc<Metrics>,
 }
 
@@ -64,8 +64,8 @@ impl Drop for Links {
 }
 
 impl Links {
-    pub fn new(transport: Arc<Door>, metrics: Arc<Metrics>) -> Links {
-        Links { queues: RwLock::default(), door: transport, metrics }
+    pub fn new(transport: Arc<Transport>, metrics: Arc<Metrics>) -> Links {
+        Links { queues: RwLock::default(), transport, metrics }
     }
 
     /// Opens a link to `node` unless there is one.
@@ -85,7 +85,7 @@ impl Links {
             host: Arc::downgrade(host),
             frames: receiver,
             bytes: bytes.clone(),
-            door: self.door.clone(),
+            transport: self.transport.clone(),
             metrics: self.metrics.clone(),
             oversize_logged_at: None,
         };
@@ -102,7 +102,7 @@ impl Links {
         let full = queue.bytes.fetch_add(size, Ordering::Relaxed) >= MAX_BYTES;
         if full || queue.frames.try_send((kind, parts)).is_err() {
             queue.bytes.fetch_sub(size, Ordering::Relaxed);
-            self.metrics.dropped(size);
+            self.metrics.record_dropped_frame(size);
         }
     }
 
@@ -116,7 +116,7 @@ impl Links {
     }
 
     /// Closes the links to all peers that are not in `nodes`.
-    pub fn keep(&self, nodes: &BTreeSet<NodeId>) {
+    pub fn retain(&self, nodes: &BTreeSet<NodeId>) {
         let mut queues = self.queues.write().unwrap_or_else(|e| e.into_inner());
         queues.retain(|node, queue| {
             let keep = nodes.contains(node);
@@ -169,7 +169,7 @@ struct Link {
     host: std::sync::Weak<dyn LinkHost>,
     frames: mpsc::Receiver<(u8, Vec<Bytes>)>,
     bytes: Arc<AtomicUsize>,
-    door: Arc<Door>,
+    transport: Arc<Transport>,
     metrics: Arc<Metrics>,
     /// When an oversized frame was last logged.
     oversize_logged_at: Option<Instant>,
@@ -202,7 +202,7 @@ impl Link {
         while let Ok((_, parts)) = self.frames.try_recv() {
             let size: usize = parts.iter().map(Bytes::len).sum();
             self.bytes.fetch_sub(size, Ordering::Relaxed);
-            self.metrics.dropped(size);
+            self.metrics.record_dropped_frame(size);
         }
     }
 
@@ -214,7 +214,7 @@ impl Link {
         backoff: &mut Duration,
         failures: &mut FailureLog,
     ) -> io::Result<()> {
-        let (mut stream, peer) = self.door.call(address, hello).await?;
+        let (mut stream, peer) = self.transport.connect(address, hello).await?;
         if peer.node_id != Some(self.node) {
             let reason = format!("{address} is node {:?}, not {}", peer.node_id, self.node);
             return Err(io::Error::new(io::ErrorKind::NotFound, reason));
@@ -238,7 +238,7 @@ impl Link {
 
     /// Writes a frame together with those queued behind it.
     async fn write(&mut self, stream: &mut Stream, next: (u8, Vec<Bytes>)) -> io::Result<()> {
-        let mut outgoing = Outgoing::default();
+        let mut outgoing = FrameBatch::default();
         let mut size = 0;
         let mut next = Some(next);
         while let Some((kind, parts)) = next {
@@ -246,7 +246,7 @@ impl Link {
             size += len;
             // Keep the link up for other partitions' frames.
             if let Err(error) = outgoing.push(kind, &parts) {
-                self.metrics.dropped(len);
+                self.metrics.record_dropped_frame(len);
                 self.log_oversized(&error);
             }
             next =
@@ -321,8 +321,8 @@ mod tests {
         links.send(1, kind::RAFT, small(1));
         links.send(1, kind::RAFT, vec![part.clone(), part]);
         let (mut stream, _) = listener.accept().await.expect("a link");
-        hello::listen(&mut stream).await.expect("a hello");
-        hello::answer(&mut stream, Ok(&greeting(1, address))).await.expect("open");
+        hello::receive(&mut stream).await.expect("a hello");
+        hello::respond(&mut stream, Ok(&greeting(1, address))).await.expect("open");
         for byte in [1, 2] {
             let (kind, body) = read_frame(&mut stream, MAX_FRAME_BYTES).await.expect("link is up");
             assert_eq!((kind, &body[..]), (kind::RAFT, &[byte][..]));

@@ -5,27 +5,30 @@ use uuid::Uuid;
 
 use crate::controller::command::NodeRegistration;
 use crate::controller::{ControllerCommand, ControllerError, ControllerReply};
-use crate::identity::Founder;
-use crate::image::{HostPort, NodeId, RaftGroupId};
-use crate::node::Load;
-use crate::partition::{LogCopy, Progress};
+use crate::identity::InitialMember;
+use crate::image::{HostPort, NodeId, ReplicaGroupId};
+use crate::node::NodeUsage;
+use crate::partition::{Progress, RecoverableLog};
 
 /// The response to a discovery request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct About {
+pub(crate) struct DiscoveryInfo {
     pub node_uuid: Uuid,
     /// The assigned node ID.
     pub node_id: Option<NodeId>,
     /// The configured node ID.
-    pub wanted_id: Option<NodeId>,
+    #[serde(rename = "wanted_id")]
+    pub configured_id: Option<NodeId>,
     pub cluster_uuid: Option<Uuid>,
     /// Empty until known.
-    pub founders: Vec<Founder>,
+    #[serde(rename = "founders")]
+    pub initial_members: Vec<InitialMember>,
     pub seeds: Vec<HostPort>,
     pub empty_seed_starts_cluster: bool,
     /// The caller has been decommissioned.
     #[serde(default)]
-    pub you_left: bool,
+    #[serde(rename = "you_left")]
+    pub caller_decommissioned: bool,
     /// The RPC addresses of the registered nodes.
     #[serde(default)]
     pub members: Vec<HostPort>,
@@ -36,7 +39,8 @@ pub(crate) struct About {
 pub(crate) struct Joined {
     pub node_id: NodeId,
     pub cluster_uuid: Uuid,
-    pub founders: Vec<Founder>,
+    #[serde(rename = "founders")]
+    pub initial_members: Vec<InitialMember>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -49,23 +53,27 @@ pub(crate) enum Request {
     /// Submits a command to the controller leader.
     Controller(Box<ControllerCommand>),
     /// Requests a leadership transfer from a group's leader.
-    Transfer { group: RaftGroupId, to: Option<NodeId> },
+    Transfer { group: ReplicaGroupId, to: Option<NodeId> },
     /// Requests replication progress from a group's leader.
-    Progress { group: RaftGroupId },
+    Progress { group: ReplicaGroupId },
     /// Fetches entries for log repair. The response is an `ENTRIES` frame.
-    Entries { group: RaftGroupId, from: u64, upto: u64 },
+    Entries { group: ReplicaGroupId, from: u64, upto: u64 },
     /// Requests the recoverable part of a group's log.
-    Copy { group: RaftGroupId },
+    #[serde(rename = "copy")]
+    InspectLog { group: ReplicaGroupId },
     /// Forces the peer's replica to become its group's only member.
-    GoAlone { group: RaftGroupId, above_term: u64 },
+    #[serde(rename = "go_alone")]
+    ForceSingleMember { group: ReplicaGroupId, above_term: u64 },
     /// Requests the peer's disk and replica usage.
-    Load,
+    #[serde(rename = "load")]
+    Usage,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Response {
-    About(Box<About>),
+    #[serde(rename = "about")]
+    Discovery(Box<DiscoveryInfo>),
     Joined(Box<Joined>),
     /// The command was applied at `index`.
     Applied {
@@ -78,16 +86,20 @@ pub(crate) enum Response {
     },
     Progress(Progress),
     /// `None` if nothing is recoverable.
-    Copy(Option<LogCopy>),
+    #[serde(rename = "copy")]
+    RecoverableLog(Option<RecoverableLog>),
     /// The replica is its group's only member.
-    Alone,
-    Load(Box<Load>),
+    #[serde(rename = "alone")]
+    SingleMember,
+    #[serde(rename = "load")]
+    Usage(Box<NodeUsage>),
     /// The request was not executed. Retry at `leader` or after a delay.
     NotLeader {
         leader: Option<NodeId>,
     },
     /// The request failed, or its outcome is unknown.
     Failed {
-        why: String,
+        #[serde(rename = "why")]
+        reason: String,
     },
 }

@@ -4,14 +4,14 @@
 //! serves either as a link, which carries Raft messages and gossip in one direction, or for
 //! alternating requests and responses. Every node has its own link to each peer.
 
-pub(crate) mod beat;
 pub(crate) mod client;
 mod deadline;
-pub(crate) mod door;
 pub(crate) mod frame;
 pub(crate) mod gossip;
+pub(crate) mod heartbeat;
 pub(crate) mod hello;
 pub(crate) mod link;
 pub(crate) mod messages;
 pub(crate) mod server;
+pub(crate) mod transport;
 mod trust;

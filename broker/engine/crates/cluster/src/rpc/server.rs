@@ -7,21 +7,21 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
-use headrace_raft::{decode_message, FrameReader, RaftMessage};
+use headrace_raft::{decode_message, FrameDecoder, RaftMessage};
 use headrace_tls::Stream;
 use tokio::io::BufReader;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
-use super::beat;
-use super::deadline::Requests;
-use super::door::Door;
-use super::frame::{kind, read_frame, within, MAX_FRAME_BYTES};
+use super::deadline::RequestStream;
+use super::frame::{kind, read_frame, with_timeout, MAX_FRAME_BYTES};
 use super::gossip::Gossip;
+use super::heartbeat;
 use super::hello::{self, Hello, Purpose};
 use super::messages::{Request, Response};
-use crate::image::{HostPort, NodeId, RaftGroupId};
+use super::transport::Transport;
+use crate::image::{HostPort, NodeId, ReplicaGroupId};
 
 /// Maximum concurrent inbound connections.
 const MAX_CONNECTIONS: usize = 1024;
@@ -50,11 +50,11 @@ pub(crate) trait ServerHost: Send + Sync + 'static {
     fn raft(
         &self,
         from: NodeId,
-        messages: Vec<(RaftGroupId, RaftMessage)>,
+        messages: Vec<(ReplicaGroupId, RaftMessage)>,
         bytes: usize,
     ) -> impl std::future::Future<Output = ()> + Send;
     /// Handles a heartbeat from a peer's shard.
-    fn beat(&self, from: NodeId, shard: u64, shards: u64);
+    fn shard_heartbeat(&self, from: NodeId, shard: u64, shards: u64);
     fn gossip(&self, from: NodeId, gossip: Gossip);
     fn request(
         self: Arc<Self>,
@@ -64,7 +64,7 @@ pub(crate) trait ServerHost: Send + Sync + 'static {
     /// Returns committed entries for a peer's log repair.
     fn entries(
         self: Arc<Self>,
-        group: RaftGroupId,
+        group: ReplicaGroupId,
         range: Range<u64>,
     ) -> impl std::future::Future<Output = Bytes> + Send;
     /// Handles a request from a peer's server layer. An error closes the connection.
@@ -74,13 +74,13 @@ pub(crate) trait ServerHost: Send + Sync + 'static {
         body: Bytes,
     ) -> impl std::future::Future<Output = Result<Bytes, String>> + Send;
     /// Counts received bytes.
-    fn received(&self, bytes: usize);
+    fn record_received(&self, bytes: usize);
 }
 
 /// Serves until it is aborted.
 pub(crate) async fn serve<H: ServerHost>(
     listener: TcpListener,
-    transport: Arc<Door>,
+    transport: Arc<Transport>,
     host: Arc<H>,
 ) {
     let slots = Arc::new(Semaphore::new(MAX_CONNECTIONS));
@@ -122,20 +122,22 @@ fn log_disconnect(address: SocketAddr, error: &io::Error, warned_at: &Mutex<Opti
 
 async fn connection<H: ServerHost>(
     stream: TcpStream,
-    transport: &Door,
+    transport: &Transport,
     host: Arc<H>,
 ) -> io::Result<()> {
     stream.set_nodelay(true)?;
     let mut stream = transport.accept(stream, host.peer_addresses()).await?;
-    let caller = within(HELLO_TIMEOUT, hello::listen(&mut stream)).await?;
+    let caller = with_timeout(HELLO_TIMEOUT, hello::receive(&mut stream)).await?;
     let admitted = host.admit(&caller);
     let handshake_at = Instant::now();
-    within(HELLO_TIMEOUT, hello::answer(&mut stream, admitted.as_ref())).await?;
+    with_timeout(HELLO_TIMEOUT, hello::respond(&mut stream, admitted.as_ref())).await?;
     admitted?;
     match (caller.purpose, caller.node_id) {
         (Purpose::Link, Some(from)) => link(stream, &caller, from, host).await,
         (Purpose::Link, None) => Err(io::ErrorKind::PermissionDenied.into()),
-        (Purpose::Requests, _) => requests(Requests::new(stream, handshake_at), caller, host).await,
+        (Purpose::Requests, _) => {
+            requests(RequestStream::new(stream, handshake_at), caller, host).await
+        }
     }
 }
 
@@ -153,15 +155,16 @@ async fn link<H: ServerHost>(
             return Ok(());
         }
         let bytes = body.len();
-        host.received(bytes);
+        host.record_received(bytes);
         match kind {
             kind::RAFT => {
                 let messages = decode_all(body).map_err(|e| invalid_frame(from, &e))?;
                 host.raft(from, messages, bytes).await;
             }
-            kind::BEAT => {
-                let (shard, shards) = beat::decode(body).map_err(|e| invalid_frame(from, &e))?;
-                host.beat(from, shard, shards);
+            kind::SHARD_HEARTBEAT => {
+                let (shard, shards) =
+                    heartbeat::decode(body).map_err(|e| invalid_frame(from, &e))?;
+                host.shard_heartbeat(from, shard, shards);
             }
             kind::GOSSIP => {
                 host.gossip(from, Gossip::decode(body, from).map_err(|e| invalid_frame(from, &e))?);
@@ -181,8 +184,10 @@ fn invalid_frame(from: NodeId, reason: &dyn std::fmt::Display) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, reason.to_string())
 }
 
-fn decode_all(body: Bytes) -> Result<Vec<(RaftGroupId, RaftMessage)>, headrace_raft::DecodeError> {
-    let mut input = FrameReader::new(body);
+fn decode_all(
+    body: Bytes,
+) -> Result<Vec<(ReplicaGroupId, RaftMessage)>, headrace_raft::DecodeError> {
+    let mut input = FrameDecoder::new(body);
     let mut messages = Vec::new();
     while input.remaining() > 0 {
         messages.push(decode_message(&mut input)?);
@@ -191,17 +196,17 @@ fn decode_all(body: Bytes) -> Result<Vec<(RaftGroupId, RaftMessage)>, headrace_r
 }
 
 async fn requests<H: ServerHost>(
-    mut requests: Requests<Stream>,
+    mut requests: RequestStream<Stream>,
     caller: Hello,
     host: Arc<H>,
 ) -> io::Result<()> {
     loop {
         let (kind, body) = requests.next().await?;
-        host.received(body.len());
+        host.record_received(body.len());
         if kind == kind::FORWARD {
             let forwarded = host.clone().forwarded(&caller, body);
             let forwarded = tokio::time::timeout(requests.remaining(), forwarded).await?;
-            requests.respond(kind::FORWARDED, forwarded.map_err(io::Error::other)?).await?;
+            requests.respond(kind::FORWARD_RESPONSE, forwarded.map_err(io::Error::other)?).await?;
             continue;
         }
         if kind != kind::REQUEST {
@@ -219,7 +224,7 @@ async fn requests<H: ServerHost>(
                 continue;
             }
             Ok(request) => host.clone().request(caller.clone(), request).await,
-            Err(error) => Response::Failed { why: format!("invalid request: {error}") },
+            Err(error) => Response::Failed { reason: format!("invalid request: {error}") },
         };
         let body = Bytes::from(serde_json::to_vec(&response)?);
         requests.respond(kind::RESPONSE, body).await?;

@@ -14,7 +14,7 @@ use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio::time::{timeout, Instant};
 
-use super::frame::within;
+use super::frame::with_timeout;
 use crate::image::HostPort;
 
 /// Limits how often callers can make this node connect to one address.
@@ -125,7 +125,7 @@ impl NodeTrust {
             return;
         }
         let (trust, address) = (self.clone(), address.clone());
-        tokio::spawn(within(PROBE_TIMEOUT, async move {
+        tokio::spawn(with_timeout(PROBE_TIMEOUT, async move {
             let stream = TcpStream::connect((address.host.as_str(), address.port)).await?;
             trust.connect(&address, stream).await.map(drop)
         }));

@@ -1,6 +1,6 @@
 //! The threads that drive each shard, its journal and its background jobs.
 
-mod talk;
+mod rpc;
 
 use std::panic::{catch_unwind, AssertUnwindSafe};
 use std::sync::atomic::{AtomicI64, Ordering};
@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use headrace_env::{Env, Moment};
-use headrace_log::{CheckpointJob, CleanJob, MendJob, RecoveryReport, Round, StoreConfig};
+use headrace_log::{CheckpointJob, CleanJob, RecoveryReport, RepairJob, Round, StoreConfig};
 use tokio::sync::oneshot;
 
 use crate::error::StartError;
@@ -21,7 +21,7 @@ use crate::shard::{
     shard_queue, Input, Shard, ShardConfig, ShardEvent, ShardReceiver, ShardSender, StatesFile,
 };
 
-pub(crate) use talk::Talk;
+pub(crate) use rpc::RpcRuntime;
 
 /// Inputs per iteration: enough to amortize a journal round, few enough to stay responsive.
 const MAX_INPUTS: usize = 1024;
@@ -34,10 +34,10 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 /// Receives a shard's output.
 pub(crate) trait ShardOutput: Send + Sync + 'static {
     fn frame(&self, to: NodeId, parts: Vec<Bytes>);
-    fn beat(&self, to: NodeId, shard: usize);
+    fn shard_heartbeat(&self, to: NodeId, shard: usize);
     fn event(&self, event: ShardEvent);
     /// Returns whether a majority of nodes agree with this time.
-    fn clock_is_sure(&self, now_ms: i64) -> bool;
+    fn clock_is_confirmed(&self, now_ms: i64) -> bool;
 }
 
 /// A running shard.
@@ -45,7 +45,7 @@ pub(crate) trait ShardOutput: Send + Sync + 'static {
 pub(crate) struct ShardThread {
     pub sender: ShardSender,
     /// Start of the latest iteration, in monotonic ms.
-    pub last_turn_ms: Arc<AtomicI64>,
+    pub last_iteration_ms: Arc<AtomicI64>,
     pub thread: JoinHandle<()>,
 }
 
@@ -58,7 +58,7 @@ enum PersistJob {
 /// Work on closed segments, run one job at a time.
 enum SegmentJob {
     Clean(Box<CleanJob>),
-    Repair(Box<MendJob>),
+    Repair(Box<RepairJob>),
 }
 
 /// The queues of a shard's helpers.
@@ -112,7 +112,7 @@ pub(crate) fn start_shard(
                             reason,
                             "shard replicas are offline until the node restarts"
                         );
-                        events.event(ShardEvent::StoreFailed { why: reason });
+                        events.event(ShardEvent::StoreFailed { reason });
                     }
                 }
             }
@@ -125,7 +125,7 @@ pub(crate) fn start_shard(
     let thread = spawn(format!("shard-{index}"), body)?;
     match opened_rx.recv() {
         Ok(Ok((report, groups))) => {
-            Ok((ShardThread { sender, last_turn_ms: last_iteration_ms, thread }, report, groups))
+            Ok((ShardThread { sender, last_iteration_ms, thread }, report, groups))
         }
         Ok(Err(error)) => Err(error),
         Err(_) => Err(StartError::Io {
@@ -200,7 +200,7 @@ fn start_helpers(
                 }
                 SegmentJob::Repair(mut job) => {
                     job.run();
-                    Input::MendDone(job)
+                    Input::RepairDone(job)
                 }
             };
             if cleaner_inputs.send_blocking(done).is_err() {
@@ -247,12 +247,12 @@ impl Driver {
             }
             if now >= next_maintain {
                 next_maintain = now + MAINTENANCE_INTERVAL;
-                let clock_is_confirmed = self.output.clock_is_sure(moment.wall_ms);
+                let clock_is_confirmed = self.output.clock_is_confirmed(moment.wall_ms);
                 if let Some(states) = self.shard.maintain(moment, clock_is_confirmed) {
                     let _ = self.helpers.persist_jobs.send(PersistJob::States(states));
                 }
             }
-            has_more_work = self.turn();
+            has_more_work = self.run_iteration();
             if let Some(reply) = stop.take() {
                 self.stop(reply);
                 return;
@@ -286,8 +286,8 @@ impl Driver {
         }
     }
 
-    fn turn(&mut self) -> bool {
-        let output = self.shard.turn();
+    fn run_iteration(&mut self) -> bool {
+        let output = self.shard.run_iteration();
         if let Some(round) = output.round {
             // Cannot block: the helpers outlive this thread and their queues fit all in-flight
             // jobs.
@@ -299,31 +299,31 @@ impl Driver {
         if let Some(job) = output.clean {
             let _ = self.helpers.segment_jobs.send(SegmentJob::Clean(Box::new(job)));
         }
-        if let Some(job) = output.mend {
+        if let Some(job) = output.repair {
             let _ = self.helpers.segment_jobs.send(SegmentJob::Repair(Box::new(job)));
         }
         for (to, parts) in output.frames {
             self.output.frame(to, parts);
         }
-        for to in output.beats {
-            self.output.beat(to, self.index);
+        for to in output.heartbeats {
+            self.output.shard_heartbeat(to, self.index);
         }
         for event in output.events {
             self.output.event(event);
         }
-        output.again
+        output.has_more_work
     }
 
     /// Waits for the last round and checkpoint, then closes the store.
     fn stop(mut self, reply: oneshot::Sender<()>) {
         let deadline = Instant::now() + STOP_TIMEOUT;
-        while self.shard.has_work_out() && Instant::now() < deadline {
+        while self.shard.has_work_in_flight() && Instant::now() < deadline {
             let input = self.receiver.recv_deadline(deadline);
             if let Some(input @ (Input::RoundDone { .. } | Input::CheckpointDone(_))) = input {
                 self.shard.handle(input, self.env.clock.moment());
             }
         }
-        if self.shard.has_work_out() {
+        if self.shard.has_work_in_flight() {
             tracing::error!("timed out flushing the journal; it will be replayed at startup");
         } else if let Err(error) = self.shard.close() {
             tracing::error!(%error, "cannot close the store; the journal will be replayed");

@@ -19,19 +19,19 @@ const FAILED: &str = "failed";
 const MAX_BOOT_ID_BYTES: u64 = 256;
 
 #[derive(Debug)]
-pub(super) struct Boot {
+pub(super) struct BootMarker {
     path: PathBuf,
     /// Unsynced writes may have been lost: the file does not hold the current boot ID.
-    pub lost: bool,
+    pub cache_lost: bool,
 }
 
-impl Boot {
+impl BootMarker {
     /// Reads the previous run's marker, or creates one.
-    pub fn open(disk: &dyn Disk, dir: &Path) -> Result<Boot, StoreError> {
+    pub fn open(disk: &dyn Disk, dir: &Path) -> Result<BootMarker, StoreError> {
         let path = dir.join(BOOT_FILE);
         if !disk.exists(&path) {
             write(disk, &path, &disk.boot_id())?;
-            return Ok(Boot { path, lost: false });
+            return Ok(BootMarker { path, cache_lost: false });
         }
         let read = || {
             let file = disk.open(&path, OpenMode::Read)?;
@@ -39,12 +39,12 @@ impl Boot {
             file.read_exact_at(&mut boot_id, 0).map(|()| boot_id)
         };
         let boot_id = read().map_err(io_error("read", &path))?;
-        Ok(Boot { path, lost: boot_id != disk.boot_id().as_bytes() })
+        Ok(BootMarker { path, cache_lost: boot_id != disk.boot_id().as_bytes() })
     }
 
     /// Records a disk failure for the next startup, if the disk is still writable.
-    pub fn distrust(&mut self, disk: &dyn Disk) {
-        if !std::mem::replace(&mut self.lost, true) {
+    pub fn mark_failed(&mut self, disk: &dyn Disk) {
+        if !std::mem::replace(&mut self.cache_lost, true) {
             if let Err(error) = write(disk, &self.path, FAILED) {
                 tracing::warn!(%error, "cannot record the disk failure");
             }
@@ -53,7 +53,7 @@ impl Boot {
 
     /// Removes the marker after a clean shutdown, unless replicas are still in doubt.
     pub fn close(&self, disk: &dyn Disk) -> Result<(), StoreError> {
-        if self.lost {
+        if self.cache_lost {
             return Ok(());
         }
         let removed =
@@ -88,8 +88,8 @@ fn write(disk: &dyn Disk, path: &Path, boot_id: &str) -> Result<(), StoreError> 
 impl Shard {
     /// Records the current boot ID once no replica is in doubt. Until then, each restart checks
     /// with the leaders again.
-    pub(super) fn settle_boot(&mut self) -> Result<(), String> {
-        if !self.boot.lost || self.replicas.values().any(|replica| replica.raft.in_doubt()) {
+    pub(super) fn update_boot_marker(&mut self) -> Result<(), String> {
+        if !self.boot.cache_lost || self.replicas.values().any(|replica| replica.raft.in_doubt()) {
             return Ok(());
         }
         let store = self.store.borrow();
@@ -100,7 +100,7 @@ impl Shard {
         }
         let boot_id = self.disk.boot_id();
         write(self.disk.as_ref(), &self.boot.path, &boot_id).map_err(|error| error.to_string())?;
-        self.boot.lost = false;
+        self.boot.cache_lost = false;
         Ok(())
     }
 }

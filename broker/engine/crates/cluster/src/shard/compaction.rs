@@ -8,8 +8,8 @@ use headrace_log::{CleanJob, Cleanable};
 use headrace_wire::batch::BatchHeader;
 
 use super::replica::Replica;
-use super::{Room, Shard};
-use crate::image::RaftGroupId;
+use super::{FreeSpace, Shard};
+use crate::image::ReplicaGroupId;
 
 /// The backoff may end this much early, instead of waiting for the next housekeeping pass.
 const BACKOFF_SLACK_MS: i64 = 500;
@@ -37,16 +37,17 @@ impl Shard {
     pub(super) fn begin_clean(&mut self, now: Moment) {
         // Compaction needs free space for the replacement segments.
         if self.clean.is_some()
-            || self.room != Room::Plenty
+            || self.free_space != FreeSpace::Sufficient
             || self.cleaner.is_backing_off(now.monotonic_ms)
         {
             return;
         }
         // Replicas with a state machine have snapshots instead.
         let replicas = &self.replicas;
-        let plain =
-            |group: RaftGroupId| replicas.get(&group).filter(|replica| replica.machine.is_none());
-        let bound = |group: RaftGroupId| plain(group).map(cleanable);
+        let plain = |group: ReplicaGroupId| {
+            replicas.get(&group).filter(|replica| replica.machine.is_none())
+        };
+        let bound = |group: ReplicaGroupId| plain(group).map(cleanable);
         self.clean = self.store.borrow_mut().take_clean(now.wall_ms, &bound);
         self.cleaner.idle_since_ms = self.clean.is_none().then_some(now.monotonic_ms);
     }

@@ -3,7 +3,7 @@
 
 use super::Shard;
 use crate::error::PartitionError;
-use crate::image::RaftGroupId;
+use crate::image::ReplicaGroupId;
 use crate::partition::leader::DeleteReply;
 
 /// Deletes all committed records.
@@ -19,7 +19,7 @@ enum DeletePlan {
 impl Shard {
     pub(super) fn delete_records(
         &mut self,
-        group: RaftGroupId,
+        group: ReplicaGroupId,
         before_offset: i64,
         reply: DeleteReply,
     ) {
@@ -47,10 +47,10 @@ impl Shard {
     /// that are missing locally.
     fn plan_deletion(
         &self,
-        group: RaftGroupId,
+        group: ReplicaGroupId,
         before_offset: i64,
     ) -> Result<DeletePlan, PartitionError> {
-        let replica = self.replicas.get(&group).ok_or_else(|| self.absent(group))?;
+        let replica = self.replicas.get(&group).ok_or_else(|| self.unavailable_error(group))?;
         let offsets = replica.shared.offsets();
         if !offsets.is_leader || replica.leader.is_none() || replica.raft.transferring() {
             return Err(PartitionError::NotLeader { leader: replica.shared.leader() });

@@ -13,7 +13,7 @@ use tokio::sync::{oneshot, watch};
 
 use super::{Input, ShardSender};
 use crate::error::PartitionError;
-use crate::image::{NodeId, RaftGroupId};
+use crate::image::{NodeId, ReplicaGroupId};
 use crate::partition::shared::PartitionShared;
 use crate::partition::{AbortedTxn, AppendOptions, Appended, Isolation, Offsets, ProducerInfo};
 
@@ -45,7 +45,7 @@ impl PartitionHandle {
         PartitionHandle { shared, shard }
     }
 
-    pub fn group(&self) -> RaftGroupId {
+    pub fn group(&self) -> ReplicaGroupId {
         self.shared.group
     }
 
@@ -70,8 +70,8 @@ impl PartitionHandle {
     }
 
     /// Returns the membership goal version that the group has reached. Set only on the leader.
-    pub(crate) fn reached(&self) -> Option<u64> {
-        self.shared.reached()
+    pub(crate) fn reached_goal(&self) -> Option<u64> {
+        self.shared.reached_goal()
     }
 
     /// Returns whether all members are known to have the records of this replica's closed segments.

@@ -5,19 +5,19 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use headrace_log::{CheckpointJob, CleanJob, LogEntry, MendJob, Survey};
+use headrace_log::{CheckpointJob, CleanJob, InspectJob, LogEntry, RepairJob};
 use headrace_raft::{ConfState, Membership, RaftMessage};
 use tokio::sync::oneshot;
 use uuid::Uuid;
 
 use super::machine::StateMachine;
-use super::room::Room;
+use super::space::FreeSpace;
 use crate::error::PartitionError;
-use crate::image::{Goal, NodeId, RaftGroupId};
+use crate::image::{NodeId, ReplicaGoal, ReplicaGroupId};
 use crate::partition::leader::AppendReply;
 use crate::partition::shared::PartitionShared;
 use crate::partition::{AppendOptions, PartitionConfig, ProducerInfo, Progress};
-use crate::queue::{queue, Receiver, Refused, Sender};
+use crate::queue::{queue, Receiver, Sender, TrySendError};
 
 /// Queue capacity. The shard can buffer the same number of inputs again.
 const MAX_QUEUED: usize = 8 * 1024;
@@ -26,7 +26,7 @@ const MAX_QUEUED_BYTES: usize = 256 << 20;
 
 /// A replica to be opened.
 pub struct NewReplica {
-    pub group: RaftGroupId,
+    pub group: ReplicaGroupId,
     /// The display name, such as `kafka/flights/0`.
     pub name: Arc<str>,
     pub topic_id: Uuid,
@@ -44,32 +44,32 @@ pub struct NewReplica {
     /// Starts an election immediately if the group is new.
     pub campaign: bool,
     /// The target membership.
-    pub goal: Option<Goal>,
+    pub goal: Option<ReplicaGoal>,
     /// The replica is joining an existing group. It neither votes nor campaigns until it has caught
     /// up, because an earlier replica on this node may have acknowledged entries.
-    pub joins: bool,
+    pub joining: bool,
     /// There is no other replica from which to recover lost entries.
-    pub alone: bool,
+    pub sole_member: bool,
     /// The node has not registered since startup, so `sole_member` may be based on stale metadata.
     pub provisional: bool,
 }
 
 /// The reply to [`Input::Open`].
-pub type Opened = Result<Arc<PartitionShared>, PartitionError>;
+pub type OpenResult = Result<Arc<PartitionShared>, PartitionError>;
 
 /// A message to a shard.
 pub enum Input {
     /// Appends a batch.
-    Append { group: RaftGroupId, batch: Bytes, options: AppendOptions, reply: AppendReply },
+    Append { group: ReplicaGroupId, batch: Bytes, options: AppendOptions, reply: AppendReply },
     /// Raft messages from a peer, in order.
     Peer {
         from: NodeId,
-        messages: Vec<(RaftGroupId, RaftMessage)>,
+        messages: Vec<(ReplicaGroupId, RaftMessage)>,
         /// The size of the frame that they came in.
         bytes: usize,
     },
     /// A heartbeat from a peer's shard, on behalf of its quiescent groups.
-    Beat {
+    ShardHeartbeat {
         from: NodeId,
         /// The sender's shard index.
         shard: u64,
@@ -79,37 +79,37 @@ pub enum Input {
     /// The connection to a node broke.
     Unreachable { node: NodeId },
     /// Opens a replica. Idempotent.
-    Open { replica: Box<NewReplica>, reply: oneshot::Sender<Opened> },
+    Open { replica: Box<NewReplica>, reply: oneshot::Sender<OpenResult> },
     /// Closes a replica and deletes its files.
     Remove {
-        group: RaftGroupId,
+        group: ReplicaGroupId,
         /// The replica was reassigned, so its log is emptied but its term and vote are kept.
         moved: bool,
         reply: oneshot::Sender<Result<(), PartitionError>>,
     },
     /// A topic's configuration or placement changed.
     Configure {
-        group: RaftGroupId,
+        group: ReplicaGroupId,
         preferred: Option<NodeId>,
         log: headrace_log::LogConfig,
         config: PartitionConfig,
-        goal: Option<Goal>,
+        goal: Option<ReplicaGoal>,
     },
     /// Transfers leadership to `to`, or to the best candidate.
     Transfer {
-        group: RaftGroupId,
+        group: ReplicaGroupId,
         to: Option<NodeId>,
         /// Receives the chosen target.
         reply: oneshot::Sender<Result<NodeId, PartitionError>>,
     },
     /// Returns replication progress. Leader only.
-    Progress { group: RaftGroupId, reply: oneshot::Sender<Result<Progress, PartitionError>> },
+    Progress { group: ReplicaGroupId, reply: oneshot::Sender<Result<Progress, PartitionError>> },
     /// Changes membership, if this replica is leader and no other change is in progress.
-    Membership { group: RaftGroupId, change: Membership },
+    Membership { group: ReplicaGroupId, change: Membership },
     /// The nodes that must not hold leadership.
     Draining(BTreeSet<NodeId>),
     /// The current free space level.
-    Room(Room),
+    FreeSpace(FreeSpace),
     /// Updates the housekeeping settings.
     Housekeeping {
         /// `log.cleaner.backoff.ms`.
@@ -121,12 +121,12 @@ pub enum Input {
     },
     /// Lists a partition's producers.
     Producers {
-        group: RaftGroupId,
+        group: ReplicaGroupId,
         reply: oneshot::Sender<Result<Vec<ProducerInfo>, PartitionError>>,
     },
     /// Starts a transaction verification. Leader only.
     Verify {
-        group: RaftGroupId,
+        group: ReplicaGroupId,
         producer_id: i64,
         producer_epoch: i16,
         /// Receives the guard, or `None` if the transaction is already open.
@@ -134,7 +134,7 @@ pub enum Input {
     },
     /// Deletes records. Leader only.
     DeleteRecords {
-        group: RaftGroupId,
+        group: ReplicaGroupId,
         /// Exclusive. -1 deletes all committed records.
         before_offset: i64,
         /// Receives the new log start offset.
@@ -147,30 +147,30 @@ pub enum Input {
     /// A compaction step finished.
     CleanDone(Box<CleanJob>),
     /// A segment scrub or repair finished.
-    MendDone(Box<MendJob>),
+    RepairDone(Box<RepairJob>),
     /// Entries fetched from another replica for log repair.
     Entries {
-        group: RaftGroupId,
+        group: ReplicaGroupId,
         /// In index order. Empty if all other replicas have already deleted them.
         entries: Vec<LogEntry>,
     },
     /// Prepares a scan for the recoverable part of a log.
-    Survey {
-        group: RaftGroupId,
+    InspectLog {
+        group: ReplicaGroupId,
         /// Receives `None` if the log does not exist.
-        reply: oneshot::Sender<Option<Survey>>,
+        reply: oneshot::Sender<Option<InspectJob>>,
     },
     /// Forces a replica to become its group's only member; see [`super::recovery`].
-    GoAlone {
-        group: RaftGroupId,
-        first_members: ConfState,
+    ForceSingleMember {
+        group: ReplicaGroupId,
+        initial_members: ConfState,
         /// The highest term seen by any other replica.
         above_term: u64,
         /// Completes once the replica can be reopened.
         reply: oneshot::Sender<Result<(), PartitionError>>,
     },
     /// The states file was written for these groups and indices.
-    StatesSaved(Vec<(RaftGroupId, u64)>),
+    StatesSaved(Vec<(ReplicaGroupId, u64)>),
     /// Closes the store and stops the shard.
     Stop { reply: oneshot::Sender<()> },
 }
@@ -229,8 +229,8 @@ impl ShardSender {
         self.queue.try_send(input).map_err(|error| {
             self.bytes.fetch_sub(bytes, Ordering::Relaxed);
             match error {
-                Refused::Full(input) => (PartitionError::Overloaded, Box::new(input)),
-                Refused::Closed(input) => (PartitionError::ShuttingDown, Box::new(input)),
+                TrySendError::Full(input) => (PartitionError::Overloaded, Box::new(input)),
+                TrySendError::Closed(input) => (PartitionError::ShuttingDown, Box::new(input)),
             }
         })
     }

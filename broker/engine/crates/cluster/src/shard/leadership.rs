@@ -11,31 +11,31 @@ const NAMES_MAX: usize = 50;
 
 /// The recent leadership history from which a change's reason is derived.
 #[derive(Debug, Default)]
-pub(crate) struct Trail {
+pub(crate) struct LeaderHistory {
     previous_leader: Option<NodeId>,
-    given_by: Option<NodeId>,
+    transfer_from: Option<NodeId>,
     transfer_to: Option<(NodeId, &'static str)>,
 }
 
-impl Trail {
+impl LeaderHistory {
     /// Records that `node` is transferring leadership to this replica.
-    pub fn given_by(&mut self, node: NodeId) {
-        self.given_by = Some(node);
+    pub fn record_transfer_from(&mut self, node: NodeId) {
+        self.transfer_from = Some(node);
     }
 
     /// Records that this replica is transferring leadership to `node`.
-    pub fn give_to(&mut self, node: NodeId, reason: &'static str) {
+    pub fn record_transfer_to(&mut self, node: NodeId, reason: &'static str) {
         self.transfer_to = Some((node, reason));
     }
 
     /// Records the current leader, if known.
-    pub fn saw(&mut self, leader: Option<NodeId>) {
+    pub fn observe(&mut self, leader: Option<NodeId>) {
         self.previous_leader = leader.or(self.previous_leader);
     }
 
     /// Returns the reason this replica became leader.
-    pub fn gained(&mut self, local_id: NodeId) -> String {
-        match (self.given_by.take(), self.previous_leader) {
+    pub fn gain_reason(&mut self, local_id: NodeId) -> String {
+        match (self.transfer_from.take(), self.previous_leader) {
             (Some(node), _) => format!("transferred from node {node}"),
             (None, Some(node)) if node != local_id => format!("previous leader {node} timed out"),
             (None, Some(_)) => "this node was reelected".into(),
@@ -44,7 +44,7 @@ impl Trail {
     }
 
     /// Returns the reason this replica stepped down.
-    pub fn lost(&mut self, next: Option<NodeId>) -> String {
+    pub fn loss_reason(&mut self, next: Option<NodeId>) -> String {
         let transfer =
             self.transfer_to.take().filter(|(to, _)| next.is_none_or(|next| next == *to));
         match (transfer, next) {
@@ -72,7 +72,7 @@ impl Changes {
     }
 
     /// Updates the metrics and logs one line per reason.
-    pub fn tell(&mut self, metrics: &Metrics) {
+    pub fn report(&mut self, metrics: &Metrics) {
         for (change, partitions) in std::mem::take(&mut self.0) {
             let (event, reason, counter) = match &change {
                 Change::Gained(reason) => ("leadership gained", reason, &metrics.elections_won),
@@ -93,18 +93,18 @@ mod tests {
 
     #[test]
     fn reason_reflects_the_latest_event() {
-        let mut history = Trail::default();
-        assert_eq!(history.gained(0), "no previous leader");
-        history.saw(Some(0));
-        history.give_to(2, "preferred leader");
-        assert_eq!(history.lost(Some(2)), "transferred to node 2: preferred leader");
-        history.saw(Some(2));
-        history.saw(None);
-        assert_eq!(history.gained(0), "previous leader 2 timed out");
-        history.give_to(2, "preferred leader");
-        assert_eq!(history.lost(Some(1)), "node 1 was elected");
-        history.given_by(1);
-        assert_eq!(history.gained(0), "transferred from node 1");
-        assert!(history.lost(None).starts_with("quorum lost"));
+        let mut history = LeaderHistory::default();
+        assert_eq!(history.gain_reason(0), "no previous leader");
+        history.observe(Some(0));
+        history.record_transfer_to(2, "preferred leader");
+        assert_eq!(history.loss_reason(Some(2)), "transferred to node 2: preferred leader");
+        history.observe(Some(2));
+        history.observe(None);
+        assert_eq!(history.gain_reason(0), "previous leader 2 timed out");
+        history.record_transfer_to(2, "preferred leader");
+        assert_eq!(history.loss_reason(Some(1)), "node 1 was elected");
+        history.record_transfer_from(1);
+        assert_eq!(history.gain_reason(0), "transferred from node 1");
+        assert!(history.loss_reason(None).starts_with("quorum lost"));
     }
 }

@@ -11,7 +11,7 @@ use headrace_raft::{ConfState, Membership, PeerId, Role};
 use super::replica::Replica;
 use super::Shard;
 use crate::error::PartitionError;
-use crate::image::{NodeId, RaftGroupId};
+use crate::image::{NodeId, ReplicaGroupId};
 use crate::partition::in_sync::{node_of, peer_of};
 use crate::partition::{PeerProgress, Progress};
 
@@ -65,7 +65,7 @@ fn step_of(replica: &Replica, local_id: NodeId, now_ms: i64, lag_ms: i64) -> Opt
     let goal = replica.goal.as_ref()?;
     let in_sync = replica.in_sync.as_ref()?;
     let logged_version = replica.app.borrow().goal_version;
-    if goal.version < logged_version || replica.has_its_members() {
+    if goal.version < logged_version || replica.has_target_members() {
         return None;
     }
     if !replica.raft.status().established || replica.raft.transferring() {
@@ -85,7 +85,7 @@ fn step_of(replica: &Replica, local_id: NodeId, now_ms: i64, lag_ms: i64) -> Opt
 
 impl Replica {
     /// Returns whether the members match the goal and the log records its version.
-    pub(super) fn has_its_members(&self) -> bool {
+    pub(super) fn has_target_members(&self) -> bool {
         self.goal.as_ref().is_none_or(|goal| {
             self.app.borrow().goal_version == goal.version && self.has_members(&goal.nodes)
         })
@@ -99,8 +99,8 @@ impl Replica {
     }
 
     /// Returns the goal version that the group has reached, if this replica is leader.
-    pub(super) fn reached(&self) -> Option<u64> {
-        let done = self.raft.status().established && self.has_its_members();
+    pub(super) fn reached_goal(&self) -> Option<u64> {
+        let done = self.raft.status().established && self.has_target_members();
         self.goal.as_ref().filter(|_| done).map(|goal| goal.version)
     }
 }
@@ -109,17 +109,17 @@ impl Shard {
     /// Takes the next step of every reassignment whose group this node leads.
     pub(super) fn change_members(&mut self, now_ms: i64) {
         let (local_id, lag_ms) = (self.config.node, self.config.replica_lag_ms);
-        let step = |(&group, replica): (&RaftGroupId, &Replica)| {
+        let step = |(&group, replica): (&ReplicaGroupId, &Replica)| {
             Some((group, step_of(replica, local_id, now_ms, lag_ms)?))
         };
-        let steps: Vec<(RaftGroupId, Step)> = self.replicas.iter().filter_map(step).collect();
+        let steps: Vec<(ReplicaGroupId, Step)> = self.replicas.iter().filter_map(step).collect();
         for (group, step) in steps {
             let Some(replica) = self.replicas.get_mut(&group) else { continue };
             let goal = replica.goal.as_ref().map_or(0, |goal| goal.version);
             match step {
-                Step::Change(change) => self.membership(group, change, NO_GOAL),
+                Step::Change(change) => self.propose_membership(group, change, NO_GOAL),
                 Step::Finalize => {
-                    self.membership(group, Membership::AddVoter(peer_of(local_id)), goal)
+                    self.propose_membership(group, Membership::AddVoter(peer_of(local_id)), goal)
                 }
                 Step::TransferLeadership(to) => {
                     replica.raft.transfer_leader(peer_of(to));
@@ -129,7 +129,12 @@ impl Shard {
         }
     }
 
-    pub(super) fn membership(&mut self, group: RaftGroupId, change: Membership, goal: u64) {
+    pub(super) fn propose_membership(
+        &mut self,
+        group: ReplicaGroupId,
+        change: Membership,
+        goal: u64,
+    ) {
         self.guarded(group, |replica, _| {
             // Queued appends must precede this entry.
             if let Some(leader) = &mut replica.leader {
@@ -144,18 +149,18 @@ impl Shard {
     }
 
     /// Returns a group's members as of the last applied entry. For tests.
-    pub fn members(&self, group: RaftGroupId) -> Option<ConfState> {
+    pub fn members(&self, group: ReplicaGroupId) -> Option<ConfState> {
         Some(self.replicas.get(&group)?.raft.members())
     }
 
     /// Returns the leader epoch and ISR size that this leader last published. For tests.
-    pub fn told_in_sync(&self, group: RaftGroupId) -> Option<(i32, usize)> {
-        let published = &self.replicas.get(&group)?.told;
+    pub fn published_isr(&self, group: ReplicaGroupId) -> Option<(i32, usize)> {
+        let published = &self.replicas.get(&group)?.published;
         published.serving.then_some((published.epoch, published.in_sync.len()))
     }
 
-    pub(super) fn progress(&self, group: RaftGroupId) -> Result<Progress, PartitionError> {
-        let replica = self.replicas.get(&group).ok_or_else(|| self.absent(group))?;
+    pub(super) fn progress(&self, group: ReplicaGroupId) -> Result<Progress, PartitionError> {
+        let replica = self.replicas.get(&group).ok_or_else(|| self.unavailable_error(group))?;
         let status = replica.raft.status();
         let in_sync = match &replica.in_sync {
             Some(in_sync) if status.role == Role::Leader => in_sync,
@@ -176,13 +181,7 @@ impl Shard {
                 let (last_contact_ms, caught_up_ms) =
                     (to_wall(last_contact_ms), to_wall(caught_up_ms));
                 let log_end = log.end_offset_at(peer.matched.min(status.last_index));
-                PeerProgress {
-                    node,
-                    voter: peer.voter,
-                    log_end,
-                    heard_ms: last_contact_ms,
-                    caught_up_ms,
-                }
+                PeerProgress { node, voter: peer.voter, log_end, last_contact_ms, caught_up_ms }
             })
             .collect();
         members.sort_unstable_by_key(|member| member.node);

@@ -8,22 +8,22 @@ mod boot;
 mod compaction;
 mod deletion;
 mod handle;
+mod housekeeping;
 mod input;
+mod iteration;
 mod leadership;
 mod machine;
 mod members;
-mod mending;
 mod open;
+mod quiescence;
 mod recovery;
+mod repair;
 mod replica;
 mod retention;
-mod room;
-mod sleep;
 mod source;
+mod space;
 mod state;
 mod throttle;
-mod turn;
-mod upkeep;
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -34,26 +34,26 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use headrace_env::{Disk, Moment};
-use headrace_log::{CheckpointJob, CleanJob, MendJob, Round, Store};
+use headrace_log::{CheckpointJob, CleanJob, RepairJob, Round, Store};
 use headrace_raft::{encode_message, Body, FrameWriter, PeerId, RaftMessage, Role};
 
 pub use handle::{PartitionHandle, ReadResult};
 pub use input::{shard_queue, Input, NewReplica, ShardReceiver, ShardSender};
 pub use machine::StateMachine;
-pub use room::Room;
+pub use space::FreeSpace;
 pub use state::StatesFile;
 pub use throttle::{Rates, Throttle, Throttled};
 
 use crate::error::PartitionError;
-use crate::image::{NodeId, RaftGroupId};
+use crate::image::{NodeId, ReplicaGroupId};
 use crate::metrics::Metrics;
 use crate::partition::in_sync::{node_of, peer_of};
-use crate::partition::leader::Limits;
+use crate::partition::leader::InflightLimits;
 use crate::partition::shared::PartitionShared;
 use crate::partition::LeaderInfo;
 use crate::rpc::frame::{MAX_FRAME_BYTES, MAX_REPLICATED_BATCH_BYTES};
+use quiescence::Quiescence;
 use replica::Replica;
-use sleep::Sleepers;
 use state::{read_states, GroupState};
 
 /// An outgoing frame is closed once it reaches this size.
@@ -87,7 +87,7 @@ pub struct ShardConfig {
     /// Idle time after which a group quiesces.
     pub idle_ms: i64,
     /// A quiescent leader wakes after 1 to 1.5 times this long. Its heartbeats wake the followers.
-    pub longest_sleep_ms: i64,
+    pub max_quiescence_ms: i64,
     /// Interval between writes of the states file.
     pub states_interval_ms: i64,
     /// The replication throttle, shared by all shards of a node.
@@ -95,8 +95,8 @@ pub struct ShardConfig {
 }
 
 impl ShardConfig {
-    fn limits(&self) -> Limits {
-        Limits { appends: self.max_inflight_appends, bytes: self.max_inflight_bytes }
+    fn limits(&self) -> InflightLimits {
+        InflightLimits { appends: self.max_inflight_appends, bytes: self.max_inflight_bytes }
     }
 
     /// Half the election timeout, during which followers reject other candidates. The other half
@@ -121,7 +121,7 @@ impl ShardConfig {
 pub enum ShardEvent {
     /// A replica's view of its group's leadership changed.
     Leadership {
-        group: RaftGroupId,
+        group: ReplicaGroupId,
         /// The ISR is filled in only on the leader.
         info: Option<LeaderInfo>,
         /// Whether this replica is serving as leader.
@@ -130,24 +130,24 @@ pub enum ShardEvent {
         epoch: i32,
     },
     /// A replica is out of service.
-    Fenced { group: RaftGroupId, why: String },
+    Fenced { group: ReplicaGroupId, reason: String },
     /// A replica has unreadable entries. [`Input::Entries`] supplies replacements.
-    Incomplete {
-        group: RaftGroupId,
+    RepairNeeded {
+        group: ReplicaGroupId,
         /// The index ranges of the unreadable entries.
         gaps: Vec<std::ops::Range<u64>>,
     },
     /// The disk failed: all replicas of the shard are out of service until a restart.
-    StoreFailed { why: String },
+    StoreFailed { reason: String },
 }
 
 /// The output of one iteration.
 #[derive(Debug, Default)]
-pub struct Turn {
+pub struct IterationOutput {
     /// Frames for other nodes, in order.
     pub frames: Vec<(NodeId, Vec<Bytes>)>,
     /// Peers that are due a shard heartbeat ([`Input::ShardHeartbeat`]).
-    pub beats: BTreeSet<NodeId>,
+    pub heartbeats: BTreeSet<NodeId>,
     /// To be written and synced; [`Input::RoundDone`] must follow.
     pub round: Option<Round>,
     /// To be run on a thread that may block; [`Input::CheckpointDone`] must follow.
@@ -155,10 +155,10 @@ pub struct Turn {
     /// A blocking job that can take hours; [`Input::CleanDone`] must follow.
     pub clean: Option<CleanJob>,
     /// A blocking segment scrub or repair; [`Input::RepairDone`] must follow.
-    pub mend: Option<MendJob>,
+    pub repair: Option<RepairJob>,
     pub events: Vec<ShardEvent>,
     /// Whether to run another iteration without waiting for input.
-    pub again: bool,
+    pub has_more_work: bool,
 }
 
 /// Frames that are being filled.
@@ -169,7 +169,7 @@ pub(crate) struct Outbox {
 }
 
 impl Outbox {
-    pub fn send(&mut self, group: RaftGroupId, messages: Vec<(PeerId, RaftMessage)>) {
+    pub fn send(&mut self, group: ReplicaGroupId, messages: Vec<(PeerId, RaftMessage)>) {
         for (peer, message) in messages {
             let node = node_of(peer);
             let frame = self.open.entry(node).or_default();
@@ -196,26 +196,26 @@ pub struct Shard {
     config: ShardConfig,
     disk: Arc<dyn Disk>,
     store: Rc<RefCell<Store>>,
-    replicas: BTreeMap<RaftGroupId, Replica>,
-    fenced: BTreeMap<RaftGroupId, (Arc<PartitionShared>, String)>,
+    replicas: BTreeMap<ReplicaGroupId, Replica>,
+    fenced: BTreeMap<ReplicaGroupId, (Arc<PartitionShared>, String)>,
     /// States found in the file at start, not yet claimed by a replica.
-    saved: BTreeMap<RaftGroupId, GroupState>,
-    boot: boot::Boot,
-    dirty: BTreeSet<RaftGroupId>,
+    saved: BTreeMap<ReplicaGroupId, GroupState>,
+    boot: boot::BootMarker,
+    dirty: BTreeSet<ReplicaGroupId>,
     outbox: Outbox,
-    sleepers: Sleepers,
-    beats: BTreeSet<NodeId>,
+    quiescence: Quiescence,
+    heartbeats: BTreeSet<NodeId>,
     events: Vec<ShardEvent>,
     /// Groups with messages waiting for the next journal round.
-    staged: BTreeSet<RaftGroupId>,
+    staged: BTreeSet<ReplicaGroupId>,
     /// Leadership changes in this iteration.
     changes: leadership::Changes,
     /// This shard's current contribution to the journal backlog gauge.
     backlog_bytes: i64,
     /// The round that is being synced, and the groups that wait for it.
-    in_flight: Option<(u64, Vec<RaftGroupId>)>,
+    in_flight: Option<(u64, Vec<ReplicaGroupId>)>,
     draining: BTreeSet<NodeId>,
-    room: Room,
+    free_space: FreeSpace,
     poisoned: Option<String>,
     metrics: Arc<Metrics>,
     /// The time of the latest input.
@@ -228,10 +228,10 @@ pub struct Shard {
     clean: Option<CleanJob>,
     cleaner: compaction::Cleaner,
     /// A repair job waiting to be dispatched.
-    mend: Option<MendJob>,
+    repair: Option<RepairJob>,
     /// A segment that waits for another replica's entries.
-    incomplete: Option<mending::Waiting>,
-    age_checks: upkeep::AgeChecks,
+    pending_repair: Option<repair::PendingRepair>,
+    age_checks: housekeeping::AgeChecks,
 }
 
 impl std::fmt::Debug for Shard {
@@ -248,8 +248,10 @@ impl Shard {
             Input::Append { group, batch, options, reply } => {
                 self.append(group, batch, options, reply);
             }
-            Input::Peer { from, messages, .. } => self.peer(from, messages),
-            Input::Beat { from, shard, shards } => self.beat(from, shard, shards),
+            Input::Peer { from, messages, .. } => self.handle_peer_messages(from, messages),
+            Input::ShardHeartbeat { from, shard, shards } => {
+                self.shard_heartbeat(from, shard, shards)
+            }
             Input::Unreachable { node } => self.unreachable(node),
             Input::Open { replica, reply } => {
                 let _ = reply.send(self.open_replica(*replica));
@@ -270,13 +272,13 @@ impl Shard {
             Input::Progress { group, reply } => {
                 let _ = reply.send(self.progress(group));
             }
-            Input::Membership { group, change } => self.membership(group, change, 0),
+            Input::Membership { group, change } => self.propose_membership(group, change, 0),
             Input::Draining(nodes) => self.draining = nodes,
-            Input::Room(level) => self.room = level,
+            Input::FreeSpace(level) => self.free_space = level,
             Input::Housekeeping { cleaner_backoff_ms, retention_check_ms, leader_balancing } => {
                 self.config.leader_balancing = leader_balancing;
                 self.cleaner.backoff_ms = cleaner_backoff_ms;
-                self.age_checks.every_ms = retention_check_ms;
+                self.age_checks.interval_ms = retention_check_ms;
             }
             Input::Producers { group, reply } => {
                 let _ = reply.send(self.producers(group));
@@ -284,7 +286,7 @@ impl Shard {
             Input::Verify { group, producer_id, producer_epoch, reply } => {
                 let guard = match self.replicas.get_mut(&group).and_then(|r| r.leader.as_mut()) {
                     Some(leader) => leader.verify(producer_id, producer_epoch, now.monotonic_ms),
-                    None => Err(self.absent(group)),
+                    None => Err(self.unavailable_error(group)),
                 };
                 let _ = reply.send(guard);
             }
@@ -294,13 +296,13 @@ impl Shard {
             Input::RoundDone { seq, result } => self.round_done(seq, result),
             Input::CheckpointDone(job) => self.checkpoint_done(job),
             Input::CleanDone(job) => self.clean_done(*job),
-            Input::MendDone(job) => self.mend_done(job),
-            Input::Entries { group, entries } => self.entries_came(group, entries),
-            Input::Survey { group, reply } => {
-                let _ = reply.send(self.store.borrow().survey(group));
+            Input::RepairDone(job) => self.repair_done(job),
+            Input::Entries { group, entries } => self.receive_entries(group, entries),
+            Input::InspectLog { group, reply } => {
+                let _ = reply.send(self.store.borrow().inspect(group));
             }
-            Input::GoAlone { group, first_members: initial_members, above_term, reply } => {
-                let _ = reply.send(self.go_alone(group, initial_members, above_term));
+            Input::ForceSingleMember { group, initial_members, above_term, reply } => {
+                let _ = reply.send(self.force_single_member(group, initial_members, above_term));
             }
             Input::StatesSaved(indices) => self.states_saved(indices),
             // The driver performs the shutdown.
@@ -312,22 +314,22 @@ impl Shard {
 
     fn append(
         &mut self,
-        group: RaftGroupId,
+        group: ReplicaGroupId,
         batch: Bytes,
         options: crate::partition::AppendOptions,
         reply: crate::partition::leader::AppendReply,
     ) {
         let (bytes, lease_ms) = (batch.len() as u64, self.config.lease_ms());
-        if let Err(error) = self.check_room(group, &batch) {
+        if let Err(error) = self.check_free_space(group, &batch) {
             let _ = reply.send(Err(error));
             return;
         }
         self.touch(group);
         let Some(replica) = self.replicas.get_mut(&group) else {
-            let _ = reply.send(Err(self.absent(group)));
+            let _ = reply.send(Err(self.unavailable_error(group)));
             return;
         };
-        let leader_status = replica.standing(lease_ms, self.now);
+        let leader_status = replica.leader_status(lease_ms, self.now);
         if replica.leader.is_none() {
             let status = replica.raft.status();
             let local_id = peer_of(self.config.node);
@@ -345,7 +347,7 @@ impl Shard {
     }
 
     /// Returns the error for a request to a group that has no active replica.
-    fn absent(&self, group: RaftGroupId) -> PartitionError {
+    fn unavailable_error(&self, group: ReplicaGroupId) -> PartitionError {
         match (&self.poisoned, self.fenced.get(&group)) {
             (Some(reason), _) => PartitionError::Storage(reason.clone()),
             (None, Some((_, reason))) => PartitionError::Fenced(reason.clone()),
@@ -353,27 +355,29 @@ impl Shard {
         }
     }
 
-    fn peer(&mut self, from: NodeId, messages: Vec<(RaftGroupId, RaftMessage)>) {
+    fn handle_peer_messages(&mut self, from: NodeId, messages: Vec<(ReplicaGroupId, RaftMessage)>) {
         if from < 0 || from == self.config.node {
             return;
         }
         let (peer, now_ms) = (peer_of(from), self.now.monotonic_ms);
         for (group, message) in messages {
-            if !self.has_room_for(group, &message.body) {
+            if !self.has_space_for(group, &message.body) {
                 continue;
             }
             // The quiesce message and heartbeat responses must not wake the group.
-            if !matches!(message.body, Body::Sleep { .. } | Body::HeartbeatResponse { .. }) {
+            if !matches!(message.body, Body::Quiesce { .. } | Body::HeartbeatResponse { .. }) {
                 self.touch(group);
             }
             self.guarded(group, |replica, _| {
                 match message.body {
-                    Body::Sleep { commit } => replica.sleep_offer = Some((message.term, commit)),
-                    Body::TimeoutNow => replica.trail.given_by(from),
+                    Body::Quiesce { commit } => {
+                        replica.quiesce_offer = Some((message.term, commit))
+                    }
+                    Body::TimeoutNow => replica.history.record_transfer_from(from),
                     _ => {}
                 }
                 if let Some(in_sync) = &mut replica.in_sync {
-                    in_sync.heard(peer, now_ms);
+                    in_sync.record_contact(peer, now_ms);
                 }
                 replica.raft.step(peer, message);
                 Ok(())
@@ -383,7 +387,7 @@ impl Shard {
     }
 
     fn unreachable(&mut self, node: NodeId) {
-        let groups: Vec<RaftGroupId> = self.replicas.keys().copied().collect();
+        let groups: Vec<ReplicaGroupId> = self.replicas.keys().copied().collect();
         for group in groups {
             self.guarded(group, |replica, _| {
                 replica.raft.report_unreachable(peer_of(node));
@@ -395,7 +399,7 @@ impl Shard {
     /// Runs `work` on a replica. An error or panic fences only that replica.
     fn guarded<T>(
         &mut self,
-        group: RaftGroupId,
+        group: ReplicaGroupId,
         work: impl FnOnce(&mut Replica, &mut Outbox) -> Result<T, String>,
     ) -> Option<T> {
         let replica = self.replicas.get_mut(&group)?;
@@ -411,7 +415,7 @@ impl Shard {
     }
 
     /// Takes a replica out of service until the node is restarted.
-    fn fence(&mut self, group: RaftGroupId, reason: String) {
+    fn fence(&mut self, group: ReplicaGroupId, reason: String) {
         let Some(mut replica) = self.replicas.remove(&group) else { return };
         tracing::error!(partition = %replica.name, reason, "replica taken out of service");
         self.metrics.fenced_replicas.inc();
@@ -426,13 +430,13 @@ impl Shard {
         }
         self.dirty.remove(&group);
         self.staged.remove(&group);
-        self.sleepers.remove(group);
+        self.quiescence.remove(group);
         if self.poisoned.is_none() {
             let mut states = read_states(self.disk.as_ref(), &self.config.dir);
             self.saved.extend(states.remove(&group).map(|state| (group, state)));
         }
         self.fenced.insert(group, (replica.shared.clone(), reason.clone()));
-        self.events.push(ShardEvent::Fenced { group, why: reason });
+        self.events.push(ShardEvent::Fenced { group, reason });
     }
 
     /// Fences all replicas after a disk failure. A failed fsync is never retried, because writes
@@ -443,11 +447,11 @@ impl Shard {
         }
         tracing::error!(reason, "the journal failed; stopping all replicas of this shard");
         self.outbox = Outbox::default();
-        self.boot.distrust(self.disk.as_ref());
+        self.boot.mark_failed(self.disk.as_ref());
         self.poisoned = Some(reason.clone());
         self.metrics.failed_journals.inc();
-        self.events.push(ShardEvent::StoreFailed { why: reason.clone() });
-        let groups: Vec<RaftGroupId> = self.replicas.keys().copied().collect();
+        self.events.push(ShardEvent::StoreFailed { reason: reason.clone() });
+        let groups: Vec<ReplicaGroupId> = self.replicas.keys().copied().collect();
         for group in groups {
             self.fence(group, format!("the journal failed: {reason}"));
         }
@@ -455,10 +459,10 @@ impl Shard {
 
     fn transfer(
         &mut self,
-        group: RaftGroupId,
+        group: ReplicaGroupId,
         to: Option<NodeId>,
     ) -> Result<NodeId, PartitionError> {
-        let error = self.absent(group);
+        let error = self.unavailable_error(group);
         let replica = self.replicas.get_mut(&group).ok_or(error)?;
         let status = replica.raft.status();
         if status.role != Role::Leader {
@@ -466,7 +470,7 @@ impl Shard {
         }
         let target = match to {
             Some(node) => node,
-            None => upkeep::best_successor(replica, self.config.node, &self.draining)
+            None => housekeeping::best_successor(replica, self.config.node, &self.draining)
                 .ok_or(PartitionError::NotEnoughReplicas)?,
         };
         if target == self.config.node {
@@ -477,42 +481,42 @@ impl Shard {
             return Err(PartitionError::NotEnoughReplicas);
         }
         replica.raft.transfer_leader(peer_of(target));
-        replica.trail.give_to(target, "transfer requested");
+        replica.history.record_transfer_to(target, "transfer requested");
         self.touch(group);
         Ok(target)
     }
 
     fn producers(
         &self,
-        group: RaftGroupId,
+        group: ReplicaGroupId,
     ) -> Result<Vec<crate::partition::ProducerInfo>, PartitionError> {
-        let replica = self.replicas.get(&group).ok_or_else(|| self.absent(group))?;
+        let replica = self.replicas.get(&group).ok_or_else(|| self.unavailable_error(group))?;
         let app = replica.app.borrow();
         Ok(app.producers().map(|p| p.list()).unwrap_or_default())
     }
 
     /// Returns whether a journal round or checkpoint is in flight.
-    pub fn has_work_out(&self) -> bool {
-        self.in_flight.is_some() || self.store.borrow().checkpoint_is_out()
+    pub fn has_work_in_flight(&self) -> bool {
+        self.in_flight.is_some() || self.store.borrow().checkpoint_in_flight()
     }
 
     /// Returns the active groups.
-    pub fn groups(&self) -> impl Iterator<Item = RaftGroupId> + '_ {
+    pub fn groups(&self) -> impl Iterator<Item = ReplicaGroupId> + '_ {
         self.replicas.keys().copied()
     }
 
     /// Returns a replica's Raft status. For tests and tools.
-    pub fn status(&self, group: RaftGroupId) -> Option<headrace_raft::Status> {
+    pub fn status(&self, group: ReplicaGroupId) -> Option<headrace_raft::Status> {
         Some(self.replicas.get(&group)?.raft.status())
     }
 
     /// Returns whether replicas may still lack acknowledged writes from a lost page cache.
     pub fn in_doubt(&self) -> bool {
-        self.boot.lost
+        self.boot.cache_lost
     }
 
     /// Returns why a replica is out of service, if it is.
-    pub fn fenced(&self, group: RaftGroupId) -> Option<&str> {
+    pub fn fenced(&self, group: ReplicaGroupId) -> Option<&str> {
         Some(self.fenced.get(&group)?.1.as_str())
     }
 
@@ -526,14 +530,14 @@ impl Shard {
     }
 
     /// Returns a replica's published state. For tests.
-    pub fn shared(&self, group: RaftGroupId) -> Option<&PartitionShared> {
+    pub fn shared(&self, group: ReplicaGroupId) -> Option<&PartitionShared> {
         Some(&self.replicas.get(&group)?.shared)
     }
 
     /// Reads from a replica's log. For tests.
     pub fn with_log<T>(
         &self,
-        group: RaftGroupId,
+        group: ReplicaGroupId,
         read: impl FnOnce(&headrace_log::Log) -> T,
     ) -> Option<T> {
         self.store.borrow().log(group).map(read)

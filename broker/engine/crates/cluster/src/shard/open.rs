@@ -8,21 +8,21 @@ use std::sync::Arc;
 
 use headrace_env::{Env, OpenMode};
 use headrace_log::{HardState, LogMeta, LogStart, RecoveryReport, Store, StoreConfig, StoreError};
-use headrace_raft::{ConfState, Durable, GroupConfig, LostLog, RaftGroup};
+use headrace_raft::{ConfState, GroupConfig, LostLog, PersistedState, RaftGroup};
 
-use super::boot::Boot;
+use super::boot::BootMarker;
 use super::compaction::Cleaner;
-use super::input::{NewReplica, Opened};
+use super::housekeeping::AgeChecks;
+use super::input::{NewReplica, OpenResult};
 use super::machine::StateMachine;
-use super::replica::{AppState, Replica, Saved, Told};
-use super::sleep::Sleepers;
+use super::quiescence::Quiescence;
+use super::replica::{AppState, PublishedLeadership, Replica, SavedIndexes};
 use super::source::LogSource;
 use super::state::{read_states, GroupState};
-use super::throttle::Pace;
-use super::upkeep::AgeChecks;
+use super::throttle::ReplicaThrottle;
 use super::{Outbox, Shard, ShardConfig};
 use crate::error::PartitionError;
-use crate::image::RaftGroupId;
+use crate::image::ReplicaGroupId;
 use crate::metrics::Metrics;
 use crate::partition::aborted::AbortedTxns;
 use crate::partition::in_sync::peer_of;
@@ -53,8 +53,8 @@ impl Shard {
         // The store derives the shard directory from the data directory.
         let data_dir = config.dir.parent().unwrap_or(Path::new(""));
         let (store, report) = Store::open(env, data_dir, shard, store)?;
-        let boot = Boot::open(env.disk.as_ref(), &config.dir)?;
-        if boot.lost {
+        let boot = BootMarker::open(env.disk.as_ref(), &config.dir)?;
+        if boot.cache_lost {
             tracing::info!(dir = %config.dir.display(), "detected an unclean host shutdown");
         }
         let shard = Shard {
@@ -66,15 +66,15 @@ impl Shard {
             boot,
             dirty: BTreeSet::new(),
             outbox: Outbox::default(),
-            sleepers: Sleepers::default(),
-            beats: BTreeSet::new(),
+            quiescence: Quiescence::default(),
+            heartbeats: BTreeSet::new(),
             events: Vec::new(),
             staged: BTreeSet::new(),
             changes: Default::default(),
             backlog_bytes: 0,
             in_flight: None,
             draining: BTreeSet::new(),
-            room: super::Room::default(),
+            free_space: super::FreeSpace::default(),
             poisoned: None,
             metrics,
             now: env.clock.moment(),
@@ -83,8 +83,8 @@ impl Shard {
             next_states_ms: 0,
             saving_states: false,
             clean: None,
-            mend: None,
-            incomplete: None,
+            repair: None,
+            pending_repair: None,
             cleaner: Cleaner::default(),
             age_checks: AgeChecks::default(),
             config,
@@ -93,11 +93,11 @@ impl Shard {
     }
 
     /// Returns the groups that the store holds.
-    pub fn stored_groups(&self) -> Vec<RaftGroupId> {
+    pub fn stored_groups(&self) -> Vec<ReplicaGroupId> {
         self.store.borrow().log_ids()
     }
 
-    pub(super) fn open_replica(&mut self, new: NewReplica) -> Opened {
+    pub(super) fn open_replica(&mut self, new: NewReplica) -> OpenResult {
         let group = new.group;
         if let Some(replica) = self.replicas.get(&group) {
             return Ok(replica.shared.clone());
@@ -118,7 +118,7 @@ impl Shard {
         })?;
         let shared = replica.shared.clone();
         self.replicas.insert(group, replica);
-        self.sleepers.add(group);
+        self.quiescence.add(group);
         self.dirty.insert(group);
         Ok(shared)
     }
@@ -142,9 +142,9 @@ impl Shard {
         let source = LogSource { log: log.clone(), app: app.clone() };
         let HardState { term, vote, commit } = hard;
         let hard_state = headrace_raft::HardState { term, vote, commit };
-        let durable = Durable { hard_state, members: state.members.clone(), applied };
+        let durable = PersistedState { hard_state, members: state.members.clone(), applied };
         // Writes acknowledged from the page cache may have been lost to a power cut or log damage.
-        let in_doubt = new.config.write_caching && (self.boot.lost || lost_log.is_some());
+        let in_doubt = new.config.write_caching && (self.boot.cache_lost || lost_log.is_some());
         let config = GroupConfig {
             broadcast_commit: new.broadcast_commit,
             lost_log,
@@ -162,7 +162,7 @@ impl Shard {
         let replica = Replica {
             group,
             name: new.name,
-            trail: Default::default(),
+            history: Default::default(),
             raft,
             log,
             shared,
@@ -175,22 +175,22 @@ impl Shard {
             in_sync: None,
             unsynced: Default::default(),
             active_ms: self.now.monotonic_ms,
-            sleep_offer: None,
+            quiesce_offer: None,
             saved_commit: hard.commit,
-            saved: Saved::found(self.saved.remove(&group).map_or(0, |s| s.index)),
+            saved: SavedIndexes::at_startup(self.saved.remove(&group).map_or(0, |s| s.index)),
             eager_until_ms: if eager { self.now.monotonic_ms + EAGER_CAMPAIGN_MS } else { 0 },
-            promised: (0, 0),
-            told: Told::default(),
+            acknowledged: (0, 0),
+            published: PublishedLeadership::default(),
             limits: self.config.limits(),
             lost_log: lost_log.is_some(),
-            pace: Pace::new(self.config.throttle.clone()),
+            throttle_state: ReplicaThrottle::new(self.config.throttle.clone()),
         };
         replica.shared.set_members(state.members);
         replica.shared.publish(replica.offsets(&replica.raft.status()));
         Ok(replica)
     }
 
-    fn raft_config(&self, group: RaftGroupId, name: Arc<str>) -> GroupConfig {
+    fn raft_config(&self, group: ReplicaGroupId, name: Arc<str>) -> GroupConfig {
         GroupConfig {
             group,
             name,
@@ -210,7 +210,7 @@ impl Shard {
     /// Returns the newest state that is consistent with the log, and Raft's applied index.
     pub(super) fn newest_state(
         &self,
-        group: RaftGroupId,
+        group: ReplicaGroupId,
         members: headrace_raft::ConfState,
     ) -> Result<(GroupState, u64), String> {
         let store = self.store.borrow();
@@ -241,7 +241,7 @@ impl Shard {
     /// repaired individually, because other replicas may have replaced them with a snapshot.
     pub(super) fn check_unapplied(
         &self,
-        group: RaftGroupId,
+        group: ReplicaGroupId,
         partition: &str,
         members: &ConfState,
     ) -> Result<(), String> {
@@ -258,7 +258,7 @@ impl Shard {
                 }
                 _ => {
                     tracing::error!(partition, index, "an entry cannot be read");
-                    return store.give_up(group, index).map_err(|e| e.to_string());
+                    return store.quarantine_from(group, index).map_err(|e| e.to_string());
                 }
             }
         }
@@ -270,7 +270,7 @@ impl Shard {
     fn lost_log(&mut self, new: &NewReplica) -> Result<Option<LostLog>, String> {
         let (group, partition) = (new.group, &*new.name);
         let marked = self.disk.exists(&lost_log_marker(&self.config.dir, group));
-        if marked || self.mark_if_joining(group, new.joins)? {
+        if marked || self.mark_if_joining(group, new.joining)? {
             return Ok(Some(LostLog::default()));
         }
         let Some(end) = self.store.borrow().damage(group) else { return Ok(None) };
@@ -278,14 +278,17 @@ impl Shard {
             return Err("the log is damaged; waiting for the current replica assignment".into());
         }
         // The controller has no assignment: only its log shows that the cluster has grown.
-        let has_grown = new.alone
+        let has_grown = new.sole_member
             && new.machine.is_some()
-            && self.others(group, new.members.clone())?.into_values().any(|is_member| is_member);
-        if new.alone && !has_grown {
-            self.store.borrow_mut().bridge(group).map_err(|e| e.to_string())?;
-            if !self.others(group, new.members.clone())?.is_empty() {
+            && self
+                .other_peers(group, new.members.clone())?
+                .into_values()
+                .any(|is_member| is_member);
+        if new.sole_member && !has_grown {
+            self.store.borrow_mut().salvage(group).map_err(|e| e.to_string())?;
+            if !self.other_peers(group, new.members.clone())?.is_empty() {
                 // The entries that removed the former members, or their commit index, were lost.
-                self.bridge_alone(group, new.members.clone(), 0)?;
+                self.salvage_as_single_member(group, new.members.clone(), 0)?;
             }
             let offsets = self.store.borrow().missing(group);
             tracing::error!(partition, ?offsets, "salvaged the only replica; offsets were lost");
@@ -295,7 +298,7 @@ impl Shard {
         Ok(Some(LostLog { end: Some((end.term, end.index)) }))
     }
 
-    fn mark_lost_log(&self, group: RaftGroupId) -> Result<(), String> {
+    fn mark_lost_log(&self, group: ReplicaGroupId) -> Result<(), String> {
         let marker = lost_log_marker(&self.config.dir, group);
         let io = |e: std::io::Error| format!("{}: {e}", marker.display());
         self.disk.open(&marker, OpenMode::Create).and_then(|f| f.sync_data()).map_err(io)?;
@@ -303,7 +306,7 @@ impl Shard {
     }
 
     /// Treats a replica that joins an existing group like one that lost its log.
-    fn mark_if_joining(&self, group: RaftGroupId, joining: bool) -> Result<bool, String> {
+    fn mark_if_joining(&self, group: ReplicaGroupId, joining: bool) -> Result<bool, String> {
         let store = self.store.borrow();
         let empty = store.log(group).is_some_and(|log| log.last_index() == 0);
         if !joining || !empty || store.hard_state(group) != HardState::default() {
@@ -313,7 +316,7 @@ impl Shard {
     }
 
     /// Removes the marker of an incomplete log.
-    pub(super) fn unmark_lost_log(&self, group: RaftGroupId) -> Result<(), String> {
+    pub(super) fn unmark_lost_log(&self, group: ReplicaGroupId) -> Result<(), String> {
         let marker = lost_log_marker(&self.config.dir, group);
         if self.disk.exists(&marker) {
             let removed = self.disk.remove_file(&marker);
@@ -324,8 +327,8 @@ impl Shard {
     }
 
     /// Clears the damage records once the replica has caught up.
-    pub(super) fn forget_lost_log(&self, group: RaftGroupId) {
-        let cleared = self.store.borrow_mut().forget_damage(group).map_err(|e| e.to_string());
+    pub(super) fn clear_lost_log(&self, group: ReplicaGroupId) {
+        let cleared = self.store.borrow_mut().clear_damage(group).map_err(|e| e.to_string());
         let partition = self.replicas.get(&group).map(|replica| &*replica.name);
         match cleared.and_then(|()| self.unmark_lost_log(group)) {
             Ok(()) => tracing::info!(partition, "log fully recovered"),
@@ -336,26 +339,30 @@ impl Shard {
     /// Removes a replica. If it `moved`, its term and vote are kept and its log is marked as lost,
     /// so that a future replica on this node cannot vote against entries that this one
     /// acknowledged.
-    pub(super) fn remove(&mut self, group: RaftGroupId, moved: bool) -> Result<(), PartitionError> {
+    pub(super) fn remove(
+        &mut self,
+        group: ReplicaGroupId,
+        moved: bool,
+    ) -> Result<(), PartitionError> {
         if moved {
             self.mark_lost_log(group).map_err(PartitionError::Storage)?;
         }
         if let Some(mut replica) = self.replicas.remove(&group) {
             if let Some(leader) = replica.leader.take() {
-                leader.resign(None);
+                leader.step_down(None);
             }
             replica.shared.fence("the partition was removed from this node");
         }
         self.fenced.remove(&group);
         self.dirty.remove(&group);
         self.staged.remove(&group);
-        self.sleepers.remove(group);
+        self.quiescence.remove(group);
         self.saved.remove(&group);
         let mut store = self.store.borrow_mut();
         let removed = match moved {
             true => {
                 let hard = HardState { commit: 0, ..store.hard_state(group) };
-                let cleared = store.forget_damage(group);
+                let cleared = store.clear_damage(group);
                 cleared.and_then(|()| store.reset_log(group, LogStart::default(), hard))
             }
             false => store.remove_log(group),
@@ -394,7 +401,7 @@ impl Shard {
     }
 }
 
-fn lost_log_marker(dir: &Path, group: RaftGroupId) -> PathBuf {
+fn lost_log_marker(dir: &Path, group: ReplicaGroupId) -> PathBuf {
     dir.join(format!("lost-log-{group}"))
 }
 

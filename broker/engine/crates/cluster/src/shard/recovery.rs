@@ -8,7 +8,7 @@ use headrace_raft::{ConfState, Membership, PeerId};
 
 use super::Shard;
 use crate::error::PartitionError;
-use crate::image::RaftGroupId;
+use crate::image::ReplicaGroupId;
 use crate::partition::in_sync::peer_of;
 
 /// Exceeds any term that unreachable members could plausibly have reached, so that a returning
@@ -20,9 +20,9 @@ const CHUNK_BYTES: u64 = 4 << 20;
 impl Shard {
     /// Makes this replica the only member of its group and commits its whole log. Unreadable
     /// entries become offset gaps. Closes the replica, so [`super::Input::Open`] must follow.
-    pub(super) fn go_alone(
+    pub(super) fn force_single_member(
         &mut self,
-        group: RaftGroupId,
+        group: ReplicaGroupId,
         initial_members: ConfState,
         above_term: u64,
     ) -> Result<(), PartitionError> {
@@ -35,18 +35,18 @@ impl Shard {
         };
         self.close_replica(group);
         self.check_unapplied(group, &name, &initial_members).map_err(PartitionError::Storage)?;
-        let done = self.bridge_alone(group, initial_members, above_term);
+        let done = self.salvage_as_single_member(group, initial_members, above_term);
         done.and_then(|()| self.unmark_lost_log(group)).map_err(PartitionError::Storage)?;
         tracing::warn!(partition = name, "forced the replica to become the only member");
         Ok(())
     }
 
     /// Closes a replica and retains its state for reopening.
-    fn close_replica(&mut self, group: RaftGroupId) {
+    fn close_replica(&mut self, group: ReplicaGroupId) {
         self.fenced.remove(&group);
         let Some(mut replica) = self.replicas.remove(&group) else { return };
         if let Some(leader) = replica.leader.take() {
-            leader.resign(None);
+            leader.step_down(None);
         }
         if replica.machine.is_none() {
             self.saved.insert(group, replica.state());
@@ -54,17 +54,17 @@ impl Shard {
         replica.shared.fence("the partition is being recovered");
         self.dirty.remove(&group);
         self.staged.remove(&group);
-        self.sleepers.remove(group);
+        self.quiescence.remove(group);
     }
 
-    pub(super) fn bridge_alone(
+    pub(super) fn salvage_as_single_member(
         &mut self,
-        group: RaftGroupId,
+        group: ReplicaGroupId,
         initial_members: ConfState,
         above_term: u64,
     ) -> Result<(), String> {
-        self.store.borrow_mut().bridge(group).map_err(|e| e.to_string())?;
-        let others = self.others(group, initial_members)?;
+        self.store.borrow_mut().salvage(group).map_err(|e| e.to_string())?;
+        let others = self.other_peers(group, initial_members)?;
         let mut store = self.store.borrow_mut();
         let hard = store.hard_state(group);
         let end = store.log(group).ok_or("log not found")?.end();
@@ -83,9 +83,9 @@ impl Shard {
 
     /// Returns the other peers in the saved state and the subsequent log, each with whether it is
     /// still a member at the log end.
-    pub(super) fn others(
+    pub(super) fn other_peers(
         &self,
-        group: RaftGroupId,
+        group: ReplicaGroupId,
         initial_members: ConfState,
     ) -> Result<BTreeMap<PeerId, bool>, String> {
         let (state, _) = self.newest_state(group, initial_members)?;

@@ -14,17 +14,17 @@ use headrace_raft::{
 };
 use headrace_wire::batch::BatchHeader;
 
-use super::leadership::Trail;
+use super::leadership::LeaderHistory;
 use super::machine::StateMachine;
 use super::state::{decode_snapshot, GroupState};
-use super::throttle::Pace;
-use crate::image::{Goal, NodeId, RaftGroupId};
+use super::throttle::ReplicaThrottle;
+use crate::image::{NodeId, ReplicaGoal, ReplicaGroupId};
 use crate::partition::aborted::AbortedTxns;
-use crate::partition::in_sync::{node_of, InSync};
-use crate::partition::leader::{Leader, Limits, Safe, Standing};
+use crate::partition::in_sync::{node_of, IsrTracker};
+use crate::partition::leader::{AckProgress, InflightLimits, Leader, LeaderStatus};
 use crate::partition::producers::Producers;
-use crate::partition::saved;
 use crate::partition::shared::PartitionShared;
+use crate::partition::snapshot;
 use crate::partition::{Offsets, PartitionConfig};
 use crate::rpc::frame::MAX_REPLICATED_BATCH_BYTES;
 
@@ -60,7 +60,7 @@ impl AppState {
         let (producers, deleted_before) = match has_machine {
             true => (None, 0),
             false => {
-                let saved = saved::decode(&state.payload);
+                let saved = snapshot::decode(&state.payload);
                 let saved = saved.ok_or("the saved producer state is corrupt")?;
                 aborted.replace(saved.aborted);
                 (Some(saved.producers), saved.deleted_before)
@@ -80,7 +80,7 @@ impl AppState {
     /// Serializes the partition state. Returns `None` for a group with a state machine.
     pub fn payload(&self) -> Option<Bytes> {
         let producers = self.producers.as_ref()?;
-        Some(saved::encode(producers, &self.aborted.all(), self.deleted_before))
+        Some(snapshot::encode(producers, &self.aborted.all(), self.deleted_before))
     }
 
     pub fn state(&self, payload: Bytes) -> GroupState {
@@ -89,11 +89,11 @@ impl AppState {
     }
 
     /// Applies a committed batch to the producer state.
-    fn take(&mut self, partition: &str, batch: &Bytes, wall_ms: i64) {
+    fn apply_batch(&mut self, partition: &str, batch: &Bytes, wall_ms: i64) {
         let (Some(producers), Ok(header)) = (&mut self.producers, BatchHeader::parse(batch)) else {
             return;
         };
-        match producers.take(&header, batch, wall_ms) {
+        match producers.apply(&header, batch, wall_ms) {
             Ok(Some(ended)) if !ended.commit => self.aborted.push(ended.transaction),
             Ok(_) => {}
             Err(error) => {
@@ -124,7 +124,7 @@ impl AppState {
         if let Some(producers) = &mut self.producers {
             producers.expire(before_ms);
         }
-        self.aborted.forget_before(log_start);
+        self.aborted.remove_before(log_start);
     }
 }
 
@@ -138,7 +138,7 @@ pub(crate) struct Unsynced {
 
 /// The last published leadership state.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Told {
+pub(crate) struct PublishedLeadership {
     pub leader: Option<NodeId>,
     pub epoch: i32,
     pub serving: bool,
@@ -147,27 +147,27 @@ pub(crate) struct Told {
 
 /// The indexes at which a replica's state is saved in the two states files.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Saved {
+pub(crate) struct SavedIndexes {
     pub newest: u64,
     /// Both files cover at least this index.
     pub in_both: u64,
 }
 
-impl Saved {
+impl SavedIndexes {
     /// Creates the startup value, which assumes that the older file may be missing.
-    pub fn found(newest: u64) -> Saved {
-        Saved { newest, in_both: 0 }
+    pub fn at_startup(newest: u64) -> SavedIndexes {
+        SavedIndexes { newest, in_both: 0 }
     }
 
     /// Records that a new file has replaced the older one.
-    pub fn note(&mut self, index: u64) {
-        *self = Saved { newest: self.newest.max(index), in_both: self.newest };
+    pub fn record(&mut self, index: u64) {
+        *self = SavedIndexes { newest: self.newest.max(index), in_both: self.newest };
     }
 }
 
 /// The time and timeouts for one iteration.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Time {
+pub(crate) struct Timing {
     pub now: Moment,
     /// How long a follower may lag and remain in the ISR.
     pub lag_ms: i64,
@@ -176,53 +176,54 @@ pub(crate) struct Time {
 }
 
 pub(crate) struct Replica {
-    pub group: RaftGroupId,
+    pub group: ReplicaGroupId,
     /// The display name.
     pub name: Arc<str>,
-    pub trail: Trail,
+    pub history: LeaderHistory,
     pub raft: RaftGroup,
     pub log: LogReader,
     pub shared: Arc<PartitionShared>,
     pub config: PartitionConfig,
     pub preferred: Option<NodeId>,
     /// The target membership.
-    pub goal: Option<Goal>,
+    pub goal: Option<ReplicaGoal>,
     pub app: Rc<RefCell<AppState>>,
     pub machine: Option<Box<dyn StateMachine>>,
     pub leader: Option<Leader>,
-    pub in_sync: Option<InSync>,
+    pub in_sync: Option<IsrTracker>,
     pub unsynced: VecDeque<Unsynced>,
     /// When an entry was last written or applied.
     pub active_ms: i64,
     /// The term and commit index at which the leader quiesced.
-    pub sleep_offer: Option<(u64, u64)>,
+    pub quiesce_offer: Option<(u64, u64)>,
     /// The last commit index written to the journal.
     pub saved_commit: u64,
-    pub saved: Saved,
+    pub saved: SavedIndexes,
     /// The deadline for campaigning without waiting for an election timeout.
     pub eager_until_ms: i64,
     /// The acknowledged (term, index). With write caching, it can be ahead of the commit index.
-    pub promised: (u64, u64),
-    pub told: Told,
-    pub limits: Limits,
+    pub acknowledged: (u64, u64),
+    pub published: PublishedLeadership,
+    pub limits: InflightLimits,
     /// The log is incomplete and still catching up.
     pub lost_log: bool,
-    pub pace: Pace,
+    pub throttle_state: ReplicaThrottle,
 }
 
 impl Replica {
     /// Leadership is treated as confirmed for `lease_ms` after a majority responds.
-    pub fn standing(&self, lease_ms: i64, now: Moment) -> Standing {
+    pub fn leader_status(&self, lease_ms: i64, now: Moment) -> LeaderStatus {
         let status = self.raft.status();
         let members = &self.app.borrow().members;
-        let responded = |s: &InSync| s.majority_heard(&members.voters, lease_ms, now.monotonic_ms);
+        let responded =
+            |s: &IsrTracker| s.majority_responded(&members.voters, lease_ms, now.monotonic_ms);
         let confirmed = self.in_sync.as_ref().is_some_and(responded);
         let sole_member = members.voters.len() + members.learners.len() <= 1;
-        Standing {
+        LeaderStatus {
             established: status.established,
             confirmed,
             transferring: self.raft.transferring(),
-            in_sync: self.in_sync.as_ref().map_or(1, InSync::possible),
+            in_sync: self.in_sync.as_ref().map_or(1, IsrTracker::potential_size),
             log_start: self.app.borrow().log_start(&self.log),
             max_batch_bytes: if sole_member { usize::MAX } else { MAX_REPLICATED_BATCH_BYTES },
             now,
@@ -230,17 +231,17 @@ impl Replica {
     }
 
     /// Returns whether all entries are written, committed and applied.
-    pub fn may_sleep(&self) -> bool {
+    pub fn can_quiesce(&self) -> bool {
         let all_applied = self.app.borrow().index >= self.raft.status().last_index;
-        let settled = self.has_its_members() && self.unsynced.is_empty();
-        all_applied && settled && self.raft.is_at_rest()
+        let settled = self.has_target_members() && self.unsynced.is_empty();
+        all_applied && settled && self.raft.is_idle()
     }
 
     /// Replaces the log and state with a snapshot.
     ///
     /// # Errors
     /// If the snapshot is invalid or the store fails. The replica must then be fenced.
-    pub fn install(
+    pub fn install_snapshot(
         &mut self,
         store: &mut Store,
         snapshot: &InstallSnapshot,
@@ -279,7 +280,7 @@ impl Replica {
             match (&entry.payload, &mut self.machine) {
                 (Payload::Batch(batch), Some(machine)) => machine.apply(entry.index, batch),
                 (_, Some(machine)) => machine.skip(entry.index),
-                (Payload::Batch(batch), None) => app.take(&self.name, batch, wall_ms),
+                (Payload::Batch(batch), None) => app.apply_batch(&self.name, batch, wall_ms),
                 (Payload::Start(offset), None) => {
                     app.deleted_before = app.deleted_before.max(*offset);
                 }
@@ -302,18 +303,18 @@ impl Replica {
     ///
     /// # Errors
     /// If the term does not fit in a leader epoch.
-    pub fn follow_role(
+    pub fn sync_role(
         &mut self,
         status: &Status,
         local_id: PeerId,
-        time: &Time,
+        time: &Timing,
     ) -> Result<(), String> {
         let epoch = i32::try_from(status.term).map_err(|_| "term beyond 2^31")?;
         let is_leader = status.role == Role::Leader;
         if self.leader.as_ref().is_some_and(|l| !is_leader || l.epoch() != epoch) {
             let next = status.leader.map(node_of).filter(|&node| node != node_of(local_id));
             if let Some(old) = self.leader.take() {
-                old.resign(next);
+                old.step_down(next);
             }
             self.in_sync = None;
             if let Some(machine) = &mut self.machine {
@@ -326,13 +327,13 @@ impl Replica {
                 Err(reason) => {
                     // Let another replica lead while the log is repaired.
                     tracing::error!(group = self.group, reason, "a leader cannot read its log");
-                    self.raft.resign();
+                    self.raft.step_down();
                     return Ok(());
                 }
             };
             self.leader = Some(Leader::new(epoch, self.log.end_offset(), producers, self.limits));
             let voters = self.app.borrow().members.voters.len();
-            self.in_sync = Some(InSync::new(
+            self.in_sync = Some(IsrTracker::new(
                 local_id,
                 voters,
                 time.lag_ms,
@@ -356,7 +357,7 @@ impl Replica {
             index += entries.len() as u64;
             for entry in entries {
                 let header = BatchHeader::parse(&entry.batch).map_err(|e| e.to_string())?;
-                let applied = producers.take(&header, &entry.batch, wall_ms);
+                let applied = producers.apply(&header, &entry.batch, wall_ms);
                 applied.map_err(|e| e.to_string())?;
             }
         }
@@ -364,24 +365,24 @@ impl Replica {
     }
 
     /// Advances the index up to which the log meets the topic's durability setting.
-    pub fn promise(&mut self, status: &Status) {
+    pub fn advance_acknowledged(&mut self, status: &Status) {
         let index = match self.config.write_caching && status.established {
             true => self.raft.cached_commit(),
             false => status.commit,
         };
         // Never move backward within a term, even if write caching has just been disabled.
-        self.promised = (status.term, index.max(self.acknowledged_index(status)));
+        self.acknowledged = (status.term, index.max(self.acknowledged_index(status)));
     }
 
     /// Returns the index up to which records may be acknowledged. At least the commit index.
     fn acknowledged_index(&self, status: &Status) -> u64 {
-        let (term, index) = self.promised;
+        let (term, index) = self.acknowledged;
         let acknowledged = if term == status.term { index.min(status.last_index) } else { 0 };
         acknowledged.max(status.commit)
     }
 
     /// Completes the appends and deletions that are sufficiently replicated.
-    pub fn answer(&mut self, status: &Status) {
+    pub fn acknowledge(&mut self, status: &Status) {
         let acknowledged_index = self.acknowledged_index(status);
         let caching = self.config.write_caching;
         let written = if caching { self.raft.cached_index() } else { status.persisted };
@@ -399,19 +400,19 @@ impl Replica {
                 .count()
         };
         let voters = self.app.borrow().members.voters.len();
-        let progress = Safe {
+        let progress = AckProgress {
             committed: log.end_offset_at(acknowledged_index),
             written: log.end_offset_at(written.min(status.last_index)),
-            in_sync: self.in_sync.as_ref().map_or(1, InSync::possible),
+            in_sync: self.in_sync.as_ref().map_or(1, IsrTracker::potential_size),
             majority: voters / 2 + 1,
-            holders: &replicas_at,
+            replicas_at: &replicas_at,
         };
-        leader.answer(&self.config, &progress);
+        leader.acknowledge(&self.config, &progress);
         let app = self.app.borrow();
         let in_sync = self.in_sync.as_ref().map_or(&[][..], |in_sync| in_sync.nodes());
         let matched =
             raft.peers().filter(|p| in_sync.contains(&node_of(p.peer))).map(|p| p.matched);
-        leader.answer_deletions(matched.min().unwrap_or(0).min(app.index), app.log_start(log));
+        leader.acknowledge_deletions(matched.min().unwrap_or(0).min(app.index), app.log_start(log));
     }
 
     /// Returns the offsets to publish to other threads.

@@ -14,9 +14,9 @@ use std::path::Path;
 
 use bytes::Bytes;
 use headrace_env::{Disk, OpenMode};
-use headrace_raft::{ConfState, DecodeError, FrameReader, FrameWriter};
+use headrace_raft::{ConfState, DecodeError, FrameDecoder, FrameWriter};
 
-use crate::image::RaftGroupId;
+use crate::image::ReplicaGroupId;
 
 const STATE_FORMAT: u8 = 2;
 /// The format without `goal_version`.
@@ -61,7 +61,7 @@ impl GroupState {
     }
 
     pub fn decode(data: Bytes) -> Result<GroupState, DecodeError> {
-        let mut input = FrameReader::new(data);
+        let mut input = FrameDecoder::new(data);
         let state = Self::read(&mut input)?;
         match input.remaining() {
             0 => Ok(state),
@@ -69,7 +69,7 @@ impl GroupState {
         }
     }
 
-    fn read(input: &mut FrameReader) -> Result<GroupState, DecodeError> {
+    fn read(input: &mut FrameDecoder) -> Result<GroupState, DecodeError> {
         let format = input.u8()?;
         if !(FIRST_STATE_FORMAT..=STATE_FORMAT).contains(&format) {
             return Err(DecodeError::Kind(format));
@@ -85,7 +85,7 @@ impl GroupState {
     }
 }
 
-fn peers(input: &mut FrameReader) -> Result<Vec<u64>, DecodeError> {
+fn peers(input: &mut FrameDecoder) -> Result<Vec<u64>, DecodeError> {
     let count = input.varint()?;
     if count > MAX_MEMBERS {
         return Err(DecodeError::Number);
@@ -103,7 +103,7 @@ pub(crate) fn encode_snapshot(offset: i64, state: &GroupState) -> Bytes {
 
 /// Decodes the output of [`encode_snapshot`].
 pub(crate) fn decode_snapshot(data: Bytes) -> Result<(i64, GroupState), DecodeError> {
-    let mut input = FrameReader::new(data);
+    let mut input = FrameDecoder::new(data);
     let offset = i64::try_from(input.number()?).map_err(|_| DecodeError::Number)?;
     Ok((offset, GroupState::read(&mut input)?))
 }
@@ -113,11 +113,11 @@ pub(crate) fn decode_snapshot(data: Bytes) -> Result<(i64, GroupState), DecodeEr
 pub struct StatesFile {
     bytes: Vec<u8>,
     /// The applied index of each group's state.
-    pub indices: Vec<(RaftGroupId, u64)>,
+    pub indices: Vec<(ReplicaGroupId, u64)>,
 }
 
 impl StatesFile {
-    pub(crate) fn new(states: &BTreeMap<RaftGroupId, GroupState>) -> StatesFile {
+    pub(crate) fn new(states: &BTreeMap<ReplicaGroupId, GroupState>) -> StatesFile {
         let mut out = FrameWriter::new();
         out.put_varint(states.len() as u64);
         for (&group, state) in states {
@@ -155,14 +155,14 @@ impl StatesFile {
 }
 
 /// Returns each group's newest state from the two files in `dir`.
-pub(crate) fn read_states(disk: &dyn Disk, dir: &Path) -> BTreeMap<RaftGroupId, GroupState> {
+pub(crate) fn read_states(disk: &dyn Disk, dir: &Path) -> BTreeMap<ReplicaGroupId, GroupState> {
     let mut states = read_or_empty(disk, &dir.join(BACKUP_NAME));
     states.append(&mut read_or_empty(disk, &dir.join(FILE_NAME)));
     states
 }
 
 /// Returns an empty map if the file is missing or corrupt.
-fn read_or_empty(disk: &dyn Disk, path: &Path) -> BTreeMap<RaftGroupId, GroupState> {
+fn read_or_empty(disk: &dyn Disk, path: &Path) -> BTreeMap<ReplicaGroupId, GroupState> {
     if !disk.exists(path) {
         return BTreeMap::new();
     }
@@ -188,7 +188,7 @@ fn read_file(disk: &dyn Disk, path: &Path) -> io::Result<Bytes> {
     Ok(bytes.into())
 }
 
-fn parse(bytes: &Bytes) -> Option<BTreeMap<RaftGroupId, GroupState>> {
+fn parse(bytes: &Bytes) -> Option<BTreeMap<ReplicaGroupId, GroupState>> {
     let head = bytes.get(..FILE_HEADER_BYTES)?;
     let format = u32::from_le_bytes(head[8..12].try_into().ok()?);
     let crc = u32::from_le_bytes(head[12..16].try_into().ok()?);
@@ -196,7 +196,7 @@ fn parse(bytes: &Bytes) -> Option<BTreeMap<RaftGroupId, GroupState>> {
     if &head[..8] != FILE_MAGIC || format != FILE_FORMAT || crc32c::crc32c(&body) != crc {
         return None;
     }
-    let mut input = FrameReader::new(body);
+    let mut input = FrameDecoder::new(body);
     let count = input.varint().ok()?;
     let mut states = BTreeMap::new();
     for _ in 0..count {

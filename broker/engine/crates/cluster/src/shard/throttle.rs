@@ -11,20 +11,20 @@ use std::sync::{Arc, Mutex};
 use headrace_raft::{Body, Payload, PeerId, RaftMessage, Role};
 
 use super::replica::Replica;
-use crate::image::{NodeId, RaftGroupId};
+use crate::image::{NodeId, ReplicaGroupId};
 use crate::partition::in_sync::node_of;
 
 /// Throttle rates in bytes per second.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Rates {
     /// Partitions that this node leads.
-    pub partitions: BTreeMap<RaftGroupId, Throttled>,
+    pub partitions: BTreeMap<ReplicaGroupId, Throttled>,
     /// This node's leader rate, or `None` if unlimited.
-    pub sent: Option<u64>,
+    pub leader_rate: Option<u64>,
     /// This node's share of each follower's rate.
-    pub received: BTreeMap<NodeId, u64>,
+    pub follower_rates: BTreeMap<NodeId, u64>,
     /// The total rate to replicas added by reassignments.
-    pub moved: Option<u64>,
+    pub reassignment_rate: Option<u64>,
 }
 
 /// A partition's throttled replicas.
@@ -47,7 +47,7 @@ pub struct Throttle {
 
 #[derive(Debug, Default)]
 struct Budgets {
-    partitions: BTreeMap<RaftGroupId, Throttled>,
+    partitions: BTreeMap<ReplicaGroupId, Throttled>,
     sent: Option<TokenBucket>,
     received: BTreeMap<NodeId, TokenBucket>,
     moved: Option<TokenBucket>,
@@ -84,7 +84,7 @@ impl Budgets {
     /// Returns the buckets that apply to traffic to `follower`.
     fn applicable(
         &mut self,
-        group: RaftGroupId,
+        group: ReplicaGroupId,
         follower: NodeId,
         is_learner: bool,
     ) -> impl Iterator<Item = &mut TokenBucket> {
@@ -103,14 +103,16 @@ impl Throttle {
     pub fn set(&self, rates: Rates) {
         let mut budgets = self.budgets.lock().unwrap_or_else(|e| e.into_inner());
         let previous = std::mem::take(&mut *budgets);
-        let received = rates.received.into_iter().map(|(node, rate)| {
+        let received = rates.follower_rates.into_iter().map(|(node, rate)| {
             (node, previous.received.get(&node).copied().unwrap_or_default().with_rate(rate))
         });
         *budgets = Budgets {
             partitions: rates.partitions,
-            sent: rates.sent.map(|rate| previous.sent.unwrap_or_default().with_rate(rate)),
+            sent: rates.leader_rate.map(|rate| previous.sent.unwrap_or_default().with_rate(rate)),
             received: received.collect(),
-            moved: rates.moved.map(|rate| previous.moved.unwrap_or_default().with_rate(rate)),
+            moved: rates
+                .reassignment_rate
+                .map(|rate| previous.moved.unwrap_or_default().with_rate(rate)),
         };
         self.limits_reassignments.store(budgets.moved.is_some(), Ordering::Relaxed);
         let is_on = budgets.sent.is_some() || !budgets.received.is_empty();
@@ -125,7 +127,7 @@ impl Throttle {
     /// Returns whether more data may be sent to a lagging follower, or `None` if it is unthrottled.
     fn allows(
         &self,
-        group: RaftGroupId,
+        group: ReplicaGroupId,
         follower: NodeId,
         is_learner: bool,
         now_ms: i64,
@@ -138,7 +140,7 @@ impl Throttle {
         allowed.reduce(|a, b| a & b)
     }
 
-    fn spend(&self, group: RaftGroupId, follower: NodeId, is_learner: bool, bytes: u64) {
+    fn spend(&self, group: ReplicaGroupId, follower: NodeId, is_learner: bool, bytes: u64) {
         let mut budgets = self.budgets.lock().unwrap_or_else(|e| e.into_inner());
         budgets.applicable(group, follower, is_learner).for_each(|budget| budget.spend(bytes));
         self.sent_bytes.fetch_add(bytes, Ordering::Relaxed);
@@ -147,19 +149,19 @@ impl Throttle {
 
 /// A replica's throttling state.
 #[derive(Debug)]
-pub(super) struct Pace {
+pub(super) struct ReplicaThrottle {
     throttle: Arc<Throttle>,
     /// The throttled followers, each with whether it is a learner.
     throttled_peers: BTreeMap<PeerId, bool>,
 }
 
-impl Pace {
-    pub fn new(throttle: Arc<Throttle>) -> Pace {
-        Pace { throttle, throttled_peers: BTreeMap::new() }
+impl ReplicaThrottle {
+    pub fn new(throttle: Arc<Throttle>) -> ReplicaThrottle {
+        ReplicaThrottle { throttle, throttled_peers: BTreeMap::new() }
     }
 
     /// Charges outgoing messages to the throttle.
-    pub fn count(&self, group: RaftGroupId, messages: &[(PeerId, RaftMessage)]) {
+    pub fn charge(&self, group: ReplicaGroupId, messages: &[(PeerId, RaftMessage)]) {
         for (peer, message) in messages {
             let Some(&is_learner) = self.throttled_peers.get(peer) else { continue };
             let Body::Append { entries, .. } = &message.body else { continue };
@@ -174,12 +176,12 @@ impl Pace {
 
 impl Replica {
     /// Opens or closes the send window of each throttled follower.
-    pub(super) fn keep_pace(&mut self, now_ms: i64) {
-        let throttle = self.pace.throttle.clone();
+    pub(super) fn apply_throttle(&mut self, now_ms: i64) {
+        let throttle = self.throttle_state.throttle.clone();
         let learners = self.app.borrow().members.learners.clone();
         let is_on = throttle.is_on.load(Ordering::Relaxed)
             || (!learners.is_empty() && throttle.limits_reassignments.load(Ordering::Relaxed));
-        if !is_on && self.pace.throttled_peers.is_empty() {
+        if !is_on && self.throttle_state.throttled_peers.is_empty() {
             return;
         }
         let status = self.raft.status();
@@ -198,9 +200,9 @@ impl Replica {
                 // Allow one in-flight message, so that each is charged before the next is sent.
                 Some(more) => {
                     self.raft.set_window(peer, usize::from(more));
-                    self.pace.throttled_peers.insert(peer, learners.contains(&peer));
+                    self.throttle_state.throttled_peers.insert(peer, learners.contains(&peer));
                 }
-                None if self.pace.throttled_peers.remove(&peer).is_some() => {
+                None if self.throttle_state.throttled_peers.remove(&peer).is_some() => {
                     self.raft.set_window(peer, usize::MAX);
                 }
                 None => {}
@@ -216,7 +218,12 @@ mod tests {
     fn rates(sent: Option<u64>, received: &[(NodeId, u64)]) -> Rates {
         let throttled = Throttled { leader: true, followers: [2].into() };
         let partitions = [(7, throttled)].into();
-        Rates { partitions, sent, received: received.iter().copied().collect(), moved: None }
+        Rates {
+            partitions,
+            leader_rate: sent,
+            follower_rates: received.iter().copied().collect(),
+            reassignment_rate: None,
+        }
     }
 
     #[test]
@@ -254,7 +261,7 @@ mod tests {
     #[test]
     fn learners_share_the_reassignment_rate() {
         let throttle = Throttle::default();
-        throttle.set(Rates { moved: Some(1_000), ..Rates::default() });
+        throttle.set(Rates { reassignment_rate: Some(1_000), ..Rates::default() });
         assert_eq!(throttle.allows(7, 1, false, 1_000), None, "existing replicas are exempt");
         assert_eq!(throttle.allows(7, 1, true, 1_000), Some(true));
         throttle.spend(7, 1, true, 5_000);

@@ -12,7 +12,7 @@ use headrace_cluster::controller::command::NewTopic;
 use headrace_cluster::identity::random_uuid;
 use headrace_cluster::{
     Acks, AppendOptions, Appended, ControllerCommand, ControllerReply, HostPort, Isolation, Node,
-    NodeConfig, PartitionError, RaftGroupId,
+    NodeConfig, PartitionError, ReplicaGroupId,
 };
 use headrace_wire::records::{read_all, BatchBuilder};
 
@@ -121,7 +121,7 @@ impl Cluster {
         partitions: i32,
         replicas: i16,
         configs: &[(&str, &str)],
-    ) -> Vec<RaftGroupId> {
+    ) -> Vec<ReplicaGroupId> {
         let env = headrace_env::real();
         let topic = NewTopic {
             partitions,
@@ -157,7 +157,7 @@ impl Cluster {
     }
 
     /// Waits for a serving leader of `group` and returns its node index.
-    pub async fn leader(&self, group: RaftGroupId) -> usize {
+    pub async fn leader(&self, group: ReplicaGroupId) -> usize {
         self.until(&format!("a leader of group {group}"), |cluster| {
             (0..cluster.nodes.len()).find(|&index| {
                 let node = cluster.nodes[index].as_ref();
@@ -169,7 +169,7 @@ impl Cluster {
     }
 
     /// Appends to the current leader, retrying as a client would.
-    pub async fn append(&self, group: RaftGroupId, batch: Bytes) -> Appended {
+    pub async fn append(&self, group: ReplicaGroupId, batch: Bytes) -> Appended {
         let deadline = Instant::now() + WAIT;
         loop {
             let leader = self.leader(group).await;
@@ -190,13 +190,13 @@ impl Cluster {
     }
 
     /// Returns all committed values of a group, from its leader.
-    pub async fn read_all(&self, group: RaftGroupId) -> Vec<Bytes> {
+    pub async fn read_all(&self, group: ReplicaGroupId) -> Vec<Bytes> {
         let leader = self.leader(group).await;
         read_values(self.node(leader), group)
     }
 
     /// Waits until every replica has the same high watermark as the leader.
-    pub async fn caught_up(&self, group: RaftGroupId) {
+    pub async fn caught_up(&self, group: ReplicaGroupId) {
         self.until("all replicas to catch up", |cluster| {
             let watermarks: Vec<i64> = cluster
                 .up()
@@ -209,7 +209,7 @@ impl Cluster {
 }
 
 /// Returns all committed values, from this node's replica.
-pub fn read_values(node: &Node, group: RaftGroupId) -> Vec<Bytes> {
+pub fn read_values(node: &Node, group: ReplicaGroupId) -> Vec<Bytes> {
     let handle = node.partition(group).expect("is hosted");
     let mut offset = handle.offsets().log_start;
     let mut values = Vec::new();

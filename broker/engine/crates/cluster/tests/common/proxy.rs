@@ -24,7 +24,7 @@ pub struct Network {
 
 impl Network {
     /// Starts a proxy for node `to`, which listens at `address`, and returns the proxy's address.
-    pub async fn way_to(&self, to: NodeId, address: &HostPort) -> HostPort {
+    pub async fn add_proxy(&self, to: NodeId, address: &HostPort) -> HostPort {
         let public = HostPort { host: "127.0.0.1".into(), port: free_port() };
         let listener = TcpListener::bind((&*public.host, public.port)).await.expect("a free port");
         let (network, port) = (self.clone(), address.port);

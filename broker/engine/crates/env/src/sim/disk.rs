@@ -211,7 +211,7 @@ impl State {
     }
 
     /// Counts down to the scheduled power loss and fails once it has triggered.
-    fn change(&mut self) -> io::Result<()> {
+    fn check_power(&mut self) -> io::Result<()> {
         match &mut self.power_off_in {
             Some(0) => Err(io::Error::other("the simulated power is off")),
             Some(remaining) => {
@@ -315,11 +315,11 @@ impl Disk for SimDisk {
                 if dir.parent().is_some() && state.names.get(&dir) != Some(&Node::Dir) {
                     return Err(not_found(&dir));
                 }
-                state.change()?;
+                state.check_power()?;
                 let id = state.next_file;
                 state.next_file += 1;
                 let now_ms = state.now_ms();
-                state.files.insert(id, FileData::made(now_ms));
+                state.files.insert(id, FileData::new(now_ms));
                 state.record_name_change(NameChange::Put(path.to_path_buf(), Node::File(id)));
                 id
             }
@@ -353,7 +353,7 @@ impl Disk for SimDisk {
                 Some(Node::Dir) => {}
                 Some(Node::File(_)) => return Err(io::ErrorKind::NotADirectory.into()),
                 None => {
-                    state.change()?;
+                    state.check_power()?;
                     state.record_name_change(NameChange::Put(ancestor.to_path_buf(), Node::Dir));
                 }
             }
@@ -375,7 +375,7 @@ impl Disk for SimDisk {
         if !matches!(state.names.get(path), Some(Node::File(_))) {
             return Err(not_found(path));
         }
-        state.change()?;
+        state.check_power()?;
         state.record_name_change(NameChange::Remove(path.to_path_buf()));
         Ok(())
     }
@@ -385,7 +385,7 @@ impl Disk for SimDisk {
         if state.names.get(dir) != Some(&Node::Dir) {
             return Err(not_found(dir));
         }
-        state.change()?;
+        state.check_power()?;
         // Syncing a recreated directory must not restore entries of the removed one.
         state.unsynced_names.retain(|path, _| !path.starts_with(dir));
         state.record_name_change(NameChange::Remove(dir.to_path_buf()));
@@ -403,14 +403,14 @@ impl Disk for SimDisk {
                 "the simulated disk cannot rename across directories",
             ));
         }
-        state.change()?;
+        state.check_power()?;
         state.record_name_change(NameChange::Rename(from.to_path_buf(), to.to_path_buf(), id));
         Ok(())
     }
 
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
         let mut state = self.state();
-        state.change()?;
+        state.check_power()?;
         if due(&mut state.fail_sync_in) {
             return Err(io::Error::other("simulated sync failure"));
         }
@@ -467,7 +467,7 @@ impl DiskFile for SimFile {
 
     fn set_len(&self, len: u64) -> io::Result<()> {
         self.with(|state, id| {
-            state.change()?;
+            state.check_power()?;
             state.check_capacity(id, len)?;
             state.touch(id)?.set_len(len)
         })
@@ -501,7 +501,7 @@ impl DiskFile for SimFile {
         let aligned = position % self.block == 0 && len % self.block == 0;
         assert!(aligned, "{len} bytes at {position} in blocks of {}", self.block);
         self.with(|state, id| {
-            state.change()?;
+            state.check_power()?;
             if due(&mut state.fail_write_in) {
                 return Err(io::Error::other("simulated write failure"));
             }
@@ -519,7 +519,7 @@ impl DiskFile for SimFile {
 
     fn sync_data(&self) -> io::Result<()> {
         self.with(|state, id| {
-            state.change()?;
+            state.check_power()?;
             if due(&mut state.fail_sync_in) {
                 state.failure_seed += 1;
                 let random = super::SimRandom::new(state.failure_seed);

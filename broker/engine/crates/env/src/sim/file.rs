@@ -24,7 +24,7 @@ pub(super) struct FileData {
 }
 
 impl FileData {
-    pub(super) fn made(now_ms: i64) -> FileData {
+    pub(super) fn new(now_ms: i64) -> FileData {
         FileData { created_ms: now_ms, modified_ms: now_ms, ..FileData::default() }
     }
 

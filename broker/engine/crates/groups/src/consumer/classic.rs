@@ -13,10 +13,12 @@ use headrace_wire::messages::{
 use headrace_wire::{ErrorCode, Message, Str};
 
 use super::heartbeat::{check_instance, unknown_instance};
-use super::member::{names, ClassicMetadata, Held, Member, MemberState, Partitions};
+use super::member::{
+    without_epochs, ClassicMetadata, Member, MemberState, PartitionEpochs, Partitions,
+};
 use super::timers::rebalance_timeout_ms;
-use super::{Hosted, State, View};
-use crate::api::Call;
+use super::{ConsumerGroup, ConsumerState, GroupContext};
+use crate::api::GroupRequestContext;
 use crate::config::MAX_NAME_BYTES;
 use crate::topics::Topics;
 
@@ -56,11 +58,15 @@ pub(crate) fn decode_assignment(blob: &[u8], topics: &dyn Topics) -> Option<Part
 }
 
 /// Encodes an assignment in the version of the member's subscription.
-pub(crate) fn encode_assignment(member: &Member, held: &Held, topics: &dyn Topics) -> Bytes {
+pub(crate) fn encode_assignment(
+    member: &Member,
+    held: &PartitionEpochs,
+    topics: &dyn Topics,
+) -> Bytes {
     let first = member.subscription.classic.as_ref().and_then(|c| c.protocols.first());
     let version =
         first.and_then(|(_, metadata)| decode_subscription(metadata)).map_or(0, |(v, _)| v);
-    let assigned = names(held).into_iter().filter_map(|(id, partitions)| {
+    let assigned = without_epochs(held).into_iter().filter_map(|(id, partitions)| {
         let topic = Str::from(topics.name(id)?);
         Some(TopicPartition { topic, partitions: partitions.into_iter().collect() })
     });
@@ -75,7 +81,7 @@ pub(crate) fn encode_assignment(member: &Member, held: &Held, topics: &dyn Topic
     blob.freeze()
 }
 
-impl State {
+impl ConsumerState {
     /// Looks up a member by instance ID, if present, or by member ID.
     fn resolve(
         &self,
@@ -143,11 +149,11 @@ impl State {
     }
 }
 
-impl Hosted {
+impl ConsumerGroup {
     pub(super) fn join_classic(
         &mut self,
-        ctx: View,
-        caller: &Call,
+        ctx: GroupContext,
+        caller: &GroupRequestContext,
         request: &JoinGroupRequest,
     ) -> Result<JoinGroupResponse, JoinRejection> {
         let reject = |code| (code, request.member_id.to_string());
@@ -200,7 +206,7 @@ impl Hosted {
             let topic_metadata = ctx.topics.find(&topic.topic)?;
             Some((topic_metadata.id, topic.partitions.iter().copied().collect()))
         });
-        self.follow(ctx, &id, Some(&owned.collect()), resubscribed);
+        self.update_assignment(ctx, &id, Some(&owned.collect()), resubscribed);
         Ok(self.complete_classic_join(ctx, id))
     }
 
@@ -226,7 +232,7 @@ impl Hosted {
         }
     }
 
-    fn complete_classic_join(&mut self, ctx: View, id: String) -> JoinGroupResponse {
+    fn complete_classic_join(&mut self, ctx: GroupContext, id: String) -> JoinGroupResponse {
         self.renew_session(ctx, &id);
         self.update_revocation_timer(ctx.now_ms, &id);
         let Some(member) = self.state.members.get(&id) else { return JoinGroupResponse::default() };
@@ -264,7 +270,7 @@ impl Hosted {
 
     pub(super) fn sync_classic(
         &mut self,
-        ctx: View,
+        ctx: GroupContext,
         request: &SyncGroupRequest,
     ) -> Result<SyncGroupResponse, ErrorCode> {
         let instance = request.group_instance_id.as_deref();
@@ -298,7 +304,11 @@ impl Hosted {
         })
     }
 
-    pub(super) fn heartbeat_classic(&mut self, ctx: View, request: &HeartbeatRequest) -> ErrorCode {
+    pub(super) fn heartbeat_classic(
+        &mut self,
+        ctx: GroupContext,
+        request: &HeartbeatRequest,
+    ) -> ErrorCode {
         let instance = request.group_instance_id.as_deref();
         let generation = request.generation_id;
         let lookup = self.state.classic_member(&request.member_id, instance, generation);
@@ -317,7 +327,7 @@ impl Hosted {
     /// Returns one error code per member, in request order.
     pub(super) fn leave_classic(
         &mut self,
-        ctx: View,
+        ctx: GroupContext,
         leaving: &[MemberIdentity],
     ) -> Vec<ErrorCode> {
         let mut removed = Vec::new();

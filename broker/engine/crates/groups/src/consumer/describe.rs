@@ -5,16 +5,16 @@ use headrace_wire::messages::consumer_group_describe::{
 };
 use headrace_wire::Str;
 
-use super::member::{names, Member, Partitions};
-use super::{State, View};
+use super::member::{without_epochs, Member, Partitions};
+use super::{ConsumerState, GroupContext};
 
 /// Returns 0 for the classic protocol and 1 for the consumer protocol.
 fn member_type(member: &Member) -> i8 {
     i8::from(!member.is_classic())
 }
 
-impl State {
-    pub(crate) fn describe(&self, ctx: View) -> DescribedGroup {
+impl ConsumerState {
+    pub(crate) fn describe(&self, ctx: GroupContext) -> DescribedGroup {
         let members = self.members.iter().map(|(id, member)| {
             let subscription = &member.subscription;
             DescribedMember {
@@ -28,7 +28,7 @@ impl State {
                 subscribed_topic_regex: Some(&subscription.regex)
                     .filter(|r| !r.is_empty())
                     .map(Str::from),
-                assignment: describe_assignment(&names(&member.current.assigned), ctx),
+                assignment: describe_assignment(&without_epochs(&member.current.assigned), ctx),
                 target_assignment: describe_assignment(&self.target(id), ctx),
                 member_type: member_type(member),
             }
@@ -46,7 +46,7 @@ impl State {
 }
 
 /// Omits deleted topics, whose names are no longer known.
-fn describe_assignment(partitions: &Partitions, ctx: View) -> Assignment {
+fn describe_assignment(partitions: &Partitions, ctx: GroupContext) -> Assignment {
     let topics = partitions.iter().filter_map(|(id, partitions)| {
         Some(TopicPartitions {
             topic_id: *id,

@@ -9,17 +9,17 @@ use headrace_wire::messages::consumer_group_heartbeat::{
 use headrace_wire::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
 use headrace_wire::{ErrorCode, Str};
 
-use super::member::{names, Current, Member, Partitions};
+use super::member::{without_epochs, CurrentAssignment, Member, Partitions};
 use super::regexes::compile;
-use super::{Hosted, Refusal, View, LEAVE_EPOCH, STATIC_LEAVE_EPOCH};
-use crate::api::Call;
+use super::{ConsumerGroup, GroupContext, Rejection, LEAVE_EPOCH, STATIC_LEAVE_EPOCH};
+use crate::api::GroupRequestContext;
 use crate::config::{Config, MAX_NAME_BYTES};
 
 /// The first version in which the client generates its member ID.
 const CLIENT_MEMBER_ID_FROM: i16 = 1;
 
-fn invalid<T>(message: &str) -> Result<T, Refusal> {
-    Err(Refusal::new(ErrorCode::InvalidRequest, message))
+fn invalid<T>(message: &str) -> Result<T, Rejection> {
+    Err(Rejection::new(ErrorCode::InvalidRequest, message))
 }
 
 /// Performs the validation that does not depend on group state.
@@ -27,7 +27,7 @@ pub(crate) fn check(
     config: &Config,
     version: i16,
     request: &ConsumerGroupHeartbeatRequest,
-) -> Result<(), Refusal> {
+) -> Result<(), Rejection> {
     if request.member_id.is_empty()
         && (version >= CLIENT_MEMBER_ID_FROM || request.member_epoch != 0)
     {
@@ -64,10 +64,10 @@ pub(crate) fn check(
     let supported = config.consumer.assignors.join(", ");
     let message =
         format!("ServerAssignor {assignor} is not supported. Supported assignors: {supported}.");
-    Err(Refusal::new(ErrorCode::UnsupportedAssignor, message))
+    Err(Rejection::new(ErrorCode::UnsupportedAssignor, message))
 }
 
-fn check_join(request: &ConsumerGroupHeartbeatRequest) -> Result<(), Refusal> {
+fn check_join(request: &ConsumerGroupHeartbeatRequest) -> Result<(), Rejection> {
     if request.rebalance_timeout_ms == -1 {
         return invalid("RebalanceTimeoutMs must be provided in first request.");
     }
@@ -91,13 +91,13 @@ fn owned_partitions(owned: &[TopicPartitions]) -> Partitions {
     partitions
 }
 
-impl Hosted {
+impl ConsumerGroup {
     pub(super) fn heartbeat(
         &mut self,
-        ctx: View,
-        caller: &Call,
+        ctx: GroupContext,
+        caller: &GroupRequestContext,
         request: &ConsumerGroupHeartbeatRequest,
-    ) -> Result<ConsumerGroupHeartbeatResponse, Refusal> {
+    ) -> Result<ConsumerGroupHeartbeatResponse, Rejection> {
         if request.member_epoch < 0 {
             return self.leave_consumer(ctx, request);
         }
@@ -119,7 +119,7 @@ impl Hosted {
         let resubscribed = old.topics != new.topics || old.regex != new.regex;
         self.put(&id, member);
         let filter_changed = self.update_filter(&id, caller.topic_filter.clone());
-        self.follow(ctx, &id, owned.as_ref(), resubscribed || filter_changed);
+        self.update_assignment(ctx, &id, owned.as_ref(), resubscribed || filter_changed);
         self.renew_session(ctx, &id);
         self.update_revocation_timer(ctx.now_ms, &id);
         let Some(member) = self.state.members.get(&id) else {
@@ -142,9 +142,9 @@ impl Hosted {
     }
 
     /// Bumps the group epoch and recomputes the target if needed, then reconciles the member.
-    pub(super) fn follow(
+    pub(super) fn update_assignment(
         &mut self,
-        ctx: View,
+        ctx: GroupContext,
         id: &str,
         owned: Option<&Partitions>,
         resubscribed: bool,
@@ -168,7 +168,7 @@ impl Hosted {
         self.put(id, next);
     }
 
-    pub(super) fn check_capacity(&self, ctx: View, id: &str) -> Result<(), Refusal> {
+    pub(super) fn check_capacity(&self, ctx: GroupContext, id: &str) -> Result<(), Rejection> {
         let limit = ctx.config.consumer.max_size;
         let members = &self.state.members;
         if members.len() < limit || (!id.is_empty() && members.contains_key(id)) {
@@ -176,16 +176,16 @@ impl Hosted {
         }
         let message =
             format!("The consumer group has reached its maximum capacity of {limit} members.");
-        Err(Refusal::new(ErrorCode::GroupMaxSizeReached, message))
+        Err(Rejection::new(ErrorCode::GroupMaxSizeReached, message))
     }
 
     fn dynamic_member(
         &self,
-        ctx: View,
+        ctx: GroupContext,
         id: &str,
         epoch: i32,
         owned: Option<&Partitions>,
-    ) -> Result<Member, Refusal> {
+    ) -> Result<Member, Rejection> {
         match self.state.members.get(id) {
             Some(member) => {
                 check_epoch(&member.current, epoch, owned)?;
@@ -204,7 +204,7 @@ impl Hosted {
         instance: &str,
         epoch: i32,
         owned: Option<&Partitions>,
-    ) -> Result<Member, Refusal> {
+    ) -> Result<Member, Rejection> {
         let existing = self.state.static_member(instance);
         let existing = existing.map(|(owner_id, member)| (owner_id.clone(), Arc::clone(member)));
         match existing {
@@ -221,7 +221,7 @@ impl Hosted {
                     "Static member {id} with instance id {instance} cannot join the group \
                      because the instance id is owned by {owner_id} member."
                 );
-                Err(Refusal::new(ErrorCode::UnreleasedInstanceId, message))
+                Err(Rejection::new(ErrorCode::UnreleasedInstanceId, message))
             }
             Some((owner_id, member)) => {
                 check_instance(&owner_id, id, instance)?;
@@ -248,9 +248,9 @@ impl Hosted {
 
     fn leave_consumer(
         &mut self,
-        ctx: View,
+        ctx: GroupContext,
         request: &ConsumerGroupHeartbeatRequest,
-    ) -> Result<ConsumerGroupHeartbeatResponse, Refusal> {
+    ) -> Result<ConsumerGroupHeartbeatResponse, Rejection> {
         let id: &str = &request.member_id;
         let member = match request.instance_id.as_deref() {
             None => self.state.members.get(id).ok_or_else(|| unknown_member(ctx.group_id, id))?,
@@ -278,7 +278,7 @@ impl Hosted {
     }
 
     /// Removes members. Their partitions are redistributed on the next heartbeat.
-    pub(super) fn fence(&mut self, ctx: View, ids: &[String]) {
+    pub(super) fn fence(&mut self, ctx: GroupContext, ids: &[String]) {
         let state = self.edit();
         ids.iter().for_each(|id| state.remove(id));
         state.bump_epoch(ctx.topics);
@@ -287,7 +287,7 @@ impl Hosted {
     }
 
     /// Removes members that have timed out.
-    pub(super) fn expire(&mut self, ctx: View) {
+    pub(super) fn expire(&mut self, ctx: GroupContext) {
         let expired = self.overdue(ctx.now_ms);
         if !expired.is_empty() {
             self.fence(ctx, &expired);
@@ -297,9 +297,9 @@ impl Hosted {
 
 fn subscribe(
     member: &mut Member,
-    caller: &Call,
+    caller: &GroupRequestContext,
     request: &ConsumerGroupHeartbeatRequest,
-) -> Result<(), Refusal> {
+) -> Result<(), Rejection> {
     let subscription = &mut member.subscription;
     let text = |text: &Option<Str>| text.as_ref().map(Str::to_string);
     subscription.instance_id =
@@ -325,7 +325,11 @@ fn subscribe(
 }
 
 /// Accepts the current epoch, or the previous one if the response that bumped it was lost.
-fn check_epoch(current: &Current, epoch: i32, owned: Option<&Partitions>) -> Result<(), Refusal> {
+fn check_epoch(
+    current: &CurrentAssignment,
+    epoch: i32,
+    owned: Option<&Partitions>,
+) -> Result<(), Rejection> {
     let current_epoch = current.epoch;
     let comparison = match epoch {
         0 => return Ok(()),
@@ -333,7 +337,7 @@ fn check_epoch(current: &Current, epoch: i32, owned: Option<&Partitions>) -> Res
         _ if epoch > current_epoch => "greater",
         _ => {
             let response_lost = epoch == current.previous_epoch
-                && owned.is_some_and(|owned| is_subset(owned, &names(&current.assigned)));
+                && owned.is_some_and(|owned| is_subset(owned, &without_epochs(&current.assigned)));
             if response_lost {
                 return Ok(());
             }
@@ -345,7 +349,7 @@ fn check_epoch(current: &Current, epoch: i32, owned: Option<&Partitions>) -> Res
          by the group coordinator ({current_epoch}). The member must abandon all its partitions \
          and rejoin."
     );
-    Err(Refusal::new(ErrorCode::FencedMemberEpoch, message))
+    Err(Rejection::new(ErrorCode::FencedMemberEpoch, message))
 }
 
 fn is_subset(subset: &Partitions, superset: &Partitions) -> bool {
@@ -355,26 +359,26 @@ fn is_subset(subset: &Partitions, superset: &Partitions) -> bool {
     })
 }
 
-pub(super) fn unknown_member(group: &str, id: &str) -> Refusal {
+pub(super) fn unknown_member(group: &str, id: &str) -> Rejection {
     let message = format!("Member {id} is not a member of group {group}.");
-    Refusal::new(ErrorCode::UnknownMemberId, message)
+    Rejection::new(ErrorCode::UnknownMemberId, message)
 }
 
-pub(super) fn unknown_instance(instance: &str) -> Refusal {
-    Refusal::new(ErrorCode::UnknownMemberId, format!("Instance id {instance} is unknown."))
+pub(super) fn unknown_instance(instance: &str) -> Rejection {
+    Rejection::new(ErrorCode::UnknownMemberId, format!("Instance id {instance} is unknown."))
 }
 
-pub(super) fn check_instance(owner_id: &str, id: &str, instance: &str) -> Result<(), Refusal> {
+pub(super) fn check_instance(owner_id: &str, id: &str, instance: &str) -> Result<(), Rejection> {
     if owner_id == id {
         return Ok(());
     }
     let message =
         format!("Static member {id} with instance id {instance} was fenced by member {owner_id}.");
-    Err(Refusal::new(ErrorCode::FencedInstanceId, message))
+    Err(Rejection::new(ErrorCode::FencedInstanceId, message))
 }
 
-fn assignment(current: &Current) -> Assignment {
-    let topics = names(&current.assigned).into_iter();
+fn assignment(current: &CurrentAssignment) -> Assignment {
+    let topics = without_epochs(&current.assigned).into_iter();
     let topics =
         topics.map(|(topic_id, partitions)| ConsumerGroupHeartbeatResponseTopicPartitions {
             topic_id,

@@ -9,7 +9,7 @@ use uuid::Uuid;
 pub(crate) type Partitions = BTreeMap<Uuid, BTreeSet<i32>>;
 
 /// Partitions by topic, each with its assignment epoch (KIP-1251).
-pub(crate) type Held = BTreeMap<Uuid, BTreeMap<i32, i32>>;
+pub(crate) type PartitionEpochs = BTreeMap<Uuid, BTreeMap<i32, i32>>;
 
 /// A member's reconciliation state. The values match Kafka's.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -61,18 +61,18 @@ pub(crate) struct Subscription {
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct Current {
+pub(crate) struct CurrentAssignment {
     pub(crate) epoch: i32,
     pub(crate) previous_epoch: i32,
     pub(crate) state: MemberState,
-    pub(crate) assigned: Held,
+    pub(crate) assigned: PartitionEpochs,
     /// Partitions whose revocation has not been acknowledged.
-    pub(crate) revoking: Held,
+    pub(crate) revoking: PartitionEpochs,
 }
 
-impl Current {
+impl CurrentAssignment {
     /// Advances the epoch. The previous epoch is kept because the response may be lost.
-    pub(crate) fn enter(&mut self, epoch: i32) {
+    pub(crate) fn advance_epoch(&mut self, epoch: i32) {
         if self.epoch != epoch {
             self.previous_epoch = self.epoch;
             self.epoch = epoch;
@@ -80,15 +80,15 @@ impl Current {
     }
 
     /// Compares assigned partitions, ignoring assignment epochs.
-    pub(crate) fn has_same_partitions(&self, other: &Current) -> bool {
-        names(&self.assigned) == names(&other.assigned)
+    pub(crate) fn has_same_partitions(&self, other: &CurrentAssignment) -> bool {
+        without_epochs(&self.assigned) == without_epochs(&other.assigned)
     }
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Member {
     pub(crate) subscription: Subscription,
-    pub(crate) current: Current,
+    pub(crate) current: CurrentAssignment,
 }
 
 impl Member {
@@ -97,7 +97,7 @@ impl Member {
     }
 }
 
-pub(crate) fn names(held: &Held) -> Partitions {
+pub(crate) fn without_epochs(held: &PartitionEpochs) -> Partitions {
     let topics = held.iter().filter(|(_, partitions)| !partitions.is_empty());
     topics.map(|(id, partitions)| (*id, partitions.keys().copied().collect())).collect()
 }

@@ -10,8 +10,10 @@ use std::sync::Arc;
 use headrace_wire::ErrorCode;
 
 use super::classic::{decode_assignment, decode_subscription, encode_assignment, CONSUMER};
-use super::member::{ClassicMetadata, Current, Held, Member, Partitions, Subscription};
-use super::{Hosted, Refusal, State, View};
+use super::member::{
+    ClassicMetadata, CurrentAssignment, Member, PartitionEpochs, Partitions, Subscription,
+};
+use super::{ConsumerGroup, ConsumerState, GroupContext, Rejection};
 use crate::group::{Group, GroupState};
 use crate::member::Member as ClassicMember;
 
@@ -19,12 +21,12 @@ use crate::member::Member as ClassicMember;
 #[derive(Debug)]
 pub(crate) enum Conversion {
     /// The classic group becomes a consumer group.
-    Up {
+    Upgrade {
         /// A rebalance was in progress, so members may still have to rejoin.
         rebalancing: bool,
     },
     /// The consumer group becomes this classic group.
-    Down(Box<Group>),
+    Downgrade(Box<Group>),
 }
 
 impl Group {
@@ -32,18 +34,18 @@ impl Group {
     ///
     /// # Errors
     /// `GROUP_ID_NOT_FOUND` if the group cannot be upgraded.
-    pub(crate) fn upgraded(&self, ctx: View) -> Result<State, Refusal> {
+    pub(crate) fn upgraded(&self, ctx: GroupContext) -> Result<ConsumerState, Rejection> {
         let reject = |reason: &str| {
             let reason = format!(
                 "Cannot upgrade classic group {} to consumer group because {reason}",
                 self.id
             );
-            Err(Refusal::new(ErrorCode::GroupIdNotFound, reason))
+            Err(Rejection::new(ErrorCode::GroupIdNotFound, reason))
         };
         if self.members.is_empty() {
-            return Ok(State { epoch: self.generation, ..State::default() });
+            return Ok(ConsumerState { epoch: self.generation, ..ConsumerState::default() });
         }
-        if !ctx.config.consumer.migration.upgrades() {
+        if !ctx.config.consumer.migration.allows_upgrade() {
             return reject("online upgrade is disabled.");
         }
         if self.protocol_type.as_deref() != Some(CONSUMER) {
@@ -52,11 +54,11 @@ impl Group {
         if self.members.len() > ctx.config.consumer.max_size {
             return reject("the group size exceeds the consumer group maximum size.");
         }
-        let mut state = State {
+        let mut state = ConsumerState {
             epoch: self.generation,
             target_epoch: self.generation,
             target_ms: ctx.now_ms,
-            ..State::default()
+            ..ConsumerState::default()
         };
         for member in self.members.values() {
             let Some((member, target)) = upgraded_member(self.generation, member, ctx) else {
@@ -83,7 +85,7 @@ type WithMemberId<T> = (String, T);
 fn upgraded_member(
     generation: i32,
     member: &ClassicMember,
-    ctx: View,
+    ctx: GroupContext,
 ) -> Option<(WithMemberId<Member>, WithMemberId<Partitions>)> {
     let first = member.protocols.first().map(|(_, metadata)| metadata.clone());
     let (_, requested) = decode_subscription(&first.unwrap_or_default())?;
@@ -91,7 +93,7 @@ fn upgraded_member(
     let with_epoch = |partitions: &std::collections::BTreeSet<i32>| -> BTreeMap<i32, i32> {
         partitions.iter().map(|partition| (*partition, generation)).collect()
     };
-    let assigned: Held = target.iter().map(|(id, p)| (*id, with_epoch(p))).collect();
+    let assigned: PartitionEpochs = target.iter().map(|(id, p)| (*id, with_epoch(p))).collect();
     let subscription = Subscription {
         instance_id: member.instance_id.clone(),
         rack_id: requested.rack_id.as_ref().map(ToString::to_string),
@@ -106,20 +108,24 @@ fn upgraded_member(
             protocols: member.protocols.clone(),
         }),
     };
-    let current =
-        Current { epoch: generation, previous_epoch: generation, assigned, ..Current::default() };
+    let current = CurrentAssignment {
+        epoch: generation,
+        previous_epoch: generation,
+        assigned,
+        ..CurrentAssignment::default()
+    };
     let id = member.id.clone();
     Some(((id.clone(), Member { subscription, current }), (id, target)))
 }
 
-impl Hosted {
+impl ConsumerGroup {
     /// Returns the equivalent classic group if all members are classic and the policy allows a
     /// downgrade. `generation` is the latest epoch that members may have seen.
-    pub(super) fn downgraded(&self, ctx: View, generation: i32) -> Option<Group> {
+    pub(super) fn downgraded(&self, ctx: GroupContext, generation: i32) -> Option<Group> {
         let members = &self.state.members;
         if members.is_empty()
             || members.len() > ctx.config.max_group_members
-            || !ctx.config.consumer.migration.downgrades()
+            || !ctx.config.consumer.migration.allows_downgrade()
             || !members.values().all(|member| member.is_classic())
         {
             return None;

@@ -10,6 +10,7 @@
 //! Node-local state, such as session deadlines, lives in [`ConsumerGroup`].
 
 pub(crate) mod assignor;
+pub(crate) mod batch;
 pub(crate) mod classic;
 mod describe;
 pub(crate) mod heartbeat;
@@ -20,7 +21,6 @@ mod reconcile;
 pub(crate) mod records;
 mod regexes;
 mod timers;
-pub(crate) mod turn;
 mod visibility;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -29,14 +29,14 @@ use std::sync::Arc;
 use headrace_wire::ErrorCode;
 use uuid::Uuid;
 
-use crate::api::{Call, Request, Response, Token};
+use crate::api::{GroupRequestContext, Request, Response, Token};
 use crate::config::Config;
 use crate::records::{Record, RecordError};
 use crate::topics::{hash, Topics};
 use assignor::{MemberSpec, MemberSpecs, PartitionCounts};
-use member::{Held, Member, MemberState, Partitions};
+use member::{Member, MemberState, PartitionEpochs, Partitions};
 pub(crate) use migrate::Conversion;
-use regexes::Resolved;
+use regexes::ResolvedRegex;
 use timers::Timers;
 use visibility::MemberFilters;
 
@@ -47,20 +47,20 @@ pub(crate) const STATIC_LEAVE_EPOCH: i32 = -2;
 
 /// The error code and message for a rejected request.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Refusal {
+pub(crate) struct Rejection {
     pub(crate) code: ErrorCode,
-    pub(crate) why: String,
+    pub(crate) message: String,
 }
 
-impl Refusal {
+impl Rejection {
     pub(crate) fn new(code: ErrorCode, message: impl Into<String>) -> Self {
-        Refusal { code, why: message.into() }
+        Rejection { code, message: message.into() }
     }
 }
 
 /// The inputs to request handling other than the group's own state.
 #[derive(Clone, Copy)]
-pub(crate) struct View<'a> {
+pub(crate) struct GroupContext<'a> {
     pub(crate) group_id: &'a str,
     pub(crate) config: &'a Config,
     pub(crate) topics: &'a dyn Topics,
@@ -69,7 +69,7 @@ pub(crate) struct View<'a> {
 
 /// The persistent state of a consumer group.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct State {
+pub(crate) struct ConsumerState {
     /// Bumped by every change that requires a new target assignment.
     pub(crate) epoch: i32,
     /// A hash of the subscribed topics' metadata, used to detect changes.
@@ -81,17 +81,17 @@ pub(crate) struct State {
     pub(crate) members: BTreeMap<String, Arc<Member>>,
     pub(crate) targets: BTreeMap<String, Arc<Partitions>>,
     /// Topics that match each regular expression in use.
-    pub(crate) regexes: BTreeMap<String, Arc<Resolved>>,
+    pub(crate) regexes: BTreeMap<String, Arc<ResolvedRegex>>,
 }
 
 /// The runtime state of a consumer group on this node.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Hosted {
-    pub(crate) state: Arc<State>,
+pub(crate) struct ConsumerGroup {
+    pub(crate) state: Arc<ConsumerState>,
     /// The state to restore if the in-flight write fails; `None` if there is no such write.
-    durable: Option<Arc<State>>,
+    durable: Option<Arc<ConsumerState>>,
     /// Requests queued behind the in-flight write.
-    waiting: VecDeque<(Call, Request)>,
+    waiting: VecDeque<(GroupRequestContext, Request)>,
     timers: BTreeMap<String, Timers>,
     /// Whether topics may have changed since the hash was computed.
     stale: bool,
@@ -100,14 +100,14 @@ pub(crate) struct Hosted {
 
 /// A response that is deferred until its state change is durable.
 #[derive(Debug)]
-pub(crate) struct Pending {
+pub(crate) struct PendingResponse {
     pub(crate) token: Token,
     pub(crate) request: Request,
     pub(crate) version: i16,
     pub(crate) response: Response,
 }
 
-impl State {
+impl ConsumerState {
     /// Returns the state name reported to clients.
     pub(crate) fn name(&self) -> &'static str {
         let is_reconciled = |(id, member): (&String, &Arc<Member>)| {
@@ -154,7 +154,7 @@ impl State {
     }
 
     /// Returns whether any member subscribes to the topic.
-    pub(crate) fn reads(&self, topic: &str) -> bool {
+    pub(crate) fn is_subscribed_to(&self, topic: &str) -> bool {
         self.members.values().any(|member| self.subscribed(member).contains(topic))
     }
 
@@ -189,7 +189,7 @@ impl State {
     }
 
     /// Recomputes the target assignment if it is older than the group epoch.
-    fn compute_targets(&mut self, ctx: View, filters: &MemberFilters) {
+    fn compute_targets(&mut self, ctx: GroupContext, filters: &MemberFilters) {
         if self.epoch <= self.target_epoch {
             return;
         }
@@ -221,7 +221,8 @@ impl State {
 
     /// Returns whether any member owns the partition, even if its revocation is pending.
     fn is_held(&self, id: Uuid, partition: i32) -> bool {
-        let holds = |held: &Held| held.get(&id).is_some_and(|p| p.contains_key(&partition));
+        let holds =
+            |held: &PartitionEpochs| held.get(&id).is_some_and(|p| p.contains_key(&partition));
         let mut members = self.members.values();
         members.any(|m| holds(&m.current.assigned) || holds(&m.current.revoking))
     }
@@ -245,7 +246,7 @@ impl State {
         if up_to_date {
             return member.clone();
         }
-        let reconciler = reconcile::Goal {
+        let reconciler = reconcile::Reconciler {
             target_epoch: self.target_epoch,
             target: &self.target(id),
             subscribed: &self.subscribed_ids(member, topics),
@@ -257,9 +258,9 @@ impl State {
     }
 }
 
-impl Hosted {
-    pub(crate) fn new(state: State) -> Self {
-        Hosted { state: Arc::new(state), stale: true, ..Hosted::default() }
+impl ConsumerGroup {
+    pub(crate) fn new(state: ConsumerState) -> Self {
+        ConsumerGroup { state: Arc::new(state), stale: true, ..ConsumerGroup::default() }
     }
 
     /// Replays a log record.
@@ -271,7 +272,7 @@ impl Hosted {
         self.edit().load(entry, value)
     }
 
-    pub(crate) fn durable(&self) -> &State {
+    pub(crate) fn durable(&self) -> &ConsumerState {
         self.durable.as_ref().unwrap_or(&self.state)
     }
 
@@ -284,16 +285,16 @@ impl Hosted {
         self.stale = true;
     }
 
-    pub(crate) fn wait(&mut self, caller: Call, request: Request) {
+    pub(crate) fn enqueue(&mut self, caller: GroupRequestContext, request: Request) {
         self.waiting.push_back((caller, request));
     }
 
-    pub(crate) fn enqueue_front(&mut self, first: (Call, Request)) {
+    pub(crate) fn enqueue_front(&mut self, first: (GroupRequestContext, Request)) {
         self.waiting.push_front(first);
     }
 
     /// Dequeues requests up to the first one that deletes or converts the group.
-    pub(crate) fn take_batch(&mut self) -> Vec<(Call, Request)> {
+    pub(crate) fn take_batch(&mut self) -> Vec<(GroupRequestContext, Request)> {
         let empty = self.state.members.is_empty();
         let ends_group = |request: &Request| match request {
             Request::Delete(_) => true,
@@ -304,7 +305,7 @@ impl Hosted {
         self.waiting.drain(..count).collect()
     }
 
-    pub(crate) fn take_next(&mut self) -> Option<(Call, Request)> {
+    pub(crate) fn take_next(&mut self) -> Option<(GroupRequestContext, Request)> {
         self.waiting.pop_front()
     }
 
@@ -316,12 +317,12 @@ impl Hosted {
         records
     }
 
-    pub(crate) fn take_waiting(&mut self) -> VecDeque<(Call, Request)> {
+    pub(crate) fn take_waiting(&mut self) -> VecDeque<(GroupRequestContext, Request)> {
         std::mem::take(&mut self.waiting)
     }
 
     /// Returns the state for modification, cloning it if it is shared.
-    fn edit(&mut self) -> &mut State {
+    fn edit(&mut self) -> &mut ConsumerState {
         Arc::make_mut(&mut self.state)
     }
 

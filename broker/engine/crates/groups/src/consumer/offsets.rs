@@ -5,14 +5,14 @@ use headrace_wire::messages::OffsetCommitRequest;
 use headrace_wire::ErrorCode;
 use uuid::Uuid;
 
-use super::member::{Current, Held};
-use super::State;
+use super::member::{CurrentAssignment, PartitionEpochs};
+use super::ConsumerState;
 use crate::api::TransactionalOffsets;
 
 /// The first version of OffsetCommit that carries a member's epoch.
 const EPOCH_FROM: i16 = 9;
 
-impl State {
+impl ConsumerState {
     pub(crate) fn check_commit(
         &self,
         version: i16,
@@ -83,11 +83,11 @@ impl State {
 /// Returns whether the member has owned all these partitions since `epoch`, in which case a commit
 /// with that stale epoch is safe (KIP-1251).
 fn owned_since(
-    current: &Current,
+    current: &CurrentAssignment,
     epoch: i32,
     mut topic_partitions: impl Iterator<Item = (Uuid, i32)>,
 ) -> bool {
-    let assignment_epoch = |held: &Held, topic, partition: i32| -> Option<i32> {
+    let assignment_epoch = |held: &PartitionEpochs, topic, partition: i32| -> Option<i32> {
         held.get(&topic)?.get(&partition).copied()
     };
     epoch >= 0

@@ -7,9 +7,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use uuid::Uuid;
 
-use super::member::{Held, Member, MemberState, Partitions};
+use super::member::{Member, MemberState, PartitionEpochs, Partitions};
 
-pub(crate) struct Goal<'a> {
+pub(crate) struct Reconciler<'a> {
     pub(crate) target_epoch: i32,
     pub(crate) target: &'a Partitions,
     /// The IDs of the member's subscribed topics.
@@ -22,9 +22,9 @@ pub(crate) struct Goal<'a> {
     pub(crate) is_held: &'a dyn Fn(Uuid, i32) -> bool,
 }
 
-impl Goal<'_> {
+impl Reconciler<'_> {
     /// Returns whether the member still owns any of `revoking`. Assumes so if it reports nothing.
-    fn still_owns(&self, revoking: &Held) -> bool {
+    fn still_owns(&self, revoking: &PartitionEpochs) -> bool {
         let Some(owned) = self.owned else { return true };
         owned.iter().any(|(id, partitions)| {
             revoking.get(id).is_some_and(|held| partitions.iter().any(|p| held.contains_key(p)))
@@ -52,9 +52,10 @@ impl Goal<'_> {
     /// Immediately revokes the partitions of unsubscribed topics.
     fn drop_unsubscribed(&self, member: &Member) -> Member {
         let mut next = member.clone();
-        let (kept, unsubscribed): (Held, Held) = std::mem::take(&mut next.current.assigned)
-            .into_iter()
-            .partition(|(id, _)| self.subscribed.contains(id));
+        let (kept, unsubscribed): (PartitionEpochs, PartitionEpochs) =
+            std::mem::take(&mut next.current.assigned)
+                .into_iter()
+                .partition(|(id, _)| self.subscribed.contains(id));
         next.current.assigned = kept;
         if unsubscribed.is_empty() {
             return next;
@@ -71,8 +72,8 @@ impl Goal<'_> {
     }
 
     fn next(&self, member: &Member) -> Member {
-        let mut kept = Held::new();
-        let mut revoking = Held::new();
+        let mut kept = PartitionEpochs::new();
+        let mut revoking = PartitionEpochs::new();
         for (id, partitions) in &member.current.assigned {
             let target = self.target_partitions(*id);
             for (partition, epoch) in partitions {
@@ -109,7 +110,7 @@ impl Goal<'_> {
                 }
             }
         }
-        next.current.enter(self.target_epoch);
+        next.current.advance_epoch(self.target_epoch);
         next.current.state = match has_unreleased {
             true => MemberState::UnreleasedPartitions,
             false => MemberState::Stable,
@@ -125,6 +126,6 @@ impl Goal<'_> {
     }
 }
 
-fn holds(held: &Held, id: Uuid, partition: i32) -> bool {
+fn holds(held: &PartitionEpochs, id: Uuid, partition: i32) -> bool {
     held.get(&id).is_some_and(|partitions| partitions.contains_key(&partition))
 }

@@ -20,11 +20,14 @@ use headrace_wire::messages::{
 use headrace_wire::Str;
 
 use super::member::{
-    ClassicMetadata, Current, Held, Member, MemberState, Partitions, Subscription,
+    ClassicMetadata, CurrentAssignment, Member, MemberState, PartitionEpochs, Partitions,
+    Subscription,
 };
-use super::regexes::Resolved;
-use super::State;
-use crate::record::{bytes, delete, message, put, Record, RecordError, VALUE_VERSION};
+use super::regexes::ResolvedRegex;
+use super::ConsumerState;
+use crate::record::{
+    decode_message, encode_prefixed, put, tombstone, Record, RecordError, VALUE_VERSION,
+};
 
 const GROUP: i16 = 3;
 /// Written by Kafka before 4.1; the value is ignored.
@@ -40,50 +43,53 @@ struct Keys<'a>(&'a str);
 
 impl Keys<'_> {
     fn group(&self) -> Bytes {
-        bytes(GROUP, &ConsumerGroupMetadataKey { group_id: self.0.into() })
+        encode_prefixed(GROUP, &ConsumerGroupMetadataKey { group_id: self.0.into() })
     }
 
     fn targets(&self) -> Bytes {
-        bytes(TARGETS, &ConsumerGroupTargetAssignmentMetadataKey { group_id: self.0.into() })
+        encode_prefixed(
+            TARGETS,
+            &ConsumerGroupTargetAssignmentMetadataKey { group_id: self.0.into() },
+        )
     }
 
     fn member(&self, id: &str) -> Bytes {
         let (group_id, member_id) = (self.0.into(), id.into());
-        bytes(MEMBER, &ConsumerGroupMemberMetadataKey { group_id, member_id })
+        encode_prefixed(MEMBER, &ConsumerGroupMemberMetadataKey { group_id, member_id })
     }
 
     fn target(&self, id: &str) -> Bytes {
         let (group_id, member_id) = (self.0.into(), id.into());
-        bytes(TARGET, &ConsumerGroupTargetAssignmentMemberKey { group_id, member_id })
+        encode_prefixed(TARGET, &ConsumerGroupTargetAssignmentMemberKey { group_id, member_id })
     }
 
     fn current(&self, id: &str) -> Bytes {
         let (group_id, member_id) = (self.0.into(), id.into());
-        bytes(CURRENT, &ConsumerGroupCurrentMemberAssignmentKey { group_id, member_id })
+        encode_prefixed(CURRENT, &ConsumerGroupCurrentMemberAssignmentKey { group_id, member_id })
     }
 
     fn regex(&self, regex: &str) -> Bytes {
         let (group_id, regular_expression) = (self.0.into(), regex.into());
-        bytes(REGEX, &ConsumerGroupRegularExpressionKey { group_id, regular_expression })
+        encode_prefixed(REGEX, &ConsumerGroupRegularExpressionKey { group_id, regular_expression })
     }
 }
 
-impl State {
+impl ConsumerState {
     /// Returns whether the log has no records for this group.
     pub(crate) fn has_no_records(&self) -> bool {
         self.epoch == 0 && self.target_epoch == 0 && self.members.is_empty()
     }
 
     /// Returns the records that transform `self` into `next`.
-    pub(crate) fn changes(&self, group: &str, next: &State) -> Vec<Record> {
+    pub(crate) fn changes(&self, group: &str, next: &ConsumerState) -> Vec<Record> {
         let keys = Keys(group);
         let mut records = Vec::new();
         for id in self.members.keys().filter(|id| !next.members.contains_key(*id)) {
-            records.extend([delete(keys.current(id)), delete(keys.target(id))]);
-            records.push(delete(keys.member(id)));
+            records.extend([tombstone(keys.current(id)), tombstone(keys.target(id))]);
+            records.push(tombstone(keys.member(id)));
         }
         for regex in self.regexes.keys().filter(|regex| !next.regexes.contains_key(*regex)) {
-            records.push(delete(keys.regex(regex)));
+            records.push(tombstone(keys.regex(regex)));
         }
         for (id, member) in &next.members {
             let previous = self.members.get(id);
@@ -116,12 +122,12 @@ impl State {
         }
         for (id, member) in &next.members {
             let previous = self.members.get(id).map(|previous| &previous.current);
-            if previous.unwrap_or(&Current::default()) != &member.current {
+            if previous.unwrap_or(&CurrentAssignment::default()) != &member.current {
                 records.push(put(keys.current(id), &member.current.to_value()));
             }
         }
         if next.has_no_records() && !self.has_no_records() {
-            records.extend([delete(keys.targets()), delete(keys.group())]);
+            records.extend([tombstone(keys.targets()), tombstone(keys.group())]);
         }
         records
     }
@@ -178,17 +184,17 @@ impl Subscription {
     }
 }
 
-impl Resolved {
+impl ResolvedRegex {
     fn to_value(&self) -> ConsumerGroupRegularExpressionValue {
         ConsumerGroupRegularExpressionValue {
             topics: self.topics.iter().map(Str::from).collect(),
             version: 0,
-            timestamp: self.at_ms,
+            timestamp: self.resolved_at_ms,
         }
     }
 }
 
-impl Current {
+impl CurrentAssignment {
     fn to_value(&self) -> ConsumerGroupCurrentMemberAssignmentValue {
         ConsumerGroupCurrentMemberAssignmentValue {
             member_epoch: self.epoch,
@@ -201,7 +207,7 @@ impl Current {
 
     fn from_value(value: &ConsumerGroupCurrentMemberAssignmentValue) -> Self {
         let held = |topics: &[TopicPartitions]| decode_partition_epochs(topics, value.member_epoch);
-        Current {
+        CurrentAssignment {
             epoch: value.member_epoch,
             previous_epoch: value.previous_member_epoch,
             state: MemberState::from_number(value.state),
@@ -211,7 +217,7 @@ impl Current {
     }
 }
 
-fn encode_partition_epochs(held: &Held) -> Vec<TopicPartitions> {
+fn encode_partition_epochs(held: &PartitionEpochs) -> Vec<TopicPartitions> {
     let topics = held.iter().map(|(id, partitions)| TopicPartitions {
         topic_id: *id,
         partitions: partitions.keys().copied().collect(),
@@ -221,8 +227,8 @@ fn encode_partition_epochs(held: &Held) -> Vec<TopicPartitions> {
 }
 
 /// Records from Kafka before 4.3 have no assignment epochs; the member epoch is a safe default.
-fn decode_partition_epochs(topics: &[TopicPartitions], member_epoch: i32) -> Held {
-    let mut held = Held::new();
+fn decode_partition_epochs(topics: &[TopicPartitions], member_epoch: i32) -> PartitionEpochs {
+    let mut held = PartitionEpochs::new();
     for topic in topics {
         let epochs = topic.assignment_epochs.iter().flatten().copied();
         let epochs = epochs.chain(std::iter::repeat(member_epoch));
@@ -266,29 +272,29 @@ enum RecordType {
 /// Parses a key body. Returns `None` if `kind` is not a consumer group record type.
 pub(crate) fn parse_key(kind: i16, body: &[u8]) -> Result<Option<Entry>, RecordError> {
     let (group, record_type) = match kind {
-        GROUP => (message::<ConsumerGroupMetadataKey>(body, 0)?.group_id, RecordType::Group),
+        GROUP => (decode_message::<ConsumerGroupMetadataKey>(body, 0)?.group_id, RecordType::Group),
         // This key has the same layout as the group metadata key.
         PARTITIONS => {
-            (message::<ConsumerGroupMetadataKey>(body, 0)?.group_id, RecordType::Partitions)
+            (decode_message::<ConsumerGroupMetadataKey>(body, 0)?.group_id, RecordType::Partitions)
         }
         MEMBER => {
-            let key = message::<ConsumerGroupMemberMetadataKey>(body, 0)?;
+            let key = decode_message::<ConsumerGroupMemberMetadataKey>(body, 0)?;
             (key.group_id, RecordType::Member(key.member_id.to_string()))
         }
         TARGETS => {
-            let key = message::<ConsumerGroupTargetAssignmentMetadataKey>(body, 0)?;
+            let key = decode_message::<ConsumerGroupTargetAssignmentMetadataKey>(body, 0)?;
             (key.group_id, RecordType::Targets)
         }
         TARGET => {
-            let key = message::<ConsumerGroupTargetAssignmentMemberKey>(body, 0)?;
+            let key = decode_message::<ConsumerGroupTargetAssignmentMemberKey>(body, 0)?;
             (key.group_id, RecordType::Target(key.member_id.to_string()))
         }
         CURRENT => {
-            let key = message::<ConsumerGroupCurrentMemberAssignmentKey>(body, 0)?;
+            let key = decode_message::<ConsumerGroupCurrentMemberAssignmentKey>(body, 0)?;
             (key.group_id, RecordType::Current(key.member_id.to_string()))
         }
         REGEX => {
-            let key = message::<ConsumerGroupRegularExpressionKey>(body, 0)?;
+            let key = decode_message::<ConsumerGroupRegularExpressionKey>(body, 0)?;
             (key.group_id, RecordType::Regex(key.regular_expression.to_string()))
         }
         _ => return Ok(None),
@@ -296,7 +302,7 @@ pub(crate) fn parse_key(kind: i16, body: &[u8]) -> Result<Option<Entry>, RecordE
     Ok(Some(Entry { group: group.to_string(), record_type }))
 }
 
-impl State {
+impl ConsumerState {
     /// Replays a log record. After compaction, a member's records may appear in any order.
     pub(crate) fn load(&mut self, entry: Entry, value: Option<&[u8]>) -> Result<(), RecordError> {
         let Some(value) = value else {
@@ -310,31 +316,34 @@ impl State {
         }
         match entry.record_type {
             RecordType::Group => {
-                let value = message::<ConsumerGroupMetadataValue>(body, version)?;
+                let value = decode_message::<ConsumerGroupMetadataValue>(body, version)?;
                 (self.epoch, self.metadata_hash) = (value.epoch, value.metadata_hash);
             }
             RecordType::Partitions => {}
             RecordType::Member(id) => {
-                let value = message::<ConsumerGroupMemberMetadataValue>(body, version)?;
+                let value = decode_message::<ConsumerGroupMemberMetadataValue>(body, version)?;
                 self.member(id).subscription = Subscription::from_value(value);
             }
             RecordType::Targets => {
-                let value = message::<ConsumerGroupTargetAssignmentMetadataValue>(body, version)?;
+                let value =
+                    decode_message::<ConsumerGroupTargetAssignmentMetadataValue>(body, version)?;
                 self.target_epoch = value.assignment_epoch;
                 self.target_ms = value.assignment_timestamp;
             }
             RecordType::Target(id) => {
-                let value = message::<ConsumerGroupTargetAssignmentMemberValue>(body, version)?;
+                let value =
+                    decode_message::<ConsumerGroupTargetAssignmentMemberValue>(body, version)?;
                 self.targets.insert(id, Arc::new(decode_target(&value)));
             }
             RecordType::Current(id) => {
-                let value = message::<ConsumerGroupCurrentMemberAssignmentValue>(body, version)?;
-                self.member(id).current = Current::from_value(&value);
+                let value =
+                    decode_message::<ConsumerGroupCurrentMemberAssignmentValue>(body, version)?;
+                self.member(id).current = CurrentAssignment::from_value(&value);
             }
             RecordType::Regex(regex) => {
-                let value = message::<ConsumerGroupRegularExpressionValue>(body, version)?;
+                let value = decode_message::<ConsumerGroupRegularExpressionValue>(body, version)?;
                 let topics = value.topics.iter().map(Str::to_string).collect();
-                let resolved = Resolved { topics, at_ms: value.timestamp };
+                let resolved = ResolvedRegex { topics, resolved_at_ms: value.timestamp };
                 self.regexes.insert(regex, Arc::new(resolved));
             }
         }
@@ -354,7 +363,7 @@ impl State {
             }
             RecordType::Current(id) => {
                 if self.members.contains_key(&id) {
-                    self.member(id).current = Current::default();
+                    self.member(id).current = CurrentAssignment::default();
                 }
             }
             RecordType::Regex(regex) => {

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use headrace_wire::ErrorCode;
 use regex::{Regex, RegexBuilder};
 
-use super::{Hosted, Refusal, State};
+use super::{ConsumerGroup, ConsumerState, Rejection};
 use crate::topics::Topics;
 
 const MAX_PATTERN_BYTES: usize = 4 << 10;
@@ -15,23 +15,23 @@ const MAX_COMPILED_BYTES: usize = 1 << 20;
 
 /// The topics that an expression matched.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct Resolved {
+pub(crate) struct ResolvedRegex {
     pub(crate) topics: BTreeSet<String>,
     /// When the expression was resolved (Unix time).
-    pub(crate) at_ms: i64,
+    pub(crate) resolved_at_ms: i64,
 }
 
 /// Compiles an expression that must match the whole topic name, as in Apache Kafka.
-pub(crate) fn compile(pattern: &str) -> Result<Regex, Refusal> {
+pub(crate) fn compile(pattern: &str) -> Result<Regex, Rejection> {
     let reject = |message: String| {
         let message = format!(
             "SubscribedTopicRegex `{pattern}` is not a valid regular expression: {message}."
         );
-        Refusal::new(ErrorCode::InvalidRegularExpression, message)
+        Rejection::new(ErrorCode::InvalidRegularExpression, message)
     };
     if pattern.len() > MAX_PATTERN_BYTES {
         let message = format!("SubscribedTopicRegex is longer than {MAX_PATTERN_BYTES} bytes.");
-        return Err(Refusal::new(ErrorCode::InvalidRegularExpression, message));
+        return Err(Rejection::new(ErrorCode::InvalidRegularExpression, message));
     }
     let expression = &from_re2(pattern);
     let build = |text: &str| {
@@ -93,7 +93,7 @@ fn starts_repetition(rest: &str) -> bool {
 
 fn matching(regex: &Regex, topics: &dyn Topics) -> BTreeSet<String> {
     let mut names = BTreeSet::new();
-    topics.each_name(&mut |name| {
+    topics.for_each_name(&mut |name| {
         if regex.is_match(name) {
             names.insert(name.to_owned());
         }
@@ -101,7 +101,7 @@ fn matching(regex: &Regex, topics: &dyn Topics) -> BTreeSet<String> {
     names
 }
 
-impl State {
+impl ConsumerState {
     pub(super) fn drop_unused_regexes(&mut self) {
         let members = &self.members;
         let used = |regex: &str| members.values().any(|m| m.subscription.regex == regex);
@@ -109,7 +109,7 @@ impl State {
     }
 }
 
-impl Hosted {
+impl ConsumerGroup {
     /// Resolves new expressions, or all of them if topics have changed. An expression that no
     /// longer compiles keeps its previous topics.
     pub(super) fn resolve_regexes(&mut self, topics: &dyn Topics, now_ms: i64) {
@@ -130,7 +130,7 @@ impl Hosted {
                 members.iter().any(|id| self.filters.allows(id, name).unwrap_or(stored))
             });
             if previous.is_none_or(|previous| previous.topics != names) {
-                let resolved = Resolved { topics: names, at_ms: now_ms };
+                let resolved = ResolvedRegex { topics: names, resolved_at_ms: now_ms };
                 updates.push((pattern.clone(), Arc::new(resolved)));
             }
         }

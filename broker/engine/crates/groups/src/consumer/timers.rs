@@ -1,7 +1,7 @@
 //! Member timeouts. These are node-local and not persisted.
 
-use super::member::{Held, Member, MemberState};
-use super::{Hosted, View};
+use super::member::{Member, MemberState, PartitionEpochs};
+use super::{ConsumerGroup, GroupContext};
 
 /// A member's deadlines, in Unix milliseconds.
 #[derive(Clone, Debug, Default)]
@@ -9,7 +9,7 @@ pub(crate) struct Timers {
     /// The deadline for the next heartbeat.
     pub(super) session_ms: i64,
     /// The revocation deadline and the partitions that it applies to.
-    pub(super) revoke: Option<(i64, Held)>,
+    pub(super) revoke: Option<(i64, PartitionEpochs)>,
     /// The deadline for a classic member's JoinGroup.
     pub(super) join_ms: Option<i64>,
     /// The deadline for a classic member's SyncGroup.
@@ -28,8 +28,8 @@ pub(super) fn rebalance_timeout_ms(member: &Member) -> i64 {
     i64::from(member.subscription.rebalance_timeout_ms.max(0))
 }
 
-impl Hosted {
-    pub(super) fn renew_session(&mut self, ctx: View, id: &str) {
+impl ConsumerGroup {
+    pub(super) fn renew_session(&mut self, ctx: GroupContext, id: &str) {
         let Some(member) = self.state.members.get(id) else { return };
         let timeout_ms = match &member.subscription.classic {
             Some(classic) => classic.session_timeout_ms,
@@ -53,7 +53,7 @@ impl Hosted {
     }
 
     /// Starts new timers for all members.
-    pub(crate) fn start_timers(&mut self, ctx: View) {
+    pub(crate) fn start_timers(&mut self, ctx: GroupContext) {
         let ids: Vec<String> = self.state.members.keys().cloned().collect();
         for id in ids {
             self.renew_session(ctx, &id);

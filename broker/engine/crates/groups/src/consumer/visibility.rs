@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::Hosted;
+use super::ConsumerGroup;
 use crate::topics::TopicFilter;
 
 /// The filter of each pattern subscriber's latest heartbeat; `None` allows every topic.
@@ -22,7 +22,7 @@ impl MemberFilters {
     }
 }
 
-impl Hosted {
+impl ConsumerGroup {
     /// Stores a member's filter. Returns whether that changes which of the already resolved topics
     /// it may describe.
     pub(super) fn update_filter(&mut self, id: &str, filter: Option<Arc<dyn TopicFilter>>) -> bool {

@@ -6,7 +6,7 @@ use headrace_wire::messages::list_groups::ListedGroup;
 use headrace_wire::{ErrorCode, Str};
 
 use super::Coordinator;
-use crate::api::{Call, Response};
+use crate::api::{GroupRequestContext, Response};
 use crate::consumer::classic::CONSUMER;
 use crate::group::{Group, GroupState};
 use crate::responses::delete_result;
@@ -18,7 +18,12 @@ const GROUP_ID_NOT_FOUND_FROM: i16 = 6;
 const CLASSIC: &str = "classic";
 
 impl Coordinator {
-    pub(super) fn list(&mut self, caller: &Call, states: &[String], types: &[String]) {
+    pub(super) fn list(
+        &mut self,
+        caller: &GroupRequestContext,
+        states: &[String],
+        types: &[String],
+    ) {
         let matches = |filter: &[String], name: &str| {
             filter.is_empty() || filter.iter().any(|allowed| allowed.eq_ignore_ascii_case(name))
         };
@@ -29,7 +34,7 @@ impl Coordinator {
         self.context.reply(caller.token, Response::List(listed));
     }
 
-    pub(super) fn describe(&mut self, caller: &Call, id: &str) {
+    pub(super) fn describe(&mut self, caller: &GroupRequestContext, id: &str) {
         let group = self.groups.get(id);
         let classic =
             |group: &&Group| group.consumer_state().is_none() && group.streams_state().is_none();
@@ -55,7 +60,12 @@ impl Coordinator {
         self.context.reply(caller.token, Response::Describe(described));
     }
 
-    pub(super) fn describe_consumers(&mut self, now_ms: i64, caller: &Call, id: &str) {
+    pub(super) fn describe_consumers(
+        &mut self,
+        now_ms: i64,
+        caller: &GroupRequestContext,
+        id: &str,
+    ) {
         let group = self.groups.get(id);
         let state = group.and_then(Group::consumer_state);
         let described = match state {
@@ -76,8 +86,8 @@ impl Coordinator {
         self.context.reply(caller.token, Response::DescribeConsumers(described));
     }
 
-    pub(super) fn delete(&mut self, caller: &Call, id: &str) {
-        let pending = self.unstable(id);
+    pub(super) fn delete(&mut self, caller: &GroupRequestContext, id: &str) {
+        let pending = self.unstable_partitions(id);
         self.create_if_pending(id);
         let code = match self.groups.get_mut(id) {
             None => ErrorCode::GroupIdNotFound,

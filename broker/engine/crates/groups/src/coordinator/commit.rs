@@ -5,9 +5,9 @@ use headrace_wire::messages::OffsetCommitRequest;
 use headrace_wire::ErrorCode;
 use uuid::Uuid;
 
-use super::writes::{Completion, Plan, Planned};
+use super::writes::{CommitAction, CommitPlan, Completion};
 use super::{Context, Coordinator};
-use crate::api::{Call, Response, Token, WriteError};
+use crate::api::{GroupRequestContext, Response, Token, WriteError};
 use crate::group::{Group, GroupState};
 use crate::records::{offset_key, OffsetValue, Record};
 use crate::responses::{commit_error, commit_response};
@@ -23,7 +23,7 @@ impl Coordinator {
     pub(super) fn offset_commit(
         &mut self,
         now_ms: i64,
-        caller: &Call,
+        caller: &GroupRequestContext,
         request: OffsetCommitRequest,
     ) {
         let id: &str = &request.group_id;
@@ -92,7 +92,7 @@ impl Group {
         ctx: &mut Context,
         now_ms: i64,
         rewrite_interval_ms: i64,
-        caller: &Call,
+        caller: &GroupRequestContext,
         request: OffsetCommitRequest,
     ) {
         if let Some(member) = self.members.get_mut(&*request.member_id) {
@@ -110,17 +110,22 @@ impl Group {
                 let value = new_value(partition, now_ms, expire_ms, topic.topic_id, limit_bytes);
                 let index = partition.partition_index;
                 let planned = match value {
-                    Err(code) => Planned::Refused(code),
+                    Err(code) => CommitAction::Rejected(code),
                     Ok(value)
-                        if self.offsets.holds(&topic.name, index, &value, rewrite_interval_ms) =>
+                        if self.offsets.is_recent_duplicate(
+                            &topic.name,
+                            index,
+                            &value,
+                            rewrite_interval_ms,
+                        ) =>
                     {
-                        Planned::Same
+                        CommitAction::Unchanged
                     }
                     Ok(value) => {
-                        self.offsets.begin(&topic.name, index);
+                        self.offsets.begin_write(&topic.name, index);
                         let key = offset_key(&self.id, &topic.name, index);
                         records.push(Record { key, value: Some(value.encode()) });
-                        Planned::Write(value)
+                        CommitAction::Write(value)
                     }
                 };
                 plan.push(planned);
@@ -135,12 +140,12 @@ impl Group {
         ctx.append(&self.id, records, completion);
     }
 
-    pub(super) fn committed(
+    pub(super) fn on_commit_written(
         &mut self,
         ctx: &mut Context,
         token: Token,
         request: &OffsetCommitRequest,
-        plan: Plan,
+        plan: CommitPlan,
         outcome: Result<(), WriteError>,
     ) {
         let write_result = outcome.map_err(WriteError::commit_code);
@@ -149,8 +154,8 @@ impl Group {
             topic.partitions.iter().map(|partition| (&topic.name, partition.partition_index))
         });
         for ((topic, partition), planned) in partitions.zip(plan) {
-            let Planned::Write(value) = planned else { continue };
-            self.offsets.end(&(topic.to_string(), partition));
+            let CommitAction::Write(value) = planned else { continue };
+            self.offsets.end_write(&(topic.to_string(), partition));
             if outcome.is_ok() {
                 self.offsets.set(topic, partition, value);
             }

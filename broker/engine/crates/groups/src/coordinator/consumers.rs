@@ -8,16 +8,18 @@ use headrace_wire::ErrorCode;
 
 use super::writes::Completion;
 use super::{Context, Coordinator};
-use crate::api::{Call, Effect, Request, Response, WriteError};
+use crate::api::{Effect, GroupRequestContext, Request, Response, WriteError};
+use crate::consumer::batch::{error_response, BatchOutcome};
 use crate::consumer::heartbeat::check;
-use crate::consumer::turn::{refused, Outcome};
-use crate::consumer::{Conversion, Hosted, Pending, Refusal, State, View};
+use crate::consumer::{
+    ConsumerGroup, ConsumerState, Conversion, GroupContext, PendingResponse, Rejection,
+};
 use crate::group::{Group, GroupState};
 use crate::records::{group_key, Record};
 
 impl Context {
-    pub(super) fn view<'a>(&'a self, group_id: &'a str, now_ms: i64) -> View<'a> {
-        View { group_id, config: &self.config, topics: &*self.config.topics, now_ms }
+    pub(super) fn view<'a>(&'a self, group_id: &'a str, now_ms: i64) -> GroupContext<'a> {
+        GroupContext { group_id, config: &self.config, topics: &*self.config.topics, now_ms }
     }
 }
 
@@ -39,7 +41,12 @@ impl Coordinator {
         }
     }
 
-    pub(super) fn consumer_request(&mut self, now_ms: i64, caller: Call, request: Request) {
+    pub(super) fn consumer_request(
+        &mut self,
+        now_ms: i64,
+        caller: GroupRequestContext,
+        request: Request,
+    ) {
         if let Request::ConsumerHeartbeat(heartbeat) = &request {
             let validation = check(&self.context.config, caller.version, heartbeat);
             match validation.and_then(|()| self.initial_consumer_state(now_ms, heartbeat)) {
@@ -48,14 +55,14 @@ impl Coordinator {
                     return self.create_consumer_group(now_ms, state, caller, request)
                 }
                 Err(rejection) => {
-                    let response = Response::ConsumerHeartbeat(refused(rejection));
+                    let response = Response::ConsumerHeartbeat(error_response(rejection));
                     return self.context.reply(caller.token, response);
                 }
             }
         }
         let id = request.group().unwrap_or_default().to_owned();
         if let Some(hosted) = self.groups.get_mut(&id).and_then(|group| group.consumer.as_mut()) {
-            hosted.wait(caller, request);
+            hosted.enqueue(caller, request);
             self.serve_consumers(now_ms, &id);
         }
     }
@@ -66,16 +73,16 @@ impl Coordinator {
         &self,
         now_ms: i64,
         request: &ConsumerGroupHeartbeatRequest,
-    ) -> Result<Option<State>, Refusal> {
+    ) -> Result<Option<ConsumerState>, Rejection> {
         let id: &str = &request.group_id;
-        let not_found = |message: String| Err(Refusal::new(ErrorCode::GroupIdNotFound, message));
+        let not_found = |message: String| Err(Rejection::new(ErrorCode::GroupIdNotFound, message));
         match self.groups.get(id) {
             Some(group) if group.is(GroupState::Dead) => {
                 let message = "The group is being deleted.";
-                Err(Refusal::new(ErrorCode::CoordinatorNotAvailable, message))
+                Err(Rejection::new(ErrorCode::CoordinatorNotAvailable, message))
             }
             Some(group) if group.consumer.is_some() => Ok(None),
-            None if request.member_epoch == 0 => Ok(Some(State::default())),
+            None if request.member_epoch == 0 => Ok(Some(ConsumerState::default())),
             None => not_found(format!("Group {id} not found.")),
             Some(group) if request.member_epoch == 0 && group.streams.is_none() => {
                 group.upgraded(self.context.view(id, now_ms)).map(Some)
@@ -85,24 +92,30 @@ impl Coordinator {
     }
 
     /// Creates a consumer group when its first consumer-protocol member joins.
-    fn create_consumer_group(&mut self, now_ms: i64, state: State, caller: Call, request: Request) {
+    fn create_consumer_group(
+        &mut self,
+        now_ms: i64,
+        state: ConsumerState,
+        caller: GroupRequestContext,
+        request: Request,
+    ) {
         let id = request.group().unwrap_or_default().to_owned();
         let Coordinator { groups, context, .. } = self;
         let group = groups.entry(id.clone()).or_insert_with_key(|id| Group::new(id, now_ms));
-        let mut hosted = Hosted::new(state);
+        let mut hosted = ConsumerGroup::new(state);
         let view = context.view(&id, now_ms);
-        let mut outcome = hosted.turn(view, Arc::default(), [(caller, request)]);
+        let mut outcome = hosted.process_batch(view, Arc::default(), [(caller, request)]);
         // If the join was rejected, leave the group unchanged.
         let joined = hosted.state.members.values().any(|member| !member.is_classic());
         if !joined || outcome.records.is_empty() {
-            context.answer(outcome.responses);
+            context.reply_all(outcome.responses);
             if group.is_pristine() {
                 groups.remove(&id);
             }
             return;
         }
         let rebalancing = !matches!(group.state, GroupState::Stable | GroupState::Empty);
-        outcome.conversion = Some(Conversion::Up { rebalancing });
+        outcome.conversion = Some(Conversion::Upgrade { rebalancing });
         if group.generation > 0 {
             outcome.records.insert(0, Record { key: group_key(&id), value: None });
         }
@@ -120,7 +133,7 @@ impl Coordinator {
             if dead {
                 for (caller, request) in hosted.take_waiting() {
                     let response =
-                        request.refuse(caller.version, ErrorCode::CoordinatorNotAvailable);
+                        request.error_response(caller.version, ErrorCode::CoordinatorNotAvailable);
                     context.reply(caller.token, response);
                 }
                 return;
@@ -131,7 +144,7 @@ impl Coordinator {
             let batch = hosted.take_batch();
             if !batch.is_empty() {
                 let previous = Arc::clone(&hosted.state);
-                let outcome = hosted.turn(context.view(id, now_ms), previous, batch);
+                let outcome = hosted.process_batch(context.view(id, now_ms), previous, batch);
                 context.write_batch(id, outcome);
                 continue;
             }
@@ -144,17 +157,22 @@ impl Coordinator {
     }
 
     /// Converts an empty consumer group to a classic group.
-    fn downgrade_empty_group(&mut self, now_ms: i64, id: &str, first: (Call, Request)) {
+    fn downgrade_empty_group(
+        &mut self,
+        now_ms: i64,
+        id: &str,
+        first: (GroupRequestContext, Request),
+    ) {
         let Some(group) = self.groups.get_mut(id) else { return };
         let Some(hosted) = &mut group.consumer else { return };
         let records = hosted.clear(id);
         hosted.enqueue_front(first);
         let classic = Box::new(Group::new(id, now_ms));
-        let conversion = Some(Conversion::Down(classic));
+        let conversion = Some(Conversion::Downgrade(classic));
         if records.is_empty() {
             self.consumers_written(now_ms, id, Vec::new(), conversion, Ok(()));
         } else {
-            let outcome = Outcome { records, responses: Vec::new(), conversion };
+            let outcome = BatchOutcome { records, responses: Vec::new(), conversion };
             self.context.write_batch(id, outcome);
         }
     }
@@ -164,34 +182,35 @@ impl Coordinator {
         &mut self,
         now_ms: i64,
         id: &str,
-        mut responses: Vec<Pending>,
+        mut responses: Vec<PendingResponse>,
         conversion: Option<Conversion>,
         outcome: Result<(), WriteError>,
     ) {
         if let Err(error) = outcome {
             for pending in &mut responses {
-                pending.response = pending.request.refuse(pending.version, error.group_code());
+                pending.response =
+                    pending.request.error_response(pending.version, error.group_code());
             }
         }
-        self.context.answer(responses);
+        self.context.reply_all(responses);
         let Coordinator { groups, context, .. } = &mut *self;
         let Some(group) = groups.get_mut(id) else { return };
         let mut to_reroute = Default::default();
         match (outcome, conversion) {
-            (Ok(()), Some(Conversion::Up { rebalancing })) => {
+            (Ok(()), Some(Conversion::Upgrade { rebalancing })) => {
                 group.fail_pending_requests(context, ErrorCode::RebalanceInProgress);
                 group.reset_classic_state();
                 if let Some(hosted) = &mut group.consumer {
-                    hosted.settle();
-                    hosted.converted(context.view(id, now_ms), rebalancing);
+                    hosted.mark_durable();
+                    hosted.on_upgraded(context.view(id, now_ms), rebalancing);
                 }
             }
-            (Ok(()), Some(Conversion::Down(classic))) => {
+            (Ok(()), Some(Conversion::Downgrade(classic))) => {
                 to_reroute =
                     group.consumer.take().map(|mut h| h.take_waiting()).unwrap_or_default();
                 group.become_classic(context, now_ms, *classic);
             }
-            (Err(_), Some(Conversion::Up { .. })) => {
+            (Err(_), Some(Conversion::Upgrade { .. })) => {
                 to_reroute =
                     group.consumer.take().map(|mut h| h.take_waiting()).unwrap_or_default();
                 if group.is_pristine() {
@@ -201,7 +220,7 @@ impl Coordinator {
             (outcome, _) => {
                 if let Some(hosted) = &mut group.consumer {
                     match outcome {
-                        Ok(()) => hosted.settle(),
+                        Ok(()) => hosted.mark_durable(),
                         Err(_) => hosted.revert(context.view(id, now_ms)),
                     }
                 }
@@ -221,14 +240,14 @@ impl Coordinator {
         };
         if !hosted.is_writing() {
             let previous = Arc::clone(&hosted.state);
-            let outcome = hosted.turn(context.view(id, now_ms), previous, []);
+            let outcome = hosted.process_batch(context.view(id, now_ms), previous, []);
             context.write_batch(id, outcome);
         }
     }
 }
 
 impl Context {
-    pub(super) fn answer(&mut self, responses: Vec<Pending>) {
+    pub(super) fn reply_all(&mut self, responses: Vec<PendingResponse>) {
         let replies = responses.into_iter();
         let replies = replies
             .map(|pending| Effect::Reply { token: pending.token, response: pending.response });
@@ -236,10 +255,10 @@ impl Context {
     }
 
     /// Appends a batch's records, or responds immediately if there are none.
-    fn write_batch(&mut self, id: &str, outcome: Outcome) {
-        let Outcome { records, responses, conversion } = outcome;
+    fn write_batch(&mut self, id: &str, outcome: BatchOutcome) {
+        let BatchOutcome { records, responses, conversion } = outcome;
         if records.is_empty() {
-            self.answer(responses);
+            self.reply_all(responses);
         } else {
             self.append(id, records, Completion::Consumers { responses, conversion });
         }

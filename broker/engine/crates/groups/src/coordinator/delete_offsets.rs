@@ -7,15 +7,19 @@ use headrace_wire::ErrorCode;
 
 use super::writes::Completion;
 use super::{Context, Coordinator};
-use crate::api::{Call, Response};
+use crate::api::{GroupRequestContext, Response};
 use crate::consumer::classic::CONSUMER;
 use crate::group::{Group, GroupState};
-use crate::offsets::{tombstones, Place};
+use crate::offsets::{tombstones, TopicPartition};
 use crate::responses::{offset_delete_error, offset_delete_response};
 
 impl Coordinator {
-    pub(super) fn delete_offsets(&mut self, caller: &Call, request: OffsetDeleteRequest) {
-        let pending = self.unstable(&request.group_id);
+    pub(super) fn delete_offsets(
+        &mut self,
+        caller: &GroupRequestContext,
+        request: OffsetDeleteRequest,
+    ) {
+        let pending = self.unstable_partitions(&request.group_id);
         self.create_if_pending(&request.group_id);
         let code = match self.groups.get_mut(&*request.group_id) {
             None => ErrorCode::GroupIdNotFound,
@@ -37,10 +41,10 @@ impl Group {
         self.protocol_type.as_deref() == Some(CONSUMER)
     }
 
-    fn reads(&self, topic: &str) -> bool {
+    fn is_subscribed_to(&self, topic: &str) -> bool {
         match (self.consumer_state(), self.streams_state()) {
-            (Some(state), _) => state.reads(topic),
-            (None, Some(state)) => state.reads(topic),
+            (Some(state), _) => state.is_subscribed_to(topic),
+            (None, Some(state)) => state.is_subscribed_to(topic),
             // If subscriptions are unparsable or no protocol is selected, assume every topic is in
             // use.
             (None, None) => match self.subscribed() {
@@ -53,14 +57,14 @@ impl Group {
     fn delete_offsets(
         &mut self,
         ctx: &mut Context,
-        caller: &Call,
+        caller: &GroupRequestContext,
         request: OffsetDeleteRequest,
-        pending: &BTreeSet<Place>,
+        pending: &BTreeSet<TopicPartition>,
     ) {
         let mut codes = Vec::new();
         let mut topic_partitions = Vec::new();
         for topic in &request.topics {
-            let subscribed = self.reads(&topic.name);
+            let subscribed = self.is_subscribed_to(&topic.name);
             for partition in &topic.partitions {
                 codes.push(match subscribed {
                     true => ErrorCode::GroupSubscribedToTopic,
@@ -79,7 +83,7 @@ impl Group {
             return ctx.reply(caller.token, Response::DeleteOffsets(response));
         }
         for (topic, partition) in &topic_partitions {
-            self.offsets.begin(topic, *partition);
+            self.offsets.begin_write(topic, *partition);
         }
         let records = tombstones(&self.id, &topic_partitions);
         let completion =

@@ -7,9 +7,9 @@ use uuid::Uuid;
 use super::writes::Completion;
 use super::{Context, Coordinator};
 use crate::api::Effect;
-use crate::consumer::State;
+use crate::consumer::ConsumerState;
 use crate::group::{Group, GroupState};
-use crate::offsets::{tombstones, Place};
+use crate::offsets::{tombstones, TopicPartition};
 use crate::records::{group_key, OffsetValue, Record};
 use crate::streams;
 
@@ -23,7 +23,7 @@ impl Coordinator {
     pub(super) fn expire_offsets(&mut self, now_ms: i64) {
         let retention_ms = self.context.config.offsets_retention_ms;
         let mut to_drop = Vec::new();
-        let mut pending: BTreeMap<String, BTreeSet<Place>> = BTreeMap::new();
+        let mut pending: BTreeMap<String, BTreeSet<TopicPartition>> = BTreeMap::new();
         for (group, topic_partition, _) in self.iter_pending_offsets() {
             pending.entry(group.to_owned()).or_default().insert(topic_partition);
         }
@@ -53,7 +53,7 @@ impl Coordinator {
                 topic == name && (value.topic_id.is_nil() || id.is_nil() || value.topic_id == *id)
             })
         };
-        let mut topic_partitions: BTreeMap<String, BTreeSet<Place>> = BTreeMap::new();
+        let mut topic_partitions: BTreeMap<String, BTreeSet<TopicPartition>> = BTreeMap::new();
         for (id, group) in &self.groups {
             topic_partitions
                 .insert(id.clone(), group.offsets.select(is_deleted).into_iter().collect());
@@ -79,7 +79,7 @@ impl Group {
     ///
     /// Retention starts at the commit or when the group became empty, whichever is later. While a
     /// group has consumers, only offsets of unsubscribed topics expire.
-    fn expired(&self, now_ms: i64, retention_ms: i64) -> Vec<Place> {
+    fn expired(&self, now_ms: i64, retention_ms: i64) -> Vec<TopicPartition> {
         let since_ms = match (&self.protocol_type, self.state) {
             (_, GroupState::Dead) => return Vec::new(),
             _ if self.consumer.is_some() || self.streams.is_some() => i64::MIN,
@@ -95,8 +95,9 @@ impl Group {
             }
         }
         self.offsets.select(|topic, value| {
-            let by_consumers = self.consumer.as_ref().is_some_and(|c| c.state.reads(topic));
-            let by_streams = self.streams.as_ref().is_some_and(|s| s.state.reads(topic));
+            let by_consumers =
+                self.consumer.as_ref().is_some_and(|c| c.state.is_subscribed_to(topic));
+            let by_streams = self.streams.as_ref().is_some_and(|s| s.state.is_subscribed_to(topic));
             if by_consumers || by_streams || subscribed.contains(topic) {
                 return false;
             }
@@ -112,9 +113,9 @@ impl Group {
 
     /// Deletes the offsets, and the group if that leaves it empty. Returns `true` if the group was
     /// never persisted and can be dropped immediately.
-    fn remove_offsets(&mut self, ctx: &mut Context, topic_partitions: Vec<Place>) -> bool {
+    fn remove_offsets(&mut self, ctx: &mut Context, topic_partitions: Vec<TopicPartition>) -> bool {
         let idle = self.has_no_members() && self.pending.is_empty();
-        if !idle || !self.offsets.is_only(&topic_partitions) {
+        if !idle || !self.offsets.contains_only(&topic_partitions) {
             self.append_tombstones(ctx, topic_partitions);
             return false;
         }
@@ -126,9 +127,9 @@ impl Group {
         false
     }
 
-    fn append_tombstones(&mut self, ctx: &mut Context, topic_partitions: Vec<Place>) {
+    fn append_tombstones(&mut self, ctx: &mut Context, topic_partitions: Vec<TopicPartition>) {
         for (topic, partition) in &topic_partitions {
-            self.offsets.begin(topic, *partition);
+            self.offsets.begin_write(topic, *partition);
         }
         for chunk in topic_partitions.chunks(TOMBSTONES_PER_APPEND) {
             let records = tombstones(&self.id, chunk);
@@ -142,8 +143,10 @@ impl Group {
         self.state = GroupState::Dead;
         self.pending.clear();
         let records = match (&self.consumer, &self.streams) {
-            (Some(hosted), _) => hosted.state.changes(&self.id, &State::default()),
-            (None, Some(hosted)) => hosted.state.changes(&self.id, &streams::State::default()),
+            (Some(hosted), _) => hosted.state.changes(&self.id, &ConsumerState::default()),
+            (None, Some(hosted)) => {
+                hosted.state.changes(&self.id, &streams::StreamsState::default())
+            }
             (None, None) => Vec::new(),
         };
         let records = match records.is_empty() {
@@ -154,7 +157,12 @@ impl Group {
     }
 
     /// Deletes all offsets, including in-flight and `pending` transactional ones, then the group.
-    pub(super) fn delete(&mut self, ctx: &mut Context, token: u64, mut pending: BTreeSet<Place>) {
+    pub(super) fn delete(
+        &mut self,
+        ctx: &mut Context,
+        token: u64,
+        mut pending: BTreeSet<TopicPartition>,
+    ) {
         pending.extend(self.offsets.topic_partitions());
         self.append_tombstones(ctx, pending.into_iter().collect());
         self.mark_dead(ctx, Some(token));

@@ -13,9 +13,9 @@ use headrace_wire::{ErrorCode, Str};
 use uuid::Uuid;
 
 use super::Coordinator;
-use crate::api::{Call, Response};
+use crate::api::{GroupRequestContext, Response};
 use crate::group::{Group, GroupState};
-use crate::offsets::Place;
+use crate::offsets::TopicPartition;
 use crate::records::OffsetValue;
 
 /// Returned if no offset has been committed.
@@ -24,7 +24,7 @@ const NO_OFFSET: i64 = -1;
 impl Coordinator {
     pub(super) fn offset_fetch(
         &mut self,
-        caller: &Call,
+        caller: &GroupRequestContext,
         request: &OffsetFetchRequestGroup,
         require_stable: bool,
     ) {
@@ -63,7 +63,7 @@ impl Coordinator {
         };
         let mut topics: Vec<OffsetFetchResponseTopics> = topics;
         if require_stable {
-            let unstable = self.unstable(&request.group_id);
+            let unstable = self.unstable_partitions(&request.group_id);
             mark_unstable(&mut topics, &unstable);
         }
         let response = OffsetFetchResponseGroup {
@@ -75,7 +75,7 @@ impl Coordinator {
     }
 }
 
-fn mark_unstable(topics: &mut [OffsetFetchResponseTopics], unstable: &BTreeSet<Place>) {
+fn mark_unstable(topics: &mut [OffsetFetchResponseTopics], unstable: &BTreeSet<TopicPartition>) {
     if unstable.is_empty() {
         return;
     }

@@ -8,7 +8,7 @@ use uuid::Uuid;
 
 use super::writes::Completion;
 use super::{Context, Coordinator};
-use crate::api::{Call, Response};
+use crate::api::{GroupRequestContext, Response};
 use crate::config::{Config, MAX_NAME_BYTES, NEW_MEMBER_JOIN_TIMEOUT_MS};
 use crate::group::{Group, GroupState};
 use crate::member::{Member, Waiter};
@@ -38,7 +38,11 @@ struct Joiner {
 }
 
 impl Joiner {
-    fn new(config: &Config, caller: Call, request: &JoinGroupRequest) -> Result<Self, ErrorCode> {
+    fn new(
+        config: &Config,
+        caller: GroupRequestContext,
+        request: &JoinGroupRequest,
+    ) -> Result<Self, ErrorCode> {
         let session_timeout_ms = request.session_timeout_ms;
         let bounds = config.min_session_timeout_ms..=config.max_session_timeout_ms;
         if !bounds.contains(&session_timeout_ms) {
@@ -83,7 +87,12 @@ impl Joiner {
 }
 
 impl Coordinator {
-    pub(super) fn join(&mut self, now_ms: i64, caller: Call, request: JoinGroupRequest) {
+    pub(super) fn join(
+        &mut self,
+        now_ms: i64,
+        caller: GroupRequestContext,
+        request: JoinGroupRequest,
+    ) {
         let (token, version) = (caller.token, caller.version);
         let id: &str = &request.group_id;
         let outcome = Joiner::new(&self.context.config, caller, &request)
@@ -145,7 +154,7 @@ impl Group {
             GroupState::Empty | GroupState::Dead => true,
             GroupState::PreparingRebalance => {
                 let has_joined = self.members.get(member_id).is_some_and(|m| m.join.is_some());
-                has_joined || self.joined() < limit
+                has_joined || self.joined_count() < limit
             }
             GroupState::CompletingRebalance | GroupState::Stable => {
                 self.members.contains_key(member_id) || self.members.len() < limit

@@ -5,13 +5,18 @@ use headrace_wire::messages::LeaveGroupRequest;
 use headrace_wire::ErrorCode;
 
 use super::{Context, Coordinator};
-use crate::api::{Call, Response};
+use crate::api::{GroupRequestContext, Response};
 use crate::group::{Group, GroupState};
-use crate::responses::{leave_error, leave_response, leaving};
+use crate::responses::{leave_error, leave_response, leaving_members};
 
 impl Coordinator {
-    pub(super) fn leave(&mut self, now_ms: i64, caller: &Call, request: &LeaveGroupRequest) {
-        let leaving = leaving(caller.version, request);
+    pub(super) fn leave(
+        &mut self,
+        now_ms: i64,
+        caller: &GroupRequestContext,
+        request: &LeaveGroupRequest,
+    ) {
+        let leaving = leaving_members(caller.version, request);
         let ctx = &mut self.context;
         let response = match self.groups.get_mut(&*request.group_id) {
             Some(group) if group.is(GroupState::Dead) => {

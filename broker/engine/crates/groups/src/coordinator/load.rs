@@ -2,7 +2,7 @@
 
 use super::Coordinator;
 use crate::api::Effect;
-use crate::consumer::{Hosted, State};
+use crate::consumer::{ConsumerGroup, ConsumerState};
 use crate::group::{Group, GroupState};
 use crate::key::{parse_key, Key};
 use crate::member::Member;
@@ -14,7 +14,7 @@ impl Coordinator {
     ///
     /// # Errors
     /// See [`Coordinator::load`].
-    pub fn load_open(
+    pub fn load_transactional(
         &mut self,
         producer_id: i64,
         key: &[u8],
@@ -68,8 +68,9 @@ impl Coordinator {
                     self.groups.entry(id.clone()).or_insert_with_key(|id| Group::new(id, -1));
                 }
                 let Some(group) = self.groups.get_mut(&id) else { return Ok(()) };
-                let hosted =
-                    group.consumer.get_or_insert_with(|| Box::new(Hosted::new(State::default())));
+                let hosted = group
+                    .consumer
+                    .get_or_insert_with(|| Box::new(ConsumerGroup::new(ConsumerState::default())));
                 hosted.load(entry, value)?;
                 if group.consumer.as_ref().is_some_and(|hosted| hosted.state.has_no_records()) {
                     group.consumer = None;

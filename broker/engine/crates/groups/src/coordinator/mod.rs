@@ -24,7 +24,7 @@ use std::collections::{BTreeMap, BinaryHeap};
 use headrace_wire::messages::HeartbeatRequest;
 use headrace_wire::ErrorCode;
 
-use crate::api::{Call, Effect, Request, Response, Token, WriteId};
+use crate::api::{Effect, GroupRequestContext, Request, Response, Token, WriteId};
 use crate::config::{Config, MAX_NAME_BYTES};
 use crate::group::{Group, GroupState};
 use crate::records::Record;
@@ -126,9 +126,14 @@ impl Coordinator {
         self.context.writes.len() + self.transaction_writes.len()
     }
 
-    pub fn handle(&mut self, now_ms: i64, caller: Call, request: Request) -> Vec<Effect> {
+    pub fn handle(
+        &mut self,
+        now_ms: i64,
+        caller: GroupRequestContext,
+        request: Request,
+    ) -> Vec<Effect> {
         if let Some(code) = group_id_error(&request) {
-            let response = request.refuse(caller.version, code);
+            let response = request.error_response(caller.version, code);
             return vec![Effect::Reply { token: caller.token, response }];
         }
         // These requests never move a deadline earlier.
@@ -147,7 +152,7 @@ impl Coordinator {
         std::mem::take(&mut self.context.effects)
     }
 
-    fn route(&mut self, now_ms: i64, caller: Call, request: Request) {
+    fn route(&mut self, now_ms: i64, caller: GroupRequestContext, request: Request) {
         if self.is_for_consumers(&request) {
             return self.consumer_request(now_ms, caller, request);
         }
@@ -163,7 +168,7 @@ impl Coordinator {
             Request::OffsetFetch(request) => self.offset_fetch(&caller, &request, false),
             Request::StableOffsetFetch(request) => self.offset_fetch(&caller, &request, true),
             Request::TxnOffsetCommit(commit) => self.txn_offset_commit(now_ms, &caller, commit),
-            Request::EndTransaction { marker, second_protocol, began_before } => {
+            Request::EndTransaction { marker, transaction_v2: second_protocol, began_before } => {
                 self.end_transaction(&caller, marker, second_protocol, began_before);
             }
             Request::List { states, types } => self.list(&caller, &states, &types),
@@ -177,7 +182,7 @@ impl Coordinator {
         }
     }
 
-    fn heartbeat(&mut self, now_ms: i64, caller: &Call, request: &HeartbeatRequest) {
+    fn heartbeat(&mut self, now_ms: i64, caller: &GroupRequestContext, request: &HeartbeatRequest) {
         let code = match self.groups.get_mut(&*request.group_id) {
             None => ErrorCode::UnknownMemberId,
             Some(group) => group.heartbeat(now_ms, request),

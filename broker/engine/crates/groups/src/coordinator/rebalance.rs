@@ -40,7 +40,7 @@ impl Group {
             }
         };
         self.joining = Some(phase);
-        self.enter(GroupState::PreparingRebalance, now_ms);
+        self.transition_to(GroupState::PreparingRebalance, now_ms);
     }
 
     /// Completes the join phase if all members have joined or its deadline has passed.
@@ -90,14 +90,14 @@ impl Group {
         if self.members.is_empty() {
             self.protocol = None;
             self.leader = None;
-            self.enter(GroupState::Empty, now_ms);
+            self.transition_to(GroupState::Empty, now_ms);
             let value = self.to_value(None).encode();
             let record = Record { key: group_key(&self.id), value: Some(value) };
             ctx.append(&self.id, vec![record], Completion::Empty);
             return;
         }
         self.protocol = self.select_protocol();
-        self.enter(GroupState::CompletingRebalance, now_ms);
+        self.transition_to(GroupState::CompletingRebalance, now_ms);
         self.sync_deadline_ms = Some(now_ms.saturating_add(self.rebalance_timeout_ms().max(1)));
         self.respond_to_joins(ctx, now_ms);
     }

@@ -6,12 +6,12 @@ use headrace_wire::ErrorCode;
 
 use super::writes::Completion;
 use super::{Context, Coordinator};
-use crate::api::{Call, Request, Response, WriteError};
-use crate::consumer::{Pending, Refusal};
+use crate::api::{GroupRequestContext, Request, Response, WriteError};
+use crate::consumer::{PendingResponse, Rejection};
 use crate::group::{Group, GroupState};
 use crate::records::{group_key, Record};
 use crate::streams::heartbeat::check;
-use crate::streams::{refused, Hosted, Outcome};
+use crate::streams::{error_response, BatchOutcome, StreamsGroup};
 
 impl Coordinator {
     /// Returns whether a request is a streams heartbeat, or could delete or convert a streams
@@ -27,20 +27,26 @@ impl Coordinator {
         }
     }
 
-    pub(super) fn streams_request(&mut self, now_ms: i64, caller: Call, request: Request) {
+    pub(super) fn streams_request(
+        &mut self,
+        now_ms: i64,
+        caller: GroupRequestContext,
+        request: Request,
+    ) {
         let id = request.group().unwrap_or_default().to_owned();
         let mut tombstones = Vec::new();
         if let Request::StreamsHeartbeat(heartbeat) = &request {
             match check(heartbeat).and_then(|()| self.check_streams_group(heartbeat)) {
                 Ok(records) => tombstones = records,
                 Err(rejection) => {
-                    let response = Response::StreamsHeartbeat(refused(rejection), Vec::new());
+                    let response =
+                        Response::StreamsHeartbeat(error_response(rejection), Vec::new());
                     return self.context.reply(caller.token, response);
                 }
             }
         }
         let group = self.groups.entry(id.clone()).or_insert_with_key(|id| Group::new(id, now_ms));
-        group.streams.get_or_insert_default().wait(caller, request);
+        group.streams.get_or_insert_default().enqueue(caller, request);
         self.serve_streams_after(now_ms, &id, tombstones);
     }
 
@@ -49,14 +55,14 @@ impl Coordinator {
     fn check_streams_group(
         &self,
         request: &StreamsGroupHeartbeatRequest,
-    ) -> Result<Vec<Record>, Refusal> {
+    ) -> Result<Vec<Record>, Rejection> {
         let id: &str = &request.group_id;
         let is_joining = request.member_epoch == 0;
-        let not_found = |message: String| Err(Refusal::new(ErrorCode::GroupIdNotFound, message));
+        let not_found = |message: String| Err(Rejection::new(ErrorCode::GroupIdNotFound, message));
         match self.groups.get(id) {
             Some(group) if group.is(GroupState::Dead) => {
                 let message = "The group is being deleted.";
-                Err(Refusal::new(ErrorCode::CoordinatorNotAvailable, message))
+                Err(Rejection::new(ErrorCode::CoordinatorNotAvailable, message))
             }
             Some(group) if group.streams.is_some() => Ok(Vec::new()),
             None if is_joining => Ok(Vec::new()),
@@ -84,7 +90,7 @@ impl Coordinator {
             if dead {
                 for (caller, request) in hosted.take_waiting() {
                     let response =
-                        request.refuse(caller.version, ErrorCode::CoordinatorNotAvailable);
+                        request.error_response(caller.version, ErrorCode::CoordinatorNotAvailable);
                     context.reply(caller.token, response);
                 }
                 return;
@@ -94,7 +100,7 @@ impl Coordinator {
             }
             let batch = hosted.take_batch();
             if !batch.is_empty() {
-                let mut outcome = hosted.turn(context.view(id, now_ms), batch);
+                let mut outcome = hosted.process_batch(context.view(id, now_ms), batch);
                 if !outcome.records.is_empty() {
                     outcome.records.splice(0..0, tombstones.drain(..));
                 }
@@ -109,7 +115,7 @@ impl Coordinator {
                 }
                 Some((caller, request)) => {
                     let code = ErrorCode::InconsistentGroupProtocol;
-                    context.reply(caller.token, request.refuse(caller.version, code));
+                    context.reply(caller.token, request.error_response(caller.version, code));
                 }
             }
         }
@@ -117,7 +123,12 @@ impl Coordinator {
     }
 
     /// Converts an empty streams group to a classic group.
-    fn convert_streams_to_classic(&mut self, now_ms: i64, id: &str, first: (Call, Request)) {
+    fn convert_streams_to_classic(
+        &mut self,
+        now_ms: i64,
+        id: &str,
+        first: (GroupRequestContext, Request),
+    ) {
         let Some(hosted) = self.groups.get_mut(id).and_then(|group| group.streams.as_mut()) else {
             return;
         };
@@ -126,7 +137,7 @@ impl Coordinator {
         if records.is_empty() {
             self.streams_written(now_ms, id, Vec::new(), Ok(()));
         } else {
-            self.context.write_streams(id, Outcome { records, responses: Vec::new() });
+            self.context.write_streams(id, BatchOutcome { records, responses: Vec::new() });
         }
     }
 
@@ -135,21 +146,22 @@ impl Coordinator {
         &mut self,
         now_ms: i64,
         id: &str,
-        mut responses: Vec<Pending>,
+        mut responses: Vec<PendingResponse>,
         outcome: Result<(), WriteError>,
     ) {
         if let Err(error) = outcome {
             for pending in &mut responses {
-                pending.response = pending.request.refuse(pending.version, error.group_code());
+                pending.response =
+                    pending.request.error_response(pending.version, error.group_code());
             }
         }
-        self.context.answer(responses);
+        self.context.reply_all(responses);
         let Coordinator { groups, context, .. } = &mut *self;
         let Some(group) = groups.get_mut(id) else { return };
         let Some(hosted) = &mut group.streams else { return };
         match outcome {
             Ok(()) => {
-                hosted.settle();
+                hosted.mark_durable();
                 group.clear_classic_protocol();
             }
             Err(_) => hosted.revert(context.view(id, now_ms)),
@@ -161,9 +173,10 @@ impl Coordinator {
     }
 
     /// Drops streams state that has no records in the log and returns its queued requests.
-    fn drop_streams_if_unused(&mut self, id: &str) -> Vec<(Call, Request)> {
+    fn drop_streams_if_unused(&mut self, id: &str) -> Vec<(GroupRequestContext, Request)> {
         let Some(group) = self.groups.get_mut(id) else { return Vec::new() };
-        let is_unused = |hosted: &Hosted| hosted.state.has_no_records() && !hosted.is_writing();
+        let is_unused =
+            |hosted: &StreamsGroup| hosted.state.has_no_records() && !hosted.is_writing();
         let removed = group.streams.take_if(|hosted| is_unused(hosted));
         if removed.is_some() && group.is_pristine() {
             self.groups.remove(id);
@@ -178,12 +191,12 @@ impl Coordinator {
             return;
         };
         if !hosted.is_writing() {
-            let outcome = hosted.turn(context.view(id, now_ms), []);
+            let outcome = hosted.process_batch(context.view(id, now_ms), []);
             context.write_streams(id, outcome);
         }
     }
 
-    pub(super) fn describe_streams(&mut self, now_ms: i64, caller: &Call, id: &str) {
+    pub(super) fn describe_streams(&mut self, now_ms: i64, caller: &GroupRequestContext, id: &str) {
         let group = self.groups.get(id);
         let described = match group.and_then(Group::streams_state) {
             Some(state) => state.describe(self.context.view(id, now_ms)),
@@ -206,10 +219,10 @@ impl Coordinator {
 
 impl Context {
     /// Appends a batch's records, or responds immediately if there are none.
-    fn write_streams(&mut self, id: &str, outcome: Outcome) {
-        let Outcome { records, responses } = outcome;
+    fn write_streams(&mut self, id: &str, outcome: BatchOutcome) {
+        let BatchOutcome { records, responses } = outcome;
         if records.is_empty() {
-            self.answer(responses);
+            self.reply_all(responses);
         } else {
             self.append(id, records, Completion::Streams { responses });
         }

@@ -8,14 +8,19 @@ use headrace_wire::{ErrorCode, Str};
 
 use super::writes::Completion;
 use super::{Context, Coordinator};
-use crate::api::{Call, Response, WriteError};
+use crate::api::{GroupRequestContext, Response, WriteError};
 use crate::group::{Group, GroupState};
 use crate::member::Waiter;
 use crate::records::{group_key, Record};
 use crate::responses::sync_error;
 
 impl Coordinator {
-    pub(super) fn sync(&mut self, now_ms: i64, caller: Call, request: SyncGroupRequest) {
+    pub(super) fn sync(
+        &mut self,
+        now_ms: i64,
+        caller: GroupRequestContext,
+        request: SyncGroupRequest,
+    ) {
         let outcome = match self.groups.get_mut(&*request.group_id) {
             None => Err(ErrorCode::UnknownMemberId),
             Some(group) => group.sync(&mut self.context, now_ms, &caller, &request),
@@ -51,7 +56,7 @@ impl Group {
         &mut self,
         ctx: &mut Context,
         now_ms: i64,
-        caller: &Call,
+        caller: &GroupRequestContext,
         request: &SyncGroupRequest,
     ) -> Result<(), ErrorCode> {
         self.check_sync(request)?;
@@ -101,7 +106,7 @@ impl Group {
 
     /// Handles the outcome of an assignment write. Ignores it if another rebalance has started,
     /// because the pending requests have already been failed.
-    pub(super) fn assigned(
+    pub(super) fn on_assignment_written(
         &mut self,
         ctx: &mut Context,
         now_ms: i64,
@@ -121,7 +126,7 @@ impl Group {
         for member in self.members.values_mut() {
             member.assignment = assignments.remove(&member.id).unwrap_or_default();
         }
-        self.enter(GroupState::Stable, now_ms);
+        self.transition_to(GroupState::Stable, now_ms);
         self.respond_to_syncs(ctx, now_ms, Ok(()));
     }
 

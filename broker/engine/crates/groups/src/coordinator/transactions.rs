@@ -7,14 +7,15 @@ use headrace_wire::marker::Marker;
 use headrace_wire::ErrorCode;
 
 use super::Coordinator;
-use crate::api::{Call, Effect, Response, Token, TransactionalOffsets, WriteError};
+use crate::api::{Effect, GroupRequestContext, Response, Token, TransactionalOffsets, WriteError};
 use crate::group::{Group, GroupState};
-use crate::offsets::Place;
+use crate::offsets::TopicPartition;
 use crate::records::{offset_key, OffsetValue, Record};
 use crate::responses::txn_commit_response;
 
 /// Pending offsets by producer ID, group and partition.
-pub(super) type PendingOffsets = BTreeMap<i64, BTreeMap<String, BTreeMap<Place, PendingOffset>>>;
+pub(super) type PendingOffsets =
+    BTreeMap<i64, BTreeMap<String, BTreeMap<TopicPartition, PendingOffset>>>;
 
 /// An offset whose transaction is open.
 #[derive(Debug)]
@@ -58,7 +59,7 @@ impl TransactionWrite {
     }
 
     /// Returns the group, partition and value of each offset being written.
-    fn offsets(&self) -> Vec<(&str, Place, &OffsetValue)> {
+    fn offsets(&self) -> Vec<(&str, TopicPartition, &OffsetValue)> {
         let TransactionWrite::Offsets { commit, plan, .. } = self else { return Vec::new() };
         let request = &commit.request;
         let topic_partitions = request.topics.iter().flat_map(|topic| {
@@ -89,7 +90,7 @@ impl Coordinator {
     pub(super) fn txn_offset_commit(
         &mut self,
         now_ms: i64,
-        caller: &Call,
+        caller: &GroupRequestContext,
         commit: TransactionalOffsets,
     ) {
         let request = &commit.request;
@@ -143,7 +144,7 @@ impl Coordinator {
     /// Writes a transaction marker. Committed offsets become visible once it is durable.
     pub(super) fn end_transaction(
         &mut self,
-        caller: &Call,
+        caller: &GroupRequestContext,
         marker: Marker,
         transaction_v2: bool,
         began_before: Option<i64>,
@@ -154,7 +155,7 @@ impl Coordinator {
         self.context.effects.push(Effect::AppendMarker {
             write,
             marker,
-            second_protocol: transaction_v2,
+            transaction_v2,
             began_before,
         });
     }
@@ -192,7 +193,7 @@ impl Coordinator {
         &mut self,
         producer: i64,
         group: &str,
-        topic_partition: Place,
+        topic_partition: TopicPartition,
         value: OffsetValue,
     ) {
         self.next_order += 1;
@@ -202,7 +203,7 @@ impl Coordinator {
     }
 
     /// Invalidates the partition's pending offsets that precede `order`, after a later commit.
-    pub(super) fn supersede(&mut self, group: &str, topic_partition: &Place, order: u64) {
+    pub(super) fn supersede(&mut self, group: &str, topic_partition: &TopicPartition, order: u64) {
         let pending = self.pending_offsets.values_mut().filter_map(|groups| groups.get_mut(group));
         for offset in
             pending.filter_map(|topic_partitions| topic_partitions.get_mut(topic_partition))
@@ -214,7 +215,7 @@ impl Coordinator {
     }
 
     /// Drops the pending offsets of a partition whose offset was deleted.
-    pub(super) fn remove_pending_offsets(&mut self, group: &str, topic_partition: &Place) {
+    pub(super) fn remove_pending_offsets(&mut self, group: &str, topic_partition: &TopicPartition) {
         for groups in self.pending_offsets.values_mut() {
             let Some(topic_partitions) = groups.get_mut(group) else { continue };
             topic_partitions.remove(topic_partition);
@@ -250,7 +251,7 @@ impl Coordinator {
     /// superseded.
     pub(super) fn iter_pending_offsets(
         &self,
-    ) -> impl Iterator<Item = (&str, Place, Option<&OffsetValue>)> {
+    ) -> impl Iterator<Item = (&str, TopicPartition, Option<&OffsetValue>)> {
         let written =
             self.pending_offsets.values().flatten().flat_map(|(group, topic_partitions)| {
                 let pending = topic_partitions.iter();
@@ -275,7 +276,7 @@ impl Coordinator {
     }
 
     /// Returns the group's partitions that have pending or in-flight transactional offsets.
-    pub(super) fn unstable(&self, group: &str) -> BTreeSet<Place> {
+    pub(super) fn unstable_partitions(&self, group: &str) -> BTreeSet<TopicPartition> {
         let pending = self.pending_offsets.values().filter_map(|groups| groups.get(group));
         let written = pending.flat_map(|topic_partitions| topic_partitions.keys().cloned());
         let writing = self.transaction_writes.values().flat_map(TransactionWrite::offsets);

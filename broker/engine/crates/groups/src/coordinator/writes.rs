@@ -7,34 +7,34 @@ use headrace_wire::messages::{JoinGroupResponse, OffsetCommitRequest, OffsetDele
 use headrace_wire::ErrorCode;
 
 use super::{Context, Coordinator};
-use crate::api::{Call, Effect, Request, Response, Token, WriteError, WriteId};
-use crate::consumer::{Conversion, Pending};
+use crate::api::{Effect, GroupRequestContext, Request, Response, Token, WriteError, WriteId};
+use crate::consumer::{Conversion, PendingResponse};
 use crate::group::{Group, GroupState};
 use crate::member::Waiter;
-use crate::offsets::Place;
+use crate::offsets::TopicPartition;
 use crate::records::OffsetValue;
 use crate::responses::{
     commit_response, delete_result, join_error, offset_delete_error, offset_delete_response,
 };
 
 /// The action for each partition of a commit, in request order.
-pub(super) type Plan = Vec<Planned>;
+pub(super) type CommitPlan = Vec<CommitAction>;
 
 #[derive(Debug)]
-pub(super) enum Planned {
+pub(super) enum CommitAction {
     Write(OffsetValue),
     /// The same offset was written recently, so the write is skipped.
-    Same,
-    Refused(ErrorCode),
+    Unchanged,
+    Rejected(ErrorCode),
 }
 
-impl Planned {
+impl CommitAction {
     /// Returns the partition's error code for the given write outcome.
     pub(super) fn code(&self, outcome: Result<(), ErrorCode>) -> ErrorCode {
         match (self, outcome) {
-            (Planned::Refused(code), _) => *code,
-            (Planned::Write(_), Err(code)) => code,
-            (Planned::Write(_), Ok(())) | (Planned::Same, _) => ErrorCode::None,
+            (CommitAction::Rejected(code), _) => *code,
+            (CommitAction::Write(_), Err(code)) => code,
+            (CommitAction::Write(_), Ok(())) | (CommitAction::Unchanged, _) => ErrorCode::None,
         }
     }
 }
@@ -56,19 +56,19 @@ pub(super) enum Completion {
     /// A static member got a new member ID.
     StaticMember { waiter: Waiter, response: Box<JoinGroupResponse> },
     /// An offset commit.
-    Commit { token: Token, request: OffsetCommitRequest, plan: Plan },
+    Commit { token: Token, request: OffsetCommitRequest, plan: CommitPlan },
     /// Offsets expired or their topic was deleted.
-    Expire { topic_partitions: Vec<Place> },
+    Expire { topic_partitions: Vec<TopicPartition> },
     /// A batch of consumer group requests.
-    Consumers { responses: Vec<Pending>, conversion: Option<Conversion> },
+    Consumers { responses: Vec<PendingResponse>, conversion: Option<Conversion> },
     /// A batch of streams group requests.
-    Streams { responses: Vec<Pending> },
+    Streams { responses: Vec<PendingResponse> },
     /// An OffsetDelete request. `codes` has one entry per partition, in request order.
     DeleteOffsets {
         token: Token,
         request: OffsetDeleteRequest,
         codes: Vec<ErrorCode>,
-        topic_partitions: Vec<Place>,
+        topic_partitions: Vec<TopicPartition>,
     },
     /// The group was deleted on request or because it expired.
     Delete { token: Option<Token> },
@@ -101,7 +101,7 @@ impl Coordinator {
             let topic_partitions =
                 if outcome.is_ok() { completion.topic_partitions() } else { Vec::new() };
             let is_commit = matches!(completion, Completion::Commit { .. });
-            group.written(&mut self.context, now_ms, completion, outcome);
+            group.on_written(&mut self.context, now_ms, completion, outcome);
             for topic_partition in topic_partitions {
                 match is_commit {
                     true => self.supersede(&id, &topic_partition, u64::MAX),
@@ -130,7 +130,7 @@ impl Coordinator {
                     removed.into_iter().flat_map(|mut group| group.take_waiting())
                 {
                     let code = ErrorCode::CoordinatorNotAvailable;
-                    self.context.reply(caller.token, request.refuse(caller.version, code));
+                    self.context.reply(caller.token, request.error_response(caller.version, code));
                 }
             } else {
                 // Restore the previous state; only empty groups are ever deleted.
@@ -152,7 +152,7 @@ impl Coordinator {
                 group.remove_member(&mut self.context, &id, code);
             }
             for (caller, request) in group.take_waiting() {
-                self.context.reply(caller.token, request.refuse(caller.version, code));
+                self.context.reply(caller.token, request.error_response(caller.version, code));
             }
         }
         self.timers.clear();
@@ -170,7 +170,7 @@ impl Coordinator {
 
 impl Completion {
     /// Returns the partitions whose offsets the write committed or deleted.
-    fn topic_partitions(&self) -> Vec<Place> {
+    fn topic_partitions(&self) -> Vec<TopicPartition> {
         match self {
             Completion::Commit { request, plan, .. } => {
                 let topic_partitions = request.topics.iter().flat_map(|topic| {
@@ -178,7 +178,7 @@ impl Completion {
                     topic.partitions.iter().map(move |p| topic_partition(p.partition_index))
                 });
                 let written =
-                    topic_partitions.zip(plan).filter(|(_, p)| matches!(p, Planned::Write(_)));
+                    topic_partitions.zip(plan).filter(|(_, p)| matches!(p, CommitAction::Write(_)));
                 written.map(|(topic_partition, _)| topic_partition).collect()
             }
             Completion::Expire { topic_partitions }
@@ -204,7 +204,7 @@ impl Completion {
             Completion::Delete { token: None } => {}
             Completion::Consumers { responses, .. } | Completion::Streams { responses } => {
                 for pending in responses {
-                    ctx.reply(pending.token, pending.request.refuse(pending.version, code));
+                    ctx.reply(pending.token, pending.request.error_response(pending.version, code));
                 }
             }
             Completion::DeleteOffsets { token, .. } => {
@@ -216,13 +216,13 @@ impl Completion {
 
 impl Group {
     /// Drains the requests queued behind the group's write.
-    fn take_waiting(&mut self) -> Vec<(Call, Request)> {
+    fn take_waiting(&mut self) -> Vec<(GroupRequestContext, Request)> {
         let consumers = self.consumer.iter_mut().flat_map(|hosted| hosted.take_waiting());
         let streams = self.streams.iter_mut().flat_map(|hosted| hosted.take_waiting());
         consumers.chain(streams).collect()
     }
 
-    fn written(
+    fn on_written(
         &mut self,
         ctx: &mut Context,
         now_ms: i64,
@@ -237,7 +237,7 @@ impl Group {
             | Completion::Consumers { .. }
             | Completion::Streams { .. } => {}
             Completion::Assignment { generation, assignments } => {
-                self.assigned(ctx, now_ms, generation, assignments, outcome);
+                self.on_assignment_written(ctx, now_ms, generation, assignments, outcome);
             }
             Completion::StaticMember { waiter, response } => {
                 let response = match outcome {
@@ -247,7 +247,7 @@ impl Group {
                 ctx.reply(waiter.token, Response::Join(response));
             }
             Completion::Commit { token, request, plan } => {
-                self.committed(ctx, token, &request, plan, outcome);
+                self.on_commit_written(ctx, token, &request, plan, outcome);
             }
             Completion::Expire { topic_partitions } => {
                 self.on_offsets_deleted(&topic_partitions, outcome)
@@ -262,9 +262,13 @@ impl Group {
             }
         }
     }
-    fn on_offsets_deleted(&mut self, topic_partitions: &[Place], outcome: Result<(), WriteError>) {
+    fn on_offsets_deleted(
+        &mut self,
+        topic_partitions: &[TopicPartition],
+        outcome: Result<(), WriteError>,
+    ) {
         for topic_partition in topic_partitions {
-            self.offsets.end(topic_partition);
+            self.offsets.end_write(topic_partition);
             if outcome.is_ok() {
                 self.offsets.remove(&topic_partition.0, topic_partition.1);
             }

@@ -60,7 +60,7 @@ pub struct Heartbeat {
 
 /// The error code and message for a rejected heartbeat.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Refused(pub ErrorCode, pub String);
+pub struct HeartbeatError(pub ErrorCode, pub String);
 
 /// Looks up a topic's ID and partition count.
 type TopicLookup<'t> = &'t dyn Fn(&str) -> Option<(Uuid, i32)>;
@@ -86,7 +86,7 @@ struct Group {
     target_epoch: i32,
     members: BTreeMap<String, Member>,
     /// Every partition that was ever assigned and may therefore have share state.
-    started: BTreeMap<Uuid, (String, BTreeSet<i32>)>,
+    initialized: BTreeMap<Uuid, (String, BTreeSet<i32>)>,
 }
 
 /// The share groups of one partition of `__consumer_offsets`.
@@ -140,7 +140,7 @@ impl ShareGroups {
                 let topics = topics.into_iter().map(|t| {
                     (t.topic_id, (t.topic_name.to_string(), t.partitions.into_iter().collect()))
                 });
-                group.started = topics.collect();
+                group.initialized = topics.collect();
             }
             _ => {
                 let member = key.string(false).ok()?.to_string();
@@ -167,14 +167,15 @@ impl ShareGroups {
         heartbeat: &Heartbeat,
         config: &GroupsConfig,
         topics: TopicLookup<'_>,
-    ) -> Result<(Vec<Record>, ShareGroupHeartbeatResponse), Refused> {
+    ) -> Result<(Vec<Record>, ShareGroupHeartbeatResponse), HeartbeatError> {
         let request = &heartbeat.request;
         validate(request)?;
         let (id, member_id) = (&*request.group_id, &*request.member_id);
         if request.member_epoch == LEAVE_EPOCH {
-            let unknown = || Refused(ErrorCode::UnknownMemberId, unknown_member(member_id, id));
+            let unknown =
+                || HeartbeatError(ErrorCode::UnknownMemberId, unknown_member(member_id, id));
             let group = self.groups.get_mut(id).ok_or_else(|| {
-                Refused(ErrorCode::GroupIdNotFound, format!("Group {id} not found."))
+                HeartbeatError(ErrorCode::GroupIdNotFound, format!("Group {id} not found."))
             })?;
             group.members.contains_key(member_id).then_some(()).ok_or_else(unknown)?;
             let records = group.remove(id, &[member_id.to_owned()], now_ms, topics);
@@ -193,11 +194,11 @@ impl ShareGroups {
                     "The share group has reached its maximum capacity of {} members.",
                     config.max_members
                 );
-                return Err(Refused(ErrorCode::GroupMaxSizeReached, message));
+                return Err(HeartbeatError(ErrorCode::GroupMaxSizeReached, message));
             }
         } else {
             let group = self.groups.get(id).ok_or_else(|| {
-                Refused(ErrorCode::GroupIdNotFound, format!("Group {id} not found."))
+                HeartbeatError(ErrorCode::GroupIdNotFound, format!("Group {id} not found."))
             })?;
             group.check_epoch(id, member_id, request.member_epoch)?;
         }
@@ -267,8 +268,11 @@ impl ShareGroups {
     ///
     /// # Errors
     /// `GROUP_ID_NOT_FOUND`.
-    pub fn started(&self, id: &str) -> Result<BTreeMap<Uuid, (String, BTreeSet<i32>)>, ErrorCode> {
-        self.groups.get(id).map(|group| group.started.clone()).ok_or(ErrorCode::GroupIdNotFound)
+    pub fn initialized_partitions(
+        &self,
+        id: &str,
+    ) -> Result<BTreeMap<Uuid, (String, BTreeSet<i32>)>, ErrorCode> {
+        self.groups.get(id).map(|group| group.initialized.clone()).ok_or(ErrorCode::GroupIdNotFound)
     }
 
     /// Checks that a group exists and is empty, which is required to alter its offsets.
@@ -281,13 +285,18 @@ impl ShareGroups {
     }
 
     /// Registers partitions whose offsets an administrator sets. Creates the group if needed.
-    pub fn start(&mut self, id: &str, topic_partitions: &[(Uuid, String, i32)]) -> Vec<Record> {
+    pub fn initialize_partitions(
+        &mut self,
+        id: &str,
+        topic_partitions: &[(Uuid, String, i32)],
+    ) -> Vec<Record> {
         let is_new = !self.groups.contains_key(id);
         let group = self.groups.entry(id.to_owned()).or_default();
         let mut records: Vec<Record> = is_new.then(|| group.record(id)).into_iter().collect();
         let mut changed = false;
         for (topic, name, partition) in topic_partitions {
-            let topic = group.started.entry(*topic).or_insert_with(|| (name.clone(), [].into()));
+            let topic =
+                group.initialized.entry(*topic).or_insert_with(|| (name.clone(), [].into()));
             changed |= topic.1.insert(*partition);
         }
         records.extend(changed.then(|| group.partition_metadata_record(id)));
@@ -295,9 +304,9 @@ impl ShareGroups {
     }
 
     /// Unregisters topics whose offsets were deleted.
-    pub fn forget(&mut self, id: &str, topics: &[Uuid]) -> Vec<Record> {
+    pub fn remove_topics(&mut self, id: &str, topics: &[Uuid]) -> Vec<Record> {
         let Some(group) = self.groups.get_mut(id) else { return Vec::new() };
-        group.started.retain(|topic, _| !topics.contains(topic));
+        group.initialized.retain(|topic, _| !topics.contains(topic));
         vec![group.partition_metadata_record(id)]
     }
 
@@ -375,11 +384,10 @@ impl Group {
         }
     }
 
-    fn check_epoch(&self, id: &str, member_id: &str, epoch: i32) -> Result<(), Refused> {
-        let member = self
-            .members
-            .get(member_id)
-            .ok_or_else(|| Refused(ErrorCode::UnknownMemberId, unknown_member(member_id, id)))?;
+    fn check_epoch(&self, id: &str, member_id: &str, epoch: i32) -> Result<(), HeartbeatError> {
+        let member = self.members.get(member_id).ok_or_else(|| {
+            HeartbeatError(ErrorCode::UnknownMemberId, unknown_member(member_id, id))
+        })?;
         // The response to the previous heartbeat may have been lost.
         if epoch == member.epoch || epoch == member.previous_epoch {
             return Ok(());
@@ -390,7 +398,7 @@ impl Group {
              by the group coordinator ({}). The member must abandon all its partitions and rejoin.",
             member.epoch
         );
-        Err(Refused(ErrorCode::FencedMemberEpoch, message))
+        Err(HeartbeatError(ErrorCode::FencedMemberEpoch, message))
     }
 
     /// Adds or updates a member.
@@ -497,7 +505,7 @@ impl Group {
         let mut has_new_partitions = false;
         for (name, (topic, partitions)) in self.subscribed_topics(topics) {
             let (_, initialized) =
-                self.started.entry(topic).or_insert_with(|| (name, BTreeSet::new()));
+                self.initialized.entry(topic).or_insert_with(|| (name, BTreeSet::new()));
             let previous = initialized.len();
             initialized.extend(0..partitions);
             has_new_partitions |= initialized.len() > previous;
@@ -552,7 +560,7 @@ impl Group {
     }
 
     fn partition_metadata_record(&self, id: &str) -> Record {
-        let topics = self.started.iter().map(|(topic, (name, partitions))| {
+        let topics = self.initialized.iter().map(|(topic, (name, partitions))| {
             partition_metadata::TopicPartitionsInfo {
                 topic_id: *topic,
                 topic_name: Str::from(&**name),
@@ -622,8 +630,9 @@ fn unknown_member(member: &str, group: &str) -> String {
 }
 
 /// Performs the validation that does not depend on group state.
-fn validate(request: &ShareGroupHeartbeatRequest) -> Result<(), Refused> {
-    let invalid = |message: &str| Err(Refused(ErrorCode::InvalidRequest, message.to_owned()));
+fn validate(request: &ShareGroupHeartbeatRequest) -> Result<(), HeartbeatError> {
+    let invalid =
+        |message: &str| Err(HeartbeatError(ErrorCode::InvalidRequest, message.to_owned()));
     if request.group_id.trim().is_empty() {
         return invalid("GroupId can't be empty.");
     }

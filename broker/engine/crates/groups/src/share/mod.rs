@@ -19,7 +19,9 @@ mod session;
 mod state;
 
 pub use assignor::{assign, Assignment};
-pub use groups::{GroupsConfig, Heartbeat, Refused, ShareGroups};
-pub use partition::{Appetite, Delivery, Limits, SharePartition, Update};
-pub use session::{MemberKey, Place, Sessions, CLOSE, OPEN};
+pub use groups::{GroupsConfig, Heartbeat, HeartbeatError, ShareGroups};
+pub use partition::{
+    AcquireLimits, DeliveryState, SharePartition, SharePartitionLimits, StateUpdate,
+};
+pub use session::{MemberKey, Sessions, TopicIdPartition, CLOSE, OPEN};
 pub use state::{ShareState, ShareStates, StateBatch, StateKey, StateWrite, NO_OFFSET};

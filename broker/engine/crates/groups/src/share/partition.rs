@@ -29,7 +29,7 @@ const MAX_RESTORED: i64 = 1 << 20;
 /// A record's persistent delivery state. The values match Kafka's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(i8)]
-pub enum Delivery {
+pub enum DeliveryState {
     Available = 0,
     Acknowledged = 2,
     /// Will not be delivered again.
@@ -59,9 +59,9 @@ impl AcknowledgeType {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Limits {
+pub struct SharePartitionLimits {
     /// `share.delivery.count.limit`
-    pub deliveries: i16,
+    pub max_deliveries: i16,
     /// `share.partition.max.record.locks`: the maximum size of the in-flight window.
     pub window: usize,
     /// `share.record.lock.duration.ms`
@@ -70,13 +70,13 @@ pub struct Limits {
 
 /// Limits on the records that one fetch acquires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Appetite {
+pub struct AcquireLimits {
     /// The record limit. Unless `strict` is set, it is rounded up to a batch boundary.
-    pub records: usize,
+    pub max_records: usize,
     /// Whether to split a batch to stay within the limit.
     pub strict: bool,
     /// The approximate number of records per acquired range.
-    pub range: u32,
+    pub range_size: u32,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -87,7 +87,7 @@ enum RecordState {
         until_ms: i64,
     },
     /// Complete; kept only until the change is durable.
-    Done(Delivery),
+    Done(DeliveryState),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -102,7 +102,7 @@ struct InFlight {
 
 /// State changes that the caller must persist.
 #[derive(Debug, PartialEq, Eq)]
-pub struct Update {
+pub struct StateUpdate {
     /// The first incomplete offset.
     pub start: i64,
     /// The number of completed offsets after `start`.
@@ -117,7 +117,7 @@ pub struct Update {
 /// The in-flight records of one partition in one share group.
 #[derive(Clone, Debug)]
 pub struct SharePartition {
-    limits: Limits,
+    limits: SharePartitionLimits,
     start: i64,
     end: i64,
     records: BTreeMap<i64, InFlight>,
@@ -125,7 +125,7 @@ pub struct SharePartition {
 
 impl SharePartition {
     /// Restores the window from its start offset and persisted state batches.
-    pub fn new(limits: Limits, start: i64, persisted: &[StateBatch]) -> Self {
+    pub fn new(limits: SharePartitionLimits, start: i64, persisted: &[StateBatch]) -> Self {
         let end = persisted.iter().map(|batch| batch.last_offset.saturating_add(1)).max();
         let end = end.unwrap_or(start).clamp(start, start.saturating_add(MAX_RESTORED));
         let undelivered = InFlight::new(RecordState::Available, 0);
@@ -135,8 +135,8 @@ impl SharePartition {
             for (_, record) in records.range_mut(clamped(batch.first_offset, batch.last_offset)) {
                 record.deliveries = batch.delivery_count;
                 record.first_range_len = span(batch.first_offset, batch.last_offset);
-                if batch.delivery_state != Delivery::Available as i8 {
-                    record.state = RecordState::Done(Delivery::Archived);
+                if batch.delivery_state != DeliveryState::Available as i8 {
+                    record.state = RecordState::Done(DeliveryState::Archived);
                 }
             }
         }
@@ -146,7 +146,7 @@ impl SharePartition {
         window
     }
 
-    pub fn configure(&mut self, limits: Limits) {
+    pub fn configure(&mut self, limits: SharePartitionLimits) {
         self.limits = limits;
     }
 
@@ -184,7 +184,7 @@ impl SharePartition {
         member: &str,
         read: (i64, i64),
         batches: &[(i64, i64)],
-        limits: Appetite,
+        limits: AcquireLimits,
         now_ms: i64,
     ) -> Vec<AcquiredRecords> {
         let until_ms = now_ms.saturating_add(self.limits.lock_ms);
@@ -193,14 +193,14 @@ impl SharePartition {
         let (mut acquired, mut read_to) = (0, read.0.max(self.start));
         let (mut first_cap, mut is_full) = (None, false);
         for &(first, last) in batches {
-            if is_full || acquired >= limits.records {
+            if is_full || acquired >= limits.max_records {
                 break;
             }
             // Offsets between batches can never be delivered.
             self.drop_missing(read_to, first.saturating_sub(1));
             let before_batch = acquired;
             for offset in first.max(self.start)..=last {
-                if limits.strict && acquired >= limits.records {
+                if limits.strict && acquired >= limits.max_records {
                     break;
                 }
                 let Some(cap) = self.delivery_cap(offset) else { continue };
@@ -212,7 +212,7 @@ impl SharePartition {
                     continue;
                 };
                 let split = acquired == before_batch
-                    && ranges.last().is_some_and(|r| length(r) >= limits.range);
+                    && ranges.last().is_some_and(|r| length(r) >= limits.range_size);
                 extend(&mut ranges, offset, deliveries, split);
                 acquired += 1;
             }
@@ -237,7 +237,7 @@ impl SharePartition {
             return Some(usize::MAX);
         }
         let record = self.records.get(&offset).filter(|record| record.is_available())?;
-        let limit = self.limits.deliveries;
+        let limit = self.limits.max_deliveries;
         let poison_threshold = MIN_POISON_FAILURES.max(limit / 2 + limit % 2);
         if record.deliveries < poison_threshold {
             return Some(usize::MAX);
@@ -310,7 +310,7 @@ impl SharePartition {
         member: &str,
         batches: &[AcknowledgementBatch],
         now_ms: i64,
-    ) -> Result<Update, ErrorCode> {
+    ) -> Result<StateUpdate, ErrorCode> {
         let mut acks = Vec::new();
         for batch in batches {
             self.collect_acks(member, batch, &mut acks)?;
@@ -320,11 +320,11 @@ impl SharePartition {
         for (offset, ack) in acks {
             let Some(record) = self.records.get_mut(&offset) else { continue };
             let state = match ack {
-                AcknowledgeType::Accept => RecordState::Done(Delivery::Acknowledged),
+                AcknowledgeType::Accept => RecordState::Done(DeliveryState::Acknowledged),
                 AcknowledgeType::Gap | AcknowledgeType::Reject => {
-                    RecordState::Done(Delivery::Archived)
+                    RecordState::Done(DeliveryState::Archived)
                 }
-                AcknowledgeType::Release => released(record.deliveries, self.limits.deliveries),
+                AcknowledgeType::Release => released(record.deliveries, self.limits.max_deliveries),
                 AcknowledgeType::Renew => {
                     if let RecordState::Acquired { until_ms: until, .. } = &mut record.state {
                         *until = until_ms;
@@ -376,27 +376,27 @@ impl SharePartition {
     }
 
     /// Releases all records held by `member` when its session ends.
-    pub fn release(&mut self, member: &str) -> Option<Update> {
+    pub fn release(&mut self, member: &str) -> Option<StateUpdate> {
         self.release_where(
             |state| matches!(state, RecordState::Acquired { member: m, .. } if **m == *member),
         )
     }
 
     /// Releases records whose acquisition locks have expired.
-    pub fn expire(&mut self, now_ms: i64) -> Option<Update> {
+    pub fn expire(&mut self, now_ms: i64) -> Option<StateUpdate> {
         self.release_where(
             |state| matches!(state, RecordState::Acquired { until_ms, .. } if *until_ms <= now_ms),
         )
     }
 
-    fn release_where(&mut self, predicate: impl Fn(&RecordState) -> bool) -> Option<Update> {
-        let limit = self.limits.deliveries;
+    fn release_where(&mut self, predicate: impl Fn(&RecordState) -> bool) -> Option<StateUpdate> {
+        let limit = self.limits.max_deliveries;
         let matching = self.records.iter().filter(|(_, r)| !r.settling && predicate(&r.state));
         let changes: Vec<_> = matching.map(|(o, r)| (*o, released(r.deliveries, limit))).collect();
         (!changes.is_empty()).then(|| self.transition(changes, false))
     }
 
-    fn transition(&mut self, changes: Vec<(i64, RecordState)>, revocable: bool) -> Update {
+    fn transition(&mut self, changes: Vec<(i64, RecordState)>, revocable: bool) -> StateUpdate {
         let (mut undo, mut changed) = (Vec::new(), Vec::with_capacity(changes.len()));
         for (offset, state) in changes {
             let Some(record) = self.records.get_mut(&offset) else { continue };
@@ -417,7 +417,7 @@ impl SharePartition {
             let Some(record) = self.records.get(&offset) else { continue };
             let delivery_state = match record.state {
                 RecordState::Done(delivery) => delivery as i8,
-                _ => Delivery::Available as i8,
+                _ => DeliveryState::Available as i8,
             };
             let delivery_count = record.deliveries;
             match batches.last_mut() {
@@ -436,11 +436,11 @@ impl SharePartition {
                 }),
             }
         }
-        Update { start, complete, batches, undo, changed }
+        StateUpdate { start, complete, batches, undo, changed }
     }
 
     /// Completes an update. If `durable` is false, rolls back its acknowledgments.
-    pub fn settle(&mut self, update: Update, durable: bool) {
+    pub fn settle(&mut self, update: StateUpdate, durable: bool) {
         for offset in update.changed {
             if let Some(record) = self.records.get_mut(&offset) {
                 record.settling = false;
@@ -482,7 +482,7 @@ impl InFlight {
     }
 }
 
-impl Update {
+impl StateUpdate {
     pub fn is_empty(&self) -> bool {
         self.changed.is_empty()
     }
@@ -491,7 +491,7 @@ impl Update {
 /// Returns the state of a record that is released after `deliveries` attempts.
 fn released(deliveries: i16, limit: i16) -> RecordState {
     match deliveries >= limit {
-        true => RecordState::Done(Delivery::Archived),
+        true => RecordState::Done(DeliveryState::Archived),
         false => RecordState::Available,
     }
 }

@@ -17,13 +17,13 @@ pub struct MemberKey {
 }
 
 /// A topic ID and partition index.
-pub type Place = (Uuid, i32);
+pub type TopicIdPartition = (Uuid, i32);
 
 #[derive(Debug)]
 struct Session {
     epoch: i32,
     connection: u64,
-    places: BTreeSet<Place>,
+    partitions: BTreeSet<TopicIdPartition>,
     /// The index of the partition to fetch first. Rotates for fairness.
     rotation: usize,
 }
@@ -54,7 +54,8 @@ impl Sessions {
             if !self.sessions.contains_key(key) && self.sessions.len() >= self.limit {
                 return Err(ErrorCode::ShareSessionLimitReached);
             }
-            let session = Session { epoch: 1, connection, places: BTreeSet::new(), rotation: 0 };
+            let session =
+                Session { epoch: 1, connection, partitions: BTreeSet::new(), rotation: 0 };
             self.sessions.insert(key.clone(), session);
             return Ok(());
         }
@@ -71,24 +72,24 @@ impl Sessions {
     }
 
     /// Adds and removes partitions.
-    pub fn change(
+    pub fn update_partitions(
         &mut self,
         key: &MemberKey,
-        added: impl IntoIterator<Item = Place>,
-        forgotten: impl IntoIterator<Item = Place>,
+        added: impl IntoIterator<Item = TopicIdPartition>,
+        forgotten: impl IntoIterator<Item = TopicIdPartition>,
     ) {
         if let Some(session) = self.sessions.get_mut(key) {
-            session.places.extend(added);
+            session.partitions.extend(added);
             for partition in forgotten {
-                session.places.remove(&partition);
+                session.partitions.remove(&partition);
             }
         }
     }
 
     /// Returns the session's partitions, rotated by one on each call.
-    pub fn places(&mut self, key: &MemberKey) -> Vec<Place> {
+    pub fn partitions(&mut self, key: &MemberKey) -> Vec<TopicIdPartition> {
         let Some(session) = self.sessions.get_mut(key) else { return Vec::new() };
-        let mut partitions: Vec<Place> = session.places.iter().copied().collect();
+        let mut partitions: Vec<TopicIdPartition> = session.partitions.iter().copied().collect();
         if !partitions.is_empty() {
             session.rotation = (session.rotation + 1) % partitions.len();
             partitions.rotate_left(session.rotation);
@@ -112,7 +113,7 @@ impl Sessions {
     }
 
     /// Returns whether any member of the group has a session.
-    pub fn any_of(&self, group: &str) -> bool {
+    pub fn has_group(&self, group: &str) -> bool {
         self.sessions.keys().any(|key| key.group == group)
     }
 }

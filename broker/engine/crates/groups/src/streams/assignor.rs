@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use super::tasks::{add, has, Tasks};
+use super::tasks::{add_task, contains_task, Tasks};
 
 /// The assignor's input for one member.
 #[derive(Clone, Debug)]
@@ -60,7 +60,7 @@ impl<'a> AssignmentBuilder<'a> {
         for &(partition, id) in tasks {
             let candidates = self.candidates;
             let was_active =
-                |(_, c): &(&String, &MemberSpec)| has(&c.previous.active, id, partition);
+                |(_, c): &(&String, &MemberSpec)| contains_task(&c.previous.active, id, partition);
             match candidates.iter().find(was_active) {
                 Some((member, _)) if self.try_reserve(member, floor, &mut extras) => {
                     self.assign_active(member, id, partition);
@@ -70,8 +70,9 @@ impl<'a> AssignmentBuilder<'a> {
         }
         for (partition, id) in unassigned {
             let candidates = self.candidates;
-            let standbys =
-                candidates.iter().filter(|(_, c)| has(&c.previous.standby, id, partition));
+            let standbys = candidates
+                .iter()
+                .filter(|(_, c)| contains_task(&c.previous.standby, id, partition));
             let mut successors = standbys.map(|(member, _)| member.as_str());
             let successor = successors.find(|member| self.try_reserve(member, floor, &mut extras));
             let member = successor.or_else(|| {
@@ -93,7 +94,7 @@ impl<'a> AssignmentBuilder<'a> {
                 let is_eligible = |member: &str| !self.process_hosts_task(member, id, partition);
                 let candidates = self.candidates;
                 let kept = candidates.iter().find(|(member, candidate)| {
-                    has(&candidate.previous.standby, id, partition)
+                    contains_task(&candidate.previous.standby, id, partition)
                         && self.standby[member.as_str()] < quota
                         && is_eligible(member)
                 });
@@ -101,7 +102,7 @@ impl<'a> AssignmentBuilder<'a> {
                 let Some(member) = member.or_else(|| self.least_loaded(is_eligible)) else {
                     continue;
                 };
-                self.update_target(member, |tasks| add(&mut tasks.standby, id, partition));
+                self.update_target(member, |tasks| add_task(&mut tasks.standby, id, partition));
                 *self.standby.entry(member).or_default() += 1;
             }
         }
@@ -119,7 +120,7 @@ impl<'a> AssignmentBuilder<'a> {
     }
 
     fn assign_active(&mut self, member: &'a str, id: &str, partition: i32) {
-        self.update_target(member, |tasks| add(&mut tasks.active, id, partition));
+        self.update_target(member, |tasks| add_task(&mut tasks.active, id, partition));
         *self.active.entry(member).or_default() += 1;
     }
 
@@ -144,8 +145,8 @@ impl<'a> AssignmentBuilder<'a> {
     fn process_hosts_task(&self, member: &str, id: &str, partition: i32) -> bool {
         let process = &self.candidates[member].process_id;
         self.targets.iter().any(|(other, tasks)| {
-            let hosts_task =
-                has(&tasks.active, id, partition) || has(&tasks.standby, id, partition);
+            let hosts_task = contains_task(&tasks.active, id, partition)
+                || contains_task(&tasks.standby, id, partition);
             hosts_task && self.candidates[*other].process_id == *process
         })
     }
@@ -212,10 +213,11 @@ mod tests {
         let assignment = assign(&members, &specs, 1);
         let standbys = |id: &str| assignment[id].standby.clone();
         for (id, tasks) in &assignment {
-            for (subtopology, partition) in super::super::tasks::each(&tasks.active) {
+            for (subtopology, partition) in super::super::tasks::iter_tasks(&tasks.active) {
                 let process = &members[id].process_id;
-                let standby_owners =
-                    assignment.iter().filter(|(_, t)| has(&t.standby, subtopology, partition));
+                let standby_owners = assignment
+                    .iter()
+                    .filter(|(_, t)| contains_task(&t.standby, subtopology, partition));
                 let standby_owners: Vec<&String> = standby_owners.map(|(other, _)| other).collect();
                 assert_eq!(standby_owners.len(), usize::from(subtopology == "1"));
                 assert!(standby_owners.iter().all(|other| members[*other].process_id != *process));
@@ -228,9 +230,9 @@ mod tests {
         let after = assign(&survivors, &specs, 1);
         assert_eq!(loads(&after).iter().map(|(active, _)| active).sum::<usize>(), 6);
         let inherited = lost.get("1").into_iter().flatten().filter(|p| {
-            ["a", "b"]
-                .iter()
-                .any(|m| has(&standbys(m), "1", **p) && has(&after[*m].active, "1", **p))
+            ["a", "b"].iter().any(|m| {
+                contains_task(&standbys(m), "1", **p) && contains_task(&after[*m].active, "1", **p)
+            })
         });
         assert!(inherited.count() >= 1);
         assert!(

@@ -10,12 +10,12 @@ use headrace_wire::Str;
 
 use super::member::Member;
 use super::tasks::{TaskIds, Tasks};
-use super::topology::{configure, Configured};
-use super::State;
-use crate::consumer::View;
+use super::topology::{configure, ConfiguredTopology};
+use super::StreamsState;
+use crate::consumer::GroupContext;
 
-impl State {
-    pub(crate) fn describe(&self, ctx: View) -> DescribedGroup {
+impl StreamsState {
+    pub(crate) fn describe(&self, ctx: GroupContext) -> DescribedGroup {
         let members = self.members.iter().map(|(id, member)| {
             let target =
                 self.targets.get(id).map(|target| describe_tasks(target)).unwrap_or_default();
@@ -71,7 +71,7 @@ fn describe_tasks(tasks: &Tasks) -> Assignment {
 }
 
 /// Includes the computed partition counts where they are known.
-fn describe_topology(topology: &StreamsGroupTopologyValue, ctx: View) -> Topology {
+fn describe_topology(topology: &StreamsGroupTopologyValue, ctx: GroupContext) -> Topology {
     let configured = configure(topology, ctx.topics).unwrap_or_default();
     let subtopologies = topology.subtopologies.iter().map(|subtopology| Subtopology {
         subtopology_id: subtopology.subtopology_id.clone(),
@@ -86,7 +86,10 @@ fn describe_topology(topology: &StreamsGroupTopologyValue, ctx: View) -> Topolog
     Topology { epoch: topology.epoch, subtopologies: Some(subtopologies.collect()) }
 }
 
-fn describe_topics(topics: &[persisted::TopicInfo], configured: &Configured) -> Vec<TopicInfo> {
+fn describe_topics(
+    topics: &[persisted::TopicInfo],
+    configured: &ConfiguredTopology,
+) -> Vec<TopicInfo> {
     let entries = topics.iter().map(|topic| TopicInfo {
         name: topic.name.clone(),
         partitions: configured.sizes.get(&*topic.name).copied().unwrap_or(topic.partitions),

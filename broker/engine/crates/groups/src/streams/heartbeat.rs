@@ -15,23 +15,23 @@ use headrace_wire::messages::{
 };
 use headrace_wire::{ErrorCode, Message, Str};
 
-use super::member::{Current, Member, Profile};
-use super::reconcile::Goal;
-use super::tasks::{each, TaskIds, Tasks};
-use super::topology::{sources_of, Configured, Status};
-use super::{Hosted, State, STANDBY_REPLICAS};
-use crate::api::Call;
+use super::member::{CurrentAssignment, Member, MemberMetadata};
+use super::reconcile::Reconciler;
+use super::tasks::{iter_tasks, TaskIds, Tasks};
+use super::topology::{sources_of, ConfiguredTopology, Status};
+use super::{StreamsGroup, StreamsState, STANDBY_REPLICAS};
+use crate::api::GroupRequestContext;
 use crate::config::MAX_NAME_BYTES;
-use crate::consumer::{Refusal, View, LEAVE_EPOCH, STATIC_LEAVE_EPOCH};
+use crate::consumer::{GroupContext, Rejection, LEAVE_EPOCH, STATIC_LEAVE_EPOCH};
 
 type HeartbeatOutput = (StreamsGroupHeartbeatResponse, Vec<CreatableTopic>);
 
-fn invalid<T>(message: impl Into<String>) -> Result<T, Refusal> {
-    Err(Refusal::new(ErrorCode::InvalidRequest, message))
+fn invalid<T>(message: impl Into<String>) -> Result<T, Rejection> {
+    Err(Rejection::new(ErrorCode::InvalidRequest, message))
 }
 
 /// Performs the validation that does not depend on group state.
-pub(crate) fn check(request: &StreamsGroupHeartbeatRequest) -> Result<(), Refusal> {
+pub(crate) fn check(request: &StreamsGroupHeartbeatRequest) -> Result<(), Rejection> {
     check_supported(request)?;
     if request.member_id.is_empty() {
         return invalid("MemberId can't be empty.");
@@ -66,7 +66,7 @@ pub(crate) fn check(request: &StreamsGroupHeartbeatRequest) -> Result<(), Refusa
 }
 
 /// Rejects protocol features that Apache Kafka does not support yet either.
-fn check_supported(request: &StreamsGroupHeartbeatRequest) -> Result<(), Refusal> {
+fn check_supported(request: &StreamsGroupHeartbeatRequest) -> Result<(), Rejection> {
     if request.instance_id.is_some() {
         return invalid("Static membership is not yet supported.");
     }
@@ -87,7 +87,7 @@ fn check_supported(request: &StreamsGroupHeartbeatRequest) -> Result<(), Refusal
 }
 
 /// Rejects strings that are too long to store in a record.
-fn check_lengths(request: &StreamsGroupHeartbeatRequest) -> Result<(), Refusal> {
+fn check_lengths(request: &StreamsGroupHeartbeatRequest) -> Result<(), Rejection> {
     let tags = request.client_tags.iter().flatten().flat_map(|tag| [&tag.key, &tag.value]);
     let endpoint = request.user_endpoint.iter().map(|endpoint| &endpoint.host);
     let ids = [&request.member_id, &request.group_id];
@@ -98,7 +98,7 @@ fn check_lengths(request: &StreamsGroupHeartbeatRequest) -> Result<(), Refusal> 
     }
 }
 
-fn check_join(request: &StreamsGroupHeartbeatRequest) -> Result<(), Refusal> {
+fn check_join(request: &StreamsGroupHeartbeatRequest) -> Result<(), Rejection> {
     if request.rebalance_timeout_ms == -1 {
         return invalid("RebalanceTimeoutMs must be provided in first request.");
     }
@@ -120,16 +120,16 @@ fn check_join(request: &StreamsGroupHeartbeatRequest) -> Result<(), Refusal> {
         "Changelog topic {name} must have an undefined partition count, but it is set to \
          {partitions}."
     );
-    Err(Refusal::new(ErrorCode::StreamsInvalidTopology, message))
+    Err(Rejection::new(ErrorCode::StreamsInvalidTopology, message))
 }
 
-impl Hosted {
+impl StreamsGroup {
     pub(super) fn heartbeat(
         &mut self,
-        ctx: View,
-        caller: &Call,
+        ctx: GroupContext,
+        caller: &GroupRequestContext,
         request: &StreamsGroupHeartbeatRequest,
-    ) -> Result<HeartbeatOutput, Refusal> {
+    ) -> Result<HeartbeatOutput, Rejection> {
         let id: &str = &request.member_id;
         if request.member_epoch == LEAVE_EPOCH {
             return self.leave(ctx, request).map(|response| (response, Vec::new()));
@@ -146,7 +146,7 @@ impl Hosted {
         let group_epoch = self.state.topology.as_ref().map_or(0, |topology| topology.epoch);
         let member_epoch = self.state.members[id].profile.topology_epoch;
         if member_epoch < group_epoch {
-            statuses.push(Status::StaleTopology.told(format!(
+            statuses.push(Status::StaleTopology.with_detail(format!(
                 "The member's topology epoch {member_epoch} is behind the group's topology epoch \
                  {group_epoch}."
             )));
@@ -165,9 +165,10 @@ impl Hosted {
         if request.shutdown_application {
             self.shutdown_by = Some(id.to_owned());
         }
-        statuses.extend(configured.problem.iter().map(|(status, message)| status.told(message)));
+        statuses
+            .extend(configured.problem.iter().map(|(status, message)| status.with_detail(message)));
         statuses.extend(self.shutdown_by.iter().map(|requester| {
-            Status::ShutdownApplication.told(format!(
+            Status::ShutdownApplication.with_detail(format!(
                 "Streams group member {requester} encountered a fatal error and requested a \
                  shutdown for the entire application."
             ))
@@ -180,11 +181,11 @@ impl Hosted {
     /// Validates and returns the existing member, or returns a new one on join.
     fn resolve_member(
         &self,
-        ctx: View,
+        ctx: GroupContext,
         id: &str,
         epoch: i32,
         owned: Option<&Tasks>,
-    ) -> Result<Member, Refusal> {
+    ) -> Result<Member, Rejection> {
         match self.state.members.get(id) {
             Some(member) => {
                 check_epoch(&member.current, epoch, owned)?;
@@ -196,7 +197,7 @@ impl Hosted {
                     let message = format!(
                         "The streams group has reached its maximum capacity of {limit} members."
                     );
-                    return Err(Refusal::new(ErrorCode::GroupMaxSizeReached, message));
+                    return Err(Rejection::new(ErrorCode::GroupMaxSizeReached, message));
                 }
                 Ok(Member::default())
             }
@@ -205,7 +206,10 @@ impl Hosted {
     }
 
     /// Stores the group's first topology. Topology updates are not supported.
-    fn register_topology(&mut self, request: &StreamsGroupHeartbeatRequest) -> Result<(), Refusal> {
+    fn register_topology(
+        &mut self,
+        request: &StreamsGroupHeartbeatRequest,
+    ) -> Result<(), Rejection> {
         let Some(requested) = &request.topology else { return Ok(()) };
         let Some(requested) = persisted(requested) else {
             return invalid("A name in the topology is too long.");
@@ -222,7 +226,12 @@ impl Hosted {
     }
 
     /// Bumps the group epoch if any input to the assignment has changed.
-    fn update_group_epoch(&mut self, ctx: View, configured: &Configured, changed: bool) {
+    fn update_group_epoch(
+        &mut self,
+        ctx: GroupContext,
+        configured: &ConfiguredTopology,
+        changed: bool,
+    ) {
         let mut metadata = self.state.metadata.clone();
         metadata.metadata_hash = self.state.hash(ctx.topics);
         let epoch = self.state.topology.as_ref().map(|topology| topology.epoch);
@@ -237,7 +246,7 @@ impl Hosted {
     }
 
     /// Starts the initial rebalance delay, so that members starting together share one assignment.
-    fn start_initial_delay(&mut self, ctx: View) {
+    fn start_initial_delay(&mut self, ctx: GroupContext) {
         let delay_ms = ctx.topics.streams_initial_rebalance_delay_ms(ctx.group_id);
         if delay_ms > 0 {
             let until_ms = ctx.now_ms.saturating_add(i64::from(delay_ms));
@@ -248,15 +257,15 @@ impl Hosted {
     /// Recomputes a stale target assignment, unless the initial rebalance delay is running.
     fn update_targets(
         &mut self,
-        ctx: View,
-        configured: &Configured,
+        ctx: GroupContext,
+        configured: &ConfiguredTopology,
     ) -> Option<headrace_wire::messages::streams_group_heartbeat::Status> {
         if self.state.metadata.epoch <= self.state.target_epoch {
             return None;
         }
         if self.delayed_until_ms.is_some() {
             let message = "Assignment delayed due to the configured initial rebalance delay.";
-            return Some(Status::AssignmentDelayed.told(message));
+            return Some(Status::AssignmentDelayed.with_detail(message));
         }
         self.edit().compute_targets(ctx, configured);
         None
@@ -275,7 +284,7 @@ impl Hosted {
             true => self.state.target_epoch.max(1),
             false => self.state.target_epoch,
         };
-        let next = Goal { target_epoch, target, owned, others: &others }.step(member);
+        let next = Reconciler { target_epoch, target, owned, others: &others }.step(member);
         if next != **member {
             self.edit().members.insert(id.to_owned(), Arc::new(next));
         }
@@ -283,10 +292,10 @@ impl Hosted {
 
     fn respond(
         &mut self,
-        ctx: View,
+        ctx: GroupContext,
         request: &StreamsGroupHeartbeatRequest,
-        previous: &Current,
-        configured: &Configured,
+        previous: &CurrentAssignment,
+        configured: &ConfiguredTopology,
     ) -> StreamsGroupHeartbeatResponse {
         let member = Arc::clone(&self.state.members[&*request.member_id]);
         let tasks = member.current.assigned.tasks();
@@ -313,9 +322,9 @@ impl Hosted {
 
     fn leave(
         &mut self,
-        ctx: View,
+        ctx: GroupContext,
         request: &StreamsGroupHeartbeatRequest,
-    ) -> Result<StreamsGroupHeartbeatResponse, Refusal> {
+    ) -> Result<StreamsGroupHeartbeatResponse, Rejection> {
         let id: &str = &request.member_id;
         if !self.state.members.contains_key(id) {
             return Err(unknown_member(ctx.group_id, id));
@@ -333,9 +342,13 @@ impl Hosted {
     }
 }
 
-impl State {
+impl StreamsState {
     /// Returns the partitions served by each interactive query endpoint.
-    fn endpoints(&self, ctx: View, configured: &Configured) -> Vec<EndpointToPartitions> {
+    fn endpoints(
+        &self,
+        ctx: GroupContext,
+        configured: &ConfiguredTopology,
+    ) -> Vec<EndpointToPartitions> {
         let Some(topology) = self.topology.as_ref().filter(|_| configured.is_ready()) else {
             return Vec::new();
         };
@@ -365,13 +378,17 @@ impl State {
     }
 }
 
-fn unknown_member(group: &str, id: &str) -> Refusal {
+fn unknown_member(group: &str, id: &str) -> Rejection {
     let message = format!("Member {id} is not a member of group {group}.");
-    Refusal::new(ErrorCode::UnknownMemberId, message)
+    Rejection::new(ErrorCode::UnknownMemberId, message)
 }
 
 /// Accepts the current epoch, or the previous one if the response that bumped it was lost.
-fn check_epoch(current: &Current, epoch: i32, owned: Option<&Tasks>) -> Result<(), Refusal> {
+fn check_epoch(
+    current: &CurrentAssignment,
+    epoch: i32,
+    owned: Option<&Tasks>,
+) -> Result<(), Rejection> {
     let current_epoch = current.epoch;
     let comparison = match epoch {
         0 => return Ok(()),
@@ -390,13 +407,13 @@ fn check_epoch(current: &Current, epoch: i32, owned: Option<&Tasks>) -> Result<(
          by the group coordinator ({current_epoch}). The member must abandon all its tasks and \
          rejoin."
     );
-    Err(Refusal::new(ErrorCode::FencedMemberEpoch, message))
+    Err(Rejection::new(ErrorCode::FencedMemberEpoch, message))
 }
 
 /// Checks that the reported tasks exist in the topology.
-fn check_tasks(configured: &Configured, owned: &Tasks) -> Result<(), Refusal> {
+fn check_tasks(configured: &ConfiguredTopology, owned: &Tasks) -> Result<(), Rejection> {
     let Some(specs) = &configured.specs else { return Ok(()) };
-    for (id, partition) in each(&owned.active).chain(each(&owned.standby)) {
+    for (id, partition) in iter_tasks(&owned.active).chain(iter_tasks(&owned.standby)) {
         match specs.get(id) {
             None => return invalid(format!("Subtopology {id} does not exist in the topology.")),
             Some(spec) if !(0..spec.tasks).contains(&partition) => {
@@ -408,7 +425,11 @@ fn check_tasks(configured: &Configured, owned: &Tasks) -> Result<(), Refusal> {
     Ok(())
 }
 
-fn update(profile: &mut Profile, caller: &Call, request: &StreamsGroupHeartbeatRequest) {
+fn update(
+    profile: &mut MemberMetadata,
+    caller: &GroupRequestContext,
+    request: &StreamsGroupHeartbeatRequest,
+) {
     if let Some(rack) = &request.rack_id {
         profile.rack_id = Some(rack.to_string());
     }

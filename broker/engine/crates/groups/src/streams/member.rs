@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use super::tasks::Held;
+use super::tasks::AssignedTasks;
 pub(crate) use crate::consumer::member::MemberState;
 
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct Profile {
+pub(crate) struct MemberMetadata {
     pub(crate) rack_id: Option<String>,
     pub(crate) client_id: String,
     pub(crate) client_host: String,
@@ -20,18 +20,18 @@ pub(crate) struct Profile {
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct Current {
+pub(crate) struct CurrentAssignment {
     pub(crate) epoch: i32,
     pub(crate) previous_epoch: i32,
     pub(crate) state: MemberState,
-    pub(crate) assigned: Held,
+    pub(crate) assigned: AssignedTasks,
     /// Tasks whose revocation has not been acknowledged.
-    pub(crate) revoking: Held,
+    pub(crate) revoking: AssignedTasks,
 }
 
-impl Current {
+impl CurrentAssignment {
     /// Advances the epoch. The previous epoch is kept because the response may be lost.
-    pub(crate) fn enter(&mut self, epoch: i32) {
+    pub(crate) fn advance_epoch(&mut self, epoch: i32) {
         if self.epoch != epoch {
             self.previous_epoch = self.epoch;
             self.epoch = epoch;
@@ -41,20 +41,22 @@ impl Current {
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Member {
-    pub(crate) profile: Profile,
-    pub(crate) current: Current,
+    pub(crate) profile: MemberMetadata,
+    pub(crate) current: CurrentAssignment,
 }
 
 impl Member {
     /// Returns whether the member owns the standby task, even if its revocation is pending.
-    pub(crate) fn stands_by(&self, subtopology: &str, partition: i32) -> bool {
-        let has = |held: &Held| super::tasks::has(&held.standby, subtopology, partition);
+    pub(crate) fn owns_standby(&self, subtopology: &str, partition: i32) -> bool {
+        let has = |held: &AssignedTasks| {
+            super::tasks::contains_task(&held.standby, subtopology, partition)
+        };
         has(&self.current.assigned) || has(&self.current.revoking)
     }
 
     /// Returns whether the member owns the active task, even if its revocation is pending.
-    pub(crate) fn runs(&self, subtopology: &str, partition: i32) -> bool {
-        let has = |held: &Held| held.has_active(subtopology, partition);
+    pub(crate) fn owns_active(&self, subtopology: &str, partition: i32) -> bool {
+        let has = |held: &AssignedTasks| held.has_active(subtopology, partition);
         has(&self.current.assigned) || has(&self.current.revoking)
     }
 }

@@ -26,15 +26,15 @@ use std::sync::Arc;
 use headrace_wire::messages::{StreamsGroupHeartbeatResponse, StreamsGroupTopologyValue};
 use headrace_wire::ErrorCode;
 
-use crate::api::{Call, Request, Response};
-use crate::consumer::{Pending, Refusal, View};
+use crate::api::{GroupRequestContext, Request, Response};
+use crate::consumer::{GroupContext, PendingResponse, Rejection};
 use crate::records::{Record, RecordError};
 use crate::topics::{hash, Topics};
 use assignor::{MemberSpec, SubtopologySpec};
 use member::{Member, MemberState};
 use records::GroupMetadata;
 use tasks::Tasks;
-use topology::Configured;
+use topology::ConfiguredTopology;
 
 /// The group type and protocol type.
 pub(crate) const STREAMS: &str = "streams";
@@ -45,7 +45,7 @@ const FIRST_EPOCH: i32 = 2;
 
 /// The persistent state of a streams group.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct State {
+pub(crate) struct StreamsState {
     pub(crate) metadata: GroupMetadata,
     pub(crate) topology: Option<Arc<StreamsGroupTopologyValue>>,
     /// The group epoch at which the target assignment was computed.
@@ -67,15 +67,15 @@ struct Timers {
 
 /// The runtime state of a streams group on this node.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Hosted {
-    pub(crate) state: Arc<State>,
+pub(crate) struct StreamsGroup {
+    pub(crate) state: Arc<StreamsState>,
     /// The state to restore if the in-flight write fails; `None` if there is no such write.
-    durable: Option<Arc<State>>,
+    durable: Option<Arc<StreamsState>>,
     /// Requests queued behind the in-flight write.
-    waiting: VecDeque<(Call, Request)>,
+    waiting: VecDeque<(GroupRequestContext, Request)>,
     timers: BTreeMap<String, Timers>,
     /// The cached configured topology. Cleared when topics may have changed.
-    configured: Option<Arc<Configured>>,
+    configured: Option<Arc<ConfiguredTopology>>,
     /// The end of the initial rebalance delay.
     delayed_until_ms: Option<i64>,
     /// The member that requested an application shutdown.
@@ -84,13 +84,13 @@ pub(crate) struct Hosted {
     endpoint_epoch: i32,
 }
 
-pub(crate) struct Outcome {
+pub(crate) struct BatchOutcome {
     /// If empty, nothing changed and the responses can be sent immediately.
     pub(crate) records: Vec<Record>,
-    pub(crate) responses: Vec<Pending>,
+    pub(crate) responses: Vec<PendingResponse>,
 }
 
-impl State {
+impl StreamsState {
     /// Returns the state name reported to clients.
     pub(crate) fn name(&self) -> &'static str {
         let is_reconciled = |member: &Arc<Member>| {
@@ -113,7 +113,7 @@ impl State {
     }
 
     /// Returns whether the running application consumes the topic.
-    pub(crate) fn reads(&self, topic: &str) -> bool {
+    pub(crate) fn is_subscribed_to(&self, topic: &str) -> bool {
         let reads = |topology: &Arc<StreamsGroupTopologyValue>| topology::reads(topology, topic);
         !self.members.is_empty() && self.topology.as_ref().is_some_and(reads)
     }
@@ -126,11 +126,13 @@ impl State {
     }
 
     fn hash(&self, topics: &dyn Topics) -> i64 {
-        self.topology.as_ref().map_or(0, |topology| hash(topology::required(topology), topics))
+        self.topology
+            .as_ref()
+            .map_or(0, |topology| hash(topology::required_topics(topology), topics))
     }
 
     /// Recomputes the target assignment, which is empty until the topology is ready.
-    fn compute_targets(&mut self, ctx: View, configured: &Configured) {
+    fn compute_targets(&mut self, ctx: GroupContext, configured: &ConfiguredTopology) {
         let empty = BTreeMap::<String, SubtopologySpec>::new();
         let specs = configured.specs.as_ref().filter(|_| configured.is_ready()).unwrap_or(&empty);
         let candidate = |(id, member): (&String, &Arc<Member>)| {
@@ -151,7 +153,7 @@ impl State {
     }
 }
 
-impl Hosted {
+impl StreamsGroup {
     /// Replays a log record.
     pub(crate) fn load(
         &mut self,
@@ -161,7 +163,7 @@ impl Hosted {
         self.edit().load(entry, value)
     }
 
-    pub(crate) fn durable(&self) -> &State {
+    pub(crate) fn durable(&self) -> &StreamsState {
         self.durable.as_ref().unwrap_or(&self.state)
     }
 
@@ -174,27 +176,28 @@ impl Hosted {
         self.configured = None;
     }
 
-    pub(crate) fn wait(&mut self, caller: Call, request: Request) {
+    pub(crate) fn enqueue(&mut self, caller: GroupRequestContext, request: Request) {
         self.waiting.push_back((caller, request));
     }
 
     /// Dequeues requests up to the first one that is not a heartbeat.
-    pub(crate) fn take_batch(&mut self) -> Vec<(Call, Request)> {
-        let is_heartbeat =
-            |(_, request): &&(Call, Request)| matches!(request, Request::StreamsHeartbeat(_));
+    pub(crate) fn take_batch(&mut self) -> Vec<(GroupRequestContext, Request)> {
+        let is_heartbeat = |(_, request): &&(GroupRequestContext, Request)| {
+            matches!(request, Request::StreamsHeartbeat(_))
+        };
         let count = self.waiting.iter().take_while(is_heartbeat).count();
         self.waiting.drain(..count).collect()
     }
 
-    pub(crate) fn take_next(&mut self) -> Option<(Call, Request)> {
+    pub(crate) fn take_next(&mut self) -> Option<(GroupRequestContext, Request)> {
         self.waiting.pop_front()
     }
 
-    pub(crate) fn enqueue_front(&mut self, first: (Call, Request)) {
+    pub(crate) fn enqueue_front(&mut self, first: (GroupRequestContext, Request)) {
         self.waiting.push_front(first);
     }
 
-    pub(crate) fn take_waiting(&mut self) -> VecDeque<(Call, Request)> {
+    pub(crate) fn take_waiting(&mut self) -> VecDeque<(GroupRequestContext, Request)> {
         std::mem::take(&mut self.waiting)
     }
 
@@ -207,11 +210,11 @@ impl Hosted {
     }
 
     /// Handles expired timers, then the requests.
-    pub(crate) fn turn(
+    pub(crate) fn process_batch(
         &mut self,
-        ctx: View,
-        requests: impl IntoIterator<Item = (Call, Request)>,
-    ) -> Outcome {
+        ctx: GroupContext,
+        requests: impl IntoIterator<Item = (GroupRequestContext, Request)>,
+    ) -> BatchOutcome {
         let previous = Arc::clone(&self.state);
         self.expire(ctx);
         if self.delayed_until_ms.is_some_and(|deadline_ms| deadline_ms <= ctx.now_ms) {
@@ -220,39 +223,44 @@ impl Hosted {
         }
         let responses = requests.into_iter().map(|(caller, request)| {
             let response = self.handle(ctx, &caller, &request);
-            Pending { token: caller.token, version: caller.version, request, response }
+            PendingResponse { token: caller.token, version: caller.version, request, response }
         });
         let responses = responses.collect();
         let records = previous.changes(ctx.group_id, &self.state);
         if !records.is_empty() {
             self.durable = Some(previous);
         }
-        Outcome { records, responses }
+        BatchOutcome { records, responses }
     }
 
     /// Handles a request. A rejected request leaves the state unchanged.
-    fn handle(&mut self, ctx: View, caller: &Call, request: &Request) -> Response {
+    fn handle(
+        &mut self,
+        ctx: GroupContext,
+        caller: &GroupRequestContext,
+        request: &Request,
+    ) -> Response {
         let previous = Arc::clone(&self.state);
         let Request::StreamsHeartbeat(heartbeat) = request else {
-            return request.refuse(caller.version, ErrorCode::UnknownServerError);
+            return request.error_response(caller.version, ErrorCode::UnknownServerError);
         };
         let (response, missing_topics) =
             self.heartbeat(ctx, caller, heartbeat).unwrap_or_else(|rejection| {
                 self.state = previous;
                 self.configured = None;
-                (refused(rejection), Vec::new())
+                (error_response(rejection), Vec::new())
             });
         Response::StreamsHeartbeat(response, missing_topics)
     }
 
     /// Marks the current state as durable after a successful write.
-    pub(crate) fn settle(&mut self) {
+    pub(crate) fn mark_durable(&mut self) {
         self.durable = None;
         self.drop_timers();
     }
 
     /// Restores the durable state after a failed write.
-    pub(crate) fn revert(&mut self, ctx: View) {
+    pub(crate) fn revert(&mut self, ctx: GroupContext) {
         if let Some(durable) = self.durable.take() {
             self.state = durable;
             self.configured = None;
@@ -265,7 +273,7 @@ impl Hosted {
     }
 
     /// Starts new timers for all members.
-    pub(crate) fn start_timers(&mut self, ctx: View) {
+    pub(crate) fn start_timers(&mut self, ctx: GroupContext) {
         let ids: Vec<String> = self.state.members.keys().cloned().collect();
         ids.iter().for_each(|id| self.renew_session(ctx, id));
     }
@@ -280,7 +288,7 @@ impl Hosted {
     }
 
     /// Renews the member's session and starts or cancels its revocation timer.
-    fn renew_session(&mut self, ctx: View, id: &str) {
+    fn renew_session(&mut self, ctx: GroupContext, id: &str) {
         let Some(member) = self.state.members.get(id) else { return };
         let timeout_ms = ctx.topics.streams_session_timeout_ms(ctx.group_id);
         let session_ms = ctx.now_ms.saturating_add(i64::from(timeout_ms));
@@ -302,7 +310,7 @@ impl Hosted {
     }
 
     /// Removes members that have timed out.
-    fn expire(&mut self, ctx: View) {
+    fn expire(&mut self, ctx: GroupContext) {
         let overdue = self.timers.iter().filter(|(_, timers)| timers.next_ms() <= ctx.now_ms);
         let expired: Vec<String> = overdue.map(|(id, _)| id.clone()).collect();
         expired.iter().for_each(|id| self.remove(id));
@@ -323,7 +331,7 @@ impl Hosted {
         }
     }
 
-    fn assign_after_delay(&mut self, ctx: View) {
+    fn assign_after_delay(&mut self, ctx: GroupContext) {
         if self.state.members.is_empty() || self.state.metadata.epoch <= self.state.target_epoch {
             return;
         }
@@ -334,13 +342,13 @@ impl Hosted {
     }
 
     /// Resolves the topology against the current topics and caches the result.
-    fn configure(&mut self, ctx: View) -> Result<Arc<Configured>, Refusal> {
+    fn configure(&mut self, ctx: GroupContext) -> Result<Arc<ConfiguredTopology>, Rejection> {
         if let Some(configured) = &self.configured {
             return Ok(Arc::clone(configured));
         }
         let configured = match &self.state.topology {
             Some(topology) => topology::configure(topology, ctx.topics)?,
-            None => Configured::default(),
+            None => ConfiguredTopology::default(),
         };
         let configured = Arc::new(configured);
         self.configured = Some(Arc::clone(&configured));
@@ -348,7 +356,7 @@ impl Hosted {
     }
 
     /// Returns the state for modification, cloning it if it is shared.
-    fn edit(&mut self) -> &mut State {
+    fn edit(&mut self) -> &mut StreamsState {
         Arc::make_mut(&mut self.state)
     }
 }
@@ -359,10 +367,10 @@ impl Timers {
     }
 }
 
-pub(crate) fn refused(rejection: Refusal) -> StreamsGroupHeartbeatResponse {
+pub(crate) fn error_response(rejection: Rejection) -> StreamsGroupHeartbeatResponse {
     StreamsGroupHeartbeatResponse {
         error_code: rejection.code.code(),
-        error_message: Some(rejection.why.into()),
+        error_message: Some(rejection.message.into()),
         status: Some(Vec::new()),
         ..Default::default()
     }

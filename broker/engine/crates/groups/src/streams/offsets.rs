@@ -4,14 +4,14 @@ use headrace_wire::messages::offset_fetch::OffsetFetchRequestGroup;
 use headrace_wire::messages::{OffsetCommitRequest, TxnOffsetCommitRequest};
 use headrace_wire::ErrorCode;
 
-use super::member::Current;
-use super::topology::reader;
-use super::State;
+use super::member::CurrentAssignment;
+use super::topology::subtopology_of;
+use super::StreamsState;
 
 /// The first version of OffsetCommit that carries a member's epoch.
 const EPOCH_FROM: i16 = 9;
 
-impl State {
+impl StreamsState {
     pub(crate) fn check_commit(
         &self,
         version: i16,
@@ -65,12 +65,12 @@ impl State {
     /// member has owned continuously since then.
     fn is_valid<'n>(
         &self,
-        current: &Current,
+        current: &CurrentAssignment,
         epoch: i32,
         mut topic_partitions: impl Iterator<Item = (&'n str, i32)>,
     ) -> bool {
         let assignment_epoch = |topic: &str, partition: i32| {
-            let id: &str = &reader(self.topology.as_ref()?, topic)?.subtopology_id;
+            let id: &str = &subtopology_of(self.topology.as_ref()?, topic)?.subtopology_id;
             let held = [&current.assigned, &current.revoking];
             let mut task_epochs = held.iter().filter_map(|held| held.active.get(id));
             task_epochs.find_map(|task_epochs| task_epochs.get(&partition).copied())

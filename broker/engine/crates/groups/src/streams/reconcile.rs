@@ -4,9 +4,9 @@
 //! owns a revoked task until it acknowledges the revocation or is fenced.
 
 use super::member::{Member, MemberState};
-use super::tasks::{add, each, has, Held, Tasks};
+use super::tasks::{add_task, contains_task, iter_tasks, AssignedTasks, Tasks};
 
-pub(crate) struct Goal<'a> {
+pub(crate) struct Reconciler<'a> {
     pub(crate) target_epoch: i32,
     pub(crate) target: &'a Tasks,
     /// The tasks that the member reports owning; `None` if unchanged.
@@ -15,9 +15,9 @@ pub(crate) struct Goal<'a> {
     pub(crate) others: &'a [&'a Member],
 }
 
-impl Goal<'_> {
+impl Reconciler<'_> {
     /// Returns whether the member still owns any of `revoking`. Assumes so if it reports nothing.
-    fn still_owns(&self, revoking: &Held) -> bool {
+    fn still_owns(&self, revoking: &AssignedTasks) -> bool {
         self.owned.is_none_or(|owned| revoking.overlaps(owned))
     }
 
@@ -38,55 +38,55 @@ impl Goal<'_> {
         let (mut kept, revoking) = self.split(&member.current.assigned);
         let mut next = member.clone();
         if !revoking.is_empty() && self.still_owns(&revoking) {
-            next.current.enter(epoch);
+            next.current.advance_epoch(epoch);
             next.current.state = MemberState::UnrevokedPartitions;
             (next.current.assigned, next.current.revoking) = (kept, revoking);
             return next;
         }
         let mut has_unreleased = false;
-        for (id, partition) in each(&self.target.active) {
+        for (id, partition) in iter_tasks(&self.target.active) {
             if kept.has_active(id, partition) {
                 continue;
             }
             if self.can_assign_active(member, id, partition) {
-                kept.give(id, partition, self.target_epoch);
+                kept.add_active(id, partition, self.target_epoch);
             } else {
                 has_unreleased = true;
             }
         }
-        for (id, partition) in each(&self.target.standby) {
-            if has(&kept.standby, id, partition) {
+        for (id, partition) in iter_tasks(&self.target.standby) {
+            if contains_task(&kept.standby, id, partition) {
                 continue;
             }
             if self.can_assign_standby(member, id, partition) {
-                add(&mut kept.standby, id, partition);
+                add_task(&mut kept.standby, id, partition);
             } else {
                 has_unreleased = true;
             }
         }
-        next.current.enter(self.target_epoch);
+        next.current.advance_epoch(self.target_epoch);
         next.current.state = match has_unreleased {
             true => MemberState::UnreleasedPartitions,
             false => MemberState::Stable,
         };
-        (next.current.assigned, next.current.revoking) = (kept, Held::default());
+        (next.current.assigned, next.current.revoking) = (kept, AssignedTasks::default());
         next
     }
 
     /// Splits an assignment into the tasks to keep and the tasks to revoke.
-    fn split(&self, assigned: &Held) -> (Held, Held) {
-        let (mut kept, mut revoking) = (Held::default(), Held::default());
+    fn split(&self, assigned: &AssignedTasks) -> (AssignedTasks, AssignedTasks) {
+        let (mut kept, mut revoking) = (AssignedTasks::default(), AssignedTasks::default());
         for (id, epochs) in &assigned.active {
             for (&partition, &epoch) in epochs {
-                let in_target = has(&self.target.active, id, partition);
+                let in_target = contains_task(&self.target.active, id, partition);
                 let destination = if in_target { &mut kept } else { &mut revoking };
-                destination.give(id, partition, epoch);
+                destination.add_active(id, partition, epoch);
             }
         }
-        for (id, partition) in each(&assigned.standby) {
-            let in_target = has(&self.target.standby, id, partition);
+        for (id, partition) in iter_tasks(&assigned.standby) {
+            let in_target = contains_task(&self.target.standby, id, partition);
             let destination = if in_target { &mut kept } else { &mut revoking };
-            add(&mut destination.standby, id, partition);
+            add_task(&mut destination.standby, id, partition);
         }
         (kept, revoking)
     }
@@ -94,14 +94,14 @@ impl Goal<'_> {
     fn can_assign_active(&self, member: &Member, id: &str, partition: i32) -> bool {
         !self.others.iter().any(|other| {
             let same_process = other.profile.process_id == member.profile.process_id;
-            other.runs(id, partition) || (same_process && other.stands_by(id, partition))
+            other.owns_active(id, partition) || (same_process && other.owns_standby(id, partition))
         })
     }
 
     fn can_assign_standby(&self, member: &Member, id: &str, partition: i32) -> bool {
         !self.others.iter().any(|other| {
             let same_process = other.profile.process_id == member.profile.process_id;
-            same_process && (other.runs(id, partition) || other.stands_by(id, partition))
+            same_process && (other.owns_active(id, partition) || other.owns_standby(id, partition))
         })
     }
 }

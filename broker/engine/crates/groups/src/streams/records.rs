@@ -17,10 +17,12 @@ use headrace_wire::messages::{
 };
 use headrace_wire::Str;
 
-use super::member::{Current, Member, MemberState, Profile};
-use super::tasks::{Held, TaskEpochs, TaskIds, Tasks};
-use super::State;
-use crate::record::{bytes, delete, message, put, Record, RecordError, VALUE_VERSION};
+use super::member::{CurrentAssignment, Member, MemberMetadata, MemberState};
+use super::tasks::{AssignedTasks, TaskEpochs, TaskIds, Tasks};
+use super::StreamsState;
+use crate::record::{
+    decode_message, encode_prefixed, put, tombstone, Record, RecordError, VALUE_VERSION,
+};
 
 const GROUP: i16 = 17;
 const MEMBER: i16 = 19;
@@ -34,46 +36,49 @@ struct Keys<'a>(&'a str);
 
 impl Keys<'_> {
     fn group(&self) -> Bytes {
-        bytes(GROUP, &StreamsGroupMetadataKey { group_id: self.0.into() })
+        encode_prefixed(GROUP, &StreamsGroupMetadataKey { group_id: self.0.into() })
     }
 
     fn topology(&self) -> Bytes {
-        bytes(TOPOLOGY, &StreamsGroupTopologyKey { group_id: self.0.into() })
+        encode_prefixed(TOPOLOGY, &StreamsGroupTopologyKey { group_id: self.0.into() })
     }
 
     fn targets(&self) -> Bytes {
-        bytes(TARGETS, &StreamsGroupTargetAssignmentMetadataKey { group_id: self.0.into() })
+        encode_prefixed(
+            TARGETS,
+            &StreamsGroupTargetAssignmentMetadataKey { group_id: self.0.into() },
+        )
     }
 
     fn member(&self, id: &str) -> Bytes {
         let (group_id, member_id) = (self.0.into(), id.into());
-        bytes(MEMBER, &StreamsGroupMemberMetadataKey { group_id, member_id })
+        encode_prefixed(MEMBER, &StreamsGroupMemberMetadataKey { group_id, member_id })
     }
 
     fn target(&self, id: &str) -> Bytes {
         let (group_id, member_id) = (self.0.into(), id.into());
-        bytes(TARGET, &StreamsGroupTargetAssignmentMemberKey { group_id, member_id })
+        encode_prefixed(TARGET, &StreamsGroupTargetAssignmentMemberKey { group_id, member_id })
     }
 
     fn current(&self, id: &str) -> Bytes {
         let (group_id, member_id) = (self.0.into(), id.into());
-        bytes(CURRENT, &StreamsGroupCurrentMemberAssignmentKey { group_id, member_id })
+        encode_prefixed(CURRENT, &StreamsGroupCurrentMemberAssignmentKey { group_id, member_id })
     }
 }
 
-impl State {
+impl StreamsState {
     /// Returns whether the log has no records for this group.
     pub(crate) fn has_no_records(&self) -> bool {
         self.metadata.epoch == 0 && self.target_epoch == 0 && self.members.is_empty()
     }
 
     /// Returns the records that transform `self` into `next`.
-    pub(crate) fn changes(&self, group: &str, next: &State) -> Vec<Record> {
+    pub(crate) fn changes(&self, group: &str, next: &StreamsState) -> Vec<Record> {
         let keys = Keys(group);
         let mut records = Vec::new();
         for id in self.members.keys().filter(|id| !next.members.contains_key(*id)) {
-            records.extend([delete(keys.current(id)), delete(keys.target(id))]);
-            records.push(delete(keys.member(id)));
+            records.extend([tombstone(keys.current(id)), tombstone(keys.target(id))]);
+            records.push(tombstone(keys.member(id)));
         }
         for (id, member) in &next.members {
             let previous = self.members.get(id);
@@ -101,13 +106,13 @@ impl State {
         }
         for (id, member) in &next.members {
             let previous = self.members.get(id).map(|previous| &previous.current);
-            if previous.unwrap_or(&Current::default()) != &member.current {
+            if previous.unwrap_or(&CurrentAssignment::default()) != &member.current {
                 records.push(put(keys.current(id), &member.current.to_value()));
             }
         }
         if next.has_no_records() && !self.has_no_records() {
-            records.extend([delete(keys.targets()), delete(keys.topology())]);
-            records.push(delete(keys.group()));
+            records.extend([tombstone(keys.targets()), tombstone(keys.topology())]);
+            records.push(tombstone(keys.group()));
         }
         records
     }
@@ -158,7 +163,7 @@ impl GroupMetadata {
     }
 }
 
-impl Profile {
+impl MemberMetadata {
     fn to_value(&self) -> StreamsGroupMemberMetadataValue {
         StreamsGroupMemberMetadataValue {
             instance_id: None,
@@ -182,7 +187,7 @@ impl Profile {
 
     fn from_value(value: StreamsGroupMemberMetadataValue) -> Self {
         let tags = value.client_tags.iter();
-        Profile {
+        MemberMetadata {
             rack_id: value.rack_id.map(|rack| rack.to_string()),
             client_id: value.client_id.to_string(),
             client_host: value.client_host.to_string(),
@@ -226,7 +231,7 @@ impl Tasks {
     }
 }
 
-impl Current {
+impl CurrentAssignment {
     fn to_value(&self) -> StreamsGroupCurrentMemberAssignmentValue {
         StreamsGroupCurrentMemberAssignmentValue {
             member_epoch: self.epoch,
@@ -241,7 +246,7 @@ impl Current {
     }
 
     fn from_value(value: &StreamsGroupCurrentMemberAssignmentValue) -> Self {
-        let held = |active: &[CurrentIds], standby: &[CurrentIds]| Held {
+        let held = |active: &[CurrentIds], standby: &[CurrentIds]| AssignedTasks {
             active: decode_task_epochs(active, value.member_epoch),
             standby: standby
                 .iter()
@@ -250,7 +255,7 @@ impl Current {
                 })
                 .collect(),
         };
-        Current {
+        CurrentAssignment {
             epoch: value.member_epoch,
             previous_epoch: value.previous_member_epoch,
             state: MemberState::from_number(value.state),
@@ -313,22 +318,24 @@ enum RecordType {
 /// Parses a key body. Returns `None` if `kind` is not a streams group record type.
 pub(crate) fn parse_key(kind: i16, body: &[u8]) -> Result<Option<Entry>, RecordError> {
     let (group, record_type) = match kind {
-        GROUP => (message::<StreamsGroupMetadataKey>(body, 0)?.group_id, RecordType::Group),
-        TOPOLOGY => (message::<StreamsGroupTopologyKey>(body, 0)?.group_id, RecordType::Topology),
+        GROUP => (decode_message::<StreamsGroupMetadataKey>(body, 0)?.group_id, RecordType::Group),
+        TOPOLOGY => {
+            (decode_message::<StreamsGroupTopologyKey>(body, 0)?.group_id, RecordType::Topology)
+        }
         TARGETS => {
-            let key = message::<StreamsGroupTargetAssignmentMetadataKey>(body, 0)?;
+            let key = decode_message::<StreamsGroupTargetAssignmentMetadataKey>(body, 0)?;
             (key.group_id, RecordType::Targets)
         }
         MEMBER => {
-            let key = message::<StreamsGroupMemberMetadataKey>(body, 0)?;
+            let key = decode_message::<StreamsGroupMemberMetadataKey>(body, 0)?;
             (key.group_id, RecordType::Member(key.member_id.to_string()))
         }
         TARGET => {
-            let key = message::<StreamsGroupTargetAssignmentMemberKey>(body, 0)?;
+            let key = decode_message::<StreamsGroupTargetAssignmentMemberKey>(body, 0)?;
             (key.group_id, RecordType::Target(key.member_id.to_string()))
         }
         CURRENT => {
-            let key = message::<StreamsGroupCurrentMemberAssignmentKey>(body, 0)?;
+            let key = decode_message::<StreamsGroupCurrentMemberAssignmentKey>(body, 0)?;
             (key.group_id, RecordType::Current(key.member_id.to_string()))
         }
         _ => return Ok(None),
@@ -336,7 +343,7 @@ pub(crate) fn parse_key(kind: i16, body: &[u8]) -> Result<Option<Entry>, RecordE
     Ok(Some(Entry { group: group.to_string(), record_type }))
 }
 
-impl State {
+impl StreamsState {
     /// Replays a log record. After compaction, a member's records may appear in any order.
     pub(crate) fn load(&mut self, entry: Entry, value: Option<&[u8]>) -> Result<(), RecordError> {
         let Some(value) = value else {
@@ -350,29 +357,32 @@ impl State {
         }
         match entry.record_type {
             RecordType::Group => {
-                let value = message::<StreamsGroupMetadataValue>(body, version)?;
+                let value = decode_message::<StreamsGroupMetadataValue>(body, version)?;
                 self.metadata = GroupMetadata::from_value(value);
             }
             RecordType::Topology => {
-                let value = message::<StreamsGroupTopologyValue>(body, version)?;
+                let value = decode_message::<StreamsGroupTopologyValue>(body, version)?;
                 self.topology = Some(Arc::new(value));
             }
             RecordType::Member(id) => {
-                let value = message::<StreamsGroupMemberMetadataValue>(body, version)?;
-                self.member(id).profile = Profile::from_value(value);
+                let value = decode_message::<StreamsGroupMemberMetadataValue>(body, version)?;
+                self.member(id).profile = MemberMetadata::from_value(value);
             }
             RecordType::Targets => {
-                let value = message::<StreamsGroupTargetAssignmentMetadataValue>(body, version)?;
+                let value =
+                    decode_message::<StreamsGroupTargetAssignmentMetadataValue>(body, version)?;
                 self.target_epoch = value.assignment_epoch;
                 self.target_ms = value.assignment_timestamp;
             }
             RecordType::Target(id) => {
-                let value = message::<StreamsGroupTargetAssignmentMemberValue>(body, version)?;
+                let value =
+                    decode_message::<StreamsGroupTargetAssignmentMemberValue>(body, version)?;
                 self.targets.insert(id, Arc::new(Tasks::from_value(&value)));
             }
             RecordType::Current(id) => {
-                let value = message::<StreamsGroupCurrentMemberAssignmentValue>(body, version)?;
-                self.member(id).current = Current::from_value(&value);
+                let value =
+                    decode_message::<StreamsGroupCurrentMemberAssignmentValue>(body, version)?;
+                self.member(id).current = CurrentAssignment::from_value(&value);
             }
         }
         Ok(())
@@ -391,7 +401,7 @@ impl State {
             }
             RecordType::Current(id) => {
                 if self.members.contains_key(id) {
-                    self.member(id.clone()).current = Current::default();
+                    self.member(id.clone()).current = CurrentAssignment::default();
                 }
             }
         }

@@ -18,25 +18,25 @@ pub(crate) struct Tasks {
 
 /// A member's assigned tasks.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct Held {
+pub(crate) struct AssignedTasks {
     pub(crate) active: TaskEpochs,
     pub(crate) standby: TaskIds,
 }
 
-pub(crate) fn has(ids: &TaskIds, subtopology: &str, partition: i32) -> bool {
+pub(crate) fn contains_task(ids: &TaskIds, subtopology: &str, partition: i32) -> bool {
     ids.get(subtopology).is_some_and(|partitions| partitions.contains(&partition))
 }
 
 /// Iterates over (subtopology, partition) pairs.
-pub(crate) fn each(ids: &TaskIds) -> impl Iterator<Item = (&str, i32)> {
+pub(crate) fn iter_tasks(ids: &TaskIds) -> impl Iterator<Item = (&str, i32)> {
     ids.iter().flat_map(|(id, partitions)| partitions.iter().map(|p| (id.as_str(), *p)))
 }
 
-pub(crate) fn add(ids: &mut TaskIds, subtopology: &str, partition: i32) {
+pub(crate) fn add_task(ids: &mut TaskIds, subtopology: &str, partition: i32) {
     ids.entry(subtopology.to_owned()).or_default().insert(partition);
 }
 
-impl Held {
+impl AssignedTasks {
     pub(crate) fn is_empty(&self) -> bool {
         self.active.is_empty() && self.standby.is_empty()
     }
@@ -45,7 +45,7 @@ impl Held {
         self.active.get(subtopology).is_some_and(|epochs| epochs.contains_key(&partition))
     }
 
-    pub(crate) fn give(&mut self, subtopology: &str, partition: i32, epoch: i32) {
+    pub(crate) fn add_active(&mut self, subtopology: &str, partition: i32, epoch: i32) {
         self.active.entry(subtopology.to_owned()).or_default().insert(partition, epoch);
     }
 
@@ -58,13 +58,15 @@ impl Held {
 
     /// Returns whether any task of `owned` is in this set.
     pub(crate) fn overlaps(&self, owned: &Tasks) -> bool {
-        each(&owned.active).any(|(id, partition)| self.has_active(id, partition))
-            || each(&owned.standby).any(|(id, partition)| has(&self.standby, id, partition))
+        iter_tasks(&owned.active).any(|(id, partition)| self.has_active(id, partition))
+            || iter_tasks(&owned.standby)
+                .any(|(id, partition)| contains_task(&self.standby, id, partition))
     }
 
     /// Returns whether every task of `owned` is in this set.
     pub(crate) fn covers(&self, owned: &Tasks) -> bool {
-        each(&owned.active).all(|(id, partition)| self.has_active(id, partition))
-            && each(&owned.standby).all(|(id, partition)| has(&self.standby, id, partition))
+        iter_tasks(&owned.active).all(|(id, partition)| self.has_active(id, partition))
+            && iter_tasks(&owned.standby)
+                .all(|(id, partition)| contains_task(&self.standby, id, partition))
     }
 }

@@ -9,7 +9,7 @@ use headrace_wire::messages::{streams_group_heartbeat as heartbeat, StreamsGroup
 use headrace_wire::{ErrorCode, Str};
 
 use super::assignor::SubtopologySpec;
-use crate::consumer::Refusal;
+use crate::consumer::Rejection;
 use crate::topics::Topics;
 
 /// Heartbeat status codes. The values match Kafka's.
@@ -28,14 +28,14 @@ pub(crate) enum Status {
 }
 
 impl Status {
-    pub(crate) fn told(self, detail: impl Into<Str>) -> heartbeat::Status {
+    pub(crate) fn with_detail(self, detail: impl Into<Str>) -> heartbeat::Status {
         heartbeat::Status { status_code: self as i8, status_detail: detail.into() }
     }
 }
 
 /// A topology resolved against the cluster's topics.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Configured {
+pub(crate) struct ConfiguredTopology {
     /// The subtopologies by ID; `None` if their task counts cannot be determined.
     pub(crate) specs: Option<BTreeMap<String, SubtopologySpec>>,
     /// The partition counts of internal topics.
@@ -46,7 +46,7 @@ pub(crate) struct Configured {
     pub(crate) problem: Option<(Status, String)>,
 }
 
-impl Configured {
+impl ConfiguredTopology {
     /// Whether tasks can be assigned.
     pub(crate) fn is_ready(&self) -> bool {
         self.problem.is_none()
@@ -68,7 +68,7 @@ fn internal(topology: &StreamsGroupTopologyValue) -> impl Iterator<Item = &Topic
 }
 
 /// Returns all source and internal topics.
-pub(crate) fn required(topology: &StreamsGroupTopologyValue) -> BTreeSet<&str> {
+pub(crate) fn required_topics(topology: &StreamsGroupTopologyValue) -> BTreeSet<&str> {
     let external = topology.subtopologies.iter().flat_map(|s| &s.source_topics);
     external.map(|name| &**name).chain(internal(topology).map(|topic| &*topic.name)).collect()
 }
@@ -79,7 +79,7 @@ pub(crate) fn reads(topology: &StreamsGroupTopologyValue, topic: &str) -> bool {
 }
 
 /// Returns the subtopology that consumes the topic.
-pub(crate) fn reader<'t>(
+pub(crate) fn subtopology_of<'t>(
     topology: &'t StreamsGroupTopologyValue,
     topic: &str,
 ) -> Option<&'t Subtopology> {
@@ -102,9 +102,9 @@ pub(crate) fn sources_of<'t>(
 pub(crate) fn configure(
     topology: &StreamsGroupTopologyValue,
     topics: &dyn Topics,
-) -> Result<Configured, Refusal> {
+) -> Result<ConfiguredTopology, Rejection> {
     if let Some(problem) = missing_sources(topology, topics) {
-        return Ok(Configured { problem: Some(problem), ..Configured::default() });
+        return Ok(ConfiguredTopology { problem: Some(problem), ..ConfiguredTopology::default() });
     }
     let mut sizing = Sizing { topology, topics, sizes: BTreeMap::new() };
     sizing.size_repartition_topics()?;
@@ -113,7 +113,7 @@ pub(crate) fn configure(
         sizing.find_size_mismatch()
     });
     if problem.is_some() {
-        return Ok(Configured { problem, ..Configured::default() });
+        return Ok(ConfiguredTopology { problem, ..ConfiguredTopology::default() });
     }
     let specs = topology.subtopologies.iter().map(|s| {
         let stateful = !s.state_changelog_topics.is_empty();
@@ -129,7 +129,7 @@ pub(crate) fn configure(
         let message = format!("Internal topics are missing: [{}]", names.join(", "));
         (Status::MissingInternalTopics, message)
     });
-    Ok(Configured { specs, sizes: sizing.sizes, missing, problem })
+    Ok(ConfiguredTopology { specs, sizes: sizing.sizes, missing, problem })
 }
 
 fn missing_sources(topology: &StreamsGroupTopologyValue, topics: &dyn Topics) -> Option<Problem> {
@@ -187,7 +187,7 @@ impl Sizing<'_> {
 
     /// Gives each unsized repartition topic the largest partition count among its producers'
     /// sources, which may themselves be repartition topics.
-    fn size_repartition_topics(&mut self) -> Result<(), Refusal> {
+    fn size_repartition_topics(&mut self) -> Result<(), Rejection> {
         let topics = self.topology.subtopologies.iter().flat_map(|s| &s.repartition_source_topics);
         let mut unresolved: Vec<&str> = Vec::new();
         for topic in topics {
@@ -212,7 +212,7 @@ impl Sizing<'_> {
                 let message =
                     "Failed to compute the number of partitions of all repartition topics. \
                            There may be loops in the topology that cannot be resolved.";
-                return Err(Refusal::new(ErrorCode::StreamsInvalidTopology, message));
+                return Err(Rejection::new(ErrorCode::StreamsInvalidTopology, message));
             }
         }
         Ok(())

@@ -5,15 +5,15 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use headrace_groups::{
-    Call, Config, Coordinator, Effect, Request, Response, TopicFilter, TopicShape, Topics,
-    WriteError,
+    AssignableTopic, Config, Coordinator, Effect, GroupRequestContext, Request, Response,
+    TopicFilter, Topics, WriteError,
 };
 use uuid::Uuid;
 
 /// Topics by name, and a streams group's settings.
 #[derive(Clone, Debug, Default)]
 pub struct Cluster {
-    pub topics: BTreeMap<String, TopicShape>,
+    pub topics: BTreeMap<String, AssignableTopic>,
     pub standbys: i32,
     pub delay_ms: i32,
     last_id: u128,
@@ -23,13 +23,13 @@ impl Cluster {
     /// Creates a topic with a new ID, replacing any topic with the same name.
     pub fn create(&mut self, name: &str, partitions: i32) {
         self.last_id += 1;
-        let topic = TopicShape { id: Uuid::from_u128(self.last_id), partitions };
+        let topic = AssignableTopic { id: Uuid::from_u128(self.last_id), partitions };
         self.topics.insert(name.to_owned(), topic);
     }
 }
 
 impl Topics for Cluster {
-    fn find(&self, name: &str) -> Option<TopicShape> {
+    fn find(&self, name: &str) -> Option<AssignableTopic> {
         self.topics.get(name).copied()
     }
 
@@ -38,7 +38,7 @@ impl Topics for Cluster {
         entry.map(|(name, _)| name.as_str())
     }
 
-    fn each_name(&self, visit: &mut dyn FnMut(&str)) {
+    fn for_each_name(&self, visit: &mut dyn FnMut(&str)) {
         self.topics.keys().for_each(|name| visit(name));
     }
 
@@ -117,7 +117,7 @@ impl Harness {
     }
 
     pub fn send(&mut self, version: i16, request: Request) -> Response {
-        let caller = Call {
+        let caller = GroupRequestContext {
             token: 1,
             version,
             client_id: "client".to_owned(),

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use headrace_groups::records::Record;
-use headrace_groups::{Request, TopicShape, Topics};
+use headrace_groups::{AssignableTopic, Request, Topics};
 use headrace_wire::messages::consumer_assignment::TopicPartition;
 use headrace_wire::messages::consumer_group_describe::{Assignment, DescribedGroup};
 use headrace_wire::messages::consumer_group_heartbeat::TopicPartitions;
@@ -40,16 +40,16 @@ fn name_of(id: Uuid) -> String {
 }
 
 impl Topics for Cluster {
-    fn find(&self, name: &str) -> Option<TopicShape> {
+    fn find(&self, name: &str) -> Option<AssignableTopic> {
         let partitions = *self.0.get(name)?;
-        Some(TopicShape { id: id_of(name), partitions })
+        Some(AssignableTopic { id: id_of(name), partitions })
     }
 
     fn name(&self, id: Uuid) -> Option<&str> {
         self.0.keys().find(|name| id_of(name) == id).map(String::as_str)
     }
 
-    fn each_name(&self, visit: &mut dyn FnMut(&str)) {
+    fn for_each_name(&self, visit: &mut dyn FnMut(&str)) {
         self.0.keys().for_each(|name| visit(name));
     }
 }

@@ -33,8 +33,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use headrace_groups::records::Record;
 use headrace_groups::{
-    Call, Config, ConsumerConfig, Coordinator, Effect, MigrationPolicy, Request, WriteError,
-    WriteId,
+    Config, ConsumerConfig, Coordinator, Effect, GroupRequestContext, MigrationPolicy, Request,
+    WriteError, WriteId,
 };
 use headrace_wire::messages::join_group::JoinGroupRequestProtocol;
 use headrace_wire::messages::leave_group::MemberIdentity;
@@ -187,8 +187,10 @@ impl Script {
             offset_metadata_max_bytes: args.number("metadata", 4_096),
             consumer: ConsumerConfig {
                 max_size: args.number("consumers", usize::MAX),
-                migration: MigrationPolicy::named(args.get("migration").unwrap_or("bidirectional"))
-                    .expect("a policy"),
+                migration: MigrationPolicy::from_name(
+                    args.get("migration").unwrap_or("bidirectional"),
+                )
+                .expect("a policy"),
                 ..ConsumerConfig::default()
             },
             ..Config::default()
@@ -238,7 +240,7 @@ impl Script {
         let token = self.next_token;
         self.next_token += 1;
         self.labels.insert(token, (label.to_owned(), version));
-        let caller = Call {
+        let caller = GroupRequestContext {
             token,
             version,
             client_id: client.to_owned(),

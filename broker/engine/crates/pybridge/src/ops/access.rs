@@ -8,14 +8,14 @@ use headrace_cluster::controller::access::{
 use headrace_cluster::controller::properties::Authorization;
 use headrace_cluster::controller::{ControllerCommand, ControllerReply};
 use headrace_server::access::acl_text::{
-    AclText, Words, OPERATIONS, PATTERNS, PERMISSIONS, RESOURCES,
+    AclText, CodeNames, OPERATIONS, PATTERNS, PERMISSIONS, RESOURCES,
 };
-use headrace_server::access::{Decision, Operation, Resource, Who};
+use headrace_server::access::{Decision, Operation, Requester, Resource};
 use headrace_server::Target;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::views::Nothing;
+use super::views::NoArgs;
 use super::{to_json, Context, Outcome};
 use crate::errors::{Code, Failure};
 
@@ -37,7 +37,7 @@ const SINGLE_OPERATIONS: [Operation; 13] = [
 const ANY: i8 = 1;
 
 /// Returns the Kafka code of a name, ignoring case and separators.
-fn parse_code(names: Words, field: &str, input: &str) -> Result<i8, Failure> {
+fn parse_code(names: CodeNames, field: &str, input: &str) -> Result<i8, Failure> {
     let normalize = |text: &str| {
         let letters = text.chars().filter(|letter| !matches!(letter, '_' | '-' | ' '));
         letters.collect::<String>().to_ascii_lowercase()
@@ -76,13 +76,13 @@ pub struct Filter {
 }
 
 /// Returns a predicate for the topics that a principal may describe.
-pub(super) fn may_see<'a>(
-    rules: &'a headrace_server::access::Rules,
+pub(super) fn topic_visibility<'a>(
+    rules: &'a headrace_server::access::Authorizer,
     principal: &'a str,
     groups: &'a [String],
     host: IpAddr,
 ) -> impl Fn(&str) -> bool + use<'a> {
-    let caller = Who { principal, groups, host };
+    let caller = Requester { principal, groups, host };
     move |topic| {
         rules.mode() != Authorization::On
             || rules.decide(caller, Operation::Describe, Resource::Topic(topic)).allows()
@@ -117,20 +117,20 @@ pub async fn acls(context: &Context, filter: Filter) -> Outcome {
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Rules {
+pub struct NewAcls {
     rules: Vec<AclText>,
 }
 
 /// Creates ACLs, leaving existing ones unchanged.
-pub async fn create_acls(context: &Context, args: Rules) -> Outcome {
+pub async fn create_acls(context: &Context, args: NewAcls) -> Outcome {
     let rules = args.rules.into_iter().map(parse_acl).collect::<Result<Vec<_>, _>>()?;
-    all_done(ask(context, AccessCommand::CreateAcls(rules)).await?)
+    first_error(send_command(context, AccessCommand::CreateAcls(rules)).await?)
 }
 
 /// Returns the first error in the reply, or an empty object.
-pub(super) fn all_done(reply: AccessReply) -> Outcome {
+pub(super) fn first_error(reply: AccessReply) -> Outcome {
     match reply {
-        AccessReply::Each(results) => match results.into_iter().flatten().next() {
+        AccessReply::Results(results) => match results.into_iter().flatten().next() {
             Some(error) => Err(error.into()),
             None => to_json(&serde_json::json!({})),
         },
@@ -141,15 +141,18 @@ pub(super) fn all_done(reply: AccessReply) -> Outcome {
 /// Deletes the matching ACLs and returns them.
 pub async fn delete_acls(context: &Context, filter: Filter) -> Outcome {
     let filter = AclFilter::try_from(filter)?;
-    match ask(context, AccessCommand::DeleteAcls(vec![filter])).await? {
+    match send_command(context, AccessCommand::DeleteAcls(vec![filter])).await? {
         AccessReply::Deleted(deleted) => {
             to_json(&deleted.iter().flatten().map(AclText::from).collect::<Vec<_>>())
         }
-        AccessReply::Each(_) => Err(Failure::new(Code::Internal, "unexpected controller reply")),
+        AccessReply::Results(_) => Err(Failure::new(Code::Internal, "unexpected controller reply")),
     }
 }
 
-pub(super) async fn ask(context: &Context, command: AccessCommand) -> Result<AccessReply, Failure> {
+pub(super) async fn send_command(
+    context: &Context,
+    command: AccessCommand,
+) -> Result<AccessReply, Failure> {
     match context.node.controller_request(ControllerCommand::Access(command)).await? {
         ControllerReply::Access(reply) => Ok(reply),
         other => Err(super::changes::unexpected(&other)),
@@ -158,7 +161,7 @@ pub(super) async fn ask(context: &Context, command: AccessCommand) -> Result<Acc
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Question {
+pub struct AccessCheck {
     principal: String,
     /// Group principals, such as `Group:sales`.
     #[serde(default)]
@@ -185,21 +188,21 @@ pub struct AccessDecision {
 }
 
 /// Returns what the ACLs decide and which ACL applies, whether or not they are enforced.
-pub async fn may(context: &Context, check: Question) -> Outcome {
+pub async fn authorize(context: &Context, check: AccessCheck) -> Outcome {
     let operation = operation(&check.operation)?;
     let kind = parse_code(RESOURCES, "resource type", &check.resource_type)?;
     let resource = resource(kind, &check.resource);
-    let rules = context.gate.rules();
-    let Question { principal, groups, host, .. } = &check;
-    let caller = Who { principal, groups, host: *host };
+    let rules = context.access.authorizer();
+    let AccessCheck { principal, groups, host, .. } = &check;
+    let caller = Requester { principal, groups, host: *host };
     let decision = rules.decide(caller, operation, resource);
     if let Some(request) = check.request.as_ref().filter(|_| !decision.allows()) {
-        context.gate.report_denial(caller, request, operation, resource);
+        context.access.report_denial(caller, request, operation, resource);
     }
     let (because, rule) = match decision {
         Decision::SuperUser => ("super_user", None),
         Decision::Denied(acl) | Decision::Allowed(acl) => ("rule", Some(AclText::from(acl))),
-        Decision::Uncovered(_) => ("uncovered", None),
+        Decision::NoAclFound(_) => ("uncovered", None),
         Decision::NotAllowed => ("no_rule", None),
     };
     let authorization = mode_name(rules.mode());
@@ -229,7 +232,7 @@ fn resource(kind: i8, name: &str) -> Resource<'_> {
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Questions {
+pub struct BulkAccessCheck {
     principal: String,
     #[serde(default)]
     groups: Vec<String>,
@@ -247,12 +250,12 @@ pub struct Questions {
 }
 
 /// Returns whether the operation is allowed on each resource; all true unless ACLs are enforced.
-pub async fn may_each(context: &Context, check: Questions) -> Outcome {
+pub async fn authorize_each(context: &Context, check: BulkAccessCheck) -> Outcome {
     let operation = operation(&check.operation)?;
     let kind = parse_code(RESOURCES, "resource type", &check.resource_type)?;
-    let rules = context.gate.rules();
-    let Questions { principal, groups, host, resources, .. } = &check;
-    let caller = Who { principal, groups, host: *host };
+    let rules = context.access.authorizer();
+    let BulkAccessCheck { principal, groups, host, resources, .. } = &check;
+    let caller = Requester { principal, groups, host: *host };
     let allows = |name: &String| {
         rules.mode() == Authorization::Off
             || rules.decide(caller, operation, resource(kind, name)).allows()
@@ -261,7 +264,7 @@ pub async fn may_each(context: &Context, check: Questions) -> Outcome {
     let is_satisfied = check.any_suffices && allowed.contains(&true);
     if let Some(request) = check.request.as_ref().filter(|_| !is_satisfied) {
         for (name, _) in resources.iter().zip(&allowed).filter(|(_, allowed)| !**allowed) {
-            context.gate.report_denial(caller, request, operation, resource(kind, name));
+            context.access.report_denial(caller, request, operation, resource(kind, name));
         }
     }
     if rules.mode() != Authorization::On {
@@ -278,8 +281,8 @@ pub struct AccessStatus {
 }
 
 /// Returns the authorization mode, the ACL count and the certificate's expiry.
-pub async fn access(context: &Context, _: Nothing) -> Outcome {
-    let authorization = mode_name(context.gate.rules().mode());
+pub async fn access(context: &Context, _: NoArgs) -> Outcome {
+    let authorization = mode_name(context.access.authorizer().mode());
     let rules = context.node.image().acls().len();
     to_json(&AccessStatus {
         authorization,
@@ -298,16 +301,18 @@ fn mode_name(mode: Authorization) -> &'static str {
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Login {
+pub struct Credentials {
     user: String,
     password: String,
     #[serde(deserialize_with = "super::host")]
     host: IpAddr,
 }
 
-pub async fn log_in(context: &Context, credentials: Login) -> Outcome {
-    let is_valid =
-        context.gate.has_password(credentials.host, &credentials.user, credentials.password).await;
+pub async fn verify_password(context: &Context, credentials: Credentials) -> Outcome {
+    let is_valid = context
+        .access
+        .verify_password(credentials.host, &credentials.user, credentials.password)
+        .await;
     let is_valid = is_valid.map_err(|error| Failure::new(Code::Busy, error.to_string()))?;
     to_json(&serde_json::json!({ "right": is_valid }))
 }
@@ -321,14 +326,14 @@ pub struct Token {
 }
 
 /// Returns the token's user and groups. The user is null if the token is invalid.
-pub async fn log_in_by_token(context: &Context, credentials: Token) -> Outcome {
-    let (user, groups) = context.gate.token_user(credentials.host, &credentials.token).unzip();
+pub async fn verify_token(context: &Context, credentials: Token) -> Outcome {
+    let (user, groups) = context.access.token_user(credentials.host, &credentials.token).unzip();
     to_json(&serde_json::json!({ "user": user, "groups": groups.unwrap_or_default() }))
 }
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Request {
+pub struct AuditEvent {
     principal: String,
     #[serde(deserialize_with = "super::host")]
     host: IpAddr,
@@ -344,9 +349,9 @@ pub struct Request {
 }
 
 /// Writes an event to the audit log, if it is enabled.
-pub async fn audit(context: &Context, event: Request) -> Outcome {
+pub async fn audit(context: &Context, event: AuditEvent) -> Outcome {
     let (failure, changed) = (event.refusal.as_deref(), event.changed.as_ref());
-    context.gate.audit(
+    context.access.audit(
         &event.principal,
         event.host,
         &event.request,
@@ -365,7 +370,7 @@ pub struct TokenKeys {
 }
 
 pub async fn set_token_keys(context: &Context, args: TokenKeys) -> Outcome {
-    let loaded = context.gate.set_token_keys(&args.keys);
+    let loaded = context.access.set_token_keys(&args.keys);
     loaded.map_err(|message| Failure::new(Code::InvalidArgument, message))?;
     to_json(&serde_json::json!({}))
 }

@@ -6,12 +6,12 @@ use std::net::IpAddr;
 use headrace_cluster::controller::command::{
     ConfigChange, ConfigOp, ConfigOpKind, ConfigResource, Reassignment,
 };
-use headrace_cluster::controller::Sizes;
+use headrace_cluster::controller::SizeLimits;
 use headrace_cluster::controller::{ControllerCommand, ControllerReply};
 use headrace_cluster::image::{NodeId, CONTROLLER_GROUP};
 use serde::Deserialize;
 
-use super::views::known_node;
+use super::views::require_node;
 use super::{to_json, Context, Outcome};
 use crate::errors::{Code, Failure};
 
@@ -26,13 +26,13 @@ pub struct SetConfig {
     #[serde(default)]
     validate_only: bool,
     #[serde(default)]
-    by: Option<By>,
+    by: Option<Actor>,
 }
 
 /// The caller, for the audit log.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct By {
+pub struct Actor {
     principal: String,
     #[serde(deserialize_with = "super::host")]
     host: IpAddr,
@@ -83,7 +83,7 @@ pub async fn set_cluster_config(context: &Context, args: SetConfig) -> Outcome {
         remove.into_iter().map(|key| ConfigOp { key, op: ConfigOpKind::Delete, value: None });
     let ops: Vec<ConfigOp> = sets.chain(removes).collect();
     let image = context.node.image();
-    let sizes = Sizes { image: &image, request_max_bytes: context.request_max_bytes };
+    let sizes = SizeLimits { image: &image, request_max_bytes: context.request_max_bytes };
     let size_check = sizes.check_change(&resource, &ops);
     size_check.map_err(|reason| Failure::new(Code::InvalidArgument, reason))?;
     let changes = vec![ConfigChange { resource: resource.clone(), ops: ops.clone() }];
@@ -93,8 +93,10 @@ pub async fn set_cluster_config(context: &Context, args: SetConfig) -> Outcome {
             match results.into_iter().find_map(|result| result.error) {
                 Some(error) => Err(error.into()),
                 None => {
-                    if let Some(By { principal, host }) = by.filter(|_| !validate_only) {
-                        context.gate.note_settings(&principal, host, &image, &resource, &ops);
+                    if let Some(Actor { principal, host }) = by.filter(|_| !validate_only) {
+                        context
+                            .access
+                            .audit_config_change(&principal, host, &image, &resource, &ops);
                     }
                     to_json(&serde_json::json!({}))
                 }
@@ -145,7 +147,7 @@ pub async fn transfer_leadership(context: &Context, args: Transfer) -> Outcome {
         }
     };
     if let Some(target) = args.target {
-        known_node(&image, target)?;
+        require_node(&image, target)?;
         if !replicas.contains(&target) {
             let message = format!("node {target} holds no replica; the replicas are {replicas:?}");
             return Err(Failure::new(Code::InvalidArgument, message));

@@ -2,24 +2,24 @@
 
 use std::net::IpAddr;
 
-use headrace_cluster::controller::{lanes, lists};
+use headrace_cluster::controller::{lists, partition_map};
 use headrace_cluster::image::NodeId;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::access::may_see;
-use super::views::{over_all, NodeView, Nothing};
+use super::access::topic_visibility;
+use super::views::{run_blocking, NoArgs, NodeView};
 use super::{to_json, Context, Outcome};
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Topics {
+pub struct TopicsPageArgs {
     principal: String,
     #[serde(default)]
     groups: Vec<String>,
     #[serde(deserialize_with = "super::host")]
     host: IpAddr,
-    wanted: lists::Wanted,
+    wanted: lists::TopicQuery,
 }
 
 #[derive(Serialize, JsonSchema)]
@@ -30,14 +30,14 @@ pub struct TopicsPage {
     silent: Vec<NodeId>,
 }
 
-pub async fn topics(context: &Context, args: Topics) -> Outcome {
-    let Topics { principal, groups, host, wanted } = &args;
-    let sizes = context.weights.get(&context.node).await;
-    let rules = context.gate.rules();
-    let is_visible = may_see(&rules, principal, groups, *host);
-    let usage_of = |group| sizes.weight(group);
+pub async fn topics(context: &Context, args: TopicsPageArgs) -> Outcome {
+    let TopicsPageArgs { principal, groups, host, wanted } = &args;
+    let sizes = context.size_cache.get(&context.node).await;
+    let rules = context.access.authorizer();
+    let is_visible = topic_visibility(&rules, principal, groups, *host);
+    let usage_of = |group| sizes.partition_usage(group);
     let view = NodeView::of(context);
-    let page = over_all(|| lists::topics_page(&view, wanted, is_visible, usage_of));
+    let page = run_blocking(|| lists::topics_page(&view, wanted, is_visible, usage_of));
     let image = context.node.image();
     let silent = image.nodes().map(|node| node.id).filter(|id| sizes.disk(*id).is_none());
     to_json(&TopicsPage { page, silent: silent.collect() })
@@ -53,36 +53,38 @@ pub struct NodeUsage {
 }
 
 /// Returns the load and disk usage of each node.
-pub async fn balance(context: &Context, _: Nothing) -> Outcome {
-    let sizes = context.weights.get(&context.node).await;
+pub async fn node_usage(context: &Context, _: NoArgs) -> Outcome {
+    let sizes = context.size_cache.get(&context.node).await;
     let with_disk = |load: lists::NodeLoad| {
         let (disk_bytes, free_bytes) = sizes.disk(load.node_id).unzip();
         NodeUsage { load, disk_bytes, free_bytes }
     };
     let view = NodeView::of(context);
-    let loads = over_all(|| lists::balance(&view, |group| sizes.weight(group)));
+    let loads = run_blocking(|| lists::node_loads(&view, |group| sizes.partition_usage(group)));
     to_json(&loads.into_iter().map(with_disk).collect::<Vec<_>>())
 }
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Lanes {
+pub struct PartitionMapArgs {
     principal: String,
     #[serde(default)]
     groups: Vec<String>,
     #[serde(deserialize_with = "super::host")]
     host: IpAddr,
-    measure: lanes::Measure,
+    measure: partition_map::Measure,
     columns: usize,
 }
 
 /// Returns the load per node for ranges of partitions.
-pub async fn lanes(context: &Context, args: Lanes) -> Outcome {
-    let Lanes { principal, groups, host, measure, columns } = &args;
-    let sizes = context.weights.get(&context.node).await;
-    let rules = context.gate.rules();
-    let is_visible = may_see(&rules, principal, groups, *host);
-    let usage_of = |group| sizes.weight(group);
+pub async fn partition_map(context: &Context, args: PartitionMapArgs) -> Outcome {
+    let PartitionMapArgs { principal, groups, host, measure, columns } = &args;
+    let sizes = context.size_cache.get(&context.node).await;
+    let rules = context.access.authorizer();
+    let is_visible = topic_visibility(&rules, principal, groups, *host);
+    let usage_of = |group| sizes.partition_usage(group);
     let view = NodeView::of(context);
-    to_json(&over_all(|| lanes::lanes(&view, *measure, *columns, is_visible, usage_of)))
+    to_json(&run_blocking(|| {
+        partition_map::partition_map(&view, *measure, *columns, is_visible, usage_of)
+    }))
 }

@@ -2,42 +2,42 @@
 //! how to add one.
 
 mod access;
-mod behalf;
 mod changes;
+mod client;
 mod lists;
-mod moves;
 mod quotas;
+mod reassignments;
 mod recovery;
 mod result_schema;
 mod roles;
 mod schemas;
+mod size_cache;
 mod transforms;
 mod users;
 mod views;
-mod weights;
 
 use std::net::IpAddr;
 use std::sync::Arc;
 
 use headrace_cluster::Node;
 use headrace_env::Env;
-use headrace_server::behalf::Deputy;
-use headrace_server::{Gate, Schemas, Transforms};
+use headrace_server::internal_client::InternalClient;
+use headrace_server::{HttpSecurity, Schemas, Transforms};
 use serde::de::{DeserializeOwned, Deserializer};
 use serde::{Deserialize, Serialize};
 
 use crate::errors::{Code, Failure};
 pub use result_schema::result_schema;
-pub use weights::Weights;
+pub use size_cache::SizeCache;
 
 pub struct Context {
     pub node: Node,
     pub env: Env,
-    pub gate: Gate,
-    pub deputy: Deputy,
+    pub access: HttpSecurity,
+    pub client: InternalClient,
     pub schemas: Arc<Schemas>,
     pub transforms: Transforms,
-    pub weights: Arc<Weights>,
+    pub size_cache: Arc<SizeCache>,
     /// The earliest expiry of a Kafka listener's certificate, in Unix seconds.
     pub certificate_expires: Option<i64>,
     /// The largest request that this node reads from a client.
@@ -79,76 +79,76 @@ macro_rules! operations {
 
 operations! {
     "wait_ready" = WaitReady(views::WaitReady): views::wait_ready;
-    "counters" = Counters(views::Nothing): views::counters;
-    "topic_ends" = TopicEnds(views::Nothing): views::topic_ends;
-    "brokers" = Brokers(views::Nothing): views::brokers;
+    "counters" = Counters(views::NoArgs): views::counters;
+    "topic_ends" = TopicEnds(views::NoArgs): views::topic_ends;
+    "brokers" = Brokers(views::NoArgs): views::brokers;
     "partitions" = Partitions(views::Partitions): views::partitions;
-    "replicas" = Replicas(views::Nothing): views::replicas;
-    "topics" = Topics(views::Nothing): views::topics;
-    "topics_page" = TopicsPage(lists::Topics): lists::topics;
-    "balance" = Balance(views::Nothing): lists::balance;
-    "lanes" = PartitionMap(lists::Lanes): lists::lanes;
+    "replicas" = Replicas(views::NoArgs): views::replicas;
+    "topics" = Topics(views::NoArgs): views::topics;
+    "topics_page" = TopicsPage(lists::TopicsPageArgs): lists::topics;
+    "balance" = Balance(views::NoArgs): lists::node_usage;
+    "lanes" = PartitionMap(lists::PartitionMapArgs): lists::partition_map;
     "topic" = Topic(views::Topic): views::topic;
     "health_overview" = Health(views::Limit): views::health;
     "restart_probe" = RestartProbe(views::Probe): views::restart_probe;
-    "cluster_info" = ClusterInfo(views::Nothing): views::cluster_info;
-    "cluster_config" = ClusterConfig(views::Nothing): views::cluster_config;
+    "cluster_info" = ClusterInfo(views::NoArgs): views::cluster_info;
+    "cluster_config" = ClusterConfig(views::NoArgs): views::cluster_config;
     "set_cluster_config" = SetClusterConfig(changes::SetConfig): changes::set_cluster_config;
     "maintenance" = Maintenance(changes::Maintenance): changes::maintenance;
-    "copies" = InspectReplicas(recovery::Copies): recovery::copies;
-    "go_alone" = ForceSingleMember(recovery::GoAlone): recovery::go_alone;
+    "copies" = InspectReplicas(recovery::InspectReplicas): recovery::inspect_replicas;
+    "go_alone" = ForceSingleMember(recovery::SingleMember): recovery::force_single_member;
     "reassign" = Reassign(changes::Reassign): changes::reassign;
-    "propose" = Propose(moves::Propose): moves::propose;
-    "reassign_each" = ReassignEach(moves::Changes): moves::reassign_each;
-    "moves" = Reassignments(views::Nothing): moves::moves;
-    "cancel_moves" = CancelReassignments(views::Nothing): moves::cancel_moves;
-    "release_partitions" = ReleasePartitions(views::Nothing): moves::release_partitions;
-    "decommission" = Decommission(moves::Decommission): moves::decommission;
-    "finalize" = Finalize(views::Nothing): moves::finalize;
-    "permit" = Permit(moves::Permit): moves::permit;
-    "users" = Users(views::Nothing): users::users;
+    "propose" = Propose(reassignments::Propose): reassignments::propose;
+    "reassign_each" = ReassignEach(reassignments::Assignments): reassignments::reassign_each;
+    "moves" = Reassignments(views::NoArgs): reassignments::status;
+    "cancel_moves" = CancelReassignments(views::NoArgs): reassignments::cancel_all;
+    "release_partitions" = ReleasePartitions(views::NoArgs): reassignments::release_partitions;
+    "decommission" = Decommission(reassignments::Decommission): reassignments::decommission;
+    "finalize" = Finalize(views::NoArgs): reassignments::finalize;
+    "permit" = Permit(reassignments::Permit): reassignments::permit;
+    "users" = Users(views::NoArgs): users::users;
     "set_password" = SetPassword(users::SetPassword): users::set_password;
     "delete_user" = DeleteUser(users::User): users::delete_user;
-    "roles" = Roles(views::Nothing): roles::roles;
+    "roles" = Roles(views::NoArgs): roles::roles;
     "create_role" = CreateRole(roles::Role): roles::create_role;
     "delete_role" = DeleteRole(roles::Role): roles::delete_role;
     "alter_role" = AlterRole(roles::AlterRole): roles::alter_role;
-    "log_in" = VerifyPassword(access::Login): access::log_in;
-    "user_mark" = CredentialFingerprint(users::User): users::mark;
-    "session_keys" = SessionKeys(views::Nothing): users::session_keys;
-    "log_in_by_token" = VerifyToken(access::Token): access::log_in_by_token;
+    "log_in" = VerifyPassword(access::Credentials): access::verify_password;
+    "user_mark" = CredentialFingerprint(users::User): users::credential_fingerprint;
+    "session_keys" = SessionKeys(views::NoArgs): users::session_keys;
+    "log_in_by_token" = VerifyToken(access::Token): access::verify_token;
     "set_token_keys" = SetTokenKeys(access::TokenKeys): access::set_token_keys;
-    "audit" = Audit(access::Request): access::audit;
-    "access" = Access(views::Nothing): access::access;
-    "may" = Authorize(access::Question): access::may;
-    "may_each" = AuthorizeEach(access::Questions): access::may_each;
+    "audit" = Audit(access::AuditEvent): access::audit;
+    "access" = Access(views::NoArgs): access::access;
+    "may" = Authorize(access::AccessCheck): access::authorize;
+    "may_each" = AuthorizeEach(access::BulkAccessCheck): access::authorize_each;
     "acls" = Acls(access::Filter): access::acls;
-    "create_acls" = CreateAcls(access::Rules): access::create_acls;
+    "create_acls" = CreateAcls(access::NewAcls): access::create_acls;
     "delete_acls" = DeleteAcls(access::Filter): access::delete_acls;
-    "quotas" = Quotas(views::Nothing): quotas::quotas;
+    "quotas" = Quotas(views::NoArgs): quotas::quotas;
     "set_quotas" = SetQuotas(quotas::Quota): quotas::set_quotas;
-    "schema_log" = SchemaLog(schemas::From): schemas::read;
+    "schema_log" = SchemaLog(schemas::ReadFrom): schemas::read;
     "schema_append" = SchemaAppend(schemas::Append): schemas::append;
-    "schema_id" = SchemaId(schemas::Count): schemas::count;
-    "schema_question" = NextSchemaLookup(schemas::Wait): schemas::question;
-    "schema_answer" = SchemaVerdict(schemas::Answer): schemas::answer;
-    "schema_forget" = ClearSchemaCache(views::Nothing): schemas::forget;
-    "transform_log" = TransformLog(schemas::From): transforms::read;
+    "schema_id" = SchemaId(schemas::AllocateId): schemas::allocate_id;
+    "schema_question" = NextSchemaLookup(schemas::Wait): schemas::next_lookup;
+    "schema_answer" = SchemaVerdict(schemas::LookupResult): schemas::complete_lookup;
+    "schema_forget" = ClearSchemaCache(views::NoArgs): schemas::clear_cache;
+    "transform_log" = TransformLog(schemas::ReadFrom): transforms::read;
     "transform_append" = TransformAppend(schemas::Append): transforms::append;
     "set_transforms" = SetTransforms(transforms::Set): transforms::set;
     "check_transform" = CheckTransform(transforms::Check): transforms::check;
     "transform_offsets" = TransformOffsets(transforms::Offsets): transforms::offsets;
-    "forget_transform" = DeleteOffsets(transforms::Forget): transforms::forget;
-    "transforms" = Transforms(views::Nothing): transforms::status;
-    "kafka" = Kafka(behalf::Call): behalf::call;
-    "produce" = Produce(behalf::Produce): behalf::produce;
-    "fetch" = Fetch(behalf::Fetch): behalf::fetch;
-    "scan" = Scan(behalf::Scan): behalf::scan;
-    "fitting" = MatchRecords(behalf::Fitting): behalf::fitting;
-    "offsets" = Offsets(behalf::Offsets): behalf::offsets;
-    "ask_node" = RequestPeer(behalf::AskNode): behalf::ask_node;
-    "next_question" = NextPeerRequest(behalf::Wait): behalf::next_question;
-    "answer_question" = PeerResponse(behalf::Answer): behalf::answer;
+    "forget_transform" = DeleteOffsets(transforms::DeleteOffsets): transforms::delete_offsets;
+    "transforms" = Transforms(views::NoArgs): transforms::status;
+    "kafka" = Kafka(client::Call): client::call;
+    "produce" = Produce(client::Produce): client::produce;
+    "fetch" = Fetch(client::Fetch): client::fetch;
+    "scan" = Scan(client::Scan): client::scan;
+    "fitting" = MatchRecords(client::MatchRecords): client::match_records;
+    "offsets" = Offsets(client::Offsets): client::offsets;
+    "ask_node" = RequestPeer(client::PeerRequest): client::request_peer;
+    "next_question" = NextPeerRequest(client::Wait): client::next_peer_request;
+    "answer_question" = PeerResponse(client::PeerResponse): client::respond_to_peer;
     "transfer_leadership" = Transfer(changes::Transfer): changes::transfer_leadership;
 }
 

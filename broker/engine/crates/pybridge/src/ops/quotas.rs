@@ -6,7 +6,7 @@ use headrace_cluster::controller::access::{AccessCommand, QuotaChange, QuotaEnti
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::views::Nothing;
+use super::views::NoArgs;
 use super::{access, to_json, Context, Outcome};
 use crate::errors::{Code, Failure};
 
@@ -19,7 +19,7 @@ pub struct Quota {
     values: BTreeMap<String, Option<f64>>,
 }
 
-pub async fn quotas(context: &Context, _: Nothing) -> Outcome {
+pub async fn quotas(context: &Context, _: NoArgs) -> Outcome {
     let image = context.node.image();
     let quotas = image.quotas().iter().map(|(entity, values)| Quota {
         entity: entity.clone(),
@@ -38,5 +38,5 @@ pub async fn set_quotas(context: &Context, quota: Quota) -> Outcome {
     let ops = ops.collect::<Result<Vec<_>, Failure>>()?;
     let changes = vec![QuotaChange { entity: quota.entity, ops }];
     let command = AccessCommand::AlterQuotas { changes, validate_only: false };
-    access::all_done(access::ask(context, command).await?)
+    access::first_error(access::send_command(context, command).await?)
 }

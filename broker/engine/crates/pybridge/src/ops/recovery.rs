@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use headrace_cluster::image::CONTROLLER_GROUP;
-use headrace_cluster::{LogCopy, NodeId, RaftGroupId};
+use headrace_cluster::{NodeId, RecoverableLog, ReplicaGroupId};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -13,7 +13,7 @@ use crate::errors::{Code, Failure};
 /// The replicas to inspect. Without `topic`, those of the controller.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Copies {
+pub struct InspectReplicas {
     #[serde(default)]
     topic: Option<String>,
     #[serde(default)]
@@ -24,7 +24,7 @@ pub struct Copies {
 /// The replica that becomes the only member. Without `topic`, that of the controller.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct GoAlone {
+pub struct SingleMember {
     #[serde(default)]
     topic: Option<String>,
     #[serde(default)]
@@ -37,12 +37,16 @@ pub struct GoAlone {
 #[derive(Default, Serialize, JsonSchema)]
 pub struct ReplicaLog {
     #[serde(flatten)]
-    copy: Option<LogCopy>,
+    copy: Option<RecoverableLog>,
     /// Why the replica could not be inspected.
     error: Option<String>,
 }
 
-fn group(context: &Context, topic: Option<&str>, partition: i32) -> Result<RaftGroupId, Failure> {
+fn group(
+    context: &Context,
+    topic: Option<&str>,
+    partition: i32,
+) -> Result<ReplicaGroupId, Failure> {
     let Some(topic) = topic else { return Ok(CONTROLLER_GROUP) };
     let group = context.node.image().partition(topic, partition).map(|state| state.group);
     group.ok_or_else(|| {
@@ -51,13 +55,13 @@ fn group(context: &Context, topic: Option<&str>, partition: i32) -> Result<RaftG
 }
 
 /// Queries the nodes concurrently.
-pub async fn copies(context: &Context, args: Copies) -> Outcome {
+pub async fn inspect_replicas(context: &Context, args: InspectReplicas) -> Outcome {
     let group = group(context, args.topic.as_deref(), args.partition)?;
     let mut requests = tokio::task::JoinSet::new();
     for id in args.nodes {
         let node = context.node.clone();
         requests.spawn(async move {
-            let copy = match node.copy(group, id).await {
+            let copy = match node.inspect_log(group, id).await {
                 Ok(copy) => ReplicaLog { copy, error: None },
                 Err(reason) => ReplicaLog { copy: None, error: Some(reason) },
             };
@@ -68,9 +72,9 @@ pub async fn copies(context: &Context, args: Copies) -> Outcome {
 }
 
 /// Returns once the replica has been reopened and is about to become the leader.
-pub async fn go_alone(context: &Context, args: GoAlone) -> Outcome {
+pub async fn force_single_member(context: &Context, args: SingleMember) -> Outcome {
     let group = group(context, args.topic.as_deref(), args.partition)?;
-    let forced = context.node.go_alone(group, args.node_id, args.above_term).await;
+    let forced = context.node.force_single_member(group, args.node_id, args.above_term).await;
     forced.map_err(|reason| {
         Failure::new(Code::Refused, format!("node {}: {reason}", args.node_id))
     })?;

@@ -1,9 +1,9 @@
 //! The JSON Schema of the operations' results, from which `headrace/bridge/models.py` is generated.
 
-use headrace_cluster::controller::{health, lanes};
+use headrace_cluster::controller::{health, partition_map};
 use schemars::generate::SchemaSettings;
 
-use super::{access, lists, moves, quotas, recovery, users, views};
+use super::{access, lists, quotas, reassignments, recovery, users, views};
 
 /// Returns a schema that defines the listed types and all types that they contain.
 pub fn result_schema() -> String {
@@ -12,9 +12,9 @@ pub fn result_schema() -> String {
     generator.subschema_for::<access::AccessStatus>();
     generator.subschema_for::<lists::NodeUsage>();
     generator.subschema_for::<lists::TopicsPage>();
-    generator.subschema_for::<moves::Assignment>();
-    generator.subschema_for::<moves::PlannedReassignment>();
-    generator.subschema_for::<moves::ReassignmentStatus<'_>>();
+    generator.subschema_for::<reassignments::Assignment>();
+    generator.subschema_for::<reassignments::PlannedReassignment>();
+    generator.subschema_for::<reassignments::ReassignmentStatus<'_>>();
     generator.subschema_for::<quotas::Quota>();
     generator.subschema_for::<recovery::ReplicaLog>();
     generator.subschema_for::<users::UserSummary>();
@@ -23,9 +23,9 @@ pub fn result_schema() -> String {
     generator.subschema_for::<views::Replica>();
     generator.subschema_for::<views::TopicDetail<'_>>();
     generator.subschema_for::<views::TopicSummary<'_>>();
-    generator.subschema_for::<health::Overview>();
+    generator.subschema_for::<health::HealthOverview>();
     generator.subschema_for::<health::PartitionState>();
     generator.subschema_for::<health::RestartProbe>();
-    generator.subschema_for::<lanes::Lanes>();
+    generator.subschema_for::<partition_map::PartitionMap>();
     serde_json::json!({ "$defs": generator.definitions() }).to_string()
 }

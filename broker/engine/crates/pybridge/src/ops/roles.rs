@@ -3,8 +3,8 @@
 use headrace_cluster::controller::access::{AccessCommand, RoleChange};
 use serde::Deserialize;
 
-use super::access::{all_done, ask};
-use super::views::Nothing;
+use super::access::{first_error, send_command};
+use super::views::NoArgs;
 use super::{to_json, Context, Outcome};
 use crate::errors::{Code, Failure};
 
@@ -23,7 +23,7 @@ pub struct AlterRole {
 }
 
 /// Returns the members of each role.
-pub async fn roles(context: &Context, _: Nothing) -> Outcome {
+pub async fn roles(context: &Context, _: NoArgs) -> Outcome {
     let image = context.node.image();
     to_json(image.roles().as_ref())
 }
@@ -47,5 +47,5 @@ pub async fn alter_role(context: &Context, args: AlterRole) -> Outcome {
 }
 
 async fn alter(context: &Context, change: RoleChange) -> Outcome {
-    all_done(ask(context, AccessCommand::AlterRoles(vec![change])).await?)
+    first_error(send_command(context, AccessCommand::AlterRoles(vec![change])).await?)
 }

@@ -3,17 +3,17 @@
 use std::time::Duration;
 
 use headrace_cluster::controller::{ControllerCommand, ControllerReply};
-use headrace_server::{Change, SchemaQuestion, SharedLog, Verdict};
+use headrace_server::{Change, SchemaLookup, SchemaVerdict, SharedLog};
 use headrace_wire::ErrorCode;
 use serde::{Deserialize, Serialize};
 
-use super::views::Nothing;
+use super::views::NoArgs;
 use super::{to_json, Context, Outcome};
 use crate::errors::{Code, Failure};
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct From {
+pub struct ReadFrom {
     offset: i64,
 }
 
@@ -27,11 +27,11 @@ struct Page {
     end: i64,
 }
 
-pub async fn read(context: &Context, from: From) -> Outcome {
+pub async fn read(context: &Context, from: ReadFrom) -> Outcome {
     read_log(&context.schemas.log, from).await
 }
 
-pub(super) async fn read_log(log: &SharedLog, from: From) -> Outcome {
+pub(super) async fn read_log(log: &SharedLog, from: ReadFrom) -> Outcome {
     let page = log.read(from.offset).await.map_err(failure)?;
     let text =
         |bytes: Option<bytes::Bytes>| bytes.and_then(|bytes| String::from_utf8(bytes.into()).ok());
@@ -72,14 +72,18 @@ fn failure((code, text): (ErrorCode, String)) -> Failure {
 /// The arguments of the controller's schema ID command.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Count {
+pub struct AllocateId {
     context: String,
     known: i32,
     take: bool,
 }
 
-pub async fn count(context: &Context, Count { context: name, known, take }: Count) -> Outcome {
-    let command = ControllerCommand::CountSchemas { context: name, known, take };
+pub async fn allocate_id(
+    context: &Context,
+    AllocateId { context: name, known, take }: AllocateId,
+) -> Outcome {
+    let command =
+        ControllerCommand::AdvanceSchemaId { context: name, highest_used: known, allocate: take };
     match context.node.controller_request(command).await? {
         ControllerReply::SchemaId(id) => to_json(&serde_json::json!({ "id": id })),
         other => Err(super::changes::unexpected(&other)),
@@ -93,25 +97,28 @@ pub struct Wait {
 }
 
 /// Returns the next schema that produce validation needs looked up, or null on timeout.
-pub async fn question(context: &Context, wait: Wait) -> Outcome {
+pub async fn next_lookup(context: &Context, wait: Wait) -> Outcome {
     let timeout = Duration::from_millis(wait.wait_ms);
-    to_json(&tokio::time::timeout(timeout, context.schemas.question()).await.ok())
+    to_json(&tokio::time::timeout(timeout, context.schemas.next_lookup()).await.ok())
 }
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Answer {
-    question: SchemaQuestion,
-    verdict: Verdict,
+pub struct LookupResult {
+    question: SchemaLookup,
+    verdict: SchemaVerdict,
 }
 
-pub async fn answer(context: &Context, Answer { question, verdict }: Answer) -> Outcome {
-    context.schemas.answer(question, verdict);
+pub async fn complete_lookup(
+    context: &Context,
+    LookupResult { question, verdict }: LookupResult,
+) -> Outcome {
+    context.schemas.complete_lookup(question, verdict);
     to_json(&serde_json::json!({}))
 }
 
 /// Invalidates the cached lookups after schemas were deleted.
-pub async fn forget(context: &Context, _: Nothing) -> Outcome {
-    context.schemas.forget_answers();
+pub async fn clear_cache(context: &Context, _: NoArgs) -> Outcome {
+    context.schemas.clear_lookup_cache();
     to_json(&serde_json::json!({}))
 }

@@ -1,17 +1,17 @@
 //! Operations on data transforms: the definitions log and this node's processors.
 
 use headrace_groups::TRANSFORMS_PREFIX;
-use headrace_server::behalf::{At, Sought};
+use headrace_server::internal_client::{Destination, OffsetQuery};
 use headrace_server::Definition;
 use headrace_transforms::messages::Setup;
 use serde::Deserialize;
 
-use super::schemas::{append_to, read_log, Append, From};
-use super::views::Nothing;
+use super::schemas::{append_to, read_log, Append, ReadFrom};
+use super::views::NoArgs;
 use super::{to_json, Context, Outcome};
 use crate::errors::{Code, Failure};
 
-pub async fn read(context: &Context, from: From) -> Outcome {
+pub async fn read(context: &Context, from: ReadFrom) -> Outcome {
     read_log(&context.transforms.definitions, from).await
 }
 
@@ -59,26 +59,33 @@ pub struct Offsets {
 pub async fn offsets(context: &Context, Offsets { topic, timestamp }: Offsets) -> Outcome {
     let partitions = context.node.image().topic(&topic).map_or(0, |topic| topic.partitions.len());
     let queries = (0..partitions).filter_map(|partition| {
-        Some(Sought { topic: topic.clone(), partition: i32::try_from(partition).ok()?, timestamp })
+        Some(OffsetQuery {
+            topic: topic.clone(),
+            partition: i32::try_from(partition).ok()?,
+            timestamp,
+        })
     });
-    to_json(&context.deputy.list_offsets(None, queries.collect(), true).await)
+    to_json(&context.client.list_offsets(None, queries.collect(), true).await)
 }
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Forget {
+pub struct DeleteOffsets {
     name: String,
 }
 
 /// Deletes the committed offsets of a deleted transform.
-pub async fn forget(context: &Context, Forget { name }: Forget) -> Outcome {
+pub async fn delete_offsets(context: &Context, DeleteOffsets { name }: DeleteOffsets) -> Outcome {
     let group = format!("{TRANSFORMS_PREFIX}{name}");
     let request = serde_json::json!({ "groups_names": [group] });
-    let response = context.deputy.call(None, "DeleteGroups", At::Group(group), request).await;
+    let response = context
+        .client
+        .call(None, "DeleteGroups", Destination::GroupCoordinator(group), request)
+        .await;
     response.map_err(|(_, reason)| Failure::new(Code::NoLeader, reason))
 }
 
 /// Returns the progress of the transforms on this node.
-pub async fn status(context: &Context, _: Nothing) -> Outcome {
+pub async fn status(context: &Context, _: NoArgs) -> Outcome {
     to_json(&context.transforms.status())
 }

@@ -4,14 +4,14 @@ use std::collections::BTreeMap;
 
 use headrace_cluster::controller::access::{
     AccessCommand, AccessReply, ScramChange, ScramDeletion, Secret, SessionKey,
-    CREDENTIALS_COUNT_APART,
+    PER_MECHANISM_CHANGES_LEVEL,
 };
 use headrace_cluster::controller::{ControllerCommand, ControllerReply};
-use headrace_server::{credential, fits, SCRAM_MECHANISMS};
+use headrace_server::{credential, password_matches, SCRAM_MECHANISMS};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::views::Nothing;
+use super::views::NoArgs;
 use super::{to_json, Context, Outcome};
 use crate::errors::{Code, Failure};
 
@@ -40,7 +40,7 @@ pub struct UserSummary {
 }
 
 /// Returns all users with their mechanisms, ordered by name.
-pub async fn users(context: &Context, _: Nothing) -> Outcome {
+pub async fn users(context: &Context, _: NoArgs) -> Outcome {
     let image = context.node.image();
     let mut by_user: BTreeMap<&str, Vec<&'static str>> = BTreeMap::new();
     for (user, mechanism) in image.scram().keys() {
@@ -59,8 +59,8 @@ fn mechanisms_of(context: &Context, user: &str) -> Vec<i8> {
 }
 
 /// Returns a value that changes with the user's password; null for an unknown user.
-pub async fn mark(context: &Context, args: User) -> Outcome {
-    to_json(&context.gate.mark_of(&args.user))
+pub async fn credential_fingerprint(context: &Context, args: User) -> Outcome {
+    to_json(&context.access.credential_fingerprint(&args.user))
 }
 
 /// The key rotation interval, which exceeds the lifetime of a session.
@@ -70,14 +70,14 @@ const KEYS_SINCE_LEVEL: i32 = 2;
 
 /// Returns the keys that sign console sessions, hex-encoded and newest first. The list is empty
 /// below the required feature level.
-pub async fn session_keys(context: &Context, _: Nothing) -> Outcome {
+pub async fn session_keys(context: &Context, _: NoArgs) -> Outcome {
     let image = context.node.image();
-    let made_ms = image.session_keys().first().map_or(0, |key| key.made_ms);
+    let made_ms = image.session_keys().first().map_or(0, |key| key.created_ms);
     let now_ms = context.env.clock.now_ms();
     if image.feature_level() >= KEYS_SINCE_LEVEL && now_ms - made_ms > KEY_ROTATION_MS {
         let random = || context.env.random.next_u64().to_be_bytes();
         let secret = Secret((0..4).flat_map(|_| random()).collect());
-        let key = SessionKey { made_ms: now_ms, secret };
+        let key = SessionKey { created_ms: now_ms, secret };
         alter(context, AccessCommand::RenewSessionKey { key, after_ms: made_ms }).await?;
     }
     let hex = |key: &SessionKey| key.secret.0.iter().map(|byte| format!("{byte:02x}")).collect();
@@ -110,7 +110,7 @@ pub async fn set_password(context: &Context, args: SetPassword) -> Outcome {
     };
     // The old password must not remain valid under another mechanism.
     let obsolete = existing.into_iter().filter(|code| !chosen.contains(code));
-    if context.node.image().feature_level() >= CREDENTIALS_COUNT_APART {
+    if context.node.image().feature_level() >= PER_MECHANISM_CHANGES_LEVEL {
         let deletion = |mechanism| ScramDeletion { user: args.user.clone(), mechanism };
         let deletions = obsolete.map(deletion).collect();
         let upsertions = chosen.iter().copied().map(change).collect();
@@ -142,10 +142,11 @@ fn select_mechanisms(name: Option<&str>) -> Result<Vec<i8>, Failure> {
 }
 
 /// Returns whether the password matches all of the user's stored credentials.
-fn password_matches(context: &Context, args: &SetPassword) -> bool {
+fn check_password(context: &Context, args: &SetPassword) -> bool {
     let image = context.node.image();
     let stored = image.scram().iter().filter(|((user, _), _)| *user == args.user);
-    let mut stored = stored.map(|((_, mechanism), scram)| fits(&args.password, *mechanism, scram));
+    let mut stored =
+        stored.map(|((_, mechanism), scram)| password_matches(&args.password, *mechanism, scram));
     stored.all(|is_match| is_match)
 }
 
@@ -173,7 +174,7 @@ fn user_not_found(user: &str) -> Failure {
 
 async fn alter(context: &Context, command: AccessCommand) -> Result<(), Failure> {
     match context.node.controller_request(ControllerCommand::Access(command)).await? {
-        ControllerReply::Access(AccessReply::Each(results)) => {
+        ControllerReply::Access(AccessReply::Results(results)) => {
             match results.into_iter().flatten().next() {
                 Some(error) => Err(error.into()),
                 None => Ok(()),

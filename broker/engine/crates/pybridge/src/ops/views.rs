@@ -3,11 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use headrace_cluster::controller::health::{self, Leadership, View};
+use headrace_cluster::controller::health::{self, ClusterView, Leadership};
 use headrace_cluster::controller::properties::{
     describe_cluster, describe_topic, ConfigEntry, ConfigSource,
 };
-use headrace_cluster::image::{Image, NodeId, NodeInfo, RaftGroupId, Topic as TopicInfo};
+use headrace_cluster::image::{Image, NodeId, NodeInfo, ReplicaGroupId, Topic as TopicInfo};
 use headrace_cluster::Node;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -25,7 +25,7 @@ fn default_limit() -> usize {
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Nothing {}
+pub struct NoArgs {}
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -78,12 +78,12 @@ impl NodeView {
     }
 }
 
-impl View for NodeView {
+impl ClusterView for NodeView {
     fn image(&self) -> &Image {
         &self.image
     }
 
-    fn leadership(&self, group: RaftGroupId) -> Option<Leadership> {
+    fn leadership(&self, group: ReplicaGroupId) -> Option<Leadership> {
         let info = self.node.leader(group)?;
         Some(Leadership { leader: info.leader, epoch: info.epoch, in_sync: info.in_sync })
     }
@@ -96,12 +96,12 @@ impl View for NodeView {
         self.node.controller_voters()
     }
 
-    fn trouble(&self, node: NodeId) -> Option<String> {
-        self.node.trouble(node)
+    fn degraded_reason(&self, node: NodeId) -> Option<String> {
+        self.node.degraded_reason(node)
     }
 
-    fn wrong_clocks(&self) -> Vec<NodeId> {
-        self.node.wrong_clocks()
+    fn skewed_clocks(&self) -> Vec<NodeId> {
+        self.node.skewed_clocks()
     }
 }
 
@@ -125,7 +125,7 @@ pub struct Broker<'a> {
     info: &'a NodeInfo,
 }
 
-pub async fn brokers(context: &Context, _: Nothing) -> Outcome {
+pub async fn brokers(context: &Context, _: NoArgs) -> Outcome {
     let image = context.node.image();
     let brokers: Vec<Broker<'_>> = image
         .nodes()
@@ -151,7 +151,7 @@ fn require_topic<'a>(image: &'a Image, name: &str) -> Result<&'a Arc<TopicInfo>,
 
 #[derive(Serialize, JsonSchema)]
 pub struct Replica {
-    group: RaftGroupId,
+    group: ReplicaGroupId,
     topic: Option<String>,
     partition_id: i32,
     leader_id: Option<NodeId>,
@@ -163,11 +163,11 @@ pub struct Replica {
 }
 
 /// Returns the replicas hosted on this node.
-pub async fn replicas(context: &Context, _: Nothing) -> Outcome {
+pub async fn replicas(context: &Context, _: NoArgs) -> Outcome {
     let image = context.node.image();
     let replicas: Vec<Replica> = context
         .node
-        .hosted()
+        .local_replicas()
         .into_iter()
         .map(|status| {
             let owner = image.group(status.group);
@@ -206,7 +206,7 @@ fn topic_summary(topic: &TopicInfo) -> TopicSummary<'_> {
     }
 }
 
-pub async fn topics(context: &Context, _: Nothing) -> Outcome {
+pub async fn topics(context: &Context, _: NoArgs) -> Outcome {
     let image = context.node.image();
     let summaries: Vec<TopicSummary<'_>> = image.topics().map(|t| topic_summary(t)).collect();
     to_json(&summaries)
@@ -250,32 +250,32 @@ pub async fn topic(context: &Context, args: Topic) -> Outcome {
 
 pub async fn health(context: &Context, args: Limit) -> Outcome {
     let view = NodeView::of(context);
-    to_json(&over_all(|| health::overview(&view, args.limit)))
+    to_json(&run_blocking(|| health::overview(&view, args.limit)))
 }
 
 /// Runs a potentially long scan of all partitions without blocking the runtime's other tasks.
-pub(super) fn over_all<T>(scan: impl FnOnce() -> T) -> T {
+pub(super) fn run_blocking<T>(scan: impl FnOnce() -> T) -> T {
     tokio::task::block_in_place(scan)
 }
 
 /// Returns this node's counters in Prometheus text format, without per-topic series.
-pub async fn counters(context: &Context, _: Nothing) -> Outcome {
-    to_json(&(context.node.counters() + &context.gate.counters()))
+pub async fn counters(context: &Context, _: NoArgs) -> Outcome {
+    to_json(&(context.node.counters() + &context.access.metrics_text()))
 }
 
 /// Returns, per topic, the sum of the end offsets of the partitions that this node leads.
-pub async fn topic_ends(context: &Context, _: Nothing) -> Outcome {
-    to_json(&over_all(|| context.node.topic_ends()))
+pub async fn topic_ends(context: &Context, _: NoArgs) -> Outcome {
+    to_json(&run_blocking(|| context.node.topic_end_offsets()))
 }
 
 /// Returns the risks of stopping a node, and how many of its replicas are in sync.
 pub async fn restart_probe(context: &Context, args: Probe) -> Outcome {
     let view = NodeView::of(context);
-    known_node(&view.image, args.node_id)?;
+    require_node(&view.image, args.node_id)?;
     to_json(&health::restart_probe(&view, args.node_id, args.limit))
 }
 
-pub(super) fn known_node(image: &Image, id: NodeId) -> Result<&Arc<NodeInfo>, Failure> {
+pub(super) fn require_node(image: &Image, id: NodeId) -> Result<&Arc<NodeInfo>, Failure> {
     image.node(id).ok_or_else(|| Failure::new(Code::NotFound, format!("node {id} not found")))
 }
 
@@ -291,7 +291,7 @@ pub struct ClusterInfo {
     ready: bool,
 }
 
-pub async fn cluster_info(context: &Context, _: Nothing) -> Outcome {
+pub async fn cluster_info(context: &Context, _: NoArgs) -> Outcome {
     let (node, image) = (&context.node, context.node.image());
     to_json(&ClusterInfo {
         cluster_uuid: image.cluster_uuid().map(|u| u.to_string()),
@@ -301,12 +301,12 @@ pub async fn cluster_info(context: &Context, _: Nothing) -> Outcome {
         controller_voters: node.controller_voters(),
         feature_level: image.feature_level(),
         metadata_version: image.version(),
-        ready: node.is_ready() && node.own_trouble().is_none(),
+        ready: node.is_ready() && node.local_degraded_reason().is_none(),
     })
 }
 
 /// Returns the effective cluster properties.
-pub async fn cluster_config(context: &Context, _: Nothing) -> Outcome {
+pub async fn cluster_config(context: &Context, _: NoArgs) -> Outcome {
     let image = context.node.image();
     let properties: Vec<ConfigProperty> =
         describe_cluster(image.layers(None)).into_iter().map(config_property).collect();

@@ -5,8 +5,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// Maps Apache Kafka's numeric codes to names.
-pub type Words = &'static [(i8, &'static str)];
-pub const RESOURCES: Words = &[
+pub type CodeNames = &'static [(i8, &'static str)];
+pub const RESOURCES: CodeNames = &[
     (2, "topic"),
     (3, "group"),
     (4, "cluster"),
@@ -16,9 +16,9 @@ pub const RESOURCES: Words = &[
     (SUBJECT, "subject"),
     (REGISTRY, "registry"),
 ];
-pub const PATTERNS: Words = &[(3, "literal"), (4, "prefixed")];
-pub const PERMISSIONS: Words = &[(2, "deny"), (3, "allow")];
-pub const OPERATIONS: Words = &[
+pub const PATTERNS: CodeNames = &[(3, "literal"), (4, "prefixed")];
+pub const PERMISSIONS: CodeNames = &[(2, "deny"), (3, "allow")];
+pub const OPERATIONS: CodeNames = &[
     (2, "all"),
     (3, "read"),
     (4, "write"),
@@ -35,7 +35,7 @@ pub const OPERATIONS: Words = &[
     (15, "two_phase_commit"),
 ];
 
-fn name_of(names: Words, code: i8) -> &'static str {
+fn name_of(names: CodeNames, code: i8) -> &'static str {
     names.iter().find(|(candidate, _)| *candidate == code).map_or("unknown", |(_, name)| name)
 }
 

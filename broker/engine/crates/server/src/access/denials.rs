@@ -8,8 +8,8 @@ use std::time::Duration;
 use headrace_cluster::controller::properties::Authorization;
 
 use super::{Access, Operation, Resource};
-use crate::audit::{Actor, Deed, Target};
-use crate::net::Rarely;
+use crate::audit::{Activity, Actor, Target};
+use crate::net::LogLimiter;
 
 /// Repetitions of a denial within this time are counted instead of reported.
 const REPORT_INTERVAL: Duration = Duration::from_secs(10);
@@ -18,7 +18,7 @@ const MAX_TRACKED: usize = 10_000;
 /// Recently reported denials, keyed by a hash because clients choose the length of names.
 #[derive(Default)]
 pub(super) struct Denials {
-    recent: Mutex<HashMap<u64, Rarely>>,
+    recent: Mutex<HashMap<u64, LogLimiter>>,
     hasher: RandomState,
 }
 
@@ -31,7 +31,7 @@ impl Denials {
             // Reporting one denial twice is better than letting a flood hide another.
             recent.clear();
         }
-        recent.entry(key).or_insert_with(|| Rarely::every(REPORT_INTERVAL)).allow()
+        recent.entry(key).or_insert_with(|| LogLimiter::every(REPORT_INTERVAL)).allow()
     }
 }
 
@@ -52,17 +52,17 @@ impl Access {
                 (false, "would be denied by ACLs; allowed because authorization is 'report'")
             }
         };
-        let Actor { name: principal, host, door } = actor;
+        let Actor { name: principal, host, listener: door } = actor;
         let denial = (principal, host, door, api, op as u8, resource.pattern(), enforced);
-        let Some(suppressed) = self.denials.due((denial, self.audit.is_on())) else { return };
+        let Some(suppressed) = self.denials.due((denial, self.audit.is_enabled())) else { return };
         tracing::info!(
             %principal, %host, ?op, ?resource, enforced, suppressed, api,
             "denied by ACLs"
         );
         let operation = &format!("{op:?}");
         let resources = &[Target::from(resource)];
-        let activity = Deed { api, operation, resources, times: suppressed + 1, changed: None };
-        self.audit.request(actor, &activity, Some(reason));
+        let activity = Activity { api, operation, resources, count: suppressed + 1, changed: None };
+        self.audit.record_request(actor, &activity, Some(reason));
     }
 }
 

@@ -5,11 +5,11 @@
 //! [`DecisionCache`].
 
 pub mod acl_text;
+mod authorizer;
+mod decision_cache;
 mod denials;
-mod names;
-mod rules;
+mod principal_mapping;
 mod topic_filter;
-mod verdicts;
 
 use std::sync::Arc;
 
@@ -20,10 +20,10 @@ use headrace_wire::ErrorCode;
 
 use crate::audit::Audit;
 
-pub(crate) use names::Names;
-pub use rules::{Decision, Rules, Who};
+pub use authorizer::{Authorizer, Decision, Requester};
+pub(crate) use decision_cache::DecisionCache;
+pub(crate) use principal_mapping::PrincipalMapper;
 pub(crate) use topic_filter::DescribableTopics;
-pub(crate) use verdicts::Verdicts;
 
 /// An operation on a resource. The discriminants are Kafka's `AclOperation` codes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -70,7 +70,7 @@ pub enum Resource<'a> {
 }
 
 impl<'a> Resource<'a> {
-    pub(crate) fn in_words(self) -> (&'static str, &'a str) {
+    pub(crate) fn type_and_name(self) -> (&'static str, &'a str) {
         let kind = match self {
             Resource::Topic(_) => "topic",
             Resource::Group(_) => "group",
@@ -98,7 +98,7 @@ impl<'a> Resource<'a> {
         }
     }
 
-    pub(crate) fn refusal(self) -> ErrorCode {
+    pub(crate) fn denial_code(self) -> ErrorCode {
         match self {
             Resource::Topic(_) => ErrorCode::TopicAuthorizationFailed,
             Resource::Group(_) => ErrorCode::GroupAuthorizationFailed,
@@ -143,25 +143,25 @@ impl<'a> Resource<'a> {
 pub struct Access {
     node: Node,
     pub(crate) audit: Audit,
-    rules: ArcSwap<Rules>,
+    authorizer: ArcSwap<Authorizer>,
     denials: denials::Denials,
 }
 
 impl Access {
     pub(crate) fn new(node: Node, audit: Audit) -> Self {
-        let authorizer = ArcSwap::from_pointee(Rules::of(&node.image()));
-        Access { node, audit, rules: authorizer, denials: denials::Denials::default() }
+        let authorizer = ArcSwap::from_pointee(Authorizer::from_image(&node.image()));
+        Access { node, audit, authorizer, denials: denials::Denials::default() }
     }
 
     /// Returns the authorizer for the latest metadata image. An ACL change therefore applies to the
     /// next request on every open connection.
-    pub fn rules(&self) -> Arc<Rules> {
-        let (image, authorizer) = (self.node.image(), self.rules.load_full());
-        if authorizer.is_of(&image) {
+    pub fn authorizer(&self) -> Arc<Authorizer> {
+        let (image, authorizer) = (self.node.image(), self.authorizer.load_full());
+        if authorizer.is_current(&image) {
             return authorizer;
         }
-        let updated = Arc::new(authorizer.next(&image));
-        self.rules.store(Arc::clone(&updated));
+        let updated = Arc::new(authorizer.updated(&image));
+        self.authorizer.store(Arc::clone(&updated));
         updated
     }
 }

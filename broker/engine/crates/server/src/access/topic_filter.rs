@@ -6,11 +6,11 @@ use std::sync::Arc;
 
 use headrace_groups::TopicFilter;
 
-use super::{Operation, Resource, Rules, Who};
+use super::{Authorizer, Operation, Requester, Resource};
 
 /// The topics that a principal may describe under one version of the ACLs.
 pub(crate) struct DescribableTopics {
-    pub rules: Arc<Rules>,
+    pub authorizer: Arc<Authorizer>,
     pub principal: Arc<str>,
     pub groups: Vec<String>,
     pub host: IpAddr,
@@ -18,13 +18,14 @@ pub(crate) struct DescribableTopics {
 
 impl TopicFilter for DescribableTopics {
     fn allows(&self, topic: &str) -> bool {
-        let requester = Who { principal: &self.principal, groups: &self.groups, host: self.host };
-        self.rules.decide(requester, Operation::Describe, Resource::Topic(topic)).allows()
+        let requester =
+            Requester { principal: &self.principal, groups: &self.groups, host: self.host };
+        self.authorizer.decide(requester, Operation::Describe, Resource::Topic(topic)).allows()
     }
 
     fn version(&self) -> u64 {
         let mut hasher = DefaultHasher::new();
-        (self.rules.version(), &self.principal, &self.groups, self.host).hash(&mut hasher);
+        (self.authorizer.version(), &self.principal, &self.groups, self.host).hash(&mut hasher);
         hasher.finish()
     }
 }

@@ -21,7 +21,7 @@ use tokio::sync::Semaphore;
 pub(crate) use changes::Audited;
 
 use crate::access::Resource;
-use crate::events::{self, Event, Events, Queue};
+use crate::events::{self, Event, EventQueue, EventWriter};
 
 /// Queue slots reserved for failure events.
 const RESERVED_EVENTS: usize = 1_000;
@@ -37,7 +37,7 @@ const MAX_PENDING_CHANGES: usize = 1_024;
 pub(crate) struct Audit {
     node: Node,
     clock: Arc<dyn Clock>,
-    queue: Queue,
+    queue: EventQueue,
     /// Bounds the audited requests in progress, which may outlive their connections.
     pub pending_changes: Arc<Semaphore>,
 }
@@ -49,7 +49,7 @@ pub(crate) struct Actor<'a> {
     pub name: &'a str,
     pub host: IpAddr,
     /// A Kafka listener, or `admin`.
-    pub door: &'a str,
+    pub listener: &'a str,
 }
 
 /// A resource affected by an event.
@@ -86,27 +86,27 @@ impl Target {
 
 impl From<Resource<'_>> for Target {
     fn from(resource: Resource<'_>) -> Self {
-        let (kind, name) = resource.in_words();
+        let (kind, name) = resource.type_and_name();
         Target::new(kind, name)
     }
 }
 
 /// An attempted or completed operation.
-pub(crate) struct Deed<'a> {
+pub(crate) struct Activity<'a> {
     /// For example `DeleteTopics` or `POST /v1/security/users`.
     pub api: &'a str,
     /// The ACL operation, for example `Delete`.
     pub operation: &'a str,
     pub resources: &'a [Target],
     /// Occurrences since this event was last written.
-    pub times: u64,
+    pub count: u64,
     /// Old and new values, which allow the change to be reverted. See [`config_diff`].
     pub changed: Option<&'a Value>,
 }
 
 /// Returns the old and new value of each changed key, or `None` if nothing changes. Null means the
 /// default. Append and subtract operations are omitted.
-pub(crate) fn changed(
+pub(crate) fn config_diff(
     before: &Image,
     resource: &ConfigResource,
     ops: &[ConfigOp],
@@ -139,19 +139,19 @@ pub(crate) fn changed(
 }
 
 impl Audit {
-    pub fn new(node: Node, clock: Arc<dyn Clock>) -> (Audit, Events) {
+    pub fn new(node: Node, clock: Arc<dyn Clock>) -> (Audit, EventWriter) {
         let (queue, events) = events::queue(AUDIT_LOG);
         let pending_changes = Arc::new(Semaphore::new(MAX_PENDING_CHANGES));
         (Audit { node, clock, queue, pending_changes }, events)
     }
 
-    pub fn is_on(&self) -> bool {
-        self.node.image().here().audit_log
+    pub fn is_enabled(&self) -> bool {
+        self.node.image().local_config().audit_log
     }
 
     /// Records an authentication attempt. `failure` is the reason if it failed.
-    pub fn login(&self, actor: Actor<'_>, failure: Option<&str>) {
-        if !self.is_on() {
+    pub fn record_authentication(&self, actor: Actor<'_>, failure: Option<&str>) {
+        if !self.is_enabled() {
             return;
         }
         self.enqueue(failure.is_none(), || {
@@ -162,15 +162,15 @@ impl Audit {
     }
 
     /// Records a request. `failure` is the reason if it was rejected.
-    pub fn request(&self, actor: Actor<'_>, attempt: &Deed<'_>, failure: Option<&str>) {
+    pub fn record_request(&self, actor: Actor<'_>, attempt: &Activity<'_>, failure: Option<&str>) {
         // The change that disables the audit log is its last event.
         let was_enabled = |changed: &Value| changed["values"][AUDIT_LOG_ENABLE][0] == "true";
-        if !self.is_on() && !attempt.changed.is_some_and(was_enabled) {
+        if !self.is_enabled() && !attempt.changed.is_some_and(was_enabled) {
             return;
         }
         if attempt.resources.len() > RESOURCES_PER_EVENT {
             for resources in attempt.resources.chunks(RESOURCES_PER_EVENT) {
-                self.request(actor, &Deed { resources, ..*attempt }, failure);
+                self.record_request(actor, &Activity { resources, ..*attempt }, failure);
             }
             return;
         }
@@ -189,7 +189,7 @@ impl Audit {
             if !attempt.resources.is_empty() {
                 event["resources"] = attempt.resources.iter().map(Target::to_json).collect();
             }
-            event["count"] = json!(attempt.times);
+            event["count"] = json!(attempt.count);
             if let Some(changed) = attempt.changed {
                 event["unmapped"] = json!({ "changed": changed });
             }
@@ -220,7 +220,7 @@ impl Audit {
             "status_detail": failure.map(truncate),
             "src_endpoint": { "ip": actor.host.to_canonical().to_string() },
             "dst_endpoint": {
-                "name": actor.door,
+                "name": actor.listener,
                 "uid": self.node.node_id().map(|id| id.to_string()),
             },
             "metadata": {
@@ -236,7 +236,7 @@ impl Audit {
 
     fn enqueue(&self, succeeded: bool, event: impl FnOnce() -> Value) {
         let reserved = if succeeded { RESERVED_EVENTS } else { 0 };
-        self.queue.put(reserved, || {
+        self.queue.push(reserved, || {
             let json = event();
             let time_ms = json["time"].as_i64().unwrap_or_default();
             Event { time_ms, key: None, json: json.to_string() }

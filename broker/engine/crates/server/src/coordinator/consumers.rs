@@ -8,11 +8,11 @@ use headrace_wire::messages::{
 };
 use headrace_wire::ErrorCode;
 
-use super::{Caller, Coordinators};
+use super::{Caller, GroupCoordinators};
 
 const UNEXPECTED_RESPONSE: i16 = ErrorCode::UnknownServerError.code();
 
-impl Coordinators {
+impl GroupCoordinators {
     /// Responds once the resulting changes are durable.
     pub async fn consumer_group_heartbeat(
         &self,

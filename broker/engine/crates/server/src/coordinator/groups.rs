@@ -8,19 +8,19 @@ use headrace_cluster::image::Image;
 use headrace_cluster::NodeId;
 use headrace_groups::records::Record;
 use headrace_groups::{
-    Call, Config, ConsumerConfig, Coordinator, MigrationPolicy, Request, Response, TopicFilter,
-    TransactionalOffsets, WriteError, MAX_NAME_BYTES,
+    Config, ConsumerConfig, Coordinator, GroupRequestContext, MigrationPolicy, Request, Response,
+    TopicFilter, TransactionalOffsets, WriteError, MAX_NAME_BYTES,
 };
 use headrace_wire::marker::Marker;
 use headrace_wire::messages::TxnOffsetCommitResponse;
 use headrace_wire::{ErrorCode, Str};
 use uuid::Uuid;
 
-use super::host::Jobs;
-use super::machine::{Effect, Entry, KeyValue, Machine, Refused, Token, WriteId};
+use super::host::JobSender;
+use super::machine::{AppendError, Effect, Entry, KeyValue, StateMachine, Token, WriteId};
 use super::topics::ImageTopics;
-use super::Shared;
-use crate::server::Around;
+use super::HostSet;
+use crate::server::ServiceDeps;
 
 /// Kafka's `offsets.retention.check.interval.ms`.
 const OFFSETS_RETENTION_CHECK_INTERVAL_MS: i64 = 600_000;
@@ -38,7 +38,7 @@ pub struct Caller {
 }
 
 /// A request with its caller's details.
-pub(super) struct Ask {
+pub(super) struct GroupRequest {
     pub(super) version: i16,
     pub(super) client_id: String,
     pub(super) client_host: String,
@@ -49,13 +49,13 @@ pub(super) struct Ask {
 
 /// All group coordinators of this node. Cheap to clone.
 #[derive(Clone)]
-pub struct Coordinators(pub(super) Arc<Shared<Coordinator>>);
+pub struct GroupCoordinators(pub(super) Arc<HostSet<Coordinator>>);
 
-impl Coordinators {
+impl GroupCoordinators {
     /// Starts watching for partitions to coordinate. The node may not be ready yet.
-    pub(crate) fn start(deps: Around) -> Coordinators {
+    pub(crate) fn start(deps: ServiceDeps) -> GroupCoordinators {
         let worker = Arc::new(|_, work: Infallible| match work {});
-        Coordinators(Shared::start(CONSUMER_OFFSETS, deps, worker))
+        GroupCoordinators(HostSet::start(CONSUMER_OFFSETS, deps, worker))
     }
 
     /// Stops all coordinators without blocking. Pending requests get `NOT_COORDINATOR`.
@@ -79,7 +79,7 @@ impl Coordinators {
     pub(super) async fn route(&self, caller: &Caller, request: Request) -> Response {
         match self.0.jobs_for(request.group().unwrap_or_default()) {
             Ok(jobs) => self.send(&jobs, caller, request).await,
-            Err(code) => request.refuse(caller.api_version, code),
+            Err(code) => request.error_response(caller.api_version, code),
         }
     }
 
@@ -97,8 +97,7 @@ impl Coordinators {
             Err(code) => return code,
         };
         let caller = Caller::default();
-        let request =
-            Request::EndTransaction { marker, second_protocol: transaction_v2, began_before };
+        let request = Request::EndTransaction { marker, transaction_v2, began_before };
         match self.send(&jobs, &caller, request).await {
             Response::TransactionEnded(code) => code,
             _ => ErrorCode::UnknownServerError,
@@ -108,7 +107,7 @@ impl Coordinators {
     /// Returns the partition of `__consumer_offsets` that a group belongs to, once the topic
     /// exists.
     pub fn partition_of(&self, group: &str) -> Option<i32> {
-        super::topic::partition_in(&self.0.node.image(), CONSUMER_OFFSETS, group)
+        super::topic::partition_for_key(&self.0.node.image(), CONSUMER_OFFSETS, group)
     }
 
     /// Stores offsets as part of a transaction.
@@ -125,12 +124,12 @@ impl Coordinators {
 
     pub(super) async fn send(
         &self,
-        jobs: &Jobs<Coordinator>,
+        jobs: &JobSender<Coordinator>,
         caller: &Caller,
         request: Request,
     ) -> Response {
-        let not_coordinator = request.refuse(caller.api_version, ErrorCode::NotCoordinator);
-        let group_request = Ask {
+        let not_coordinator = request.error_response(caller.api_version, ErrorCode::NotCoordinator);
+        let group_request = GroupRequest {
             version: caller.api_version,
             client_id: caller.client_id.to_string(),
             client_host: caller.client_host.to_string(),
@@ -142,13 +141,13 @@ impl Coordinators {
     }
 }
 
-impl Machine for Coordinator {
-    const WHAT: &'static str = "groups";
+impl StateMachine for Coordinator {
+    const KIND: &'static str = "groups";
     type Config = Config;
-    type Ask = Ask;
+    type Request = GroupRequest;
     type Response = Response;
     type Work = Infallible;
-    type News = Vec<(String, Uuid)>;
+    type Event = Vec<(String, Uuid)>;
 
     fn new(config: Config, now_ms: i64) -> Self {
         Coordinator::new(config, now_ms)
@@ -160,7 +159,7 @@ impl Machine for Coordinator {
 
     fn load(&mut self, producer_id: Option<i64>, key: &[u8], value: Option<&[u8]>) -> bool {
         let loaded = match producer_id {
-            Some(producer_id) => self.load_open(producer_id, key, value),
+            Some(producer_id) => self.load_transactional(producer_id, key, value),
             None => Coordinator::load(self, key, value),
         };
         loaded.is_ok()
@@ -174,13 +173,20 @@ impl Machine for Coordinator {
         effects(Coordinator::loaded(self, now_ms))
     }
 
-    fn handle(&mut self, now_ms: i64, token: Token, group_request: Ask) -> Vec<Effect<Self>> {
-        let Ask { version, client_id, client_host, uuid, topic_filter, request } = group_request;
-        let call = Call { token, version, client_id, client_host, uuid, topic_filter };
+    fn handle(
+        &mut self,
+        now_ms: i64,
+        token: Token,
+        group_request: GroupRequest,
+    ) -> Vec<Effect<Self>> {
+        let GroupRequest { version, client_id, client_host, uuid, topic_filter, request } =
+            group_request;
+        let call =
+            GroupRequestContext { token, version, client_id, client_host, uuid, topic_filter };
         effects(Coordinator::handle(self, now_ms, call, request))
     }
 
-    fn news(&mut self, _now_ms: i64, topics: Vec<(String, Uuid)>) -> Vec<Effect<Self>> {
+    fn handle_event(&mut self, _now_ms: i64, topics: Vec<(String, Uuid)>) -> Vec<Effect<Self>> {
         effects(Coordinator::topics_deleted(self, &topics))
     }
 
@@ -188,12 +194,12 @@ impl Machine for Coordinator {
         &mut self,
         now_ms: i64,
         write: WriteId,
-        outcome: Result<(), Refused>,
+        outcome: Result<(), AppendError>,
     ) -> Vec<Effect<Self>> {
         let outcome = outcome.map_err(|error| match error {
-            Refused::NotAvailable => WriteError::NotAvailable,
-            Refused::TooLarge => WriteError::TooLarge,
-            Refused::Producer(code) => WriteError::Producer(code),
+            AppendError::NotAvailable => WriteError::NotAvailable,
+            AppendError::TooLarge => WriteError::TooLarge,
+            AppendError::Producer(code) => WriteError::Producer(code),
         });
         effects(Coordinator::appended(self, now_ms, write, outcome))
     }
@@ -211,7 +217,7 @@ impl Machine for Coordinator {
     }
 
     fn config(image: &Arc<Image>, clock_is_trusted: bool) -> Config {
-        let config = image.here();
+        let config = image.local_config();
         let positive = |value: i32| usize::try_from(value).unwrap_or(0);
         Config {
             min_session_timeout_ms: config.group_min_session_timeout_ms,
@@ -228,14 +234,14 @@ impl Machine for Coordinator {
             consumer: ConsumerConfig {
                 max_size: positive(config.group_consumer_max_size),
                 assignors: config.group_consumer_assignors.clone(),
-                migration: MigrationPolicy::named(&config.group_consumer_migration_policy)
+                migration: MigrationPolicy::from_name(&config.group_consumer_migration_policy)
                     .unwrap_or(MigrationPolicy::Bidirectional),
             },
             topics: Arc::new(ImageTopics(Arc::clone(image))),
         }
     }
 
-    fn topics_deleted(topics: &[(String, Uuid)]) -> Option<Self::News> {
+    fn topics_deleted(topics: &[(String, Uuid)]) -> Option<Self::Event> {
         Some(topics.to_vec())
     }
 }
@@ -256,11 +262,8 @@ fn effects(effects: Vec<headrace_groups::Effect>) -> Vec<Effect<Coordinator>> {
             let entry = Entry::Transactional { producer_id, producer_epoch, verified, records };
             Effect::Append { write, entry }
         }
-        E::AppendMarker { write, marker, second_protocol: transaction_v2, began_before } => {
-            Effect::Append {
-                write,
-                entry: Entry::Marker { marker, second_protocol: transaction_v2, began_before },
-            }
+        E::AppendMarker { write, marker, transaction_v2, began_before } => {
+            Effect::Append { write, entry: Entry::Marker { marker, transaction_v2, began_before } }
         }
     };
     effects.into_iter().map(convert).collect()

@@ -14,8 +14,8 @@ use tokio::task::{JoinHandle, JoinSet};
 
 use super::load::{load, LoadError};
 use super::log::TopicLog;
-use super::machine::{Effect, Machine, Refused, Token, WriteId};
-use super::writer::{Fate, Writer};
+use super::machine::{AppendError, Effect, StateMachine, Token, WriteId};
+use super::writer::{AppendStatus, Writer};
 use crate::disk::DiskReads;
 
 /// A full queue applies backpressure to connections.
@@ -27,49 +27,49 @@ const MAX_SLEEP_MS: i64 = 1_000;
 /// Backoff after a failed load.
 const LOAD_RETRY_BACKOFF: Duration = Duration::from_secs(3);
 
-pub(super) enum Job<M: Machine> {
-    Ask(Box<M::Ask>, oneshot::Sender<M::Response>),
-    News(M::News),
+pub(super) enum Job<M: StateMachine> {
+    Request(Box<M::Request>, oneshot::Sender<M::Response>),
+    Event(M::Event),
 }
 
-pub(super) type Jobs<M> = mpsc::Sender<Job<M>>;
+pub(super) type JobSender<M> = mpsc::Sender<Job<M>>;
 
 /// Runs a state machine's work outside its partition, given the coordinator's leader epoch.
 pub(super) type Worker<M> =
-    dyn Fn(i32, <M as Machine>::Work) -> BoxFuture<<M as Machine>::News> + Send + Sync;
+    dyn Fn(i32, <M as StateMachine>::Work) -> BoxFuture<<M as StateMachine>::Event> + Send + Sync;
 
 /// A handle to a coordinator task. Dropping it does not stop the task; call `stop`.
-pub(super) struct Host<M: Machine> {
+pub(super) struct Host<M: StateMachine> {
     pub(super) epoch: i32,
-    jobs: Jobs<M>,
+    jobs: JobSender<M>,
     ready: Arc<AtomicBool>,
     stop: flag::Sender<bool>,
     task: JoinHandle<()>,
 }
 
 /// A source of configuration, polled on every iteration.
-pub(super) trait Settings<M: Machine>: Send + 'static {
+pub(super) trait ConfigSource<M: StateMachine>: Send + 'static {
     /// Returns the configuration if it changed since the last call.
     fn changed(&mut self, now_ms: i64) -> Option<M::Config>;
 }
 
 /// Reads the configuration from the metadata image.
-pub(super) struct ImageSettings {
+pub(super) struct ImageConfigSource {
     pub(super) node: Node,
     /// The last image version, and whether the clock was trusted at that time.
     pub(super) seen: Option<(u64, bool)>,
 }
 
-impl<M: Machine> Settings<M> for ImageSettings {
+impl<M: StateMachine> ConfigSource<M> for ImageConfigSource {
     fn changed(&mut self, now_ms: i64) -> Option<M::Config> {
         let image = self.node.image();
-        let clock_is_trusted = self.node.clock_is_sure(now_ms);
+        let clock_is_trusted = self.node.clock_is_confirmed(now_ms);
         let current = (image.version(), clock_is_trusted);
         (self.seen.replace(current) != Some(current)).then(|| M::config(&image, clock_is_trusted))
     }
 }
 
-pub(super) struct Parts<M: Machine, L, S> {
+pub(super) struct HostParams<M: StateMachine, L, S> {
     pub(super) partition: i32,
     pub(super) epoch: i32,
     pub(super) log: L,
@@ -80,10 +80,10 @@ pub(super) struct Parts<M: Machine, L, S> {
     pub(super) max_batch_bytes: usize,
 }
 
-impl<M: Machine> Host<M> {
+impl<M: StateMachine> Host<M> {
     /// Spawns a host, which first waits for the partition's `previous` host to exit.
-    pub(super) fn start<L: TopicLog, S: Settings<M>>(
-        params: Parts<M, L, S>,
+    pub(super) fn start<L: TopicLog, S: ConfigSource<M>>(
+        params: HostParams<M, L, S>,
         previous: Option<Host<M>>,
         runtime: &Handle,
     ) -> Host<M> {
@@ -109,7 +109,7 @@ impl<M: Machine> Host<M> {
     }
 
     /// Returns whether the task has exited or panicked.
-    pub(super) fn is_over(&self) -> bool {
+    pub(super) fn is_finished(&self) -> bool {
         self.task.is_finished()
     }
 
@@ -117,7 +117,7 @@ impl<M: Machine> Host<M> {
     ///
     /// # Errors
     /// `COORDINATOR_LOAD_IN_PROGRESS` while loading, and `NOT_COORDINATOR` once stopped.
-    pub(super) fn jobs(&self) -> Result<Jobs<M>, ErrorCode> {
+    pub(super) fn jobs(&self) -> Result<JobSender<M>, ErrorCode> {
         if *self.stop.borrow() {
             return Err(ErrorCode::NotCoordinator);
         }
@@ -128,22 +128,30 @@ impl<M: Machine> Host<M> {
     }
 
     /// Returns the job queue even while loading, for events that must not be lost.
-    pub(super) fn queue(&self) -> Jobs<M> {
+    pub(super) fn queue(&self) -> JobSender<M> {
         self.jobs.clone()
     }
 }
 
 /// The task's side of a [`Host`].
-struct HostTask<M: Machine> {
+struct HostTask<M: StateMachine> {
     queue: mpsc::Receiver<Job<M>>,
     stopped: flag::Receiver<bool>,
     ready: Arc<AtomicBool>,
 }
 
-impl<M: Machine> HostTask<M> {
-    async fn run<L: TopicLog, S: Settings<M>>(mut self, params: Parts<M, L, S>) {
-        let Parts { partition, epoch, log, mut settings, clock, worker, disk, max_batch_bytes } =
-            params;
+impl<M: StateMachine> HostTask<M> {
+    async fn run<L: TopicLog, S: ConfigSource<M>>(mut self, params: HostParams<M, L, S>) {
+        let HostParams {
+            partition,
+            epoch,
+            log,
+            mut settings,
+            clock,
+            worker,
+            disk,
+            max_batch_bytes,
+        } = params;
         let clock = SteadyClock::new(clock);
         let log = Arc::new(log);
         let config = settings.changed(clock.now_ms()).unwrap_or_default();
@@ -158,7 +166,7 @@ impl<M: Machine> HostTask<M> {
             Ok((coordinator, loaded)) => {
                 let (records, skipped) = (loaded.records, loaded.skipped);
                 let duration_ms = loaded.duration.as_millis();
-                let kind = M::WHAT;
+                let kind = M::KIND;
                 tracing::info!(partition, epoch, records, skipped, duration_ms, "{kind} loaded");
                 coordinator
             }
@@ -178,7 +186,7 @@ impl<M: Machine> HostTask<M> {
         self.ready.store(true, Ordering::Release);
         let reason = self.serve(&mut active, &*log, &mut settings, &clock).await;
         self.ready.store(false, Ordering::Release);
-        let kind = M::WHAT;
+        let kind = M::KIND;
         tracing::info!(partition, epoch, %reason, "{kind} unloaded");
         let effects = active.coordinator.resign(ErrorCode::NotCoordinator);
         active.apply_effects(effects);
@@ -191,11 +199,11 @@ impl<M: Machine> HostTask<M> {
         if let LoadError::Log(PartitionError::NotLeader { .. } | PartitionError::ShuttingDown) =
             error
         {
-            let kind = M::WHAT;
+            let kind = M::KIND;
             tracing::debug!(partition, %error, "lost leadership while loading {kind}");
             return;
         }
-        tracing::error!(partition, %error, "failed to load {}; retrying", M::WHAT);
+        tracing::error!(partition, %error, "failed to load {}; retrying", M::KIND);
         tokio::select! {
             _ = self.stopped.wait_for(|stop| *stop) => {}
             () = tokio::time::sleep(LOAD_RETRY_BACKOFF) => {}
@@ -203,7 +211,7 @@ impl<M: Machine> HostTask<M> {
     }
 
     /// Serves until stopped or until the state must be reloaded from the log. Returns the reason.
-    async fn serve<L: TopicLog, S: Settings<M>>(
+    async fn serve<L: TopicLog, S: ConfigSource<M>>(
         &mut self,
         active: &mut ActiveCoordinator<M>,
         log: &L,
@@ -221,12 +229,12 @@ impl<M: Machine> HostTask<M> {
                 biased;
                 _ = self.stopped.wait_for(|stop| *stop) => return "stop requested".to_owned(),
                 (writes, status) = active.writer.next_outcome() => match status {
-                    Fate::Known(outcome) => {
+                    AppendStatus::Known(outcome) => {
                         for write in writes {
                             active.appended(clock.now_ms(), write, outcome);
                         }
                     }
-                    Fate::Unknown(error) => return error.to_string(),
+                    AppendStatus::Unknown(error) => return error.to_string(),
                 },
                 job = self.queue.recv() => {
                     let Some(job) = job else { return "request queue closed".to_owned() };
@@ -252,7 +260,7 @@ impl<M: Machine> HostTask<M> {
 }
 
 /// A loaded coordinator and its pending operations.
-struct ActiveCoordinator<M: Machine> {
+struct ActiveCoordinator<M: StateMachine> {
     coordinator: M,
     pending_replies: HashMap<Token, oneshot::Sender<M::Response>>,
     next_token: Token,
@@ -260,11 +268,11 @@ struct ActiveCoordinator<M: Machine> {
     epoch: i32,
     worker: Arc<Worker<M>>,
     /// Aborted when the host exits.
-    work: JoinSet<M::News>,
+    work: JoinSet<M::Event>,
 }
 
-impl<M: Machine> ActiveCoordinator<M> {
-    fn refresh(&mut self, settings: &mut impl Settings<M>, now_ms: i64) {
+impl<M: StateMachine> ActiveCoordinator<M> {
+    fn refresh(&mut self, settings: &mut impl ConfigSource<M>, now_ms: i64) {
         if let Some(config) = settings.changed(now_ms) {
             self.coordinator.configure(config);
         }
@@ -272,19 +280,19 @@ impl<M: Machine> ActiveCoordinator<M> {
 
     fn handle_job(&mut self, now_ms: i64, job: Job<M>) {
         match job {
-            Job::Ask(request, reply_tx) => {
+            Job::Request(request, reply_tx) => {
                 let token = self.next_token;
                 self.next_token += 1;
                 self.pending_replies.insert(token, reply_tx);
                 let effects = self.coordinator.handle(now_ms, token, *request);
                 self.apply_effects(effects);
             }
-            Job::News(event) => self.handle_event(now_ms, event),
+            Job::Event(event) => self.handle_event(now_ms, event),
         }
     }
 
-    fn handle_event(&mut self, now_ms: i64, event: M::News) {
-        let effects = self.coordinator.news(now_ms, event);
+    fn handle_event(&mut self, now_ms: i64, event: M::Event) {
+        let effects = self.coordinator.handle_event(now_ms, event);
         self.apply_effects(effects);
     }
 
@@ -295,7 +303,7 @@ impl<M: Machine> ActiveCoordinator<M> {
         }
     }
 
-    fn appended(&mut self, now_ms: i64, write: WriteId, outcome: Result<(), Refused>) {
+    fn appended(&mut self, now_ms: i64, write: WriteId, outcome: Result<(), AppendError>) {
         let effects = self.coordinator.appended(now_ms, write, outcome);
         self.apply_effects(effects);
     }

@@ -8,7 +8,7 @@ use headrace_wire::marker::Marker;
 use headrace_wire::records::{batches, RecordIter};
 
 use super::log::{Chunk, TopicLog};
-use super::machine::Machine;
+use super::machine::StateMachine;
 use crate::disk::DiskReads;
 
 /// Bytes read and applied per step on a blocking thread.
@@ -26,7 +26,7 @@ pub(super) enum LoadError {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Loaded {
+pub(super) struct LoadStats {
     pub(super) records: u64,
     /// Unrecognized or malformed records and batches.
     pub(super) skipped: u64,
@@ -35,13 +35,13 @@ pub(super) struct Loaded {
 
 /// Replays the log up to its current end offset. There are no concurrent appends: earlier hosts
 /// have drained their writes, and the epoch fences earlier leaders.
-pub(super) async fn load<L: TopicLog, M: Machine>(
+pub(super) async fn load<L: TopicLog, M: StateMachine>(
     disk: &DiskReads,
     log: &Arc<L>,
     mut coordinator: M,
-) -> Result<(M, Loaded), LoadError> {
+) -> Result<(M, LoadStats), LoadError> {
     let started = Instant::now();
-    let mut stats = Loaded::default();
+    let mut stats = LoadStats::default();
     let (mut next, end) = log.bounds();
     while next < end {
         let log = Arc::clone(log);
@@ -63,15 +63,15 @@ pub(super) async fn load<L: TopicLog, M: Machine>(
     Ok((coordinator, stats))
 }
 
-fn apply<M: Machine>(coordinator: &mut M, chunk: Chunk) -> (i64, Loaded) {
-    let mut step = Loaded::default();
+fn apply<M: StateMachine>(coordinator: &mut M, chunk: Chunk) -> (i64, LoadStats) {
+    let mut step = LoadStats::default();
     for batch in chunk.batches.into_iter().flat_map(batches) {
         let Ok((header, batch)) = batch else {
             step.skipped += 1;
             continue;
         };
         if header.is_control() {
-            if !header.takes_no_offset() {
+            if !header.is_raft_only() {
                 match Marker::parse(&header, &batch) {
                     Ok(marker) => coordinator.load_marker(&marker),
                     Err(_) => step.skipped += 1,

@@ -5,10 +5,10 @@ use std::pin::Pin;
 
 use bytes::Bytes;
 use headrace_cluster::{
-    Acks, AppendOptions, Isolation, PartitionError, PartitionHandle, ProducerRules,
+    Acks, AppendOptions, Isolation, PartitionError, PartitionHandle, ProducerChecks,
 };
 
-pub(super) type Outcome = Pin<Box<dyn Future<Output = Result<(), PartitionError>> + Send>>;
+pub(super) type AppendFuture = Pin<Box<dyn Future<Output = Result<(), PartitionError>> + Send>>;
 
 pub(super) struct Chunk {
     /// Whole batches, in order.
@@ -20,7 +20,7 @@ pub(super) struct Chunk {
 pub(super) trait TopicLog: Send + Sync + 'static {
     /// Submits a batch immediately, so that log order matches call order. The future resolves on
     /// commit, and fails if the leader epoch has changed.
-    fn append(&self, batch: Bytes, rules: ProducerRules) -> Outcome;
+    fn append(&self, batch: Bytes, rules: ProducerChecks) -> AppendFuture;
 
     /// Reads committed batches starting at `offset`. The chunk is empty at the high watermark.
     fn read(&self, offset: i64, max_bytes: usize) -> Result<Chunk, PartitionError>;
@@ -36,8 +36,9 @@ pub(super) struct ReplicatedLog {
 }
 
 impl TopicLog for ReplicatedLog {
-    fn append(&self, batch: Bytes, rules: ProducerRules) -> Outcome {
-        let options = AppendOptions::new(Acks::All).in_epoch(self.epoch).with_rules(rules);
+    fn append(&self, batch: Bytes, rules: ProducerChecks) -> AppendFuture {
+        let options =
+            AppendOptions::new(Acks::All).in_epoch(self.epoch).with_producer_checks(rules);
         let appended = self.partition.append(batch, options);
         Box::pin(async move { appended.await.map(|_| ()) })
     }

@@ -14,16 +14,16 @@ pub(super) type Token = u64;
 pub(super) type WriteId = u64;
 
 /// A coordinator that turns requests, time, append outcomes and events into effects.
-pub(super) trait Machine: Sized + Send + 'static {
+pub(super) trait StateMachine: Sized + Send + 'static {
     /// The name used in log messages, for example `groups`.
-    const WHAT: &'static str;
+    const KIND: &'static str;
     type Config: Default + Send + 'static;
-    type Ask: Send + 'static;
+    type Request: Send + 'static;
     type Response: Send + 'static;
     /// An action outside the partition.
     type Work: Send + 'static;
     /// A notification of completed work or a cluster change.
-    type News: Send + 'static;
+    type Event: Send + 'static;
 
     fn new(config: Self::Config, now_ms: i64) -> Self;
     fn configure(&mut self, config: Self::Config);
@@ -34,13 +34,13 @@ pub(super) trait Machine: Sized + Send + 'static {
     fn load_marker(&mut self, marker: &Marker);
     /// Called when the replay is complete.
     fn loaded(&mut self, now_ms: i64) -> Vec<Effect<Self>>;
-    fn handle(&mut self, now_ms: i64, token: Token, request: Self::Ask) -> Vec<Effect<Self>>;
-    fn news(&mut self, now_ms: i64, event: Self::News) -> Vec<Effect<Self>>;
+    fn handle(&mut self, now_ms: i64, token: Token, request: Self::Request) -> Vec<Effect<Self>>;
+    fn handle_event(&mut self, now_ms: i64, event: Self::Event) -> Vec<Effect<Self>>;
     fn appended(
         &mut self,
         now_ms: i64,
         write: WriteId,
-        outcome: Result<(), Refused>,
+        outcome: Result<(), AppendError>,
     ) -> Vec<Effect<Self>>;
     fn next_tick_ms(&self) -> i64;
     fn tick(&mut self, now_ms: i64) -> Vec<Effect<Self>>;
@@ -51,11 +51,11 @@ pub(super) trait Machine: Sized + Send + 'static {
     /// not trusted.
     fn config(image: &Arc<Image>, clock_is_trusted: bool) -> Self::Config;
     /// Returns the event for deleted topics, or `None` if the state machine ignores deletions.
-    fn topics_deleted(topics: &[(String, Uuid)]) -> Option<Self::News>;
+    fn topics_deleted(topics: &[(String, Uuid)]) -> Option<Self::Event>;
 }
 
 /// An action for the host to perform. Effects must be applied in order.
-pub(super) enum Effect<M: Machine> {
+pub(super) enum Effect<M: StateMachine> {
     Reply { token: Token, response: M::Response },
     Append { write: WriteId, entry: Entry },
     Work(M::Work),
@@ -77,14 +77,14 @@ pub(super) enum Entry {
     },
     Marker {
         marker: Marker,
-        second_protocol: bool,
+        transaction_v2: bool,
         began_before: Option<i64>,
     },
 }
 
 /// An append failure that left the log unchanged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Refused {
+pub(super) enum AppendError {
     /// Too few replicas, overload, a full disk or a stale transaction verification.
     NotAvailable,
     /// Exceeds the maximum batch size.

@@ -41,17 +41,17 @@ use headrace_wire::ErrorCode;
 use tokio::runtime::Handle;
 use tokio::sync::{oneshot, watch as flag};
 
-pub use groups::{Caller, Coordinators};
+pub use groups::{Caller, GroupCoordinators};
 pub(crate) use marker_request::MarkerRequest;
-pub use transactions::Transactions;
+pub use transactions::TransactionCoordinators;
 
 use crate::disk::DiskReads;
-use crate::server::Around;
-use host::{Host, Job, Jobs, Worker};
-use machine::Machine;
+use crate::server::ServiceDeps;
+use host::{Host, Job, JobSender, Worker};
+use machine::StateMachine;
 
 /// All coordinators of one kind on this node.
-struct Shared<M: Machine> {
+struct HostSet<M: StateMachine> {
     /// The internal topic.
     topic: &'static str,
     node: Node,
@@ -66,11 +66,11 @@ struct Shared<M: Machine> {
     stop: flag::Sender<bool>,
 }
 
-impl<M: Machine> Shared<M> {
+impl<M: StateMachine> HostSet<M> {
     /// Starts watching for partitions to coordinate. The node may not be ready yet.
-    fn start(topic: &'static str, deps: Around, worker: Arc<Worker<M>>) -> Arc<Shared<M>> {
-        let Around { node, env, disk, runtime } = deps;
-        let shared = Arc::new(Shared {
+    fn start(topic: &'static str, deps: ServiceDeps, worker: Arc<Worker<M>>) -> Arc<HostSet<M>> {
+        let ServiceDeps { node, env, disk, runtime } = deps;
+        let shared = Arc::new(HostSet {
             topic,
             node,
             env,
@@ -100,18 +100,18 @@ impl<M: Machine> Shared<M> {
     }
 
     /// Returns the queue of the local host that coordinates `key`, if it is ready.
-    fn jobs_for(&self, key: &str) -> Result<Jobs<M>, ErrorCode> {
-        let partition = topic::partition_in(&self.node.image(), self.topic, key);
+    fn jobs_for(&self, key: &str) -> Result<JobSender<M>, ErrorCode> {
+        let partition = topic::partition_for_key(&self.node.image(), self.topic, key);
         self.jobs(partition.ok_or(ErrorCode::NotCoordinator)?)
     }
 
     /// Returns the queue of a partition's host, if it is ready.
-    fn jobs(&self, partition: i32) -> Result<Jobs<M>, ErrorCode> {
+    fn jobs(&self, partition: i32) -> Result<JobSender<M>, ErrorCode> {
         let hosts = self.hosts.read().unwrap_or_else(PoisonError::into_inner);
         hosts.get(&partition).ok_or(ErrorCode::NotCoordinator)?.jobs()
     }
 
-    fn all_jobs(&self) -> Vec<Result<Jobs<M>, ErrorCode>> {
+    fn all_jobs(&self) -> Vec<Result<JobSender<M>, ErrorCode>> {
         let hosts = self.hosts.read().unwrap_or_else(PoisonError::into_inner);
         hosts.values().map(Host::jobs).collect()
     }
@@ -119,8 +119,8 @@ impl<M: Machine> Shared<M> {
 
 /// Sends a request to a host. Returns `None` if the host exits first, in which case the client must
 /// rediscover its coordinator.
-async fn send<M: Machine>(jobs: &Jobs<M>, request: M::Ask) -> Option<M::Response> {
+async fn send<M: StateMachine>(jobs: &JobSender<M>, request: M::Request) -> Option<M::Response> {
     let (reply_tx, reply_rx) = oneshot::channel();
-    jobs.send(Job::Ask(Box::new(request), reply_tx)).await.ok()?;
+    jobs.send(Job::Request(Box::new(request), reply_tx)).await.ok()?;
     reply_rx.await.ok()
 }

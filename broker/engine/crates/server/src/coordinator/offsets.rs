@@ -15,11 +15,11 @@ use headrace_wire::messages::{
 };
 use headrace_wire::{ErrorCode, Str};
 
-use super::{Caller, Coordinators};
+use super::{Caller, GroupCoordinators};
 use crate::access::Resource;
 
 /// Checks that the caller is allowed to describe a group or topic.
-pub type MaySee<'a> = &'a (dyn Fn(Resource<'_>) -> Result<(), ErrorCode> + Send + Sync);
+pub type AuthorizeDescribe<'a> = &'a (dyn Fn(Resource<'_>) -> Result<(), ErrorCode> + Send + Sync);
 
 /// The first version that identifies topics by ID.
 const TOPIC_IDS_SINCE: i16 = 10;
@@ -28,7 +28,7 @@ const MULTIPLE_GROUPS_SINCE: i16 = 8;
 /// The first OffsetFetch version with a top-level error code.
 const TOP_LEVEL_ERROR_SINCE: i16 = 2;
 
-impl Coordinators {
+impl GroupCoordinators {
     /// Responds once the offsets are durable. Unknown partitions are rejected individually.
     pub async fn offset_commit(
         &self,
@@ -62,7 +62,7 @@ impl Coordinators {
         &self,
         caller: Caller,
         request: OffsetFetchRequest,
-        authorize: MaySee<'_>,
+        authorize: AuthorizeDescribe<'_>,
     ) -> OffsetFetchResponse {
         if caller.api_version < MULTIPLE_GROUPS_SINCE {
             let version = caller.api_version;
@@ -95,7 +95,7 @@ impl Coordinators {
         caller: &Caller,
         mut group: OffsetFetchRequestGroup,
         stable: bool,
-        authorize: MaySee<'_>,
+        authorize: AuthorizeDescribe<'_>,
     ) -> OffsetFetchResponseGroup {
         if let Err(code) = authorize(Resource::Group(&group.group_id)) {
             let (group_id, error_code) = (group.group_id, code.code());
@@ -291,7 +291,7 @@ mod tests {
         let address = HostPort { host: "127.0.0.1".to_owned(), port: 1 };
         let registration = NodeRegistration {
             node_uuid: Uuid::from_u128(1),
-            wanted_id: Some(0),
+            requested_id: Some(0),
             cluster_uuid: None,
             rpc: address.clone(),
             listeners: Vec::new(),

@@ -10,7 +10,7 @@ use headrace_wire::messages::{
 };
 use headrace_wire::{ErrorCode, Str};
 
-use super::{Caller, Coordinators};
+use super::{Caller, GroupCoordinators};
 
 /// Returned if a coordinator sends the wrong response type, which is a server bug.
 const UNEXPECTED_RESPONSE: i16 = ErrorCode::UnknownServerError.code();
@@ -28,7 +28,7 @@ macro_rules! single_group_request {
     };
 }
 
-impl Coordinators {
+impl GroupCoordinators {
     single_group_request!(
         /// Responds when the rebalance completes, which can take up to the rebalance timeout.
         join_group, Join, JoinGroupRequest, JoinGroupResponse

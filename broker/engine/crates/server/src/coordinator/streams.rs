@@ -9,11 +9,11 @@ use headrace_wire::messages::{
 };
 use headrace_wire::ErrorCode;
 
-use super::{Caller, Coordinators};
+use super::{Caller, GroupCoordinators};
 
 const UNEXPECTED_RESPONSE: i16 = ErrorCode::UnknownServerError.code();
 
-impl Coordinators {
+impl GroupCoordinators {
     /// Responds once the changes are durable. Also returns the internal topics to create.
     pub async fn streams_group_heartbeat(
         &self,

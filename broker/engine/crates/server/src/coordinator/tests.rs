@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
-use headrace_cluster::{PartitionError, ProducerRules};
+use headrace_cluster::{PartitionError, ProducerChecks};
 use headrace_env::Clock;
 use headrace_groups::{Config, Request, Response};
 use headrace_wire::batch::{stamp, BatchHeader};
@@ -21,9 +21,9 @@ use tokio::runtime::Handle;
 use tokio::sync::{oneshot, watch};
 use uuid::Uuid;
 
-use super::groups::Ask;
-use super::host::{Job, Parts, Settings};
-use super::log::{Chunk, Outcome, TopicLog};
+use super::groups::GroupRequest;
+use super::host::{ConfigSource, HostParams, Job};
+use super::log::{AppendFuture, Chunk, TopicLog};
 
 type Host = super::host::Host<headrace_groups::Coordinator>;
 
@@ -78,7 +78,7 @@ impl FakeLog {
 }
 
 impl TopicLog for FakeLog {
-    fn append(&self, batch: Bytes, _: ProducerRules) -> Outcome {
+    fn append(&self, batch: Bytes, _: ProducerChecks) -> AppendFuture {
         BatchHeader::parse(&batch).and_then(|h| h.verify_crc(&batch)).expect("a sealed batch");
         let (log, mut mode) = (self.clone(), self.mode.subscribe());
         Box::pin(async move {
@@ -116,7 +116,7 @@ impl TopicLog for FakeLog {
 
 struct FixedConfig(Option<Config>);
 
-impl Settings<headrace_groups::Coordinator> for FixedConfig {
+impl ConfigSource<headrace_groups::Coordinator> for FixedConfig {
     fn changed(&mut self, _now_ms: i64) -> Option<Config> {
         self.0.take()
     }
@@ -128,7 +128,7 @@ fn clock() -> Arc<dyn Clock> {
 
 fn start(log: &FakeLog, epoch: i32, previous: Option<Host>) -> Host {
     let config = Config { initial_rebalance_delay_ms: 0, ..Config::default() };
-    let parts = Parts {
+    let parts = HostParams {
         partition: 0,
         epoch,
         log: log.clone(),
@@ -159,7 +159,7 @@ async fn ready(host: &Host) {
 /// Enqueues the request immediately. The future yields `None` if the host drops it.
 fn send(host: &Host, request: Request) -> impl Future<Output = Option<Response>> {
     let (reply_tx, reply_rx) = oneshot::channel();
-    let group_request = Ask {
+    let group_request = GroupRequest {
         version: 3,
         client_id: "c".to_owned(),
         client_host: "/127.0.0.1".to_owned(),
@@ -168,7 +168,7 @@ fn send(host: &Host, request: Request) -> impl Future<Output = Option<Response>>
         request,
     };
     let jobs = host.jobs().expect("ready");
-    let sent = jobs.try_send(Job::Ask(Box::new(group_request), reply_tx));
+    let sent = jobs.try_send(Job::Request(Box::new(group_request), reply_tx));
     async move {
         sent.ok()?;
         reply_rx.await.ok()
@@ -283,7 +283,7 @@ async fn unknown_append_outcome_stops_coordinator() {
         log.set(Mode::LoseAck(error));
         let waiting = send(&host, commit(7, ""));
         assert_eq!(code(waiting.await), ErrorCode::NotCoordinator);
-        wait_until("host exit", || host.is_over()).await;
+        wait_until("host exit", || host.is_finished()).await;
         log.set(Mode::Accept);
         let next = start(&log, 1, Some(host));
         ready(&next).await;
@@ -326,7 +326,7 @@ async fn pending_requests_fail_when_coordinator_stops() {
     assert_eq!(code(waiting.await), ErrorCode::NotCoordinator);
     // A standalone commit to a non-empty group is rejected immediately.
     assert_eq!(code(commits.await), ErrorCode::UnknownMemberId);
-    wait_until("host exit", || host.is_over()).await;
+    wait_until("host exit", || host.is_finished()).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -354,7 +354,7 @@ async fn deleting_topic_deletes_its_offsets() {
     ready(&host).await;
     assert_eq!(code(send(&host, commit(9, "")).await), ErrorCode::None);
     let deleted = vec![("t".to_owned(), Uuid::from_u128(3))];
-    host.queue().send(Job::News(deleted)).await.expect("open");
+    host.queue().send(Job::Event(deleted)).await.expect("open");
     wait_until("a tombstone", || log.end() == 2).await;
     assert_eq!(committed(&host).await, -1);
     host.stop();

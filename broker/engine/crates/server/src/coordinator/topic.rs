@@ -14,8 +14,8 @@ use headrace_env::Env;
 use headrace_wire::ErrorCode;
 use tokio::sync::Mutex;
 
-use super::machine::Machine;
-use super::Shared;
+use super::machine::StateMachine;
+use super::HostSet;
 
 /// How long one FindCoordinator waits for a partition to get its first leader.
 const LEADER_WAIT: Duration = Duration::from_millis(1_500);
@@ -36,15 +36,18 @@ pub(super) fn partition_for(group: &str, partitions: i32) -> i32 {
 }
 
 /// Returns the partition for a key, or `None` if the internal topic does not exist yet.
-pub(crate) fn partition_in(image: &Image, topic: &str, key: &str) -> Option<i32> {
+pub(crate) fn partition_for_key(image: &Image, topic: &str, key: &str) -> Option<i32> {
     let topic = image.topic(topic)?;
     Some(partition_for(key, i32::try_from(topic.partitions.len()).ok()?))
 }
 
 /// Returns the node that coordinates `key`; creates the topic on first use.
-pub(super) async fn find<M: Machine>(shared: &Shared<M>, key: &str) -> Result<NodeId, ErrorCode> {
+pub(super) async fn find<M: StateMachine>(
+    shared: &HostSet<M>,
+    key: &str,
+) -> Result<NodeId, ErrorCode> {
     let (node, env) = (&shared.node, &shared.env);
-    ensure(node, env, &shared.creating, shared.topic).await?;
+    ensure_exists(node, env, &shared.creating, shared.topic).await?;
     leader_of(node, shared.topic, key).await
 }
 
@@ -53,13 +56,13 @@ pub(crate) async fn leader_of(node: &Node, topic: &str, key: &str) -> Result<Nod
     let deadline = tokio::time::Instant::now() + LEADER_WAIT;
     loop {
         let image = node.image();
-        let partition = partition_in(&image, topic, key);
+        let partition = partition_for_key(&image, topic, key);
         let partition = partition.ok_or(ErrorCode::CoordinatorNotAvailable)?;
         let metadata = image.partition(topic, partition);
         let leader = metadata.and_then(|metadata| node.leader(metadata.group));
         match leader.filter(|info| node.is_alive(info.leader)) {
             Some(info) => return Ok(info.leader),
-            None if tokio::time::Instant::now() >= deadline || !node.is_in_touch() => {
+            None if tokio::time::Instant::now() >= deadline || !node.has_quorum() => {
                 return Err(ErrorCode::CoordinatorNotAvailable);
             }
             None => tokio::time::sleep(LEADER_POLL).await,
@@ -68,7 +71,7 @@ pub(crate) async fn leader_of(node: &Node, topic: &str, key: &str) -> Result<Nod
 }
 
 /// Creates an internal topic from the cluster's properties if it does not exist.
-pub(crate) async fn ensure(
+pub(crate) async fn ensure_exists(
     node: &Node,
     env: &Env,
     creating: &Mutex<()>,
@@ -78,7 +81,7 @@ pub(crate) async fn ensure(
     if exists() {
         return Ok(());
     }
-    if !node.is_in_touch() {
+    if !node.has_quorum() {
         // This node is isolated, so the client should try another one.
         return Err(ErrorCode::CoordinatorNotAvailable);
     }
@@ -116,7 +119,7 @@ pub(crate) fn definition(image: &Image, env: &Env, name: &str) -> NewTopic {
     }
     if matches!(name, SCHEMAS | TRANSFORMS) {
         topic.partitions = 1;
-        topic.replication_factor = image.factor_upto(DEFAULT_REPLICATION_FACTOR);
+        topic.replication_factor = image.capped_factor(DEFAULT_REPLICATION_FACTOR);
         topic.configs = vec![config("cleanup.policy", "compact")];
         return topic;
     }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use headrace_cluster::image::Image;
-use headrace_groups::{TopicShape, Topics};
+use headrace_groups::{AssignableTopic, Topics};
 use uuid::Uuid;
 
 #[derive(Debug)]
@@ -18,17 +18,17 @@ impl ImageTopics {
 }
 
 impl Topics for ImageTopics {
-    fn find(&self, name: &str) -> Option<TopicShape> {
+    fn find(&self, name: &str) -> Option<AssignableTopic> {
         let topic = self.0.topic(name)?;
         let partitions = i32::try_from(topic.partitions.len()).ok()?;
-        Some(TopicShape { id: topic.id, partitions })
+        Some(AssignableTopic { id: topic.id, partitions })
     }
 
     fn name(&self, id: Uuid) -> Option<&str> {
         self.0.topic_by_id(id).map(|topic| &*topic.name)
     }
 
-    fn each_name(&self, visit: &mut dyn FnMut(&str)) {
+    fn for_each_name(&self, visit: &mut dyn FnMut(&str)) {
         self.0.topics().for_each(|topic| visit(&topic.name));
     }
 

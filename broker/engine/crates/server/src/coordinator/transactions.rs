@@ -17,10 +17,10 @@ use headrace_wire::messages::{ListOffsetsRequest, WriteTxnMarkersResponse};
 use headrace_wire::{ErrorCode, Str};
 use uuid::Uuid;
 
-use super::machine::{Effect, Entry, Machine, Refused, Token, WriteId};
-use super::{MarkerRequest, Shared};
-use crate::peers::{AskError, Peers};
-use crate::server::Around;
+use super::machine::{AppendError, Effect, Entry, StateMachine, Token, WriteId};
+use super::{HostSet, MarkerRequest};
+use crate::peers::{PeerError, Peers};
+use crate::server::ServiceDeps;
 
 /// The WriteTxnMarkers version that carries the transaction version.
 const MARKERS_VERSION: i16 = 2;
@@ -38,17 +38,17 @@ const DELETED_AFTER: Duration = Duration::from_secs(10);
 
 /// All transaction coordinators of this node. Cheap to clone.
 #[derive(Clone)]
-pub struct Transactions(Arc<Shared<Coordinator>>);
+pub struct TransactionCoordinators(Arc<HostSet<Coordinator>>);
 
-impl Transactions {
+impl TransactionCoordinators {
     /// Starts watching for partitions to coordinate. The node may not be ready yet.
-    pub(crate) fn start(deps: Around, peers: Peers) -> Transactions {
+    pub(crate) fn start(deps: ServiceDeps, peers: Peers) -> TransactionCoordinators {
         let node = deps.node.clone();
         let worker = Arc::new(move |epoch, markers| {
             let writing = write_markers(node.clone(), peers.clone(), epoch, markers);
             Box::pin(writing) as headrace_cluster::BoxFuture<MarkersWritten>
         });
-        Transactions(Shared::start(TRANSACTION_STATE, deps, worker))
+        TransactionCoordinators(HostSet::start(TRANSACTION_STATE, deps, worker))
     }
 
     /// Stops all coordinators without blocking. Pending requests get `NOT_COORDINATOR`.
@@ -67,13 +67,13 @@ impl Transactions {
     }
 
     /// Routes a request to its transactional ID's coordinator on this node.
-    pub async fn ask(&self, request: Request) -> Response {
+    pub async fn route(&self, request: Request) -> Response {
         match self.0.jobs_for(request.transactional_id().unwrap_or_default()) {
             Ok(jobs) => {
-                let not_coordinator = Response::Refused(ErrorCode::NotCoordinator);
+                let not_coordinator = Response::Rejected(ErrorCode::NotCoordinator);
                 super::send(&jobs, request).await.unwrap_or(not_coordinator)
             }
-            Err(code) => Response::Refused(code),
+            Err(code) => Response::Rejected(code),
         }
     }
 
@@ -81,7 +81,7 @@ impl Transactions {
     ///
     /// # Errors
     /// `COORDINATOR_LOAD_IN_PROGRESS` while a partition loads.
-    pub async fn list(&self) -> Result<Vec<headrace_txn::Listed>, ErrorCode> {
+    pub async fn list(&self) -> Result<Vec<headrace_txn::TransactionListing>, ErrorCode> {
         let mut transactions = Vec::new();
         for jobs in self.0.all_jobs() {
             match jobs {
@@ -106,13 +106,13 @@ pub(super) struct MarkersWritten {
     producer: Producer,
 }
 
-impl Machine for Coordinator {
-    const WHAT: &'static str = "transactions";
+impl StateMachine for Coordinator {
+    const KIND: &'static str = "transactions";
     type Config = Config;
-    type Ask = Request;
+    type Request = Request;
     type Response = Response;
     type Work = Markers;
-    type News = MarkersWritten;
+    type Event = MarkersWritten;
 
     fn new(config: Config, now_ms: i64) -> Self {
         Coordinator::new(config, now_ms)
@@ -137,7 +137,7 @@ impl Machine for Coordinator {
         effects(Coordinator::handle(self, now_ms, token, request))
     }
 
-    fn news(&mut self, now_ms: i64, written: MarkersWritten) -> Vec<Effect<Self>> {
+    fn handle_event(&mut self, now_ms: i64, written: MarkersWritten) -> Vec<Effect<Self>> {
         effects(self.markers_written(now_ms, &written.transactional_id, written.producer))
     }
 
@@ -145,11 +145,11 @@ impl Machine for Coordinator {
         &mut self,
         now_ms: i64,
         write: WriteId,
-        outcome: Result<(), Refused>,
+        outcome: Result<(), AppendError>,
     ) -> Vec<Effect<Self>> {
         let outcome = outcome.map_err(|error| match error {
-            Refused::TooLarge => WriteError::TooLarge,
-            Refused::NotAvailable | Refused::Producer(_) => WriteError::NotAvailable,
+            AppendError::TooLarge => WriteError::TooLarge,
+            AppendError::NotAvailable | AppendError::Producer(_) => WriteError::NotAvailable,
         });
         effects(Coordinator::appended(self, now_ms, write, outcome))
     }
@@ -167,7 +167,7 @@ impl Machine for Coordinator {
     }
 
     fn config(image: &Arc<Image>, clock_is_trusted: bool) -> Config {
-        let config = image.here();
+        let config = image.local_config();
         Config {
             max_timeout_ms: config.transaction_max_timeout_ms,
             id_expiration_ms: match clock_is_trusted {
@@ -270,12 +270,14 @@ async fn send_marker(
     peers: Peers,
     leader: NodeId,
     marker: WritableTxnMarker,
-) -> Result<WriteTxnMarkersResponse, AskError> {
+) -> Result<WriteTxnMarkersResponse, PeerError> {
     let began_before = match marker.transaction_version {
         TRANSACTION_V2 => Vec::new(),
         _ => high_watermarks(&peers, leader, &marker.topics).await?,
     };
-    peers.ask(leader, MARKERS_VERSION, &MarkerRequest { markers: vec![marker], began_before }).await
+    peers
+        .send(leader, MARKERS_VERSION, &MarkerRequest { markers: vec![marker], began_before })
+        .await
 }
 
 /// Returns the high watermarks in the order of `topics`. A value that is too low (-1 after an
@@ -284,7 +286,7 @@ async fn high_watermarks(
     peers: &Peers,
     leader: NodeId,
     topics: &[WritableTxnMarkerTopic],
-) -> Result<Vec<i64>, AskError> {
+) -> Result<Vec<i64>, PeerError> {
     let latest = |&partition_index: &i32| ListOffsetsPartition {
         partition_index,
         timestamp: LATEST,
@@ -296,7 +298,7 @@ async fn high_watermarks(
     });
     let request =
         ListOffsetsRequest { replica_id: -1, topics: topics.collect(), ..Default::default() };
-    let response = peers.ask(leader, LIST_OFFSETS_VERSION, &request).await?;
+    let response = peers.send(leader, LIST_OFFSETS_VERSION, &request).await?;
     let partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
     Ok(partitions.map(|partition| partition.offset).collect())
 }
@@ -312,7 +314,7 @@ fn marker(markers: &Markers, partitions: Partitions, epoch: i32) -> WritableTxnM
         transaction_result: markers.commit,
         topics: topics.collect(),
         coordinator_epoch: epoch,
-        transaction_version: if markers.second_protocol { TRANSACTION_V2 } else { 0 },
+        transaction_version: if markers.transaction_v2 { TRANSACTION_V2 } else { 0 },
     }
 }
 

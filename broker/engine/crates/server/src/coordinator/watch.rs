@@ -7,10 +7,10 @@ use std::time::Duration;
 use tokio::sync::broadcast::error::RecvError;
 use uuid::Uuid;
 
-use super::host::{Host, ImageSettings, Job, Parts};
+use super::host::{Host, HostParams, ImageConfigSource, Job};
 use super::log::ReplicatedLog;
-use super::machine::Machine;
-use super::Shared;
+use super::machine::StateMachine;
+use super::HostSet;
 
 /// Periodic reconciliation covers missed events and hosts that exited.
 const RECONCILE_INTERVAL: Duration = Duration::from_millis(250);
@@ -18,7 +18,7 @@ const RECONCILE_INTERVAL: Duration = Duration::from_millis(250);
 const MIN_BATCH_BYTES: usize = 64 << 10;
 
 /// Runs until [`HostSet::shutdown`].
-pub(super) async fn run<M: Machine>(shared: Arc<Shared<M>>) {
+pub(super) async fn run<M: StateMachine>(shared: Arc<HostSet<M>>) {
     let mut stop = shared.stop.subscribe();
     let mut leaders = shared.node.leadership_events();
     let mut images = shared.node.image_changes();
@@ -42,7 +42,7 @@ pub(super) async fn run<M: Machine>(shared: Arc<Shared<M>>) {
 }
 
 /// Starts a host for each partition that this node leads and stops those that it does not.
-fn reconcile<M: Machine>(shared: &Shared<M>) {
+fn reconcile<M: StateMachine>(shared: &HostSet<M>) {
     let image = shared.node.image();
     let Some(topic) = image.topic(shared.topic) else { return };
     let mut hosts = shared.hosts.write().unwrap_or_else(PoisonError::into_inner);
@@ -54,21 +54,21 @@ fn reconcile<M: Machine>(shared: &Shared<M>) {
             (None, None) => {}
             (None, Some(host)) => {
                 host.stop();
-                if host.is_over() {
+                if host.is_finished() {
                     hosts.remove(&index);
                 }
             }
             (Some(handle), host) => {
                 let epoch = handle.offsets().epoch;
-                if host.is_some_and(|host| host.epoch == epoch && !host.is_over()) {
+                if host.is_some_and(|host| host.epoch == epoch && !host.is_finished()) {
                     continue;
                 }
                 let max_batch_bytes = topic.config.max_message_bytes as usize;
-                let params = Parts {
+                let params = HostParams {
                     partition: index,
                     epoch,
                     log: ReplicatedLog { partition: handle, epoch },
-                    settings: ImageSettings { node: shared.node.clone(), seen: None },
+                    settings: ImageConfigSource { node: shared.node.clone(), seen: None },
                     clock: Arc::clone(&shared.env.clock),
                     worker: Arc::clone(&shared.worker),
                     disk: Arc::clone(&shared.disk),
@@ -89,7 +89,7 @@ struct TopicTracker {
 }
 
 impl TopicTracker {
-    fn notify_deletions<M: Machine>(&mut self, shared: &Shared<M>) {
+    fn notify_deletions<M: StateMachine>(&mut self, shared: &HostSet<M>) {
         let image = shared.node.image();
         if self.version == Some(image.version()) {
             return;
@@ -108,7 +108,7 @@ impl TopicTracker {
             let queue = host.queue();
             // A full queue must not block the watcher. Sending fails only if the host has exited.
             shared.runtime.spawn(async move {
-                let _ = queue.send(Job::News(event)).await;
+                let _ = queue.send(Job::Event(event)).await;
             });
         }
     }

@@ -4,32 +4,32 @@ use std::collections::VecDeque;
 use std::future::pending;
 
 use bytes::Bytes;
-use headrace_cluster::{PartitionError, ProducerRules};
+use headrace_cluster::{PartitionError, ProducerChecks};
 use headrace_wire::batch::HEADER_BYTES;
 use headrace_wire::records::BatchBuilder;
 use headrace_wire::ErrorCode;
 
-use super::log::{Outcome, TopicLog};
-use super::machine::{Entry, KeyValue, Refused, WriteId};
+use super::log::{AppendFuture, TopicLog};
+use super::machine::{AppendError, Entry, KeyValue, WriteId};
 
 /// Kept low so that writes accumulate into larger batches.
 const MAX_IN_FLIGHT: usize = 4;
 /// Upper bound on a record's framing (varint lengths and deltas).
 const RECORD_OVERHEAD_BYTES: usize = 40;
 
-pub(super) enum Fate {
+pub(super) enum AppendStatus {
     /// The records were definitely written or definitely rejected.
-    Known(Result<(), Refused>),
+    Known(Result<(), AppendError>),
     /// The records may be in the log now or later. Only a reload can determine that.
     Unknown(PartitionError),
 }
 
 /// An encoded batch and its producer checks.
-type Sealed = (Bytes, ProducerRules);
+type Sealed = (Bytes, ProducerChecks);
 
 struct Batch {
     writes: Vec<WriteId>,
-    outcome: Outcome,
+    outcome: AppendFuture,
 }
 
 /// Queued and in-flight writes.
@@ -52,7 +52,7 @@ impl Writer {
     pub(super) fn flush<L: TopicLog>(&mut self, log: &L, now_ms: i64) {
         while self.in_flight.len() < MAX_IN_FLIGHT {
             let Some((writes, batch)) = self.next_batch(now_ms) else { return };
-            let outcome: Outcome = match batch {
+            let outcome: AppendFuture = match batch {
                 Some((batch, rules)) => log.append(batch, rules),
                 None => Box::pin(async { Err(too_large()) }),
             };
@@ -66,9 +66,8 @@ impl Writer {
         let (write, first) = self.queue.pop_front()?;
         let mut writes = vec![write];
         let (records, builder, verified) = match first {
-            Entry::Marker { marker, second_protocol: transaction_v2, began_before } => {
-                let rules =
-                    ProducerRules { second_protocol: transaction_v2, verified: None, began_before };
+            Entry::Marker { marker, transaction_v2, began_before } => {
+                let rules = ProducerChecks { transaction_v2, verified: None, began_before };
                 return Some((writes, Some((marker.batch(now_ms), rules))));
             }
             Entry::Transactional { producer_id, producer_epoch, verified, records } => {
@@ -92,7 +91,7 @@ impl Writer {
             writes.push(*write);
             self.queue.pop_front();
         }
-        let rules = ProducerRules { verified: verified.flatten(), ..ProducerRules::default() };
+        let rules = ProducerChecks { verified: verified.flatten(), ..ProducerChecks::default() };
         // Sizes were checked and offsets increase, so only a bug can make this fail.
         let batch =
             builder.build().inspect_err(|error| tracing::error!(%error, "failed to build batch"));
@@ -100,7 +99,7 @@ impl Writer {
     }
 
     /// Waits for the oldest in-flight batch, or forever if there is none. Cancel-safe.
-    pub(super) async fn next_outcome(&mut self) -> (Vec<WriteId>, Fate) {
+    pub(super) async fn next_outcome(&mut self) -> (Vec<WriteId>, AppendStatus) {
         let Some(front) = self.in_flight.front_mut() else { return pending().await };
         let outcome = front.outcome.as_mut().await;
         let writes = self.in_flight.pop_front().map(|batch| batch.writes).unwrap_or_default();
@@ -134,23 +133,25 @@ fn too_large() -> PartitionError {
     PartitionError::InvalidBatch("the request's records exceed the maximum batch size".to_owned())
 }
 
-fn append_status(outcome: Result<(), PartitionError>) -> Fate {
+fn append_status(outcome: Result<(), PartitionError>) -> AppendStatus {
     use PartitionError as E;
     match outcome {
-        Ok(()) => Fate::Known(Ok(())),
+        Ok(()) => AppendStatus::Known(Ok(())),
         Err(E::NotEnoughReplicas | E::Overloaded | E::DiskFull | E::Unverified { .. }) => {
-            Fate::Known(Err(Refused::NotAvailable))
+            AppendStatus::Known(Err(AppendError::NotAvailable))
         }
-        Err(E::InvalidBatch(_) | E::BatchTooLarge { .. }) => Fate::Known(Err(Refused::TooLarge)),
+        Err(E::InvalidBatch(_) | E::BatchTooLarge { .. }) => {
+            AppendStatus::Known(Err(AppendError::TooLarge))
+        }
         Err(E::InvalidProducerEpoch) => {
-            Fate::Known(Err(Refused::Producer(ErrorCode::InvalidProducerEpoch)))
+            AppendStatus::Known(Err(AppendError::Producer(ErrorCode::InvalidProducerEpoch)))
         }
         Err(E::InvalidTransaction) => {
-            Fate::Known(Err(Refused::Producer(ErrorCode::InvalidTxnState)))
+            AppendStatus::Known(Err(AppendError::Producer(ErrorCode::InvalidTxnState)))
         }
         Err(E::CoordinatorFenced) => {
-            Fate::Known(Err(Refused::Producer(ErrorCode::TransactionCoordinatorFenced)))
+            AppendStatus::Known(Err(AppendError::Producer(ErrorCode::TransactionCoordinatorFenced)))
         }
-        Err(error) => Fate::Unknown(error),
+        Err(error) => AppendStatus::Unknown(error),
     }
 }

@@ -4,21 +4,21 @@ use headrace_cluster::controller::access::{AccessCommand, AccessReply};
 use headrace_cluster::controller::{ControllerCommand, ControllerReply};
 use headrace_wire::ErrorCode;
 
-use crate::context::{code_of, controller_refusal, ApiError, RequestContext};
+use crate::context::{controller_error, wire_code, ApiError, RequestContext};
 
-pub(super) async fn ask(
+pub(super) async fn submit(
     cx: &RequestContext,
     command: AccessCommand,
 ) -> Result<AccessReply, ApiError> {
     match cx.node().controller_request(ControllerCommand::Access(command)).await {
         Ok(ControllerReply::Access(reply)) => Ok(reply),
         Ok(_) => Err(ErrorCode::UnknownServerError.into()),
-        Err(error) => Err(controller_refusal(error)),
+        Err(error) => Err(controller_error(error)),
     }
 }
 
 /// Submits a command with `count` items and returns one result per item.
-pub(super) async fn each(
+pub(super) async fn submit_batch(
     cx: &RequestContext,
     command: AccessCommand,
     count: usize,
@@ -29,11 +29,11 @@ pub(super) async fn each(
     let fail_all = |code: ErrorCode, message: Option<String>| {
         (0..count).map(|_| Err(ApiError { code, message: message.clone() })).collect()
     };
-    match ask(cx, command).await {
-        Ok(AccessReply::Each(results)) if results.len() == count => results
+    match submit(cx, command).await {
+        Ok(AccessReply::Results(results)) if results.len() == count => results
             .into_iter()
             .map(|error| match error {
-                Some(error) => Err(ApiError::new(code_of(error.code), error.message)),
+                Some(error) => Err(ApiError::new(wire_code(error.code), error.message)),
                 None => Ok(()),
             })
             .collect(),

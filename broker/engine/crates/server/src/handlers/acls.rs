@@ -17,7 +17,7 @@ use headrace_wire::{ErrorCode, Str};
 
 use super::access;
 use crate::access::{Operation, Resource};
-use crate::context::{code_of, ApiError, RequestContext};
+use crate::context::{wire_code, ApiError, RequestContext};
 
 fn text(name: &Option<Str>) -> Option<String> {
     name.as_ref().map(|name| name.to_string())
@@ -62,7 +62,7 @@ pub(crate) async fn describe_acls(
 }
 
 fn check(filter: &AclFilter) -> Result<(), ApiError> {
-    filter.check().map_err(|error| ApiError::new(code_of(error.code), error.message))
+    filter.check().map_err(|error| ApiError::new(wire_code(error.code), error.message))
 }
 
 pub(crate) fn acl_of(creation: &AclCreation) -> Acl {
@@ -84,7 +84,7 @@ pub(crate) async fn create_acls(
     let acls: Vec<Acl> = request.creations.iter().map(acl_of).collect();
     let count = acls.len();
     let outcomes = match cx.authorize(Operation::Alter, Resource::Cluster) {
-        Ok(()) => access::each(&cx, AccessCommand::CreateAcls(acls), count).await,
+        Ok(()) => access::submit_batch(&cx, AccessCommand::CreateAcls(acls), count).await,
         Err(error) => (0..count).map(|_| Err(ApiError::from(error))).collect(),
     };
     let result = |outcome: Result<(), ApiError>| {
@@ -148,13 +148,13 @@ async fn delete(cx: &RequestContext, filters: Vec<AclFilter>) -> Result<Vec<Vec<
     let filters: Vec<Vec<AclFilter>> = filters.into_iter().map(AclFilter::for_kafka).collect();
     let counts: Vec<usize> = filters.iter().map(Vec::len).collect();
     let expanded = filters.into_iter().flatten().collect();
-    match access::ask(cx, AccessCommand::DeleteAcls(expanded)).await? {
+    match access::submit(cx, AccessCommand::DeleteAcls(expanded)).await? {
         AccessReply::Deleted(deleted) => {
             let mut deleted = deleted.into_iter();
             let per_filter = |count| deleted.by_ref().take(count).flatten().collect();
             Ok(counts.into_iter().map(per_filter).collect())
         }
-        AccessReply::Each(_) => Err(ErrorCode::UnknownServerError.into()),
+        AccessReply::Results(_) => Err(ErrorCode::UnknownServerError.into()),
     }
 }
 

@@ -66,7 +66,7 @@ pub(crate) fn unsupported(cx: &RequestContext) -> ApiVersionsResponse {
     ApiVersionsResponse { error_code, api_keys, ..Default::default() }
 }
 
-fn entry(served: &api::Served) -> ApiVersion {
+fn entry(served: &api::ServedApi) -> ApiVersion {
     ApiVersion { api_key: served.key as i16, min_version: served.min, max_version: served.max }
 }
 

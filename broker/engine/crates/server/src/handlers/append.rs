@@ -11,19 +11,19 @@ use headrace_wire::{ErrorCode, Str};
 use tokio::task::unconstrained;
 use tokio::time::{timeout_at, Instant};
 
-use super::batch_check::{Checked, Rejected, Target};
+use super::batch_check::{AppendTarget, BatchRejection, ValidatedBatch};
 use super::produce::TRANSACTION_V2_SINCE;
-use super::txn_verify::{self, Question};
-use crate::context::{partition_refusal, ApiError, RequestContext};
+use super::txn_verify::{self, Verification};
+use crate::context::{partition_error, ApiError, RequestContext};
 
 const REGISTRY_TIMEOUT: Duration = Duration::from_secs(5);
 /// The first version that supports TRANSACTION_ABORTABLE.
 const ABORTABLE_SINCE: i16 = 11;
 
 pub(super) struct Append<'i> {
-    target: Target<'i>,
+    target: AppendTarget<'i>,
     handle: PartitionHandle,
-    checked: Checked,
+    checked: ValidatedBatch,
     options: AppendOptions,
     state: State,
 }
@@ -32,21 +32,21 @@ enum State {
     /// Not submitted yet, or returned by the partition for verification.
     Waiting,
     Submitted(BoxFuture<Result<Appended, PartitionError>>),
-    Done(Result<Appended, Rejected>),
+    Done(Result<Appended, BatchRejection>),
 }
 
 impl<'i> Append<'i> {
     pub fn new(
-        target: Target<'i>,
+        target: AppendTarget<'i>,
         handle: PartitionHandle,
-        checked: Checked,
+        checked: ValidatedBatch,
         options: AppendOptions,
     ) -> Self {
         Append { target, handle, checked, options, state: State::Waiting }
     }
 
     /// Waits until the batch is as durable as requested.
-    pub async fn outcome(self, deadline: Instant) -> Result<Appended, Rejected> {
+    pub async fn outcome(self, deadline: Instant) -> Result<Appended, BatchRejection> {
         let outcome = match self.state {
             State::Done(outcome) => return outcome,
             State::Submitted(pending) => timeout_at(deadline, pending).await.ok(),
@@ -107,10 +107,10 @@ pub(super) async fn submit(
 
 async fn validate(
     cx: &RequestContext,
-    target: Target<'_>,
-    batch: &Checked,
+    target: AppendTarget<'_>,
+    batch: &ValidatedBatch,
     deadline: Instant,
-) -> Result<(), Rejected> {
+) -> Result<(), BatchRejection> {
     let rules = target.config.schemas;
     if rules.key.is_none() && rules.value.is_none() {
         return Ok(());
@@ -141,15 +141,19 @@ pub(super) async fn verify(
             matches!(append.state, State::Waiting) && append.producer() == producer
         });
         let mut codes = vec![ErrorCode::None; waiting.len()];
-        if add || cx.image().here().transaction_partition_verification {
+        if add || cx.image().local_config().transaction_partition_verification {
             let partitions = waiting
                 .iter()
                 .map(|append| (Str::from(append.target.topic), append.target.partition))
                 .collect();
-            let verification =
-                Question { transactional_id: transactional_id.clone(), producer, partitions, add };
+            let verification = Verification {
+                transactional_id: transactional_id.clone(),
+                producer,
+                partitions,
+                add,
+            };
             let Ok(response) =
-                Box::pin(timeout_at(deadline, txn_verify::ask(cx, &verification))).await
+                Box::pin(timeout_at(deadline, txn_verify::verify(cx, &verification))).await
             else {
                 return;
             };
@@ -181,8 +185,8 @@ async fn next_unverified(appends: &mut [&mut Append<'_>]) -> Option<Producer> {
     .await
 }
 
-fn rejected(error: PartitionError) -> Rejected {
-    Rejected::by_log(partition_refusal(error))
+fn rejected(error: PartitionError) -> BatchRejection {
+    BatchRejection::by_log(partition_error(error))
 }
 
 /// Maps a coordinator error to one that this Produce version handles. NOT_ENOUGH_REPLICAS makes

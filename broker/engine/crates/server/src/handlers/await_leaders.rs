@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use headrace_cluster::RaftGroupId;
+use headrace_cluster::ReplicaGroupId;
 use tokio::time::{sleep, timeout, Instant};
 
 use crate::context::RequestContext;
@@ -15,7 +15,7 @@ const MAX_WAIT: Duration = Duration::from_secs(15);
 /// Waits up to `limit` for every group to have a live leader. Returns false on timeout.
 pub(super) async fn await_leaders(
     cx: &RequestContext,
-    groups: &[RaftGroupId],
+    groups: &[ReplicaGroupId],
     limit: Duration,
 ) -> bool {
     let deadline = Instant::now() + limit.min(MAX_WAIT);

@@ -6,7 +6,7 @@
 use bytes::{Bytes, BytesMut};
 use headrace_cluster::image::{TimestampType, TopicConfig};
 use headrace_wire::batch::{self, BatchError, BatchHeader, HEADER_BYTES};
-use headrace_wire::compression::{check_form, Codec};
+use headrace_wire::compression::{check_client_compatibility, Codec};
 use headrace_wire::messages::produce::BatchIndexAndErrorMessage;
 use headrace_wire::records::recompress;
 use headrace_wire::scan::Scan;
@@ -21,35 +21,35 @@ const NO_TIMESTAMP: i64 = -1;
 const MAX_RECORD_ERRORS: usize = 1_000;
 
 /// A valid batch in the topic's format.
-pub(super) struct Checked {
+pub(super) struct ValidatedBatch {
     pub header: BatchHeader,
     pub batch: Bytes,
 }
 
 /// A batch error with per-record errors (KIP-467).
-pub(super) struct Rejected {
-    pub refusal: ApiError,
+pub(super) struct BatchRejection {
+    pub error: ApiError,
     pub records: Vec<BatchIndexAndErrorMessage>,
     /// The batch reached log validation, so the response includes the log start offset.
     pub by_log: bool,
 }
 
-impl<R: Into<ApiError>> From<R> for Rejected {
+impl<R: Into<ApiError>> From<R> for BatchRejection {
     fn from(error: R) -> Self {
-        Rejected { refusal: error.into(), records: Vec::new(), by_log: false }
+        BatchRejection { error: error.into(), records: Vec::new(), by_log: false }
     }
 }
 
-impl Rejected {
+impl BatchRejection {
     /// Creates a rejection from log validation.
     pub fn by_log(error: impl Into<ApiError>) -> Self {
-        Rejected { by_log: true, ..Rejected::from(error) }
+        BatchRejection { by_log: true, ..BatchRejection::from(error) }
     }
 }
 
 /// The destination of a batch.
 #[derive(Clone, Copy)]
-pub(super) struct Target<'a> {
+pub(super) struct AppendTarget<'a> {
     pub topic: &'a str,
     pub partition: i32,
     pub config: &'a TopicConfig,
@@ -67,7 +67,7 @@ fn too_large(size: usize, config: &TopicConfig) -> ApiError {
 
 /// Parses a partition's data, which must be exactly one v2 batch with a codec that this request
 /// version supports.
-pub(super) fn only_batch(data: &[u8], version: i16) -> Result<BatchHeader, ApiError> {
+pub(super) fn parse_single_batch(data: &[u8], version: i16) -> Result<BatchHeader, ApiError> {
     if data.is_empty() {
         return Err(invalid("expected exactly one batch per partition, got none"));
     }
@@ -87,10 +87,10 @@ pub(super) fn only_batch(data: &[u8], version: i16) -> Result<BatchHeader, ApiEr
 pub(super) fn check(
     header: BatchHeader,
     batch: Bytes,
-    target: Target<'_>,
+    target: AppendTarget<'_>,
     now_ms: i64,
-) -> Result<Checked, Rejected> {
-    check_header(&header, &batch, target.config).map_err(Rejected::by_log)?;
+) -> Result<ValidatedBatch, BatchRejection> {
+    check_header(&header, &batch, target.config).map_err(BatchRejection::by_log)?;
     // As in Apache Kafka, the topic determines the timestamp type, not the producer.
     let (claims_append_time, header) = (header.is_log_append_time(), header.with_create_time());
     let max_timestamp_ms = check_records(&header, &batch, target, (now_ms, claims_append_time))?;
@@ -98,7 +98,7 @@ pub(super) fn check(
     if let Some(compression) = config.compression.filter(|c| c.codec.id() != header.compression()) {
         let limit = config.max_message_bytes as usize;
         batch = recompress(&header, &batch, compression, limit)
-            .map_err(|e| Rejected::by_log(decode_error(&e)))?;
+            .map_err(|e| BatchRejection::by_log(decode_error(&e)))?;
     }
     if max_timestamp_ms != header.max_timestamp_ms || claims_append_time {
         let mut bytes = batch.try_into_mut().unwrap_or_else(|b| BytesMut::from(&b[..]));
@@ -106,7 +106,7 @@ pub(super) fn check(
         batch = bytes.freeze();
     }
     let header = BatchHeader::parse(&batch).map_err(header_error)?;
-    Ok(Checked { header, batch })
+    Ok(ValidatedBatch { header, batch })
 }
 
 fn check_header(header: &BatchHeader, data: &[u8], config: &TopicConfig) -> Result<(), ApiError> {
@@ -146,9 +146,9 @@ fn check_header(header: &BatchHeader, data: &[u8], config: &TopicConfig) -> Resu
 fn check_records(
     header: &BatchHeader,
     batch: &[u8],
-    target: Target<'_>,
+    target: AppendTarget<'_>,
     (now_ms, claims_append_time): (i64, bool),
-) -> Result<i64, Rejected> {
+) -> Result<i64, BatchRejection> {
     let config = target.config;
     let earliest = now_ms.saturating_sub(config.timestamp_before_max_ms);
     let latest = now_ms.saturating_add(config.timestamp_after_max_ms);
@@ -159,16 +159,16 @@ fn check_records(
     };
     let mut errors = RecordErrors::default();
     let mut max_timestamp_ms = NO_TIMESTAMP;
-    let decode_error = |error| Rejected::by_log(decode_error(&error));
+    let decode_error = |error| BatchRejection::by_log(decode_error(&error));
     // `check_header` has validated the codec.
     let codec = Codec::from_id(header.compression()).unwrap_or(Codec::None);
-    check_form(codec, &batch[HEADER_BYTES..]).map_err(decode_error)?;
+    check_client_compatibility(codec, &batch[HEADER_BYTES..]).map_err(decode_error)?;
     let scan = Scan::new(*header, batch).map_err(decode_error)?;
     for (index, head) in (0..).zip(scan) {
         let head = head.map_err(decode_error)?;
         if head.offset != i64::from(index) {
             let reason = "record offsets must be consecutive and start at 0";
-            return Err(Rejected::by_log(invalid(reason)));
+            return Err(BatchRejection::by_log(invalid(reason)));
         }
         let time = head.timestamp_ms;
         max_timestamp_ms = max_timestamp_ms.max(time);
@@ -214,12 +214,16 @@ impl RecordErrors {
         }
     }
 
-    fn into_result(self) -> Result<(), Rejected> {
+    fn into_result(self) -> Result<(), BatchRejection> {
         let Some(code) = self.code else { return Ok(()) };
         let first =
             self.reported.first().and_then(|error| error.batch_index_error_message.as_deref());
         let reason = format!("{} records were rejected: {}", self.count, first.unwrap_or_default());
-        Err(Rejected { refusal: ApiError::new(code, reason), records: self.reported, by_log: true })
+        Err(BatchRejection {
+            error: ApiError::new(code, reason),
+            records: self.reported,
+            by_log: true,
+        })
     }
 }
 
@@ -270,20 +274,20 @@ mod tests {
         version: i16,
         config: &TopicConfig,
         now_ms: i64,
-    ) -> Result<Checked, Rejected> {
-        let target = Target { topic: "t", partition: 3, config };
-        let header = only_batch(data, version)?;
+    ) -> Result<ValidatedBatch, BatchRejection> {
+        let target = AppendTarget { topic: "t", partition: 3, config };
+        let header = parse_single_batch(data, version)?;
         check(header, Bytes::copy_from_slice(data), target, now_ms)
     }
 
-    fn rejection(data: &[u8], config: &TopicConfig, now_ms: i64) -> Rejected {
+    fn rejection(data: &[u8], config: &TopicConfig, now_ms: i64) -> BatchRejection {
         validate(data, 9, config, now_ms).map(|_| ()).expect_err("rejected")
     }
 
     fn code(data: &[u8]) -> ErrorCode {
         match validate(data, 9, &TopicConfig::default(), NOW) {
             Ok(_) => ErrorCode::None,
-            Err(rejected) => rejected.refusal.code,
+            Err(rejected) => rejected.error.code,
         }
     }
 
@@ -373,13 +377,13 @@ mod tests {
     #[test]
     fn topic_size_and_timestamp_limits_are_enforced() {
         let small = TopicConfig { max_message_bytes: 70, ..TopicConfig::default() };
-        let error = rejection(&batch(), &small, NOW).refusal;
+        let error = rejection(&batch(), &small, NOW).error;
         assert_eq!(error.code, ErrorCode::MessageTooLarge);
         assert!(error.message.expect("error message").contains("max.message.bytes is 70"));
         let fresh = TopicConfig { timestamp_before_max_ms: 1_000, ..TopicConfig::default() };
         for codec in [Codec::None, Codec::Lz4] {
             let rejected = rejection(&compressed(codec), &fresh, NOW + 1_003);
-            assert_eq!(rejected.refusal.code, ErrorCode::InvalidTimestamp);
+            assert_eq!(rejected.error.code, ErrorCode::InvalidTimestamp);
             let errors: Vec<_> = rejected.records.iter().map(|r| r.batch_index).collect();
             assert_eq!(errors, [0], "the second record is recent enough");
         }
@@ -392,7 +396,7 @@ mod tests {
         let (zstd, config) = (compressed(Codec::Zstd), TopicConfig::default());
         assert!(validate(&zstd, 7, &config, NOW).is_ok());
         let rejected = validate(&zstd, 6, &config, NOW).map(|_| ()).expect_err("old client");
-        assert_eq!(rejected.refusal.code, ErrorCode::UnsupportedCompressionType);
+        assert_eq!(rejected.error.code, ErrorCode::UnsupportedCompressionType);
     }
 
     #[test]
@@ -401,7 +405,7 @@ mod tests {
         let config = TopicConfig { cleanup_policy, ..TopicConfig::default() };
         for codec in [Codec::None, Codec::Gzip, Codec::Snappy, Codec::Lz4, Codec::Zstd] {
             let rejected = rejection(&compressed(codec), &config, NOW);
-            assert_eq!(rejected.refusal.code, ErrorCode::InvalidRecord);
+            assert_eq!(rejected.error.code, ErrorCode::InvalidRecord);
             let [errors] = &rejected.records[..] else { panic!("one has no key") };
             let reason = errors.batch_index_error_message.as_deref().expect("error message");
             assert!(errors.batch_index == 1 && reason.contains("without key in partition t-3"));
@@ -418,7 +422,9 @@ mod tests {
                     ..TopicConfig::default()
                 };
                 let stored = validate(&compressed(from), 9, &config, NOW);
-                let Ok(Checked { header, batch }) = stored else { panic!("{from:?} {target:?}") };
+                let Ok(ValidatedBatch { header, batch }) = stored else {
+                    panic!("{from:?} {target:?}")
+                };
                 header.verify_crc(&batch).expect("sealed");
                 assert_eq!(header.compression(), target.id());
                 assert_eq!(read_all(batch).as_ref(), Ok(&records));
@@ -435,7 +441,7 @@ mod tests {
         let header = BatchHeader::parse(&large).expect("valid");
         let small =
             recompress(&header, &large, compression_for(Codec::Zstd), 1_000).expect("zeros");
-        let error = rejection(&small, &plain, NOW).refusal;
+        let error = rejection(&small, &plain, NOW).error;
         assert_eq!(error.code, ErrorCode::MessageTooLarge);
     }
 
@@ -445,7 +451,7 @@ mod tests {
             let mut wrong_max = compressed(codec);
             batch::set_create_time(&mut wrong_max, NOW + 1_000_000_000);
             let stored = validate(&wrong_max, 9, &TopicConfig::default(), NOW);
-            let Ok(Checked { header, batch }) = stored else { panic!("rejected") };
+            let Ok(ValidatedBatch { header, batch }) = stored else { panic!("rejected") };
             header.verify_crc(&batch).expect("sealed");
             assert_eq!(header.max_timestamp_ms, NOW + 5);
         }
@@ -459,7 +465,7 @@ mod tests {
             claims[35..43].copy_from_slice(&(NOW + 1_000_000_000).to_be_bytes());
             seal(&mut claims);
             let stored = validate(&claims, 9, &TopicConfig::default(), NOW);
-            let Ok(Checked { header, batch }) = stored else { panic!("rejected") };
+            let Ok(ValidatedBatch { header, batch }) = stored else { panic!("rejected") };
             header.verify_crc(&batch).expect("sealed");
             assert!(!header.is_log_append_time());
             assert_eq!(header.max_timestamp_ms, NOW + 5);

@@ -21,9 +21,9 @@ use headrace_wire::{ErrorCode, Str};
 use properties::{ConfigEntry, ConfigSource, ConfigType};
 
 use crate::access::{Operation, Resource};
-use crate::audit::{changed, Target};
+use crate::audit::{config_diff, Target};
 use crate::config::ListenerConfig;
-use crate::context::{code_of, controller_refusal, ApiError, RequestContext};
+use crate::context::{controller_error, wire_code, ApiError, RequestContext};
 use crate::telemetry::client_pattern;
 
 /// Kafka's config resource type codes.
@@ -338,7 +338,7 @@ async fn alter(
         match change {
             Ok((resource, ops)) => {
                 sent.push(results.len());
-                differences.insert(results.len(), changed(&image, &resource, &ops, replace));
+                differences.insert(results.len(), config_diff(&image, &resource, &ops, replace));
                 changes.push(ConfigChange { resource, ops });
                 results.push((kind, name, Ok(())));
             }
@@ -369,7 +369,7 @@ async fn submit(
         Ok(ControllerReply::Configs(replies)) => {
             for (&index, reply) in sent.iter().zip(replies) {
                 if let Some(error) = reply.error {
-                    results[index].2 = Err(ApiError::new(code_of(error.code), error.message));
+                    results[index].2 = Err(ApiError::new(wire_code(error.code), error.message));
                 }
             }
         }
@@ -378,7 +378,7 @@ async fn submit(
             fail(results, sent, || ErrorCode::UnknownServerError.into());
         }
         Err(error) => {
-            let ApiError { code, message } = controller_refusal(error);
+            let ApiError { code, message } = controller_error(error);
             fail(results, sent, || ApiError { code, message: message.clone() });
         }
     }

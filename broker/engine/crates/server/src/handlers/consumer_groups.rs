@@ -12,8 +12,8 @@ use headrace_wire::messages::{
 use headrace_wire::{ErrorCode, Str};
 use uuid::Uuid;
 
-use super::group_kinds::exclude_share;
-use super::groups::{may_see_topics, split};
+use super::group_types::exclude_share;
+use super::groups::{authorize_group_topics, split_authorized};
 use super::lookup;
 use crate::access::{Operation, Resource};
 use crate::context::RequestContext;
@@ -51,7 +51,7 @@ pub(crate) async fn describe(
 ) -> ConsumerGroupDescribeResponse {
     let operations = request.include_authorized_operations;
     let names = std::mem::take(&mut request.group_ids);
-    let (allowed, mut rejected) = split(&cx, Operation::Describe, names);
+    let (allowed, mut rejected) = split_authorized(&cx, Operation::Describe, names);
     let (unnamed, allowed) = allowed.into_iter().partition(|id: &Str| id.is_empty());
     rejected.extend(Vec::into_iter(unnamed).map(|id| (id, ErrorCode::InvalidGroupId)));
     request.group_ids = allowed;
@@ -59,7 +59,7 @@ pub(crate) async fn describe(
     for group in &mut response.groups {
         let assigned = group.members.iter().flat_map(|m| [&m.assignment, &m.target_assignment]);
         let topics = assigned.flat_map(|assignment| &assignment.topic_partitions);
-        if let Err(error) = may_see_topics(&cx, topics.map(|topic| &*topic.topic_name)) {
+        if let Err(error) = authorize_group_topics(&cx, topics.map(|topic| &*topic.topic_name)) {
             *group = DescribedGroup {
                 group_id: group.group_id.clone(),
                 error_code: error.code.code(),
@@ -97,7 +97,7 @@ pub(crate) async fn offset_delete(
         let mut unknown = Vec::new();
         topic.partitions.retain(|partition| {
             let group = metadata
-                .and_then(|metadata| lookup::raft_group(metadata, partition.partition_index));
+                .and_then(|metadata| lookup::replica_group(metadata, partition.partition_index));
             unknown.extend(group.err().map(|error| partition_failure(&cx, partition, error)));
             group.is_ok()
         });

@@ -19,8 +19,8 @@ use headrace_wire::{ErrorCode, Str};
 
 use super::access;
 use crate::access::{Operation, Resource};
+use crate::auth::Hash;
 use crate::context::{ApiError, RequestContext};
-use crate::login::Hash;
 
 pub(crate) async fn describe_user_scram_credentials(
     cx: RequestContext,
@@ -84,7 +84,7 @@ pub(crate) async fn alter_user_scram_credentials(
     let outcomes = match cx.authorize(Operation::Alter, Resource::Cluster) {
         Ok(()) => {
             let command = AccessCommand::AlterScram { deletions, upsertions };
-            access::each(&cx, command, names.len()).await
+            access::submit_batch(&cx, command, names.len()).await
         }
         Err(error) => names.iter().map(|_| Err(ApiError::from(error))).collect(),
     };
@@ -112,7 +112,7 @@ pub(crate) async fn alter_user_scram_credentials(
 fn credential(upsertion: &ScramCredentialUpsertion) -> ScramChange {
     let salted = &upsertion.salted_password;
     // The controller rejects unknown mechanisms.
-    let hash = Hash::of(upsertion.mechanism).unwrap_or(Hash::Sha256);
+    let hash = Hash::from_mechanism(upsertion.mechanism).unwrap_or(Hash::Sha256);
     ScramChange {
         user: upsertion.name.to_string(),
         mechanism: upsertion.mechanism,
@@ -150,7 +150,7 @@ mod tests {
             r=rOprNGfwEbeRWgbNEkqO%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0,\
             s=W22ZaJ0SNY7soEsUEjb6gQ==,i=4096,\
             c=biws,r=rOprNGfwEbeRWgbNEkqO%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0";
-        let proof = Hash::Sha256.keyed(&derived.server_key.0, message);
+        let proof = Hash::Sha256.hmac(&derived.server_key.0, message);
         let expected = [
             0xea, 0xba, 0xe2, 0x4d, 0x10, 0x62, 0xdb, 0x75, 0xa9, 0x45, 0x1f, 0xf0, 0xb6, 0xea,
             0x7e, 0x98,

@@ -16,7 +16,7 @@ use subtle::ConstantTimeEq;
 use uuid::Uuid;
 
 use super::access;
-use super::topics::fresh_id;
+use super::topics::random_uuid;
 use crate::access::{Operation, Resource};
 use crate::context::RequestContext;
 
@@ -86,7 +86,7 @@ fn authorize_create(
 }
 
 fn check_tokens_allowed(cx: &RequestContext) -> Result<(), ErrorCode> {
-    match cx.session.may_have_tokens() {
+    match cx.session.allows_token_requests() {
         true => Ok(()),
         false => Err(ErrorCode::DelegationTokenRequestNotAllowed),
     }
@@ -116,13 +116,13 @@ async fn issue(
         // UUIDs come from the operating system's secure random source.
         secret: Secret((0..4).flat_map(|_| Uuid::new_v4().into_bytes()).collect()),
     };
-    let id = fresh_id(cx).to_string();
+    let id = random_uuid(cx).to_string();
     let command = AccessCommand::CreateToken { id: id.clone(), token: token.clone() };
     submit(cx, command).await.map(|()| (id, token))
 }
 
 async fn submit(cx: &RequestContext, command: AccessCommand) -> Result<(), ErrorCode> {
-    let outcome = access::each(cx, command, 1).await.pop();
+    let outcome = access::submit_batch(cx, command, 1).await.pop();
     outcome.unwrap_or(Ok(())).map_err(|error| error.code)
 }
 
@@ -162,7 +162,7 @@ async fn set_expiry(cx: &RequestContext, secret: &[u8], period_ms: i64) -> Resul
         let mut tokens = image.delegation_tokens().iter();
         let matching = tokens.find(|(_, token)| bool::from(token.secret.0.ct_eq(secret)));
         let (id, token) = matching.ok_or(ErrorCode::DelegationTokenNotFound)?;
-        if !token.is_in_the_hands_of(&cx.session.principal().to_string()) {
+        if !token.is_managed_by(&cx.session.principal().to_string()) {
             let error = ErrorCode::DelegationTokenOwnerMismatch;
             cx.audit(Operation::Alter, Resource::DelegationToken(id).into(), error);
             return Err(error);
@@ -195,11 +195,11 @@ pub(crate) async fn describe(
     let (image, now_ms) = (cx.image(), cx.broker.env.clock.now_ms());
     let is_visible = |id: &str, token: &DelegationToken| {
         // As in Kafka, the filter matches requesters and renewers as well as owners.
-        let matches = |principal: &String| token.is_in_the_hands_of(principal);
+        let matches = |principal: &String| token.is_managed_by(principal);
         owners.as_ref().is_none_or(|owners| owners.iter().any(matches))
-            && (token.is_in_the_hands_of(&caller)
-                || cx.may(Operation::Describe, Resource::DelegationToken(id))
-                || cx.may(Operation::DescribeTokens, Resource::User(&token.owner)))
+            && (token.is_managed_by(&caller)
+                || cx.is_allowed(Operation::Describe, Resource::DelegationToken(id))
+                || cx.is_allowed(Operation::DescribeTokens, Resource::User(&token.owner)))
     };
     let unexpired =
         image.delegation_tokens().iter().filter(|(_, token)| !token.has_expired(now_ms));

@@ -19,7 +19,7 @@ use uuid::Uuid;
 use super::await_leaders::request_timeout;
 use super::lookup;
 use crate::access::{Operation, Resource};
-use crate::context::{partition_refusal, RequestContext};
+use crate::context::{partition_error, RequestContext};
 
 /// The low watermark reported with an error.
 const NO_LOW_WATERMARK: i64 = -1;
@@ -73,7 +73,7 @@ fn submit(
 ) -> Deletion {
     cx.authorize(Operation::Delete, Resource::Topic(name))?;
     let topic = lookup::topic(image, false, name, Uuid::nil())?;
-    let group = lookup::raft_group(topic, partition.partition_index)?;
+    let group = lookup::replica_group(topic, partition.partition_index)?;
     if topic.internal {
         return Err(ErrorCode::InvalidTopicException);
     }
@@ -86,7 +86,7 @@ fn submit(
         return Err(ErrorCode::PolicyViolation);
     }
     let deleted = handle.delete_records(partition.offset);
-    let pending = async move { deleted.await.map_err(|error| partition_refusal(error).code) };
+    let pending = async move { deleted.await.map_err(|error| partition_error(error).code) };
     Ok((handle, Box::pin(pending)))
 }
 

@@ -11,7 +11,7 @@ use std::pin::Pin;
 use std::task::Poll;
 
 use headrace_cluster::image::Image;
-use headrace_cluster::{AbortedTxn, Isolation, NodeId, Offsets, PartitionHandle, RaftGroupId};
+use headrace_cluster::{AbortedTxn, Isolation, NodeId, Offsets, PartitionHandle, ReplicaGroupId};
 use headrace_wire::messages::fetch::{
     AbortedTransaction, EpochEndOffset, FetchPartition, FetchTopic, FetchableTopicResponse,
     LeaderIdAndEpoch, NodeEndpoint, PartitionData,
@@ -24,9 +24,9 @@ use tokio::time::{timeout_at, Instant};
 use super::await_leaders::request_timeout;
 use super::lookup;
 use crate::access::{Operation, Resource};
-use crate::context::{partition_refusal, RequestContext};
-use crate::net::{Reply, Share};
-use crate::quotas::Used;
+use crate::context::{partition_error, RequestContext};
+use crate::net::{MemoryLease, Reply};
+use crate::quotas::QuotaType;
 
 /// The first version that identifies topics by ID.
 const TOPIC_IDS_SINCE: i16 = 13;
@@ -40,7 +40,7 @@ const ENDPOINTS_SINCE: i16 = 16;
 /// A requested partition, resolved to its local replica.
 struct ResolvedPartition {
     index: i32,
-    group: Option<RaftGroupId>,
+    group: Option<ReplicaGroupId>,
     params: FetchPartition,
     state: Result<PartitionHandle, ErrorCode>,
     preferred_replica: Option<NodeId>,
@@ -92,16 +92,16 @@ pub(crate) async fn fetch(cx: RequestContext, mut request: FetchRequest) -> Repl
             Ok(expanded) => expanded,
             Err(error) => {
                 let response = FetchResponse { error_code: cx.code(error), ..Default::default() };
-                return cx.reply(&response, Share::default());
+                return cx.reply(&response, MemoryLease::default());
             }
         };
     let mut deadline = Instant::now() + request_timeout(request.max_wait_ms);
     let image = cx.image();
     let (min_bytes, isolation) = (bytes(request.min_bytes), isolation(request.isolation_level));
     let limit = bytes(request.max_bytes).min(cx.broker.config.fetch_max_bytes);
-    let limit = limit.min(cx.burst(Used::Fetched));
+    let limit = limit.min(cx.burst(QuotaType::Fetch));
     let allow_follower =
-        cx.version >= FOLLOWERS_SINCE || request.replica_id == lookup::COMPARES_REPLICAS;
+        cx.version >= FOLLOWERS_SINCE || request.replica_id == lookup::DEBUGGING_REPLICA_ID;
     let resolve = |topic| resolve(&cx, &image, topic, &request.rack_id, allow_follower);
     let topics: Vec<ResolvedTopic> = requested.into_iter().map(resolve).collect();
     if topics.iter().all(|topic| topic.partitions.iter().all(|p| p.group.is_none())) {
@@ -117,7 +117,7 @@ pub(crate) async fn fetch(cx: RequestContext, mut request: FetchRequest) -> Repl
             watch.borrow_and_update();
         });
         if timed_out || min_bytes == 0 || is_ready(&topics, isolation) {
-            let mut lease = cx.room(limit).await;
+            let mut lease = cx.reserve_response_memory(limit).await;
             let capacity = lease.bytes();
             let limits = ReadLimits { bytes_left: capacity, isolation, first: true };
             let (mut response, total) = read_all(&cx, &image, &topics, limits).await;
@@ -125,8 +125,8 @@ pub(crate) async fn fetch(cx: RequestContext, mut request: FetchRequest) -> Repl
                 || total.is_enough(min_bytes, capacity)
                 || needs_immediate_response(&response)
             {
-                lease.settle(total.read);
-                response.throttle_time_ms = cx.spend(Used::Fetched, total.read as f64);
+                lease.resize(total.read);
+                response.throttle_time_ms = cx.record_usage(QuotaType::Fetch, total.read as f64);
                 let env = &cx.broker.env;
                 let (random, now_ms) = (env.random.as_ref(), env.clock.now_ms());
                 sessions.end(session_context, &mut response, random, now_ms);
@@ -172,7 +172,7 @@ fn resolve(
         }
     };
     let partitions = std::mem::take(&mut data.partitions).into_iter().map(|params| {
-        let group = topic.and_then(|topic| lookup::raft_group(topic, params.partition));
+        let group = topic.and_then(|topic| lookup::replica_group(topic, params.partition));
         let state = group.and_then(|group| lookup::replica(cx, group));
         let preferred_replica =
             state.as_ref().ok().and_then(|handle| preferred_read_replica(cx, image, handle, rack));
@@ -195,7 +195,7 @@ fn preferred_read_replica(
     handle: &PartitionHandle,
     rack: &str,
 ) -> Option<NodeId> {
-    if rack.is_empty() || !image.here().rack_aware_reads || !handle.offsets().is_leader {
+    if rack.is_empty() || !image.local_config().rack_aware_reads || !handle.offsets().is_leader {
         return None;
     }
     let in_rack = |node: NodeId| {
@@ -288,7 +288,7 @@ async fn read_all(
 ) -> (FetchResponse, ResponseSize) {
     let allowed = limits.bytes_left;
     let mut total = ResponseSize::default();
-    let mut hints = lookup::Hints::default();
+    let mut hints = lookup::LeaderHints::default();
     let mut responses = Vec::with_capacity(topics.len());
     for topic in topics {
         let mut partitions = Vec::with_capacity(topic.partitions.len());
@@ -355,7 +355,7 @@ async fn read_partition(
         return Ok((data, !at_end));
     }
     let read = cx.read(handle, params.fetch_offset, capacity, limits.isolation).await;
-    let read = read.map_err(|error| partition_refusal(error).code)?;
+    let read = read.map_err(|error| partition_error(error).code)?;
     let mut is_full = read.next_offset < end;
     let records = Records::from(read.batches);
     // A read returns at least one batch. An oversized one is kept only if the response is empty.
@@ -399,7 +399,7 @@ fn partition_failure(
     image: &Image,
     partition: &ResolvedPartition,
     error: ErrorCode,
-    hints: &mut lookup::Hints,
+    hints: &mut lookup::LeaderHints,
 ) -> PartitionData {
     let leader = partition
         .group

@@ -17,7 +17,7 @@ use headrace_wire::messages::{
 };
 use headrace_wire::{ErrorCode, Str};
 
-use super::group_kinds::exclude_share;
+use super::group_types::exclude_share;
 use super::share_groups;
 use crate::access::{Operation, Resource};
 use crate::context::{ApiError, RequestContext};
@@ -236,7 +236,7 @@ pub(crate) async fn offset_fetch(
     let authorize = |resource: Resource<'_>| match resource {
         // Leaving a topic out of "all topics" is not a denial.
         Resource::Topic(topic) if !named.contains(topic) => {
-            cx.may(Operation::Describe, resource).then_some(()).ok_or(resource.refusal())
+            cx.is_allowed(Operation::Describe, resource).then_some(()).ok_or(resource.denial_code())
         }
         _ => cx.authorize(Operation::Describe, resource),
     };
@@ -250,7 +250,7 @@ pub(crate) async fn list_groups(
     cx: RequestContext,
     request: ListGroupsRequest,
 ) -> ListGroupsResponse {
-    let can_list_all = cx.may(Operation::Describe, Resource::Cluster);
+    let can_list_all = cx.is_allowed(Operation::Describe, Resource::Cluster);
     let (shares, share_error) = share_groups::list(&cx, &request).await;
     let mut response = cx.broker.coordinators.list_groups(cx.caller(), request).await;
     response.groups.extend(shares);
@@ -260,7 +260,7 @@ pub(crate) async fn list_groups(
     }
     cx.count_error(response.error_code);
     response.groups.retain(|group| {
-        can_list_all || cx.may(Operation::Describe, Resource::Group(&group.group_id))
+        can_list_all || cx.is_allowed(Operation::Describe, Resource::Group(&group.group_id))
     });
     response
 }
@@ -270,7 +270,8 @@ pub(crate) async fn describe_groups(
     mut request: DescribeGroupsRequest,
 ) -> DescribeGroupsResponse {
     let operations = request.include_authorized_operations && cx.version >= 3;
-    let (allowed, rejected) = split(&cx, Operation::Describe, std::mem::take(&mut request.groups));
+    let (allowed, rejected) =
+        split_authorized(&cx, Operation::Describe, std::mem::take(&mut request.groups));
     request.groups = allowed;
     let mut response = if request.groups.is_empty() && !rejected.is_empty() {
         DescribeGroupsResponse::default()
@@ -297,7 +298,7 @@ pub(crate) async fn delete_groups(
     mut request: DeleteGroupsRequest,
 ) -> DeleteGroupsResponse {
     let names = std::mem::take(&mut request.groups_names);
-    let (allowed, rejected) = split(&cx, Operation::Delete, names);
+    let (allowed, rejected) = split_authorized(&cx, Operation::Delete, names);
     let mut shares = Vec::new();
     for group in allowed {
         match share_groups::delete(&cx, &group).await {
@@ -321,7 +322,7 @@ pub(crate) async fn delete_groups(
 }
 
 /// Splits groups into authorized ones and denied ones with their error.
-pub(super) fn split(
+pub(super) fn split_authorized(
     cx: &RequestContext,
     op: Operation,
     groups: Vec<Str>,
@@ -338,7 +339,7 @@ pub(super) fn split(
 }
 
 /// Describing a group requires DESCRIBE on all of its topics.
-pub(super) fn may_see_topics<'a>(
+pub(super) fn authorize_group_topics<'a>(
     cx: &RequestContext,
     topics: impl Iterator<Item = &'a str>,
 ) -> Result<(), ApiError> {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use headrace_cluster::image::{Image, NodeInfo, Partition, CONTROLLER_GROUP};
-use headrace_cluster::{NodeId, PeerProgress, Progress, RaftGroupId};
+use headrace_cluster::{NodeId, PeerProgress, Progress, ReplicaGroupId};
 use headrace_wire::messages::describe_quorum::{
     DescribeQuorumResponsePartitionData, DescribeQuorumResponseTopicData, Listener, Node,
     ReplicaState,
@@ -21,7 +21,7 @@ use uuid::Uuid;
 
 use super::await_leaders::request_timeout;
 use crate::access::{Operation, Resource};
-use crate::context::{partition_refusal, ApiError, RequestContext};
+use crate::context::{partition_error, ApiError, RequestContext};
 
 const PREFERRED: i8 = 0;
 const UNCLEAN: i8 = 1;
@@ -35,7 +35,7 @@ struct Election {
     partition: i32,
     outcome: Result<(), ApiError>,
     /// The replica group and target node of a leadership transfer in progress.
-    transfer: Option<(RaftGroupId, NodeId)>,
+    transfer: Option<(ReplicaGroupId, NodeId)>,
 }
 
 pub(crate) async fn elect_leaders(
@@ -126,7 +126,7 @@ async fn start_transfer(
     cx: &RequestContext,
     kind: i8,
     partition: &Partition,
-) -> Result<(RaftGroupId, NodeId), ApiError> {
+) -> Result<(ReplicaGroupId, NodeId), ApiError> {
     let leader = cx.live_leader(partition.group);
     if kind == UNCLEAN {
         return Err(match leader {
@@ -152,7 +152,7 @@ async fn start_transfer(
 /// Waits until all leadership transfers complete or the deadline passes.
 async fn await_transfers(cx: &RequestContext, elections: &mut [Election], deadline: Instant) {
     loop {
-        let completed = |(group, node): (RaftGroupId, NodeId)| {
+        let completed = |(group, node): (ReplicaGroupId, NodeId)| {
             cx.live_leader(group).is_some_and(|info| info.leader == node)
         };
         let pending: Vec<&mut Election> = elections
@@ -203,7 +203,7 @@ pub(crate) async fn describe_quorum(
     let data = match cx.node().progress(CONTROLLER_GROUP).await {
         Ok(progress) => quorum(&image, &progress),
         Err(error) => {
-            let failure = partition_refusal(error);
+            let failure = partition_error(error);
             let error_message = failure.text().filter(|_| cx.version >= 2);
             let error_code = cx.code(failure.code);
             DescribeQuorumResponsePartitionData { error_code, error_message, ..Default::default() }
@@ -242,7 +242,7 @@ fn quorum(image: &Image, progress: &Progress) -> DescribeQuorumResponsePartition
         replica_id: member.node,
         replica_directory_id: image.node(member.node).map_or(Uuid::nil(), |node| node.uuid),
         log_end_offset: member.log_end,
-        last_fetch_timestamp: member.heard_ms.unwrap_or(-1),
+        last_fetch_timestamp: member.last_contact_ms.unwrap_or(-1),
         last_caught_up_timestamp: member.caught_up_ms.unwrap_or(-1),
     };
     let members = |voter| progress.members.iter().filter(move |member| member.voter == voter);

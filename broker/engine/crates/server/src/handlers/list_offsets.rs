@@ -13,7 +13,7 @@ use uuid::Uuid;
 
 use super::lookup;
 use crate::access::{Operation, Resource};
-use crate::context::{partition_refusal, RequestContext};
+use crate::context::{partition_error, RequestContext};
 
 /// The high watermark, or the last stable offset for `read_committed`.
 const LATEST: i64 = -1;
@@ -40,7 +40,7 @@ pub(crate) async fn list_offsets(
         1 => Isolation::ReadCommitted,
         _ => Isolation::ReadUncommitted,
     };
-    let any_replica = request.replica_id == lookup::COMPARES_REPLICAS;
+    let any_replica = request.replica_id == lookup::DEBUGGING_REPLICA_ID;
     let mut topics = Vec::with_capacity(request.topics.len());
     for requested in request.topics {
         let duplicates = duplicates(&requested.partitions);
@@ -104,14 +104,14 @@ async fn find(
 ) -> Result<Option<TimestampedOffset>, ErrorCode> {
     cx.authorize(Operation::Describe, Resource::Topic(&requested.name))?;
     let topic = lookup::topic(image, false, &requested.name, Uuid::nil())?;
-    let group = lookup::raft_group(topic, partition.partition_index)?;
+    let group = lookup::replica_group(topic, partition.partition_index)?;
     let handle = match any_replica {
         true => lookup::replica(cx, group)?,
         false => lookup::leader(cx, group, partition.current_leader_epoch)?,
     };
     let offsets = handle.offsets();
     let untimed = |offset, epoch| Ok(Some(TimestampedOffset { offset, timestamp_ms: -1, epoch }));
-    let failed = |error| partition_refusal(error).code;
+    let failed = |error| partition_error(error).code;
     if min_version(partition.timestamp).is_none_or(|first| cx.version < first) {
         return Err(ErrorCode::UnsupportedVersion);
     }

@@ -37,7 +37,7 @@ pub(crate) async fn describe_log_dirs(
     });
     let image = cx.image();
     let mut topics: HashMap<Str, Vec<DescribeLogDirsPartition>> = HashMap::new();
-    for replica in cx.node().hosted() {
+    for replica in cx.node().local_replicas() {
         let Some((topic, partition, _)) = image.group(replica.group) else { continue };
         let name = Str::from(&*topic.name);
         if requested.as_ref().is_none_or(|requested| requested.contains(&(name.clone(), partition)))
@@ -93,7 +93,7 @@ pub(crate) async fn alter_replica_log_dirs(
                     true => {
                         let topic = image.topic(&topic.name);
                         let topic = topic.ok_or(ErrorCode::UnknownTopicOrPartition)?;
-                        let group = lookup::raft_group(topic, partition_index)?;
+                        let group = lookup::replica_group(topic, partition_index)?;
                         let replica = lookup::replica(&cx, group);
                         replica.map(|_| ()).map_err(|_| ErrorCode::ReplicaNotAvailable)
                     }

@@ -4,14 +4,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use headrace_cluster::image::{Image, NodeInfo, Topic};
-use headrace_cluster::{Offsets, PartitionHandle, RaftGroupId};
+use headrace_cluster::{Offsets, PartitionHandle, ReplicaGroupId};
 use headrace_wire::{ErrorCode, Str};
 use uuid::Uuid;
 
 use crate::context::RequestContext;
 
 /// The replica ID sent by replica verification tools. Followers serve these requests too.
-pub(super) const COMPARES_REPLICAS: i32 = -2;
+pub(super) const DEBUGGING_REPLICA_ID: i32 = -2;
 /// Maximum wait when every partition is unfetchable. Equals the default `retry.backoff.ms`.
 pub(super) const UNFETCHABLE_WAIT: Duration = Duration::from_millis(100);
 
@@ -28,7 +28,7 @@ pub(super) fn topic<'i>(
     image.topic(name).ok_or(ErrorCode::UnknownTopicOrPartition)
 }
 
-pub(super) fn raft_group(topic: &Topic, partition: i32) -> Result<RaftGroupId, ErrorCode> {
+pub(super) fn replica_group(topic: &Topic, partition: i32) -> Result<ReplicaGroupId, ErrorCode> {
     let metadata = usize::try_from(partition).ok().and_then(|index| topic.partitions.get(index));
     metadata.map(|p| p.group).ok_or(ErrorCode::UnknownTopicOrPartition)
 }
@@ -36,7 +36,7 @@ pub(super) fn raft_group(topic: &Topic, partition: i32) -> Result<RaftGroupId, E
 /// Returns a partition's local replica.
 pub(super) fn replica(
     cx: &RequestContext,
-    group: RaftGroupId,
+    group: ReplicaGroupId,
 ) -> Result<PartitionHandle, ErrorCode> {
     cx.node().partition(group).ok_or(ErrorCode::NotLeaderOrFollower)
 }
@@ -55,7 +55,7 @@ pub(super) fn check_epoch(replica: &Offsets, client_epoch: i32) -> Result<(), Er
 /// Returns the local replica if it is the leader in the client's epoch.
 pub(super) fn leader(
     cx: &RequestContext,
-    group: RaftGroupId,
+    group: ReplicaGroupId,
     client_epoch: i32,
 ) -> Result<PartitionHandle, ErrorCode> {
     let handle = replica(cx, group)?;
@@ -69,17 +69,17 @@ pub(super) fn leader(
 
 /// The distinct leaders referenced by a response's hints (KIP-951).
 #[derive(Default)]
-pub(super) struct Hints {
+pub(super) struct LeaderHints {
     nodes: Vec<Arc<NodeInfo>>,
 }
 
-impl Hints {
+impl LeaderHints {
     /// Returns the current leader and epoch if `error` calls for a hint and they are known.
     pub fn leader_after(
         &mut self,
         cx: &RequestContext,
         image: &Image,
-        group: RaftGroupId,
+        group: ReplicaGroupId,
         error: ErrorCode,
     ) -> Option<(i32, i32)> {
         if !matches!(error, ErrorCode::NotLeaderOrFollower | ErrorCode::FencedLeaderEpoch) {

@@ -10,7 +10,7 @@ use headrace_wire::ErrorCode;
 
 use super::api_versions::FEATURES;
 use crate::access::{Operation, Resource};
-use crate::context::{controller_refusal, ApiError, RequestContext};
+use crate::context::{controller_error, ApiError, RequestContext};
 
 /// The feature level that determines which formats nodes may write.
 const LEVEL: &str = "headrace.version";
@@ -38,7 +38,7 @@ async fn unregister(cx: &RequestContext, node_id: i32) -> Result<(), ApiError> {
         return Err(ApiError::new(ErrorCode::InvalidRequest, reason));
     }
     let command = ControllerCommand::UnregisterNode { node_id };
-    cx.node().controller_request(command).await.map(|_| ()).map_err(controller_refusal)
+    cx.node().controller_request(command).await.map(|_| ()).map_err(controller_error)
 }
 
 pub(crate) async fn update_features(
@@ -83,7 +83,7 @@ async fn apply_updates(
         return Ok(());
     }
     let command = ControllerCommand::SetFeatureLevel { level };
-    cx.node().controller_request(command).await.map(|_| ()).map_err(controller_refusal)
+    cx.node().controller_request(command).await.map(|_| ()).map_err(controller_error)
 }
 
 /// Validates an update. Only `headrace.version` can be raised; other features are fixed per

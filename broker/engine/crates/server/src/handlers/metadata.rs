@@ -17,7 +17,7 @@ use headrace_wire::{ErrorCode, Str};
 use uuid::Uuid;
 
 use super::await_leaders::await_leaders;
-use super::topics::{audit_created, authorize_creation, fresh_id};
+use super::topics::{audit_created, authorize_creation, random_uuid};
 use crate::access::{Operation, Resource};
 use crate::context::RequestContext;
 use crate::ids::base64;
@@ -35,7 +35,8 @@ pub(crate) async fn metadata(cx: RequestContext, request: MetadataRequest) -> Me
     let topics = match requested {
         None => all_topics(&cx, &image, operations),
         Some(requested) => {
-            let auto_create = request.allow_auto_topic_creation && image.here().auto_create_topics;
+            let auto_create =
+                request.allow_auto_topic_creation && image.local_config().auto_create_topics;
             if auto_create && create_missing(&cx, &image, &requested).await {
                 image = cx.image();
             }
@@ -82,7 +83,7 @@ pub(crate) async fn describe_cluster(
     let brokers = image
         .nodes()
         .filter_map(|node| {
-            let fenced = !cx.node().is_known(node.id);
+            let fenced = !cx.node().is_advertised(node.id);
             let endpoint = node.listener(cx.listener())?;
             (!fenced || request.include_fenced_brokers).then(|| DescribeClusterBroker {
                 broker_id: node.id,
@@ -109,7 +110,7 @@ pub(crate) async fn describe_cluster(
 fn operations_on_cluster(cx: &RequestContext, requested: bool) -> i32 {
     match requested {
         false => i32::MIN,
-        true if cx.may(Operation::Describe, Resource::Cluster) => {
+        true if cx.is_allowed(Operation::Describe, Resource::Cluster) => {
             cx.session.authorized_operations(Resource::Cluster)
         }
         true => 0,
@@ -136,13 +137,14 @@ fn brokers(cx: &RequestContext, image: &Image) -> Vec<MetadataResponseBroker> {
 fn controller_id(cx: &RequestContext, image: &Image) -> i32 {
     let reachable = |id: &i32| cx.reachable(image, *id).is_some();
     let node = cx.node();
-    let usable = |id: &i32| node.is_in_touch() || node.node_id() != Some(*id);
+    let usable = |id: &i32| node.has_quorum() || node.node_id() != Some(*id);
     let candidate = node.controller().filter(reachable).or_else(|| node.node_id());
     candidate.filter(reachable).filter(usable).unwrap_or(-1)
 }
 
 fn all_topics(cx: &RequestContext, image: &Image, operations: bool) -> Vec<MetadataResponseTopic> {
-    let visible = |topic: &&Arc<Topic>| cx.may(Operation::Describe, Resource::Topic(&topic.name));
+    let visible =
+        |topic: &&Arc<Topic>| cx.is_allowed(Operation::Describe, Resource::Topic(&topic.name));
     image.topics().filter(visible).map(|topic| describe(cx, image, topic, operations)).collect()
 }
 
@@ -257,7 +259,7 @@ async fn create_missing(
     image: &Image,
     requested: &[MetadataRequestTopic],
 ) -> bool {
-    if !cx.node().is_in_touch() {
+    if !cx.node().has_quorum() {
         return false;
     }
     let mut names: Vec<&str> = requested
@@ -266,7 +268,7 @@ async fn create_missing(
         .filter(|name| image.topic(name).is_none() && names::check(name).is_ok())
         // Coordinators create their topics with specific settings.
         .filter(|name| !names::is_internal(name))
-        .filter(|name| cx.may(Operation::Describe, Resource::Topic(name)))
+        .filter(|name| cx.is_allowed(Operation::Describe, Resource::Topic(name)))
         .filter(|name| authorize_creation(cx, name).is_ok())
         .collect();
     names.sort_unstable();
@@ -274,10 +276,10 @@ async fn create_missing(
     if names.is_empty() {
         return false;
     }
-    let new_topic = |name: &&str| match names::is_made_by_nodes(name) {
+    let new_topic = |name: &&str| match names::is_system_topic(name) {
         // With the default retention, a mirrored `_schemas` would lose its schemas after a week.
         true => crate::coordinator::topic::definition(image, &cx.broker.env, name),
-        false => NewTopic::with_defaults(*name, fresh_id(cx)),
+        false => NewTopic::with_defaults(*name, random_uuid(cx)),
     };
     let topics = names.iter().map(new_topic).collect();
     let avoid = cx.dead_nodes(image);
@@ -295,8 +297,8 @@ async fn create_missing(
 }
 
 fn can_create(cx: &RequestContext, topic: &str) -> bool {
-    cx.may(Operation::Create, Resource::Cluster)
-        || cx.may(Operation::Create, Resource::Topic(topic))
+    cx.is_allowed(Operation::Create, Resource::Cluster)
+        || cx.is_allowed(Operation::Create, Resource::Topic(topic))
 }
 
 pub(super) fn cluster_id(uuid: Uuid) -> Str {

@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use headrace_cluster::controller::names::{AUDIT_LOG, SCHEMAS, TRANSFORMS};
 use headrace_cluster::image::{Image, Topic};
-use headrace_cluster::{Acks, AppendOptions, Appended, ProducerRules, RaftGroupId};
+use headrace_cluster::{Acks, AppendOptions, Appended, ProducerChecks, ReplicaGroupId};
 use headrace_wire::batch::BatchHeader;
 use headrace_wire::messages::produce::{
     LeaderIdAndEpoch, NodeEndpoint, PartitionProduceResponse, TopicProduceData,
@@ -22,12 +22,12 @@ use uuid::Uuid;
 
 use super::append::{self, Append};
 use super::await_leaders::request_timeout;
-use super::batch_check::{self, Rejected, Target};
+use super::batch_check::{self, AppendTarget, BatchRejection};
 use super::lookup;
 use crate::access::{Operation, Resource};
 use crate::context::{ApiError, RequestContext};
-use crate::net::{Reply, Share};
-use crate::quotas::Used;
+use crate::net::{MemoryLease, Reply};
+use crate::quotas::QuotaType;
 
 /// The first version with compact strings and arrays.
 const FLEXIBLE_SINCE: i16 = 9;
@@ -52,13 +52,13 @@ struct ProduceParams {
 
 struct PendingPartition<'i> {
     index: i32,
-    group: Option<RaftGroupId>,
-    state: Result<Append<'i>, Rejected>,
+    group: Option<ReplicaGroupId>,
+    state: Result<Append<'i>, BatchRejection>,
 }
 
 /// Returns whether the request can be pipelined, which requires a null transactional ID (the first
 /// field of `body`). Otherwise a later batch could overtake one that awaits verification.
-pub(crate) fn overlaps(version: i16, body: &Reader) -> bool {
+pub(crate) fn can_pipeline(version: i16, body: &Reader) -> bool {
     let null = if version >= FLEXIBLE_SINCE { 0 } else { 0xff };
     body.peek() == Some(null)
 }
@@ -106,11 +106,11 @@ pub(crate) async fn produce(cx: RequestContext, request: ProduceRequest) -> Repl
         append::verify(&cx, id, &mut appends, deadline).await;
     }
     let mut response = await_appends(&cx, &image, pending, deadline).await;
-    response.throttle_time_ms = cx.spend(Used::Produced, cx.size as f64);
+    response.throttle_time_ms = cx.record_usage(QuotaType::Produce, cx.size as f64);
     if !no_response {
-        return cx.reply(&response, Share::default());
+        return cx.reply(&response, MemoryLease::default());
     }
-    cx.broker.metrics.answered(cx.api, cx.arrived.elapsed());
+    cx.broker.metrics.request_completed(cx.api, cx.arrived.elapsed());
     let failed = response.responses.iter().flat_map(|topic| &topic.partition_responses);
     match failed.map(|partition| partition.error_code).find(|&code| code != 0) {
         // As in Apache Kafka, closing the connection is the only way to signal an error with
@@ -146,7 +146,7 @@ fn check_topic<'i>(
             }
             (_, Err(code)) => return rejected((*code).into()),
         };
-        match lookup::raft_group(topic, partition.index) {
+        match lookup::replica_group(topic, partition.index) {
             Ok(group) => PendingPartition {
                 index: partition.index,
                 group: Some(group),
@@ -183,15 +183,15 @@ fn find_topic<'i>(
 fn check_batch<'i>(
     cx: &RequestContext,
     topic: &'i Topic,
-    (index, group): (i32, RaftGroupId),
+    (index, group): (i32, ReplicaGroupId),
     records: Option<Records>,
     params: &ProduceParams,
-) -> Result<Append<'i>, Rejected> {
+) -> Result<Append<'i>, BatchRejection> {
     let handle = lookup::replica(cx, group)?;
     let batch: Bytes = records.unwrap_or_default().into_bytes();
-    let target = Target { topic: &topic.name, partition: index, config: &topic.config };
+    let target = AppendTarget { topic: &topic.name, partition: index, config: &topic.config };
     let now_ms = cx.broker.env.clock.now_ms();
-    let mut header = batch_check::only_batch(&batch, cx.version)?;
+    let mut header = batch_check::parse_single_batch(&batch, cx.version)?;
     // Writes to these topics are conditional: the base offset carries the expected log end offset.
     let expected_end = (cx.session.is_node() && matches!(&*topic.name, SCHEMAS | TRANSFORMS))
         .then(|| std::mem::take(&mut header.base_offset));
@@ -201,8 +201,8 @@ fn check_batch<'i>(
     }
     let checked = batch_check::check(header, batch, target, now_ms)?;
     let transaction_v2 = transactional && cx.version >= TRANSACTION_V2_SINCE;
-    let rules = ProducerRules { second_protocol: transaction_v2, ..ProducerRules::default() };
-    let options = AppendOptions::new(params.acks).at_end(expected_end).with_rules(rules);
+    let rules = ProducerChecks { transaction_v2, ..ProducerChecks::default() };
+    let options = AppendOptions::new(params.acks).at_end(expected_end).with_producer_checks(rules);
     Ok(Append::new(target, handle, checked, options))
 }
 
@@ -215,7 +215,7 @@ async fn await_appends(
     pending: Vec<PendingTopic<'_>>,
     deadline: Instant,
 ) -> ProduceResponse {
-    let mut hints = lookup::Hints::default();
+    let mut hints = lookup::LeaderHints::default();
     let mut responses = Vec::with_capacity(pending.len());
     for topic in pending {
         let mut partitions = Vec::with_capacity(topic.partitions.len());
@@ -262,9 +262,9 @@ fn partition_failure(
     cx: &RequestContext,
     image: &Image,
     index: i32,
-    group: Option<RaftGroupId>,
-    Rejected { refusal: error, records, by_log }: Rejected,
-    hints: &mut lookup::Hints,
+    group: Option<ReplicaGroupId>,
+    BatchRejection { error, records, by_log }: BatchRejection,
+    hints: &mut lookup::LeaderHints,
 ) -> PartitionProduceResponse {
     let log = group.filter(|_| by_log && reports_log_start(error.code));
     let log = log.and_then(|group| cx.node().partition(group));
@@ -313,9 +313,9 @@ mod tests {
                 let mut out = headrace_wire::Writer::new();
                 request.encode(&mut out, version).expect("an empty request");
                 let body = Reader::new(out.into_bytes());
-                assert_eq!(overlaps(version, &body), id.is_none(), "v{version}, {id:?}");
+                assert_eq!(can_pipeline(version, &body), id.is_none(), "v{version}, {id:?}");
             }
         }
-        assert!(!overlaps(12, &Reader::new(Bytes::new())), "an empty body is not pipelined");
+        assert!(!can_pipeline(12, &Reader::new(Bytes::new())), "an empty body is not pipelined");
     }
 }

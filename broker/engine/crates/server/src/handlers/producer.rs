@@ -6,7 +6,7 @@ use headrace_wire::messages::{InitProducerIdRequest, InitProducerIdResponse};
 use headrace_wire::ErrorCode;
 
 use crate::access::{Operation, Resource};
-use crate::context::{controller_refusal, RequestContext};
+use crate::context::{controller_error, RequestContext};
 
 /// The first version in which a producer sends its current ID and epoch (KIP-360).
 const CURRENT_EPOCH_SINCE: i16 = 3;
@@ -45,7 +45,7 @@ async fn init(cx: &RequestContext, request: &InitProducerIdRequest) -> Result<Pr
     let Some(id) = &request.transactional_id else {
         // Without a transactional ID there is nothing to fence, so always allocate a new ID.
         // WRITE on any topic implies IDEMPOTENT_WRITE (KIP-679).
-        if !cx.session.may_on_some_topic(Operation::Write) {
+        if !cx.session.is_allowed_on_any_topic(Operation::Write) {
             cx.authorize(Operation::IdempotentWrite, Resource::Cluster)?;
         }
         return Ok(Producer { id: fresh_id(cx).await?, epoch: 0 });
@@ -60,25 +60,25 @@ async fn init(cx: &RequestContext, request: &InitProducerIdRequest) -> Result<Pr
         expected,
         fresh_id,
     };
-    match ask_with_id(cx, build_request).await? {
+    match route_with_producer_id(cx, build_request).await? {
         Response::Producer(producer) => Ok(producer),
-        Response::Refused(ErrorCode::ProducerFenced) if cx.version < FENCED_SINCE => {
+        Response::Rejected(ErrorCode::ProducerFenced) if cx.version < FENCED_SINCE => {
             Err(ErrorCode::InvalidProducerEpoch)
         }
-        Response::Refused(code) => Err(code),
+        Response::Rejected(code) => Err(code),
         _ => Err(ErrorCode::UnknownServerError),
     }
 }
 
 /// Sends a request to the local coordinator, retrying with a new producer ID if it needs one.
-pub(super) async fn ask_with_id(
+pub(super) async fn route_with_producer_id(
     cx: &RequestContext,
     build_request: impl Fn(Option<i64>) -> Request,
 ) -> Result<Response, ErrorCode> {
-    match cx.broker.transactions.ask(build_request(None)).await {
-        Response::WantsProducerId => {
+    match cx.broker.transactions.route(build_request(None)).await {
+        Response::NeedsProducerId => {
             let id = fresh_id(cx).await?;
-            Ok(cx.broker.transactions.ask(build_request(Some(id))).await)
+            Ok(cx.broker.transactions.route(build_request(Some(id))).await)
         }
         response => Ok(response),
     }
@@ -86,7 +86,7 @@ pub(super) async fn ask_with_id(
 
 async fn fresh_id(cx: &RequestContext) -> Result<i64, ErrorCode> {
     let id = cx.broker.producer_ids.next(cx.node()).await;
-    id.map_err(|error| match controller_refusal(error).code {
+    id.map_err(|error| match controller_error(error).code {
         // Clients retry on this error.
         ErrorCode::NotController => ErrorCode::CoordinatorLoadInProgress,
         other => other,

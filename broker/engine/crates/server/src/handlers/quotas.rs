@@ -124,7 +124,7 @@ pub(crate) async fn alter_client_quotas(
     let count = valid.len();
     let command =
         AccessCommand::AlterQuotas { changes: valid, validate_only: request.validate_only };
-    let mut outcomes = access::each(&cx, command, count).await.into_iter();
+    let mut outcomes = access::submit_batch(&cx, command, count).await.into_iter();
     let result = |(requested, change): (&alter::EntryData, Result<QuotaChange, ApiError>)| {
         let outcome = change.and_then(|_| outcomes.next().unwrap_or(Ok(())));
         let error = outcome.err();

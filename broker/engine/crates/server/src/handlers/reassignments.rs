@@ -18,7 +18,7 @@ use headrace_wire::messages::{
 use headrace_wire::{ErrorCode, Str};
 
 use crate::access::{Operation, Resource};
-use crate::context::{code_of, controller_refusal, ApiError, RequestContext};
+use crate::context::{controller_error, wire_code, ApiError, RequestContext};
 
 pub(crate) async fn alter_partition_reassignments(
     cx: RequestContext,
@@ -102,12 +102,12 @@ async fn alter(
     match cx.node().controller_request(command).await {
         Ok(ControllerReply::Reassignments(results)) => {
             let convert = |error: Option<headrace_cluster::controller::ControllerError>| {
-                error.map(|error| ApiError::new(code_of(error.code), error.message))
+                error.map(|error| ApiError::new(wire_code(error.code), error.message))
             };
             Ok(results.into_iter().map(convert).collect())
         }
         Ok(_) => Err(ErrorCode::UnknownServerError.into()),
-        Err(error) => Err(controller_refusal(error)),
+        Err(error) => Err(controller_error(error)),
     }
 }
 
@@ -133,7 +133,7 @@ pub(crate) async fn list_partition_reassignments(
         for (partition_index, partition) in (0..).zip(&topic.partitions) {
             let is_requested =
                 requested.as_ref().is_none_or(|w| w.contains(&(name.clone(), partition_index)));
-            if is_requested && partition.is_moving() {
+            if is_requested && partition.is_reassigning() {
                 topics.entry(name.clone()).or_default().push(OngoingPartitionReassignment {
                     partition_index,
                     replicas: partition.replicas.clone(),

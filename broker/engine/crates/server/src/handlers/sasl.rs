@@ -12,29 +12,29 @@ use headrace_wire::{ErrorCode, Str};
 use tokio::time::Instant;
 
 use crate::audit::Actor;
+use crate::auth::{SaslStep, MIN_FAILURE_DELAY};
 use crate::context::{ApiError, Broker, RequestContext};
-use crate::login::{Step, MIN_FAILURE_DELAY};
-use crate::net::{Reply, Share};
+use crate::net::{MemoryLease, Reply};
 use crate::session::Session;
 
 const DISCONNECTED: &str = "connection closed during authentication";
 
 pub(crate) async fn sasl_handshake(cx: RequestContext, request: SaslHandshakeRequest) -> Reply {
-    let Some(sasl) = &cx.session.login else {
+    let Some(sasl) = &cx.session.sasl else {
         let error_code = cx.code(ErrorCode::IllegalSaslState);
         let response = SaslHandshakeResponse { error_code, mechanisms: Vec::new() };
-        return cx.reply(&response, Share::default());
+        return cx.reply(&response, MemoryLease::default());
     };
-    let chosen = sasl.choose(&request.mechanism, cx.version == 0);
+    let chosen = sasl.select_mechanism(&request.mechanism, cx.version == 0);
     let code = if chosen { ErrorCode::None } else { ErrorCode::UnsupportedSaslMechanism };
     let response = SaslHandshakeResponse {
         error_code: cx.code(code),
         mechanisms: sasl.mechanisms().iter().map(|mechanism| Str::from(mechanism.name())).collect(),
     };
-    let reply = cx.reply(&response, Share::default());
+    let reply = cx.reply(&response, MemoryLease::default());
     match chosen {
         true => reply,
-        false => reply.and_end(),
+        false => reply.then_close(),
     }
 }
 
@@ -52,42 +52,43 @@ pub(crate) async fn sasl_authenticate(
         Err(reason) => return Reply::Close(reason),
     };
     let (response, keep_open) = match step {
-        Some(Step::Answer(payload)) => {
+        Some(SaslStep::Challenge(payload)) => {
             let auth_bytes = payload.into();
             (SaslAuthenticateResponse { auth_bytes, ..Default::default() }, true)
         }
-        Some(Step::Done { last, known: identity }) => {
-            let (auth_bytes, lifetime) = (last.into(), session_lifetime(&cx.broker, identity.left));
+        Some(SaslStep::Done { final_message: last, identity }) => {
+            let (auth_bytes, lifetime) =
+                (last.into(), session_lifetime(&cx.broker, identity.lifetime));
             let session_lifetime_ms =
-                cx.session.login.as_ref().map_or(0, |auth| auth.lasts(lifetime));
+                cx.session.sasl.as_ref().map_or(0, |auth| auth.set_lifetime(lifetime));
             let response =
                 SaslAuthenticateResponse { auth_bytes, session_lifetime_ms, ..Default::default() };
             (response, true)
         }
-        Some(Step::Refused(failure)) => {
+        Some(SaslStep::Failed(failure)) => {
             let code = ErrorCode::SaslAuthenticationFailed;
-            (error_response(ApiError::new(code, failure.text)), false)
+            (error_response(ApiError::new(code, failure.message)), false)
         }
         None => {
-            let reason = match cx.session.login {
+            let reason = match cx.session.sasl {
                 Some(_) => "select a mechanism with SaslHandshake first",
                 None => "SASL is not enabled on this listener",
             };
             (
                 error_response(ApiError::new(ErrorCode::IllegalSaslState, reason)),
-                cx.session.login.is_none(),
+                cx.session.sasl.is_none(),
             )
         }
     };
-    let reply = cx.reply(&response, Share::default());
+    let reply = cx.reply(&response, MemoryLease::default());
     match keep_open {
         true => reply,
-        false => reply.and_end(),
+        false => reply.then_close(),
     }
 }
 
 /// Handles a raw SASL message, which clients send without a request header after SaslHandshake v0.
-pub(crate) async fn bare_message(
+pub(crate) async fn raw_message(
     broker: Arc<Broker>,
     session: Arc<Session>,
     message: Bytes,
@@ -96,15 +97,18 @@ pub(crate) async fn bare_message(
         Ok(step) => step,
         Err(reason) => return Reply::Close(reason),
     };
-    if let (Some(Step::Done { known: identity, .. }), Some(sasl)) = (&step, &session.login) {
-        sasl.lasts(session_lifetime(&broker, identity.left));
+    if let (Some(SaslStep::Done { identity, .. }), Some(sasl)) = (&step, &session.sasl) {
+        sasl.set_lifetime(session_lifetime(&broker, identity.lifetime));
     }
     match step {
-        Some(Step::Answer(payload) | Step::Done { last: payload, .. }) => {
+        Some(SaslStep::Challenge(payload) | SaslStep::Done { final_message: payload, .. }) => {
             let length = u32::try_from(payload.len()).unwrap_or(u32::MAX).to_be_bytes();
-            Reply::Send(vec![Bytes::copy_from_slice(&length), payload.into()], Share::default())
+            Reply::Send(
+                vec![Bytes::copy_from_slice(&length), payload.into()],
+                MemoryLease::default(),
+            )
         }
-        Some(Step::Refused(failure)) => Reply::Close(failure.why),
+        Some(SaslStep::Failed(failure)) => Reply::Close(failure.reason),
         None => Reply::Close("no authentication in progress".to_owned()),
     }
 }
@@ -125,11 +129,12 @@ async fn step(
     broker: &Arc<Broker>,
     session: &Arc<Session>,
     message: Bytes,
-) -> Result<Option<Step>, String> {
+) -> Result<Option<SaslStep>, String> {
     let (host, start) = (session.peer.address.ip(), Instant::now());
     let mut attempt = None;
-    if let Some(user) = session.login.as_ref().and_then(|sasl| sasl.guesses_for(&message)) {
-        let admitted = while_connected(session, broker.login_throttle.admit(host, &user)).await;
+    if let Some(user) = session.sasl.as_ref().and_then(|sasl| sasl.password_attempt_user(&message))
+    {
+        let admitted = while_connected(session, broker.auth_throttle.admit(host, &user)).await;
         let admitted = admitted.ok_or(DISCONNECTED)?;
         attempt = Some(admitted.map_err(|error| error.to_string())?);
     }
@@ -137,33 +142,33 @@ async fn step(
     let evaluate = move || {
         // Derive no key for a client that disconnected while it waited for a thread.
         let connected = !*task_session.peer.closing.borrow();
-        connected.then(|| task_session.login.as_ref()?.message(&message, &task_broker))
+        connected.then(|| task_session.sasl.as_ref()?.evaluate(&message, &task_broker))
     };
     let step = broker.disk.run(host, evaluate).await;
     let step = step.ok_or(DISCONNECTED)?;
     let step = step.map(|step| match step {
-        Step::Done { known: identity, .. }
-            if !session.logged_in(&identity.user, &identity.groups) =>
+        SaslStep::Done { identity, .. }
+            if !session.set_authenticated(&identity.user, &identity.groups) =>
         {
-            Step::Refused(crate::login::Refused {
-                text: "Cannot change principals during re-authentication".to_owned(),
-                why: format!("{} re-authenticated as {:?}", session.principal(), identity.user),
+            SaslStep::Failed(crate::auth::AuthFailure {
+                message: "Cannot change principals during re-authentication".to_owned(),
+                reason: format!("{} re-authenticated as {:?}", session.principal(), identity.user),
                 user: identity.user,
             })
         }
         step => step,
     });
     match &step {
-        Some(Step::Done { known: identity, .. }) => {
+        Some(SaslStep::Done { identity, .. }) => {
             if let Some(attempt) = attempt {
                 attempt.succeeded();
             }
-            let actor = Actor { name: &identity.user, host, door: &session.peer.listener };
-            broker.access.audit.login(actor, None);
+            let actor = Actor { name: &identity.user, host, listener: &session.peer.listener };
+            broker.access.audit.record_authentication(actor, None);
         }
-        Some(Step::Refused(failure)) => {
-            let actor = Actor { name: &failure.user, host, door: &session.peer.listener };
-            broker.refuse_login(actor, &failure.why);
+        Some(SaslStep::Failed(failure)) => {
+            let actor = Actor { name: &failure.user, host, listener: &session.peer.listener };
+            broker.record_auth_failure(actor, &failure.reason);
             let delay = attempt.map_or(MIN_FAILURE_DELAY, |attempt| attempt.failed());
             while_connected(session, tokio::time::sleep_until(start + delay)).await;
         }

@@ -7,7 +7,7 @@ use std::collections::HashMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use headrace_cluster::image::SubjectNames;
+use headrace_cluster::image::SubjectNameStrategy;
 use headrace_wire::messages::produce::BatchIndexAndErrorMessage;
 use headrace_wire::records::{Record, RecordIter};
 use headrace_wire::{ErrorCode, Str};
@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::{oneshot, Notify};
 use tokio::time::Instant;
 
-use super::batch_check::{Checked, Rejected, Target};
+use super::batch_check::{AppendTarget, BatchRejection, ValidatedBatch};
 use crate::context::ApiError;
 
 /// Unknown schemas that one pass over a batch collects before the registry is queried.
@@ -30,7 +30,7 @@ const GUID_BYTES: usize = 16;
 /// The schema that a record refers to.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Schema {
+pub enum SchemaRef {
     /// The ID that follows the magic byte.
     Id(i32),
     /// A hex-encoded GUID from a record header.
@@ -39,18 +39,18 @@ pub enum Schema {
 
 /// A query whether a schema is registered under the subject that a topic requires.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct SchemaQuestion {
+pub struct SchemaLookup {
     pub topic: String,
     pub is_key: bool,
     /// The subject name strategy.
-    pub subject: SubjectNames,
-    pub schema: Schema,
+    pub subject: SubjectNameStrategy,
+    pub schema: SchemaRef,
 }
 
 /// The registry's response to a lookup.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(untagged)]
-pub enum Verdict {
+pub enum SchemaVerdict {
     /// Whether the schema is registered.
     All(bool),
     /// The index paths of the registered messages in a Protobuf file.
@@ -58,13 +58,13 @@ pub enum Verdict {
 }
 
 /// Lookup results for one batch, keyed by `(is_key, schema)`. `None` means pending.
-type Verdicts = HashMap<(bool, Schema), Option<Verdict>>;
+type Verdicts = HashMap<(bool, SchemaRef), Option<SchemaVerdict>>;
 
 #[derive(Default)]
 struct State {
-    cached: HashMap<SchemaQuestion, (Verdict, Instant)>,
+    cached: HashMap<SchemaLookup, (SchemaVerdict, Instant)>,
     /// Only one lookup is in flight at a time.
-    pending: Option<(SchemaQuestion, oneshot::Sender<()>)>,
+    pending: Option<(SchemaLookup, oneshot::Sender<()>)>,
 }
 
 /// Cached lookup results and the pending lookup.
@@ -76,16 +76,20 @@ pub(crate) struct SchemaChecks {
 }
 
 /// Returns the schema and the bytes that follow its ID.
-fn schema_of<'r>(record: &'r Record, is_key: bool, data: &'r [u8]) -> Option<(Schema, &'r [u8])> {
+fn schema_of<'r>(
+    record: &'r Record,
+    is_key: bool,
+    data: &'r [u8],
+) -> Option<(SchemaRef, &'r [u8])> {
     let name = HEADERS[usize::from(!is_key)];
     let header = record.headers.iter().find(|header| *header.key == *name.as_bytes());
     if let Some([1, rest @ ..]) = header.and_then(|header| header.value.as_deref()) {
         let (guid, message) = rest.split_at_checked(GUID_BYTES)?;
         let guid = guid.iter().map(|byte| format!("{byte:02x}")).collect();
-        return Some((Schema::Guid(guid), message));
+        return Some((SchemaRef::Guid(guid), message));
     }
     let (&[magic, id @ ..], message) = data.split_first_chunk::<5>()?;
-    (magic == 0).then(|| (Schema::Id(i32::from_be_bytes(id)), message))
+    (magic == 0).then(|| (SchemaRef::Id(i32::from_be_bytes(id)), message))
 }
 
 /// Parses Protobuf message indexes: a zigzag count, then that many indexes. Count 0 means `[0]`.
@@ -108,21 +112,21 @@ fn indexes(mut data: &[u8]) -> Vec<i32> {
     }
 }
 
-fn invalid_record(record: i32, reason: &str) -> Rejected {
+fn invalid_record(record: i32, reason: &str) -> BatchRejection {
     let record_error = BatchIndexAndErrorMessage {
         batch_index: record,
         batch_index_error_message: Some(Str::from(reason)),
     };
     let error = ApiError::new(ErrorCode::InvalidRecord, format!("record {record}: {reason}"));
-    Rejected { records: vec![record_error], ..Rejected::by_log(error) }
+    BatchRejection { records: vec![record_error], ..BatchRejection::by_log(error) }
 }
 
-impl Verdict {
+impl SchemaVerdict {
     /// `message`: the bytes after the schema ID.
     fn accepts(&self, message: &[u8]) -> bool {
         match self {
-            Verdict::All(registered) => *registered,
-            Verdict::Messages(registered) => registered.contains(&indexes(message)),
+            SchemaVerdict::All(registered) => *registered,
+            SchemaVerdict::Messages(registered) => registered.contains(&indexes(message)),
         }
     }
 }
@@ -135,9 +139,9 @@ impl SchemaChecks {
     /// Checks every record against the topic's rules. Waits only for schemas that are not cached.
     pub(super) async fn validate(
         &self,
-        target: Target<'_>,
-        batch: &Checked,
-    ) -> Result<(), Rejected> {
+        target: AppendTarget<'_>,
+        batch: &ValidatedBatch,
+    ) -> Result<(), BatchRejection> {
         let mut verdicts = Verdicts::new();
         loop {
             let unknown = self.scan(target, batch, &mut verdicts)?;
@@ -146,7 +150,7 @@ impl SchemaChecks {
             }
             for lookup in unknown {
                 let verdict = self.query(&lookup).await;
-                let is_unregistered = verdict == Verdict::All(false);
+                let is_unregistered = verdict == SchemaVerdict::All(false);
                 verdicts.insert((lookup.is_key, lookup.schema), Some(verdict));
                 if is_unregistered {
                     // The next pass reports the offending record.
@@ -159,10 +163,10 @@ impl SchemaChecks {
     /// Checks a batch against the available results and returns the lookups still needed.
     fn scan(
         &self,
-        target: Target<'_>,
-        batch: &Checked,
+        target: AppendTarget<'_>,
+        batch: &ValidatedBatch,
         verdicts: &mut Verdicts,
-    ) -> Result<Vec<SchemaQuestion>, Rejected> {
+    ) -> Result<Vec<SchemaLookup>, BatchRejection> {
         let rules = target.config.schemas;
         let unreadable = |reason: &dyn std::fmt::Display| {
             ApiError::new(ErrorCode::InvalidRecord, format!("the batch cannot be read: {reason}"))
@@ -180,7 +184,7 @@ impl SchemaChecks {
                 };
                 let verdict = verdicts.entry((is_key, schema)).or_insert_with_key(|(_, schema)| {
                     let (topic, schema) = (target.topic.to_owned(), schema.clone());
-                    let lookup = SchemaQuestion { topic, is_key, subject, schema };
+                    let lookup = SchemaLookup { topic, is_key, subject, schema };
                     let cached = self.cached(&lookup);
                     unknown.extend(cached.is_none().then_some(lookup));
                     cached
@@ -198,7 +202,7 @@ impl SchemaChecks {
         Ok(unknown)
     }
 
-    async fn query(&self, lookup: &SchemaQuestion) -> Verdict {
+    async fn query(&self, lookup: &SchemaLookup) -> SchemaVerdict {
         let _guard = self.lookup_lock.lock().await;
         loop {
             if let Some(verdict) = self.cached(lookup) {
@@ -212,15 +216,15 @@ impl SchemaChecks {
     }
 
     /// Returns the cached result, unless it is an expired negative one.
-    fn cached(&self, lookup: &SchemaQuestion) -> Option<Verdict> {
+    fn cached(&self, lookup: &SchemaLookup) -> Option<SchemaVerdict> {
         match self.state().cached.get(lookup) {
-            Some((Verdict::All(false), expires_at)) if Instant::now() >= *expires_at => None,
+            Some((SchemaVerdict::All(false), expires_at)) if Instant::now() >= *expires_at => None,
             entry => entry.map(|(verdict, _)| verdict.clone()),
         }
     }
 
     /// Waits for the next lookup.
-    pub(crate) async fn question(&self) -> SchemaQuestion {
+    pub(crate) async fn next_lookup(&self) -> SchemaLookup {
         loop {
             if let Some((lookup, _)) = &self.state().pending {
                 return lookup.clone();
@@ -230,7 +234,7 @@ impl SchemaChecks {
     }
 
     /// Stores the result of a lookup.
-    pub(crate) fn answer(&self, lookup: SchemaQuestion, verdict: Verdict) {
+    pub(crate) fn complete_lookup(&self, lookup: SchemaLookup, verdict: SchemaVerdict) {
         let mut state = self.state();
         if state.cached.len() > MAX_CACHED {
             state.cached.clear();
@@ -243,7 +247,7 @@ impl SchemaChecks {
     }
 
     /// Invalidates the cache after schemas have been deleted.
-    pub(crate) fn forget(&self) {
+    pub(crate) fn clear_cache(&self) {
         self.state().cached.clear();
     }
 }

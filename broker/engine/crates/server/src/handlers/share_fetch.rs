@@ -9,7 +9,7 @@ use std::task::Poll;
 use bytes::Bytes;
 use headrace_cluster::image::Image;
 use headrace_cluster::{Isolation, PartitionHandle};
-use headrace_groups::share::{Appetite, MemberKey, Place, StateKey, CLOSE, OPEN};
+use headrace_groups::share::{AcquireLimits, MemberKey, StateKey, TopicIdPartition, CLOSE, OPEN};
 use headrace_wire::messages::share_acknowledge as ack;
 use headrace_wire::messages::share_fetch as fetch;
 use headrace_wire::messages::{
@@ -23,17 +23,17 @@ use uuid::Uuid;
 use super::await_leaders::request_timeout;
 use super::lookup;
 use crate::access::{Operation, Resource};
-use crate::context::{partition_refusal, RequestContext};
-use crate::net::{Reply, Share};
-use crate::share::{Led, ShareConfig, ShareService};
+use crate::context::{partition_error, RequestContext};
+use crate::net::{MemoryLease, Reply};
+use crate::share::{LeaderPartition, ShareConfig, ShareService};
 
 /// The acknowledgement type that renews an acquisition lock (KIP-1222).
 const RENEW: i8 = 4;
 /// The acquire mode that treats `max_records` as a strict limit.
 const RECORD_LIMIT: i8 = 1;
 
-type Acks = BTreeMap<Place, Vec<ack::AcknowledgementBatch>>;
-type Codes = BTreeMap<Place, ErrorCode>;
+type Acks = BTreeMap<TopicIdPartition, Vec<ack::AcknowledgementBatch>>;
+type Codes = BTreeMap<TopicIdPartition, ErrorCode>;
 
 /// The validated fields common to both requests.
 struct ShareMember {
@@ -60,7 +60,7 @@ fn advance_session(
         return Err(ErrorCode::InvalidRequest);
     }
     let key = MemberKey { group: group.to_string(), member: member.to_string() };
-    let config = ShareConfig::of(&cx.image(), group);
+    let config = ShareConfig::for_group(&cx.image(), group);
     cx.broker.shares.sessions().advance(&key, epoch, cx.session.peer.connection)?;
     Ok(ShareMember { key, epoch, config })
 }
@@ -72,7 +72,7 @@ fn check_renewals(
     is_renew: bool,
 ) -> Result<(), ErrorCode> {
     let group = group.map(|group| &**group).unwrap_or_default();
-    match is_renew && !ShareConfig::of(&cx.image(), group).renew {
+    match is_renew && !ShareConfig::for_group(&cx.image(), group).renew {
         true => Err(ErrorCode::InvalidRequest),
         false => Ok(()),
     }
@@ -125,7 +125,7 @@ fn acknowledged(
     codes: Codes,
 ) -> ShareAcknowledgeResponse {
     let image = cx.image();
-    let mut hints = lookup::Hints::default();
+    let mut hints = lookup::LeaderHints::default();
     let mut responses: Vec<ack::ShareAcknowledgeTopicResponse> = Vec::new();
     for ((topic_id, partition_index), code) in codes {
         let (leader_id, leader_epoch) =
@@ -165,12 +165,12 @@ fn message(code: ErrorCode) -> Option<Str> {
 fn hint(
     cx: &RequestContext,
     image: &Image,
-    hints: &mut lookup::Hints,
-    (topic, partition): Place,
+    hints: &mut lookup::LeaderHints,
+    (topic, partition): TopicIdPartition,
     code: ErrorCode,
 ) -> (i32, i32) {
     let group =
-        image.topic_by_id(topic).and_then(|topic| lookup::raft_group(topic, partition).ok());
+        image.topic_by_id(topic).and_then(|topic| lookup::replica_group(topic, partition).ok());
     group.and_then(|group| hints.leader_after(cx, image, group, code)).unwrap_or((-1, -1))
 }
 
@@ -206,14 +206,15 @@ async fn acknowledge(
 async fn find(
     cx: &RequestContext,
     caller: &ShareMember,
-    (topic_id, partition): Place,
-) -> Result<(Arc<Led>, PartitionHandle), ErrorCode> {
+    (topic_id, partition): TopicIdPartition,
+) -> Result<(Arc<LeaderPartition>, PartitionHandle), ErrorCode> {
     let image = cx.image();
     let topic = lookup::topic(&image, true, &Str::default(), topic_id)?;
     cx.authorize(Operation::Read, Resource::Topic(&topic.name))?;
-    let handle = lookup::replica(cx, lookup::raft_group(topic, partition)?)?;
+    let handle = lookup::replica(cx, lookup::replica_group(topic, partition)?)?;
     let key = StateKey { group: caller.key.group.clone(), topic: topic_id, partition };
-    let share_partition = cx.broker.shares.led(&key, handle.clone(), &caller.config).await?;
+    let share_partition =
+        cx.broker.shares.leader_partition(&key, handle.clone(), &caller.config).await?;
     Ok((share_partition, handle))
 }
 
@@ -239,7 +240,7 @@ pub(crate) async fn share_fetch(cx: RequestContext, mut request: ShareFetchReque
             let error_message = Some(Str::from_static(error.text()));
             let error_code = cx.code(error);
             let rejected = ShareFetchResponse { error_code, error_message, ..Default::default() };
-            return cx.reply(&rejected, Share::default());
+            return cx.reply(&rejected, MemoryLease::default());
         }
     };
     let shares = &cx.broker.shares;
@@ -250,20 +251,20 @@ pub(crate) async fn share_fetch(cx: RequestContext, mut request: ShareFetchReque
     };
     if epoch == CLOSE {
         close_if_final(&cx, &caller).await;
-        return cx.reply(&builder.response(&cx, &caller), Share::default());
+        return cx.reply(&builder.response(&cx, &caller), MemoryLease::default());
     }
     let forgotten = request.forgotten_topics_data.iter();
     let forgotten = forgotten.flat_map(|t| t.partitions.iter().map(|p| (t.topic_id, *p)));
-    shares.sessions().change(&caller.key, added, forgotten);
+    shares.sessions().update_partitions(&caller.key, added, forgotten);
     if request.is_renew_ack {
-        return cx.reply(&builder.response(&cx, &caller), Share::default());
+        return cx.reply(&builder.response(&cx, &caller), MemoryLease::default());
     }
-    let partitions = shares.sessions().places(&caller.key);
+    let partitions = shares.sessions().partitions(&caller.key);
     fetch(&cx, &caller, &request, &partitions, builder, deadline).await
 }
 
 /// Extracts the acknowledgements and the partition list from a fetch.
-fn split(topics: Vec<fetch::FetchTopic>) -> (Acks, Vec<Place>) {
+fn split(topics: Vec<fetch::FetchTopic>) -> (Acks, Vec<TopicIdPartition>) {
     let (mut acks, mut partitions) = (Acks::new(), Vec::new());
     for topic in topics {
         for partition in topic.partitions {
@@ -295,7 +296,7 @@ struct ResponseBuilder {
     /// Acknowledgement results.
     codes: Codes,
     failed: Codes,
-    fetched: BTreeMap<Place, AcquiredBatches>,
+    fetched: BTreeMap<TopicIdPartition, AcquiredBatches>,
 }
 
 /// Long-polls until records are acquired, an error occurs or the deadline passes.
@@ -303,7 +304,7 @@ async fn fetch(
     cx: &RequestContext,
     caller: &ShareMember,
     request: &ShareFetchRequest,
-    partitions: &[Place],
+    partitions: &[TopicIdPartition],
     mut builder: ResponseBuilder,
     mut deadline: Instant,
 ) -> Reply {
@@ -336,11 +337,11 @@ async fn fetch(
                 .next_fetch()
                 .is_some_and(|from| from < readable_end(handle, caller.config.isolation))
         });
-        let mut lease = Share::default();
+        let mut lease = MemoryLease::default();
         if readable {
-            lease = cx.room(limit).await;
+            lease = cx.reserve_response_memory(limit).await;
             let used = acquire(cx, caller, request, &ready, lease.bytes(), &mut builder).await;
-            lease.settle(used);
+            lease.resize(used);
         }
         if ready.is_empty() && !partitions.is_empty() {
             deadline = deadline.min(Instant::now() + lookup::UNFETCHABLE_WAIT);
@@ -383,7 +384,7 @@ async fn acquire(
     cx: &RequestContext,
     caller: &ShareMember,
     request: &ShareFetchRequest,
-    ready: &[(Place, Arc<Led>, PartitionHandle)],
+    ready: &[(TopicIdPartition, Arc<LeaderPartition>, PartitionHandle)],
     limit: usize,
     builder: &mut ResponseBuilder,
 ) -> usize {
@@ -394,10 +395,10 @@ async fn acquire(
         if remaining == 0 || used >= limit {
             break;
         }
-        let limits = Appetite {
-            records: remaining,
+        let limits = AcquireLimits {
+            max_records: remaining,
             strict: request.share_acquire_mode == RECORD_LIMIT,
-            range: request.batch_size.max(1).unsigned_abs(),
+            range_size: request.batch_size.max(1).unsigned_abs(),
         };
         match acquire_from(cx, caller, share_partition, handle, limits, limit - used).await {
             Ok(None) => {}
@@ -419,9 +420,9 @@ async fn acquire(
 async fn acquire_from(
     cx: &RequestContext,
     caller: &ShareMember,
-    share_partition: &Led,
+    share_partition: &LeaderPartition,
     handle: &PartitionHandle,
-    limits: Appetite,
+    limits: AcquireLimits,
     max_bytes: usize,
 ) -> Result<Option<AcquiredBatches>, ErrorCode> {
     let Some(from) = share_partition.next_fetch() else { return Ok(None) };
@@ -429,7 +430,7 @@ async fn acquire_from(
     if from >= readable_end(handle, isolation) {
         return Ok(None);
     }
-    let failed = |error| partition_refusal(error).code;
+    let failed = |error| partition_error(error).code;
     handle.check_leader().map_err(failed)?;
     let read = cx.read(handle, from, max_bytes, isolation).await.map_err(failed)?;
     let mut candidates = Vec::new();
@@ -441,7 +442,7 @@ async fn acquire_from(
                 txn.producer_id == header.producer_id
                     && (txn.first_offset..=txn.last_offset).contains(&header.base_offset)
             });
-        if !header.takes_no_offset() && !header.is_control() && !aborted {
+        if !header.is_raft_only() && !header.is_control() && !aborted {
             candidates.push((header.base_offset, header.last_offset(), batch));
         }
     }
@@ -460,8 +461,8 @@ async fn acquire_from(
 impl ResponseBuilder {
     fn response(&mut self, cx: &RequestContext, caller: &ShareMember) -> ShareFetchResponse {
         let image = cx.image();
-        let mut hints = lookup::Hints::default();
-        let partitions: BTreeSet<Place> = self
+        let mut hints = lookup::LeaderHints::default();
+        let partitions: BTreeSet<TopicIdPartition> = self
             .codes
             .keys()
             .chain(self.failed.keys())
@@ -497,8 +498,8 @@ impl ResponseBuilder {
         &mut self,
         cx: &RequestContext,
         image: &Image,
-        hints: &mut lookup::Hints,
-        tp: Place,
+        hints: &mut lookup::LeaderHints,
+        tp: TopicIdPartition,
     ) -> fetch::PartitionData {
         let code_in = |codes: &Codes| codes.get(&tp).copied().unwrap_or(ErrorCode::None);
         let (failed, acknowledged) = (code_in(&self.failed), code_in(&self.codes));

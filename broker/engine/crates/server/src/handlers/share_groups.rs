@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use headrace_cluster::image::Image;
-use headrace_groups::share::{Heartbeat, Refused, ShareGroups, StateKey, NO_OFFSET};
+use headrace_groups::share::{Heartbeat, HeartbeatError, ShareGroups, StateKey, NO_OFFSET};
 use headrace_wire::messages::alter_share_group_offsets as alter;
 use headrace_wire::messages::delete_groups::DeletableGroupResult;
 use headrace_wire::messages::delete_share_group_offsets as delete;
@@ -23,8 +23,8 @@ use headrace_wire::messages::{
 use headrace_wire::{ErrorCode, Str};
 use uuid::Uuid;
 
-use super::group_kinds::reserve_for_share;
-use super::groups::may_see_topics;
+use super::group_types::reserve_for_share;
+use super::groups::authorize_group_topics;
 use super::lookup;
 use crate::access::{Operation, Resource};
 use crate::context::{ApiError, RequestContext};
@@ -34,8 +34,8 @@ const JOIN_EPOCH: i32 = 0;
 /// Kafka's name for the type and the protocol of share groups.
 const SHARE: &str = "share";
 
-impl From<Refused> for ApiError {
-    fn from(Refused(code, message): Refused) -> Self {
+impl From<HeartbeatError> for ApiError {
+    fn from(HeartbeatError(code, message): HeartbeatError) -> Self {
         ApiError { code, message: Some(message) }
     }
 }
@@ -59,13 +59,13 @@ async fn heartbeat(
     cx.authorize(Operation::Read, Resource::Group(&group))?;
     cx.authorize_topics(Operation::Describe, request.subscribed_topic_names.iter().flatten())?;
     let shares = &cx.broker.shares;
-    let host = shares.groups_of(&group).await?;
-    let is_new = !host.look(|groups| groups.contains(&group));
+    let host = shares.group_host(&group).await?;
+    let is_new = !host.read(|groups| groups.contains(&group));
     let _reservation = match request.member_epoch == JOIN_EPOCH && is_new {
         true => Some(reserve_for_share(cx, &request.group_id).await?),
         false => None,
     };
-    let config = ShareConfig::of(&cx.image(), &group).group;
+    let config = ShareConfig::for_group(&cx.image(), &group).group;
     let caller = cx.caller();
     let heartbeat = Heartbeat {
         request,
@@ -108,13 +108,13 @@ pub(crate) async fn share_group_describe(
 async fn describe(cx: &RequestContext, id: &str) -> Result<DescribedGroup, ApiError> {
     cx.authorize(Operation::Describe, Resource::Group(id))?;
     require_id(id)?;
-    let host = cx.broker.shares.groups_of(id).await?;
+    let host = cx.broker.shares.group_host(id).await?;
     let image = cx.image();
     let name = |topic: Uuid| image.topic_by_id(topic).map(|topic| topic.name.to_string());
-    let described = host.look(|groups| groups.describe(id, &name));
+    let described = host.read(|groups| groups.describe(id, &name));
     let described = described.ok_or_else(|| not_found(id))?;
     let assigned = described.members.iter().flat_map(|member| &member.assignment.topic_partitions);
-    may_see_topics(cx, assigned.map(|topic| &*topic.topic_name))?;
+    authorize_group_topics(cx, assigned.map(|topic| &*topic.topic_name))?;
     Ok(described)
 }
 
@@ -141,8 +141,8 @@ pub(super) async fn list(
     if !matches(&request.types_filter, SHARE) {
         return (Vec::new(), None);
     }
-    let (hosts, error) = cx.broker.shares.all_groups().await;
-    let groups = hosts.iter().flat_map(|host| host.look(ShareGroups::list));
+    let (hosts, error) = cx.broker.shares.group_hosts().await;
+    let groups = hosts.iter().flat_map(|host| host.read(ShareGroups::list));
     let groups = groups.filter(|(_, state)| matches(&request.states_filter, state));
     let listed = groups.map(|(id, state)| ListedGroup {
         group_id: Str::from(id),
@@ -156,14 +156,14 @@ pub(super) async fn list(
 /// Deletes a share group and its offsets. Returns `None` if this node has no such share group.
 pub(super) async fn delete(cx: &RequestContext, id: &Str) -> Option<DeletableGroupResult> {
     let shares = &cx.broker.shares;
-    let host = shares.groups_of(id).await.ok()?;
-    if !host.look(|groups| groups.contains(id)) {
+    let host = shares.group_host(id).await.ok()?;
+    if !host.read(|groups| groups.contains(id)) {
         return None;
     }
     let outcome = async {
-        let started = host.look(|groups| {
+        let started = host.read(|groups| {
             groups.check_empty(id)?;
-            groups.started(id)
+            groups.initialized_partitions(id)
         })?;
         for (topic, (_, partitions)) in started {
             for partition in partitions {
@@ -209,15 +209,15 @@ async fn offsets_of(
     let id = &*group.group_id;
     cx.authorize(Operation::Describe, Resource::Group(id))?;
     require_id(id)?;
-    let host = cx.broker.shares.groups_of(id).await?;
+    let host = cx.broker.shares.group_host(id).await?;
     // As in Apache Kafka, an unknown group is reported as having no offsets.
-    let started = host.look(|groups| groups.started(id)).unwrap_or_default();
+    let started = host.read(|groups| groups.initialized_partitions(id)).unwrap_or_default();
     let image = cx.image();
     let requested: Vec<(Str, Vec<i32>)> = match group.topics {
         Some(topics) => topics.into_iter().map(|t| (t.topic_name, t.partitions)).collect(),
         None => started
             .values()
-            .filter(|(name, _)| cx.may(Operation::Describe, Resource::Topic(name)))
+            .filter(|(name, _)| cx.is_allowed(Operation::Describe, Resource::Topic(name)))
             .map(|(name, partitions)| (Str::from(&**name), partitions.iter().copied().collect()))
             .collect(),
     };
@@ -275,7 +275,7 @@ async fn partition_offsets(
     let topic = image.topic_by_id(key.topic).ok_or(ErrorCode::UnknownTopicId)?;
     // Lag needs the high watermark, which is available only from a local replica.
     let replica =
-        lookup::raft_group(topic, key.partition).and_then(|group| lookup::replica(cx, group));
+        lookup::replica_group(topic, key.partition).and_then(|group| lookup::replica(cx, group));
     let has_state = summary.start_offset != NO_OFFSET && summary.complete >= 0;
     let lag = replica.ok().filter(|_| has_state).map_or(-1, |handle| {
         let end = handle.offsets().high_watermark;
@@ -319,7 +319,7 @@ pub(crate) async fn alter_offsets(
             let outcome = match &topic {
                 Ok(topic) => {
                     let index = partition.partition_index;
-                    let exists = lookup::raft_group(topic, index).map(|_| ());
+                    let exists = lookup::replica_group(topic, index).map(|_| ());
                     let target = (topic.id, topic.name.to_string(), index);
                     match exists {
                         Ok(()) => reset(&cx, &id, target, partition.start_offset).await,
@@ -348,8 +348,8 @@ pub(crate) async fn alter_offsets(
 async fn check_alterable(cx: &RequestContext, op: Operation, id: &str) -> Result<(), ApiError> {
     cx.authorize(op, Resource::Group(id))?;
     require_id(id)?;
-    let host = cx.broker.shares.groups_of(id).await?;
-    host.look(|groups| groups.check_empty(id)).map_err(|code| match code {
+    let host = cx.broker.shares.group_host(id).await?;
+    host.read(|groups| groups.check_empty(id)).map_err(|code| match code {
         ErrorCode::GroupIdNotFound => not_found(id),
         code => ApiError::from(code),
     })
@@ -365,9 +365,9 @@ async fn reset(
     let shares = &cx.broker.shares;
     let key = StateKey { group: id.to_owned(), topic, partition };
     let summary = shares.summary(&key).await?;
-    let host = shares.groups_of(id).await?;
+    let host = shares.group_host(id).await?;
     let targets = [(topic, name, partition)];
-    let register = |groups: &mut ShareGroups| Ok((groups.start(id, &targets), ()));
+    let register = |groups: &mut ShareGroups| Ok((groups.initialize_partitions(id, &targets), ()));
     host.change::<(), ErrorCode, _>(shares.now_ms(), register).await?;
     shares.initialize_state(&key, summary.state_epoch.saturating_add(1), start_offset).await
 }
@@ -407,8 +407,8 @@ pub(crate) async fn delete_offsets(
 /// Deletes a group's offsets for one topic.
 async fn delete_topic_offsets(cx: &RequestContext, id: &str, topic: Uuid) -> Result<(), ErrorCode> {
     let shares = &cx.broker.shares;
-    let host = shares.groups_of(id).await?;
-    let started = host.look(|groups| groups.started(id))?;
+    let host = shares.group_host(id).await?;
+    let started = host.read(|groups| groups.initialized_partitions(id))?;
     let Some((_, partitions)) = started.get(&topic) else {
         return Err(ErrorCode::UnknownTopicOrPartition);
     };
@@ -416,7 +416,7 @@ async fn delete_topic_offsets(cx: &RequestContext, id: &str, topic: Uuid) -> Res
     for partition in partitions {
         shares.delete_state(&StateKey { group: id.to_owned(), topic, partition }).await?;
     }
-    let forget = |groups: &mut ShareGroups| Ok((groups.forget(id, &[topic]), ()));
+    let forget = |groups: &mut ShareGroups| Ok((groups.remove_topics(id, &[topic]), ()));
     host.change::<(), ErrorCode, _>(shares.now_ms(), forget).await
 }
 

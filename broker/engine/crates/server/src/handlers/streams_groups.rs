@@ -13,8 +13,8 @@ use headrace_wire::messages::{
 };
 use headrace_wire::{ErrorCode, Str};
 
-use super::group_kinds::exclude_share;
-use super::groups::{may_see_topics, split};
+use super::group_types::exclude_share;
+use super::groups::{authorize_group_topics, split_authorized};
 use super::topics::{authorize_creation, create_missing};
 use crate::access::{Operation, Resource};
 use crate::context::{ApiError, RequestContext};
@@ -109,13 +109,13 @@ pub(crate) async fn describe(
 ) -> StreamsGroupDescribeResponse {
     let operations = request.include_authorized_operations;
     let names = std::mem::take(&mut request.group_ids);
-    let (allowed, mut rejected) = split(&cx, Operation::Describe, names);
+    let (allowed, mut rejected) = split_authorized(&cx, Operation::Describe, names);
     let (unnamed, allowed) = allowed.into_iter().partition(|id: &Str| id.is_empty());
     rejected.extend(Vec::into_iter(unnamed).map(|id| (id, ErrorCode::InvalidGroupId)));
     request.group_ids = allowed;
     let mut response = cx.broker.coordinators.streams_group_describe(cx.caller(), request).await;
     for group in &mut response.groups {
-        if let Err(error) = may_see_topics(&cx, topics_of(group).into_iter()) {
+        if let Err(error) = authorize_group_topics(&cx, topics_of(group).into_iter()) {
             *group = DescribedGroup {
                 group_id: group.group_id.clone(),
                 error_code: error.code.code(),

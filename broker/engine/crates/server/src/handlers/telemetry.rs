@@ -8,7 +8,7 @@ use headrace_wire::messages::{
 use headrace_wire::{ErrorCode, Str};
 use uuid::Uuid;
 
-use super::topics::fresh_id;
+use super::topics::random_uuid;
 use crate::context::RequestContext;
 use crate::telemetry::Client;
 
@@ -33,10 +33,10 @@ pub(crate) async fn get_telemetry_subscriptions(
     request: GetTelemetrySubscriptionsRequest,
 ) -> GetTelemetrySubscriptionsResponse {
     let requested = request.client_instance_id;
-    let instance = if requested.is_nil() { fresh_id(&cx) } else { requested };
+    let instance = if requested.is_nil() { random_uuid(&cx) } else { requested };
     let subscription = client(&cx, instance).subscription(&cx.image());
     let now_ms = cx.broker.env.clock.now_ms();
-    match cx.broker.telemetry.ask(instance, &subscription, now_ms) {
+    match cx.broker.telemetry.subscribe(instance, &subscription, now_ms) {
         Ok(subscription_id) => GetTelemetrySubscriptionsResponse {
             client_instance_id: instance,
             subscription_id,

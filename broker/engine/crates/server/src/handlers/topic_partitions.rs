@@ -38,7 +38,7 @@ pub(crate) async fn describe_topic_partitions(
     };
     names.retain(|name| from.as_ref().is_none_or(|from| name >= from));
     let is_visible = |name: &&Str| match all_topics {
-        true => cx.may(Operation::Describe, Resource::Topic(name)),
+        true => cx.is_allowed(Operation::Describe, Resource::Topic(name)),
         false => cx.authorize(Operation::Describe, Resource::Topic(name)).is_ok(),
     };
     let (visible, hidden): (Vec<&Str>, Vec<&Str>) = names.iter().partition(is_visible);

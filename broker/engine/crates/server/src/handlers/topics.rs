@@ -6,7 +6,7 @@ use std::hash::Hash;
 use std::time::Duration;
 
 use headrace_cluster::controller::command::{
-    Assignment, MorePartitions, NewTopic, TopicRef, TopicResult,
+    Assignment, NewPartitions, NewTopic, TopicRef, TopicResult,
 };
 use headrace_cluster::controller::{ControllerCommand, ControllerReply};
 use headrace_wire::messages::create_partitions::{
@@ -24,9 +24,9 @@ use headrace_wire::{ErrorCode, Str};
 use uuid::Uuid;
 
 use super::await_leaders::{await_leaders, request_timeout, within};
-use super::room::Room;
+use super::file_capacity::FileCapacity;
 use crate::access::{Operation, Resource};
-use crate::context::{code_of, controller_refusal, ApiError, RequestContext};
+use crate::context::{controller_error, wire_code, ApiError, RequestContext};
 
 /// The first versions that support THROTTLING_QUOTA_EXCEEDED (KIP-599). Older requests are executed
 /// and then throttled.
@@ -37,7 +37,7 @@ const CREATE_PARTITIONS_STRICT_SINCE: i16 = 3;
 const MIN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Returns a version 4 UUID from the node's random source.
-pub(super) fn fresh_id(cx: &RequestContext) -> Uuid {
+pub(super) fn random_uuid(cx: &RequestContext) -> Uuid {
     let random = &cx.broker.env.random;
     let bits = (u128::from(random.next_u64()) << 64) | u128::from(random.next_u64());
     uuid::Builder::from_random_bytes(bits.to_be_bytes()).into_uuid()
@@ -64,7 +64,7 @@ pub(crate) async fn create_topics(
 ) -> CreateTopicsResponse {
     let counts = occurrences(request.topics.iter().map(|topic| topic.name.clone()));
     let image = cx.image();
-    let capacity = Room::of(&cx);
+    let capacity = FileCapacity::new(&cx);
     let check = |topic: &CreatableTopic| -> Result<NewTopic, ApiError> {
         if counts[&topic.name] > 1 {
             return Err(duplicate_topic());
@@ -85,8 +85,8 @@ pub(crate) async fn create_topics(
                 |assignment| assignment.replicas.len(),
             ),
         };
-        capacity.take(partitions, replicas)?;
-        cx.mutate(partitions, CREATE_TOPICS_STRICT_SINCE)?;
+        capacity.reserve(partitions, replicas)?;
+        cx.charge_mutations(partitions, CREATE_TOPICS_STRICT_SINCE)?;
         Ok(topic)
     };
     let checked: Vec<_> = request.topics.iter().map(check).collect();
@@ -110,7 +110,7 @@ pub(crate) async fn create_topics(
             },
         };
     let topics = request.topics.iter().zip(results).map(topic_response).collect();
-    let throttle_time_ms = cx.pause_for_mutations();
+    let throttle_time_ms = cx.throttle_mutations();
     CreateTopicsResponse { topics, throttle_time_ms }
 }
 
@@ -125,7 +125,7 @@ pub(super) async fn create_missing(cx: &RequestContext, topics: &[CreatableTopic
     };
     audit_created(cx, &results);
     let failed = results.into_iter().filter_map(|result| {
-        let error = result.error.filter(|e| code_of(e.code) != ErrorCode::TopicAlreadyExists)?;
+        let error = result.error.filter(|e| wire_code(e.code) != ErrorCode::TopicAlreadyExists)?;
         Some(format!("{}: {}", result.name, error.message))
     });
     failed.collect()
@@ -165,7 +165,7 @@ pub(crate) async fn delete_topics(
         }
         let partitions =
             name.and_then(|name| image.topic(name)).map(|topic| topic.partitions.len());
-        cx.mutate(partitions.unwrap_or(0), DELETE_TOPICS_STRICT_SINCE)?;
+        cx.charge_mutations(partitions.unwrap_or(0), DELETE_TOPICS_STRICT_SINCE)?;
         Ok(reference)
     };
     let checked: Vec<_> = requested.iter().map(check).collect();
@@ -188,7 +188,7 @@ pub(crate) async fn delete_topics(
         };
     let responses =
         requested.into_iter().zip(merge(checked, applied)).map(topic_response).collect();
-    let throttle_time_ms = cx.pause_for_mutations();
+    let throttle_time_ms = cx.throttle_mutations();
     DeleteTopicsResponse { responses, throttle_time_ms }
 }
 
@@ -198,8 +198,8 @@ pub(crate) async fn create_partitions(
 ) -> CreatePartitionsResponse {
     let counts = occurrences(request.topics.iter().map(|topic| topic.name.clone()));
     let image = cx.image();
-    let capacity = Room::of(&cx);
-    let check = |topic: &CreatePartitionsTopic| -> Result<MorePartitions, ApiError> {
+    let capacity = FileCapacity::new(&cx);
+    let check = |topic: &CreatePartitionsTopic| -> Result<NewPartitions, ApiError> {
         if counts[&topic.name] > 1 {
             return Err(duplicate_topic());
         }
@@ -209,9 +209,9 @@ pub(crate) async fn create_partitions(
         let (current, replicas) =
             (existing.len(), existing.first().map_or(1, |p| p.replicas.len()));
         let added = usize::try_from(topic.count).unwrap_or(0).saturating_sub(current);
-        capacity.take(added, replicas)?;
-        cx.mutate(added, CREATE_PARTITIONS_STRICT_SINCE)?;
-        Ok(MorePartitions {
+        capacity.reserve(added, replicas)?;
+        cx.charge_mutations(added, CREATE_PARTITIONS_STRICT_SINCE)?;
+        Ok(NewPartitions {
             name: topic.name.to_string(),
             total: topic.count,
             assignments: assignments.map(|assignment| assignment.broker_ids.clone()).collect(),
@@ -235,7 +235,7 @@ pub(crate) async fn create_partitions(
             }
         };
     let results = request.topics.iter().zip(merge(checked, applied)).map(topic_response).collect();
-    let throttle_time_ms = cx.pause_for_mutations();
+    let throttle_time_ms = cx.throttle_mutations();
     CreatePartitionsResponse { results, throttle_time_ms }
 }
 
@@ -247,7 +247,7 @@ fn new_topic(cx: &RequestContext, topic: &CreatableTopic) -> NewTopic {
     let configs = topic.configs.iter();
     NewTopic {
         name: topic.name.to_string(),
-        topic_id: fresh_id(cx),
+        topic_id: random_uuid(cx),
         partitions: topic.num_partitions,
         replication_factor: topic.replication_factor,
         assignments: assignments.collect(),
@@ -260,7 +260,7 @@ fn new_topic(cx: &RequestContext, topic: &CreatableTopic) -> NewTopic {
 fn created(cx: &RequestContext, result: TopicResult) -> CreatableTopicResult {
     let name = Str::from(result.name);
     // Partition count, replication factor and configs require DESCRIBE_CONFIGS (KIP-525).
-    if !cx.may(Operation::DescribeConfigs, Resource::Topic(&name)) {
+    if !cx.is_allowed(Operation::DescribeConfigs, Resource::Topic(&name)) {
         let topic_config_error_code = cx.code(ErrorCode::TopicAuthorizationFailed);
         let topic_id = result.topic_id;
         return CreatableTopicResult { name, topic_id, topic_config_error_code, ..no_details() };
@@ -324,7 +324,7 @@ async fn submit(
             tracing::error!(?other, "unexpected controller response to a topic command");
             Err(ErrorCode::UnknownServerError.into())
         }
-        Some(Err(error)) => Err(controller_refusal(error)),
+        Some(Err(error)) => Err(controller_error(error)),
         None => Err(ErrorCode::RequestTimedOut.into()),
     }
 }
@@ -359,7 +359,7 @@ fn merge<T>(
         // The controller returns one result per submitted topic.
         let mut result = results.next().ok_or(ErrorCode::UnknownServerError)?;
         match result.error.take() {
-            Some(error) => Err(ApiError::new(code_of(error.code), error.message)),
+            Some(error) => Err(ApiError::new(wire_code(error.code), error.message)),
             None => Ok(result),
         }
     };

@@ -16,7 +16,7 @@ use headrace_wire::messages::{
 use headrace_wire::{ErrorCode, Str};
 
 use super::lookup;
-use super::producer::ask_with_id;
+use super::producer::route_with_producer_id;
 use crate::access::{Operation, Resource};
 use crate::context::RequestContext;
 
@@ -106,16 +106,10 @@ async fn codes(cx: &RequestContext, transaction: &AddPartitionsToTxnTransaction)
         false => {
             let transaction_v2 = cx.version >= BATCHED_SINCE;
             let groups_below = image.next_group();
-            Request::Add {
-                transactional_id,
-                producer,
-                partitions,
-                second_protocol: transaction_v2,
-                groups_below,
-            }
+            Request::Add { transactional_id, producer, partitions, transaction_v2, groups_below }
         }
     };
-    match cx.broker.transactions.ask(request).await {
+    match cx.broker.transactions.route(request).await {
         Response::Added => for_all(ErrorCode::None),
         Response::Verified { missing } => {
             let code = match cx.version >= ABORTABLE_SINCE {
@@ -149,7 +143,7 @@ fn rejected(
         };
         for index in &topic.partitions {
             let metadata = image.topic(&topic.name).ok_or(ErrorCode::UnknownTopicOrPartition);
-            let metadata = metadata.and_then(|metadata| lookup::raft_group(metadata, *index));
+            let metadata = metadata.and_then(|metadata| lookup::replica_group(metadata, *index));
             if let Err(code) = authorized.and(metadata) {
                 rejected.push((topic.name.clone(), *index, code));
             }
@@ -170,10 +164,10 @@ fn partitions(topics: &[AddPartitionsToTxnTopic]) -> Partitions {
 /// Returns a failed response's error code, downgraded for old request versions.
 fn error_code(cx: &RequestContext, response: &Response) -> ErrorCode {
     match response {
-        Response::Refused(ErrorCode::ProducerFenced) if cx.version < FENCED_SINCE => {
+        Response::Rejected(ErrorCode::ProducerFenced) if cx.version < FENCED_SINCE => {
             ErrorCode::InvalidProducerEpoch
         }
-        Response::Refused(code) => *code,
+        Response::Rejected(code) => *code,
         _ => ErrorCode::UnknownServerError,
     }
 }
@@ -200,10 +194,10 @@ async fn add_offsets(
         transactional_id: request.transactional_id.to_string(),
         producer: Producer { id: request.producer_id, epoch: request.producer_epoch },
         partitions: Partitions::from([(CONSUMER_OFFSETS.to_owned(), [partition].into())]),
-        second_protocol: false,
+        transaction_v2: false,
         groups_below: cx.image().next_group(),
     };
-    match cx.broker.transactions.ask(request).await {
+    match cx.broker.transactions.route(request).await {
         Response::Added => Ok(()),
         other => Err(error_code(cx, &other)),
     }
@@ -228,10 +222,10 @@ async fn end(cx: &RequestContext, request: EndTxnRequest) -> Result<Producer, Er
         transactional_id: request.transactional_id.to_string(),
         producer: Producer { id: request.producer_id, epoch: request.producer_epoch },
         commit: request.committed,
-        second_protocol: transaction_v2,
+        transaction_v2,
         fresh_id,
     };
-    match ask_with_id(cx, build_request).await? {
+    match route_with_producer_id(cx, build_request).await? {
         Response::Producer(producer) => Ok(producer),
         other => Err(error_code(cx, &other)),
     }

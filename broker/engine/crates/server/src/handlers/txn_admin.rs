@@ -1,6 +1,6 @@
 //! DescribeProducers, DescribeTransactions and ListTransactions (KIP-664).
 
-use headrace_txn::{Listed, Request, Response, State};
+use headrace_txn::{Request, Response, State, TransactionListing};
 use headrace_wire::messages::describe_producers::{
     PartitionResponse, ProducerState, TopicRequest, TopicResponse,
 };
@@ -15,7 +15,7 @@ use regex::RegexBuilder;
 
 use super::lookup;
 use crate::access::{Operation, Resource};
-use crate::context::{partition_refusal, ApiError, RequestContext};
+use crate::context::{partition_error, ApiError, RequestContext};
 
 /// Memory limit for a client's compiled pattern.
 const MAX_PATTERN_BYTES: usize = 1 << 20;
@@ -54,8 +54,8 @@ async fn producers(
     let image = cx.image();
     let metadata = image.topic(&topic.name).ok_or(ErrorCode::UnknownTopicOrPartition)?;
     // Followers respond too, because tools query every replica to find hanging transactions.
-    let handle = lookup::replica(cx, lookup::raft_group(metadata, index)?)?;
-    let producers = handle.producers().await.map_err(partition_refusal)?;
+    let handle = lookup::replica(cx, lookup::replica_group(metadata, index)?)?;
+    let producers = handle.producers().await.map_err(partition_error)?;
     let state = |info: headrace_cluster::ProducerInfo| ProducerState {
         producer_id: info.producer_id,
         producer_epoch: i32::from(info.epoch),
@@ -87,12 +87,12 @@ async fn describe(cx: &RequestContext, id: &Str) -> Result<TransactionState, Err
     if id.is_empty() {
         return Err(ErrorCode::InvalidRequest);
     }
-    let description = match cx.broker.transactions.ask(Request::Describe(id.to_string())).await {
+    let description = match cx.broker.transactions.route(Request::Describe(id.to_string())).await {
         Response::Description(description) => description,
-        Response::Refused(code) => return Err(code),
+        Response::Rejected(code) => return Err(code),
         _ => return Err(ErrorCode::UnknownServerError),
     };
-    let visible = |topic: &str| cx.may(Operation::Describe, Resource::Topic(topic));
+    let visible = |topic: &str| cx.is_allowed(Operation::Describe, Resource::Topic(topic));
     let topics = description.partitions.into_iter().filter(|(topic, _)| visible(topic));
     let topics = topics.map(|(topic, indexes)| TopicData {
         topic: Str::from(topic),
@@ -137,7 +137,7 @@ pub(crate) async fn list_transactions(
         }
     };
     let now_ms = cx.broker.env.clock.now_ms();
-    let matches = |listed: &Listed| {
+    let matches = |listed: &TransactionListing| {
         let states =
             filters.is_empty() || filters.iter().any(|name| listed.state.name() == &**name);
         let ids = &request.producer_id_filters;
@@ -146,7 +146,7 @@ pub(crate) async fn list_transactions(
             || now_ms.saturating_sub(listed.start_ms) > request.duration_filter;
         let id_matches = pattern.as_ref().is_none_or(|p| p.is_match(&listed.transactional_id));
         let id = Resource::TransactionalId(&listed.transactional_id);
-        id_matches && states && ids && old_enough && cx.may(Operation::Describe, id)
+        id_matches && states && ids && old_enough && cx.is_allowed(Operation::Describe, id)
     };
     let states = transactions.into_iter().filter(matches).map(|listed| {
         list_transactions::TransactionState {

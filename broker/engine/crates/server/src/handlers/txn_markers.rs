@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use headrace_cluster::controller::names::CONSUMER_OFFSETS;
 use headrace_cluster::image::Image;
-use headrace_cluster::{Acks, AppendOptions, BoxFuture, ProducerRules};
+use headrace_cluster::{Acks, AppendOptions, BoxFuture, ProducerChecks};
 use headrace_wire::marker::Marker;
 use headrace_wire::messages::write_txn_markers::{
     WritableTxnMarker, WritableTxnMarkerPartitionResult, WritableTxnMarkerResult,
@@ -15,7 +15,7 @@ use headrace_wire::ErrorCode;
 
 use super::lookup;
 use crate::access::{Operation, Resource};
-use crate::context::{partition_refusal, RequestContext};
+use crate::context::{partition_error, RequestContext};
 use crate::coordinator::MarkerRequest;
 
 /// The coordinator retries markers that are not durable within this time.
@@ -82,8 +82,8 @@ fn submit(
     let transaction_v2 = requested.transaction_version >= TRANSACTION_V2;
     let topics = requested.topics.iter().map(|topic| {
         let submit_partition = |index: &i32| -> BoxFuture<ErrorCode> {
-            let rules = ProducerRules {
-                second_protocol: transaction_v2,
+            let rules = ProducerChecks {
+                transaction_v2,
                 verified: None,
                 began_before: began_before.next(),
             };
@@ -101,30 +101,30 @@ fn append_marker(
     image: &Image,
     (topic, index): (&str, i32),
     marker: Marker,
-    rules: ProducerRules,
+    rules: ProducerChecks,
 ) -> Result<BoxFuture<ErrorCode>, ErrorCode> {
     if marker.producer_id < 0 || marker.producer_epoch < 0 {
         return Err(ErrorCode::InvalidRequest);
     }
     let metadata = image.topic(topic).ok_or(ErrorCode::UnknownTopicOrPartition)?;
-    let group = lookup::raft_group(metadata, index)?;
+    let group = lookup::replica_group(metadata, index)?;
     if topic == CONSUMER_OFFSETS {
         // The group coordinator writes this marker to order it with the offset commits.
         let coordinators = cx.broker.coordinators.clone();
         return Ok(Box::pin(async move {
             coordinators
-                .end_transaction(index, marker, rules.second_protocol, rules.began_before)
+                .end_transaction(index, marker, rules.transaction_v2, rules.began_before)
                 .await
         }));
     }
     let handle = lookup::replica(cx, group)?;
-    let options = AppendOptions::new(Acks::All).with_rules(rules);
+    let options = AppendOptions::new(Acks::All).with_producer_checks(rules);
     let now_ms = cx.broker.env.clock.now_ms();
     let appended = handle.append(marker.batch(now_ms), options);
     Ok(Box::pin(async move {
         match appended.await {
             Ok(_) => ErrorCode::None,
-            Err(error) => partition_refusal(error).code,
+            Err(error) => partition_error(error).code,
         }
     }))
 }

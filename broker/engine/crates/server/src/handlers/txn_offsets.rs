@@ -9,9 +9,9 @@ use headrace_wire::messages::txn_offset_commit::{
 use headrace_wire::messages::{TxnOffsetCommitRequest, TxnOffsetCommitResponse};
 use headrace_wire::{ErrorCode, Str};
 
-use super::group_kinds::exclude_share;
+use super::group_types::exclude_share;
 use super::lookup;
-use super::txn_verify::{self, Question};
+use super::txn_verify::{self, Verification};
 use crate::access::{Operation, Resource};
 use crate::context::RequestContext;
 
@@ -40,7 +40,7 @@ pub(crate) async fn txn_offset_commit(
                 continue;
             }
         };
-        let exists = |index: i32| lookup::raft_group(metadata, index).is_ok();
+        let exists = |index: i32| lookup::replica_group(metadata, index).is_ok();
         let (present, absent): (Vec<_>, Vec<_>) = std::mem::take(&mut topic.partitions)
             .into_iter()
             .partition(|partition| exists(partition.partition_index));
@@ -112,14 +112,14 @@ async fn verify(
     let guard = handle.verify(producer.id, producer.epoch).await;
     let Some(guard) = guard.map_err(|_| ErrorCode::NotCoordinator)? else { return Ok(None) };
     let add = cx.version >= IMPLICIT_ADD_SINCE;
-    if add || image.here().transaction_partition_verification {
-        let verification = Question {
+    if add || image.local_config().transaction_partition_verification {
+        let verification = Verification {
             transactional_id: request.transactional_id.clone(),
             producer,
             partitions: vec![(Str::from(CONSUMER_OFFSETS), partition)],
             add,
         };
-        match txn_verify::ask(cx, &verification).await[0] {
+        match txn_verify::verify(cx, &verification).await[0] {
             ErrorCode::None => {}
             code => return Err(client_error(code, add)),
         }

@@ -21,7 +21,7 @@ const RETRY_TIMEOUT: Duration = Duration::from_secs(1);
 const RETRY_BACKOFF: Duration = Duration::from_millis(10);
 
 /// Partitions in which a transaction is about to begin.
-pub(super) struct Question {
+pub(super) struct Verification {
     pub transactional_id: Str,
     pub producer: Producer,
     pub partitions: Vec<(Str, i32)>,
@@ -30,7 +30,7 @@ pub(super) struct Question {
 }
 
 /// Returns the coordinator's error code for each partition, in request order.
-pub(super) async fn ask(cx: &RequestContext, verification: &Question) -> Vec<ErrorCode> {
+pub(super) async fn verify(cx: &RequestContext, verification: &Verification) -> Vec<ErrorCode> {
     let deadline = Instant::now() + RETRY_TIMEOUT;
     loop {
         let codes = verify_once(cx, verification).await;
@@ -50,7 +50,7 @@ pub(super) async fn ask(cx: &RequestContext, verification: &Question) -> Vec<Err
 
 async fn verify_once(
     cx: &RequestContext,
-    verification: &Question,
+    verification: &Verification,
 ) -> Result<Vec<ErrorCode>, ErrorCode> {
     let id = &verification.transactional_id;
     let node = cx.broker.transactions.find(id).await?;
@@ -68,7 +68,7 @@ async fn verify_once(
         }],
         ..Default::default()
     };
-    let sent = cx.broker.peers.ask(node, VERSION, &request).await;
+    let sent = cx.broker.peers.send(node, VERSION, &request).await;
     let response = sent.map_err(|error| {
         tracing::debug!(transactional_id = %id, %error, "failed to verify transaction");
         ErrorCode::CoordinatorNotAvailable

@@ -18,7 +18,7 @@ use uuid::Uuid;
 use super::await_leaders::request_timeout;
 use super::metadata::cluster_id;
 use crate::access::{Operation, Resource};
-use crate::context::{code_of, controller_refusal, ApiError, RequestContext};
+use crate::context::{controller_error, wire_code, ApiError, RequestContext};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// RemoveRaftVoter has no timeout field. This also allows time to remove an unregistered node.
@@ -130,10 +130,10 @@ async fn set_voter_property(
     };
     let changes = vec![ConfigChange { resource: ConfigResource::Node(id), ops: vec![op] }];
     let command = ControllerCommand::AlterConfigs { changes, validate_only: false, replace: false };
-    let reply = cx.node().controller_request(command).await.map_err(controller_refusal)?;
+    let reply = cx.node().controller_request(command).await.map_err(controller_error)?;
     let ControllerReply::Configs(results) = reply else { return Ok(()) };
     match results.into_iter().find_map(|result| result.error) {
-        Some(error) => Err(ApiError::new(code_of(error.code), error.message)),
+        Some(error) => Err(ApiError::new(wire_code(error.code), error.message)),
         None => Ok(()),
     }
 }

@@ -14,13 +14,13 @@ use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use super::answers::Pace;
 use super::budget::{Budget, Charge};
-use super::flight::Flight;
 use super::frame::{Frame, FrameError, FrameReader};
+use super::in_flight::InFlight;
 use super::outbox::Outbox;
-use super::service::{Answer, Call, Peer, Reply, Service};
-use super::strangers::Place;
+use super::pending_auth::AuthSlot;
+use super::response_memory::SendWindow;
+use super::service::{Call, Peer, Reply, ReplyFuture, Service};
 
 /// Ready responses are coalesced up to this size before a write.
 const COALESCE_BYTES: usize = 1 << 20;
@@ -31,7 +31,7 @@ const AUTH_TIMEOUT: Duration = Duration::from_secs(30);
 const WATCHDOG_INTERVAL: Duration = Duration::from_secs(15);
 
 #[derive(Clone, Debug)]
-pub(crate) struct Limits {
+pub(crate) struct ConnectionLimits {
     pub budget: Budget,
     pub request_max_bytes: usize,
     pub in_flight: usize,
@@ -42,13 +42,13 @@ pub(crate) struct Limits {
 
 /// Why a connection ended, which determines how it is logged.
 #[derive(Debug)]
-pub(super) enum End {
+pub(super) enum CloseReason {
     /// Either side closed it gracefully.
     Clean,
     /// The idle timeout expired.
     Idle,
     /// The peer violated the protocol or a limit.
-    Refused(String),
+    Rejected(String),
     /// A frame longer than the limit.
     TooLarge(FrameError),
     /// The socket failed.
@@ -57,8 +57,8 @@ pub(super) enum End {
 
 /// A request waiting for earlier ones to finish.
 struct Parked {
-    answer: Answer,
-    overlaps: bool,
+    reply: ReplyFuture,
+    pipelined: bool,
     charge: Charge,
 }
 
@@ -66,16 +66,16 @@ pub(super) struct Connection<S: Service> {
     service: Arc<S>,
     session: Arc<S::Session>,
     address: SocketAddr,
-    pace: Arc<Pace>,
+    send_window: Arc<SendWindow>,
     opened: Instant,
-    is_known: bool,
+    is_authenticated: bool,
     /// Held until the peer authenticates.
-    auth_slot: Option<Place>,
-    limits: Limits,
+    auth_slot: Option<AuthSlot>,
+    limits: ConnectionLimits,
     frames: FrameReader,
-    in_flight: Flight,
+    in_flight: InFlight,
     /// Whether the in-flight requests allow pipelining.
-    overlaps: bool,
+    pipelined: bool,
     parked: Option<Parked>,
     outbox: Outbox,
     closing: watch::Sender<bool>,
@@ -92,10 +92,15 @@ enum Event {
 
 impl<S: Service> Connection<S> {
     /// `peer.closing` is replaced by the connection's own signal.
-    pub fn new(service: Arc<S>, mut peer: Peer, auth_slot: Option<Place>, limits: Limits) -> Self {
+    pub fn new(
+        service: Arc<S>,
+        mut peer: Peer,
+        auth_slot: Option<AuthSlot>,
+        limits: ConnectionLimits,
+    ) -> Self {
         let (closing, closing_rx) = watch::channel(false);
         peer.closing = closing_rx;
-        let (address, send_window) = (peer.address, Arc::clone(&peer.pace));
+        let (address, send_window) = (peer.address, Arc::clone(&peer.send_window));
         let session = service.open(peer);
         let frame_limit = limits.request_max_bytes.min(MAX_PRE_AUTH_FRAME_BYTES);
         let frames = FrameReader::new(limits.budget.clone(), frame_limit);
@@ -103,14 +108,14 @@ impl<S: Service> Connection<S> {
             service,
             session,
             address,
-            pace: send_window,
+            send_window,
             opened: Instant::now(),
-            is_known: false,
+            is_authenticated: false,
             auth_slot,
             limits,
             frames,
-            in_flight: Flight::default(),
-            overlaps: true,
+            in_flight: InFlight::default(),
+            pipelined: true,
             parked: None,
             outbox: Outbox::default(),
             closing,
@@ -124,7 +129,7 @@ impl<S: Service> Connection<S> {
         mut reader: R,
         mut writer: W,
         stop: watch::Receiver<bool>,
-    ) -> End
+    ) -> CloseReason
     where
         R: AsyncRead + Unpin,
         W: AsyncWrite + Unpin,
@@ -141,7 +146,7 @@ impl<S: Service> Connection<S> {
         reader: &mut R,
         writer: &mut W,
         mut stop: watch::Receiver<bool>,
-    ) -> End
+    ) -> CloseReason
     where
         R: AsyncRead + Unpin,
         W: AsyncWrite + Unpin,
@@ -151,17 +156,17 @@ impl<S: Service> Connection<S> {
         tokio::pin!(watchdog);
         let mut was_reading = true;
         loop {
-            if !self.is_known && self.service.is_known(&self.session) {
-                self.is_known = true;
+            if !self.is_authenticated && self.service.is_authenticated(&self.session) {
+                self.is_authenticated = true;
                 self.auth_slot = None;
-                self.frames.allow(self.limits.request_max_bytes);
+                self.frames.set_limit(self.limits.request_max_bytes);
             }
             self.unpark();
             let draining = self.draining_until.is_some();
             if draining && self.in_flight.is_empty() && self.parked.is_none() {
-                return End::Clean;
+                return CloseReason::Clean;
             }
-            let paused = self.service.paused(&self.session).map(Instant::from_std);
+            let paused = self.service.muted_until(&self.session).map(Instant::from_std);
             let paused = paused.filter(|&deadline| !draining && deadline > Instant::now());
             let can_read = self.has_capacity() && !draining && paused.is_none();
             if can_read && !was_reading {
@@ -196,24 +201,23 @@ impl<S: Service> Connection<S> {
     }
 
     /// Dispatches a frame and parks the request until it can start.
-    fn accept(&mut self, frame: Frame) -> Option<End> {
+    fn accept(&mut self, frame: Frame) -> Option<CloseReason> {
         self.service.traffic(&self.session, frame.body.len() + 4, 0);
         match self.service.call(&self.session, frame.body) {
-            Call::Run { answer: reply, overlaps: pipelined } => {
-                self.parked =
-                    Some(Parked { answer: reply, overlaps: pipelined, charge: frame.charge });
+            Call::Run { reply, pipelined } => {
+                self.parked = Some(Parked { reply, pipelined, charge: frame.charge });
                 None
             }
-            Call::Close(reason) => Some(End::Refused(reason)),
+            Call::Close(reason) => Some(CloseReason::Rejected(reason)),
         }
     }
 
     /// Starts the parked request if it can run alongside those in flight.
     fn unpark(&mut self) {
         let free = self.in_flight.is_empty();
-        if let Some(next) = self.parked.take_if(|next| free || (self.overlaps && next.overlaps)) {
-            self.overlaps = next.overlaps;
-            self.in_flight.push(next.answer, next.charge);
+        if let Some(next) = self.parked.take_if(|next| free || (self.pipelined && next.pipelined)) {
+            self.pipelined = next.pipelined;
+            self.in_flight.push(next.reply, next.charge);
         }
     }
 
@@ -231,28 +235,28 @@ impl<S: Service> Connection<S> {
         self.parked.is_none() && self.in_flight.len() < self.limits.in_flight
     }
 
-    fn check_timeouts(&self) -> Option<End> {
+    fn check_timeouts(&self) -> Option<CloseReason> {
         let now = Instant::now();
         if self.draining_until.is_some_and(|until| now >= until) {
-            return Some(End::Clean);
+            return Some(CloseReason::Clean);
         }
-        if !self.is_known && now.duration_since(self.opened) >= AUTH_TIMEOUT {
-            return Some(End::Refused("authentication timed out".to_owned()));
+        if !self.is_authenticated && now.duration_since(self.opened) >= AUTH_TIMEOUT {
+            return Some(CloseReason::Rejected("authentication timed out".to_owned()));
         }
         if self.frames.deadline(self.limits.stall).is_some_and(|deadline| now >= deadline) {
             // A stall is not the peer's fault while the server is not reading.
             let paused =
-                self.service.paused(&self.session).is_some_and(|until| until > now.into_std());
+                self.service.muted_until(&self.session).is_some_and(|until| until > now.into_std());
             return (self.has_capacity() && !paused)
-                .then(|| End::Refused("a request was sent too slowly".to_owned()));
+                .then(|| CloseReason::Rejected("a request was sent too slowly".to_owned()));
         }
         let is_idle = self.in_flight.is_empty()
             && now.duration_since(self.frames.last_progress()) >= self.limits.idle;
-        is_idle.then_some(End::Idle)
+        is_idle.then_some(CloseReason::Idle)
     }
 
     /// Writes a reply together with any others that are ready.
-    async fn send<W>(&mut self, reply: Reply, writer: &mut W) -> Option<End>
+    async fn send<W>(&mut self, reply: Reply, writer: &mut W) -> Option<CloseReason>
     where
         W: AsyncWrite + Unpin,
     {
@@ -261,14 +265,14 @@ impl<S: Service> Connection<S> {
         while let Some(reply) = next.take() {
             match reply {
                 Reply::Send(chunks, lease) => self.outbox.push(chunks, lease),
-                Reply::Last(chunks, lease) => {
+                Reply::SendAndClose(chunks, lease) => {
                     self.outbox.push(chunks, lease);
-                    end = Some(End::Clean);
+                    end = Some(CloseReason::Clean);
                     break;
                 }
                 Reply::Nothing => {}
                 Reply::Close(reason) => {
-                    end = Some(End::Refused(reason));
+                    end = Some(CloseReason::Rejected(reason));
                     break;
                 }
             }
@@ -280,14 +284,17 @@ impl<S: Service> Connection<S> {
         let started = Instant::now();
         let written = self.outbox.write_to(writer, self.limits.stall).await;
         let elapsed = started.elapsed();
-        self.outbox.take_shares().iter().for_each(|lease| lease.taken(self.address, elapsed));
+        self.outbox
+            .take_leases()
+            .iter()
+            .for_each(|lease| lease.warn_if_slow(self.address, elapsed));
         match written {
             Ok(bytes) => {
-                self.pace.wrote(bytes, elapsed);
+                self.send_window.record_write(bytes, elapsed);
                 self.service.traffic(&self.session, 0, bytes);
                 end
             }
-            Err(error) => Some(End::Broken(error)),
+            Err(error) => Some(CloseReason::Broken(error)),
         }
     }
 }
@@ -300,10 +307,10 @@ async fn sleep_until(time: Option<Instant>) {
     }
 }
 
-fn close_reason(error: FrameError) -> End {
+fn close_reason(error: FrameError) -> CloseReason {
     match error {
-        FrameError::Io(error) => End::Broken(error),
-        FrameError::TooLarge { .. } => End::TooLarge(error),
-        other => End::Refused(other.to_string()),
+        FrameError::Io(error) => CloseReason::Broken(error),
+        FrameError::TooLarge { .. } => CloseReason::TooLarge(error),
+        other => CloseReason::Rejected(other.to_string()),
     }
 }

@@ -101,7 +101,7 @@ impl FrameReader {
         }
     }
 
-    pub fn allow(&mut self, limit: usize) {
+    pub fn set_limit(&mut self, limit: usize) {
         self.limit = limit;
     }
 

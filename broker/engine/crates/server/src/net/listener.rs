@@ -13,10 +13,10 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::Handle;
 use tokio::sync::{watch, Semaphore};
 
-use super::connection::{Connection, End, Limits};
-use super::rarely::Rarely;
+use super::connection::{CloseReason, Connection, ConnectionLimits};
+use super::log_limiter::LogLimiter;
+use super::pending_auth::{AuthSlot, Eviction, PendingAuth};
 use super::service::{Peer, Service};
-use super::strangers::{Notice, Place, Strangers};
 use crate::config::{ListenerConfig, ServerConfig};
 
 const BACKLOG: i32 = 4096;
@@ -68,16 +68,16 @@ pub struct Listeners {
 
 struct Shared<S> {
     service: Arc<S>,
-    limits: Limits,
+    limits: ConnectionLimits,
     slots: Arc<Semaphore>,
     per_ip: PerIp,
-    pending_auth: Strangers,
+    pending_auth: PendingAuth,
     next_id: AtomicU64,
     stop: watch::Receiver<bool>,
-    limit_log: Rarely,
-    rejection_log: Rarely,
+    limit_log: LogLimiter,
+    rejection_log: LogLimiter,
     /// Separate, so that port scanners cannot suppress the message about a misconfigured client.
-    plaintext_log: Rarely,
+    plaintext_log: LogLimiter,
 }
 
 impl Listeners {
@@ -88,7 +88,7 @@ impl Listeners {
     /// [`BindError`] with the listener's name and address.
     pub(crate) fn start<S: Service>(
         config: &ServerConfig,
-        limits: Limits,
+        limits: ConnectionLimits,
         service: Arc<S>,
         runtime: &Handle,
     ) -> Result<Self, BindError> {
@@ -121,12 +121,12 @@ impl Listeners {
             limits,
             slots: Arc::clone(&slots),
             per_ip: PerIp::new(config.max_connections_per_ip),
-            pending_auth: Strangers::new(config.max_connections),
+            pending_auth: PendingAuth::new(config.max_connections),
             next_id: AtomicU64::new(1),
             stop: stopped,
-            limit_log: Rarely::every(LOG_INTERVAL),
-            rejection_log: Rarely::every(LOG_INTERVAL),
-            plaintext_log: Rarely::every(LOG_INTERVAL),
+            limit_log: LogLimiter::every(LOG_INTERVAL),
+            rejection_log: LogLimiter::every(LOG_INTERVAL),
+            plaintext_log: LogLimiter::every(LOG_INTERVAL),
         });
         for bound in bound_listeners {
             runtime.spawn(accept(Arc::clone(&shared), bound));
@@ -199,7 +199,7 @@ async fn accept<S: Service>(shared: Arc<Shared<S>>, bound: Arc<BoundListener>) {
     tracing::info!(listener = %name, %address, tls = tls.is_some(), "kafka listener open");
     let follow_files = async {
         match tls {
-            Some(tls) => tls.follow_files().await,
+            Some(tls) => tls.watch_files().await,
             None => std::future::pending().await,
         }
     };
@@ -252,7 +252,7 @@ fn admit<S: Service>(
     let (shared, bound) = (Arc::clone(shared), Arc::clone(bound));
     tokio::spawn(async move {
         let _held = (slot, ip_slot);
-        let delay = shared.service.holds_up(address.ip());
+        let delay = shared.service.connection_throttle(address.ip());
         if !delay.is_zero() {
             tokio::time::sleep(delay.min(MAX_CONNECT_THROTTLE)).await;
             return;
@@ -261,14 +261,14 @@ fn admit<S: Service>(
         let _ = stream.set_nodelay(true);
         let (auth_slot, eviction) = match bound.needs_handshake {
             true => {
-                let (auth_slot, eviction) = shared.pending_auth.enter(id);
+                let (auth_slot, eviction) = shared.pending_auth.register(id);
                 (Some(auth_slot), eviction)
             }
-            false => (None, Notice::never()),
+            false => (None, Eviction::never()),
         };
         tokio::select! {
             () = handshake_and_serve(&shared, &bound, stream, (address, id), auth_slot) => {}
-            () = eviction.given() => {
+            () = eviction.wait() => {
                 if let Some(suppressed) = shared.limit_log.allow() {
                     let listener = &bound.name;
                     tracing::warn!(
@@ -287,7 +287,7 @@ async fn handshake_and_serve<S: Service>(
     bound: &BoundListener,
     stream: TcpStream,
     (address, id): (SocketAddr, u64),
-    auth_slot: Option<Place>,
+    auth_slot: Option<AuthSlot>,
 ) {
     let stream = match &bound.tls {
         None => Ok(stream.into()),
@@ -336,7 +336,7 @@ async fn serve<S: Service>(
     bound: &BoundListener,
     stream: Stream,
     (address, id): (SocketAddr, u64),
-    auth_slot: Option<Place>,
+    auth_slot: Option<AuthSlot>,
 ) {
     let stop = shared.stop.clone();
     let (closing, pace) = (stop.clone(), Arc::default());
@@ -345,7 +345,7 @@ async fn serve<S: Service>(
         address,
         listener: Arc::clone(&bound.name),
         closing,
-        pace,
+        send_window: pace,
         subject: stream.peer_certificate().and_then(subject),
     };
     let connection =
@@ -361,15 +361,15 @@ async fn serve<S: Service>(
         }
     };
     match end {
-        End::Clean => {}
-        End::Idle => tracing::debug!(peer = %address, "idle connection closed"),
-        End::Broken(error) => tracing::debug!(peer = %address, %error, "connection broken"),
-        End::TooLarge(error) => {
+        CloseReason::Clean => {}
+        CloseReason::Idle => tracing::debug!(peer = %address, "idle connection closed"),
+        CloseReason::Broken(error) => tracing::debug!(peer = %address, %error, "connection broken"),
+        CloseReason::TooLarge(error) => {
             if let Some(suppressed) = shared.rejection_log.allow() {
                 tracing::warn!(peer = %address, suppressed, "connection closed: {error}");
             }
         }
-        End::Refused(reason) => {
+        CloseReason::Rejected(reason) => {
             if let Some(suppressed) = shared.rejection_log.allow() {
                 tracing::info!(peer = %address, reason, suppressed, "connection closed");
             }

@@ -1,23 +1,23 @@
 //! Listeners, connections, framing and memory limits, independent of the Kafka API.
 
-mod answers;
 mod budget;
 mod connection;
-mod flight;
 mod frame;
+mod in_flight;
 mod listener;
+mod log_limiter;
 mod outbox;
-mod rarely;
+mod pending_auth;
+mod response_memory;
 mod service;
-mod strangers;
 
 #[cfg(test)]
 mod tests;
 
-pub use answers::{Answers, Pace, Share, Usage};
 pub use budget::Budget;
 pub use listener::{BindError, Listeners};
-pub use rarely::Rarely;
-pub use service::{Answer, Call, Peer, Reply, Service};
+pub use log_limiter::LogLimiter;
+pub use response_memory::{MemoryLease, MemoryUsage, ResponseMemory, SendWindow};
+pub use service::{Call, Peer, Reply, ReplyFuture, Service};
 
-pub(crate) use connection::Limits;
+pub(crate) use connection::ConnectionLimits;

@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::{Buf, Bytes};
 use tokio::io::{AsyncWrite, AsyncWriteExt};
 
-use super::answers::Share;
+use super::response_memory::MemoryLease;
 
 /// Slices per write. Linux allows 1,024, but 64 already amortize the system call.
 const SLICES: usize = 64;
@@ -16,13 +16,13 @@ const SLICES: usize = 64;
 #[derive(Debug, Default)]
 pub struct Outbox {
     chunks: VecDeque<Bytes>,
-    leases: Vec<Share>,
+    leases: Vec<MemoryLease>,
     bytes: usize,
 }
 
 impl Outbox {
     /// Queues one response.
-    pub fn push(&mut self, chunks: Vec<Bytes>, lease: Share) {
+    pub fn push(&mut self, chunks: Vec<Bytes>, lease: MemoryLease) {
         self.bytes += chunks.iter().map(Bytes::len).sum::<usize>();
         self.chunks.extend(chunks.into_iter().filter(|chunk| !chunk.is_empty()));
         if lease.bytes() > 0 {
@@ -36,7 +36,7 @@ impl Outbox {
     }
 
     /// Removes the leases after a write has completed or failed.
-    pub fn take_shares(&mut self) -> Vec<Share> {
+    pub fn take_leases(&mut self) -> Vec<MemoryLease> {
         std::mem::take(&mut self.leases)
     }
 
@@ -94,7 +94,7 @@ mod tests {
         let mut outbox = Outbox::default();
         let chunks: Vec<Bytes> = (0..300usize).map(|i| Bytes::from(vec![i as u8; i])).collect();
         let expected: Vec<u8> = chunks.iter().flat_map(|c| c.to_vec()).collect();
-        outbox.push(chunks, Share::default());
+        outbox.push(chunks, MemoryLease::default());
         let (mut near, mut far) = tokio::io::duplex(97);
         let reading = tokio::spawn(async move {
             let mut received = Vec::new();
@@ -109,7 +109,7 @@ mod tests {
     #[tokio::test]
     async fn buffered_writer_is_flushed() {
         let mut outbox = Outbox::default();
-        outbox.push(vec![Bytes::from_static(b"all of it")], Share::default());
+        outbox.push(vec![Bytes::from_static(b"all of it")], MemoryLease::default());
         let (near, mut far) = tokio::io::duplex(100);
         let mut near = tokio::io::BufWriter::new(near);
         outbox.write_to(&mut near, Duration::from_secs(5)).await.expect("write succeeds");
@@ -122,7 +122,7 @@ mod tests {
     #[tokio::test]
     async fn stalled_peer_times_out() {
         let mut outbox = Outbox::default();
-        outbox.push(vec![Bytes::from(vec![0; 1_000])], Share::default());
+        outbox.push(vec![Bytes::from(vec![0; 1_000])], MemoryLease::default());
         let (mut near, _far) = tokio::io::duplex(10);
         let error = outbox.write_to(&mut near, Duration::from_millis(20)).await.expect_err("full");
         assert_eq!(error.kind(), io::ErrorKind::TimedOut);

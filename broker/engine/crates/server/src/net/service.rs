@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use tokio::sync::watch;
 
-use super::answers::{Pace, Share};
+use super::response_memory::{MemoryLease, SendWindow};
 
 /// The other end of a connection, as the service sees it.
 #[derive(Clone, Debug)]
@@ -22,22 +22,22 @@ pub struct Peer {
     pub listener: Arc<str>,
     /// Becomes true on disconnect or shutdown, at which point long polls should return.
     pub closing: watch::Receiver<bool>,
-    pub pace: Arc<Pace>,
+    pub send_window: Arc<SendWindow>,
     /// The client certificate's subject, for example `CN=ann,O=Acme`.
     pub subject: Option<String>,
 }
 
-pub type Answer = Pin<Box<dyn Future<Output = Reply> + Send>>;
+pub type ReplyFuture = Pin<Box<dyn Future<Output = Reply> + Send>>;
 
 /// The result of dispatching a frame.
 pub enum Call {
     /// Run the request. The future must do nothing until polled; first polls happen in arrival
     /// order.
     Run {
-        answer: Answer,
+        reply: ReplyFuture,
         /// Whether it may run concurrently with adjacent pipelined requests. All other requests run
         /// one at a time, as in Apache Kafka.
-        overlaps: bool,
+        pipelined: bool,
     },
     /// Close the connection and log this reason.
     Close(String),
@@ -46,9 +46,9 @@ pub enum Call {
 /// The outcome of a request.
 pub enum Reply {
     /// The response chunks, starting with the length prefix, and their memory lease.
-    Send(Vec<Bytes>, Share),
+    Send(Vec<Bytes>, MemoryLease),
     /// Like `Send`, but closes the connection afterward.
-    Last(Vec<Bytes>, Share),
+    SendAndClose(Vec<Bytes>, MemoryLease),
     /// No response is expected (acks=0).
     Nothing,
     /// Close the connection, because no response can express the error.
@@ -57,9 +57,9 @@ pub enum Reply {
 
 impl Reply {
     /// Makes the connection close after this reply.
-    pub fn and_end(self) -> Reply {
+    pub fn then_close(self) -> Reply {
         match self {
-            Reply::Send(chunks, lease) => Reply::Last(chunks, lease),
+            Reply::Send(chunks, lease) => Reply::SendAndClose(chunks, lease),
             other => other,
         }
     }
@@ -77,15 +77,15 @@ pub trait Service: Send + Sync + 'static {
     fn open(&self, peer: Peer) -> Arc<Self::Session>;
 
     /// Unauthenticated connections have a smaller frame limit and a time limit.
-    fn is_known(&self, session: &Self::Session) -> bool;
+    fn is_authenticated(&self, session: &Self::Session) -> bool;
 
     /// Returns when reading from a throttled connection resumes.
-    fn paused(&self, _session: &Self::Session) -> Option<Instant> {
+    fn muted_until(&self, _session: &Self::Session) -> Option<Instant> {
         None
     }
 
     /// Returns how long to hold a new connection before closing it, or zero to accept it.
-    fn holds_up(&self, _address: IpAddr) -> Duration {
+    fn connection_throttle(&self, _address: IpAddr) -> Duration {
         Duration::ZERO
     }
 

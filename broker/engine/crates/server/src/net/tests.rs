@@ -65,7 +65,7 @@ impl Service for EchoService {
         Arc::new(EchoSession(peer, Arc::clone(&self.0)))
     }
 
-    fn is_known(&self, _session: &EchoSession) -> bool {
+    fn is_authenticated(&self, _session: &EchoSession) -> bool {
         true
     }
 
@@ -91,11 +91,13 @@ impl Service for EchoService {
             echo.running.fetch_sub(1, Ordering::SeqCst);
             match kind {
                 b'n' => Reply::Nothing,
-                b'l' => Reply::Last(vec![Bytes::from(framed(&frame))], Share::default()),
-                _ => Reply::Send(vec![Bytes::from(framed(&frame))], Share::default()),
+                b'l' => {
+                    Reply::SendAndClose(vec![Bytes::from(framed(&frame))], MemoryLease::default())
+                }
+                _ => Reply::Send(vec![Bytes::from(framed(&frame))], MemoryLease::default()),
             }
         };
-        Call::Run { answer: Box::pin(reply), overlaps: kind == b'p' }
+        Call::Run { reply: Box::pin(reply), pipelined: kind == b'p' }
     }
 
     fn traffic(&self, _session: &EchoSession, _read_bytes: usize, _written_bytes: usize) {}
@@ -108,7 +110,7 @@ struct TestServer {
 }
 
 fn config() -> ServerConfig {
-    let listener = ListenerConfig::open("t", "127.0.0.1", 0);
+    let listener = ListenerConfig::plaintext("t", "127.0.0.1", 0);
     ServerConfig { listeners: vec![listener], ..ServerConfig::default() }
 }
 
@@ -124,7 +126,7 @@ async fn start_with(config: &ServerConfig) -> TestServer {
 
 fn start_unready(config: &ServerConfig) -> TestServer {
     let echo = Arc::new(Echo::default());
-    let limits = Limits {
+    let limits = ConnectionLimits {
         budget: Budget::new(config.queued_max_request_bytes),
         request_max_bytes: config.socket_request_max_bytes,
         in_flight: config.max_in_flight_requests_per_connection,
@@ -324,7 +326,7 @@ async fn bind_error_reports_port_in_use() {
     let server = start_with(&config()).await;
     let mut second = config();
     second.listeners[0].port = server.address.port();
-    let limits = Limits {
+    let limits = ConnectionLimits {
         budget: Budget::new(1 << 20),
         request_max_bytes: 1 << 20,
         in_flight: 1,

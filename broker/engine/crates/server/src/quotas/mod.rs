@@ -21,31 +21,31 @@ const MAX_REQUEST_THROTTLE: Duration = Duration::from_secs(1);
 const CONNECTIONS: &str = "connection_creation_rate";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(crate) enum Used {
+pub(crate) enum QuotaType {
     /// Bytes of produce requests.
-    Produced,
+    Produce,
     /// Bytes of fetched records.
-    Fetched,
+    Fetch,
     /// Handler time as a percentage of one CPU.
-    Processing,
+    Request,
     /// Partitions created or deleted.
     Mutations,
 }
 
-impl Used {
+impl QuotaType {
     fn key(self) -> &'static str {
         match self {
-            Used::Produced => "producer_byte_rate",
-            Used::Fetched => "consumer_byte_rate",
-            Used::Processing => "request_percentage",
-            Used::Mutations => "controller_mutation_rate",
+            QuotaType::Produce => "producer_byte_rate",
+            QuotaType::Fetch => "consumer_byte_rate",
+            QuotaType::Request => "request_percentage",
+            QuotaType::Mutations => "controller_mutation_rate",
         }
     }
 }
 
 /// The quota that applies to a client.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(crate) struct Limit {
+pub(crate) struct Quota {
     /// Units per second.
     pub rate: f64,
     /// Usage is tracked per user.
@@ -54,9 +54,9 @@ pub(crate) struct Limit {
     by_client: bool,
 }
 
-impl Limit {
+impl Quota {
     /// Returns the most specific quota, using Kafka's order of precedence.
-    pub fn find(stored: &Stored, quota_type: Used, user: &str, client: &str) -> Option<Limit> {
+    pub fn find(stored: &Stored, quota_type: QuotaType, user: &str, client: &str) -> Option<Quota> {
         let name = |text: &str| Some(Some(text.to_owned()));
         let (user, client, default) = (name(user), name(client), Some(None));
         let order = [
@@ -75,7 +75,7 @@ impl Limit {
             let parts = parts.into_iter().filter_map(|(kind, name)| Some((kind.to_owned(), name?)));
             let rate =
                 stored.get(&parts.collect::<BTreeMap<_, _>>())?.get(quota_type.key())?.value();
-            Some(Limit { rate, by_user, by_client })
+            Some(Quota { rate, by_user, by_client })
         })
     }
 
@@ -86,11 +86,11 @@ impl Limit {
 }
 
 /// The quota type, user and client ID that share a window.
-type UsageKey = (Used, Option<String>, Option<String>);
+type UsageKey = (QuotaType, Option<String>, Option<String>);
 
 /// Tracks quota usage on this node.
 #[derive(Default)]
-pub(crate) struct Quotas {
+pub(crate) struct QuotaManager {
     windows: Mutex<HashMap<UsageKey, Window>>,
     buckets: Mutex<HashMap<UsageKey, Bucket>>,
     addresses: Mutex<HashMap<IpAddr, Window>>,
@@ -100,16 +100,16 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-fn usage_key(quota_type: Used, limit: Limit, user: &str, client: &str) -> UsageKey {
+fn usage_key(quota_type: QuotaType, limit: Quota, user: &str, client: &str) -> UsageKey {
     let part = |is_tracked: bool, name: &str| is_tracked.then(|| name.to_owned());
     (quota_type, part(limit.by_user, user), part(limit.by_client, client))
 }
 
-impl Quotas {
+impl QuotaManager {
     /// Records usage and returns the throttle time.
-    pub fn spend(
+    pub fn record(
         &self,
-        (quota_type, limit): (Used, Limit),
+        (quota_type, limit): (QuotaType, Quota),
         (user, client): (&str, &str),
         amount: f64,
         now: Instant,
@@ -119,28 +119,28 @@ impl Quotas {
             windows.retain(|_, window| !window.is_empty(now));
         }
         let window = windows.entry(usage_key(quota_type, limit, user, client)).or_default();
-        let throttle = window.spend(amount, limit.rate, now);
+        let throttle = window.record(amount, limit.rate, now);
         match quota_type {
-            Used::Processing => throttle.min(MAX_REQUEST_THROTTLE),
+            QuotaType::Request => throttle.min(MAX_REQUEST_THROTTLE),
             _ => throttle,
         }
     }
 
     /// Charges `count` partition mutations, or returns the throttle time if the quota is exhausted.
-    pub fn mutate(
+    pub fn charge_mutations(
         &self,
-        limit: Limit,
+        limit: Quota,
         (user, client): (&str, &str),
         count: f64,
         now: Instant,
     ) -> Duration {
         let mut buckets = lock(&self.buckets);
         if buckets.len() >= MAX_WINDOWS {
-            buckets.retain(|_, bucket| bucket.empty_for(limit.rate, now) > Duration::ZERO);
+            buckets.retain(|_, bucket| bucket.throttle_time(limit.rate, now) > Duration::ZERO);
         }
-        let bucket = buckets.entry(usage_key(Used::Mutations, limit, user, client));
+        let bucket = buckets.entry(usage_key(QuotaType::Mutations, limit, user, client));
         let bucket = bucket.or_insert_with(|| Bucket::full(limit.rate, now));
-        let throttle = bucket.empty_for(limit.rate, now);
+        let throttle = bucket.throttle_time(limit.rate, now);
         if throttle.is_zero() {
             bucket.take(count);
         }
@@ -162,7 +162,7 @@ impl Quotas {
         if addresses.len() >= MAX_WINDOWS {
             addresses.retain(|_, window| !window.is_empty(now));
         }
-        addresses.entry(ip).or_default().spend(1.0, limit, now)
+        addresses.entry(ip).or_default().record(1.0, limit, now)
     }
 }
 
@@ -183,7 +183,10 @@ mod tests {
             parts.filter_map(|(kind, name)| Some((kind.to_owned(), named(name?)))).collect()
         };
         let rate = |rate: f64| {
-            BTreeMap::from([(Used::Produced.key().to_owned(), Rate::new(rate).expect("finite"))])
+            BTreeMap::from([(
+                QuotaType::Produce.key().to_owned(),
+                Rate::new(rate).expect("finite"),
+            )])
         };
         entries.iter().map(|&(user, client, value)| (entity(user, client), rate(value))).collect()
     }
@@ -204,20 +207,20 @@ mod tests {
         let entries: Vec<_> =
             order.iter().zip(1..).map(|(&(u, c), n)| (u, c, f64::from(n))).collect();
         for index in 0..entries.len() {
-            let quota = Limit::find(&stored(&entries[index..]), Used::Produced, "ann", "app");
+            let quota = Quota::find(&stored(&entries[index..]), QuotaType::Produce, "ann", "app");
             assert_eq!(quota.map(|limit| limit.rate), Some(entries[index].2), "{index}");
         }
-        assert_eq!(Limit::find(&stored(&entries), Used::Fetched, "ann", "app"), None);
-        assert_eq!(Limit::find(&stored(&entries[..1]), Used::Produced, "bob", "app"), None);
+        assert_eq!(Quota::find(&stored(&entries), QuotaType::Fetch, "ann", "app"), None);
+        assert_eq!(Quota::find(&stored(&entries[..1]), QuotaType::Produce, "bob", "app"), None);
     }
 
     #[test]
     fn user_quota_is_shared_only_by_that_users_clients() {
-        let (quotas, now) = (Quotas::default(), Instant::now());
+        let (quotas, now) = (QuotaManager::default(), Instant::now());
         let stored = stored(&[(Some(None), None, 10.0)]);
-        let limit = Limit::find(&stored, Used::Produced, "ann", "a").expect("the default");
+        let limit = Quota::find(&stored, QuotaType::Produce, "ann", "a").expect("the default");
         let spend =
-            |user, client| quotas.spend((Used::Produced, limit), (user, client), 100.0, now);
+            |user, client| quotas.record((QuotaType::Produce, limit), (user, client), 100.0, now);
         assert_eq!(spend("ann", "a"), Duration::ZERO);
         assert_eq!(spend("ann", "b"), Duration::from_secs(10));
         assert_eq!(spend("bob", "a"), Duration::ZERO);

@@ -17,7 +17,7 @@ pub(super) struct Window(VecDeque<(Instant, f64)>);
 
 impl Window {
     /// Records usage and returns the delay that brings the average down to `limit` per second.
-    pub fn spend(&mut self, amount: f64, limit: f64, now: Instant) -> Duration {
+    pub fn record(&mut self, amount: f64, limit: f64, now: Instant) -> Duration {
         while self.0.front().is_some_and(|(started, _)| now - *started >= SAMPLE * SAMPLES) {
             self.0.pop_front();
         }
@@ -50,7 +50,7 @@ impl Bucket {
     }
 
     /// Refills the bucket and returns the time until its balance is no longer negative.
-    pub fn empty_for(&mut self, limit: f64, now: Instant) -> Duration {
+    pub fn throttle_time(&mut self, limit: f64, now: Instant) -> Duration {
         let refill = limit * (now - self.refilled_at).as_secs_f64();
         self.tokens = (self.tokens + refill).min(limit * f64::from(SAMPLES));
         self.refilled_at = now;
@@ -75,7 +75,7 @@ mod tests {
     fn steady_rate_at_quota_is_barely_throttled() {
         let (mut window, started) = (Window::default(), Instant::now());
         for tenth in 0..600 {
-            let wait = window.spend(10.0, 100.0, after(started, f64::from(tenth) / 10.0));
+            let wait = window.record(10.0, 100.0, after(started, f64::from(tenth) / 10.0));
             assert!(wait < Duration::from_millis(150), "{tenth}: {wait:?}");
         }
     }
@@ -84,20 +84,20 @@ mod tests {
     fn burst_is_throttled() {
         let (mut window, started) = (Window::default(), Instant::now());
         // A new window spans ten seconds, so it allows 1,000.
-        assert_eq!(window.spend(1_000.0, 100.0, started), Duration::ZERO);
-        assert_eq!(window.spend(500.0, 100.0, started), Duration::from_secs(5));
+        assert_eq!(window.record(1_000.0, 100.0, started), Duration::ZERO);
+        assert_eq!(window.record(500.0, 100.0, started), Duration::from_secs(5));
         assert!(!window.is_empty(after(started, 5.0)));
         assert!(window.is_empty(after(started, 11.0)));
-        assert_eq!(window.spend(1.0, 100.0, after(started, 11.0)), Duration::ZERO);
+        assert_eq!(window.record(1.0, 100.0, after(started, 11.0)), Duration::ZERO);
     }
 
     #[test]
     fn bucket_allows_overdraft_and_refills() {
         let started = Instant::now();
         let mut bucket = Bucket::full(2.0, started);
-        assert_eq!(bucket.empty_for(2.0, started), Duration::ZERO);
+        assert_eq!(bucket.throttle_time(2.0, started), Duration::ZERO);
         bucket.take(30.0);
-        assert_eq!(bucket.empty_for(2.0, started), Duration::from_secs(4));
-        assert_eq!(bucket.empty_for(2.0, after(started, 4.0)), Duration::ZERO);
+        assert_eq!(bucket.throttle_time(2.0, started), Duration::from_secs(4));
+        assert_eq!(bucket.throttle_time(2.0, after(started, 4.0)), Duration::ZERO);
     }
 }

@@ -2,11 +2,11 @@
 
 use headrace_cluster::image::Image;
 use headrace_cluster::Isolation;
-use headrace_groups::share::{GroupsConfig, Limits};
+use headrace_groups::share::{GroupsConfig, SharePartitionLimits};
 
 /// Where a share group without offsets starts (`share.auto.offset.reset`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Reset {
+pub(crate) enum OffsetReset {
     Latest,
     Earliest,
     /// The first record that is at most `age_ms` old.
@@ -17,8 +17,8 @@ pub(crate) enum Reset {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ShareConfig {
-    pub limits: Limits,
-    pub reset: Reset,
+    pub limits: SharePartitionLimits,
+    pub reset: OffsetReset,
     pub isolation: Isolation,
     /// Whether members may renew acquisition locks (`share.renew.acknowledge.enable`).
     pub renew: bool,
@@ -26,14 +26,15 @@ pub(crate) struct ShareConfig {
 }
 
 impl ShareConfig {
-    pub fn of(image: &Image, group: &str) -> Self {
+    pub fn for_group(image: &Image, group: &str) -> Self {
         let text = |key| image.group_property(group, key).unwrap_or_default();
         // Stored values have been validated.
         let int = |key| text(key).parse::<i32>().unwrap_or(i32::MAX);
         let size = |number: i32| usize::try_from(number).unwrap_or(0);
         ShareConfig {
-            limits: Limits {
-                deliveries: i16::try_from(int("share.delivery.count.limit")).unwrap_or(i16::MAX),
+            limits: SharePartitionLimits {
+                max_deliveries: i16::try_from(int("share.delivery.count.limit"))
+                    .unwrap_or(i16::MAX),
                 window: size(int("share.partition.max.record.locks")),
                 lock_ms: i64::from(int("share.record.lock.duration.ms")),
             },
@@ -46,17 +47,17 @@ impl ShareConfig {
             group: GroupsConfig {
                 session_timeout_ms: int("share.session.timeout.ms"),
                 heartbeat_interval_ms: int("share.heartbeat.interval.ms"),
-                max_members: size(image.here().share_group_max_size),
+                max_members: size(image.local_config().share_group_max_size),
             },
         }
     }
 }
 
-fn reset(text: &str) -> Reset {
+fn reset(text: &str) -> OffsetReset {
     match text.strip_prefix("by_duration:") {
-        Some(duration) => Reset::ByDuration { age_ms: duration_ms(duration) },
-        None if text == "earliest" => Reset::Earliest,
-        None => Reset::Latest,
+        Some(duration) => OffsetReset::ByDuration { age_ms: duration_ms(duration) },
+        None if text == "earliest" => OffsetReset::Earliest,
+        None => OffsetReset::Latest,
     }
 }
 
@@ -82,14 +83,14 @@ mod tests {
 
     #[test]
     fn offset_reset_values_are_parsed() {
-        assert_eq!(reset("latest"), Reset::Latest);
-        assert_eq!(reset("earliest"), Reset::Earliest);
+        assert_eq!(reset("latest"), OffsetReset::Latest);
+        assert_eq!(reset("earliest"), OffsetReset::Earliest);
         for (text, age_ms) in [
             ("by_duration:PT1H", 3_600_000),
             ("by_duration:P1DT2H3M4.5S", 93_784_500),
             ("by_duration:P2D", 172_800_000),
         ] {
-            assert_eq!(reset(text), Reset::ByDuration { age_ms }, "{text}");
+            assert_eq!(reset(text), OffsetReset::ByDuration { age_ms }, "{text}");
         }
     }
 }

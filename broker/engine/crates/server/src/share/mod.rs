@@ -8,11 +8,11 @@
 //! | `housekeeping` | lock expiry, member expiry and disconnects |
 
 mod config;
-mod hosted;
-mod led;
+mod host;
+mod housekeeping;
+mod leader;
 pub(crate) mod reservations;
 mod states;
-mod upkeep;
 
 use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -29,16 +29,16 @@ use tokio::sync::watch;
 use crate::coordinator::topic;
 use crate::disk::DiskReads;
 use crate::peers::Peers;
-use crate::server::Around;
+use crate::server::ServiceDeps;
 pub(crate) use config::ShareConfig;
-use hosted::Machine;
-pub(crate) use hosted::{Hosted, Hosts};
-pub(crate) use led::Led;
+use host::Replayable;
+pub(crate) use host::{ShareHost, ShareHosts};
+pub(crate) use leader::LeaderPartition;
 
 /// The default of Kafka's `group.share.max.share.sessions`.
 const MAX_SESSIONS: usize = 2_000;
 
-impl Machine for ShareGroups {
+impl Replayable for ShareGroups {
     fn load(&mut self, key: &Bytes, value: Option<&Bytes>) {
         ShareGroups::load(self, key, value);
     }
@@ -48,7 +48,7 @@ impl Machine for ShareGroups {
     }
 }
 
-impl Machine for ShareStates {
+impl Replayable for ShareStates {
     fn load(&mut self, key: &Bytes, value: Option<&Bytes>) {
         ShareStates::load(self, key, value);
     }
@@ -62,11 +62,11 @@ pub(crate) struct ShareService {
     env: Env,
     runtime: Handle,
     clock: SteadyClock,
-    groups: Hosts<ShareGroups>,
-    states: Hosts<ShareStates>,
+    groups: ShareHosts<ShareGroups>,
+    states: ShareHosts<ShareStates>,
     peers: Peers,
     disk: Arc<DiskReads>,
-    led: Mutex<HashMap<StateKey, led::Slot>>,
+    partitions: Mutex<HashMap<StateKey, leader::Slot>>,
     pub sessions: Mutex<Sessions>,
     pub reservations: reservations::Reservations,
     /// Connections being watched for a disconnect.
@@ -77,15 +77,15 @@ pub(crate) struct ShareService {
 
 impl ShareService {
     /// Creates the service and spawns its housekeeping task.
-    pub fn start(deps: Around, peers: Peers) -> Arc<ShareService> {
-        let Around { node, env, disk, runtime } = deps;
+    pub fn start(deps: ServiceDeps, peers: Peers) -> Arc<ShareService> {
+        let ServiceDeps { node, env, disk, runtime } = deps;
         let clock = SteadyClock::new(env.clock.clone());
         let shares = Arc::new(ShareService {
             groups: hosts(CONSUMER_OFFSETS, &node, &disk, &clock),
             states: hosts(SHARE_GROUP_STATE, &node, &disk, &clock),
             peers,
             disk,
-            led: Mutex::default(),
+            partitions: Mutex::default(),
             sessions: Mutex::new(Sessions::new(MAX_SESSIONS)),
             reservations: Default::default(),
             watched: Mutex::default(),
@@ -96,7 +96,7 @@ impl ShareService {
             clock,
             runtime: runtime.clone(),
         });
-        runtime.spawn(upkeep::run(Arc::clone(&shares)));
+        runtime.spawn(housekeeping::run(Arc::clone(&shares)));
         shares
     }
 
@@ -114,15 +114,15 @@ impl ShareService {
     ///
     /// # Errors
     /// `NOT_COORDINATOR` if this node does not lead that partition.
-    pub async fn groups_of(&self, group: &str) -> Result<Arc<Hosted<ShareGroups>>, ErrorCode> {
-        let partition = topic::partition_in(&self.node.image(), CONSUMER_OFFSETS, group);
+    pub async fn group_host(&self, group: &str) -> Result<Arc<ShareHost<ShareGroups>>, ErrorCode> {
+        let partition = topic::partition_for_key(&self.node.image(), CONSUMER_OFFSETS, group);
         self.groups.get(partition.ok_or(ErrorCode::NotCoordinator)?).await
     }
 
     /// Returns all local group hosts, and an error code if any failed to load.
-    pub async fn all_groups(&self) -> (Vec<Arc<Hosted<ShareGroups>>>, Option<ErrorCode>) {
+    pub async fn group_hosts(&self) -> (Vec<Arc<ShareHost<ShareGroups>>>, Option<ErrorCode>) {
         let (mut loaded, mut error) = (Vec::new(), None);
-        for partition in self.groups.led() {
+        for partition in self.groups.led_partitions() {
             match self.groups.get(partition).await {
                 Ok(host) => loaded.push(host),
                 Err(ErrorCode::NotCoordinator) => {}
@@ -142,14 +142,14 @@ impl ShareService {
     }
 }
 
-fn hosts<M: Machine>(
+fn hosts<M: Replayable>(
     topic: &'static str,
     node: &Node,
     disk: &Arc<DiskReads>,
     clock: &SteadyClock,
-) -> Hosts<M> {
+) -> ShareHosts<M> {
     let clock = clock.clone();
-    Hosts::new(topic, node.clone(), Arc::clone(disk), move || clock.now_ms())
+    ShareHosts::new(topic, node.clone(), Arc::clone(disk), move || clock.now_ms())
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {

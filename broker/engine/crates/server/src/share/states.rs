@@ -33,7 +33,7 @@ const MAX_BATCHES: usize = 10_000;
 
 /// The state that a new leader resumes from.
 #[derive(Clone, Debug)]
-pub(crate) struct Begun {
+pub(crate) struct PersistedState {
     pub state_epoch: i32,
     pub start_offset: i64,
     pub batches: Vec<StateBatch>,
@@ -198,7 +198,7 @@ serve!(
             delivery_complete_count: -1,
             ..Default::default()
         };
-        Ok(host.look(|states| states.get(&key).map_or(uninitialized, summarize)))
+        Ok(host.read(|states| states.get(&key).map_or(uninitialized, summarize)))
     }
 );
 
@@ -206,9 +206,9 @@ impl ShareService {
     async fn state_host(
         &self,
         key: &StateKey,
-    ) -> Result<std::sync::Arc<super::Hosted<ShareStates>>, ErrorCode> {
+    ) -> Result<std::sync::Arc<super::ShareHost<ShareStates>>, ErrorCode> {
         let key = coordinator_key(key);
-        let partition = topic::partition_in(&self.node.image(), SHARE_GROUP_STATE, &key);
+        let partition = topic::partition_for_key(&self.node.image(), SHARE_GROUP_STATE, &key);
         self.states.get(partition.ok_or(ErrorCode::NotCoordinator)?).await
     }
 
@@ -225,7 +225,7 @@ impl ShareService {
     /// # Errors
     /// `COORDINATOR_NOT_AVAILABLE`.
     pub async fn state_coordinator(&self, key: &str) -> Result<NodeId, ErrorCode> {
-        topic::ensure(&self.node, &self.env, &self.creating, SHARE_GROUP_STATE).await?;
+        topic::ensure_exists(&self.node, &self.env, &self.creating, SHARE_GROUP_STATE).await?;
         topic::leader_of(&self.node, SHARE_GROUP_STATE, key).await
     }
 
@@ -244,7 +244,7 @@ impl ShareService {
                 Ok(node) if Some(node) == self.node.node_id() => {
                     result(request.clone().serve(self).await)
                 }
-                Ok(node) => match self.peers.ask(node, max_version::<Q>(), &request).await {
+                Ok(node) => match self.peers.send(node, max_version::<Q>(), &request).await {
                     Ok(response) => result(response),
                     Err(error) => {
                         tracing::debug!(node, %error, "share coordinator request failed");
@@ -283,7 +283,7 @@ impl ShareService {
         &self,
         key: &StateKey,
         leader_epoch: i32,
-    ) -> Result<Option<Begun>, ErrorCode> {
+    ) -> Result<Option<PersistedState>, ErrorCode> {
         let partitions = vec![read::PartitionData { partition: key.partition, leader_epoch }];
         let topics = vec![read::ReadStateData { topic_id: key.topic, partitions }];
         let request = ReadShareGroupStateRequest { group_id: Str::from(&*key.group), topics };
@@ -296,7 +296,7 @@ impl ShareService {
                 delivery_state: batch.delivery_state,
                 delivery_count: batch.delivery_count,
             });
-            Ok((result.start_offset != NO_OFFSET).then(|| Begun {
+            Ok((result.start_offset != NO_OFFSET).then(|| PersistedState {
                 state_epoch: result.state_epoch,
                 start_offset: result.start_offset,
                 batches: batches.collect(),

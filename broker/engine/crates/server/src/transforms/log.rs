@@ -5,10 +5,10 @@ use std::sync::Arc;
 use headrace_cluster::controller::names::TRANSFORM_LOGS;
 use headrace_cluster::Node;
 use headrace_env::Clock;
-use headrace_transforms::messages::Line;
+use headrace_transforms::messages::LogLine;
 use serde_json::{json, Value};
 
-use crate::events::{self, Event, Events, Queue};
+use crate::events::{self, Event, EventQueue, EventWriter};
 
 /// OpenTelemetry severity numbers.
 const INFO: i32 = 9;
@@ -16,27 +16,27 @@ const WARNING: i32 = 13;
 
 /// Cheap to clone.
 #[derive(Clone)]
-pub(super) struct Log {
+pub(super) struct TransformLog {
     node: Node,
     clock: Arc<dyn Clock>,
-    queue: Queue,
+    queue: EventQueue,
 }
 
-impl Log {
-    pub fn new(node: Node, clock: Arc<dyn Clock>) -> (Log, Events) {
+impl TransformLog {
+    pub fn new(node: Node, clock: Arc<dyn Clock>) -> (TransformLog, EventWriter) {
         let (queue, events) = events::queue(TRANSFORM_LOGS);
-        (Log { node, clock, queue }, events)
+        (TransformLog { node, clock, queue }, events)
     }
 
-    pub fn say(&self, transform: &str, line: Line) {
+    pub fn write(&self, transform: &str, line: LogLine) {
         let now_ms = self.clock.now_ms();
-        self.queue.put(0, || {
+        self.queue.push(0, || {
             let number =
                 |name: &str, value: i64| json!({ "key": name, "value": { "intValue": value } });
             let name = json!({ "key": "transform_name", "value": { "stringValue": transform } });
             let mut attributes = vec![name];
             attributes.extend(self.node.node_id().map(|id| number("node", i64::from(id))));
-            if let Some((partition, offset)) = line.at {
+            if let Some((partition, offset)) = line.position {
                 attributes
                     .extend([number("partition", i64::from(partition)), number("offset", offset)]);
             }

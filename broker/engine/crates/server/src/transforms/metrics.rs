@@ -9,8 +9,8 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 
-use super::standing::State;
-use super::Status;
+use super::status::ProcessorState;
+use super::TransformStatus;
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
 struct TransformLabels {
@@ -29,15 +29,15 @@ struct StateLabels {
     state: &'static str,
 }
 
-const STATES: [(State, &str); 4] = [
-    (State::Starting, "starting"),
-    (State::Running, "running"),
-    (State::Stopped, "stopped"),
-    (State::Failing, "failing"),
+const STATES: [(ProcessorState, &str); 4] = [
+    (ProcessorState::Starting, "starting"),
+    (ProcessorState::Running, "running"),
+    (ProcessorState::Stopped, "stopped"),
+    (ProcessorState::Failing, "failing"),
 ];
 
 /// Returns Prometheus text without the final `# EOF`; empty without transforms.
-pub(super) fn text(statuses: &[Status]) -> String {
+pub(super) fn text(statuses: &[TransformStatus]) -> String {
     let mut out = String::new();
     if statuses.is_empty() {
         return out;

@@ -8,11 +8,11 @@
 //! | `status` | per-partition progress and errors |
 //! | `log`, `metrics` | log output and Prometheus metrics |
 
-mod lane;
 mod log;
 mod metrics;
 mod partition;
-mod standing;
+mod processor;
+mod status;
 mod workers;
 
 use std::collections::BTreeMap;
@@ -22,7 +22,7 @@ use std::time::Duration;
 
 use headrace_cluster::controller::names::TRANSFORMS;
 use headrace_cluster::PartitionHandle;
-use headrace_transforms::messages::{Counts, Line, Setup, Wanted};
+use headrace_transforms::messages::{Counts, LogLine, SchemaQuery, Setup};
 use headrace_transforms::{Schemas, Worker};
 use serde::{Deserialize, Serialize};
 use tokio::runtime::Handle;
@@ -32,9 +32,9 @@ use tokio::task::JoinHandle;
 
 use crate::context::Broker;
 use crate::shared_log::SharedLog;
-use log::Log;
-use partition::Partition;
-use standing::{sum, Standing, State};
+use log::TransformLog;
+use partition::PartitionIo;
+use status::{sum, ProcessorState, Progress};
 use workers::Workers;
 
 /// Periodic reconciliation covers missed events.
@@ -76,9 +76,9 @@ struct Program {
 
 /// The reported status of one input partition.
 #[derive(Clone, Debug, Serialize)]
-pub struct Lane {
+pub struct PartitionStatus {
     pub partition: i32,
-    state: State,
+    state: ProcessorState,
     /// The next input offset.
     pub next: Option<i64>,
     pub lag: i64,
@@ -88,12 +88,13 @@ pub struct Lane {
 
 /// The reported status of a transform on this node.
 #[derive(Clone, Debug, Serialize)]
-pub struct Status {
+pub struct TransformStatus {
     pub name: String,
     /// The running revision.
     pub revision: u64,
     /// Why a newer revision failed to start on this node.
-    pub refused: Option<String>,
+    #[serde(rename = "refused")]
+    pub start_error: Option<String>,
     /// Unexpected worker exits.
     pub deaths: u64,
     /// Memory used by the workers.
@@ -101,7 +102,7 @@ pub struct Status {
     processor_ms: u64,
     counts: Counts,
     /// The input partitions that this node leads.
-    pub partitions: Vec<Lane>,
+    pub partitions: Vec<PartitionStatus>,
 }
 
 struct Running {
@@ -109,7 +110,7 @@ struct Running {
     task: JoinHandle<()>,
     handle: PartitionHandle,
     epoch: i32,
-    standing: Arc<Mutex<Standing>>,
+    progress: Arc<Mutex<Progress>>,
 }
 
 type Prepared = Result<Arc<Workers>, String>;
@@ -121,7 +122,7 @@ struct Transform {
     program: watch::Sender<Arc<Program>>,
     /// Workers for a new revision, which must be ready before they replace the old ones.
     next: Option<oneshot::Receiver<Prepared>>,
-    refused: Option<(Setup, String)>,
+    failed_setup: Option<(Setup, String)>,
     processors: BTreeMap<i32, Running>,
     /// Totals from processors that have exited.
     finished_counts: Counts,
@@ -138,7 +139,7 @@ pub struct Transforms {
 struct Shared {
     broker: Weak<Broker>,
     runtime: Handle,
-    log: Log,
+    log: TransformLog,
     schemas: Schemas,
     transforms: Mutex<BTreeMap<String, Transform>>,
     changed: Notify,
@@ -148,8 +149,8 @@ struct Shared {
 impl Transforms {
     /// Starts the service with no transforms.
     pub(crate) fn start(broker: &Arc<Broker>, runtime: Handle) -> Transforms {
-        let (log, events) = Log::new(broker.node.clone(), Arc::clone(&broker.env.clock));
-        runtime.spawn(events.write(Arc::downgrade(broker)));
+        let (log, events) = TransformLog::new(broker.node.clone(), Arc::clone(&broker.env.clock));
+        runtime.spawn(events.run(Arc::downgrade(broker)));
         let shared = Arc::new(Shared {
             broker: Arc::downgrade(broker),
             runtime: runtime.clone(),
@@ -197,7 +198,7 @@ impl Transforms {
                     desired: Some(definition),
                     program: watch::channel(program).0,
                     next: None,
-                    refused: None,
+                    failed_setup: None,
                     processors: BTreeMap::new(),
                     finished_counts: Counts::default(),
                 },
@@ -207,7 +208,7 @@ impl Transforms {
         self.shared.changed.notify_one();
     }
 
-    pub fn status(&self) -> Vec<Status> {
+    pub fn status(&self) -> Vec<TransformStatus> {
         self.shared.transforms().values().map(Transform::status).collect()
     }
 
@@ -222,7 +223,7 @@ impl Transforms {
     pub async fn check(&self, command: &[String], setup: &Setup) -> Result<(), String> {
         workers::check_outputs(setup)?;
         let mut output = Vec::new();
-        let mut capture = |line: Line| output.push(line.text);
+        let mut capture = |line: LogLine| output.push(line.text);
         let schemas = Some(&self.shared.schemas);
         let started = Worker::start(command, setup, schemas, &mut capture).await;
         started.map(|_| ()).map_err(|reason| match output.last() {
@@ -239,7 +240,7 @@ impl Shared {
         self.transforms.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn worker_deps(&self) -> (&Log, &Schemas) {
+    fn worker_deps(&self) -> (&TransformLog, &Schemas) {
         (&self.log, &self.schemas)
     }
 
@@ -260,11 +261,11 @@ impl Shared {
 
 /// Returns a resolver that queries this node's schema registry in the control plane.
 fn schemas(broker: Weak<Broker>) -> Schemas {
-    Arc::new(move |lookup: Wanted| {
+    Arc::new(move |lookup: SchemaQuery| {
         let broker = broker.clone();
         Box::pin(async move {
             let request = serde_json::json!({ "port": "schemas", "question": lookup });
-            let response = broker.upgrade()?.neighbours.ask(request.to_string()).await.ok()?;
+            let response = broker.upgrade()?.peer_requests.call(request.to_string()).await.ok()?;
             serde_json::from_slice(&response).ok()?
         })
     })
@@ -310,14 +311,14 @@ impl Transform {
             Some(Err(oneshot::error::TryRecvError::Empty)) => return,
             Some(Ok(Ok(workers))) if workers.setup == desired.setup => {
                 swap(workers);
-                (self.next, self.refused) = (None, None);
+                (self.next, self.failed_setup) = (None, None);
                 return;
             }
-            Some(Ok(Err(reason))) => self.refused = Some((desired.setup.clone(), reason)),
+            Some(Ok(Err(reason))) => self.failed_setup = Some((desired.setup.clone(), reason)),
             _ => {}
         }
         self.next = None;
-        if self.refused.as_ref().is_some_and(|(setup, _)| *setup == desired.setup) {
+        if self.failed_setup.as_ref().is_some_and(|(setup, _)| *setup == desired.setup) {
             return;
         }
         let command = current.workers.command();
@@ -358,7 +359,7 @@ impl Transform {
         self.processors.retain(|_, processor| {
             let is_running = !processor.task.is_finished();
             if !is_running {
-                *finished_counts = sum(*finished_counts, processor.standing().total);
+                *finished_counts = sum(*finished_counts, processor.progress().total);
             }
             is_running
         });
@@ -368,27 +369,27 @@ impl Transform {
             });
         }
         if self.processors.is_empty() {
-            program.workers.rest();
+            program.workers.stop_idle();
         }
     }
 
-    fn status(&self) -> Status {
+    fn status(&self) -> TransformStatus {
         let program = self.program.borrow();
         let workers = &program.workers;
         let (memory_bytes, cpu_time) = workers.usage();
         let mut counts = self.finished_counts;
         let processors = self.processors.iter().map(|(partition, running)| {
-            let Standing { state, next, error, total, .. } = running.standing().clone();
+            let Progress { state, next, error, total, .. } = running.progress().clone();
             counts = sum(counts, total);
             let end = running.handle.offsets().last_stable;
             let lag = next.map_or(0, |next| (end - next).max(0));
-            Lane { partition: *partition, state, next, lag, error }
+            PartitionStatus { partition: *partition, state, next, lag, error }
         });
         let partitions = processors.collect();
-        Status {
+        TransformStatus {
             name: workers.setup.name.clone(),
             revision: workers.setup.revision,
-            refused: self.refused.as_ref().map(|(_, reason)| reason.clone()),
+            start_error: self.failed_setup.as_ref().map(|(_, reason)| reason.clone()),
             deaths: workers.deaths.load(Ordering::Relaxed),
             memory_bytes,
             processor_ms: cpu_time.as_millis() as u64,
@@ -407,22 +408,22 @@ impl Running {
         runtime: &Handle,
     ) -> Running {
         let (stop, stopped) = watch::channel(false);
-        let (progress, epoch) = (Arc::<Mutex<Standing>>::default(), handle.offsets().epoch);
-        let partition = Partition {
+        let (progress, epoch) = (Arc::<Mutex<Progress>>::default(), handle.offsets().epoch);
+        let partition = PartitionIo {
             broker: Arc::clone(broker),
             handle: handle.clone(),
             epoch,
             index,
             program,
             stop: stopped,
-            standing: Arc::clone(&progress),
-            used: Mutex::default(),
+            progress: Arc::clone(&progress),
+            last_program: Mutex::default(),
         };
-        let task = runtime.spawn(async move { lane::run(&partition).await });
-        Running { stop, task, handle, epoch, standing: progress }
+        let task = runtime.spawn(async move { processor::run(&partition).await });
+        Running { stop, task, handle, epoch, progress }
     }
 
-    fn standing(&self) -> MutexGuard<'_, Standing> {
-        self.standing.lock().unwrap_or_else(PoisonError::into_inner)
+    fn progress(&self) -> MutexGuard<'_, Progress> {
+        self.progress.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

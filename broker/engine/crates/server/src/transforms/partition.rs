@@ -8,7 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use headrace_cluster::{Isolation, NodeId, PartitionError, PartitionHandle, ReadResult};
 use headrace_groups::TRANSFORMS_PREFIX;
-use headrace_transforms::messages::{Counts, Place, Stopped, Turn};
+use headrace_transforms::messages::{Counts, DestinationTopic, Stopped, Task};
 use headrace_wire::messages::offset_commit::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
@@ -27,8 +27,8 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use super::lane::{Outcome, Producer, Surroundings, Then, Trouble};
-use super::standing::Standing;
+use super::processor::{Outcome, ProcessorError, ProcessorIo, Producer, Recovery};
+use super::status::Progress;
 use super::{Delivery, Program};
 use crate::context::Broker;
 
@@ -54,7 +54,7 @@ const WARN_AFTER_FAILURES: u32 = 5;
 const DISK_CLIENT: IpAddr = IpAddr::V4(Ipv4Addr::UNSPECIFIED);
 
 /// One transform's access to an input partition that this node leads.
-pub(super) struct Partition {
+pub(super) struct PartitionIo {
     pub broker: Arc<Broker>,
     pub handle: PartitionHandle,
     /// The leader epoch that the processor belongs to.
@@ -62,9 +62,9 @@ pub(super) struct Partition {
     pub index: i32,
     pub program: watch::Receiver<Arc<Program>>,
     pub stop: watch::Receiver<bool>,
-    pub standing: Arc<Mutex<Standing>>,
+    pub progress: Arc<Mutex<Progress>>,
     /// The program that processed the last batch.
-    pub used: Mutex<Option<Arc<Program>>>,
+    pub last_program: Mutex<Option<Arc<Program>>>,
 }
 
 pub(super) struct OutputBatch {
@@ -74,24 +74,24 @@ pub(super) struct OutputBatch {
 }
 
 /// Converts a nonzero error code into an error prefixed with `context`.
-fn check(code: i16, context: &str) -> Result<(), Trouble> {
+fn check(code: i16, context: &str) -> Result<(), ProcessorError> {
     match ErrorCode::try_from(code).unwrap_or(ErrorCode::UnknownServerError) {
         ErrorCode::None => Ok(()),
-        code => Err(Trouble(format!("{context}: {} ({})", code.text(), code.name()))),
+        code => Err(ProcessorError(format!("{context}: {} ({})", code.text(), code.name()))),
     }
 }
 
-fn unavailable(context: &str) -> impl Fn(ErrorCode) -> Trouble + '_ {
-    move |code| Trouble(format!("{context}: {}", code.text()))
+fn unavailable(context: &str) -> impl Fn(ErrorCode) -> ProcessorError + '_ {
+    move |code| ProcessorError(format!("{context}: {}", code.text()))
 }
 
-impl Partition {
+impl PartitionIo {
     fn program(&self) -> Arc<Program> {
         Arc::clone(&self.program.borrow())
     }
 
-    fn standing(&self) -> MutexGuard<'_, Standing> {
-        self.standing.lock().unwrap_or_else(PoisonError::into_inner)
+    fn progress(&self) -> MutexGuard<'_, Progress> {
+        self.progress.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn is_leader(&self) -> bool {
@@ -115,12 +115,12 @@ impl Partition {
         Str::from(&self.program().workers.setup.input)
     }
 
-    async fn coordinator(&self) -> Result<NodeId, Trouble> {
+    async fn coordinator(&self) -> Result<NodeId, ProcessorError> {
         let coordinator = self.broker.coordinators.find(&self.group()).await;
         coordinator.map_err(unavailable("group coordinator unavailable"))
     }
 
-    async fn txn_coordinator(&self) -> Result<NodeId, Trouble> {
+    async fn txn_coordinator(&self) -> Result<NodeId, ProcessorError> {
         let coordinator = self.broker.transactions.find(&self.transactional_id()).await;
         coordinator.map_err(unavailable("transaction coordinator unavailable"))
     }
@@ -157,15 +157,18 @@ impl Partition {
     }
 
     /// Returns the current partition counts and size limits of the output topics.
-    fn outputs(&self, program: &Program) -> Result<Vec<Place>, Trouble> {
+    fn outputs(&self, program: &Program) -> Result<Vec<DestinationTopic>, ProcessorError> {
         let image = self.broker.node.image();
         let output = |name: &String| {
             let topic = image.topic(name);
-            let topic = topic.ok_or_else(|| Trouble(format!("topic '{name}' not found")))?;
+            let topic = topic.ok_or_else(|| ProcessorError(format!("topic '{name}' not found")))?;
             let partitions = i32::try_from(topic.partitions.len())?;
-            Ok(Place { partitions, max_batch_bytes: topic.config.max_message_bytes as usize })
+            Ok(DestinationTopic {
+                partitions,
+                max_batch_bytes: topic.config.max_message_bytes as usize,
+            })
         };
-        program.workers.setup.places().map(output).collect()
+        program.workers.setup.destinations().map(output).collect()
     }
 
     /// Writes at most one batch per partition.
@@ -173,7 +176,7 @@ impl Partition {
         &self,
         producer: Option<Producer>,
         round: &[&OutputBatch],
-    ) -> Result<(), Trouble> {
+    ) -> Result<(), ProcessorError> {
         let node = &self.broker.node;
         let image = node.image();
         let mut by_leader: HashMap<NodeId, Vec<TopicProduceData>> = HashMap::new();
@@ -181,8 +184,8 @@ impl Partition {
             let metadata = image.partition(topic, *partition);
             let leader = metadata.and_then(|metadata| node.leader(metadata.group));
             let leader = leader.filter(|info| node.is_alive(info.leader));
-            let leader =
-                leader.ok_or_else(|| Trouble(format!("{topic}/{partition} has no leader")))?;
+            let leader = leader
+                .ok_or_else(|| ProcessorError(format!("{topic}/{partition} has no leader")))?;
             let data =
                 PartitionProduceData { index: *partition, records: Some(batch.clone().into()) };
             by_leader.entry(leader.leader).or_default().push(TopicProduceData {
@@ -200,7 +203,7 @@ impl Partition {
                 topic_data,
             };
             let peers = self.broker.peers.clone();
-            requests.spawn(async move { peers.ask(leader, PRODUCE_VERSION, &request).await });
+            requests.spawn(async move { peers.send(leader, PRODUCE_VERSION, &request).await });
         }
         while let Some(response) = requests.join_next().await {
             for topic in response??.responses {
@@ -208,7 +211,7 @@ impl Partition {
                     let context = format!("cannot write to {}/{}", topic.name, partition.index);
                     check(partition.error_code, &context).map_err(|error| {
                         match partition.error_message.as_deref() {
-                            Some(reason) => Trouble(format!("{context}: {reason}")),
+                            Some(reason) => ProcessorError(format!("{context}: {reason}")),
                             None => error,
                         }
                     })?;
@@ -219,10 +222,10 @@ impl Partition {
     }
 }
 
-impl Surroundings for Partition {
+impl ProcessorIo for PartitionIo {
     type Results = (Vec<OutputBatch>, Counts);
 
-    async fn begin(&self) -> Result<Option<Producer>, Trouble> {
+    async fn init_producer(&self) -> Result<Option<Producer>, ProcessorError> {
         if self.program().definition.delivery == Delivery::AtLeastOnce {
             return Ok(None);
         }
@@ -236,7 +239,7 @@ impl Surroundings for Partition {
         let deadline = Instant::now() + INIT_TIMEOUT;
         loop {
             let node = self.txn_coordinator().await?;
-            let response = self.broker.peers.ask(node, INIT_VERSION, &request).await?;
+            let response = self.broker.peers.send(node, INIT_VERSION, &request).await?;
             let busy = response.error_code == ErrorCode::ConcurrentTransactions.code();
             if busy && Instant::now() < deadline {
                 tokio::time::sleep(RETRY_BACKOFF).await;
@@ -247,7 +250,7 @@ impl Surroundings for Partition {
         }
     }
 
-    async fn position(&self) -> Result<i64, Trouble> {
+    async fn position(&self) -> Result<i64, ProcessorError> {
         let topic =
             OffsetFetchRequestTopic { name: self.input(), partition_indexes: vec![self.index] };
         let request = OffsetFetchRequest {
@@ -257,11 +260,11 @@ impl Surroundings for Partition {
             ..Default::default()
         };
         let node = self.coordinator().await?;
-        let response = self.broker.peers.ask(node, OFFSET_FETCH_VERSION, &request).await?;
+        let response = self.broker.peers.send(node, OFFSET_FETCH_VERSION, &request).await?;
         let context = "cannot fetch the committed offset";
         check(response.error_code, context)?;
         let committed = response.topics.iter().flat_map(|topic| &topic.partitions).next();
-        let committed = committed.ok_or_else(|| Trouble(context.to_owned()))?;
+        let committed = committed.ok_or_else(|| ProcessorError(context.to_owned()))?;
         check(committed.error_code, context)?;
         let definition = &self.program().definition;
         let next = match committed.committed_offset {
@@ -277,15 +280,15 @@ impl Surroundings for Partition {
         &self,
         producer: Option<Producer>,
         next: i64,
-    ) -> Result<Option<Outcome<Self::Results>>, Trouble> {
+    ) -> Result<Option<Outcome<Self::Results>>, ProcessorError> {
         let is_caught_up = self.handle.offsets().last_stable <= next;
-        self.standing().is_at(next, is_caught_up);
+        self.progress().set_position(next, is_caught_up);
         if !self.wait(next).await {
             return Ok(None);
         }
         let program = self.program();
         if producer.is_some() != (program.definition.delivery == Delivery::ExactlyOnce) {
-            return Err(Trouble("the delivery guarantee changed".to_owned()));
+            return Err(ProcessorError("the delivery guarantee changed".to_owned()));
         }
         let read = match self.read(next).await {
             Err(PartitionError::OutOfRange { start, .. }) if start > next => {
@@ -305,22 +308,25 @@ impl Surroundings for Partition {
             let results = (Vec::new(), Counts::default());
             return Ok(Some(Outcome { next: read.next_offset, stopped: None, results }));
         }
-        let job = Turn {
+        let job = Task {
             partition: self.index,
             from: next,
             aborted: read.aborted.iter().map(|txn| (txn.first_offset, txn.producer_id)).collect(),
             producer,
-            places: self.outputs(&program)?,
-            condemned: Vec::new(),
+            destinations: self.outputs(&program)?,
+            crashed: Vec::new(),
         };
-        *self.used.lock().unwrap_or_else(PoisonError::into_inner) = Some(Arc::clone(&program));
+        *self.last_program.lock().unwrap_or_else(PoisonError::into_inner) =
+            Some(Arc::clone(&program));
         let (reply, results) = program.workers.transform(job, &read.batches).await?;
         if reply.next > read.next_offset {
-            return Err(Trouble("the worker returned an offset beyond its input".to_owned()));
+            return Err(ProcessorError(
+                "the worker returned an offset beyond its input".to_owned(),
+            ));
         }
-        let topics: Vec<Str> = program.workers.setup.places().map(Str::from).collect();
+        let topics: Vec<Str> = program.workers.setup.destinations().map(Str::from).collect();
         let results = reply.batches.iter().zip(results).map(|(target, batch)| OutputBatch {
-            topic: topics[target.place].clone(),
+            topic: topics[target.destination].clone(),
             partition: target.partition,
             batch,
         });
@@ -332,7 +338,7 @@ impl Surroundings for Partition {
         &self,
         producer: Option<Producer>,
         (results, counts): &Self::Results,
-    ) -> Result<(), Trouble> {
+    ) -> Result<(), ProcessorError> {
         // A Produce request can carry only one batch per partition.
         let mut rounds: Vec<Vec<&OutputBatch>> = Vec::new();
         let mut seen: HashMap<(&str, i32), usize> = HashMap::new();
@@ -347,11 +353,15 @@ impl Surroundings for Partition {
         for round in rounds {
             self.write_round(producer, &round).await?;
         }
-        self.standing().written = *counts;
+        self.progress().uncommitted = *counts;
         Ok(())
     }
 
-    async fn commit(&self, producer: Option<Producer>, next: i64) -> Result<(), Trouble> {
+    async fn commit_offset(
+        &self,
+        producer: Option<Producer>,
+        next: i64,
+    ) -> Result<(), ProcessorError> {
         let node = self.coordinator().await?;
         let (group_id, name, partition_index) = (Str::from(self.group()), self.input(), self.index);
         let (peers, committed_leader_epoch) = (&self.broker.peers, -1);
@@ -370,7 +380,7 @@ impl Surroundings for Partition {
                 topics: vec![OffsetCommitRequestTopic { name, partitions, ..Default::default() }],
                 ..Default::default()
             };
-            let response = peers.ask(node, OFFSET_COMMIT_VERSION, &request).await?;
+            let response = peers.send(node, OFFSET_COMMIT_VERSION, &request).await?;
             let mut codes = response.topics.iter().flat_map(|topic| &topic.partitions);
             return codes.try_for_each(|partition| check(partition.error_code, context));
         };
@@ -389,12 +399,15 @@ impl Surroundings for Partition {
             topics: vec![TxnOffsetCommitRequestTopic { name, partitions }],
             ..Default::default()
         };
-        let response = peers.ask(node, TXN_OFFSET_COMMIT_VERSION, &request).await?;
+        let response = peers.send(node, TXN_OFFSET_COMMIT_VERSION, &request).await?;
         let mut codes = response.topics.iter().flat_map(|topic| &topic.partitions);
         codes.try_for_each(|partition| check(partition.error_code, context))
     }
 
-    async fn end(&self, producer: Option<Producer>) -> Result<Option<Producer>, Trouble> {
+    async fn end_transaction(
+        &self,
+        producer: Option<Producer>,
+    ) -> Result<Option<Producer>, ProcessorError> {
         let mut next = None;
         if let Some((producer_id, producer_epoch)) = producer {
             let request = EndTxnRequest {
@@ -404,17 +417,17 @@ impl Surroundings for Partition {
                 committed: true,
             };
             let node = self.txn_coordinator().await?;
-            let response = self.broker.peers.ask(node, END_VERSION, &request).await?;
+            let response = self.broker.peers.send(node, END_VERSION, &request).await?;
             check(response.error_code, "cannot commit the transaction")?;
             next = Some((response.producer_id, response.producer_epoch));
         }
-        self.standing().count();
+        self.progress().record_commit();
         Ok(next)
     }
 
-    async fn stopped(&self, failure: &Stopped) -> bool {
-        self.standing().stops(failure);
-        let last_program = self.used.lock().unwrap_or_else(PoisonError::into_inner).clone();
+    async fn wait_for_resume(&self, failure: &Stopped) -> bool {
+        self.progress().record_stop(failure);
+        let last_program = self.last_program.lock().unwrap_or_else(PoisonError::into_inner).clone();
         let (mut program, mut stop) = (self.program.clone(), self.stop.clone());
         let mut offsets = self.handle.offsets_changed();
         while self.should_run() {
@@ -438,14 +451,14 @@ impl Surroundings for Partition {
         false
     }
 
-    fn failed(&self, error: &Trouble) -> Then {
+    fn on_error(&self, error: &ProcessorError) -> Recovery {
         if !self.is_leader() {
-            return Then::Leave;
+            return Recovery::Exit;
         }
         if *self.stop.borrow() {
-            return Then::End;
+            return Recovery::Abort;
         }
-        let failures = self.standing().fails(error.0.clone());
+        let failures = self.progress().record_failure(error.0.clone());
         if failures == WARN_AFTER_FAILURES {
             let transform = &self.program().workers.setup.name;
             tracing::warn!(
@@ -455,6 +468,6 @@ impl Surroundings for Partition {
                 error.0
             );
         }
-        Then::Again
+        Recovery::Retry
     }
 }

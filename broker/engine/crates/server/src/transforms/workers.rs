@@ -5,13 +5,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use headrace_cluster::controller::names::is_made_by_nodes;
-use headrace_transforms::messages::{Done, Line, Setup, Turn};
+use headrace_cluster::controller::names::is_system_topic;
+use headrace_transforms::messages::{LogLine, Setup, Task, TaskResult};
 use headrace_transforms::{usage, Schemas, Worker};
 use tokio::sync::Mutex;
 
-use super::lane::Trouble;
-use super::log::Log;
+use super::log::TransformLog;
+use super::processor::ProcessorError;
 
 /// Rejects internal topics as outputs. Output is produced with node privileges, so they would
 /// otherwise accept it.
@@ -19,7 +19,7 @@ use super::log::Log;
 /// # Errors
 /// A message that names the topic.
 pub(super) fn check_outputs(setup: &Setup) -> Result<(), String> {
-    match setup.places().find(|topic| is_made_by_nodes(topic)) {
+    match setup.destinations().find(|topic| is_system_topic(topic)) {
         Some(topic) => Err(format!("a transform cannot write to the internal topic '{topic}'")),
         None => Ok(()),
     }
@@ -38,7 +38,7 @@ pub(super) struct Workers {
     command: Arc<[String]>,
     pub setup: Setup,
     slots: Vec<Slot>,
-    log: Log,
+    log: TransformLog,
     schemas: Schemas,
     /// Unexpected worker exits.
     pub deaths: AtomicU64,
@@ -49,7 +49,7 @@ impl Workers {
         command: &Arc<[String]>,
         setup: Setup,
         count: usize,
-        (log, schemas): (&Log, &Schemas),
+        (log, schemas): (&TransformLog, &Schemas),
     ) -> Workers {
         let slots = (0..count.max(1)).map(|_| Slot::default()).collect();
         let (command, log, schemas) = (Arc::clone(command), log.clone(), Arc::clone(schemas));
@@ -60,8 +60,8 @@ impl Workers {
         Arc::clone(&self.command)
     }
 
-    fn log_sink(&self) -> impl FnMut(Line) + Send + '_ {
-        |line| self.log.say(&self.setup.name, line)
+    fn log_sink(&self) -> impl FnMut(LogLine) + Send + '_ {
+        |line| self.log.write(&self.setup.name, line)
     }
 
     /// Starts the first worker to verify that the code runs on this node.
@@ -93,9 +93,9 @@ impl Workers {
     /// A worker cannot start, or workers crash twice outside of any record.
     pub async fn transform(
         &self,
-        mut job: Turn,
+        mut job: Task,
         batches: &[Bytes],
-    ) -> Result<(Done, Vec<Bytes>), Trouble> {
+    ) -> Result<(TaskResult, Vec<Bytes>), ProcessorError> {
         let index = usize::try_from(job.partition).unwrap_or(0) % self.slots.len();
         let slot = &self.slots[index];
         let mut guard = slot.worker.lock().await;
@@ -107,7 +107,7 @@ impl Workers {
                 Some(worker) => worker,
                 None => self.start(slot).await?,
             };
-            let crash = match worker.turn(&job, batches, &mut self.log_sink()).await {
+            let crash = match worker.run_task(&job, batches, &mut self.log_sink()).await {
                 Ok(output) => {
                     *guard = Some(worker);
                     return Ok(output);
@@ -115,16 +115,16 @@ impl Workers {
                 Err(crash) => crash,
             };
             self.deaths.fetch_add(1, Ordering::Relaxed);
-            let Some(offset) = crash.at else {
+            let Some(offset) = crash.offset else {
                 // The worker may have exited while idle, so retry once.
                 if retried {
-                    return Err(crash.why.into());
+                    return Err(crash.reason.into());
                 }
                 retried = true;
                 continue;
             };
             if suspect == Some(offset) {
-                job.condemned.push((offset, crash.why));
+                job.crashed.push((offset, crash.reason));
                 suspect = None;
             } else {
                 suspect = Some(offset);
@@ -132,7 +132,7 @@ impl Workers {
         }
     }
 
-    pub fn rest(&self) {
+    pub fn stop_idle(&self) {
         for slot in &self.slots {
             if let Ok(mut worker) = slot.worker.try_lock() {
                 *worker = None;

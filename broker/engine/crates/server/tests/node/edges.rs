@@ -100,7 +100,7 @@ async fn producer_ids_are_unique_and_transactional_ids_have_a_coordinator() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn each_listener_advertises_its_own_address() {
     let host = "127.0.0.1".to_owned();
-    let outside = ListenerConfig::open("outside", host, 0);
+    let outside = ListenerConfig::plaintext("outside", host, 0);
     let config = ServerConfig { listeners: vec![outside], ..ServerConfig::default() };
     let broker = TestBroker::start_with(config).await;
     let internal = ("127.0.0.1".to_owned(), i32::from(broker.address.port()));

@@ -71,7 +71,7 @@ impl TestBroker {
         let listening = [(); 3].map(|()| local(free_port()));
         let mut seeds = Vec::new();
         for (id, address) in (0..).zip(&listening) {
-            seeds.push(network.way_to(id, address).await);
+            seeds.push(network.add_proxy(id, address).await);
         }
         let node = |index: usize| {
             Self::start_at(
@@ -121,7 +121,7 @@ impl TestBroker {
             tail_cache_bytes: TAIL_CACHE_BYTES,
             ..NodeConfig::default()
         };
-        let mut listeners = vec![ListenerConfig::open(name, host, kafka)];
+        let mut listeners = vec![ListenerConfig::plaintext(name, host, kafka)];
         listeners.extend(config.listeners);
         Self::launch((node_config, ServerConfig { listeners, ..config }), env, dir).await
     }

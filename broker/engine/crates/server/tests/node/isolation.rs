@@ -47,7 +47,7 @@ async fn isolated_node_lists_all_brokers_and_disconnects() {
         network.cut(other, 0);
         network.cut(0, other);
     }
-    wait_until("node 0 to notice", async || !brokers[0].node.is_in_touch()).await;
+    wait_until("node 0 to notice", async || !brokers[0].node.has_quorum()).await;
     let isolated: MetadataResponse = client.call(12, &all_topics()).await;
     assert_eq!(ids(&isolated), BTreeSet::from([0, 1, 2]));
     assert!(isolated.controller_id != 0, "an isolated node must not claim to be the controller");
@@ -72,7 +72,7 @@ async fn isolated_node_lists_all_brokers_and_disconnects() {
         .await;
     network.heal();
     wait_until("node 0 to be back", async || ids(&metadata(&brokers[1]).await).len() == 3).await;
-    wait_until("node 0 to reconnect", async || brokers[0].node.is_in_touch()).await;
+    wait_until("node 0 to reconnect", async || brokers[0].node.has_quorum()).await;
     for broker in brokers {
         broker.stop().await;
     }

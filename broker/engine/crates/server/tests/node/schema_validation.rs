@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use headrace_server::Verdict;
+use headrace_server::SchemaVerdict;
 use headrace_wire::messages::ProduceRequest;
 use headrace_wire::records::BatchBuilder;
 use headrace_wire::ErrorCode;
@@ -29,12 +29,12 @@ fn batch_of(values: impl IntoIterator<Item = Option<(i32, Vec<u8>)>>) -> Bytes {
     builder.build().expect("records")
 }
 
-async fn resolve_lookup(broker: &TestBroker, verdict: Verdict) {
+async fn resolve_lookup(broker: &TestBroker, verdict: SchemaVerdict) {
     let registry = broker.server.schemas();
-    let lookup = registry.question().await;
+    let lookup = registry.next_lookup().await;
     // Gives later requests the chance to overtake.
     tokio::time::sleep(Duration::from_millis(50)).await;
-    registry.answer(lookup, verdict);
+    registry.complete_lookup(lookup, verdict);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -49,7 +49,7 @@ async fn no_request_overtakes_one_that_waits_for_the_registry() {
             request.topic_data.extend(produce_request("checked", 0, checked, -1).topic_data);
             client.send(9, &request).await;
         }
-        resolve_lookup(&broker, Verdict::All(true)).await;
+        resolve_lookup(&broker, SchemaVerdict::All(true)).await;
         for schema in pipelined {
             for topic in client.receive::<ProduceRequest>(9).await.1.responses {
                 assert_eq!(topic.partition_responses[0].base_offset, next_offset, "{schema:?}");
@@ -67,12 +67,14 @@ async fn a_verdict_is_cached_until_schemas_are_deleted() {
     let records = || batch_of([Some((7, vec![2, 2])), Some((7, vec![0]))]);
     let (first, ()) = tokio::join!(
         client.produce("checked", 0, records()),
-        resolve_lookup(&broker, Verdict::All(true))
+        resolve_lookup(&broker, SchemaVerdict::All(true))
     );
     assert_eq!(first.error_code, 0);
     assert_eq!(client.produce("checked", 0, records()).await.error_code, 0);
-    for (verdict, culprit) in [(Verdict::Messages(vec![vec![1]]), 1), (Verdict::All(false), 0)] {
-        broker.server.schemas().forget_answers();
+    for (verdict, culprit) in
+        [(SchemaVerdict::Messages(vec![vec![1]]), 1), (SchemaVerdict::All(false), 0)]
+    {
+        broker.server.schemas().clear_lookup_cache();
         let (rejected, ()) =
             tokio::join!(client.produce("checked", 0, records()), resolve_lookup(&broker, verdict));
         assert_eq!(rejected.error_code, ErrorCode::InvalidRecord.code());

@@ -8,7 +8,7 @@ use crate::harness::{topic_id, Client, TestBroker};
 /// Sends a request in each supported version of its API.
 async fn every_version<Q: Request>(client: &mut Client, request: impl Fn(i16) -> Q) -> ApiKey {
     let served = api::find(Q::KEY).expect("served");
-    for version in served.min_answered..=served.max {
+    for version in served.min_supported..=served.max {
         client.call(version, &request(version)).await;
     }
     Q::KEY

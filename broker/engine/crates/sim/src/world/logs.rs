@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashSet};
 
 use bytes::Bytes;
 use headrace_cluster::shard::Shard;
-use headrace_cluster::RaftGroupId;
+use headrace_cluster::ReplicaGroupId;
 use headrace_wire::batch::BatchHeader;
 use headrace_wire::marker::Marker;
 use headrace_wire::records::{batches, RecordIter};
@@ -71,7 +71,7 @@ pub(super) fn check_log(
     }
     // Every record and every marker took one offset, and nothing else takes any. A retried marker
     // may be written again, as in Apache Kafka.
-    let (produced, markers) = (i64::from(client.made()), client.markers);
+    let (produced, markers) = (i64::from(client.record_count()), client.markers);
     if !(markers..=client.markers_sent).contains(&(end - produced)) {
         return Err(format!("{produced} records, {markers} markers, but the log ends at {end}"));
     }
@@ -84,7 +84,7 @@ fn sequence_of(text: &str) -> Option<i32> {
 
 /// Checks the replica's transaction state against its log. Ignores transactions that began before
 /// the first marker, since the log start may have split them.
-fn check_transactions(shard: &Shard, group: RaftGroupId) -> Result<(), String> {
+fn check_transactions(shard: &Shard, group: ReplicaGroupId) -> Result<(), String> {
     let from_log = shard.with_log(group, transactions_of).ok_or("no log")??;
     let shared = shard.shared(group).ok_or("no replica")?;
     let offsets = shared.offsets();
@@ -119,7 +119,7 @@ fn transactions_of(log: &headrace_log::Log) -> Result<LogTransactions, String> {
     let mut from_log = LogTransactions { aborted: Vec::new(), open: None, first_marker };
     for entry in entries.map_err(|e| e.to_string())? {
         let header = BatchHeader::parse(&entry.batch).map_err(|e| e.to_string())?;
-        if header.takes_no_offset() || !header.is_transactional() {
+        if header.is_raft_only() || !header.is_transactional() {
             continue;
         }
         if !header.is_control() {
@@ -179,15 +179,15 @@ pub(super) fn missing(
 }
 
 /// Base producer ID of the clients started after a blackout.
-pub(super) const LATER_ID: i64 = 2_000;
+pub(super) const POST_BLACKOUT_ID: i64 = 2_000;
 
-pub(super) fn client_id(group: RaftGroupId) -> i64 {
+pub(super) fn client_id(group: ReplicaGroupId) -> i64 {
     1000 + group as i64
 }
 
 pub(super) type Records = (BTreeMap<i64, String>, i64, i64);
 
-pub(super) fn read_log(shard: &Shard, group: RaftGroupId) -> Result<Records, String> {
+pub(super) fn read_log(shard: &Shard, group: ReplicaGroupId) -> Result<Records, String> {
     let read = |log: &headrace_log::Log| -> Result<Records, String> {
         let (start, end) = (log.start_offset(), log.end_offset());
         let mut records = BTreeMap::new();

@@ -21,7 +21,7 @@ use crate::feed::Feed;
 /// Import module names.
 const TRANSFORM: &str = "redpanda_transform";
 const REGISTRY: &str = "redpanda_schema_registry";
-const SYSTEM: &str = "wasi_snapshot_preview1";
+const WASI: &str = "wasi_snapshot_preview1";
 /// A module declares its ABI version by importing one of these.
 const VERSIONS: [&str; 2] = ["check_abi_version_1", "check_abi_version_2"];
 /// Tables live outside linear memory, so they have their own limit.
@@ -46,14 +46,14 @@ struct Host {
     payload: Option<Vec<u8>>,
     /// The size of the results of the current record.
     written_bytes: u64,
-    schemas: schemas::Known,
+    schemas: schemas::SchemaCache,
     system: system::System,
     /// Set when the connection to the node fails.
     io_error: Option<io::Error>,
 }
 
 impl Host {
-    fn is_gone(&mut self, error: io::Error) -> Error {
+    fn disconnected(&mut self, error: io::Error) -> Error {
         self.io_error = Some(error);
         Error::new("the node disconnected")
     }
@@ -64,7 +64,7 @@ pub fn run(mut feed: Feed, code: &[u8]) -> io::Result<()> {
     let engine = Engine::default();
     let (module, linker) = match load(&engine, code) {
         Ok(loaded) => loaded,
-        Err(reason) => return feed.refuse(&reason),
+        Err(reason) => return feed.reject(&reason),
     };
     loop {
         let memory = usize::try_from(feed.setup().memory_bytes).unwrap_or(usize::MAX);
@@ -77,7 +77,7 @@ pub fn run(mut feed: Feed, code: &[u8]) -> io::Result<()> {
                 .build(),
             written_bytes: 0,
             payload: None,
-            schemas: schemas::Known::default(),
+            schemas: schemas::SchemaCache::default(),
             system: system::System::new(feed.setup()),
             io_error: None,
             feed,
@@ -91,7 +91,7 @@ pub fn run(mut feed: Feed, code: &[u8]) -> io::Result<()> {
             return Err(error);
         }
         if !feed.is_ready() {
-            return feed.refuse(&format!("the module exited before reading a record: {reason}"));
+            return feed.reject(&format!("the module exited before reading a record: {reason}"));
         }
         if feed.record().is_none() {
             return Err(io::Error::other(format!("the module exited between records: {reason}")));
@@ -152,7 +152,7 @@ fn add_unsupported(linker: &mut Linker<Host>, module: &Module) -> Result<(), Str
     for import in module.imports() {
         let (namespace, name) = (import.module(), import.name());
         let is_known = match namespace {
-            SYSTEM => system::NAMES.contains(&name),
+            WASI => system::NAMES.contains(&name),
             TRANSFORM => records::NAMES.contains(&name),
             REGISTRY => schemas::NAMES.contains(&name),
             _ => false,
@@ -163,7 +163,7 @@ fn add_unsupported(linker: &mut Linker<Host>, module: &Module) -> Result<(), Str
         let ExternType::Func(function) = import.ty() else {
             return Err(format!("unsupported import {namespace}.{name}"));
         };
-        if namespace != SYSTEM || function.results() != [ValType::I32] {
+        if namespace != WASI || function.results() != [ValType::I32] {
             return Err(format!("unsupported import {namespace}.{name}"));
         }
         let stub = |_: Caller<'_, Host>, _: &[Val], results: &mut [Val]| {
@@ -181,7 +181,7 @@ fn memory(caller: &Caller<'_, Host>) -> Result<Memory, Error> {
     export.ok_or_else(|| Error::new("the module has no memory"))
 }
 
-fn outside() -> Error {
+fn out_of_bounds() -> Error {
     Error::new("the module passed an out-of-bounds address")
 }
 
@@ -190,11 +190,11 @@ fn read(caller: &Caller<'_, Host>, address: i32, length: i32) -> Result<Vec<u8>,
     let (address, length) = (address as u32 as usize, length as u32 as usize);
     let data = memory(caller)?.data(caller);
     let bytes = address.checked_add(length).and_then(|end| data.get(address..end));
-    bytes.map(<[u8]>::to_vec).ok_or_else(outside)
+    bytes.map(<[u8]>::to_vec).ok_or_else(out_of_bounds)
 }
 
 fn write(caller: &mut Caller<'_, Host>, address: i32, bytes: &[u8]) -> Result<(), Error> {
-    memory(caller)?.write(caller, address as u32 as usize, bytes).map_err(|_| outside())
+    memory(caller)?.write(caller, address as u32 as usize, bytes).map_err(|_| out_of_bounds())
 }
 
 #[cfg(test)]

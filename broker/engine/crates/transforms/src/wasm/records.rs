@@ -8,7 +8,7 @@ use headrace_wire::Reader;
 use wasmi::errors::LinkerError;
 use wasmi::{Caller, Error, Linker};
 
-use super::{memory, outside, payload, read, write, Host, TRANSFORM};
+use super::{memory, out_of_bounds, payload, read, write, Host, TRANSFORM};
 
 /// There is no current record.
 const NONE: i32 = -1;
@@ -67,7 +67,7 @@ fn read_batch_header(
     let host = caller.data_mut();
     let (batch, record) = match host.feed.wait_for_record() {
         Ok(next) => next,
-        Err(error) => return Err(host.is_gone(error)),
+        Err(error) => return Err(host.disconnected(error)),
     };
     let (offset, timestamp_ms) = (record.offset, record.timestamp_ms);
     let size = host.payload.insert(payload::encode(record)).len();
@@ -90,7 +90,7 @@ fn read_batch_header(
     ];
     let memory = memory(&caller)?;
     for (address, bytes) in fields {
-        memory.write(&mut caller, address as u32 as usize, bytes).map_err(|_| outside())?;
+        memory.write(&mut caller, address as u32 as usize, bytes).map_err(|_| out_of_bounds())?;
     }
     Ok(i32::try_from(size).unwrap_or(i32::MAX))
 }

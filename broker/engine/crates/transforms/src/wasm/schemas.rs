@@ -8,7 +8,7 @@ use wasmi::errors::LinkerError;
 use wasmi::{Caller, Error, Linker};
 
 use super::{read, write, Host, REGISTRY};
-use crate::messages::{Schema, Wanted};
+use crate::messages::{Schema, SchemaQuery};
 
 const SUCCESS: i32 = 0;
 const NO_REGISTRY: i32 = -1;
@@ -33,20 +33,20 @@ type HostCaller<'c> = Caller<'c, Host>;
 
 /// Recent lookups, as encoded schemas or error codes.
 #[derive(Default)]
-pub(super) struct Known(HashMap<Wanted, (Instant, Result<Vec<u8>, i32>)>);
+pub(super) struct SchemaCache(HashMap<SchemaQuery, (Instant, Result<Vec<u8>, i32>)>);
 
 pub(super) fn link(linker: &mut Linker<Host>) -> Result<(), LinkerError> {
     linker.func_wrap(REGISTRY, "check_abi_version_0", || {})?;
     linker.func_wrap(
         REGISTRY,
         "get_schema_definition_len",
-        |caller: HostCaller<'_>, id: i32, out: i32| length(caller, Wanted::Id(id), out),
+        |caller: HostCaller<'_>, id: i32, out: i32| length(caller, SchemaQuery::Id(id), out),
     )?;
     linker.func_wrap(
         REGISTRY,
         "get_schema_definition",
         |caller: HostCaller<'_>, id: i32, address: i32, size: i32| {
-            bytes(caller, Wanted::Id(id), address, size)
+            bytes(caller, SchemaQuery::Id(id), address, size)
         },
     )?;
     for name in ["get_subject_schema_len", "get_schema_subject_len"] {
@@ -88,12 +88,12 @@ fn version_of(
     address: i32,
     size: i32,
     version: i32,
-) -> Result<Wanted, Error> {
+) -> Result<SchemaQuery, Error> {
     let subject = String::from_utf8_lossy(&read(caller, address, size)?).into_owned();
-    Ok(Wanted::Version(subject, version))
+    Ok(SchemaQuery::Version(subject, version))
 }
 
-fn length(mut caller: HostCaller<'_>, query: Wanted, out: i32) -> Result<i32, Error> {
+fn length(mut caller: HostCaller<'_>, query: SchemaQuery, out: i32) -> Result<i32, Error> {
     match look_up(&mut caller, query)? {
         Ok(encoded) => {
             write(&mut caller, out, &(encoded.len() as u32).to_le_bytes()).map(|()| SUCCESS)
@@ -102,7 +102,12 @@ fn length(mut caller: HostCaller<'_>, query: Wanted, out: i32) -> Result<i32, Er
     }
 }
 
-fn bytes(mut caller: HostCaller<'_>, query: Wanted, address: i32, size: i32) -> Result<i32, Error> {
+fn bytes(
+    mut caller: HostCaller<'_>,
+    query: SchemaQuery,
+    address: i32,
+    size: i32,
+) -> Result<i32, Error> {
     match look_up(&mut caller, query)? {
         Ok(encoded) if encoded.len() <= size as u32 as usize => {
             write(&mut caller, address, &encoded)?;
@@ -113,14 +118,15 @@ fn bytes(mut caller: HostCaller<'_>, query: Wanted, address: i32, size: i32) -> 
     }
 }
 
-fn look_up(caller: &mut HostCaller<'_>, query: Wanted) -> Result<Result<Vec<u8>, i32>, Error> {
+fn look_up(caller: &mut HostCaller<'_>, query: SchemaQuery) -> Result<Result<Vec<u8>, i32>, Error> {
     let host = caller.data_mut();
     if let Some((cached_at, encoded)) = host.schemas.0.get(&query) {
         if cached_at.elapsed() < CACHE_TTL {
             return Ok(encoded.clone());
         }
     }
-    let response = host.feed.ask(query.clone()).map_err(|error| host.is_gone(error))?;
+    let response =
+        host.feed.look_up_schema(query.clone()).map_err(|error| host.disconnected(error))?;
     let encoded = match response {
         None => Err(NO_REGISTRY),
         Some(response) => response.schema.map(|schema| encode(&query, &schema)).ok_or(FAILED),
@@ -133,13 +139,13 @@ fn look_up(caller: &mut HostCaller<'_>, query: Wanted) -> Result<Result<Vec<u8>,
 }
 
 /// Encodes the type, text and references, preceded by the ID and version for subject lookups.
-fn encode(query: &Wanted, schema: &Schema) -> Vec<u8> {
+fn encode(query: &SchemaQuery, schema: &Schema) -> Vec<u8> {
     let mut out = Writer::new();
     let text = |out: &mut Writer, text: &str| {
         out.varlong(text.len() as i64);
         out.put(text.as_bytes());
     };
-    if matches!(query, Wanted::Version(..)) {
+    if matches!(query, SchemaQuery::Version(..)) {
         out.varlong(i64::from(schema.id));
         out.varlong(i64::from(schema.version));
     }

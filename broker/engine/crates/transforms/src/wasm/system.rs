@@ -5,7 +5,7 @@
 use wasmi::errors::LinkerError;
 use wasmi::{Caller, Error, Linker};
 
-use super::{read, write, Host, SYSTEM};
+use super::{read, write, Host, WASI};
 use crate::messages::Setup;
 
 /// WASI's ENOSYS.
@@ -72,36 +72,36 @@ pub(super) fn link(linker: &mut Linker<Host>) -> Result<(), LinkerError> {
     ];
     for (sizes_get, get, select) in lists {
         linker.func_wrap(
-            SYSTEM,
+            WASI,
             sizes_get,
             move |caller: HostCaller<'_>, count: i32, size: i32| {
                 let strings = select(&caller.data().system).clone();
                 sizes(caller, &strings, count, size)
             },
         )?;
-        linker.func_wrap(SYSTEM, get, move |caller: HostCaller<'_>, list: i32, address: i32| {
+        linker.func_wrap(WASI, get, move |caller: HostCaller<'_>, list: i32, address: i32| {
             let strings = select(&caller.data().system).clone();
             write_strings(caller, &strings, list, address)
         })?;
     }
     linker.func_wrap(
-        SYSTEM,
+        WASI,
         "clock_res_get",
         |mut caller: HostCaller<'_>, _: i32, address: i32| {
             write(&mut caller, address, &NANOS_PER_MS.to_le_bytes()).map(|()| SUCCESS)
         },
     )?;
-    linker.func_wrap(SYSTEM, "clock_time_get", clock_time_get)?;
-    linker.func_wrap(SYSTEM, "fd_write", fd_write)?;
-    linker.func_wrap(SYSTEM, "fd_prestat_get", |fd: i32, _: i32| match fd {
+    linker.func_wrap(WASI, "clock_time_get", clock_time_get)?;
+    linker.func_wrap(WASI, "fd_write", fd_write)?;
+    linker.func_wrap(WASI, "fd_prestat_get", |fd: i32, _: i32| match fd {
         0..=2 => UNSUPPORTED,
         // EBADF ends the module's search for preopened directories.
         _ => BAD_FD,
     })?;
-    linker.func_wrap(SYSTEM, "random_get", random_get)?;
-    linker.func_wrap(SYSTEM, "sched_yield", || SUCCESS)?;
-    linker.func_wrap(SYSTEM, "poll_oneoff", poll_oneoff)?;
-    linker.func_wrap(SYSTEM, "proc_exit", |status: i32| -> Result<(), Error> {
+    linker.func_wrap(WASI, "random_get", random_get)?;
+    linker.func_wrap(WASI, "sched_yield", || SUCCESS)?;
+    linker.func_wrap(WASI, "poll_oneoff", poll_oneoff)?;
+    linker.func_wrap(WASI, "proc_exit", |status: i32| -> Result<(), Error> {
         Err(Error::i32_exit(status))
     })?;
     Ok(())
@@ -187,7 +187,7 @@ fn fd_write(
     partial.extend(text);
     while let Some(end) = partial.iter().position(|byte| *byte == b'\n') {
         let line: Vec<u8> = partial.drain(..=end).collect();
-        lines.say(is_error, String::from_utf8_lossy(&line).trim_end());
+        lines.log(is_error, String::from_utf8_lossy(&line).trim_end());
     }
     partial.truncate(PARTIAL_MAX);
     write(&mut caller, written, &size.to_le_bytes())?;

@@ -1,8 +1,8 @@
 //! Tests with WAT modules. Modules built with the SDKs are tested in tests/transforms.
 
 use super::*;
-use crate::messages::{Answer, OnError};
-use crate::testing::{batch, setup, texts, turn, Node};
+use crate::messages::{OnError, WorkerMessage};
+use crate::testing::{batch, setup, task, texts, Node};
 
 /// A module around `body`, which runs for each record with its payload at 1,000 and the length in
 /// `$n`. Like the SDKs, it reads the announced number of records and traps if one is missing.
@@ -46,8 +46,8 @@ const COPY: &str = "(drop (call $write (i32.const 1000) (local.get $n)))";
 
 fn node(on_error: OnError, code: Vec<u8>) -> Node {
     let mut node = Node::start(setup(on_error), move |feed| run(feed, &code));
-    match node.answer().0 {
-        Answer::Ready => node,
+    match node.receive().0 {
+        WorkerMessage::Ready => node,
         other => panic!("{other:?}"),
     }
 }
@@ -57,7 +57,7 @@ fn records_pass_unchanged_and_lines_reach_the_log() {
     let print = "(drop (call $print (i32.const 1) (i32.const 300) (i32.const 1) (i32.const 80)))";
     let mut node = node(OnError::Stop, module(&format!("{COPY}{print}")));
     for from in [0, 2] {
-        let (done, results) = node.turn(turn(from), &[batch(from, &["a", ""])]);
+        let (done, results) = node.run_task(task(from), &[batch(from, &["a", ""])]);
         assert_eq!((done.next, done.stopped), (from + 2, None));
         assert_eq!(results[1].1.value, None);
         let same = (Some(&b"key"[..]), &b"h"[..]);
@@ -65,7 +65,10 @@ fn records_pass_unchanged_and_lines_reach_the_log() {
         assert_eq!((first.key.as_deref(), &first.headers[0].key[..]), same);
     }
     let line = &node.lines[3];
-    assert_eq!((line.text.as_str(), line.at, line.is_warning), ("hello", Some((1, 3)), false));
+    assert_eq!(
+        (line.text.as_str(), line.position, line.is_warning),
+        ("hello", Some((1, 3)), false)
+    );
 }
 
 #[test]
@@ -86,7 +89,7 @@ fn write_options_select_topic_or_return_error_codes() {
         write_to(200, 6, -2),
     );
     let mut node = node(OnError::Stop, module(&body));
-    let (done, results) = node.turn(turn(0), &[batch(0, &["hello"])]);
+    let (done, results) = node.run_task(task(0), &[batch(0, &["hello"])]);
     assert_eq!((done.stopped, results.len()), (None, 1));
     assert_eq!((results[0].0, texts(&results).concat()), ((1, 1), "hello".to_owned()));
 }
@@ -96,7 +99,7 @@ fn a_trap_fails_its_record_only() {
     // Traps on 11-byte payloads, which are the records with a one-letter value.
     let body = format!("{COPY}(if (i32.eq (local.get $n) (i32.const 11)) (then unreachable))");
     let mut node = node(OnError::Skip, module(&body));
-    let (done, results) = node.turn(turn(0), &[batch(0, &["aa", "b", "cc"])]);
+    let (done, results) = node.run_task(task(0), &[batch(0, &["aa", "b", "cc"])]);
     assert_eq!((done.next, done.counts.failed), (3, 1));
     assert_eq!(texts(&results), ["aa", "cc"]);
     assert!(node.lines[0].text.contains("unreachable"), "{:?}", node.lines);
@@ -113,9 +116,9 @@ fn announced_records_are_always_delivered() {
         let batches = [batch(0, &values[..3]), batch(3, &values[3..])];
         let (mut next, mut output) = (from as i64, Vec::new());
         while next < 4 {
-            let mut turn = turn(next);
-            turn.condemned.push((crashed as i64, "crashed".to_owned()));
-            let (done, results) = node.turn(turn, &batches);
+            let mut turn = task(next);
+            turn.crashed.push((crashed as i64, "crashed".to_owned()));
+            let (done, results) = node.run_task(turn, &batches);
             assert!(done.next > next);
             next = done.next;
             output.extend(texts(&results));
@@ -132,7 +135,7 @@ fn task_resumes_mid_batch_after_output_limit() {
     let batches = [batch(0, &[value.as_str(); 5])];
     let (mut next, mut written) = (0, 0);
     while next < 5 {
-        let (done, results) = node.turn(turn(next), &batches);
+        let (done, results) = node.run_task(task(next), &batches);
         assert!((1..5).contains(&(done.next - next)), "{done:?}");
         (next, written) = (done.next, written + results.len());
     }
@@ -142,7 +145,7 @@ fn task_resumes_mid_batch_after_output_limit() {
 #[test]
 fn unbounded_output_fails_the_record() {
     let mut node = node(OnError::Stop, module(&format!("(loop $again {COPY} (br $again))")));
-    let (done, _) = node.turn(turn(0), &[batch(0, &[&"x".repeat(90_000)])]);
+    let (done, _) = node.run_task(task(0), &[batch(0, &[&"x".repeat(90_000)])]);
     assert!(done.stopped.unwrap().error.contains("memory limit"));
 }
 
@@ -157,7 +160,7 @@ fn invalid_address_or_memory_limit_fails_the_record() {
         ),
     ] {
         let mut node = node(OnError::Stop, module(body));
-        let (done, _) = node.turn(turn(0), &[batch(0, &["a"])]);
+        let (done, _) = node.run_task(task(0), &[batch(0, &["a"])]);
         let error = done.stopped.unwrap().error;
         assert!(error.contains(expected), "{error}");
     }
@@ -182,7 +185,7 @@ fn invalid_modules_are_rejected_with_a_reason() {
         let code =
             if code.starts_with(b"(") { wat::parse_bytes(&code).unwrap().into() } else { code };
         let mut node = Node::start(setup(OnError::Stop), move |feed| run(feed, &code));
-        let (Answer::Refused(reason), _) = node.answer() else {
+        let (WorkerMessage::Rejected(reason), _) = node.receive() else {
             panic!("{expected}: not rejected")
         };
         assert!(reason.contains(expected), "{reason}");

@@ -10,7 +10,7 @@ use crate::state::{Metadata, State, NO_EPOCH, NO_PRODUCER_ID, TRANSACTION_V2};
 pub(super) struct Params {
     pub producer: Producer,
     pub commit: bool,
-    pub second_protocol: bool,
+    pub transaction_v2: bool,
     pub fresh_id: Option<i64>,
 }
 
@@ -24,17 +24,17 @@ impl Coordinator {
         params: Params,
     ) -> Option<Response> {
         let Some(txn) = self.transactions.get(id) else {
-            return Some(Response::Refused(ErrorCode::InvalidProducerIdMapping));
+            return Some(Response::Rejected(ErrorCode::InvalidProducerIdMapping));
         };
         let metadata = &txn.metadata;
-        let outcome = match params.second_protocol {
+        let outcome = match params.transaction_v2 {
             true => validate_v2(metadata, &params),
             false => validate_v1(metadata, &params),
         };
         let state = match outcome {
             Ok(EndAction::Prepare(state)) => state,
             Ok(EndAction::Done) => return Some(Response::Producer(metadata.producer_after())),
-            Err(code) => return Some(Response::Refused(code)),
+            Err(code) => return Some(Response::Rejected(code)),
         };
         let mut next = Metadata { state, update_ms: now_ms, ..metadata.clone() };
         if metadata.state != State::Ongoing {
@@ -42,11 +42,11 @@ impl Coordinator {
             next.partitions.clear();
             next.start_ms = now_ms;
         }
-        next.client_version = if params.second_protocol { TRANSACTION_V2 } else { 0 };
-        if params.second_protocol {
+        next.client_version = if params.transaction_v2 { TRANSACTION_V2 } else { 0 };
+        if params.transaction_v2 {
             if metadata.is_exhausted() {
                 let Some(fresh_id) = params.fresh_id else {
-                    return Some(Response::WantsProducerId);
+                    return Some(Response::NeedsProducerId);
                 };
                 next.next_producer_id = fresh_id;
             }

@@ -24,25 +24,25 @@ impl Coordinator {
         params: Params,
     ) -> Option<Response> {
         if !(1..=self.config.max_timeout_ms).contains(&params.timeout_ms) {
-            return Some(Response::Refused(ErrorCode::InvalidTransactionTimeout));
+            return Some(Response::Rejected(ErrorCode::InvalidTransactionTimeout));
         }
         if !self.transactions.contains_key(id) {
-            let Some(fresh_id) = params.fresh_id else { return Some(Response::WantsProducerId) };
+            let Some(fresh_id) = params.fresh_id else { return Some(Response::NeedsProducerId) };
             let new = Transaction::new(Metadata::new(fresh_id));
             self.transactions.insert(id.to_owned(), new);
         }
         let metadata = &self.transactions.get(id)?.metadata;
         if params.expected.is_some_and(|expected| !is_valid_producer(metadata, expected)) {
-            return Some(Response::Refused(ErrorCode::ProducerFenced));
+            return Some(Response::Rejected(ErrorCode::ProducerFenced));
         }
         match metadata.state {
             State::PrepareCommit | State::PrepareAbort => {
-                Some(Response::Refused(ErrorCode::ConcurrentTransactions))
+                Some(Response::Rejected(ErrorCode::ConcurrentTransactions))
             }
             State::Ongoing => {
                 // The abort fences the old producer, and the new one retries.
                 self.fence(now_ms, id);
-                Some(Response::Refused(ErrorCode::ConcurrentTransactions))
+                Some(Response::Rejected(ErrorCode::ConcurrentTransactions))
             }
             State::Empty | State::CompleteCommit | State::CompleteAbort => {
                 match next_metadata(metadata, now_ms, &params) {
@@ -74,7 +74,7 @@ fn next_metadata(metadata: &Metadata, now_ms: i64, params: &Params) -> Result<Me
         ..metadata.clone()
     };
     if metadata.is_exhausted() && expected.is_none_or(|epoch| epoch == metadata.epoch) {
-        let fresh_id = params.fresh_id.ok_or(Response::WantsProducerId)?;
+        let fresh_id = params.fresh_id.ok_or(Response::NeedsProducerId)?;
         return Ok(Metadata {
             producer_id: fresh_id,
             previous_producer_id: metadata.producer_id,
@@ -91,6 +91,6 @@ fn next_metadata(metadata: &Metadata, now_ms: i64, params: &Params) -> Result<Me
         }
         // A retry after a lost response. A takeover would have cleared `last_epoch`.
         Some(epoch) if epoch == metadata.last_epoch => Ok(next),
-        Some(_) => Err(Response::Refused(ErrorCode::ProducerFenced)),
+        Some(_) => Err(Response::Rejected(ErrorCode::ProducerFenced)),
     }
 }

@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, VecDeque};
 use headrace_wire::{DecodeError, ErrorCode};
 
 use crate::api::{
-    Config, Description, Effect, Listed, Producer, Request, Response, Token, WriteId,
+    Config, Description, Effect, Producer, Request, Response, Token, TransactionListing, WriteId,
 };
 use crate::records::{decode_key, encode_key, Record};
 use crate::state::{Metadata, State};
@@ -127,7 +127,7 @@ impl Coordinator {
             },
         };
         let response = match (error, request) {
-            (Some(code), _) => Some(Response::Refused(code)),
+            (Some(code), _) => Some(Response::Rejected(code)),
             (None, Request::Init { transactional_id, timeout_ms, expected, fresh_id }) => {
                 let params = init::Params { timeout_ms, expected, fresh_id };
                 self.init(now_ms, token, &transactional_id, params)
@@ -138,16 +138,11 @@ impl Coordinator {
                     transactional_id,
                     producer,
                     partitions,
-                    second_protocol: transaction_v2,
+                    transaction_v2,
                     groups_below,
                 },
             ) => {
-                let add = partitions::Add {
-                    producer,
-                    partitions,
-                    second_protocol: transaction_v2,
-                    groups_below,
-                };
+                let add = partitions::Add { producer, partitions, transaction_v2, groups_below };
                 self.add(now_ms, vec![token], &transactional_id, add)
             }
             (None, Request::Verify { transactional_id, producer, partitions }) => {
@@ -155,16 +150,9 @@ impl Coordinator {
             }
             (
                 None,
-                Request::End {
-                    transactional_id,
-                    producer,
-                    commit,
-                    second_protocol: transaction_v2,
-                    fresh_id,
-                },
+                Request::End { transactional_id, producer, commit, transaction_v2, fresh_id },
             ) => {
-                let params =
-                    end::Params { producer, commit, second_protocol: transaction_v2, fresh_id };
+                let params = end::Params { producer, commit, transaction_v2, fresh_id };
                 self.end(now_ms, token, &transactional_id, params)
             }
             (None, Request::Describe(id)) => Some(self.describe(&id)),
@@ -177,7 +165,7 @@ impl Coordinator {
 
     fn describe(&self, id: &str) -> Response {
         let Some(txn) = self.transactions.get(id) else {
-            return Response::Refused(ErrorCode::TransactionalIdNotFound);
+            return Response::Rejected(ErrorCode::TransactionalIdNotFound);
         };
         Response::Description(Description {
             state: txn.metadata.state,
@@ -188,8 +176,8 @@ impl Coordinator {
         })
     }
 
-    fn list(&self) -> Vec<Listed> {
-        let listed = self.transactions.iter().map(|(id, txn)| Listed {
+    fn list(&self) -> Vec<TransactionListing> {
+        let listed = self.transactions.iter().map(|(id, txn)| TransactionListing {
             transactional_id: id.clone(),
             producer_id: txn.metadata.producer_id,
             state: txn.metadata.state,
@@ -237,7 +225,7 @@ impl Coordinator {
             let writing = txn.pending.into_iter().flat_map(|pending| pending.completion.tokens());
             let waiting = txn.waiting.into_iter().map(|(token, _)| token);
             for token in writing.chain(waiting) {
-                let response = Response::Refused(code);
+                let response = Response::Rejected(code);
                 self.effects.push(Effect::Reply { token, response });
             }
         }
@@ -256,7 +244,7 @@ impl Coordinator {
             Ok(Record { key: encode_key(id)?, value })
         };
         let (Ok(record), Some(txn)) = (record(), self.transactions.get_mut(id)) else {
-            return Some(Response::Refused(ErrorCode::UnknownServerError));
+            return Some(Response::Rejected(ErrorCode::UnknownServerError));
         };
         let write = self.next_write;
         self.next_write += 1;

@@ -11,7 +11,7 @@ use crate::state::{Metadata, Partitions, State, TRANSACTION_V2};
 pub(super) struct Add {
     pub producer: Producer,
     pub partitions: Partitions,
-    pub second_protocol: bool,
+    pub transaction_v2: bool,
     pub groups_below: u64,
 }
 
@@ -26,7 +26,7 @@ impl Coordinator {
     ) -> Option<Response> {
         let metadata = match self.validate_producer(id, add.producer) {
             Ok(metadata) => metadata,
-            Err(code) => return Some(Response::Refused(code)),
+            Err(code) => return Some(Response::Rejected(code)),
         };
         let is_new = metadata.state != State::Ongoing;
         if !is_new && missing(metadata, &add.partitions).is_empty() {
@@ -42,7 +42,7 @@ impl Coordinator {
             groups_below: add.groups_below,
             start_ms: if is_new { now_ms } else { metadata.start_ms },
             update_ms: now_ms,
-            client_version: if add.second_protocol { TRANSACTION_V2 } else { 0 },
+            client_version: if add.transaction_v2 { TRANSACTION_V2 } else { 0 },
             ..metadata.clone()
         };
         self.write(id, Some(next), Completion::Add { tokens })
@@ -54,8 +54,8 @@ impl Coordinator {
         let mut tokens = vec![first];
         let Some(txn) = self.transactions.get_mut(id) else { return };
         let can_merge = |request: &Request| {
-            matches!(request, Request::Add { producer, second_protocol, .. }
-                if *producer == add.producer && *second_protocol == add.second_protocol)
+            matches!(request, Request::Add { producer, transaction_v2, .. }
+                if *producer == add.producer && *transaction_v2 == add.transaction_v2)
         };
         let count = txn.waiting.iter().take_while(|(_, request)| can_merge(request)).count();
         for (token, request) in txn.waiting.drain(..count) {
@@ -79,7 +79,7 @@ impl Coordinator {
     pub(super) fn verify(&self, id: &str, producer: Producer, partitions: &Partitions) -> Response {
         match self.validate_producer(id, producer) {
             Ok(metadata) => Response::Verified { missing: missing(metadata, partitions) },
-            Err(code) => Response::Refused(code),
+            Err(code) => Response::Rejected(code),
         }
     }
 

@@ -67,7 +67,7 @@ impl Coordinator {
         for (token, request) in std::mem::take(&mut txn.waiting) {
             match request {
                 Request::Add { .. } => {
-                    let response = Response::Refused(ErrorCode::ConcurrentTransactions);
+                    let response = Response::Rejected(ErrorCode::ConcurrentTransactions);
                     self.effects.push(Effect::Reply { token, response });
                 }
                 request => self.route(now_ms, token, request),

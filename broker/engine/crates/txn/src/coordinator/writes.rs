@@ -108,7 +108,7 @@ impl Coordinator {
         error: WriteError,
     ) {
         for token in completion.tokens() {
-            self.reply(Some(token), Response::Refused(error.code()));
+            self.reply(Some(token), Response::Rejected(error.code()));
         }
         let Some(txn) = self.transactions.get_mut(id) else { return };
         match completion {
@@ -141,15 +141,8 @@ impl Coordinator {
             }
             let Some((token, request)) = txn.waiting.pop_front() else { return };
             match request {
-                Request::Add {
-                    producer,
-                    partitions,
-                    second_protocol: transaction_v2,
-                    groups_below,
-                    ..
-                } => {
-                    let add =
-                        Add { producer, partitions, second_protocol: transaction_v2, groups_below };
+                Request::Add { producer, partitions, transaction_v2, groups_below, .. } => {
+                    let add = Add { producer, partitions, transaction_v2, groups_below };
                     self.add_batched(now_ms, token, id, add);
                 }
                 request => self.route(now_ms, token, request),
@@ -171,7 +164,7 @@ impl Coordinator {
             transactional_id: id.to_owned(),
             producer: txn.metadata.producer(),
             commit: txn.metadata.state == crate::State::PrepareCommit,
-            second_protocol: txn.metadata.client_version >= TRANSACTION_V2,
+            transaction_v2: txn.metadata.client_version >= TRANSACTION_V2,
             partitions: txn.metadata.partitions.clone(),
             groups_below: txn.metadata.groups_below,
         }));

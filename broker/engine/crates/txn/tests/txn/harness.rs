@@ -27,7 +27,7 @@ pub fn partitions(indexes: &[i32]) -> Partitions {
 }
 
 pub fn rejected(code: ErrorCode) -> Response {
-    Response::Refused(code)
+    Response::Rejected(code)
 }
 
 impl Harness {
@@ -119,7 +119,7 @@ impl Harness {
         let token = self.send(request.clone());
         self.flush();
         match self.responses.remove(&token).expect("a response") {
-            Response::WantsProducerId => {
+            Response::NeedsProducerId => {
                 self.next_id += 1;
                 let token = self.send(with_id(request, self.next_id));
                 self.flush();
@@ -157,24 +157,12 @@ impl Harness {
 pub fn add(producer: Producer, indexes: &[i32], transaction_v2: bool) -> Request {
     let partitions = partitions(indexes);
     let transactional_id = ID.to_owned();
-    Request::Add {
-        transactional_id,
-        producer,
-        partitions,
-        second_protocol: transaction_v2,
-        groups_below: 9,
-    }
+    Request::Add { transactional_id, producer, partitions, transaction_v2, groups_below: 9 }
 }
 
 pub fn end(producer: Producer, commit: bool, transaction_v2: bool) -> Request {
     let transactional_id = ID.to_owned();
-    Request::End {
-        transactional_id,
-        producer,
-        commit,
-        second_protocol: transaction_v2,
-        fresh_id: None,
-    }
+    Request::End { transactional_id, producer, commit, transaction_v2, fresh_id: None }
 }
 
 pub fn with_id(request: Request, id: i64) -> Request {
@@ -182,21 +170,9 @@ pub fn with_id(request: Request, id: i64) -> Request {
         Request::Init { transactional_id, timeout_ms, expected, .. } => {
             Request::Init { transactional_id, timeout_ms, expected, fresh_id: Some(id) }
         }
-        Request::End {
-            transactional_id,
-            producer,
-            commit,
-            second_protocol: transaction_v2,
-            ..
-        } => {
+        Request::End { transactional_id, producer, commit, transaction_v2, .. } => {
             let fresh_id = Some(id);
-            Request::End {
-                transactional_id,
-                producer,
-                commit,
-                second_protocol: transaction_v2,
-                fresh_id,
-            }
+            Request::End { transactional_id, producer, commit, transaction_v2, fresh_id }
         }
         other => other,
     }

@@ -27,7 +27,7 @@ fn in_state(state: State, v2: bool) -> (Harness, Producer) {
     assert_eq!(harness.end(producer, commit, v2), Response::Producer(after));
     if matches!(state, State::CompleteCommit | State::CompleteAbort) {
         let markers = harness.complete_markers();
-        assert_eq!((markers.commit, markers.second_protocol), (commit, v2));
+        assert_eq!((markers.commit, markers.transaction_v2), (commit, v2));
         assert_eq!((markers.producer, markers.partitions), (after, partitions(&[0, 1])));
         harness.flush();
     }

@@ -96,7 +96,7 @@ impl Client {
                 outcomes.acknowledged.insert((previous.id, previous.epoch + 1), commit);
                 self.producer = Some(current);
             }
-            (Some(Waiting::End(..) | Waiting::Add(_)), Response::Refused(_)) => {
+            (Some(Waiting::End(..) | Waiting::Add(_)), Response::Rejected(_)) => {
                 // Reinitialize after any error.
                 self.producer = None;
             }

@@ -33,7 +33,7 @@ fn table() -> String {
     for key in ApiKey::all() {
         let Some(kafka) = key.kafka_broker_versions() else { continue };
         let (advertised, accepted) = match api::find(key) {
-            Some(entry) => (range((entry.min, entry.max)), range((entry.min_answered, entry.max))),
+            Some(entry) => (range((entry.min, entry.max)), range((entry.min_supported, entry.max))),
             None => ("-".to_owned(), "-".to_owned()),
         };
         let (id, kafka) = (key as i16, range(kafka));

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-use super::{invalid, too_many, MAX_NAME_BYTES, MAX_STORED};
+use super::{invalid, limit_exceeded, MAX_NAME_BYTES, MAX_STORED};
 use crate::controller::error::ControllerError;
 
 const ANY: i8 = 1;
@@ -97,14 +97,14 @@ impl AclFilter {
             filter.as_deref().is_none_or(|filter| filter == value)
         };
         code_matches(self.resource_type, acl.resource_type)
-            && self.names(acl)
+            && self.matches_name(acl)
             && text_matches(&self.principal, &acl.principal)
             && text_matches(&self.host, &acl.host)
             && code_matches(self.operation, acl.operation)
             && code_matches(self.permission, acl.permission)
     }
 
-    fn names(&self, acl: &Acl) -> bool {
+    fn matches_name(&self, acl: &Acl) -> bool {
         let exact = matches!(self.pattern_type, LITERAL | PREFIXED);
         if exact && self.pattern_type != acl.pattern_type {
             return false;
@@ -161,7 +161,7 @@ pub(in crate::controller) fn create_acls(
     let mut store = |acl: Acl| -> Result<(), ControllerError> {
         check(level, &acl)?;
         if stored.len() >= MAX_STORED && !stored.contains(&acl) {
-            return Err(too_many());
+            return Err(limit_exceeded());
         }
         stored.insert(acl);
         Ok(())

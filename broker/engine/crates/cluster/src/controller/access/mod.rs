@@ -17,8 +17,8 @@ pub(super) use roles::alter_roles;
 pub use roles::{role_principal, RoleChange, Roles, ROLE};
 pub(super) use scram::alter_scram;
 pub use scram::{
-    Credentials, ScramChange, ScramCredential, ScramDeletion, Secret, CREDENTIALS_COUNT_APART,
-    MAX_ITERATIONS, MIN_ITERATIONS,
+    Credentials, ScramChange, ScramCredential, ScramDeletion, Secret, MAX_ITERATIONS,
+    MIN_ITERATIONS, PER_MECHANISM_CHANGES_LEVEL,
 };
 pub(super) use sessions::renew;
 pub use sessions::SessionKey;
@@ -73,7 +73,7 @@ pub enum AccessCommand {
 
 impl AccessCommand {
     /// Returns the feature level that introduced the command.
-    pub(super) fn since_level(&self) -> i32 {
+    pub(super) fn required_level(&self) -> i32 {
         match self {
             AccessCommand::CreateAcls(_)
             | AccessCommand::DeleteAcls(_)
@@ -92,12 +92,13 @@ impl AccessCommand {
 #[serde(rename_all = "snake_case")]
 pub enum AccessReply {
     /// One entry per item: the error, or `None` on success.
-    Each(Vec<Option<ControllerError>>),
+    #[serde(rename = "each")]
+    Results(Vec<Option<ControllerError>>),
     /// The ACLs that each filter matched.
     Deleted(Vec<Vec<Acl>>),
 }
 
-fn too_many() -> ControllerError {
+fn limit_exceeded() -> ControllerError {
     let reason = format!("the cluster limit of {MAX_STORED} entries of this type has been reached");
     ControllerError::new(ErrorCode::POLICY_VIOLATION, reason)
 }

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
 
-use super::{invalid, too_many, MAX_NAME_BYTES, MAX_STORED};
+use super::{invalid, limit_exceeded, MAX_NAME_BYTES, MAX_STORED};
 use crate::controller::error::ControllerError;
 
 pub const USER: &str = "user";
@@ -116,7 +116,7 @@ pub(in crate::controller) fn alter_quotas(
         let next = apply_change(stored.get(&change.entity), &change)?;
         let new = !stored.contains_key(&change.entity);
         if new && !next.is_empty() && stored.len() >= MAX_STORED {
-            return Err(too_many());
+            return Err(limit_exceeded());
         }
         if validate_only {
             return Ok(());

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::{invalid, too_many, Acl, MAX_NAME_BYTES, MAX_STORED};
+use super::{invalid, limit_exceeded, Acl, MAX_NAME_BYTES, MAX_STORED};
 use crate::controller::error::{ControllerError, ErrorCode};
 
 /// The principal type of roles, as used by Redpanda's tools.
@@ -60,7 +60,7 @@ fn change(
         RoleChange::Create { name } => {
             check_name(&name)?;
             if stored.len() >= MAX_STORED && !stored.contains_key(&name) {
-                return Err(too_many());
+                return Err(limit_exceeded());
             }
             stored.entry(name).or_default();
         }
@@ -78,7 +78,7 @@ fn change(
             });
             next.extend(add);
             if next.len() > MAX_STORED {
-                return Err(too_many());
+                return Err(limit_exceeded());
             }
             *members = next;
         }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::{too_many, MAX_NAME_BYTES, MAX_STORED};
+use super::{limit_exceeded, MAX_NAME_BYTES, MAX_STORED};
 use crate::controller::error::{ControllerError, ErrorCode};
 
 /// Fewer iterations make brute-force attacks too cheap.
@@ -91,7 +91,7 @@ fn check(change: &ScramChange) -> Result<(), ControllerError> {
 }
 
 /// The feature level from which one request can alter each of a user's mechanisms once.
-pub const CREDENTIALS_COUNT_APART: i32 = 2;
+pub const PER_MECHANISM_CHANGES_LEVEL: i32 = 2;
 /// The feature level that introduced [`ScramCredential::superseded`].
 const SUPERSEDED_LEVEL: i32 = 3;
 
@@ -102,7 +102,8 @@ pub(in crate::controller) fn alter_scram(
     deletions: Vec<ScramDeletion>,
     upsertions: Vec<ScramChange>,
 ) -> Vec<Option<ControllerError>> {
-    let mechanism_key = |mechanism: i8| if level < CREDENTIALS_COUNT_APART { 0 } else { mechanism };
+    let mechanism_key =
+        |mechanism: i8| if level < PER_MECHANISM_CHANGES_LEVEL { 0 } else { mechanism };
     let changed = upsertions.iter().map(|change| (&change.user, mechanism_key(change.mechanism)));
     let keys = deletions
         .iter()
@@ -138,7 +139,7 @@ pub(in crate::controller) fn alter_scram(
         let checked = check_unique(&change.user).and_then(|()| check(&change));
         let key = (change.user, change.mechanism);
         let has_capacity = stored.len() < MAX_STORED || stored.contains_key(&key);
-        let checked = checked.and_then(|()| has_capacity.then_some(()).ok_or_else(too_many));
+        let checked = checked.and_then(|()| has_capacity.then_some(()).ok_or_else(limit_exceeded));
         if checked.is_ok() {
             if level >= SUPERSEDED_LEVEL && updated_users.insert(key.0.clone()) {
                 let older = stored.range_mut((key.0.clone(), i8::MIN)..=(key.0.clone(), i8::MAX));

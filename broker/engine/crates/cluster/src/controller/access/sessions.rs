@@ -10,14 +10,15 @@ const RETAINED_KEYS: usize = 2;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SessionKey {
     /// Creation time, Unix ms.
-    pub made_ms: i64,
+    #[serde(rename = "made_ms")]
+    pub created_ms: i64,
     pub secret: Secret,
 }
 
 /// Makes `key` current, unless another node rotated first. `after_ms` is the creation time of the
 /// newest key known to the proposer.
 pub(in crate::controller) fn renew(stored: &mut Vec<SessionKey>, key: SessionKey, after_ms: i64) {
-    if stored.first().map_or(0, |newest| newest.made_ms) == after_ms {
+    if stored.first().map_or(0, |newest| newest.created_ms) == after_ms {
         stored.insert(0, key);
         stored.truncate(RETAINED_KEYS);
     }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::{too_many, Secret, MAX_STORED};
+use super::{limit_exceeded, Secret, MAX_STORED};
 use crate::controller::error::{ControllerError, ErrorCode};
 
 /// All delegation tokens, by ID.
@@ -27,7 +27,7 @@ pub struct DelegationToken {
 
 impl DelegationToken {
     /// Returns whether `principal` may renew or expire the token.
-    pub fn is_in_the_hands_of(&self, principal: &str) -> bool {
+    pub fn is_managed_by(&self, principal: &str) -> bool {
         let managers = [&self.owner, &self.requester].into_iter().chain(&self.renewers);
         managers.into_iter().any(|manager| manager == principal)
     }
@@ -45,7 +45,7 @@ pub(in crate::controller) fn create_token(
 ) -> Result<(), ControllerError> {
     stored.retain(|_, existing| !existing.has_expired(token.issued_ms));
     if stored.len() >= MAX_STORED {
-        return Err(too_many());
+        return Err(limit_exceeded());
     }
     stored.insert(id, token);
     Ok(())

@@ -28,7 +28,7 @@ pub struct CleanupPolicy {
 /// The subject under which a record's schema must be registered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum SubjectNames {
+pub enum SubjectNameStrategy {
     /// `orders-value`.
     Topic,
     /// `com.acme.Order`.
@@ -39,24 +39,24 @@ pub enum SubjectNames {
 
 /// A topic's schema validation settings.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct SchemaRules {
+pub struct SchemaValidation {
     /// The subject name strategy for keys, or `None` if they are not validated.
-    pub key: Option<SubjectNames>,
+    pub key: Option<SubjectNameStrategy>,
     /// The subject name strategy for values, or `None` if they are not validated.
-    pub value: Option<SubjectNames>,
+    pub value: Option<SubjectNameStrategy>,
 }
 
-impl SchemaRules {
-    fn of(text: &impl Fn(&str) -> String, part: &str) -> Option<SubjectNames> {
+impl SchemaValidation {
+    fn of(text: &impl Fn(&str) -> String, part: &str) -> Option<SubjectNameStrategy> {
         let switches = [("confluent", "schema.validation"), ("redpanda", "schema.id.validation")];
         let is_on =
             |(vendor, key): &(&str, &str)| text(&format!("{vendor}.{part}.{key}")) == "true";
         let (vendor, _) = switches.into_iter().find(is_on)?;
         let strategy = text(&format!("{vendor}.{part}.subject.name.strategy"));
         Some(match strategy.rsplit('.').next() {
-            Some("RecordNameStrategy") => SubjectNames::Record,
-            Some("TopicRecordNameStrategy") => SubjectNames::TopicRecord,
-            _ => SubjectNames::Topic,
+            Some("RecordNameStrategy") => SubjectNameStrategy::Record,
+            Some("TopicRecordNameStrategy") => SubjectNameStrategy::TopicRecord,
+            _ => SubjectNameStrategy::Topic,
         })
     }
 }
@@ -90,7 +90,7 @@ pub struct TopicConfig {
     pub compaction: Compaction,
     /// `None` retains the producer's compression.
     pub compression: Option<Compression>,
-    pub schemas: SchemaRules,
+    pub schemas: SchemaValidation,
 }
 
 impl Default for TopicConfig {
@@ -155,9 +155,9 @@ impl TopicConfig {
                 _ => None,
             }
             .map(|(codec, level)| Compression { codec, level: clamp_i32(level) }),
-            schemas: SchemaRules {
-                key: SchemaRules::of(&|key| text(key).to_owned(), "key"),
-                value: SchemaRules::of(&|key| text(key).to_owned(), "value"),
+            schemas: SchemaValidation {
+                key: SchemaValidation::of(&|key| text(key).to_owned(), "key"),
+                value: SchemaValidation::of(&|key| text(key).to_owned(), "value"),
             },
         }
     }
@@ -191,7 +191,8 @@ pub struct ClusterConfig {
     pub rack_aware_reads: bool,
     pub auto_leader_rebalance: bool,
     /// Whether the feature level is raised automatically once all nodes support it.
-    pub raises_feature_level: bool,
+    #[serde(rename = "raises_feature_level")]
+    pub auto_raise_feature_level: bool,
     pub partition_balancer: bool,
     /// Bytes per second that a node may send to replicas being added.
     pub partition_move_rate: u64,
@@ -261,7 +262,7 @@ impl From<BTreeMap<String, String>> for ClusterConfig {
             auto_create_topics: flag("auto.create.topics.enable"),
             rack_aware_reads: !text("replica.selector.class").is_empty(),
             auto_leader_rebalance: flag("auto.leader.rebalance.enable"),
-            raises_feature_level: flag("feature.level.auto.raise"),
+            auto_raise_feature_level: flag("feature.level.auto.raise"),
             partition_balancer: flag("partition.balancer.enable"),
             partition_move_rate: text("partition.move.max.bytes.per.second")
                 .parse()

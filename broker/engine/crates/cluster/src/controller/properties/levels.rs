@@ -4,7 +4,7 @@
 //! validation therefore takes effect only at a feature level that all nodes support
 //! (docs/operate/rolling.md). A test pins level 1 to the behavior of release 0.1.0.
 
-use super::{Honour, Kind, Property};
+use super::{Property, Support, ValueKind};
 
 /// The level from which deleting an unknown key succeeds.
 pub(super) const ANY_KEY_CAN_BE_DELETED: i32 = 2;
@@ -75,9 +75,9 @@ pub(super) fn check_key(level: i32, key: &str) -> Result<(), String> {
 
 /// Returns an otherwise valid value if this level allows it.
 pub(super) fn check(level: i32, property: &Property, value: String) -> Result<String, String> {
-    let only_default =
-        matches!(property.honour, Honour::NoEffect(_)) || SETTABLE_SINCE_2.contains(&property.name);
-    let is_empty_list = matches!(property.kind, Kind::AnyOf(_)) && value.is_empty();
+    let only_default = matches!(property.support, Support::NoEffect(_))
+        || SETTABLE_SINCE_2.contains(&property.name);
+    let is_empty_list = matches!(property.kind, ValueKind::AnyOf(_)) && value.is_empty();
     match level < 2 && ((only_default && value != property.default) || is_empty_list) {
         true => Err(upgrade_required(property.name)),
         false => Ok(value),

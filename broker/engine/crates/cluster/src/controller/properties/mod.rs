@@ -18,8 +18,8 @@ use headrace_log::Compaction;
 use serde::{Deserialize, Serialize};
 
 pub use effective::{
-    Authorization, CleanupPolicy, ClusterConfig, SchemaRules, SubjectNames, TimestampType,
-    TopicConfig,
+    Authorization, CleanupPolicy, ClusterConfig, SchemaValidation, SubjectNameStrategy,
+    TimestampType, TopicConfig,
 };
 pub use named::{CLIENT_METRICS, GROUP};
 pub use table::{CLUSTER, INTERNAL, TOPIC};
@@ -78,7 +78,7 @@ impl<'a> Layers<'a> {
 
 /// The type and range of a value. Bounds are inclusive.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub enum Kind {
+pub enum ValueKind {
     /// `true` or `false`.
     Bool,
     /// A 32-bit integer.
@@ -121,9 +121,9 @@ pub const MATCHES: &[&str] = &[
 
 /// The extent to which Headrace implements a property.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub enum Honour {
+pub enum Support {
     /// Every valid value takes effect.
-    Yes,
+    Full,
     /// Valid values are stored and described but have no effect. Holds the reason.
     NoEffect(&'static str),
     /// Only the default is accepted. Holds the reason.
@@ -137,10 +137,10 @@ pub struct Property {
     pub name: &'static str,
     /// The cluster property that supplies the default for a topic or group property.
     pub broker_key: Option<&'static str>,
-    pub kind: Kind,
+    pub kind: ValueKind,
     /// Kafka's default.
     pub default: &'static str,
-    pub honour: Honour,
+    pub support: Support,
     /// The description shown by DescribeConfigs and the reference pages.
     pub doc: &'static str,
 }
@@ -217,25 +217,29 @@ pub struct ConfigOp {
 impl Property {
     fn config_type(&self) -> ConfigType {
         match self.kind {
-            Kind::Bool => ConfigType::Boolean,
-            Kind::Int { .. } | Kind::Level { .. } => ConfigType::Int,
-            Kind::Long { .. } => ConfigType::Long,
-            Kind::Double { .. } => ConfigType::Double,
-            Kind::Choice(_) | Kind::Reset | Kind::Principals | Kind::Racks => ConfigType::String,
-            Kind::List | Kind::ListOf(_) | Kind::AnyOf(_) | Kind::Replicas | Kind::Matches => {
-                ConfigType::List
+            ValueKind::Bool => ConfigType::Boolean,
+            ValueKind::Int { .. } | ValueKind::Level { .. } => ConfigType::Int,
+            ValueKind::Long { .. } => ConfigType::Long,
+            ValueKind::Double { .. } => ConfigType::Double,
+            ValueKind::Choice(_) | ValueKind::Reset | ValueKind::Principals | ValueKind::Racks => {
+                ConfigType::String
             }
+            ValueKind::List
+            | ValueKind::ListOf(_)
+            | ValueKind::AnyOf(_)
+            | ValueKind::Replicas
+            | ValueKind::Matches => ConfigType::List,
         }
     }
 
     /// Returns the description, starting with a notice if the property is not implemented.
-    pub fn text(&self) -> String {
-        match self.honour {
-            Honour::Yes => self.doc.to_string(),
-            Honour::NoEffect(reason) => {
+    pub fn description(&self) -> String {
+        match self.support {
+            Support::Full => self.doc.to_string(),
+            Support::NoEffect(reason) => {
                 format!("Has no effect: {reason}. In Apache Kafka: {}", self.doc)
             }
-            Honour::OnlyDefault(reason) => {
+            Support::OnlyDefault(reason) => {
                 format!("Not supported: {reason}. In Apache Kafka: {}", self.doc)
             }
         }
@@ -276,7 +280,7 @@ impl Scope {
     fn property(self, level: i32, key: &str) -> Result<&'static Property, String> {
         let property = match self {
             Scope::Topic => topic_property(key),
-            Scope::Node if table::WHOLE_CLUSTER.contains(&key) => {
+            Scope::Node if table::CLUSTER_WIDE.contains(&key) => {
                 return Err(format!(
                     "{key} is cluster-wide and cannot be set for one node; set it on the broker \
                      resource with an empty name"
@@ -297,7 +301,7 @@ impl Scope {
     fn unknown(self, key: &str) -> String {
         let shortened = value::shorten(key);
         if matches!(self, Scope::Cluster | Scope::Node) {
-            if let Some((_, canonical)) = table::OTHER_SPELLINGS.iter().find(|(k, _)| *k == key) {
+            if let Some((_, canonical)) = table::ALTERNATIVE_KEYS.iter().find(|(k, _)| *k == key) {
                 return format!("{key} is not supported; set {canonical}");
             }
             if table::NODE_FILE_KEYS.contains(&key) {
@@ -318,8 +322,8 @@ impl Scope {
 
     /// Returns the error code that Apache Kafka uses. For client metrics that is `INVALID_REQUEST`,
     /// except for a number that does not parse.
-    fn refusal(self, key: &str, value: &str) -> ErrorCode {
-        let is_number = |p: &Property| matches!(p.kind, Kind::Int { .. });
+    fn error_code(self, key: &str, value: &str) -> ErrorCode {
+        let is_number = |p: &Property| matches!(p.kind, ValueKind::Int { .. });
         let is_malformed = value.trim().parse::<i64>().is_err();
         match self {
             Scope::ClientMetrics
@@ -339,7 +343,7 @@ impl Scope {
     pub fn check(self, level: i32, key: &str, value: &str) -> Result<String, ControllerError> {
         self.property(level, key)
             .and_then(|p| levels::check(level, p, value::check(p, value)?))
-            .map_err(|reason| ControllerError::new(self.refusal(key, value), reason))
+            .map_err(|reason| ControllerError::new(self.error_code(key, value), reason))
     }
 
     /// Returns `current` with `ops` applied atomically. A list operation on a key that has no
@@ -363,7 +367,7 @@ impl Scope {
                 ));
             }
             let value = op.value.as_deref().unwrap_or_default();
-            let invalid = |reason| ControllerError::new(self.refusal(&op.key, value), reason);
+            let invalid = |reason| ControllerError::new(self.error_code(&op.key, value), reason);
             if op.op == ConfigOpKind::Delete {
                 // Deleting an unknown key succeeds, because tools clean up unconditionally.
                 if level < levels::ANY_KEY_CAN_BE_DELETED {
@@ -377,7 +381,7 @@ impl Scope {
             let value = value.and_then(|v| levels::check(level, property, v)).map_err(invalid)?;
             next.insert(op.key.clone(), value);
         }
-        self.check_together(level, &next, inherited)?;
+        self.check_consistency(level, &next, inherited)?;
         Ok(next)
     }
 
@@ -385,7 +389,7 @@ impl Scope {
     ///
     /// # Errors
     /// `INVALID_CONFIG`.
-    pub fn check_together(
+    pub fn check_consistency(
         self,
         level: i32,
         overrides: &Overrides,
@@ -514,7 +518,7 @@ fn entry(
         source: synonyms[0].2,
         read_only: false,
         kind: property.config_type(),
-        doc: property.text(),
+        doc: property.description(),
         synonyms,
     }
 }

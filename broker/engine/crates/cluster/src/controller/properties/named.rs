@@ -1,19 +1,19 @@
 //! Properties of groups and client metrics subscriptions, which can be set for any name.
 
-use super::{Honour, Kind, Property};
+use super::{Property, Support, ValueKind};
 
 const MAX_I32: i64 = i32::MAX as i64;
 /// The actual bounds come from cluster properties.
-const CLUSTER_BOUNDED: Kind = Kind::Int { min: 1, max: MAX_I32 };
+const CLUSTER_BOUNDED: ValueKind = ValueKind::Int { min: 1, max: MAX_I32 };
 
 const fn group(
     name: &'static str,
     broker_key: Option<&'static str>,
-    kind: Kind,
+    kind: ValueKind,
     default: &'static str,
     doc: &'static str,
 ) -> Property {
-    Property { name, broker_key, kind, default, honour: Honour::Yes, doc }
+    Property { name, broker_key, kind, default, support: Support::Full, doc }
 }
 
 /// Defines an assignment interval property.
@@ -21,9 +21,9 @@ const fn interval(name: &'static str, broker_key: &'static str) -> Property {
     Property {
         name,
         broker_key: Some(broker_key),
-        kind: Kind::Int { min: 0, max: MAX_I32 },
+        kind: ValueKind::Int { min: 0, max: MAX_I32 },
         default: "1000",
-        honour: Honour::NoEffect("assignments are computed on demand"),
+        support: Support::NoEffect("assignments are computed on demand"),
         doc: "Minimum time between assignment updates.",
     }
 }
@@ -39,24 +39,24 @@ pub const GROUP: &[Property] = &[
         CLUSTER_BOUNDED, "45000",
         "Time without a heartbeat after which a consumer group member is removed (KIP-848)."),
     interval("share.assignment.interval.ms", "group.share.assignment.interval.ms"),
-    group("share.auto.offset.reset", None, Kind::Reset, "latest",
+    group("share.auto.offset.reset", None, ValueKind::Reset, "latest",
         "Initial offset of a share group: latest, earliest or by_duration:<ISO 8601 duration>."),
     group("share.delivery.count.limit", Some("group.share.delivery.count.limit"),
-        Kind::Int { min: 2, max: 10 }, "5",
+        ValueKind::Int { min: 2, max: 10 }, "5",
         "Maximum delivery attempts before a record is treated as rejected."),
     group("share.heartbeat.interval.ms", Some("group.share.heartbeat.interval.ms"),
         CLUSTER_BOUNDED, "5000",
         "Heartbeat interval for share group members."),
     group("share.isolation.level", None,
-        Kind::Choice(&["read_committed", "read_uncommitted"]), "read_uncommitted",
+        ValueKind::Choice(&["read_committed", "read_uncommitted"]), "read_uncommitted",
         "Whether a share group reads uncommitted transactional records."),
     group("share.partition.max.record.locks", Some("group.share.partition.max.record.locks"),
-        Kind::Int { min: 100, max: 10_000 }, "2000",
+        ValueKind::Int { min: 100, max: 10_000 }, "2000",
         "Maximum number of delivered but unacknowledged records per partition."),
     group("share.record.lock.duration.ms", Some("group.share.record.lock.duration.ms"),
         CLUSTER_BOUNDED, "30000",
         "How long a member holds the acquisition lock on a delivered record."),
-    group("share.renew.acknowledge.enable", None, Kind::Bool, "true",
+    group("share.renew.acknowledge.enable", None, ValueKind::Bool, "true",
         "Whether members can renew the acquisition lock on a record."),
     group("share.session.timeout.ms", Some("group.share.session.timeout.ms"),
         CLUSTER_BOUNDED, "45000",
@@ -66,10 +66,10 @@ pub const GROUP: &[Property] = &[
         CLUSTER_BOUNDED, "5000",
         "Heartbeat interval for streams group members."),
     group("streams.initial.rebalance.delay.ms", Some("group.streams.initial.rebalance.delay.ms"),
-        Kind::Int { min: 0, max: MAX_I32 }, "3000",
+        ValueKind::Int { min: 0, max: MAX_I32 }, "3000",
         "How long a new streams group waits for more members."),
     group("streams.num.standby.replicas", Some("group.streams.num.standby.replicas"),
-        Kind::Int { min: 0, max: 2 }, "0",
+        ValueKind::Int { min: 0, max: 2 }, "0",
         "Number of standby replicas for each stateful task."),
     group("streams.session.timeout.ms", Some("group.streams.session.timeout.ms"),
         CLUSTER_BOUNDED, "45000",
@@ -79,10 +79,10 @@ pub const GROUP: &[Property] = &[
 /// Properties of a client-metrics subscription (KIP-714), sorted by name.
 #[rustfmt::skip]
 pub const CLIENT_METRICS: &[Property] = &[
-    group("interval.ms", None, Kind::Int { min: 100, max: 3_600_000 }, "300000",
+    group("interval.ms", None, ValueKind::Int { min: 100, max: 3_600_000 }, "300000",
         "How often a client pushes its metrics."),
-    group("match", None, Kind::Matches, "",
+    group("match", None, ValueKind::Matches, "",
         "Clients to match, as a list of name=regular expression. Empty matches all clients."),
-    group("metrics", None, Kind::List, "",
+    group("metrics", None, ValueKind::List, "",
         "Metric name prefixes to collect, or * for all metrics."),
 ];

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{cluster_property, Honour, Kind, Property, MATCHES};
+use super::{cluster_property, Property, Support, ValueKind, MATCHES};
 
 /// Returns the normalized value, or the reason it is invalid.
 pub(super) fn check(property: &Property, value: &str) -> Result<String, String> {
@@ -44,33 +44,33 @@ pub(super) fn within_limits(
 }
 
 /// Returns the normalized value, or a description of the expected format.
-fn parse(kind: Kind, value: &str) -> Result<String, String> {
+fn parse(kind: ValueKind, value: &str) -> Result<String, String> {
     match kind {
-        Kind::Bool => match value.to_ascii_lowercase().as_str() {
+        ValueKind::Bool => match value.to_ascii_lowercase().as_str() {
             v @ ("true" | "false") => Ok(v.to_string()),
             _ => Err("must be true or false".into()),
         },
-        Kind::Int { min, max } | Kind::Long { min, max } => match value.parse::<i64>() {
+        ValueKind::Int { min, max } | ValueKind::Long { min, max } => match value.parse::<i64>() {
             Ok(n) if n >= min && n <= max => Ok(n.to_string()),
             Ok(_) if max == i64::MAX => Err(format!("must be at least {min}")),
             Ok(_) => Err(format!("must be between {min} and {max}")),
             Err(_) => Err("must be an integer".into()),
         },
-        Kind::Level { min, max, default } => match value.parse::<i64>() {
+        ValueKind::Level { min, max, default } => match value.parse::<i64>() {
             Ok(n) if n == default || (min..=max).contains(&n) => Ok(n.to_string()),
             _ => Err(format!("must be between {min} and {max} or equal to {default}")),
         },
-        Kind::Double { min, max } => match value.parse::<f64>() {
+        ValueKind::Double { min, max } => match value.parse::<f64>() {
             Ok(n) if n >= min && n <= max => Ok(value.to_string()),
             _ => Err(format!("must be a number between {min} and {max}")),
         },
-        Kind::Choice(allowed) => match allowed.iter().find(|a| **a == value) {
+        ValueKind::Choice(allowed) => match allowed.iter().find(|a| **a == value) {
             Some(choice) => Ok((*choice).to_string()),
             None => Err(format!("must be one of {}", allowed.join(", "))),
         },
-        Kind::List => Ok(join(items(value))),
-        Kind::Principals => parse_principals(value),
-        Kind::Replicas => {
+        ValueKind::List => Ok(join(items(value))),
+        ValueKind::Principals => parse_principals(value),
+        ValueKind::Replicas => {
             let parts = items(value);
             let number = |text: &str| text.parse::<i32>().is_ok_and(|n| n >= 0);
             let is_valid = |item: &&str| {
@@ -81,17 +81,17 @@ fn parse(kind: Kind, value: &str) -> Result<String, String> {
                 false => Err("must be * or a list of partition:node".into()),
             }
         }
-        Kind::Racks => match value.strip_prefix("racks:").map(items) {
+        ValueKind::Racks => match value.strip_prefix("racks:").map(items) {
             _ if value == "none" => Ok(value.to_string()),
             Some(racks) if !racks.is_empty() => Ok(format!("racks:{}", join(racks))),
             _ => Err("must be none or racks:<rack>,…".into()),
         },
-        Kind::Reset => match value.strip_prefix("by_duration:") {
+        ValueKind::Reset => match value.strip_prefix("by_duration:") {
             _ if matches!(value, "latest" | "earliest") => Ok(value.to_string()),
             Some(duration) if is_duration(duration) => Ok(value.to_string()),
             _ => Err("must be latest, earliest or by_duration:<ISO 8601 duration>".into()),
         },
-        Kind::Matches => {
+        ValueKind::Matches => {
             let parts = items(value);
             let is_valid = |item: &&str| {
                 item.split_once('=').is_some_and(|(name, pattern)| {
@@ -103,9 +103,9 @@ fn parse(kind: Kind, value: &str) -> Result<String, String> {
                 None => Ok(join(parts)),
             }
         }
-        Kind::ListOf(allowed) | Kind::AnyOf(allowed) => {
+        ValueKind::ListOf(allowed) | ValueKind::AnyOf(allowed) => {
             let parts = items(value);
-            let required = matches!(kind, Kind::ListOf(_));
+            let required = matches!(kind, ValueKind::ListOf(_));
             if (parts.is_empty() && required) || parts.iter().any(|item| !allowed.contains(item)) {
                 return Err(format!("must be a list of {}", allowed.join(", ")));
             }
@@ -158,9 +158,9 @@ fn check_supported(property: &Property, value: &str) -> Result<(), String> {
     if value == property.default {
         return Ok(());
     }
-    match property.honour {
-        Honour::Yes | Honour::NoEffect(_) => Ok(()),
-        Honour::OnlyDefault(reason) => {
+    match property.support {
+        Support::Full | Support::NoEffect(_) => Ok(()),
+        Support::OnlyDefault(reason) => {
             Err(format!("{}={} is not supported: {reason}", property.name, shorten(value)))
         }
     }

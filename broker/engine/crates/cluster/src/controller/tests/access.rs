@@ -19,7 +19,7 @@ fn apply(cluster: &mut Cluster, command: AccessCommand) -> AccessReply {
 /// Returns each item's error code, or 0 on success.
 fn codes(cluster: &mut Cluster, command: AccessCommand) -> Vec<i16> {
     match apply(cluster, command) {
-        AccessReply::Each(results) => {
+        AccessReply::Results(results) => {
             results.into_iter().map(|error| error.map_or(0, |error| error.code.0)).collect()
         }
         other => panic!("unexpected {other:?}"),
@@ -306,10 +306,10 @@ fn roles_and_tokens_require_feature_level_2() {
 fn session_key_rotates_once_and_retains_the_previous_key() {
     let mut cluster = Cluster::with_racks(&["-"]);
     let mut renew = |created_ms, after_ms| {
-        let key = SessionKey { made_ms: created_ms, secret: Secret(vec![1; 32]) };
+        let key = SessionKey { created_ms, secret: Secret(vec![1; 32]) };
         assert_eq!(codes(&mut cluster, AccessCommand::RenewSessionKey { key, after_ms }), [0]);
         let state = State::restore(&cluster.state.snapshot()).expect("valid");
-        state.image().session_keys().iter().map(|key| key.made_ms).collect::<Vec<_>>()
+        state.image().session_keys().iter().map(|key| key.created_ms).collect::<Vec<_>>()
     };
     assert_eq!(renew(10, 0), [10]);
     assert_eq!(renew(11, 0), [10], "a concurrent rotation is ignored");

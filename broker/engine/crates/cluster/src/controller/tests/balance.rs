@@ -3,16 +3,16 @@
 use std::collections::{BTreeMap, HashMap};
 
 use super::{registration, Cluster};
-use crate::controller::balance::{plan, plan_for, Aim, Facts, Size};
+use crate::controller::balance::{plan, plan_for, BalanceGoal, BalanceInputs, PartitionLoad};
 use crate::controller::command::{
     Assignment, ConfigChange, ConfigOp, ConfigOpKind, ConfigResource, Reassignment,
 };
 use crate::controller::ControllerCommand;
-use crate::image::{Image, NodeId, RaftGroupId};
+use crate::image::{Image, NodeId, ReplicaGroupId};
 
 struct Fixture {
     cluster: Cluster,
-    sizes: HashMap<RaftGroupId, Size>,
+    sizes: HashMap<ReplicaGroupId, PartitionLoad>,
     dead: Vec<NodeId>,
 }
 
@@ -34,18 +34,22 @@ impl Fixture {
         self.with_inputs(true, |inputs| plan(inputs, budget, rebalance))
     }
 
-    fn with_inputs<T>(&self, preserve_manual: bool, run: impl FnOnce(&Facts<'_>) -> T) -> T {
+    fn with_inputs<T>(
+        &self,
+        preserve_manual: bool,
+        run: impl FnOnce(&BalanceInputs<'_>) -> T,
+    ) -> T {
         let image = self.image();
         let (can_receive, has_leader) = (|id| !self.dead.contains(&id), |_| true);
         let (disks, sizes) = (&BTreeMap::new(), &self.sizes);
         let (can_receive, has_leader) = (&can_receive, &has_leader);
-        run(&Facts {
+        run(&BalanceInputs {
             image: &image,
             sizes,
             disks,
-            may_take: can_receive,
-            is_led: has_leader,
-            heeds_hands: preserve_manual,
+            can_receive,
+            has_leader,
+            preserve_manual,
         })
     }
 
@@ -54,7 +58,7 @@ impl Fixture {
         let mut copied = 0;
         for _ in 0..500 {
             let image = self.image();
-            for p in image.partitions().filter(|p| p.is_moving()) {
+            for p in image.partitions().filter(|p| p.is_reassigning()) {
                 copied += p.adding.len();
                 let (replicas, version) = (p.target(), Some(p.target_version));
                 let group = p.group;
@@ -121,7 +125,7 @@ fn decommission_requires_enough_remaining_nodes() {
         allow_factor_change,
         automatic,
     });
-    assert!(fixture.image().partition("t", 0).unwrap().is_moving());
+    assert!(fixture.image().partition("t", 0).unwrap().is_reassigning());
     fixture.cluster.ok(ControllerCommand::Decommission { node_id: 0, on: false });
     assert_eq!(fixture.image().partition("t", 0).unwrap().target(), before);
 }
@@ -149,7 +153,7 @@ fn disk_usage_is_balanced() {
     let image = fixture.image();
     for p in &image.topic("t").unwrap().partitions {
         let bytes = if p.replicas.contains(&0) { 5_000_000_000 } else { 500_000_000 };
-        fixture.sizes.insert(p.group, Size { bytes, bytes_per_second: 0 });
+        fixture.sizes.insert(p.group, PartitionLoad { bytes, bytes_per_second: 0 });
     }
     assert!(fixture.settle(true) > 0);
     let image = fixture.image();
@@ -222,21 +226,24 @@ fn down_nodes_receive_no_replicas() {
 fn plans_meet_the_requested_goal() {
     let mut fixture = Fixture::new(&["a", "b", "c", "a"]);
     fixture.create("t", 12, 2);
-    let replicas = |goal: &Aim| {
+    let replicas = |goal: &BalanceGoal| {
         let changes = fixture.with_inputs(false, |inputs| plan_for(inputs, goal, 100));
         changes.into_iter().map(|change| change.replicas.unwrap()).collect::<Vec<_>>()
     };
-    let emptied = replicas(&Aim::Empty(1));
+    let emptied = replicas(&BalanceGoal::Drain(1));
     let image = fixture.image();
     let on_node = image.topic("t").unwrap().partitions.iter().filter(|p| p.replicas.contains(&1));
     assert_eq!(emptied.len(), on_node.count());
     assert!(emptied.iter().all(|nodes| nodes.len() == 2 && !nodes.contains(&1)));
-    let more = replicas(&Aim::Copies("t".into(), 3));
+    let more = replicas(&BalanceGoal::ReplicationFactor("t".into(), 3));
     let racks = |nodes: &Vec<NodeId>| nodes.contains(&1) && nodes.contains(&2);
     assert!(more.len() == 12 && more.iter().all(racks), "one in each rack: {more:?}");
-    let less = replicas(&Aim::Copies("t".into(), 1));
+    let less = replicas(&BalanceGoal::ReplicationFactor("t".into(), 1));
     let leaders: Vec<_> =
         image.topic("t").unwrap().partitions.iter().map(|p| p.replicas[0]).collect();
     assert_eq!(less.concat(), leaders, "leaders keep their replicas");
-    assert!(replicas(&Aim::Copies("t".into(), 2)).is_empty() && replicas(&Aim::Even).is_empty());
+    assert!(
+        replicas(&BalanceGoal::ReplicationFactor("t".into(), 2)).is_empty()
+            && replicas(&BalanceGoal::Rebalance).is_empty()
+    );
 }

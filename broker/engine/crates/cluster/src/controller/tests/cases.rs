@@ -3,7 +3,7 @@
 use uuid::Uuid;
 
 use super::super::command::{
-    Assignment, ConfigChange, ConfigOp, ConfigOpKind, ConfigResource, MorePartitions, NewTopic,
+    Assignment, ConfigChange, ConfigOp, ConfigOpKind, ConfigResource, NewPartitions, NewTopic,
     TopicRef,
 };
 use super::super::error::ErrorCode;
@@ -157,7 +157,7 @@ fn partitions_only_grow() {
         ("t", 6, &[], "ok"),
     ];
     for (name, total, assignments, expected) in table {
-        let more = MorePartitions {
+        let more = NewPartitions {
             name: (*name).to_string(),
             total: *total,
             assignments: assignments.iter().map(|request| request.to_vec()).collect(),
@@ -190,7 +190,7 @@ fn nodes_keep_their_ids() {
     let mut cluster = Cluster::with_racks(&["a", "b", "c"]);
     let mut register = |requested, uuid: u128| {
         let mut request = registration(0, None);
-        request.wanted_id = requested;
+        request.requested_id = requested;
         request.node_uuid = Uuid::from_u128(uuid);
         match cluster.run(ControllerCommand::RegisterNode(request)) {
             Ok(ControllerReply::NodeRegistered { node_id, .. }) => node_id.to_string(),
@@ -223,7 +223,7 @@ fn late_seed_gets_its_reserved_id() {
         )
         .unwrap();
     let mut first = registration(9, None);
-    first.wanted_id = None;
+    first.requested_id = None;
     let reply = state.apply(2, ControllerCommand::RegisterNode(first)).unwrap();
     assert_eq!(
         reply,

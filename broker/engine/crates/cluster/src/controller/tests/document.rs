@@ -6,35 +6,35 @@ use std::fmt::Write;
 use std::path::Path;
 
 use crate::controller::properties::{
-    table::{NODE_FILE_KEYS, OTHER_SPELLINGS, WHOLE_CLUSTER},
-    Honour, Kind, Property, CLIENT_METRICS, CLUSTER, DEFAULT_REPLICATION_FACTOR, GROUP, MATCHES,
-    TOPIC,
+    table::{ALTERNATIVE_KEYS, CLUSTER_WIDE, NODE_FILE_KEYS},
+    Property, Support, ValueKind, CLIENT_METRICS, CLUSTER, DEFAULT_REPLICATION_FACTOR, GROUP,
+    MATCHES, TOPIC,
 };
 
 const PAGE: &str = "../../../../docs/protocol/configuration-keys.md";
 const START: &str = "<!-- written by the cluster crate's test `document`, do not edit below -->\n";
 
-fn values(kind: Kind) -> String {
+fn values(kind: ValueKind) -> String {
     match kind {
-        Kind::Bool => "true, false".to_owned(),
-        Kind::Int { min, max: 0x7fff_ffff } | Kind::Long { min, max: i64::MAX } => {
+        ValueKind::Bool => "true, false".to_owned(),
+        ValueKind::Int { min, max: 0x7fff_ffff } | ValueKind::Long { min, max: i64::MAX } => {
             format!("{min} or more")
         }
-        Kind::Int { min, max } | Kind::Long { min, max } => format!("{min} to {max}"),
-        Kind::Level { min, max, default } => format!("{min} to {max}, or {default}"),
-        Kind::Double { min, max } => format!("{min} to {max}"),
-        Kind::Choice(words) => {
+        ValueKind::Int { min, max } | ValueKind::Long { min, max } => format!("{min} to {max}"),
+        ValueKind::Level { min, max, default } => format!("{min} to {max}, or {default}"),
+        ValueKind::Double { min, max } => format!("{min} to {max}"),
+        ValueKind::Choice(words) => {
             let words = words.iter().map(|word| if word.is_empty() { "empty" } else { word });
             format!("one of {}", words.collect::<Vec<_>>().join(", "))
         }
-        Kind::List => "a list".to_owned(),
-        Kind::Principals => "`User:NAME;User:NAME`".to_owned(),
-        Kind::ListOf(words) => format!("one or more of {}", words.join(", ")),
-        Kind::AnyOf(words) => format!("any of {}, or empty", words.join(", ")),
-        Kind::Reset => "latest, earliest, by_duration:DURATION".to_owned(),
-        Kind::Replicas => "* or a list of PARTITION:NODE".to_string(),
-        Kind::Racks => "none, or racks:RACK,…".into(),
-        Kind::Matches => format!("a list of NAME=PATTERN; NAME: {}", MATCHES.join(", ")),
+        ValueKind::List => "a list".to_owned(),
+        ValueKind::Principals => "`User:NAME;User:NAME`".to_owned(),
+        ValueKind::ListOf(words) => format!("one or more of {}", words.join(", ")),
+        ValueKind::AnyOf(words) => format!("any of {}, or empty", words.join(", ")),
+        ValueKind::Reset => "latest, earliest, by_duration:DURATION".to_owned(),
+        ValueKind::Replicas => "* or a list of PARTITION:NODE".to_string(),
+        ValueKind::Racks => "none, or racks:RACK,…".into(),
+        ValueKind::Matches => format!("a list of NAME=PATTERN; NAME: {}", MATCHES.join(", ")),
     }
 }
 
@@ -65,11 +65,11 @@ fn rows(out: &mut String, properties: &[Property]) {
             Some(key) => format!(" `{key}` |"),
             None => " |".to_owned(),
         };
-        let values = match p.honour {
-            Honour::Yes | Honour::NoEffect(_) => values(p.kind),
-            Honour::OnlyDefault(_) => "only the default".to_owned(),
+        let values = match p.support {
+            Support::Full | Support::NoEffect(_) => values(p.kind),
+            Support::OnlyDefault(_) => "only the default".to_owned(),
         };
-        let (name, default, doc) = (p.name, default_of(p), p.text());
+        let (name, default, doc) = (p.name, default_of(p), p.description());
         writeln!(out, "| `{name}` |{from} {values} | {default} | {doc} |").expect("a String");
     }
 }
@@ -88,9 +88,9 @@ fn page() -> String {
     let listed =
         |keys: &[&str]| keys.iter().map(|key| format!("`{key}`")).collect::<Vec<_>>().join(", ");
     out.push_str("\n## Cluster-wide keys\n\nAs in Apache Kafka, these cannot be set per broker: ");
-    writeln!(out, "{}.", listed(WHOLE_CLUSTER)).expect("a String");
+    writeln!(out, "{}.", listed(CLUSTER_WIDE)).expect("a String");
     out.push_str("\n## Alternative keys\n\n| Kafka key | Use instead |\n|---|---|\n");
-    for (alternative, canonical) in OTHER_SPELLINGS {
+    for (alternative, canonical) in ALTERNATIVE_KEYS {
         writeln!(out, "| `{alternative}` | `{canonical}` |").expect("a String");
     }
     out.push_str("\n## Node settings\n\nSet these in the node configuration file, headrace.yaml: ");

@@ -3,26 +3,26 @@
 use std::collections::BTreeMap;
 
 use super::super::command::{ConfigChange, ConfigOp, ConfigOpKind, ConfigResource};
-use super::super::health::{overview, partition_states, restart_probe, Leadership, View};
+use super::super::health::{overview, partition_states, restart_probe, ClusterView, Leadership};
 use super::super::ControllerCommand;
 use super::Cluster;
-use crate::image::{Image, NodeId, RaftGroupId, CONTROLLER_GROUP};
+use crate::image::{Image, NodeId, ReplicaGroupId, CONTROLLER_GROUP};
 
 /// Three nodes with one RF 3 topic and one RF 1 topic on node 0.
-pub(super) struct World {
+pub(super) struct FakeView {
     image: Image,
-    leaders: BTreeMap<RaftGroupId, Leadership>,
+    leaders: BTreeMap<ReplicaGroupId, Leadership>,
     pub dead: Vec<NodeId>,
     full: Vec<NodeId>,
     wrong_clocks: Vec<NodeId>,
 }
 
-impl View for World {
+impl ClusterView for FakeView {
     fn image(&self) -> &Image {
         &self.image
     }
 
-    fn leadership(&self, group: RaftGroupId) -> Option<Leadership> {
+    fn leadership(&self, group: ReplicaGroupId) -> Option<Leadership> {
         self.leaders.get(&group).cloned()
     }
 
@@ -34,16 +34,16 @@ impl View for World {
         vec![0, 1, 2]
     }
 
-    fn trouble(&self, node: NodeId) -> Option<String> {
+    fn degraded_reason(&self, node: NodeId) -> Option<String> {
         self.full.contains(&node).then(|| "the disk is full".to_string())
     }
 
-    fn wrong_clocks(&self) -> Vec<NodeId> {
+    fn skewed_clocks(&self) -> Vec<NodeId> {
         self.wrong_clocks.clone()
     }
 }
 
-pub(super) fn world(min_in_sync: &str) -> World {
+pub(super) fn fake_view(min_in_sync: &str) -> FakeView {
     let mut cluster = Cluster::with_racks(&["a", "b", "c"]);
     let topics = vec![cluster.topic("three", 1, 3)];
     cluster.create(topics);
@@ -70,7 +70,7 @@ pub(super) fn world(min_in_sync: &str) -> World {
         (1, leadership(2, &[0, 1, 2])),
         (2, leadership(0, &[0])),
     ]);
-    World {
+    FakeView {
         image: cluster.state.image(),
         leaders,
         dead: vec![],
@@ -81,21 +81,24 @@ pub(super) fn world(min_in_sync: &str) -> World {
 
 #[test]
 fn degraded_node_is_reported_with_its_reason() {
-    let mut view = world("1");
+    let mut view = fake_view("1");
     (view.full, view.dead) = (vec![1, 2], vec![2]);
     let report = overview(&view, 10);
-    let degraded: Vec<_> =
-        report.nodes_out_of_service.iter().map(|node| (node.node_id, node.why.as_str())).collect();
+    let degraded: Vec<_> = report
+        .nodes_out_of_service
+        .iter()
+        .map(|node| (node.node_id, node.reason.as_str()))
+        .collect();
     assert_eq!(degraded, [(1, "the disk is full")]);
     assert!(report.unhealthy_reasons.contains(&"nodes_out_of_service"));
 }
 
 #[test]
 fn fully_replicated_cluster_is_healthy() {
-    let report = overview(&world("1"), 10);
+    let report = overview(&fake_view("1"), 10);
     assert!(report.is_healthy, "{report:?}");
     assert_eq!((report.controller_id, report.partitions), (Some(1), 2));
-    let states: Vec<_> = partition_states(&world("1"), Some("three")).collect();
+    let states: Vec<_> = partition_states(&fake_view("1"), Some("three")).collect();
     assert_eq!(states.len(), 1);
     assert_eq!((states[0].leader_id, states[0].leader_epoch), (Some(2), Some(4)));
     assert_eq!(states[0].in_sync, states[0].replicas);
@@ -103,7 +106,7 @@ fn fully_replicated_cluster_is_healthy() {
 
 #[test]
 fn unhealthy_reasons_are_reported() {
-    let mut view = world("1");
+    let mut view = fake_view("1");
     view.dead = vec![2];
     let report = overview(&view, 10);
     let reasons = ["nodes_down", "leaderless_partitions", "under_replicated_partitions"];
@@ -118,7 +121,7 @@ fn unhealthy_reasons_are_reported() {
 
 #[test]
 fn clock_skew_is_reported_but_not_unhealthy() {
-    let report = overview(&World { wrong_clocks: vec![1], ..world("1") }, 10);
+    let report = overview(&FakeView { wrong_clocks: vec![1], ..fake_view("1") }, 10);
     assert!(report.is_healthy);
     assert_eq!(report.nodes_with_wrong_clock, [1]);
 }
@@ -137,7 +140,7 @@ fn restart_probe_reports_the_impact_of_stopping_a_node() {
         ("1", Some(1), 1, (0, 0, 0, 1)), // the lagging node itself is safe to stop
     ];
     for (min_in_sync, lagging, node, expected) in table {
-        let mut view = world(min_in_sync);
+        let mut view = fake_view(min_in_sync);
         if let Some(lagging) = lagging {
             view.leaders.get_mut(&1).unwrap().in_sync.retain(|n| n != lagging);
         }
@@ -153,19 +156,19 @@ fn restart_probe_reports_the_impact_of_stopping_a_node() {
         assert_eq!(report.is_controller, *node == 1);
         // The risk is transient if a replica can still catch up.
         let transient = if expected.1 > 0 { vec!["kafka/three/0"] } else { vec![] };
-        assert_eq!(report.passing_risks, transient);
+        assert_eq!(report.transient_risks, transient);
     }
-    let leader_probe = restart_probe(&world("1"), 2, 10);
+    let leader_probe = restart_probe(&fake_view("1"), 2, 10);
     assert_eq!((leader_probe.leaders, leader_probe.replicas), (1, 2));
 }
 
 #[test]
 fn losing_a_second_controller_is_a_risk() {
-    let mut view = world("1");
+    let mut view = fake_view("1");
     view.leaders.get_mut(&CONTROLLER_GROUP).unwrap().in_sync = vec![1, 2];
     let report = restart_probe(&view, 2, 10);
     assert_eq!(report.risks.unavailable, ["headrace/controller/0"]);
-    assert_eq!((report.passing_risks.len(), report.replicas_leaderless), (1, 0));
+    assert_eq!((report.transient_risks.len(), report.replicas_leaderless), (1, 0));
     view.leaders.clear();
     assert_eq!(restart_probe(&view, 2, 10).replicas_leaderless, 2);
 }

@@ -79,7 +79,7 @@ pub(super) fn registration(id: NodeId, rack: Option<String>) -> NodeRegistration
     let port = u16::try_from(id).unwrap_or(0);
     NodeRegistration {
         node_uuid: Uuid::from_u128(0xA000 + u128::from(id.unsigned_abs())),
-        wanted_id: Some(id),
+        requested_id: Some(id),
         cluster_uuid: None,
         rpc: HostPort { host: format!("node{id}"), port: 33145 + port },
         listeners: vec![Listener {

@@ -12,7 +12,7 @@ fn take(
     duration_ms: i64,
 ) -> Result<(), String> {
     let holder = holder.to_string();
-    let command = ControllerCommand::TakePermit { holder, node_id, now_ms, for_ms: duration_ms };
+    let command = ControllerCommand::TakePermit { holder, node_id, now_ms, duration_ms };
     cluster.run(command).map(|_| ()).map_err(|error| error.message)
 }
 

@@ -6,12 +6,12 @@ use proptest::prelude::*;
 use uuid::Uuid;
 
 use super::super::command::{
-    ConfigChange, ConfigOp, ConfigOpKind, ConfigResource, MorePartitions, NewTopic, TopicRef,
+    ConfigChange, ConfigOp, ConfigOpKind, ConfigResource, NewPartitions, NewTopic, TopicRef,
 };
 use super::super::error::ErrorCode;
 use super::super::properties::{
-    cluster_property, describe_cluster, describe_topic, table::WHOLE_CLUSTER, ConfigSource, Honour,
-    Layers, Scope, TopicConfig, CLUSTER, CONTROLLER_VOTER, TOPIC,
+    cluster_property, describe_cluster, describe_topic, table::CLUSTER_WIDE, ConfigSource, Layers,
+    Scope, Support, TopicConfig, CLUSTER, CONTROLLER_VOTER, TOPIC,
 };
 use super::super::{ControllerCommand, ControllerReply, SnapshotError, State, FEATURE_LEVEL_MAX};
 use super::{registration, Cluster};
@@ -37,7 +37,7 @@ fn default_factor_follows_node_count_if_enabled_at_bootstrap() {
             let node = super::registration(id, None);
             state.apply(index, ControllerCommand::RegisterNode(node)).unwrap();
             assert_eq!(describe(&state), (factor.to_string(), ConfigSource::Default));
-            let replicas = state.image().replicas_by_nodes();
+            let replicas = state.image().automatic_replication_factor();
             assert_eq!(replicas.map(|n| n.to_string()), replicated.then(|| factor.to_string()));
             state = State::restore(&state.snapshot()).unwrap();
         }
@@ -47,7 +47,7 @@ fn default_factor_follows_node_count_if_enabled_at_bootstrap() {
         let set = ControllerCommand::AlterConfigs { changes, validate_only: false, replace: false };
         state.apply(state.applied_index() + 1, set).unwrap();
         assert_eq!(describe(&state), ("2".to_string(), ConfigSource::Cluster));
-        assert_eq!(state.image().replicas_by_nodes(), None);
+        assert_eq!(state.image().automatic_replication_factor(), None);
     }
 }
 
@@ -164,11 +164,11 @@ fn every_default_is_valid_and_described() {
     }
     for p in TOPIC.iter().chain(CLUSTER) {
         assert!(p.doc.ends_with('.'), "{}: the description must end with a period", p.name);
-        if let Honour::OnlyDefault(reason) | Honour::NoEffect(reason) = p.honour {
+        if let Support::OnlyDefault(reason) | Support::NoEffect(reason) = p.support {
             assert!(reason.len() > 10, "{}: the reason is missing", p.name);
         }
     }
-    assert!(WHOLE_CLUSTER.iter().all(|key| cluster_property(key).is_some()));
+    assert!(CLUSTER_WIDE.iter().all(|key| cluster_property(key).is_some()));
     for table in [TOPIC, CLUSTER] {
         assert!(table.windows(2).all(|w| w[0].name < w[1].name), "sorted and unique");
     }
@@ -380,7 +380,7 @@ fn node_overrides_can_be_altered() {
 #[test]
 fn node_overrides_apply_only_on_that_node() {
     let mut cluster = Cluster::with_racks(&["-", "-"]);
-    cluster.state = cluster.state.on(1);
+    cluster.state = cluster.state.for_node(1);
     let topics = vec![cluster.topic("t", 1, 1)];
     cluster.create(topics);
     let set = |cluster: &mut Cluster, resource, value: &str| {
@@ -391,7 +391,7 @@ fn node_overrides_apply_only_on_that_node() {
     let effective = |state: &State| {
         let image = state.image();
         let retention_ms = image.topic("t").unwrap().config.retention_ms;
-        assert_eq!(retention_ms, image.here().log_cleaner_backoff_ms);
+        assert_eq!(retention_ms, image.local_config().log_cleaner_backoff_ms);
         retention_ms
     };
     set(&mut cluster, ConfigResource::Cluster, "5");
@@ -410,8 +410,8 @@ fn node_overrides_apply_only_on_that_node() {
     assert_eq!(image.cluster().log_cleaner_backoff_ms, 6);
     let restored = State::restore(&cluster.state.snapshot()).unwrap();
     assert_eq!(effective(&restored), 6);
-    assert_eq!(effective(&restored.clone().on(0)), 8);
-    assert_eq!(effective(&restored.on(1)), 7);
+    assert_eq!(effective(&restored.clone().for_node(0)), 8);
+    assert_eq!(effective(&restored.for_node(1)), 7);
 }
 
 #[test]
@@ -508,7 +508,7 @@ fn any_command() -> impl Strategy<Value = ControllerCommand> {
             topics: vec![TopicRef::Name(n)]
         }),
         2 => (name, 1i32..20).prop_map(|(name, total)| ControllerCommand::CreatePartitions {
-            topics: vec![MorePartitions { name, total, assignments: vec![] }],
+            topics: vec![NewPartitions { name, total, assignments: vec![] }],
             validate_only: false,
             avoid: vec![],
         }),
@@ -535,21 +535,21 @@ proptest! {
         restart_at in 0usize..40,
     ) {
         let start = Cluster::with_racks(&["a", "b", "-"]).state;
-        let (mut first, mut second) = (start.clone().on(0), start.on(1));
+        let (mut first, mut second) = (start.clone().for_node(0), start.for_node(1));
         for (at, command) in commands.into_iter().enumerate() {
             if at == restart_at {
-                second = State::restore(&second.snapshot()).unwrap().on(1);
+                second = State::restore(&second.snapshot()).unwrap().for_node(1);
             }
             let index = first.applied_index() + 1;
             prop_assert_eq!(first.apply(index, command.clone()), second.apply(index, command));
             check_maps(&first);
         }
         prop_assert_eq!(first.snapshot(), second.snapshot());
-        let restored = State::restore(&first.snapshot()).unwrap().on(0);
+        let restored = State::restore(&first.snapshot()).unwrap().for_node(0);
         check_maps(&restored);
         let (a, b) = (first.image(), restored.image());
         prop_assert!(a.topics().eq(b.topics()), "effective configurations included");
-        prop_assert_eq!(a.here(), b.here());
+        prop_assert_eq!(a.local_config(), b.local_config());
         prop_assert!(a.groups().eq(b.groups()));
     }
 }

@@ -26,7 +26,7 @@ fn reassign(cluster: &mut Cluster, replicas: Option<&[NodeId]>, allow_factor_cha
 fn assignment(cluster: &Cluster) -> [Vec<NodeId>; 4] {
     let image = cluster.state.image();
     let p = image.partition("t", 0).expect("exists").clone();
-    [p.replicas, p.adding, p.removing, p.founders]
+    [p.replicas, p.adding, p.removing, p.initial_members]
 }
 
 /// Five nodes and `t` on 0, 1 and 2.

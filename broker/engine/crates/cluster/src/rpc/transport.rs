@@ -1,0 +1,148 @@
+//! The transport between nodes: plaintext or mutual TLS.
+
+use std::io;
+use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
+
+use headrace_tls::{ClientCertificates, LoadError, Stream, Tls, TlsFiles};
+use serde::{Deserialize, Serialize};
+use tokio::net::TcpStream;
+
+use super::frame::with_timeout;
+use super::hello::{self, Hello};
+use super::trust::NodeTrust;
+use crate::image::HostPort;
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
+/// The first byte of a TLS handshake.
+const HANDSHAKE: u8 = 0x16;
+
+/// The stages of migrating to TLS. Adjacent stages interoperate, so a cluster advances by one stage
+/// per rolling restart.
+#[derive(Clone, Copy, Debug, Default, Deserialize, Serialize, PartialEq, Eq, PartialOrd, Ord)]
+#[serde(rename_all = "lowercase")]
+pub enum RpcTls {
+    /// Plaintext only.
+    #[default]
+    Off,
+    /// Connects in plaintext and accepts both.
+    Accepted,
+    /// Connects with TLS and accepts both.
+    Preferred,
+    /// TLS only.
+    Required,
+}
+
+/// Opens and accepts peer connections.
+#[derive(Debug, Default)]
+pub(crate) struct Transport {
+    mode: RpcTls,
+    trust: Option<NodeTrust>,
+    /// Member addresses as the seeds report them, while this node's own metadata is behind.
+    reported_members: Mutex<Vec<HostPort>>,
+    /// The error of the last outgoing handshake, if it failed.
+    handshake_error: Mutex<Option<String>>,
+}
+
+impl Transport {
+    /// Reads the certificate, if one is needed.
+    pub fn new(mode: RpcTls, files: Option<&TlsFiles>) -> Result<Transport, LoadError> {
+        let Some(files) = files.filter(|_| mode > RpcTls::Off) else {
+            return Ok(Transport::default());
+        };
+        let client_certificates = ClientCertificates::Required;
+        let tls = Tls::open(TlsFiles { client_certificates, ..files.clone() })?;
+        Ok(Transport { mode, trust: Some(NodeTrust::new(tls)), ..Transport::default() })
+    }
+
+    /// Replaces the member addresses that the seeds have reported.
+    pub fn set_reported_members(&self, members: Vec<HostPort>) {
+        *self.reported_members.lock().unwrap_or_else(PoisonError::into_inner) = members;
+    }
+
+    /// Returns the error of the last outgoing handshake, if it failed.
+    pub fn handshake_error(&self) -> Option<String> {
+        self.handshake_error.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    /// Reloads renewed certificates for as long as it is polled.
+    pub async fn watch_certificates(&self) {
+        match &self.trust {
+            Some(trust) => trust.tls.watch_files().await,
+            None => std::future::pending().await,
+        }
+    }
+
+    /// Authenticates a caller. `peers` are the addresses of the seeds and known members.
+    pub async fn accept(&self, stream: TcpStream, mut peers: Vec<HostPort>) -> io::Result<Stream> {
+        let Some(trust) = &self.trust else { return Ok(stream.into()) };
+        peers.extend_from_slice(
+            &self.reported_members.lock().unwrap_or_else(PoisonError::into_inner),
+        );
+        with_timeout(HANDSHAKE_TIMEOUT, async {
+            let mut first = [0];
+            let peeked = stream.peek(&mut first).await?;
+            if peeked == 1 && first[0] == HANDSHAKE {
+                return trust.accept(stream, &peers).await;
+            }
+            if self.mode == RpcTls::Required {
+                let reason = "rejected a plaintext connection because rpc_tls is required";
+                return Err(io::Error::new(io::ErrorKind::PermissionDenied, reason));
+            }
+            Ok(stream.into())
+        })
+        .await
+    }
+
+    /// Connects to a peer and performs the handshake.
+    pub async fn connect(&self, address: &HostPort, hello: &Hello) -> io::Result<(Stream, Hello)> {
+        with_timeout(CONNECT_TIMEOUT, async {
+            let stream = TcpStream::connect((address.host.as_str(), address.port)).await?;
+            stream.set_nodelay(true)?;
+            if hello.purpose == hello::Purpose::Requests {
+                // The kernel must not keep retransmitting a request that its caller has abandoned.
+                stream.set_zero_linger()?;
+            }
+            let outcome = self.handshake(address, hello, stream).await;
+            let rejection = outcome.as_ref().err().map(|error| format!("{address}: {error}"));
+            *self.handshake_error.lock().unwrap_or_else(PoisonError::into_inner) = rejection;
+            outcome
+        })
+        .await
+    }
+
+    async fn handshake(
+        &self,
+        address: &HostPort,
+        hello: &Hello,
+        stream: TcpStream,
+    ) -> io::Result<(Stream, Hello)> {
+        let mut stream = match &self.trust {
+            Some(trust) if self.mode >= RpcTls::Preferred => trust.connect(address, stream).await?,
+            _ => stream.into(),
+        };
+        let is_encrypted = stream.peer_certificate().is_some();
+        let peer =
+            hello::initiate(&mut stream, hello).await.map_err(|error| match error.kind() {
+                io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset if is_encrypted => {
+                    let reason =
+                        "the peer closed the connection; check that the certificates of all nodes \
+                     have the same URI urn:headrace:cluster:NAME";
+                    io::Error::new(error.kind(), reason)
+                }
+                io::ErrorKind::UnexpectedEof => {
+                    let reason = "the peer closed the connection; check rpc_tls on both nodes";
+                    io::Error::new(io::ErrorKind::UnexpectedEof, reason)
+                }
+                _ => error,
+            })?;
+        if let (Some(local), Some(remote)) = (hello.cluster_uuid, peer.cluster_uuid) {
+            if local != remote {
+                let reason = format!("{address} belongs to cluster {remote}, not {local}");
+                return Err(io::Error::new(io::ErrorKind::PermissionDenied, reason));
+            }
+        }
+        Ok((stream, peer))
+    }
+}

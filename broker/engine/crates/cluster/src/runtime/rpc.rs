@@ -1,0 +1,46 @@
+//! The Tokio runtime for internal RPC, gossip and controller tasks.
+//!
+//! It is separate from the client runtime, where a large response or a slow disk could delay
+//! heartbeats and make a healthy leader look dead.
+
+use tokio::runtime::{Builder, Handle, Runtime};
+
+use crate::error::StartError;
+
+/// More threads would not help, because the shards do the actual work.
+const MAX_THREADS: usize = 4;
+/// Blocking work is rare: bootstrap, disk space checks and log repair.
+const MAX_BLOCKING_THREADS: usize = 4;
+
+/// Shuts down its threads and tasks when dropped.
+#[derive(Debug)]
+pub(crate) struct RpcRuntime(Option<Runtime>);
+
+impl RpcRuntime {
+    pub fn start() -> Result<RpcRuntime, StartError> {
+        let cores = std::thread::available_parallelism().map_or(1, usize::from);
+        let runtime = Builder::new_multi_thread()
+            .worker_threads(cores.min(MAX_THREADS))
+            .max_blocking_threads(MAX_BLOCKING_THREADS)
+            .thread_name("headrace-node")
+            .enable_all()
+            .build();
+        let operation = "cannot start the RPC threads".to_string();
+        runtime
+            .map(|rt| RpcRuntime(Some(rt)))
+            .map_err(|source| StartError::Io { operation, source })
+    }
+
+    pub fn handle(&self) -> Handle {
+        self.0.as_ref().expect("taken by drop only").handle().clone()
+    }
+}
+
+impl Drop for RpcRuntime {
+    fn drop(&mut self) {
+        if let Some(runtime) = self.0.take() {
+            // The last owner may be a task on another runtime, which must not block.
+            runtime.shutdown_background();
+        }
+    }
+}

@@ -1,0 +1,331 @@
+//! A shard's periodic work: ticks, leader balancing, state checkpoints and store maintenance.
+
+use std::collections::BTreeSet;
+
+use headrace_env::Moment;
+use headrace_log::{CheckpointJob, LogStart, Removable};
+use headrace_raft::Role;
+
+use super::replica::Replica;
+use super::state::StatesFile;
+use super::Shard;
+use crate::image::{ClusterConfig, NodeId, ReplicaGroupId};
+use crate::partition::in_sync::{node_of, peer_of};
+
+/// Interval between leader balancing checks.
+const BALANCE_INTERVAL_MS: i64 = 500;
+/// Interval between membership checks.
+const MEMBERS_INTERVAL_MS: i64 = 200;
+/// Maximum leadership transfers per shard and check, so that balancing is gradual.
+const MAX_TRANSFERS: usize = 8;
+/// Maximum leadership transfers per shard and tick while draining.
+const MAX_TRANSFERS_DRAINING: usize = 256;
+/// How long a preferred leader must have been in sync before it gets leadership back.
+const MIN_IN_SYNC_MS: i64 = 3_000;
+
+/// Delay before the first time-based retention check, as in Apache Kafka.
+const FIRST_AGE_CHECK_MS: i64 = 30_000;
+
+/// The schedule of time-based retention checks.
+#[derive(Debug)]
+pub(super) struct AgeChecks {
+    pub interval_ms: i64,
+    /// The time of the last check, or of startup.
+    since_ms: Option<i64>,
+    has_run: bool,
+}
+
+impl Default for AgeChecks {
+    /// Uses the property's default until the shard is configured.
+    fn default() -> Self {
+        let interval_ms = ClusterConfig::default().log_retention_check_interval_ms;
+        AgeChecks { interval_ms, since_ms: None, has_run: false }
+    }
+}
+
+impl AgeChecks {
+    /// Returns whether a check is due, and restarts the interval if so.
+    fn due(&mut self, now_ms: i64) -> bool {
+        let wait_ms =
+            if self.has_run { self.interval_ms } else { self.interval_ms.min(FIRST_AGE_CHECK_MS) };
+        let since_ms = *self.since_ms.get_or_insert(now_ms);
+        let due = now_ms.saturating_sub(since_ms) >= wait_ms;
+        if due {
+            self.since_ms = Some(now_ms);
+        }
+        self.has_run |= due;
+        due
+    }
+}
+
+impl Shard {
+    /// Advances time by one tick.
+    pub fn tick(&mut self, now: Moment) {
+        self.now = now;
+        let now_ms = now.monotonic_ms;
+        if self.poisoned.is_some() {
+            return;
+        }
+        self.tick_heartbeats(now_ms);
+        for group in self.quiescence.active() {
+            let busy = self.guarded(group, |replica, _| Ok(tick(replica, now_ms)));
+            if busy == Some(true) {
+                self.dirty.insert(group);
+            }
+        }
+        if now_ms >= self.next_members_ms {
+            self.next_members_ms = now_ms + MEMBERS_INTERVAL_MS;
+            self.change_members(now_ms);
+        }
+        if self.draining.contains(&self.config.node) {
+            self.transfer_leaderships(now_ms, MAX_TRANSFERS_DRAINING);
+        } else if now_ms >= self.next_balance_ms {
+            self.next_balance_ms = now_ms + BALANCE_INTERVAL_MS;
+            if self.config.leader_balancing {
+                self.transfer_leaderships(now_ms, MAX_TRANSFERS);
+            }
+        }
+    }
+
+    /// Starts up to `max` leadership transfers for draining or balancing.
+    fn transfer_leaderships(&mut self, now_ms: i64, max: usize) {
+        let local_id = self.config.node;
+        let reason = match self.draining.contains(&local_id) {
+            true => "this node is stopping, in maintenance mode or low on disk space",
+            false => "preferred leader",
+        };
+        let mut transferred = Vec::new();
+        for (&group, replica) in &mut self.replicas {
+            if transferred.len() == max {
+                break;
+            }
+            // The cheapest check comes first, because usually no group needs a transfer.
+            let Some(to) = successor(replica, local_id, &self.draining, now_ms) else { continue };
+            if replica.raft.status().established && !replica.raft.transferring() {
+                replica.raft.transfer_leader(peer_of(to));
+                replica.history.record_transfer_to(to, reason);
+                transferred.push(group);
+            }
+        }
+        transferred.into_iter().for_each(|group| self.touch(group));
+    }
+
+    /// Runs housekeeping, about once per second. Returns the states file when it is due;
+    /// [`super::Input::StatesSaved`] must follow. Time-based expiry requires `clock_is_confirmed`.
+    pub fn maintain(&mut self, now: Moment, clock_is_confirmed: bool) -> Option<StatesFile> {
+        self.now = now;
+        let Moment { wall_ms, monotonic_ms: now_ms } = now;
+        if self.poisoned.is_some() {
+            return None;
+        }
+        if let Err(reason) = self.save_commits() {
+            self.poison(reason);
+            return None;
+        }
+        if let Err(reason) = self.update_boot_marker() {
+            self.poison(reason);
+            return None;
+        }
+        if let Err(reason) = self.truncate_machine_logs() {
+            self.poison(reason);
+            return None;
+        }
+        self.update_quiescence(now_ms);
+        for replica in self.replicas.values_mut() {
+            let before_ms = match clock_is_confirmed {
+                true => wall_ms.saturating_sub(replica.config.producer_expiration_ms),
+                false => i64::MIN,
+            };
+            let log_start = replica.shared.offsets().log_start;
+            replica.app.borrow_mut().expire(before_ms, log_start);
+            if let Some(leader) = &mut replica.leader {
+                leader.expire(before_ms, now_ms);
+            }
+        }
+        let by_age = clock_is_confirmed && self.age_checks.due(now_ms);
+        self.apply_retention(clock_is_confirmed.then_some(wall_ms), by_age);
+        // Never truncate past the saved state from which the log would be replayed.
+        let removable = |replica: &Replica| Removable {
+            upto_index: replica.saved.in_both.min(replica.raft.hard_state().commit),
+            deleted_before: replica.app.borrow().deleted_before(),
+            by_age,
+        };
+        let replicas = &self.replicas;
+        let bound = |group: ReplicaGroupId| replicas.get(&group).map(removable).unwrap_or_default();
+        let outcome = self.store.borrow_mut().maintain(wall_ms, &bound);
+        if let Err(error) = outcome {
+            self.poison(error.to_string());
+            return None;
+        }
+        self.publish_offsets();
+        self.begin_repair(now_ms);
+        if clock_is_confirmed {
+            self.begin_clean(now);
+        }
+        self.states_due(now_ms)
+    }
+
+    /// Journals commit indexes that no other write has persisted.
+    fn save_commits(&mut self) -> Result<(), String> {
+        let mut store = self.store.borrow_mut();
+        for (&group, replica) in &mut self.replicas {
+            let hard = replica.raft.hard_state();
+            // With no write pending, the term and vote are already durable.
+            if hard.commit > replica.saved_commit && replica.unsynced.is_empty() {
+                let hard = headrace_log::HardState {
+                    term: hard.term,
+                    vote: hard.vote,
+                    commit: hard.commit,
+                };
+                store.stage(group, Vec::new(), Some(hard)).map_err(|e| e.to_string())?;
+                replica.saved_commit = hard.commit;
+            }
+        }
+        Ok(())
+    }
+
+    /// Snapshots and truncates state machine logs that have grown too long.
+    fn truncate_machine_logs(&mut self) -> Result<(), String> {
+        let threshold = self.config.machine_log_entries;
+        let is_long =
+            |replica: &Replica| replica.app.borrow().index >= replica.log.start().index + threshold;
+        let machines = self.replicas.iter().filter(|(_, replica)| replica.machine.is_some());
+        let long = machines.filter(|(_, replica)| is_long(replica)).map(|(&group, _)| group);
+        long.collect::<Vec<_>>().into_iter().try_for_each(|group| self.truncate_machine_log(group))
+    }
+
+    /// Truncates a state machine's log at its applied index. Ignores ordinary partitions.
+    pub(super) fn truncate_machine_log(&mut self, group: ReplicaGroupId) -> Result<(), String> {
+        let machine = self.replicas.get(&group).filter(|replica| replica.machine.is_some());
+        let Some(replica) = machine else { return Ok(()) };
+        let state = replica.state();
+        let Some(offset) = replica.log.try_end_offset_at(state.index) else { return Ok(()) };
+        let start = LogStart { index: state.index, term: state.term, offset, app: state.encode() };
+        self.store.borrow_mut().truncate_prefix(group, start).map_err(|e| e.to_string())
+    }
+
+    /// Publishes offsets. For a quiescent group, only the log start offset can have changed.
+    fn publish_offsets(&self) {
+        let active =
+            self.quiescence.active().into_iter().filter_map(|group| self.replicas.get(&group));
+        let start_moved = |replica: &&Replica| {
+            let log_start = replica.app.borrow().log_start(&replica.log);
+            log_start != replica.shared.offsets().log_start
+        };
+        for replica in active.chain(self.replicas.values().filter(start_moved)) {
+            replica.shared.publish(replica.offsets(&replica.raft.status()));
+        }
+    }
+
+    fn states_due(&mut self, now_ms: i64) -> Option<StatesFile> {
+        if self.saving_states || now_ms < self.next_states_ms {
+            return None;
+        }
+        self.next_states_ms = now_ms + self.config.states_interval_ms;
+        let states = self.states()?;
+        self.saving_states = true;
+        Some(states)
+    }
+
+    /// Returns all partition states, or `None` if both files are current. States of closed replicas
+    /// are carried over, because a truncated log cannot rebuild them.
+    pub(super) fn states(&self) -> Option<StatesFile> {
+        let plain = || self.replicas.iter().filter(|(_, r)| r.machine.is_none());
+        if !plain().any(|(_, r)| r.app.borrow().index > r.saved.in_both) {
+            return None;
+        }
+        let mut states = self.saved.clone();
+        states.extend(plain().map(|(&group, r)| (group, r.state())));
+        Some(StatesFile::new(&states))
+    }
+
+    pub(super) fn checkpoint_done(&mut self, job: CheckpointJob) {
+        let done = self.store.borrow_mut().checkpoint_done(job);
+        if let Err(error) = done {
+            self.poison(error.to_string());
+        }
+    }
+
+    pub(super) fn states_saved(&mut self, indices: Vec<(ReplicaGroupId, u64)>) {
+        self.saving_states = false;
+        for (group, index) in indices {
+            if let Some(replica) = self.replicas.get_mut(&group) {
+                replica.saved.record(index);
+            }
+        }
+    }
+}
+
+/// Returns whether there is something to process.
+fn tick(replica: &mut Replica, now_ms: i64) -> bool {
+    replica.raft.tick();
+    let status = replica.raft.status();
+    if now_ms < replica.eager_until_ms && status.leader.is_none() && status.term == 0 {
+        // Peers may not have created their replicas yet, so campaign on every tick.
+        replica.raft.campaign();
+    }
+    let mut changed = false;
+    if status.role == Role::Leader {
+        if let Some(in_sync) = &mut replica.in_sync {
+            changed = in_sync.update(replica.raft.peers(), status.last_index, now_ms);
+        }
+    }
+    replica.apply_throttle(now_ms);
+    changed || replica.raft.has_ready()
+}
+
+/// Returns the node that should take over leadership, if any.
+fn successor(
+    replica: &Replica,
+    local_id: NodeId,
+    draining: &BTreeSet<NodeId>,
+    now_ms: i64,
+) -> Option<NodeId> {
+    if draining.contains(&local_id) {
+        return best_successor(replica, local_id, draining);
+    }
+    let preferred = replica.preferred?;
+    if preferred == local_id || draining.contains(&preferred) {
+        return None;
+    }
+    let in_sync_for_ms = replica.in_sync.as_ref()?.in_sync_for_ms(preferred, now_ms)?;
+    (in_sync_for_ms >= MIN_IN_SYNC_MS).then_some(preferred)
+}
+
+/// Returns the preferred replica if eligible, otherwise the most up-to-date in-sync replica.
+pub(super) fn best_successor(
+    replica: &Replica,
+    local_id: NodeId,
+    draining: &BTreeSet<NodeId>,
+) -> Option<NodeId> {
+    let in_sync = replica.in_sync.as_ref()?;
+    let is_eligible = |node: NodeId| {
+        node != local_id && !draining.contains(&node) && in_sync.nodes().contains(&node)
+    };
+    if let Some(preferred) = replica.preferred.filter(|&node| is_eligible(node)) {
+        return Some(preferred);
+    }
+    replica
+        .raft
+        .peers()
+        .filter(|p| is_eligible(node_of(p.peer)))
+        .max_by_key(|p| (p.matched, std::cmp::Reverse(p.peer)))
+        .map(|p| node_of(p.peer))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn first_retention_check_is_early_and_later_ones_follow_the_interval() {
+        let mut checks = AgeChecks::default();
+        let due = |checks: &mut AgeChecks, at_s: i64| checks.due(1_000_000_000 + at_s * 1_000);
+        assert!(!due(&mut checks, 0) && !due(&mut checks, 29));
+        assert!(due(&mut checks, 30));
+        assert!(!due(&mut checks, 31) && !due(&mut checks, 329));
+        assert!(due(&mut checks, 331));
+        checks.interval_ms = 1_000;
+        assert!(due(&mut checks, 332) && due(&mut checks, 333));
+    }
+}

@@ -1,0 +1,301 @@
+//! One shard iteration: stages Raft's writes, sends its messages and applies its commits.
+
+use std::cell::RefCell;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use headrace_env::Moment;
+use headrace_log::{LogEntry, Store};
+use headrace_raft::{GroupReady, Payload, PeerId, RaftMessage, Status};
+
+use super::leadership::Change;
+use super::replica::{hard_state, PublishedLeadership, Replica, Timing, Unsynced};
+use super::{IterationOutput, Outbox, Shard, ShardEvent};
+use crate::image::{NodeId, ReplicaGroupId};
+use crate::partition::in_sync::{node_of, peer_of};
+use crate::partition::LeaderInfo;
+
+/// Maximum Raft readies per group and iteration.
+const MAX_READIES: usize = 16;
+/// Above this journal backlog, write caching waits for fsync. This bounds both memory use and the
+/// data lost in a power failure.
+const MAX_CACHED_BYTES: u64 = 32 << 20;
+
+/// The result of processing one group.
+struct Processed {
+    /// Messages are waiting for a staged write.
+    staged: bool,
+    /// Raft has another ready.
+    has_more_work: bool,
+    event: Option<ShardEvent>,
+    change: Option<(Change, Arc<str>)>,
+    /// An incomplete log has caught up.
+    recovered: bool,
+}
+
+impl Shard {
+    /// Processes all input received since the last iteration.
+    pub fn run_iteration(&mut self) -> IterationOutput {
+        let mut unfinished = std::collections::BTreeSet::new();
+        for group in std::mem::take(&mut self.dirty) {
+            if self.poisoned.is_some() {
+                break;
+            }
+            let store = self.store.clone();
+            let node = self.config.node;
+            let time = Timing {
+                now: self.now,
+                lag_ms: self.config.replica_lag_ms,
+                silence_ms: self.config.silence_ms(),
+            };
+            let done = self
+                .guarded(group, |replica, outbox| process(replica, &store, outbox, node, &time));
+            let Some(done) = done else { continue };
+            if done.staged {
+                self.staged.insert(group);
+            }
+            if done.has_more_work {
+                unfinished.insert(group);
+            }
+            self.quiesce_follower(group);
+            if done.recovered {
+                self.clear_lost_log(group);
+            }
+            if let Some((change, partition)) = done.change {
+                self.changes.add(change, partition);
+            }
+            self.events.extend(done.event);
+        }
+        self.dirty.append(&mut unfinished);
+        self.changes.report(&self.metrics);
+        let round = self.take_round();
+        if self.poisoned.is_some() {
+            return IterationOutput {
+                events: std::mem::take(&mut self.events),
+                ..IterationOutput::default()
+            };
+        }
+        IterationOutput {
+            frames: self.outbox.take(),
+            heartbeats: std::mem::take(&mut self.heartbeats),
+            round,
+            checkpoint: self.store.borrow_mut().take_checkpoint(),
+            clean: self.clean.take(),
+            repair: self.repair.take(),
+            events: std::mem::take(&mut self.events),
+            has_more_work: !self.dirty.is_empty(),
+        }
+    }
+
+    fn take_round(&mut self) -> Option<headrace_log::Round> {
+        if self.in_flight.is_some() || self.poisoned.is_some() {
+            return None;
+        }
+        let taken = self.store.borrow_mut().take_round();
+        let round = match taken {
+            Ok(round) => round?,
+            Err(error) => {
+                self.poison(error.to_string());
+                return None;
+            }
+        };
+        let seq = round.seq();
+        let groups: Vec<ReplicaGroupId> = std::mem::take(&mut self.staged).into_iter().collect();
+        for group in &groups {
+            if let Some(replica) = self.replicas.get_mut(group) {
+                for unsynced in replica.unsynced.iter_mut().filter(|u| u.round == 0) {
+                    unsynced.round = seq;
+                }
+            }
+        }
+        self.in_flight = Some((seq, groups));
+        self.update_backlog_gauge();
+        Some(round)
+    }
+
+    /// All shards share one gauge, so each adds its own delta.
+    fn update_backlog_gauge(&mut self) {
+        let backlog = i64::try_from(self.store.borrow().unsynced_bytes()).unwrap_or(i64::MAX);
+        self.metrics.journal_backlog_bytes.inc_by(backlog - self.backlog_bytes);
+        self.backlog_bytes = backlog;
+    }
+
+    pub(super) fn round_done(&mut self, seq: u64, result: Result<(), String>) {
+        if let Err(reason) = result {
+            self.poison(reason);
+            return;
+        }
+        let Some((expected, groups)) = self.in_flight.take() else { return };
+        assert_eq!(expected, seq, "journal rounds complete in order");
+        let done = self.store.borrow_mut().round_done(seq);
+        if let Err(error) = done {
+            self.poison(error.to_string());
+            return;
+        }
+        self.metrics.rounds.inc();
+        self.update_backlog_gauge();
+        for group in groups {
+            self.guarded(group, |replica, outbox| {
+                while replica.unsynced.front().is_some_and(|u| u.round != 0 && u.round <= seq) {
+                    let Some(unsynced) = replica.unsynced.pop_front() else { break };
+                    replica.raft.persisted(unsynced.token);
+                    outbox.send(group, unsynced.messages);
+                }
+                Ok(())
+            });
+            self.dirty.insert(group);
+        }
+    }
+}
+
+fn process(
+    replica: &mut Replica,
+    store: &Rc<RefCell<Store>>,
+    outbox: &mut Outbox,
+    node: NodeId,
+    time: &Timing,
+) -> Result<Processed, String> {
+    let was_leader = replica.leader.is_some();
+    propose(replica);
+    let mut staged = false;
+    let mut readies = 0;
+    while readies < MAX_READIES {
+        let Some(ready) = replica.raft.ready().map_err(|e| e.to_string())? else { break };
+        staged |= handle_ready(replica, store, outbox, ready, time.now)?;
+        readies += 1;
+    }
+    let status = replica.raft.status();
+    replica.sync_role(&status, peer_of(node), time)?;
+    replica.advance_acknowledged(&status);
+    // Publish before acknowledging, so that a producer can immediately read its own record.
+    replica.shared.publish(replica.offsets(&status));
+    replica.shared.set_reached_goal(replica.reached_goal());
+    replica.acknowledge(&status);
+    replica.apply_throttle(time.now.monotonic_ms);
+    let recovered = replica.lost_log && !replica.raft.lost_log() && !replica.raft.in_doubt();
+    replica.lost_log &= !recovered;
+    Ok(Processed {
+        recovered,
+        staged,
+        has_more_work: replica.raft.has_ready(),
+        event: publish_leadership(replica, node),
+        change: leadership_change(replica, was_leader, &status, node),
+    })
+}
+
+/// Returns the leadership change in this iteration, if any.
+fn leadership_change(
+    replica: &mut Replica,
+    was_leader: bool,
+    status: &Status,
+    node: NodeId,
+) -> Option<(Change, Arc<str>)> {
+    let leader = status.leader.map(node_of);
+    let change = match (was_leader, replica.leader.is_some()) {
+        (false, true) => Some(Change::Gained(replica.history.gain_reason(node))),
+        (true, false) => Some(Change::Lost(replica.history.loss_reason(leader))),
+        _ => None,
+    };
+    replica.history.observe(leader);
+    Some((change?, replica.name.clone()))
+}
+
+/// Proposes this iteration's appends to Raft.
+fn propose(replica: &mut Replica) {
+    let Some(leader) = &mut replica.leader else { return };
+    let status = replica.raft.status();
+    let same_term = u64::try_from(leader.epoch()) == Ok(status.term);
+    // The term changed or Raft rejected the proposal, so fail the pending appends.
+    if !same_term || leader.propose(&mut replica.raft).is_err() {
+        if let Some(leader) = replica.leader.take() {
+            leader.step_down(None);
+        }
+        replica.in_sync = None;
+    }
+}
+
+/// Returns whether this ready's messages must wait for the next journal round.
+fn handle_ready(
+    replica: &mut Replica,
+    store: &Rc<RefCell<Store>>,
+    outbox: &mut Outbox,
+    mut ready: GroupReady,
+    now: Moment,
+) -> Result<bool, String> {
+    let group = replica.group;
+    replica.throttle_state.charge(group, &ready.messages_now);
+    outbox.send(group, std::mem::take(&mut ready.messages_now));
+    if ready.must_sync || !ready.committed.is_empty() {
+        replica.active_ms = now.monotonic_ms;
+    }
+    if let Some(snapshot) = ready.snapshot.take() {
+        replica.install_snapshot(&mut store.borrow_mut(), &snapshot, &ready)?;
+    }
+    if ready.must_sync {
+        let entries = std::mem::take(&mut ready.entries).into_iter();
+        let entries =
+            entries.map(|e| LogEntry { index: e.index, term: e.term, batch: e.batch }).collect();
+        let hard = hard_state(&ready);
+        store.borrow_mut().stage(group, entries, Some(hard)).map_err(|e| e.to_string())?;
+        replica.saved_commit = hard.commit;
+    }
+    let members_change =
+        ready.committed.iter().any(|e| matches!(e.payload, Payload::Membership { .. }));
+    replica.apply(std::mem::take(&mut ready.committed), now.wall_ms);
+    replica.raft.staged();
+    if members_change {
+        let members = replica.raft.members();
+        replica.shared.set_members(members.clone());
+        replica.app.borrow_mut().members = members;
+    }
+    if replica.config.write_caching && may_cache(&store.borrow(), group) {
+        let cache_acks = replica.raft.cached(&ready.messages_after_persist);
+        outbox.send(group, cache_acks);
+    }
+    Ok(await_sync(replica, outbox, ready))
+}
+
+/// Returns whether the group's staged writes survive a process crash and the backlog is in bounds.
+fn may_cache(store: &Store, group: ReplicaGroupId) -> bool {
+    store.survives_restart(group) && store.unsynced_bytes() <= MAX_CACHED_BYTES
+}
+
+fn await_sync(replica: &mut Replica, outbox: &mut Outbox, ready: GroupReady) -> bool {
+    let messages: Vec<(PeerId, RaftMessage)> = ready.messages_after_persist;
+    if ready.must_sync {
+        replica.unsynced.push_back(Unsynced { token: ready.token, messages, round: 0 });
+        return true;
+    }
+    // This ready needs no fsync, but its messages may acknowledge an earlier one that is pending.
+    if let Some(last) = replica.unsynced.back_mut() {
+        last.token = ready.token;
+        last.messages.extend(messages);
+    } else {
+        replica.raft.persisted(ready.token);
+        outbox.send(replica.group, messages);
+    }
+    false
+}
+
+/// Publishes the leadership state and returns an event if it changed.
+fn publish_leadership(replica: &mut Replica, node: NodeId) -> Option<ShardEvent> {
+    let status = replica.raft.status();
+    let leader = status.leader.map(node_of);
+    let in_sync = match &replica.in_sync {
+        Some(in_sync) => in_sync.nodes().to_vec(),
+        None => Vec::new(),
+    };
+    let epoch = i32::try_from(status.term).unwrap_or(i32::MAX);
+    let serving = status.established && replica.leader.is_some();
+    let current = PublishedLeadership { leader, epoch, serving, in_sync };
+    if current == replica.published {
+        return None;
+    }
+    // Do not advertise this node as leader until it can serve.
+    let advertised = current.leader.filter(|&leader| leader != node || serving);
+    replica.shared.set_leader(advertised);
+    let info =
+        advertised.map(|leader| LeaderInfo { leader, epoch, in_sync: current.in_sync.clone() });
+    replica.published = current;
+    Some(ShardEvent::Leadership { group: replica.group, info, serving, epoch })
+}

@@ -1,0 +1,126 @@
+//! Repairs mid-log corruption, detected by a read or a scrub, with entries from another replica.
+
+use std::ops::Range;
+
+use headrace_log::{LogEntry, RepairJob, RepairStatus};
+
+use super::{Shard, ShardEvent};
+use crate::image::ReplicaGroupId;
+use crate::partition::in_sync::peer_of;
+
+/// How long to wait for the missing entries before retrying.
+const FETCH_TIMEOUT_MS: i64 = 5_000;
+
+/// A segment that waits for entries.
+#[derive(Debug)]
+pub(super) struct PendingRepair {
+    job: Box<RepairJob>,
+    gaps: Vec<Range<u64>>,
+    since_ms: i64,
+}
+
+impl Shard {
+    /// Starts checking a segment, if one is due and no check is running.
+    pub(super) fn begin_repair(&mut self, now_ms: i64) {
+        let timed_out = |pending: &PendingRepair| now_ms - pending.since_ms >= FETCH_TIMEOUT_MS;
+        if let Some(pending) = self.pending_repair.take_if(|pending| timed_out(pending)) {
+            self.store.borrow_mut().repair_failed(&pending.job);
+        }
+        if self.repair.is_none() {
+            self.repair = self.store.borrow_mut().take_repair(now_ms);
+        }
+    }
+
+    pub(super) fn repair_done(&mut self, job: Box<RepairJob>) {
+        let done = self.store.borrow_mut().repair_done(job);
+        let (mut job, gaps) = match done {
+            Ok(RepairStatus::Done) => return,
+            Ok(RepairStatus::NeedsEntries(job, gaps)) => (job, gaps),
+            Err(error) => return self.poison(error.to_string()),
+        };
+        let group = job.log_id();
+        if let Err(reason) = self.replace_by_snapshot(group, &gaps) {
+            return self.poison(reason);
+        }
+        if self.should_skip_fetch(group, &gaps) {
+            job.fill_with_empty();
+            self.repair = Some(*job);
+            return;
+        }
+        // Other replicas may no longer have entries before the log start.
+        let first = self.first_index(group);
+        let gaps: Vec<Range<u64>> = gaps
+            .into_iter()
+            .map(|gap| gap.start.max(first)..gap.end)
+            .filter(|gap| !gap.is_empty())
+            .collect();
+        self.step_down_if_tail_unreadable(group, &gaps);
+        self.events.push(ShardEvent::RepairNeeded { group, gaps: gaps.clone() });
+        self.pending_repair = Some(PendingRepair { job, gaps, since_ms: self.now.monotonic_ms });
+    }
+
+    /// Returns whether the entries are no longer needed, or no other replica can supply them.
+    fn should_skip_fetch(&self, group: ReplicaGroupId, gaps: &[Range<u64>]) -> bool {
+        let Some(replica) = self.replicas.get(&group) else { return true };
+        let first = replica.log.first_index();
+        let local_id = peer_of(self.config.node);
+        let members = replica.raft.members();
+        let sole_member = members.voters == [local_id] && members.learners.is_empty();
+        gaps.iter().all(|gap| gap.end <= first) || (sole_member && replica.machine.is_none())
+    }
+
+    /// Steps down if uncommitted entries are unreadable. They may exist nowhere else, and a leader
+    /// that cannot replicate them would block the group forever.
+    fn step_down_if_tail_unreadable(&mut self, group: ReplicaGroupId, gaps: &[Range<u64>]) {
+        let Some(replica) = self.replicas.get_mut(&group) else { return };
+        let commit = replica.raft.status().commit;
+        if gaps.iter().any(|gap| gap.end > commit + 1) {
+            replica.raft.step_down();
+            self.touch(group);
+        }
+    }
+
+    fn first_index(&self, group: ReplicaGroupId) -> u64 {
+        self.replicas.get(&group).map_or(0, |replica| replica.log.first_index())
+    }
+
+    fn has_machine(&self, group: ReplicaGroupId) -> bool {
+        self.replicas.get(&group).is_some_and(|replica| replica.machine.is_some())
+    }
+
+    /// Replaces unreadable entries that a state machine has already applied with its snapshot.
+    /// Merely skipping them would produce a different state on replay.
+    fn replace_by_snapshot(
+        &mut self,
+        group: ReplicaGroupId,
+        gaps: &[Range<u64>],
+    ) -> Result<(), String> {
+        let applied = self.replicas.get(&group).map_or(0, |replica| replica.app.borrow().index);
+        match gaps.iter().all(|gap| gap.end <= applied + 1) {
+            true => self.truncate_machine_log(group),
+            false => Ok(()),
+        }
+    }
+
+    /// Handles entries fetched from another replica.
+    pub(super) fn receive_entries(&mut self, group: ReplicaGroupId, entries: Vec<LogEntry>) {
+        let Some(mut pending) =
+            self.pending_repair.take_if(|pending| pending.job.log_id() == group)
+        else {
+            return;
+        };
+        if entries.is_empty() && !self.has_machine(group) {
+            // Retention has already deleted them on the other replicas.
+            pending.job.fill_with_empty();
+            self.repair = Some(*pending.job);
+            return;
+        }
+        let contains = |index| entries.binary_search_by_key(&index, |entry| entry.index).is_ok();
+        if pending.gaps.iter().cloned().flatten().all(contains) {
+            pending.job.fill(entries, self.first_index(group));
+            self.repair = Some(*pending.job);
+        } else {
+            self.pending_repair = Some(pending);
+        }
+    }
+}

@@ -1,0 +1,223 @@
+//! Salvages a damaged log that no other replica can repair. [`Store::salvage`] appends all readable
+//! quarantined entries to the valid prefix; [`Store::inspect`] previews the result.
+
+use std::cmp::Reverse;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use headrace_env::Disk;
+use headrace_wire::batch::{self, BatchHeader};
+
+use crate::damage::{
+    encode_ranges, parse_quarantine_name, LenientReader, CHUNK_BYTES, DAMAGE_FILE, MISSING_FILE,
+    UNKNOWN_TERM,
+};
+use crate::frame::Change;
+use crate::log::Log;
+use crate::types::{HardState, LogEnd, LogEntry, SalvagePreview};
+use crate::{LogId, LogReader, Store, StoreError};
+
+/// Appends recovered entries and fills the gaps between them with empty batches.
+struct Salvager<'a> {
+    /// A new term for all salvaged entries, so that they never match another replica's entries.
+    term: u64,
+    write: &'a mut dyn FnMut(&[LogEntry]) -> Result<(), StoreError>,
+    entries: Vec<LogEntry>,
+    bytes: usize,
+    end: LogEnd,
+    missing: Vec<(i64, i64)>,
+    newest_ms: i64,
+}
+
+impl<'a> Salvager<'a> {
+    fn new(
+        from: LogEnd,
+        term: u64,
+        write: &'a mut dyn FnMut(&[LogEntry]) -> Result<(), StoreError>,
+    ) -> Salvager<'a> {
+        let (entries, missing) = (Vec::new(), Vec::new());
+        Salvager { term, write, entries, bytes: 0, end: from, missing, newest_ms: -1 }
+    }
+
+    /// Restores the quarantined entries in `dir` and pads the log to `end`. Returns the files that
+    /// were fully readable and can be removed.
+    fn build(
+        &mut self,
+        disk: &dyn Disk,
+        dir: &Path,
+        end: LogEnd,
+    ) -> Result<Vec<PathBuf>, StoreError> {
+        let names = disk.list(dir).map_err(StoreError::io("list", dir))?;
+        let mut quarantined: Vec<_> = names
+            .into_iter()
+            .filter_map(|name| Some((parse_quarantine_name(&name)?, name)))
+            .collect();
+        // If two files start at the same entry, the newer one wins.
+        quarantined.sort_by_key(|((offset, index, generation), _)| {
+            (*offset, *index, Reverse(*generation))
+        });
+        let mut obsolete = Vec::new();
+        for ((offset, index, _), name) in quarantined {
+            let mut reader = LenientReader::open(disk, dir.join(name), (offset, index))?;
+            while let Some((index, header, batch)) = reader.next() {
+                self.put(index, &header, &batch)?;
+            }
+            if reader.intact {
+                obsolete.push(reader.path);
+            }
+        }
+        self.fill(end.index + 1, end.offset)?;
+        self.flush()?;
+        Ok(obsolete)
+    }
+
+    fn put(&mut self, index: u64, header: &BatchHeader, bytes: &[u8]) -> Result<(), StoreError> {
+        let duplicate = header.is_raft_only() && index <= self.end.index;
+        if duplicate || header.base_offset < self.end.offset {
+            return Ok(());
+        }
+        self.fill(index, header.base_offset)?;
+        self.newest_ms = self.newest_ms.max(header.max_timestamp_ms);
+        self.push(bytes.to_vec(), header.next_offset())
+    }
+
+    /// Appends empty batches up to `index` and `offset`.
+    fn fill(&mut self, index: u64, offset: i64) -> Result<(), StoreError> {
+        if offset > self.end.offset {
+            self.missing.push((self.end.offset, offset));
+        }
+        while self.end.offset < offset {
+            let from = self.end.offset;
+            let offsets = i32::try_from(offset - from).unwrap_or(i32::MAX);
+            self.push(batch::emptied(from, 0, offsets), from + i64::from(offsets))?;
+        }
+        while self.end.index + 1 < index {
+            let from = self.end.offset;
+            self.push(batch::raft_only(from, 0, -1, batch::NO_CHANGE), from)?;
+        }
+        Ok(())
+    }
+
+    fn push(&mut self, mut bytes: Vec<u8>, next_offset: i64) -> Result<(), StoreError> {
+        let epoch = i32::try_from(self.term).unwrap_or(i32::MAX);
+        batch::stamp(&mut bytes, self.end.offset, epoch);
+        self.end = LogEnd { index: self.end.index + 1, term: self.term, offset: next_offset };
+        self.bytes += bytes.len();
+        self.entries.push(LogEntry { index: self.end.index, term: self.term, batch: bytes.into() });
+        if self.bytes >= CHUNK_BYTES {
+            self.flush()?;
+        }
+        Ok(())
+    }
+
+    fn flush(&mut self) -> Result<(), StoreError> {
+        self.bytes = 0;
+        (self.write)(&std::mem::take(&mut self.entries))
+    }
+}
+
+/// A dry run of a salvage. It reads all quarantined files, so it needs a thread that may block.
+pub struct InspectJob {
+    disk: Arc<dyn Disk>,
+    dir: PathBuf,
+    log: LogReader,
+    term: u64,
+    damage: Option<LogEnd>,
+    missing: Vec<(i64, i64)>,
+}
+
+impl std::fmt::Debug for InspectJob {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "InspectJob({})", self.dir.display())
+    }
+}
+
+impl InspectJob {
+    /// Returns what a salvage would keep. Fails if the files or the newest record cannot be read.
+    pub fn run(self) -> Result<SalvagePreview, StoreError> {
+        let (start, end) = (self.log.start_offset(), self.log.end());
+        let newest = self.log.max_timestamp(start, end.offset)?;
+        let mut remaining = SalvagePreview {
+            start_offset: start,
+            end_offset: end.offset,
+            end_index: end.index,
+            term: self.term,
+            missing: self.missing,
+            newest_ms: newest.map_or(-1, |newest| newest.timestamp_ms),
+        };
+        if let Some(damage) = self.damage {
+            let mut discard = |_: &[LogEntry]| Ok(());
+            let mut salvager = Salvager::new(end, end.term, &mut discard);
+            salvager.build(&*self.disk, &self.dir, damage)?;
+            remaining.end_offset = salvager.end.offset;
+            remaining.end_index = salvager.end.index;
+            remaining.newest_ms = remaining.newest_ms.max(salvager.newest_ms);
+            remaining.missing.append(&mut salvager.missing);
+        }
+        Ok(remaining)
+    }
+}
+
+impl Store {
+    /// Returns a job that previews a salvage, or `None` for an unknown log.
+    pub fn inspect(&self, id: LogId) -> Option<InspectJob> {
+        let log = self.logs.get(&id)?;
+        Some(InspectJob {
+            disk: self.disk.clone(),
+            dir: log.dir.clone(),
+            log: log.reader(),
+            term: log.hard.term,
+            damage: log.damage,
+            missing: self.missing(id),
+        })
+    }
+
+    /// Restores all readable quarantined entries, blocking until they are durable. The offsets of
+    /// lost records are never reused; see [`Store::missing`].
+    pub fn salvage(&mut self, id: LogId) -> Result<(), StoreError> {
+        self.check_usable()?;
+        let disk = self.disk.clone();
+        let log = self.logs.get_mut(&id).ok_or(StoreError::UnknownLog(id))?;
+        let Some(end) = log.damage else { return Ok(()) };
+        let last_term = if end.term == UNKNOWN_TERM { log.last_term() } else { end.term };
+        let term = log.hard.term.max(last_term) + 1;
+        let salvaged = log.salvage(&*disk, end, term);
+        self.poison_on_io_error(salvaged)?;
+        let log = self.logs.get_mut(&id).expect("looked up above");
+        log.hard = HardState { term, vote: 0, ..log.hard };
+        let hard = log.hard;
+        self.push(id, Change::Hard(hard));
+        Ok(())
+    }
+}
+
+impl Log {
+    fn salvage(&mut self, disk: &dyn Disk, end: LogEnd, term: u64) -> Result<(), StoreError> {
+        let (dir, from) = (self.dir.clone(), self.end());
+        let mut write = |entries: &[LogEntry]| {
+            let headers = self.check(entries)?;
+            self.append(disk, entries, &headers)?;
+            // Keep salvaged entries out of the tail cache.
+            entries.iter().for_each(|entry| _ = self.evict(entry.index));
+            Ok(())
+        };
+        let mut salvager = Salvager::new(from, term, &mut write);
+        let mut obsolete = salvager.build(disk, &dir, end)?;
+        let missing = salvager.missing;
+        for segment in self.with(|state| state.segments.clone()) {
+            if segment.is_dirty() {
+                segment.file.sync_data().map_err(StoreError::io("sync", &segment.path))?;
+            }
+        }
+        disk.sync_dir(&dir).map_err(StoreError::io("sync", &dir))?;
+        self.missing.extend(missing);
+        self.metadata_file(MISSING_FILE, encode_ranges(&self.missing)).write(disk)?;
+        obsolete.push(dir.join(DAMAGE_FILE));
+        for path in obsolete {
+            disk.remove_file(&path).map_err(StoreError::io("remove", &path))?;
+        }
+        self.damage = None;
+        self.dirty = true;
+        disk.sync_dir(&dir).map_err(StoreError::io("sync", &dir))
+    }
+}

@@ -1,0 +1,254 @@
+//! Record search filters: a substring or a condition.
+//!
+//! A condition compares record fields, as in `value.total > 100 and not value.test`. It executes no
+//! user code and runs in time linear in the record size. See [`parse`] for the grammar.
+
+mod parse;
+mod record;
+#[cfg(test)]
+mod tests;
+
+use std::cmp::Ordering;
+
+use memchr::memmem::Finder;
+use regex::bytes::Regex;
+use serde_json::Value;
+
+pub(super) use parse::parse_selector;
+pub use parse::ParseError;
+use record::FieldValue;
+pub(super) use record::{strip_schema_prefix, RecordView};
+
+/// Maximum filter length in bytes.
+const MAX_LENGTH: usize = 1_000;
+
+/// A parsed search filter.
+#[derive(Debug)]
+pub struct Filter(Kind);
+
+#[derive(Debug)]
+enum Kind {
+    All,
+    Text(Box<Finder<'static>>),
+    Condition(Condition),
+}
+
+#[derive(Debug)]
+enum Condition {
+    Any(Vec<Condition>),
+    All(Vec<Condition>),
+    Not(Box<Condition>),
+    /// The field is present and neither false nor null.
+    Truthy(Selector),
+    IsNull(Selector),
+    Compare(Selector, Comparison, Literal),
+    Contains(Selector, Literal),
+    Matches(Selector, Regex),
+    In(Selector, Vec<Literal>),
+}
+
+/// Selects a field of a record.
+#[derive(Clone, Debug, PartialEq)]
+pub(super) enum Selector {
+    Key(Vec<PathSegment>),
+    Value(Vec<PathSegment>),
+    Header(String),
+    Partition,
+    Offset,
+    Size,
+    Schema,
+}
+
+/// One step of a JSON path.
+#[derive(Clone, Debug, PartialEq)]
+pub(super) enum PathSegment {
+    Field(String),
+    Index(usize),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Comparison {
+    Equal,
+    NotEqual,
+    Less,
+    LessOrEqual,
+    Greater,
+    GreaterOrEqual,
+}
+
+/// The right-hand side of a comparison.
+#[derive(Clone, Debug, PartialEq)]
+struct Literal {
+    text: String,
+    /// `None` if the literal is quoted or not numeric.
+    number: Option<Number>,
+}
+
+/// Integers are compared exactly.
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Number {
+    Integer(i128),
+    Float(f64),
+}
+
+/// The engine cannot decode the data, usually because that requires a schema.
+#[derive(Debug, PartialEq)]
+pub(super) struct Undecodable;
+
+impl Filter {
+    /// Parses the input as a condition if it starts like one, otherwise as a substring.
+    ///
+    /// # Errors
+    /// Fails if the input is too long or is a malformed condition.
+    pub fn parse(input: &str) -> Result<Filter, ParseError> {
+        if input.len() > MAX_LENGTH {
+            return Err(ParseError {
+                position: MAX_LENGTH,
+                message: format!("the filter is longer than {MAX_LENGTH} characters"),
+            });
+        }
+        Ok(Filter(match input.trim() {
+            "" => Kind::All,
+            text => match parse::condition(text)? {
+                Some(condition) => Kind::Condition(condition),
+                None => Kind::Text(Box::new(Finder::new(parse::unquoted(text)).into_owned())),
+            },
+        }))
+    }
+
+    pub(super) fn matches_all(&self) -> bool {
+        matches!(self.0, Kind::All)
+    }
+
+    /// Returns whether the record matches.
+    ///
+    /// # Errors
+    /// Fails if the result depends on data that the engine cannot decode.
+    pub(super) fn matches(&self, record: &RecordView<'_>) -> Result<bool, Undecodable> {
+        match &self.0 {
+            Kind::All => Ok(true),
+            Kind::Text(finder) => Ok(record.any_field(|data| finder.find(data).is_some())),
+            Kind::Condition(condition) => condition.evaluate(record),
+        }
+    }
+}
+
+impl Condition {
+    fn evaluate(&self, record: &RecordView<'_>) -> Result<bool, Undecodable> {
+        Ok(match self {
+            Condition::Any(conditions) => {
+                for condition in conditions {
+                    if condition.evaluate(record)? {
+                        return Ok(true);
+                    }
+                }
+                false
+            }
+            Condition::All(conditions) => {
+                for condition in conditions {
+                    if !condition.evaluate(record)? {
+                        return Ok(false);
+                    }
+                }
+                true
+            }
+            Condition::Not(condition) => !condition.evaluate(record)?,
+            Condition::Truthy(selector) => !matches!(
+                record.select(selector)?,
+                FieldValue::Absent | FieldValue::Json(Value::Null | Value::Bool(false))
+            ),
+            Condition::IsNull(selector) => {
+                matches!(
+                    record.select(selector)?,
+                    FieldValue::Absent | FieldValue::Json(Value::Null)
+                )
+            }
+            Condition::Compare(selector, comparison, literal) => {
+                comparison.evaluate(order(&record.select(selector)?, literal))
+            }
+            Condition::Contains(selector, literal) => match record.select(selector)? {
+                FieldValue::Json(Value::Array(elements)) => {
+                    let is_equal = |element| {
+                        order(&FieldValue::Json(element), literal) == Some(Ordering::Equal)
+                    };
+                    elements.iter().any(is_equal)
+                }
+                field => field.text_matches(|text| {
+                    literal.text.is_empty()
+                        || memchr::memmem::find(text, literal.text.as_bytes()).is_some()
+                }),
+            },
+            Condition::Matches(selector, pattern) => {
+                record.select(selector)?.text_matches(|text| pattern.is_match(text))
+            }
+            Condition::In(selector, literals) => {
+                let field = record.select(selector)?;
+                literals.iter().any(|element| order(&field, element) == Some(Ordering::Equal))
+            }
+        })
+    }
+}
+
+impl Comparison {
+    /// Incomparable values satisfy only `!=`.
+    fn evaluate(self, order: Option<Ordering>) -> bool {
+        match self {
+            Comparison::Equal => order == Some(Ordering::Equal),
+            Comparison::NotEqual => order != Some(Ordering::Equal),
+            Comparison::Less => order == Some(Ordering::Less),
+            Comparison::LessOrEqual => matches!(order, Some(Ordering::Less | Ordering::Equal)),
+            Comparison::Greater => order == Some(Ordering::Greater),
+            Comparison::GreaterOrEqual => {
+                matches!(order, Some(Ordering::Greater | Ordering::Equal))
+            }
+        }
+    }
+}
+
+impl Number {
+    fn parse(text: &str) -> Option<Number> {
+        // Treat `nan` and `inf` as text.
+        text.bytes().find(u8::is_ascii_digit)?;
+        let integer = text.parse().map(Number::Integer);
+        integer.or_else(|_| text.parse().map(Number::Float)).ok()
+    }
+
+    fn order(self, right: Number) -> Option<Ordering> {
+        match (self, right) {
+            (Number::Integer(left), Number::Integer(right)) => Some(left.cmp(&right)),
+            (left, right) => left.float().partial_cmp(&right.float()),
+        }
+    }
+
+    fn float(self) -> f64 {
+        match self {
+            Number::Integer(integer) => integer as f64,
+            Number::Float(float) => float,
+        }
+    }
+}
+
+/// Compares numerically if both sides are numbers, otherwise as strings.
+fn order(field: &FieldValue<'_>, literal: &Literal) -> Option<Ordering> {
+    let as_text = |text: &[u8]| {
+        let number = std::str::from_utf8(text).ok().and_then(Number::parse);
+        match (number, literal.number) {
+            (Some(left), Some(right)) => left.order(right),
+            _ => Some(text.cmp(literal.text.as_bytes())),
+        }
+    };
+    match field {
+        FieldValue::Absent => None,
+        FieldValue::Number(number) => number.order(literal.number?),
+        FieldValue::Bytes(text) => as_text(text),
+        FieldValue::Json(Value::String(text)) => as_text(text.as_bytes()),
+        FieldValue::Json(value @ Value::Number(_)) => as_text(value.to_string().as_bytes()),
+        FieldValue::Json(Value::Bool(value)) => {
+            (literal.text.eq_ignore_ascii_case(&value.to_string())).then_some(Ordering::Equal)
+        }
+        FieldValue::Json(Value::Null) => {
+            (literal.text.eq_ignore_ascii_case("null")).then_some(Ordering::Equal)
+        }
+        FieldValue::Json(_) => None,
+    }
+}

@@ -1,0 +1,122 @@
+use std::cell::OnceCell;
+
+use super::*;
+
+fn record(value: Option<&'static str>) -> RecordView<'static> {
+    RecordView {
+        partition: 3,
+        offset: 41_800,
+        key: Some(b"c-17"),
+        value: value.map(str::as_bytes),
+        headers: vec![("trace-id", Some(b"7f03")), ("trace-id", Some(b"8a")), ("empty", None)],
+        decoded_key: OnceCell::new(),
+        decoded_value: OnceCell::new(),
+    }
+}
+
+const ORDER: &str = r#"{"id": 9223372036854775807, "total": 100.5, "test": false, "paid": true,
+    "name": "O'Neil & sons", "items": [{"sku": "a"}, {"sku": "b"}], "tags": ["red", 7], "at": null,
+    "when": "2026-01-31T14:00:00Z"}"#;
+
+fn is_match(input: &str) -> bool {
+    let filter = Filter::parse(input).unwrap_or_else(|error| panic!("{input}: {error}"));
+    filter.matches(&record(Some(ORDER))).expect("plain JSON")
+}
+
+#[test]
+fn conditions_evaluate_correctly() {
+    for input in [
+        "",
+        r#"key = "c-17""#,
+        "KEY = c-17",
+        "key != c-18",
+        "value.total > 100",
+        "value.total > 100 and not value.test",
+        "value.id = 9223372036854775807",
+        "value.id != 9223372036854775806",
+        "value.items[1].sku = b",
+        "value.name contains \"O'Neil\"",
+        "value.tags contains red and value.tags contains 7",
+        "value.at is null && value.missing is null",
+        "value.id is not null",
+        "value.missing != 5",
+        "value.paid = true and value.paid",
+        "value.when >= 2026-01-31 and value.when < 2026-02-01",
+        "header.trace-id = 8a",
+        "header.empty is null",
+        r#"key ~ "^c-\d+$""#,
+        "size > 0.1kB and size <= 1KiB",
+        "partition in 1, 3",
+        "offset = 41800",
+        "schema is null",
+        "(value.test or value.paid) and not (value.test and value.paid)",
+        "value contains total",
+    ] {
+        assert!(is_match(input), "{input}");
+    }
+    for input in [
+        "key = c-18",
+        "value.id = 9223372036854775806",
+        "value.total < 100",
+        "value.missing > 5",
+        "value.missing < 5",
+        "value.items[2].sku = b",
+        "value.test",
+        "value.at",
+        "header.other = 1",
+        "partition in 1, 2",
+        "schema = 17",
+    ] {
+        assert!(!is_match(input), "{input}");
+    }
+}
+
+#[test]
+fn other_input_is_a_substring_search() {
+    for input in ["c-17", "\"sku\"", "sku\": \"b", "7f03", "trace-id", "total\": 100.5"] {
+        assert!(is_match(input), "{input}");
+    }
+    // A keyword on its own is a substring search.
+    for input in ["value", "size matters", "key west", "not there", "(", "offset"] {
+        assert!(matches!(Filter::parse(input), Ok(Filter(Kind::Text(_)))), "{input}");
+        assert!(!is_match(input), "{input}");
+    }
+}
+
+#[test]
+fn parse_errors_report_position() {
+    for (input, position, reason) in [
+        ("value.total >> 5", 13, "a value"),
+        ("value.total = ", 13, "a value"),
+        ("value.total 5", 12, "expected ="),
+        ("value.a = 1 value.b = 2", 12, "and, or"),
+        ("value.a = 1 and total = 2", 16, "header.NAME"),
+        ("(value.a = 1", 12, "parenthesis"),
+        ("value.a = \"x", 10, "quote"),
+        ("partition = x", 12, "a number"),
+        ("key ~ \"(\"", 6, "regular expression"),
+        ("value.a is 5", 11, "null"),
+    ] {
+        let error = Filter::parse(input).expect_err(input);
+        assert!(error.position == position && error.message.contains(reason), "{input}: {error}");
+    }
+    let deep = format!("{}value.a = 1", "(".repeat(400));
+    assert!(Filter::parse(&deep).expect_err("deep").message.contains("too many"));
+    assert!(Filter::parse(&"x".repeat(1_001)).is_err());
+}
+
+#[test]
+fn schema_encoded_data_must_be_decoded_by_caller() {
+    let by_schema = |input: &str, value: &'static [u8]| {
+        let record = RecordView { value: Some(value), ..record(None) };
+        Filter::parse(input).expect("a condition").matches(&record)
+    };
+    assert_eq!(by_schema("value.a = 1", b"\0\0\0\0\x11\x02"), Err(Undecodable));
+    assert_eq!(by_schema("schema = 17", b"\0\0\0\0\x11\x02"), Ok(true));
+    assert_eq!(by_schema("value.a = 1", b"\0\0\0\0\x11{\"a\": 1}"), Ok(true), "JSON Schema");
+    assert_eq!(by_schema("key = x and value.a = 1", b"\0\0\0\0\x11\x02"), Ok(false));
+    assert_eq!(by_schema("value.a = 1", b"no JSON"), Ok(false));
+    let decoded = record(Some("\0\0\0\0\x11\x02"));
+    decoded.decoded_value.set(Some(serde_json::json!({"a": 1}))).expect("empty");
+    assert_eq!(Filter::parse("value.a = 1").expect("a condition").matches(&decoded), Ok(true));
+}

@@ -1,0 +1,55 @@
+//! Expires acquisition locks and group members, and cleans up after disconnects.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use headrace_wire::ErrorCode;
+
+use super::{lock, ShareService};
+use crate::net::Peer;
+
+/// Short relative to lock durations, which are several seconds.
+const TICK_INTERVAL: Duration = Duration::from_millis(250);
+
+/// Runs until [`ShareService::shutdown`].
+pub(super) async fn run(shares: Arc<ShareService>) {
+    let mut stop = shares.stop.subscribe();
+    loop {
+        tokio::select! {
+            _ = stop.wait_for(|stop| *stop) => return,
+            () = tokio::time::sleep(TICK_INTERVAL) => {}
+        }
+        for partition in shares.leader_partitions() {
+            shares.expire(&partition).await;
+        }
+        let now_ms = shares.now_ms();
+        for host in shares.groups.loaded() {
+            let topics = shares.topics();
+            let expired = host.change::<_, ErrorCode, _>(now_ms, |groups| {
+                Ok((groups.expire(now_ms, &topics), ()))
+            });
+            // A failure is already logged, and the next tick retries the same members.
+            let _ = expired.await;
+        }
+    }
+}
+
+impl ShareService {
+    /// Closes a connection's share sessions when it disconnects.
+    pub fn watch_connection(self: &Arc<Self>, peer: &Peer) {
+        let (connection, mut closing) = (peer.connection, peer.closing.clone());
+        if !lock(&self.watched).insert(connection) {
+            return;
+        }
+        let shares = Arc::clone(self);
+        self.runtime.spawn(async move {
+            // An error means that the sender was dropped, so the connection is closed too.
+            let _ = closing.wait_for(|closing| *closing).await;
+            lock(&shares.watched).remove(&connection);
+            let lost = lock(&shares.sessions).disconnected(connection);
+            for key in lost {
+                shares.release(&key).await;
+            }
+        });
+    }
+}
