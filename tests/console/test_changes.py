@@ -128,7 +128,9 @@ def test_manual_reassignment_and_replication_factor_plans(page):
     form.get_by_role("button").click()
     expect(page.get_by_role("region", name="Reassignments")).to_contain_text("2, 1, 0")
     page.goto("/partitions/plan?aim=copies&topic=orders&copies=9")
-    expect(page.locator("main")).to_contain_text("9 copies need 9 nodes, and the cluster has 4")
+    expect(page.locator("main")).to_contain_text(
+        "replication factor 9 exceeds the number of nodes (4)"
+    )
 
 
 def test_quotas_users_and_acls_are_managed(page, cluster):

@@ -59,8 +59,7 @@ def problems(health: HealthOverview) -> Iterator[Problem]:
             "leaderless",
             f"{count:,} offline {plural('partition', count)}",
             "Partitions without a leader cannot be written or read.",
-            "Start the nodes that host them. If a node is permanently lost, see the recovery "
-            "guide.",
+            "Start the nodes that host them. If one is permanently lost, see the recovery guide.",
             "/topics?only=not_well",
         )
     for node in health["nodes_down"]:

@@ -1,4 +1,4 @@
-"""Ends streamed responses (live records, downloads) when their session ends."""
+"""Ends streamed responses (live tail, downloads) when their session ends."""
 
 from __future__ import annotations
 
