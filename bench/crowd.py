@@ -1,8 +1,9 @@
-"""Many HTTP clients of one node, until it is told to end: connections that stay, and event streams.
+"""Hold many keep-alive connections and event streams open to one HTTP proxy.
 
-crowd.py HOST PORT TOPIC CLIENTS NEWS STREAMS
+crowd.py HOST PORT TOPIC CLIENTS EVENT_TOPIC STREAMS
 
-Clients write to TOPIC, all together 200 records a second; streams get one of NEWS a second.
+The clients produce 200 records per second in total. One per second goes to EVENT_TOPIC, which the
+streams follow.
 """
 
 from __future__ import annotations
@@ -13,57 +14,58 @@ import sys
 
 import uvloop
 
-# All clients together.
-RECORDS_A_SECOND = 200
+# Across all clients.
+RECORDS_PER_SECOND = 200
 BODY = b'{"records":[{"value":"eA=="}]}'
 
 
-def write(topic: str) -> bytes:
-    """A request with a small record."""
+def produce_request(topic: str) -> bytes:
     head = f"POST /topics/{topic} HTTP/1.1\r\nhost: x\r\ncontent-length: {len(BODY)}\r\n\r\n"
     return head.encode() + BODY
 
 
-async def keep(
+async def connect(
     host: str, port: int, head: bytes
 ) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
-    """A connection with its first answer."""
+    """Open a connection, send a request and check the response status."""
     reader, writer = await asyncio.open_connection(host, port)
     writer.write(head)
     if b" 200 " not in await reader.readline():
-        raise RuntimeError("the node refuses")
+        raise RuntimeError("the proxy rejected the request")
     return reader, writer
 
 
-async def answer(reader: asyncio.StreamReader) -> None:
-    """Reads one answer to its end."""
+async def skip_response(reader: asyncio.StreamReader) -> None:
+    """Read and discard the rest of a response."""
     head = (await reader.readuntil(b"\r\n\r\n")).lower()
     _, _, rest = head.partition(b"content-length: ")
     await reader.readexactly(int(rest.partition(b"\r\n")[0]))
 
 
 async def drain(reader: asyncio.StreamReader) -> None:
-    """Reads events as they come."""
+    """Read and discard events."""
     while await reader.read(1 << 16):
         pass
 
 
 async def main() -> None:
-    """Comes, says so, and stays."""
-    host, port, topic, clients, news, streams = sys.argv[1:]
-    follow = f"GET /events?topic={news}&format=binary HTTP/1.1\r\nhost: {host}\r\n\r\n".encode()
-    readers = [(await keep(host, int(port), follow))[0] for _ in range(int(streams))]
+    """Connect, print "ready", and produce until terminated."""
+    host, port, topic, clients, event_topic, streams = sys.argv[1:]
+    follow = (
+        f"GET /events?topic={event_topic}&format=binary HTTP/1.1\r\nhost: {host}\r\n\r\n".encode()
+    )
+    readers = [(await connect(host, int(port), follow))[0] for _ in range(int(streams))]
     tasks = [asyncio.create_task(drain(reader)) for reader in readers]
-    kept = []
+    connections = []
     for _ in range(int(clients)):
-        reader, writer = await keep(host, int(port), write(topic))
-        await answer(reader)
-        kept.append((reader, writer))
+        reader, writer = await connect(host, int(port), produce_request(topic))
+        await skip_response(reader)
+        connections.append((reader, writer))
     print("ready", flush=True)
-    for number, (reader, writer) in enumerate(itertools.cycle(kept)):
-        writer.write(write(topic if number % RECORDS_A_SECOND else news))
-        await answer(reader)
-        await asyncio.sleep(1 / RECORDS_A_SECOND)
+    for number, (reader, writer) in enumerate(itertools.cycle(connections)):
+        writer.write(produce_request(topic if number % RECORDS_PER_SECOND else event_topic))
+        await skip_response(reader)
+        await asyncio.sleep(1 / RECORDS_PER_SECOND)
     await asyncio.gather(*tasks)
 
 

@@ -1,7 +1,7 @@
-"""Where the CPU time of a side's nodes goes under a load: a flame graph (perf, inferno).
+"""Record a CPU flame graph of a cluster under load, using perf and inferno.
 
-make flames                                    headrace, as fast as acknowledgements allow
-bench/flames.py --side kafka --load open       an open loop on Apache Kafka (Java code has no names)
+make flames                                    Headrace at maximum throughput
+bench/flames.py --side kafka --load open       Apache Kafka, open loop (no Java symbols)
 bench/flames.py --load idle --partitions 5000
 """
 
@@ -17,8 +17,8 @@ from typing import TYPE_CHECKING
 
 import loads
 import peer
-from machine import memory_kept, shared_by_thread
-from systems import SIDES, end_nodes_when_told, running
+from machine import prefaulted_memory, autogroup_disabled
+from systems import SIDES, exit_on_signals, running
 from workloads import SMALL
 
 if TYPE_CHECKING:
@@ -26,10 +26,10 @@ if TYPE_CHECKING:
 
 ROOT = Path(__file__).resolve().parents[1]
 INFERNO = "0.12.8"
-SAMPLES_A_SECOND = 299
-# Frames of code without frame pointers are found by their unwind tables in a copy of the stack.
+SAMPLE_HZ = 299
+# The stack snapshot size for DWARF unwinding, since the code has no frame pointers.
 STACK_BYTES = 16_384
-BEFORE_SECONDS = 4
+WARM_UP_SECONDS = 4
 LOADS: dict[str, tuple[str, dict[str, float]]] = {
     "write": ("write", {"bytes": 1024}),
     "small": ("write", dict(SMALL)),
@@ -39,39 +39,49 @@ LOADS: dict[str, tuple[str, dict[str, float]]] = {
 
 
 def inferno() -> Path:
-    """The folder of inferno's programs, built once (a minute) into the cache."""
-    home = peer.cache_folder() / "inferno"
-    made = home / f".{INFERNO}"
-    if not made.exists():
+    """Install inferno into the cache if needed and return its bin directory."""
+    install_dir = peer.cache_folder() / "inferno"
+    marker = install_dir / f".{INFERNO}"
+    if not marker.exists():
         subprocess.run(
-            ["cargo", "install", "-q", "--locked", "--root", home, "--version", INFERNO, "inferno"],
+            [
+                "cargo",
+                "install",
+                "-q",
+                "--locked",
+                "--root",
+                install_dir,
+                "--version",
+                INFERNO,
+                "inferno",
+            ],
             check=True,
         )
-        made.touch()
-    return home / "bin"
+        marker.touch()
+    return install_dir / "bin"
 
 
 @contextlib.contextmanager
-def loaded(load: str, bootstrap: str, topic: str, seconds: float) -> Iterator[None]:
-    """The load runs while the block does."""
-    what, options = LOADS[load]
-    if not what:
+def under_load(load: str, bootstrap: str, topic: str, seconds: float) -> Iterator[None]:
+    """Run a load for the duration of the context."""
+    mode, options = LOADS[load]
+    if not mode:
         yield
         return
-    whole = BEFORE_SECONDS + seconds + 2
-    process = loads.start(what, bootstrap, topic, seconds=whole, **options)
+    duration = WARM_UP_SECONDS + seconds + 2
+    process = loads.start(mode, bootstrap, topic, seconds=duration, **options)
     try:
-        time.sleep(BEFORE_SECONDS)
+        time.sleep(WARM_UP_SECONDS)
         yield
     finally:
         loads.result(process)
 
 
 def record(pids: list[int], seconds: float, data: Path) -> None:
-    """Samples the processes, in user and kernel code."""
+    """Sample the user and kernel stacks of the processes."""
     subprocess.run(
         [
-            *("perf", "record", "-q", "-F", str(SAMPLES_A_SECOND)),
+            *("perf", "record", "-q", "-F", str(SAMPLE_HZ)),
             *("--call-graph", f"dwarf,{STACK_BYTES}", "-o", str(data)),
             *("-p", ",".join(map(str, pids)), "--", "sleep", str(seconds)),
         ],
@@ -80,7 +90,7 @@ def record(pids: list[int], seconds: float, data: Path) -> None:
 
 
 def draw(data: Path, title: str, svg: Path) -> None:
-    """Folds the samples into a flame graph, by thread."""
+    """Render the samples as a flame graph, grouped by thread."""
     tools = inferno()
     script = subprocess.run(["perf", "script", "-i", data], check=True, capture_output=True).stdout
     folded = subprocess.run(
@@ -95,25 +105,24 @@ def draw(data: Path, title: str, svg: Path) -> None:
 
 
 def main() -> None:
-    """Starts a cluster, loads it, samples it, draws."""
     parser = argparse.ArgumentParser(description=(__doc__ or "").splitlines()[0])
     parser.add_argument("--side", choices=SIDES, default="headrace")
     parser.add_argument("--load", choices=LOADS, default="write")
     parser.add_argument("--partitions", type=int, default=64)
-    parser.add_argument("--seconds", type=float, default=6, help="what is sampled")
+    parser.add_argument("--seconds", type=float, default=6, help="sampling duration")
     parser.add_argument("--out", type=Path, help="default: bench/results/profile-SIDE-LOAD.svg")
     options = parser.parse_args()
-    end_nodes_when_told()
+    exit_on_signals()
     side = SIDES[options.side]
     out = options.out or ROOT / f"bench/results/profile-{side.name}-{options.load}.svg"
-    loads.program()
+    loads.build()
     inferno()
     profile = tempfile.TemporaryDirectory(prefix="headrace-profile-")
-    with profile as scratch, shared_by_thread(), memory_kept(Path(scratch)):
+    with profile as scratch, autogroup_disabled(), prefaulted_memory(Path(scratch)):
         data = Path(scratch) / "perf.data"
         with running(side.system, Path(scratch) / "cluster") as cluster:
             cluster.create("profile", options.partitions, side.topic)
-            with loaded(options.load, cluster.bootstrap, "profile", options.seconds):
+            with under_load(options.load, cluster.bootstrap, "profile", options.seconds):
                 record(cluster.pids, options.seconds, data)
         draw(data, f"{side.name}, {options.load}, {options.partitions} partitions", out)
     print(f"written: {out}")

@@ -1,9 +1,8 @@
-"""A data transform beside what it replaces, as ratios.
+"""Compare a data transform with an external consume-transform-produce loop on Apache Kafka.
 
-The same function runs here inside of the cluster, there between a consumer and a producer beside
-Apache Kafka. Then: what clients notice of a transform that takes all the processor time it gets.
+Also measures how a CPU-bound transform affects produce latency.
 
-make bench-transforms                     three repetitions, in turn
+make bench-transforms                     three alternating repetitions
 bench/functions.py --records 100000
 """
 
@@ -27,9 +26,9 @@ from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
 import loads
 from headrace.cli.dev.ports import port_plan
 from headrace.cli.transform.project import FUNCTION
-from machine import memory_kept, shared_by_thread
+from machine import prefaulted_memory, autogroup_disabled
 from scrubber import GROUP
-from systems import HEADRACE_BASE_PORT, SIDES, cpu_seconds, end_nodes_when_told, rss_mib, running
+from systems import HEADRACE_BASE_PORT, SIDES, cpu_seconds, exit_on_signals, rss_mib, running
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -45,11 +44,11 @@ ORDER = {
     "name": "Ann Other",
     "total": 19.9,
 }
-# Every topic of a cluster that is measured begins with records of zeros.
+# Skip the all-zero record that `Cluster.create` writes to each partition.
 PARSE = "    order = record.json()\n"
 SCRUB = FUNCTION.replace(PARSE, f"    if record.value == bytes(8):\n        return None\n{PARSE}")
-# Measured from here on: both sides have begun by then.
-BEGUN = 0.2
+# Start measuring after this fraction of the backlog, to exclude startup.
+WARM_UP_FRACTION = 0.2
 WAIT_SECONDS = 600
 LATENCY_SECONDS, LATENCY_RATE = 10, 200
 BURN = """
@@ -64,12 +63,12 @@ def transform(record):
 
 
 def order(number: int) -> bytes:
-    """A record of about 170 bytes."""
+    """Return a record of about 170 bytes."""
     return json.dumps({**ORDER, "id": number, "note": "x" * 60}).encode()
 
 
 def fill(cluster: Cluster, topic: str, records: int) -> None:
-    """Writes a backlog."""
+    """Produce a backlog."""
     producer = Producer({**cluster.client(), "linger.ms": 20, "log_level": 2})
     for number in range(records):
         while True:
@@ -80,45 +79,45 @@ def fill(cluster: Cluster, topic: str, records: int) -> None:
                 producer.poll(0.1)
         producer.poll(0)
     if producer.flush(WAIT_SECONDS):
-        raise RuntimeError("the backlog cannot be written")
+        raise RuntimeError("timed out producing the backlog")
 
 
 def committed(cluster: Cluster, group: str, topic: str) -> Callable[[], int]:
-    """Asks how many records a group has behind it."""
-    asking = Consumer({**cluster.client(), "group.id": group, "log_level": 2})
-    places = [TopicPartition(topic, number) for number in range(PARTITIONS)]
+    """Return a function that sums a group's committed offsets."""
+    consumer = Consumer({**cluster.client(), "group.id": group, "log_level": 2})
+    partitions = [TopicPartition(topic, number) for number in range(PARTITIONS)]
 
-    def ask() -> int:
+    def progress() -> int:
         try:
-            found = asking.committed(places, WAIT_SECONDS)
+            offsets = consumer.committed(partitions, WAIT_SECONDS)
         except KafkaException:
-            # a new group's coordinator is not there at once
+            # A new group's coordinator may not be available yet.
             return 0
-        return sum(max(0, place.offset) for place in found)
+        return sum(max(0, tp.offset) for tp in offsets)
 
-    return ask
+    return progress
 
 
 def children(pids: list[int]) -> list[int]:
-    """Processes that these have started."""
+    """Return the PIDs of the child processes."""
     files = (file for pid in pids for file in Path(f"/proc/{pid}/task").glob("*/children"))
     return [int(child) for file in files for child in file.read_text().split()]
 
 
 @contextlib.contextmanager
-def inside(_: Cluster, folder: Path, source: str, target: str) -> Iterator[str]:
-    """The function as a transform; its group."""
+def as_transform(_: Cluster, folder: Path, source: str, target: str) -> Iterator[str]:
+    """Deploy the function as a transform and yield its group ID."""
     ports = port_plan(HEADRACE_BASE_PORT, 3)[0]
     name = f"scrub-{source}"
 
-    def run(*words: str) -> None:
-        command = [sys.executable, "-m", "headrace", "transform", *words]
-        code = os.environ | {"PYTHONPATH": str(ROOT / "broker")}
+    def run(*args: str) -> None:
+        command = [sys.executable, "-m", "headrace", "transform", *args]
+        env = os.environ | {"PYTHONPATH": str(ROOT / "broker")}
         admin = ["--admin", f"127.0.0.1:{ports.admin}"]
-        subprocess.run([*command, *admin], check=True, env=code, stdout=subprocess.DEVNULL)
+        subprocess.run([*command, *admin], check=True, env=env, stdout=subprocess.DEVNULL)
 
-    more = ["--name", name, "-i", source, "-o", target, "--from-offset", "+0"]
-    run("deploy", str(folder / "transform.py"), *more)
+    options = ["--name", name, "-i", source, "-o", target, "--from-offset", "+0"]
+    run("deploy", str(folder / "transform.py"), *options)
     try:
         yield f"headrace.transform.{name}"
     finally:
@@ -126,11 +125,11 @@ def inside(_: Cluster, folder: Path, source: str, target: str) -> Iterator[str]:
 
 
 @contextlib.contextmanager
-def beside(cluster: Cluster, folder: Path, source: str, target: str) -> Iterator[str]:
-    """The function in a process of its own; its group."""
+def as_process(cluster: Cluster, folder: Path, source: str, target: str) -> Iterator[str]:
+    """Run the function in an external process and yield its group ID."""
     program = [sys.executable, str(ROOT / "bench/scrubber.py"), cluster.bootstrap, source, target]
-    code = os.environ | {"PYTHONPATH": str(ROOT / "broker")}
-    process = subprocess.Popen([*program, str(folder)], env=code)
+    env = os.environ | {"PYTHONPATH": str(ROOT / "broker")}
+    process = subprocess.Popen([*program, str(folder)], env=env)
     cluster.pids.append(process.pid)
     try:
         yield GROUP
@@ -141,33 +140,33 @@ def beside(cluster: Cluster, folder: Path, source: str, target: str) -> Iterator
 
 
 def throughput(cluster: Cluster, group: str, source: str, records: int) -> dict[str, float]:
-    """Until the backlog is done."""
-    ask, deadline = committed(cluster, group, source), time.monotonic() + WAIT_SECONDS
-    begun: tuple[float, int, float] | None = None
-    most = 0.0
+    """Measure throughput, CPU and memory until the backlog is processed."""
+    progress, deadline = committed(cluster, group, source), time.monotonic() + WAIT_SECONDS
+    baseline: tuple[float, int, float] | None = None
+    peak_mib = 0.0
     while True:
-        done = ask()
+        processed = progress()
         pids = [*cluster.pids, *children(cluster.pids)]
-        if begun is None and done >= records * BEGUN:
-            begun = time.monotonic(), done, sum(map(cpu_seconds, pids))
-        most = max(most, sum(map(rss_mib, pids)))
-        if done >= records and begun is not None:
+        if baseline is None and processed >= records * WARM_UP_FRACTION:
+            baseline = time.monotonic(), processed, sum(map(cpu_seconds, pids))
+        peak_mib = max(peak_mib, sum(map(rss_mib, pids)))
+        if processed >= records and baseline is not None:
             break
         if time.monotonic() > deadline:
-            raise RuntimeError(f"{done} of {records} records are done")
+            raise RuntimeError(f"timed out after {processed} of {records} records")
         time.sleep(0.05)
-    since, before, used = begun
-    count = done - before
-    cpu = sum(map(cpu_seconds, pids)) - used
+    started, before, cpu_before = baseline
+    count = processed - before
+    cpu = sum(map(cpu_seconds, pids)) - cpu_before
     return {
-        "records a second": count / (time.monotonic() - since),
-        "CPU seconds a million records": cpu / count * 1e6,
-        "memory, all processes: MiB": most,
+        "records per second": count / (time.monotonic() - started),
+        "CPU seconds per million records": cpu / count * 1e6,
+        "memory, all processes: MiB": peak_mib,
     }
 
 
 def latency(cluster: Cluster, source: str, target: str) -> dict[str, float]:
-    """From a record's time to its result at a consumer, at a low rate."""
+    """Measure end-to-end latency at a low rate."""
     conf = {**cluster.client(), "group.id": "unused", "isolation.level": "read_committed"}
     consumer = Consumer({**conf, "fetch.wait.max.ms": 5, "log_level": 2})
     ends = [
@@ -187,90 +186,92 @@ def latency(cluster: Cluster, source: str, target: str) -> dict[str, float]:
 
     writer = threading.Thread(target=write)
     writer.start()
-    late: list[float] = []
+    latencies: list[float] = []
     deadline = time.monotonic() + LATENCY_SECONDS + 30
-    while len(late) < count:
+    while len(latencies) < count:
         message = consumer.poll(1)
         if time.monotonic() > deadline:
-            raise RuntimeError(f"{len(late)} of {count} results have come")
+            raise RuntimeError(f"timed out after {len(latencies)} of {count} results")
         if message is not None and not message.error():
-            late.append(time.time() * 1_000 - message.timestamp()[1])
+            latencies.append(time.time() * 1_000 - message.timestamp()[1])
     writer.join()
     consumer.close()
-    cuts = statistics.quantiles(late, n=100)
-    return {"from input to output, median: ms": cuts[49], "from input to output, p99: ms": cuts[98]}
+    percentiles = statistics.quantiles(latencies, n=100)
+    return {
+        "end-to-end latency, median: ms": percentiles[49],
+        "end-to-end latency, p99: ms": percentiles[98],
+    }
 
 
-def side(system: str, folder: Path, records: int) -> dict[str, float]:
-    """All figures of one system; a first backlog is for warming up."""
-    run = inside if system == "headrace" else beside
-    found: dict[str, float] = {}
+def measure(system: str, folder: Path, records: int) -> dict[str, float]:
+    """Measure one system, after warming it up with a first backlog."""
+    run = as_transform if system == "headrace" else as_process
+    metrics: dict[str, float] = {}
     with running(SIDES[system].system, folder / system) as cluster:
-        for turn in ("warm", "cold"):
-            source, target = f"{turn}-orders", f"{turn}-clean"
+        for phase in ("warm", "cold"):
+            source, target = f"{phase}-orders", f"{phase}-clean"
             for topic in (source, target):
                 cluster.create(topic, PARTITIONS, SIDES[system].topic)
             fill(cluster, source, records)
             with run(cluster, folder, source, target) as group:
-                found = throughput(cluster, group, source, records)
-                found |= latency(cluster, source, target)
-    return found
+                metrics = throughput(cluster, group, source, records)
+                metrics |= latency(cluster, source, target)
+    return metrics
 
 
-def neighbours(folder: Path, repeat: int) -> float:
-    """The p99 of clients' writes beside a transform that burns what it gets, over that without."""
-    burning = folder / "burn"
-    burning.mkdir()
-    (burning / "transform.py").write_text(BURN)
-    calm, beside_it = [], []
+def interference(folder: Path, repeat: int) -> float:
+    """Return the ratio of produce p99 with and without a CPU-bound transform."""
+    burn_dir = folder / "burn"
+    burn_dir.mkdir()
+    (burn_dir / "transform.py").write_text(BURN)
+    baseline, contended = [], []
     with running("headrace", folder / "neighbours") as cluster:
         for topic in ("load", "burnt", "ashes"):
             cluster.create(topic, PARTITIONS, {})
         fill(cluster, "burnt", 50_000)
 
         def p99() -> float:
-            how = {"seconds": 6, "warm_seconds": 1, "rate": 1_000, "bytes": 1024}
-            told = loads.run("open", cluster.bootstrap, "load", **how)
-            return float(told["latency"]["ms"]["p99"])
+            options = {"seconds": 6, "warm_seconds": 1, "rate": 1_000, "bytes": 1024}
+            stats = loads.run("open", cluster.bootstrap, "load", **options)
+            return float(stats["latency"]["ms"]["p99"])
 
         p99()
         for _ in range(2 * repeat):
-            calm.append(p99())
-            with inside(cluster, burning, "burnt", "ashes"):
-                beside_it.append(p99())
-    return statistics.median(beside_it) / statistics.median(calm)
+            baseline.append(p99())
+            with as_transform(cluster, burn_dir, "burnt", "ashes"):
+                contended.append(p99())
+    return statistics.median(contended) / statistics.median(baseline)
 
 
 def main() -> None:
-    """Measures in turn, and prints ratios."""
     parser = argparse.ArgumentParser(description=(__doc__ or "").splitlines()[0])
     parser.add_argument("--records", type=int, default=300_000)
     parser.add_argument("--repeat", type=int, default=3)
     parser.add_argument("--only", choices=["function", "neighbours"])
     options = parser.parse_args()
-    end_nodes_when_told()
-    loads.program()
-    found: dict[str, list[float]] = {}
+    exit_on_signals()
+    loads.build()
+    metrics: dict[str, list[float]] = {}
     scratch = tempfile.TemporaryDirectory(prefix="headrace-transforms-")
-    with scratch as name, shared_by_thread(), memory_kept(Path(name)):
+    with scratch as name, autogroup_disabled(), prefaulted_memory(Path(name)):
         folder = Path(name)
         (folder / "transform.py").write_text(SCRUB)
         if options.only != "neighbours":
             for _ in range(options.repeat):
-                ours = side("headrace", folder, options.records)
-                theirs = side("kafka", folder, options.records)
-                for figure, value in ours.items():
-                    found.setdefault(f"{figure}", []).append(value)
-                    found.setdefault(f"{figure}, over Apache Kafka's", []).append(
-                        value / theirs[figure]
+                ours = measure("headrace", folder, options.records)
+                theirs = measure("kafka", folder, options.records)
+                for metric, value in ours.items():
+                    metrics.setdefault(f"{metric}", []).append(value)
+                    metrics.setdefault(f"{metric}, relative to Apache Kafka", []).append(
+                        value / theirs[metric]
                     )
         if options.only != "function":
-            found[
-                "p99 of clients beside a transform that burns what it gets, over that without"
-            ] = [neighbours(folder, options.repeat)]
-    for figure, values in found.items():
+            metrics["produce p99, with / without a CPU-bound transform"] = [
+                interference(folder, options.repeat)
+            ]
+    for metric, values in metrics.items():
         spread = f"({min(values):.3g} to {max(values):.3g})" if len(values) > 1 else ""
-        print(f"{figure:70} {statistics.median(values):8.3g} {spread}")
+        print(f"{metric:70} {statistics.median(values):8.3g} {spread}")
 
 
 if __name__ == "__main__":

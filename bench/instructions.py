@@ -1,10 +1,10 @@
-"""Instructions of fixed workloads under Callgrind, held to what is written down.
+"""Count the instructions of fixed workloads with Callgrind and compare them with a baseline.
 
-instructions.py            fails where a workload needs 3% more than instructions.toml says, or less
-instructions.py --record   writes what it counts to instructions.toml
+instructions.py            fail if a count differs from instructions.toml by more than 3%
+instructions.py --record   update instructions.toml
 
-Instructions do not depend on how busy the machine is. They depend on the compiler, so where that
-is another one than the file names, the bound is wider.
+Instruction counts do not depend on machine load. They do depend on the compiler, so the tolerance
+is wider if its version differs from the recorded one.
 """
 
 from __future__ import annotations
@@ -22,95 +22,96 @@ import peer
 
 ROOT = Path(__file__).resolve().parents[1]
 ENGINE = ROOT / "broker/engine"
-RECORDED = Path(__file__).with_suffix(".toml")
-BOUND = 0.03
-OTHER_COMPILER_BOUND = 0.25
+BASELINE = Path(__file__).with_suffix(".toml")
+TOLERANCE = 0.03
+OTHER_COMPILER_TOLERANCE = 0.25
 COUNT_SECONDS = 1800
 HEADER = """\
-# Written by `bench/instructions.py --record`. A change that moves a figure says why in its commit.
+# Written by `bench/instructions.py --record`. Explain any change in the commit message.
 """
 
 
-def compiler() -> str:
-    """The version of the Rust compiler."""
-    done = subprocess.run(["rustc", "--version"], check=True, capture_output=True, text=True)
-    return done.stdout.split()[1]
+def rustc_version() -> str:
+    completed = subprocess.run(["rustc", "--version"], check=True, capture_output=True, text=True)
+    return completed.stdout.split()[1]
 
 
 def count() -> dict[str, int]:
-    """Runs every workload once; returns instructions by the workload's name."""
+    """Run each workload once and return its instruction count by name."""
     command = ["cargo", "bench", "--locked", "--workspace", "--bench", "instructions"]
     with tempfile.TemporaryDirectory(prefix="headrace-instructions-") as home:
         environment = {
             **os.environ,
-            # A fresh folder: nothing to compare with, so each summary holds one run.
+            # In an empty directory there is no previous run, so each summary holds one result.
             "GUNGRAUN_HOME": home,
             "GUNGRAUN_RUNNER": str(peer.cache_folder() / "gungraun/bin/gungraun-runner"),
             "GUNGRAUN_SAVE_SUMMARY": "json",
         }
-        done = subprocess.run(
+        completed = subprocess.run(
             command, check=False, cwd=ENGINE, env=environment, capture_output=True, text=True,
             timeout=COUNT_SECONDS,
         )  # fmt: skip
-        if done.returncode != 0:
-            raise SystemExit(f"{' '.join(command)}:\n{done.stdout[-4000:]}{done.stderr[-4000:]}")
+        if completed.returncode != 0:
+            raise SystemExit(
+                f"{' '.join(command)}:\n{completed.stdout[-4000:]}{completed.stderr[-4000:]}"
+            )
         summaries = [json.loads(path.read_text()) for path in Path(home).rglob("summary.json")]
-    counted = {}
+    counts = {}
     for summary in summaries:
         name = summary["module_path"].removeprefix("instructions::")
         total = summary["profiles"][0]["summaries"]["total"]["summary"]["Callgrind"]
-        counted[" ".join(filter(None, [name, summary["id"]]))] = total["Ir"]["metrics"]["Left"][
+        counts[" ".join(filter(None, [name, summary["id"]]))] = total["Ir"]["metrics"]["Left"][
             "Int"
         ]
-    return dict(sorted(counted.items()))
+    return dict(sorted(counts.items()))
 
 
-def compare(counted: dict[str, int], recorded: dict[str, int], bound: float) -> list[str]:
-    """What is not as it was written down, a line each."""
-    amiss = []
-    for name in sorted(counted.keys() | recorded.keys()):
-        if name not in counted or name not in recorded:
-            where = "is not written down" if name in counted else "is written down but not counted"
-            amiss.append(f"{name} {where}")
+def compare(counts: dict[str, int], recorded: dict[str, int], tolerance: float) -> list[str]:
+    """Describe each deviation from the baseline."""
+    deviations = []
+    for name in sorted(counts.keys() | recorded.keys()):
+        if name not in counts or name not in recorded:
+            problem = "has no baseline" if name in counts else "has a baseline but did not run"
+            deviations.append(f"{name} {problem}")
             continue
-        change = counted[name] / recorded[name] - 1
-        if abs(change) > bound:
-            amiss.append(f"{name}: {recorded[name]} -> {counted[name]} ({change:+.1%})")
-    return amiss
+        change = counts[name] / recorded[name] - 1
+        if abs(change) > tolerance:
+            deviations.append(f"{name}: {recorded[name]} -> {counts[name]} ({change:+.1%})")
+    return deviations
 
 
-def record(counted: dict[str, int], version: str) -> None:
-    """Writes the file."""
-    lines = [f'"{name}" = {instructions}\n' for name, instructions in counted.items()]
+def record(counts: dict[str, int], version: str) -> None:
+    """Write the baseline file."""
+    lines = [f'"{name}" = {instructions}\n' for name, instructions in counts.items()]
     text = f'{HEADER}rustc = "{version}"\n\n[instructions]\n{"".join(lines)}'
-    RECORDED.write_text(text, encoding="utf-8")
+    BASELINE.write_text(text, encoding="utf-8")
 
 
 def main() -> int:
-    """The command line; returns the exit status."""
     parser = argparse.ArgumentParser(description=(__doc__ or "").splitlines()[0])
-    parser.add_argument("--record", action="store_true", help="write what is counted to the file")
+    parser.add_argument("--record", action="store_true", help="update the baseline")
     options = parser.parse_args()
-    version, counted = compiler(), count()
+    version, counts = rustc_version(), count()
     if options.record:
-        record(counted, version)
+        record(counts, version)
         return 0
-    written = tomllib.loads(RECORDED.read_text(encoding="utf-8"))
-    same = version == written["rustc"]
-    bound = BOUND if same else OTHER_COMPILER_BOUND
-    if not same:
-        print(f"rustc is {version}, the figures are of {written['rustc']}: bound {bound:.0%}")
-    amiss = compare(counted, written["instructions"], bound)
-    for line in amiss:
-        print(line, file=sys.stderr)
-    if amiss:
+    baseline = tomllib.loads(BASELINE.read_text(encoding="utf-8"))
+    same_compiler = version == baseline["rustc"]
+    tolerance = TOLERANCE if same_compiler else OTHER_COMPILER_TOLERANCE
+    if not same_compiler:
         print(
-            "more is a loss to mend or to explain, less a gain to keep: "
-            "bench/instructions.py --record",
+            f"the baseline is from rustc {baseline['rustc']}, not {version}; tolerance {tolerance:.0%}"
+        )
+    deviations = compare(counts, baseline["instructions"], tolerance)
+    for line in deviations:
+        print(line, file=sys.stderr)
+    if deviations:
+        print(
+            "fix the regression, or accept the new counts with: bench/instructions.py --record",
             file=sys.stderr,
         )
         return 1
-    print(f"{len(counted)} workloads need the instructions that they needed, within {bound:.0%}")
+    print(f"{len(counts)} workloads are within {tolerance:.0%} of the baseline")
     return 0
 
 

@@ -1,4 +1,4 @@
-"""The machine while something is measured: how its cores are shared, and which memory is used."""
+"""Control CPU scheduling and memory on the benchmark machine."""
 
 from __future__ import annotations
 
@@ -11,38 +11,37 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
 AUTOGROUP = Path("/proc/sys/kernel/sched_autogroup_enabled")
-# How the kernel tells the host of free pages; missing where it does not.
+# Exists only if the kernel reports free pages to a hypervisor.
 REPORTING = Path("/sys/module/page_reporting/parameters")
-# The longest that it waits before it does, and for how much memory at most.
-PATIENCE = {"min_free_ms": "60000", "max_waiting_mib": "1048576"}
+# Delay free page reporting for as long and for as much memory as possible.
+REPORTING_DELAY = {"min_free_ms": "60000", "max_waiting_mib": "1048576"}
 HUGE_PAGES = Path("/proc/sys/vm/nr_hugepages")
-# What a run works with: three nodes, a load, and a page cache that is smaller than what is written.
-LEFT_BYTES = 10 << 30
-# Of it, what is in use from the start: as page cache, which goes when something needs the room.
-FILLED_BYTES = 7 << 30
+# Memory for three nodes, the load and a page cache smaller than the data written.
+WORKING_BYTES = 10 << 30
+# How much of it is prefaulted as reclaimable page cache.
+PREFAULT_BYTES = 7 << 30
 STEP_BYTES = 1 << 20
 
 
 @contextlib.contextmanager
-def shared_by_thread() -> Iterator[bool]:
-    """While the block runs, threads share the cores, not sessions; yields whether that is so.
+def autogroup_disabled() -> Iterator[bool]:
+    """Temporarily disable scheduler autogrouping and yield whether it is off.
 
-    Where autogroup is on, every session is a scheduling group of its own. The nodes of the two
-    systems and the load are in different sessions, and a busy load was seen to keep nodes from any
-    core for five seconds (Linux 6.18). Only root may switch it off; it is put back at the end.
+    Autogrouping schedules each session as a group. The nodes and the load run in different
+    sessions, and on Linux 6.18 a busy load starved the nodes for up to five seconds. Requires root.
     """
-    shared = not AUTOGROUP.exists() or not int(AUTOGROUP.read_text(encoding="ascii"))
-    with contextlib.ExitStack() as put_back:
-        if not shared:
+    disabled = not AUTOGROUP.exists() or not int(AUTOGROUP.read_text(encoding="ascii"))
+    with contextlib.ExitStack() as stack:
+        if not disabled:
             with contextlib.suppress(PermissionError):
-                put_back.enter_context(_set(AUTOGROUP, "0"))
-                shared = True
-        yield shared
+                stack.enter_context(_set(AUTOGROUP, "0"))
+                disabled = True
+        yield disabled
 
 
 @contextlib.contextmanager
 def _set(parameter: Path, value: str) -> Iterator[None]:
-    """A setting of the kernel while the block runs."""
+    """Temporarily set a kernel parameter."""
     before = parameter.read_text(encoding="ascii")
     parameter.write_text(value, encoding="ascii")
     try:
@@ -52,73 +51,71 @@ def _set(parameter: Path, value: str) -> Iterator[None]:
 
 
 @contextlib.contextmanager
-def memory_kept(folder: Path) -> Iterator[bool]:
-    """While the block runs, the memory that is worked with is this machine's own.
+def prefaulted_memory(folder: Path) -> Iterator[bool]:
+    """Keep working memory backed by the hypervisor, and yield whether that succeeded.
 
-    A virtual machine may give free memory back to its host within seconds, and a page that has to
-    come from there again takes twenty to a hundred times as long as one that was used before
-    (seen: a file written into the page cache at 100 MB/s against 2 GB/s). Who runs first, and how
-    much was written and deleted before, would then count for more than who is measured; and the
-    kernel takes such pages for as long as it has any. So the memory beyond `LEFT_BYTES` is set
-    aside (as huge pages, which nobody touches), the rest is touched once (as page cache, of a file
-    in `folder` that is all hole), and what becomes free is kept for a minute. Yields whether all of
-    that could be done: only root may, and only some kernels can be told. It is put back at the end.
+    A VM may return free pages to its host within seconds, and faulting them back in is 20 to 100
+    times slower (page cache writes at 100 MB/s instead of 2 GB/s). The kernel uses such pages while
+    it has any, so run order would dominate the results. To prevent that, this reserves the memory
+    beyond `WORKING_BYTES` as unused huge pages, prefaults the rest by reading a sparse file in
+    `folder`, and delays free page reporting by a minute. Requires root and kernel support. The
+    settings are restored on exit.
     """
     if not REPORTING.is_dir():
         yield True
         return
-    kept = False
-    with contextlib.ExitStack() as put_back:
+    reserved = False
+    with contextlib.ExitStack() as stack:
         with contextlib.suppress(OSError):
-            for name, value in PATIENCE.items():
-                put_back.enter_context(_set(REPORTING / name, value))
-            pages = str(int(HUGE_PAGES.read_text(encoding="ascii")) + _pages_to_set_aside())
-            put_back.enter_context(_set(HUGE_PAGES, pages))
-            # The kernel may have found fewer.
-            kept = HUGE_PAGES.read_text(encoding="ascii").strip() == pages
-        if kept:
+            for name, value in REPORTING_DELAY.items():
+                stack.enter_context(_set(REPORTING / name, value))
+            pages = str(int(HUGE_PAGES.read_text(encoding="ascii")) + _pages_to_reserve())
+            stack.enter_context(_set(HUGE_PAGES, pages))
+            # The kernel may allocate fewer than requested.
+            reserved = HUGE_PAGES.read_text(encoding="ascii").strip() == pages
+        if reserved:
             _fill_page_cache(folder / "hole")
-        yield kept
+        yield reserved
 
 
-def _memory(name: str) -> int:
-    """A line of /proc/meminfo, in bytes."""
+def _meminfo(name: str) -> int:
+    """Return a /proc/meminfo value in bytes."""
     lines = Path("/proc/meminfo").read_text(encoding="ascii").splitlines()
     return int(next(line for line in lines if line.startswith(f"{name}:")).split()[1]) * 1024
 
 
-def _pages_to_set_aside() -> int:
-    return max(0, _memory("MemAvailable") - LEFT_BYTES) // _memory("Hugepagesize")
+def _pages_to_reserve() -> int:
+    return max(0, _meminfo("MemAvailable") - WORKING_BYTES) // _meminfo("Hugepagesize")
 
 
 def _fill_page_cache(path: Path) -> None:
-    """Reads a file that has no block on the disk; its pages stay until others need the room."""
+    """Fill the page cache by reading a sparse file."""
     with path.open("w+b", buffering=0) as file:
-        file.truncate(min(FILLED_BYTES, _memory("MemFree")))
+        file.truncate(min(PREFAULT_BYTES, _meminfo("MemFree")))
         while file.read(STEP_BYTES):
             pass
 
 
 def cpu_ticks() -> tuple[int, int]:
-    """What this machine's host took of the CPU time (steal), and all of it, since the boot."""
+    """Return the steal and total CPU ticks since boot."""
     line = Path("/proc/stat").read_text(encoding="ascii").splitlines()[0]
-    # user nice system idle iowait irq softirq steal; guests' time is in user's.
-    ticks = [int(word) for word in line.split()[1:9]]
+    # user nice system idle iowait irq softirq steal; user includes guest time.
+    ticks = [int(field) for field in line.split()[1:9]]
     return ticks[7], sum(ticks)
 
 
-def forget_cached(folders: list[Path]) -> None:
-    """Drops the files' clean pages from the page cache, so that reads come from the disk."""
+def evict_page_cache(folders: list[Path]) -> None:
+    """Evict segment files from the page cache, so that reads hit the disk."""
     os.sync()
     for folder in folders:
-        # Files of deleted topics may go meanwhile.
+        # Files of deleted topics may disappear during the walk.
         for base, _, names in os.walk(folder):
             for name in names:
                 with contextlib.suppress(FileNotFoundError):
-                    _forget(Path(base) / name)
+                    _evict(Path(base) / name)
 
 
-def _forget(path: Path) -> None:
+def _evict(path: Path) -> None:
     if path.suffix == ".log":
         with path.open("rb") as file:
             os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)

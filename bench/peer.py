@@ -1,4 +1,4 @@
-"""Apache Kafka from Maven Central, as the peer: KRaft nodes in combined mode on 127.0.0.1."""
+"""Run Apache Kafka from Maven Central as combined-mode KRaft nodes on loopback."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ LOG4J_VERSION = "2.25.4"
 CLUSTER_ID = "AAAAAAAAQACAAAAAAAAAAQ"
 START_TIMEOUT_SECONDS = 90
 STOP_TIMEOUT_SECONDS = 30
-# What Kafka's own start script passes to the JVM.
+# The JVM flags from Kafka's start script.
 JVM_FLAGS = [
     "-server",
     "-XX:+UseG1GC",
@@ -45,20 +45,20 @@ rootLogger.appenderRef.f.ref=F
 
 
 def assemble(cache: Path) -> Path:
-    """Returns the folder with Kafka's jars; downloads them the first time."""
+    """Download Kafka's JARs unless cached, and return their directory."""
     libs = cache / f"kafka-{VERSION}"
     if (libs / ".done").exists():
         return libs
     shutil.rmtree(libs, ignore_errors=True)
     libs.mkdir(parents=True)
-    wanted = [
+    artifacts = [
         ("org.apache.kafka", "kafka_2.13", VERSION),
         ("org.apache.kafka", "kafka-tools", VERSION),
         ("org.apache.logging.log4j", "log4j-slf4j-impl", LOG4J_VERSION),
         ("org.apache.logging.log4j", "log4j-core", LOG4J_VERSION),
     ]
     pom = libs / "pom.xml"
-    pom.write_text(POM.format("".join(DEPENDENCY.format(*item) for item in wanted)))
+    pom.write_text(POM.format("".join(DEPENDENCY.format(*item) for item in artifacts)))
     subprocess.run(
         [
             "mvn",
@@ -89,50 +89,48 @@ class KafkaPeer:
 
     @property
     def bootstrap(self) -> str:
-        """Every broker's client address."""
         return ",".join(f"127.0.0.1:{port}" for port in self.ports)
 
     @property
     def ports(self) -> list[int]:
-        """Every broker's port for clients."""
+        """The client ports."""
         return [self._port(i) for i in range(self.nodes)]
 
     @property
     def pids(self) -> list[int]:
-        """The brokers' processes."""
         return [process.pid for process in self.processes]
 
     def _port(self, position: int) -> int:
         return self.base_port + 10 * position
 
     def properties(self, position: int) -> str:
-        """server.properties of one node: as shipped, but for what the comparison names."""
+        """Return a node's server.properties; anything not listed keeps Kafka's default."""
         voters = ",".join(f"{i + 1}@127.0.0.1:{self._port(i) + 1}" for i in range(self.nodes))
-        port, copies = self._port(position), min(3, self.nodes)
-        encrypted = encryption.kafka_properties()
-        clients = "SSL" if encrypted else "PLAINTEXT"
+        port, replicas = self._port(position), min(3, self.nodes)
+        tls_properties = encryption.kafka_properties()
+        protocol = "SSL" if tls_properties else "PLAINTEXT"
         listeners = {
-            clients: port,
+            protocol: port,
             "CONTROLLER": port + 1,
-            # Between brokers nothing is encrypted.
-            **({"PLAINTEXT": port + 2} if encrypted else {}),
+            # Inter-broker traffic is not encrypted.
+            **({"PLAINTEXT": port + 2} if tls_properties else {}),
         }
-        told = {name: port for name, port in listeners.items() if name != "CONTROLLER"}
+        advertised = {name: port for name, port in listeners.items() if name != "CONTROLLER"}
         lines = [
-            *encrypted,
+            *tls_properties,
             "process.roles=broker,controller",
             f"node.id={position + 1}",
             f"controller.quorum.voters={voters}",
             f"listeners={_addresses(listeners)}",
-            f"advertised.listeners={_addresses(told)}",
+            f"advertised.listeners={_addresses(advertised)}",
             "inter.broker.listener.name=PLAINTEXT",
             "controller.listener.names=CONTROLLER",
             f"log.dirs={self.directory}/node{position}/data",
-            f"default.replication.factor={copies}",
-            f"min.insync.replicas={max(1, copies - 1)}",
-            f"offsets.topic.replication.factor={copies}",
-            f"transaction.state.log.replication.factor={copies}",
-            f"transaction.state.log.min.isr={max(1, copies - 1)}",
+            f"default.replication.factor={replicas}",
+            f"min.insync.replicas={max(1, replicas - 1)}",
+            f"offsets.topic.replication.factor={replicas}",
+            f"transaction.state.log.replication.factor={replicas}",
+            f"transaction.state.log.min.isr={max(1, replicas - 1)}",
             "group.initial.rebalance.delay.ms=0",
         ]
         return "\n".join(lines) + "\n"
@@ -141,19 +139,19 @@ class KafkaPeer:
         return ["java", *JVM_FLAGS, "-cp", f"{self.libs}/*", *args]
 
     def start(self) -> None:
-        """Formats the nodes' storage, starts them and waits until each accepts connections."""
+        """Format the storage and launch the nodes."""
         self.format()
         self.launch()
 
     def format(self) -> None:
-        """Empty nodes, not started."""
+        """Write each node's configuration and format its storage."""
         shutil.rmtree(self.directory, ignore_errors=True)
         self.directory.mkdir(parents=True)
         (self.directory / "log4j2.properties").write_text(LOG_CONFIG)
         for i in range(self.nodes):
-            home = self.directory / f"node{i}"
-            home.mkdir()
-            (home / "server.properties").write_text(self.properties(i))
+            node_dir = self.directory / f"node{i}"
+            node_dir.mkdir()
+            (node_dir / "server.properties").write_text(self.properties(i))
             subprocess.run(
                 self._java(
                     "kafka.tools.StorageTool",
@@ -161,30 +159,30 @@ class KafkaPeer:
                     "-t",
                     CLUSTER_ID,
                     "-c",
-                    str(home / "server.properties"),
+                    str(node_dir / "server.properties"),
                 ),
                 check=True,
                 capture_output=True,
             )
 
     def launch(self) -> None:
-        """Starts the nodes on what is there, and waits until each accepts connections."""
+        """Start the nodes on their existing data and wait until they accept connections."""
         for i in range(self.nodes):
-            home = self.directory / f"node{i}"
-            (home / "server.log").unlink(missing_ok=True)
+            node_dir = self.directory / f"node{i}"
+            (node_dir / "server.log").unlink(missing_ok=True)
             options = [
                 f"-Xms{self.heap}",
                 f"-Xmx{self.heap}",
-                f"-Dpeer.log={home}/server.log",
+                f"-Dpeer.log={node_dir}/server.log",
                 f"-Dlog4j2.configurationFile={self.directory}/log4j2.properties",
             ]
-            command = self._java("kafka.Kafka", str(home / "server.properties"))
-            with (home / "stdout").open("wb") as output:
+            command = self._java("kafka.Kafka", str(node_dir / "server.properties"))
+            with (node_dir / "stdout").open("wb") as output:
                 process = subprocess.Popen(
                     [command[0], *options, *command[1:]],
                     stdout=output,
                     stderr=subprocess.STDOUT,
-                    cwd=home,
+                    cwd=node_dir,
                 )
             self.processes.append(process)
         self._wait()
@@ -203,7 +201,7 @@ class KafkaPeer:
                 time.sleep(0.2)
 
     def stop(self) -> None:
-        """Ends the nodes that this object started, by their ids."""
+        """Stop the nodes, killing any that do not exit in time."""
         for process in self.processes:
             if process.poll() is None:
                 process.send_signal(signal.SIGTERM)
@@ -216,7 +214,7 @@ class KafkaPeer:
         self.processes.clear()
 
     def wipe(self) -> None:
-        """Deletes what the nodes, which have ended, left."""
+        """Delete the data of the stopped nodes."""
         shutil.rmtree(self.directory, ignore_errors=True)
 
 
@@ -225,7 +223,7 @@ def _addresses(listeners: dict[str, int]) -> str:
 
 
 def cache_folder() -> Path:
-    """Where what is downloaded once is kept, outside the checkout."""
+    """Return the download cache directory, which is outside the checkout."""
     base = os.environ.get("HEADRACE_CACHE")
     if base:
         return Path(base)

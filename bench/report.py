@@ -1,4 +1,4 @@
-"""The report: ratios of medians with their spread, as Markdown, JSON and plots."""
+"""Write benchmark results as Markdown, JSON and plots."""
 
 from __future__ import annotations
 
@@ -8,28 +8,27 @@ from typing import TYPE_CHECKING, Any
 
 from matplotlib import pyplot as plt
 
-from workloads import MORE_IS_BETTER, Curves, Figures
+from workloads import MORE_IS_BETTER, Curves, Metrics
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
     from pathlib import Path
 
-# What is told as a ratio: ours over theirs, each with the promise that is like ours.
+# The (numerator, denominator) sides of each reported ratio.
 PAIRS = (
     ("headrace", "kafka_fsync"),
     ("headrace", "kafka"),
     ("headrace_caching", "kafka"),
     ("headrace", "headrace_before"),
 )
-GROUPED = (
-    "Cores were shared by session, not by thread (autogroup, which only root may switch off): a "
-    "load may have kept nodes from the cores for seconds."
+AUTOGROUP_WARNING = (
+    "Scheduler autogrouping was on (disabling it requires root), so the load may have starved "
+    "the nodes of CPU for seconds at a time."
 )
-GIVEN_BACK = (
-    "Free memory went back to the host of this virtual machine, which could not be told to wait: "
-    "what was written where nothing was before may have been slow."
+MEMORY_WARNING = (
+    "This VM returned free memory to its host, so writes to fresh pages may have been slow."
 )
-# The first table: what a reader who has a minute looks for.
+# The metrics in the summary table.
 HEADLINES = (
     "throughput 64 partitions mb_s",
     "throughput cpu_s_per_gb",
@@ -43,79 +42,78 @@ HEADLINES = (
     "start one node seconds",
 )
 DPI = 110
-# The load whose percentile curve is drawn, in % of what the slower side sustains.
-MODERATE = 30
-# No display: the plots go to files.
+# The load level of the percentile plot, in percent of the slower side's maximum throughput.
+CURVE_LOAD_PERCENT = 30
+# Render without a display.
 plt.switch_backend("Agg")
 
 
-def more_is_better(figure: str) -> bool:
-    """Whether a larger figure is the better one."""
-    return figure.endswith(MORE_IS_BETTER)
+def more_is_better(metric: str) -> bool:
+    return metric.endswith(MORE_IS_BETTER)
 
 
-def rows(runs: dict[str, list[Figures]]) -> list[dict[str, Any]]:
-    """A row a figure: each side's median and spread, and the ratios of the pairs that have it."""
-    names = dict.fromkeys(name for each in runs.values() for run in each for name in run)
-    found = []
-    for figure in names:
-        row: dict[str, Any] = {"figure": figure, "more_is_better": more_is_better(figure)}
+def rows(runs: dict[str, list[Metrics]]) -> list[dict[str, Any]]:
+    """Return one row per metric, with each side's median and range and each pair's ratio."""
+    names = dict.fromkeys(name for side_runs in runs.values() for run in side_runs for name in run)
+    table = []
+    for metric in names:
+        row: dict[str, Any] = {"figure": metric, "more_is_better": more_is_better(metric)}
         for side, repetitions in runs.items():
-            values = [run[figure] for run in repetitions if figure in run]
+            values = [run[metric] for run in repetitions if metric in run]
             if values:
                 median = statistics.median(values)
                 row[side] = {"median": median, "min": min(values), "max": max(values)}
         for ours, theirs in PAIRS:
-            # A system's own figures stand once, under the side that it was measured with.
-            mine, other = row.get(ours), row.get(theirs)
-            if mine and other and other["median"] > 0:
-                row[f"{ours}/{theirs}"] = mine["median"] / other["median"]
-        found.append(row)
-    return found
+            # Not every metric is measured on every side.
+            numerator, denominator = row.get(ours), row.get(theirs)
+            if numerator and denominator and denominator["median"] > 0:
+                row[f"{ours}/{theirs}"] = numerator["median"] / denominator["median"]
+        table.append(row)
+    return table
 
 
 def markdown(report: dict[str, Any]) -> str:
-    """The report as a table of ratios."""
+    """Render the report as tables of ratios."""
     pairs = [f"{ours}/{theirs}" for ours, theirs in PAIRS]
     pairs = [pair for pair in pairs if any(pair in row for row in report["rows"])]
     lines = [
-        f"# Headrace beside Apache Kafka {report['kafka_version']}, {report['began']}",
+        f"# Headrace vs. Apache Kafka {report['kafka_version']}, {report['began']}",
         "",
         (
             f"{report['machine']}; load average at the start {report['load_average']:.2f}; "
-            f"{report['repetitions']} repetitions, in turn; commit {report['commit']}."
+            f"{report['repetitions']} alternating repetitions; commit {report['commit']}."
             + (" Clients use TLS." if report["tls"] else "")
-            + ("" if report["shared_by_thread"] else f" {GROUPED}")
-            + ("" if report["memory_kept"] else f" {GIVEN_BACK}")
-            + _stolen(report["stolen_percent"])
+            + ("" if report["shared_by_thread"] else f" {AUTOGROUP_WARNING}")
+            + ("" if report["memory_kept"] else f" {MEMORY_WARNING}")
+            + _steal_note(report["stolen_percent"])
         ),
         "",
         *(f"- `{side['name']}`: {side['promise']}" for side in report["sides"]),
         "",
         (
-            "A ratio is the median of the first side's runs over that of the second's; in brackets "
-            "the spread of each, most over least. The ladder's loads are parts of what the slower "
-            "side of the pair sustains. Absolute figures are in the JSON file: they tell of this "
-            "machine only."
+            "Each ratio is the first side's median divided by the second's. Parentheses show "
+            "each side's spread (max / min). Ladder loads are percentages of the slower side's "
+            "maximum throughput. Absolute values are in the JSON file and apply only to this "
+            "machine."
         ),
         "",
     ]
     if report["failed"]:
-        lines += ["Not measured, since it failed:", "", *(f"- {f}" for f in report["failed"]), ""]
+        lines += ["Failed measurements:", "", *(f"- {f}" for f in report["failed"]), ""]
     table = _table(report["rows"], pairs)
     if headlines := {name: table[name] for name in HEADLINES if name in table}:
-        lines += [*_lines(headlines, pairs), "", "All figures:", ""]
-    return "\n".join([*lines, *_lines(table, pairs), *_distance(report)]) + "\n"
+        lines += [*_lines(headlines, pairs), "", "All metrics:", ""]
+    return "\n".join([*lines, *_lines(table, pairs), *_baseline_note(report)]) + "\n"
 
 
-# By figure: a cell a pair.
+# Metric -> pair -> formatted cell.
 Table = dict[str, dict[str, str]]
 
 
-def _table(rows_of: list[dict[str, Any]], pairs: list[str]) -> Table:
-    """The ratios; what each pair has a load of its own for (the ladder) shares one row."""
+def _table(metric_rows: list[dict[str, Any]], pairs: list[str]) -> Table:
+    """Format the ratios, merging the per-pair ladder metrics into shared rows."""
     table: Table = {}
-    for row in rows_of:
+    for row in metric_rows:
         for pair in pairs:
             if pair in row:
                 cells = table.setdefault(row["figure"].replace(f" of {pair}", ""), {})
@@ -124,36 +122,38 @@ def _table(rows_of: list[dict[str, Any]], pairs: list[str]) -> Table:
 
 
 def _lines(table: Table, pairs: list[str]) -> list[str]:
-    lines = [f"| figure | better is | {' | '.join(pairs)} |", "|---|---|" + "---|" * len(pairs)]
-    for figure, cells in table.items():
-        better = "more" if more_is_better(figure) else "less"
-        told = " | ".join(cells.get(pair, "") for pair in pairs)
-        lines.append(f"| {figure} | {better} | {told} |")
+    lines = [f"| Metric | Better | {' | '.join(pairs)} |", "|---|---|" + "---|" * len(pairs)]
+    for metric, cells in table.items():
+        better = "higher" if more_is_better(metric) else "lower"
+        ratios = " | ".join(cells.get(pair, "") for pair in pairs)
+        lines.append(f"| {metric} | {better} | {ratios} |")
     return lines
 
 
-def _stolen(percent: dict[str, list[float]]) -> str:
-    """What the machine's host took while each system was measured: it explains a wide spread."""
-    told = [f"{max(each):.0f}% of {name}'s" for name, each in percent.items() if max(each) >= 1]
-    return f" Its host took up to {' and '.join(told)} CPU time." if told else ""
+def _steal_note(percent: dict[str, list[float]]) -> str:
+    """Describe CPU steal time, which can explain a wide spread."""
+    peaks = [
+        f"{max(samples):.0f}% for {name}" for name, samples in percent.items() if max(samples) >= 1
+    ]
+    return f" CPU steal reached {' and '.join(peaks)}." if peaks else ""
 
 
-def _distance(report: dict[str, Any]) -> list[str]:
-    """How far the first side is from a bare loop on the same loopback and disk."""
-    floors, rows_by = report["floors"], {row["figure"]: row for row in report["rows"]}
-    reached = rows_by.get("throughput 64 partitions mb_s", {}).get("headrace")
+def _baseline_note(report: dict[str, Any]) -> list[str]:
+    """Compare Headrace's throughput with the broker-less baseline."""
+    floors, by_metric = report["floors"], {row["figure"]: row for row in report["rows"]}
+    reached = by_metric.get("throughput 64 partitions mb_s", {}).get("headrace")
     if not floors or not reached:
         return []
-    floor = statistics.median(each["mb_s"] for each in floors)
-    spread = max(each["mb_s"] for each in floors) / min(each["mb_s"] for each in floors)
+    floor = statistics.median(run["mb_s"] for run in floors)
+    spread = max(run["mb_s"] for run in floors) / min(run["mb_s"] for run in floors)
     ratio = reached["median"] / floor
     return [
         "",
         (
-            "A bare loop (one thread that reads 64 KB frames from the loopback, writes them to a "
-            "zero-filled file and syncs it before it answers) is the physical limit for one copy. "
-            f"Three nodes, three copies, each journalled and in a segment: {ratio:.2f} of its "
-            f"throughput (spread {spread:.1f})."
+            "The hardware baseline for one replica is a single thread that reads 64 KB frames "
+            "from loopback, writes them to a zero-filled file and syncs before acknowledging. "
+            "With three replicas, each written to a journal and a segment, Headrace reaches "
+            f"{ratio:.2f} of its throughput (spread {spread:.1f})."
         ),
     ]
 
@@ -164,43 +164,45 @@ def _cell(row: dict[str, Any], pair: str) -> str:
 
 
 def plots(report: dict[str, Any], curves: dict[str, list[Curves]], stem: Path) -> list[Path]:
-    """Latency over load, percentile curves, and cost over size where they were measured."""
-    made = []
-    by_figure = {row["figure"]: row for row in report["rows"]}
-    pairs = sorted({f.split(" of ", 1)[1].split(" ")[0] for f in by_figure if "% of " in f})
+    """Plot latency by load, percentile curves and scaling, where measured."""
+    paths = []
+    by_metric = {row["figure"]: row for row in report["rows"]}
+    pairs = sorted({f.split(" of ", 1)[1].split(" ")[0] for f in by_metric if "% of " in f})
     for pair in pairs:
         slug = pair.replace("/", "-over-")
-        measured = [w for w in ("ack", "end to end") if any(f"{pair} {w}" in f for f in by_figure)]
-        for what in measured:
-            path = stem.with_name(f"{stem.name}-load-{slug}-{what.replace(' ', '-')}.png")
-            _over_load(by_figure, report["loads"], (pair, what), path)
-            made.append(path)
-            path = stem.with_name(f"{stem.name}-curve-{slug}-{what.replace(' ', '-')}.png")
-            moderate = min(report["loads"], key=lambda percent: abs(percent - MODERATE))
-            _curve(curves, f"ladder {moderate}% of {pair} {what}", path)
-            made.append(path)
-    for axis in sorted({f.split("=")[0] for f in by_figure if "=" in f}):
+        measured = [w for w in ("ack", "end to end") if any(f"{pair} {w}" in f for f in by_metric)]
+        for latency in measured:
+            path = stem.with_name(f"{stem.name}-load-{slug}-{latency.replace(' ', '-')}.png")
+            _over_load(by_metric, report["loads"], (pair, latency), path)
+            paths.append(path)
+            path = stem.with_name(f"{stem.name}-curve-{slug}-{latency.replace(' ', '-')}.png")
+            moderate = min(report["loads"], key=lambda percent: abs(percent - CURVE_LOAD_PERCENT))
+            _curve(curves, f"ladder {moderate}% of {pair} {latency}", path)
+            paths.append(path)
+    for axis in sorted({f.split("=")[0] for f in by_metric if "=" in f}):
         path = stem.with_name(f"{stem.name}-growth-{axis.rsplit(maxsplit=1)[-1]}.png")
-        _growth(by_figure, axis, path)
-        made.append(path)
-    return made
+        _growth(by_metric, axis, path)
+        paths.append(path)
+    return paths
 
 
 def _over_load(
-    rows_by: dict[str, Any], loads: list[int], name: tuple[str, str], path: Path
+    by_metric: dict[str, Any], loads: list[int], name: tuple[str, str], path: Path
 ) -> None:
-    pair, what = name
+    pair, latency = name
     figure, axes = plt.subplots(figsize=(7, 4.5))
     for side in pair.split("/"):
-        for at, style in (("p50", ":"), ("p99", "-"), ("p99.9", "--")):
-            at_load = f"% of {pair} {what} {at}_ms"
-            cells = {p: rows_by.get(f"ladder {p}{at_load}", {}).get(side) for p in loads}
-            # Nothing where the load failed.
-            seen = {percent: cell["median"] for percent, cell in cells.items() if cell}
-            axes.plot(list(seen), list(seen.values()), style, marker="o", label=f"{side} {at}")
+        for percentile, style in (("p50", ":"), ("p99", "-"), ("p99.9", "--")):
+            suffix = f"% of {pair} {latency} {percentile}_ms"
+            cells = {p: by_metric.get(f"ladder {p}{suffix}", {}).get(side) for p in loads}
+            # Failed loads have no data point.
+            series = {percent: cell["median"] for percent, cell in cells.items() if cell}
+            axes.plot(
+                list(series), list(series.values()), style, marker="o", label=f"{side} {percentile}"
+            )
     axes.set(
-        xlabel=f"load, % of what the slower of {pair} sustains",
-        ylabel=f"{what}, ms",
+        xlabel=f"load, % of the slower side's maximum ({pair})",
+        ylabel=f"{latency}, ms",
         yscale="log",
     )
     _save(figure, axes, path)
@@ -209,31 +211,31 @@ def _over_load(
 def _curve(curves: dict[str, list[Curves]], name: str, path: Path) -> None:
     figure, axes = plt.subplots(figsize=(7, 4.5))
     for side, runs in curves.items():
-        for at, found in enumerate(run[name] for run in runs if name in run):
-            # The x axis of such plots: nines.
-            points = [(1 / max(1 - quantile, 1e-6), ms) for quantile, ms in found]
-            colour = f"C{list(curves).index(side)}"
-            axes.plot(*zip(*points, strict=True), color=colour, label=side if at == 0 else None)
+        for index, curve in enumerate(run[name] for run in runs if name in run):
+            # On a log scale, this spaces p90, p99 and p99.9 evenly.
+            points = [(1 / max(1 - quantile, 1e-6), ms) for quantile, ms in curve]
+            color = f"C{list(curves).index(side)}"
+            axes.plot(*zip(*points, strict=True), color=color, label=side if index == 0 else None)
     axes.set(xlabel="1 / (1 - fraction of records)", ylabel="ms", xscale="log", yscale="log")
     axes.set_title(name)
     _save(figure, axes, path)
 
 
-def _growth(rows_by: dict[str, Any], axis: str, path: Path) -> None:
-    figure, both = plt.subplots(1, 2, figsize=(11, 4.5))
-    for axes, unit in zip(both, ("mb_s", "p99_ms"), strict=True):
+def _growth(by_metric: dict[str, Any], axis: str, path: Path) -> None:
+    figure, panels = plt.subplots(1, 2, figsize=(11, 4.5))
+    for axes, unit in zip(panels, ("mb_s", "p99_ms"), strict=True):
         points: dict[str, list[tuple[float, float]]] = {}
-        for name, row in rows_by.items():
+        for name, row in by_metric.items():
             if name.startswith(f"{axis}=") and name.endswith(unit):
                 value = float(name.split("=")[1].split(" ")[0])
                 for side, cell in row.items():
                     if isinstance(cell, dict):
                         points.setdefault(side, []).append((value, cell["median"]))
-        for side, seen in points.items():
-            axes.plot(*zip(*seen, strict=True), marker="o", label=side)
+        for side, series in points.items():
+            axes.plot(*zip(*series, strict=True), marker="o", label=side)
         axes.set(xlabel=axis.rsplit(maxsplit=1)[-1], ylabel=unit, xscale="log", yscale="log")
         axes.grid(visible=True, which="both", alpha=0.3)
-    _save(figure, both[0], path)
+    _save(figure, panels[0], path)
 
 
 def _save(figure: Any, axes: Any, path: Path) -> None:
@@ -245,7 +247,7 @@ def _save(figure: Any, axes: Any, path: Path) -> None:
 
 
 def write(report: dict[str, Any], curves: dict[str, list[Curves]], stem: Path) -> Iterable[Path]:
-    """Writes all of it; returns the files."""
+    """Write all report files and return their paths."""
     stem.parent.mkdir(exist_ok=True)
     stem.with_suffix(".json").write_text(json.dumps(report, indent=1) + "\n", encoding="utf-8")
     stem.with_suffix(".md").write_text(markdown(report), encoding="utf-8")

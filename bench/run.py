@@ -1,9 +1,8 @@
-"""The same load on Headrace and on Apache Kafka, A B A B in one run; prints ratios.
+"""Run the same workloads on Headrace and Apache Kafka alternately, and report the ratios.
 
-make bench                          the everyday comparison
-bench/run.py --only ladder,small    some workloads
-bench/run.py --long                 the long ones instead: 5,000 partitions, growth, 20 minutes
-bench/run.py --help                 what can be changed
+make bench                          the standard workloads
+bench/run.py --only ladder,small    selected workloads
+bench/run.py --long                 the long workloads: 5,000 partitions, scaling, endurance
 """
 
 from __future__ import annotations
@@ -28,14 +27,14 @@ import encryption
 import loads
 import peer
 import report as reports
-from machine import cpu_ticks, memory_kept, shared_by_thread
-from systems import BEFORE_VARIABLE, FIRST_TOPIC, SIDES, Cluster, Side, end_nodes_when_told, running
+from machine import cpu_ticks, prefaulted_memory, autogroup_disabled
+from systems import BEFORE_VARIABLE, FIRST_TOPIC, SIDES, Cluster, Side, exit_on_signals, running
 from workloads import (
-    EVERYDAY,
+    STANDARD,
     LONG,
-    ONCE,
+    ONCE_PER_SYSTEM,
     Curves,
-    Figures,
+    Metrics,
     Plan,
     Run,
     calibrate,
@@ -48,17 +47,17 @@ if TYPE_CHECKING:
 
 ROOT = Path(__file__).resolve().parents[1]
 SETTLE_SECONDS = 5
-# Not workloads like the others: they start and stop nodes of their own.
+# These measurements start and stop their own clusters.
 FAILOVER, START, RESTART = "failover", "start", "restart"
 RESTART_RECORD_BYTES = 10_000
 FLOOR_BATCH_BYTES = 65_536
 FLOOR_RATE = 500
-# A load, a client or a node that does not do what it shall.
+# Failures of a load generator, client or node.
 FAILURES = (RuntimeError, OSError, KafkaException, subprocess.SubprocessError)
 
 
-def say(text: str) -> None:
-    """Progress, with the time."""
+def log(text: str) -> None:
+    """Print a timestamped progress message."""
     print(f"{datetime.now().astimezone():%H:%M:%S} {text}", file=sys.stderr, flush=True)
 
 
@@ -68,8 +67,8 @@ class Bench:
     def __init__(self, options: argparse.Namespace) -> None:
         self.options = options
         self.names = options.only or choices(options)
-        known = LONG if options.long else EVERYDAY
-        self.workloads = {name: known[name] for name in self.names if name in known}
+        available = LONG if options.long else STANDARD
+        self.workloads = {name: available[name] for name in self.names if name in available}
         self.sides = [SIDES[name] for name in options.sides]
         self.systems = list(dict.fromkeys(side.system for side in self.sides))
         self.plan = Plan(
@@ -77,28 +76,28 @@ class Bench:
             partitions=options.partitions,
             loads=options.loads,
         )
-        self.runs: dict[str, list[Figures]] = {side.name: [] for side in self.sides}
+        self.runs: dict[str, list[Metrics]] = {side.name: [] for side in self.sides}
         self.curves: dict[str, list[Curves]] = {side.name: [] for side in self.sides}
-        self.floors: list[Figures] = []
-        # What the machine's host took of the CPU time while a system was measured, in %.
+        self.floors: list[Metrics] = []
+        # CPU steal in percent, per system and repetition.
         self.stolen: dict[str, list[float]] = {system: [] for system in self.systems}
-        # Records a second, by side.
-        self.calibrated: Figures = {}
+        # Maximum records per second, by side.
+        self.calibrated: Metrics = {}
         self.failed: list[str] = []
 
-    def run(self, base: Path, keep: Callable[[], object]) -> None:
-        """All repetitions, turn by turn; `keep` keeps what there is after each of them.
+    def run(self, base: Path, save: Callable[[], object]) -> None:
+        """Run all repetitions, calling `save` after each.
 
-        The clusters live through the whole run, since a JVM is long in getting warm; who is not
-        measured stands still.
+        The clusters are reused because a JVM takes long to warm up. Those not being measured are
+        suspended.
         """
-        with contextlib.ExitStack() as alive:
-            clusters = [alive.enter_context(running(each, base / each)) for each in self.systems]
+        with contextlib.ExitStack() as stack:
+            clusters = [stack.enter_context(running(name, base / name)) for name in self.systems]
             for cluster in clusters:
-                # It cannot end while it stands still.
-                alive.callback(cluster.thaw)
+                # A suspended process cannot shut down.
+                stack.callback(cluster.thaw)
                 cluster.freeze()
-            # Starts and restarts have nodes of their own: nothing has to be warm for them.
+            # The start, restart and failover measurements need no warm-up.
             for cluster in clusters if self.workloads else []:
                 self.prepare(cluster)
             for repetition in range(self.options.repeat):
@@ -106,154 +105,167 @@ class Bench:
                     self.floors.append(self.floor(base))
                 for cluster in clusters:
                     system = cluster.system
-                    say(f"repetition {repetition + 1} of {self.options.repeat}: {system}")
-                    with cluster.awake():
+                    log(f"repetition {repetition + 1} of {self.options.repeat}: {system}")
+                    with cluster.resumed():
                         self.measure(cluster)
-                    newborn = self.restart if self.options.long else self.start
-                    with self.tried(f"{system}, newborn"):
-                        newborn(system, base / f"{system}-newborn")
-                keep()
+                    measure_startup = self.restart if self.options.long else self.start
+                    with self.recording_failure(f"{system}, startup"):
+                        measure_startup(system, base / f"{system}-startup")
+                save()
 
     def prepare(self, cluster: Cluster) -> None:
-        """Warms a cluster up, and finds what both sides of each pair can do."""
-        say(f"warming up: {cluster.system}")
-        found = self.calibrated
-        with cluster.awake():
-            say(f"  warm at {warm_up(cluster, self.plan, say):.0f} records/s")
+        """Warm up a cluster and find the throughput that both sides of each pair sustain."""
+        log(f"warming up: {cluster.system}")
+        rates = self.calibrated
+        with cluster.resumed():
+            log(f"  warm at {warm_up(cluster, self.plan, log):.0f} records/s")
             if "ladder" in self.workloads:
-                for side in self.of(cluster.system):
-                    found[side.name] = calibrate(cluster, side, self.plan)
+                for side in self.sides_of(cluster.system):
+                    rates[side.name] = calibrate(cluster, side, self.plan)
         for ours, theirs in reports.PAIRS:
-            if ours in found and theirs in found:
-                self.plan.sustained[f"{ours}/{theirs}"] = min(found[ours], found[theirs])
+            if ours in rates and theirs in rates:
+                self.plan.sustained[f"{ours}/{theirs}"] = min(rates[ours], rates[theirs])
 
     @contextlib.contextmanager
-    def tried(self, what: str) -> Iterator[None]:
-        """A block that fails leaves a gap in the report; what an hour has measured is not lost."""
+    def recording_failure(self, label: str) -> Iterator[None]:
+        """Record a failure and continue, so that the other results are not lost."""
         try:
             yield
         except FAILURES as error:
-            self.failed.append(f"{what}: {error}")
-            say(f"  failed: {self.failed[-1]}")
+            self.failed.append(f"{label}: {error}")
+            log(f"  failed: {self.failed[-1]}")
 
-    def floor(self, base: Path) -> Figures:
-        """The same bytes through a bare loop: full batches, and single records at a rate."""
-        say("  floor: a bare loop on loopback and disk")
+    def floor(self, base: Path) -> Metrics:
+        """Measure the broker-less baseline with full batches and with single records."""
+        log("  floor: loopback and disk baseline")
         full = loads.floor(base, bytes=FLOOR_BATCH_BYTES, seconds=self.plan.seconds / 2)
         single = loads.floor(
             base, bytes=self.plan.record_bytes, rate=FLOOR_RATE, seconds=self.plan.seconds / 2
         )
-        figures = {f"{name}_ms": value for name, value in single["latency"]["ms"].items()}
-        return {"mb_s": full["mb_s"]} | figures
+        metrics = {f"{name}_ms": value for name, value in single["latency"]["ms"].items()}
+        return {"mb_s": full["mb_s"]} | metrics
 
     def start(self, system: str, folder: Path) -> None:
-        """(i) A new cluster, (g) one of whose nodes is killed; then a node by itself."""
+        """Measure startup and failover of a new cluster, then single-node startup."""
         if FAILOVER in self.names:
-            say(f"  {FAILOVER}: {system}")
-            with running(system, folder, beside=True) as cluster:
+            log(f"  {FAILOVER}: {system}")
+            with running(system, folder, secondary=True) as cluster:
                 time.sleep(SETTLE_SECONDS)
-                own = {"start_seconds": cluster.start_seconds, "idle rss_mib": cluster.rss_mib()}
-                gap_ms = failover_gap_ms(Run(cluster, self.of(system)[0], self.plan))
-                self.add(system, own | {f"{FAILOVER} gap_ms": gap_ms})
+                startup = {
+                    "start_seconds": cluster.start_seconds,
+                    "idle rss_mib": cluster.rss_mib(),
+                }
+                gap_ms = failover_gap_ms(Run(cluster, self.sides_of(system)[0], self.plan))
+                self.add(system, startup | {f"{FAILOVER} gap_ms": gap_ms})
         if START in self.names:
-            say(f"  {START}: {system}")
-            with running(system, folder, 1, beside=True) as node:
+            log(f"  {START}: {system}")
+            with running(system, folder, 1, secondary=True) as node:
                 self.add(system, {f"{START} one node seconds": node.start_seconds})
 
     def restart(self, system: str, folder: Path) -> None:
-        """(i) Seconds until a node by itself serves that was stopped with a lot of data."""
+        """Measure how long a single node with a large log takes to restart."""
         if RESTART not in self.names:
             return
-        say(f"  {RESTART}: {system}, {self.options.restart_gb:g} GB")
+        log(f"  {RESTART}: {system}, {self.options.restart_gb:g} GB")
         try:
-            with running(system, folder, 1, keep=True, beside=True) as node:
-                # It is served again when each partition of this topic is.
+            with running(system, folder, 1, keep=True, secondary=True) as node:
+                # Startup is complete when every partition of this topic accepts a record.
                 records = int(self.options.restart_gb * 1e9 / RESTART_RECORD_BYTES)
                 loads.run(
                     *("write", node.bootstrap, FIRST_TOPIC),
                     bytes=RESTART_RECORD_BYTES, records=records, warm_seconds=0, seconds=1500,
                 )  # fmt: skip
-            with running(system, folder, 1, keep=True, beside=True) as node:
+            with running(system, folder, 1, keep=True, secondary=True) as node:
                 self.add(system, {f"{RESTART} seconds": node.start_seconds})
         finally:
             shutil.rmtree(folder, ignore_errors=True)
 
-    def add(self, system: str, found: Figures) -> None:
-        """Adds a system's own figures to this repetition of all its sides."""
-        for side in self.of(system):
-            self.runs[side.name][-1] |= found
+    def add(self, system: str, measured: Metrics) -> None:
+        """Add system-wide metrics to the current repetition of each of the system's sides."""
+        for side in self.sides_of(system):
+            self.runs[side.name][-1] |= measured
 
-    def of(self, system: str) -> list[Side]:
-        """The sides of a system."""
+    def sides_of(self, system: str) -> list[Side]:
         return [side for side in self.sides if side.system == system]
 
     def measure(self, cluster: Cluster) -> None:
-        """Every workload on every side of a cluster."""
-        sides = self.of(cluster.system)
-        figures: dict[str, Figures] = {side.name: {} for side in sides}
+        """Run every workload on every side of a cluster."""
+        sides = self.sides_of(cluster.system)
+        metrics: dict[str, Metrics] = {side.name: {} for side in sides}
         curves: dict[str, Curves] = defaultdict(dict)
         stolen, ticks = cpu_ticks()
         for name, workload in self.workloads.items():
-            for side in sides[:1] if name in ONCE else sides:
-                say(f"  {name}: {side.name}")
+            for side in sides[:1] if name in ONCE_PER_SYSTEM else sides:
+                log(f"  {name}: {side.name}")
                 run = Run(cluster, side, self.plan)
-                found: Figures = {}
-                with self.tried(f"{name}: {side.name}"):
-                    found = {f"{name} {figure}": value for figure, value in workload(run).items()}
+                measured: Metrics = {}
+                with self.recording_failure(f"{name}: {side.name}"):
+                    measured = {
+                        f"{name} {figure}": value for figure, value in workload(run).items()
+                    }
                     run.clean()
-                of_it = [other.name for other in sides] if name in ONCE else [side.name]
-                for other in of_it:
-                    figures[other] |= found
+                targets = (
+                    [other.name for other in sides] if name in ONCE_PER_SYSTEM else [side.name]
+                )
+                for other in targets:
+                    metrics[other] |= measured
                     curves[other] |= {f"{name} {f}": curve for f, curve in run.curves.items()}
         stolen_now, ticks_now = cpu_ticks()
         self.stolen[cluster.system].append(100 * (stolen_now - stolen) / max(1, ticks_now - ticks))
         for side in sides:
-            self.runs[side.name].append(figures[side.name])
+            self.runs[side.name].append(metrics[side.name])
             self.curves[side.name].append(curves[side.name])
 
 
 def choices(options: argparse.Namespace) -> list[str]:
-    """What can be measured."""
-    return [*LONG, RESTART] if options.long else [*EVERYDAY, FAILOVER, START]
+    """Return the names of the available measurements."""
+    return [*LONG, RESTART] if options.long else [*STANDARD, FAILOVER, START]
 
 
-def numbers(text: str) -> tuple[int, ...]:
-    """Numbers, by commas."""
-    return tuple(int(word) for word in text.split(","))
+def int_list(text: str) -> tuple[int, ...]:
+    """Parse comma-separated integers."""
+    return tuple(int(part) for part in text.split(","))
 
 
-def arguments() -> argparse.Namespace:
-    """The command line."""
+def parse_args() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=(__doc__ or "").splitlines()[0])
-    parser.add_argument("--only", type=lambda text: text.split(","), help="workloads, by commas")
-    parser.add_argument("--long", action="store_true", help="the long workloads instead")
+    parser.add_argument(
+        "--only", type=lambda text: text.split(","), help="comma-separated workloads"
+    )
+    parser.add_argument("--long", action="store_true", help="run the long workloads instead")
     parser.add_argument(
         "--sides",
         type=lambda text: text.split(","),
         default=[name for name, side in SIDES.items() if side.system != "before"],
-        help=f"by commas, of {', '.join(SIDES)}; the last is the built checkout ${BEFORE_VARIABLE}",
+        help=f"comma-separated subset of {', '.join(SIDES)}; the last runs the built checkout "
+        f"in ${BEFORE_VARIABLE}",
     )
-    parser.add_argument("--tls", action="store_true", help="clients of all sides use TLS 1.3")
-    parser.add_argument("--seconds", type=float, default=10, help="what counts of each load")
+    parser.add_argument("--tls", action="store_true", help="use TLS 1.3 for all clients")
+    parser.add_argument("--seconds", type=float, default=10, help="measured duration of each load")
     parser.add_argument("--repeat", type=int, default=3)
     parser.add_argument(
-        "--partitions", type=numbers, default=Plan.partitions, help="of the throughput's topics"
+        "--partitions",
+        type=int_list,
+        default=Plan.partitions,
+        help="partition counts for the throughput workload",
     )
     parser.add_argument(
         "--loads",
-        type=numbers,
+        type=int_list,
         default=Plan.loads,
-        help="of the ladder, %% of the slower side's most",
+        help="ladder load levels, in %% of the slower side's maximum throughput",
     )
-    parser.add_argument("--restart-gb", type=float, default=10, help="data of the restart")
-    parser.add_argument("--directory", type=Path, help="where the clusters keep their data")
+    parser.add_argument(
+        "--restart-gb", type=float, default=10, help="log size for the restart test"
+    )
+    parser.add_argument("--directory", type=Path, help="parent directory for cluster data")
     options = parser.parse_args()
-    for what, given, all_of in (
+    for kind, selected, valid in (
         ("workload", options.only or [], choices(options)),
         ("side", options.sides, SIDES),
     ):
-        if strange := [name for name in given if name not in all_of]:
-            parser.error(f"no such {what}: {', '.join(strange)}; there are {', '.join(all_of)}")
+        if unknown := [name for name in selected if name not in valid]:
+            parser.error(f"unknown {kind}: {', '.join(unknown)}; choose from {', '.join(valid)}")
     if any(SIDES[name].system == "before" for name in options.sides):
         checkout = os.environ.get(BEFORE_VARIABLE)
         if not checkout or not list(Path(checkout).glob("broker/headrace/_engine*.so")):
@@ -261,8 +273,8 @@ def arguments() -> argparse.Namespace:
     return options
 
 
-def described(bench: Bench) -> dict[str, Any]:
-    """What the report says beside its figures."""
+def report_metadata(bench: Bench) -> dict[str, Any]:
+    """Return the report's metadata."""
     commit = subprocess.run(
         ["git", "describe", "--always", "--dirty"],
         check=False, capture_output=True, text=True, cwd=ROOT,
@@ -278,42 +290,41 @@ def described(bench: Bench) -> dict[str, Any]:
         "tls": bench.options.tls,
         "seconds": bench.plan.seconds,
         "loads": bench.plan.loads,
-        "sides": [{"name": side.name, "promise": side.promise} for side in bench.sides],
+        "sides": [{"name": side.name, "promise": side.durability} for side in bench.sides],
     }
 
 
 def main() -> None:
-    """Runs the comparison and writes the report."""
-    options = arguments()
-    end_nodes_when_told()
+    options = parse_args()
+    exit_on_signals()
     bench = Bench(options)
-    say("building the load generator")
-    loads.program(tls=options.tls)
+    log("building the load generator")
+    loads.build(tls=options.tls)
     peer.assemble(peer.cache_folder())
-    report = described(bench)
+    report = report_metadata(bench)
     stem = ROOT / "bench/results" / report["began"].replace(":", "").split("+")[0]
 
-    def keep() -> list[Path]:
+    def save() -> list[Path]:
         report["calibrated_records_s"] = bench.calibrated
         report["runs"], report["rows"] = bench.runs, reports.rows(bench.runs)
         report["failed"] = bench.failed
         report["floors"], report["stolen_percent"] = bench.floors, bench.stolen
-        report["repetitions"] = min(len(each) for each in bench.runs.values())
+        report["repetitions"] = min(len(runs) for runs in bench.runs.values())
         return list(reports.write(report, bench.curves, stem))
 
     scratch = tempfile.TemporaryDirectory(prefix="headrace-bench-", dir=options.directory)
-    with scratch as name, shared_by_thread() as report["shared_by_thread"]:
+    with scratch as name, autogroup_disabled() as report["shared_by_thread"]:
         base = Path(name)
         if options.tls:
-            encryption.switch_on(base / "tls")
-        say("taking memory from the host, where it may go back to one")
-        with memory_kept(base) as report["memory_kept"]:
-            bench.run(base, keep)
+            encryption.enable(base / "tls")
+        log("prefaulting memory")
+        with prefaulted_memory(base) as report["memory_kept"]:
+            bench.run(base, save)
     print(reports.markdown(report))
-    for path in keep():
+    for path in save():
         print(f"written: {path.relative_to(ROOT)}")
     if bench.failed:
-        sys.exit("bench: not everything could be measured:\n" + "\n".join(bench.failed))
+        sys.exit("bench: some measurements failed:\n" + "\n".join(bench.failed))
 
 
 if __name__ == "__main__":

@@ -1,6 +1,6 @@
-"""What a data transform replaces: its function between a consumer and a producer, exactly once.
+"""Run a transform function in an exactly-once consume-transform-produce loop.
 
-bench/scrubber.py BOOTSTRAP INPUT OUTPUT FOLDER      FOLDER has transform.py
+bench/scrubber.py BOOTSTRAP INPUT OUTPUT DIR      DIR contains transform.py
 """
 
 from __future__ import annotations
@@ -22,7 +22,6 @@ RECORDS = 10_000
 
 
 def main() -> None:
-    """Runs until it is ended."""
     bootstrap, source, target, folder = sys.argv[1:]
     sys.path.insert(0, folder)
     transform = importlib.import_module("transform").transform
@@ -37,18 +36,18 @@ def main() -> None:
             "log_level": 2,
         }
     )
-    own = {"transactional.id": GROUP, "linger.ms": 5, "log_level": 2}
-    producer = Producer({"bootstrap.servers": bootstrap, **own})
+    config = {"transactional.id": GROUP, "linger.ms": 5, "log_level": 2}
+    producer = Producer({"bootstrap.servers": bootstrap, **config})
     while True:
         try:
             producer.init_transactions()
             break
         except KafkaException as error:
-            # a new cluster's coordinators are not there at once
+            # A new cluster's coordinators may not be available yet.
             if not error.args[0].retriable():
                 raise
     consumer.subscribe([source])
-    # the next one need not wait until this is given up
+    # Leave the group on SIGTERM, so that the next run does not wait for a session timeout.
     signal.signal(signal.SIGTERM, lambda *_: sys.exit())
     try:
         scrub(consumer, producer, transform, target)
@@ -62,7 +61,7 @@ def scrub(
     transform: Callable[[Record], Record | None],
     target: str,
 ) -> None:
-    """Records in, results out, all that is there in one transaction."""
+    """Transform all available records in one transaction, repeatedly."""
     while True:
         first = consumer.poll(1)
         if first is None or first.error():
@@ -72,13 +71,13 @@ def scrub(
         for message in messages:
             if message.error():
                 continue
-            given = Record(
+            record = Record(
                 message.value(),
                 key=message.key(),
                 headers=[*(message.headers() or ())],
                 timestamp=message.timestamp()[1],
             )
-            result = transform(given)
+            result = transform(record)
             if result is not None:
                 producer.produce(
                     target,
@@ -88,9 +87,9 @@ def scrub(
                     timestamp=result.timestamp,
                     headers=list(result.headers),
                 )
-        places = consumer.position(consumer.assignment())
+        positions = consumer.position(consumer.assignment())
         producer.send_offsets_to_transaction(
-            [place for place in places if place.offset >= 0], consumer.consumer_group_metadata()
+            [tp for tp in positions if tp.offset >= 0], consumer.consumer_group_metadata()
         )
         producer.commit_transaction()
 

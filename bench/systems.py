@@ -1,4 +1,4 @@
-"""The two systems, each with the ways of keeping a topic that are compared."""
+"""Start, suspend and monitor the Headrace and Apache Kafka clusters under test."""
 
 from __future__ import annotations
 
@@ -29,63 +29,67 @@ if TYPE_CHECKING:
 
     ClientConfig = dict[str, str | int | float | bool]
 
-# What a new cluster is asked for first.
+# The topic that is used to detect the end of startup.
 FIRST_TOPIC, FIRST_PARTITIONS = "first", 12
-ASK_AGAIN_MS, ASK_SECONDS = 10, 5
+RETRY_MS, REQUEST_SECONDS = 10, 5
 CREATE_SECONDS = 180
-# Apache Kafka took five minutes for 5,000 partitions, three nodes on two cores.
+# Apache Kafka needs five minutes for 5,000 partitions with three nodes on two cores.
 FIRST_RECORDS_SECONDS = 600
 LEADERS_SECONDS = 120
 SAMPLE_SECONDS = 0.5
 CLOCK_TICKS = os.sysconf("SC_CLK_TCK")
 HEADRACE_BASE_PORT = 28092
 BEFORE_BASE_PORT = 27092
-# The checkout, built, that `headrace_before` runs.
+# Points to the built checkout that `headrace_before` runs.
 BEFORE_VARIABLE = "BEFORE"
-# Further up are the ports of a cluster that is made while the others stand still.
-NEWBORN_PORTS = 500
-# Longer than a node of either side may be silent before others take it for dead.
+# Added to the ports of a temporary cluster that runs while the main ones are suspended.
+SECONDARY_PORT_OFFSET = 500
+# Longer than the failure detection timeout of either system.
 WAKE_SECONDS = 10
-# What a node of ours is told beside its addresses: the product's own default where the developer's
-# cluster has a smaller one.
+# Use the production default instead of the dev cluster's smaller journal.
 HEADRACE_SETTINGS = {"headrace.journal_bytes": "134217728"}
 
 
 @dataclass(frozen=True)
 class Side:
-    """A system, and the configuration of the topics that it is measured with."""
+    """One side of a comparison: a system and its topic configuration."""
 
     name: str
     system: str
     topic: dict[str, str] = field(default_factory=dict)
-    promise: str = ""
+    durability: str = ""
 
 
 SIDES = {
     side.name: side
     for side in (
-        Side("headrace", "headrace", {}, "fdatasync at a majority before the acknowledgement"),
+        Side("headrace", "headrace", {}, "acknowledged after fdatasync on a majority"),
         Side(
             "headrace_caching",
             "headrace",
             {"write.caching": "true"},
-            "page cache of a majority before the acknowledgement",
+            "acknowledged once in the page cache of a majority",
         ),
-        Side("kafka", "kafka", {}, "as shipped: page cache of every replica in sync"),
+        Side(
+            "kafka",
+            "kafka",
+            {},
+            "default: acknowledged once in the page cache of every in-sync replica",
+        ),
         Side(
             "kafka_fsync",
             "kafka",
             {"flush.messages": "1"},
-            "fsync of every append at every replica in sync (log.flush.interval.messages=1)",
+            "acknowledged after fsync on every in-sync replica (log.flush.interval.messages=1)",
         ),
-        Side("headrace_before", "before", {}, "as `headrace`, out of another checkout"),
+        Side("headrace_before", "before", {}, "same as `headrace`, from another checkout"),
     )
 }
 
 
 @dataclass
 class Cluster:
-    """A cluster that runs."""
+    """A running cluster."""
 
     system: str
     bootstrap: str
@@ -95,55 +99,54 @@ class Cluster:
     start_seconds: float
 
     def admin(self) -> AdminClient:
-        """A client for topics."""
         return AdminClient({**self.client(), "log_level": 3})
 
     def client(self) -> ClientConfig:
-        """What a client has to know."""
+        """Return the client connection properties."""
         return {"bootstrap.servers": self.bootstrap, **encryption.client()}
 
     def create(self, name: str, partitions: int, config: dict[str, str]) -> None:
-        """Makes a topic; returns when every partition is whole and has taken its first record."""
-        copies = min(3, len(self.pids))
-        wanted = {"min.insync.replicas": str(max(1, copies - 1)), **config}
+        """Create a topic and wait until each partition is in sync and has accepted a record."""
+        replicas = min(3, len(self.pids))
+        topic_config = {"min.insync.replicas": str(max(1, replicas - 1)), **config}
         admin = self.admin()
-        made = admin.create_topics(
-            [NewTopic(name, partitions, copies, config=wanted)], request_timeout=CREATE_SECONDS
+        futures = admin.create_topics(
+            [NewTopic(name, partitions, replicas, config=topic_config)],
+            request_timeout=CREATE_SECONDS,
         )
-        made[name].result(CREATE_SECONDS)
+        futures[name].result(CREATE_SECONDS)
         deadline = time.monotonic() + LEADERS_SECONDS
         while True:
             topic = admin.list_topics(name, timeout=30).topics[name]
-            found = topic.partitions.values()
-            whole = [p for p in found if p.leader >= 0 and len(p.isrs) == copies]
-            if len(whole) == partitions:
+            states = topic.partitions.values()
+            in_sync = [p for p in states if p.leader >= 0 and len(p.isrs) == replicas]
+            if len(in_sync) == partitions:
                 break
             if time.monotonic() > deadline:
-                raise RuntimeError(f"{name}: {len(whole)} of {partitions} partitions are whole")
+                raise RuntimeError(f"{name}: {len(in_sync)} of {partitions} partitions are in sync")
             time.sleep(0.1)
         first_records(self.client(), name, partitions)
 
     def delete(self, name: str) -> None:
-        """Deletes a topic."""
-        # Kept until the answer is there: what it was asked ends with it.
+        # Keep a reference: destroying the client cancels its requests.
         admin = self.admin()
         admin.delete_topics([name], operation_timeout=60)[name].result(CREATE_SECONDS)
 
     def freeze(self) -> None:
-        """Its processes stand still and take no CPU time."""
+        """Suspend the nodes, so that they use no CPU."""
         for pid in self.pids:
             os.kill(pid, signal.SIGSTOP)
 
     def thaw(self) -> None:
-        """They go on."""
+        """Resume the nodes."""
         for pid in self.pids:
             os.kill(pid, signal.SIGCONT)
 
     @contextlib.contextmanager
-    def awake(self) -> Iterator[None]:
-        """While the block runs, the cluster does; it is whole again when the block begins."""
+    def resumed(self) -> Iterator[None]:
+        """Resume the cluster, wait until it is healthy, and suspend it again on exit."""
         self.thaw()
-        # Each of its nodes has been silent for long: first they find that out.
+        # Let the timeouts that expired during the suspension fire first.
         time.sleep(WAKE_SECONDS)
         deadline = time.monotonic() + LEADERS_SECONDS
         while True:
@@ -161,106 +164,106 @@ class Cluster:
             self.freeze()
 
     def leader_of(self, topic: str, partition: int = 0) -> int:
-        """The position of the node that leads a partition."""
-        found = self.admin().list_topics(topic, timeout=30).topics[topic]
-        return self.node_ids.index(found.partitions[partition].leader)
+        """Return the index of the node that leads a partition."""
+        metadata = self.admin().list_topics(topic, timeout=30).topics[topic]
+        return self.node_ids.index(metadata.partitions[partition].leader)
 
     def rss_mib(self) -> float:
-        """Resident memory of a node (the median of all)."""
+        """Return the median resident memory of the nodes."""
         return statistics.median(rss_mib(pid) for pid in self.pids)
 
     def cpu_seconds(self) -> float:
-        """User and system time that all nodes have used."""
+        """Return the total user and system time of the nodes."""
         return sum(cpu_seconds(pid) for pid in self.pids)
 
-    def compiling_seconds(self) -> float:
-        """CPU time that all nodes have used for compiling themselves (a JVM's threads for it)."""
-        return sum(map(_compiling_seconds, self.pids))
+    def jit_seconds(self) -> float:
+        """Return the total CPU time of the nodes' JIT compiler threads."""
+        return sum(map(_jit_seconds, self.pids))
 
     @contextlib.contextmanager
     def sampled(self) -> Iterator[dict[str, float]]:
-        """While the block runs: `rss_mib` becomes a node's most, `cpu_s` what all nodes used."""
-        found = {"rss_mib": 0.0, "cpu_s": 0.0}
-        ended = threading.Event()
+        """Track the peak per-node `rss_mib` and the total `cpu_s` during the context."""
+        usage = {"rss_mib": 0.0, "cpu_s": 0.0}
+        stop = threading.Event()
 
         def sample() -> None:
             while True:
-                found["rss_mib"] = max(found["rss_mib"], self.rss_mib())
-                if ended.wait(SAMPLE_SECONDS):
+                usage["rss_mib"] = max(usage["rss_mib"], self.rss_mib())
+                if stop.wait(SAMPLE_SECONDS):
                     return
 
         thread = threading.Thread(target=sample)
         before = self.cpu_seconds()
         thread.start()
         try:
-            yield found
+            yield usage
         finally:
-            ended.set()
+            stop.set()
             thread.join()
-            found["cpu_s"] = self.cpu_seconds() - before
+            usage["cpu_s"] = self.cpu_seconds() - before
 
 
 def first_records(client: ClientConfig, topic: str, partitions: int) -> None:
-    """A small record in each partition.
+    """Produce one small record to each partition.
 
-    Apache Kafka's controller calls replicas in sync that no broker has made yet.
+    This is needed because Apache Kafka reports replicas as in sync before the brokers create them.
     """
     failed: list[str] = []
-    patience = {"message.timeout.ms": FIRST_RECORDS_SECONDS * 1000}
-    producer = Producer({"acks": "all", "log_level": 3, **patience, **client})
+    timeout = {"message.timeout.ms": FIRST_RECORDS_SECONDS * 1000}
+    producer = Producer({"acks": "all", "log_level": 3, **timeout, **client})
     for partition in range(partitions):
         producer.produce(
             topic, bytes(8), partition=partition,
             on_delivery=lambda error, _: failed.append(str(error)) if error else None,
         )  # fmt: skip
     if waiting := producer.flush(FIRST_RECORDS_SECONDS):
-        failed.append(f"{waiting} still wait")
+        failed.append(f"{waiting} records timed out")
     if failed:
-        raise RuntimeError(f"{topic}: not every partition takes records: {failed[0]}")
+        raise RuntimeError(f"{topic}: cannot produce to all partitions: {failed[0]}")
 
 
 @contextlib.contextmanager
-def served(ports: list[int]) -> Iterator[Callable[[], float]]:
-    """A client that asks a cluster which starts meanwhile; returns when it was first served.
+def readiness_probe(ports: list[int]) -> Iterator[Callable[[], float]]:
+    """Probe a starting cluster; yield a function that waits and returns when it became ready.
 
-    That is (CLOCK_BOOTTIME, seconds) when every partition of the topic `FIRST_TOPIC`, which is
-    made if need be, has acknowledged a record.
+    The time is in CLOCK_BOOTTIME seconds. Ready means that every partition of `FIRST_TOPIC`, which
+    is created if needed, has acknowledged a record.
     """
     client: ClientConfig = {
         "bootstrap.servers": ",".join(f"127.0.0.1:{port}" for port in ports),
         **encryption.client(),
-        "reconnect.backoff.ms": ASK_AGAIN_MS,
-        "reconnect.backoff.max.ms": ASK_AGAIN_MS,
+        "reconnect.backoff.ms": RETRY_MS,
+        "reconnect.backoff.max.ms": RETRY_MS,
         "log_level": 0,
     }
-    over = threading.Event()
+    stop = threading.Event()
 
-    def ask() -> float:
+    def probe() -> float:
         admin = AdminClient(client)
         topic = NewTopic(FIRST_TOPIC, FIRST_PARTITIONS, min(3, len(ports)))
-        while not over.is_set():
+        while not stop.is_set():
             try:
-                admin.create_topics([topic], request_timeout=ASK_SECONDS)[FIRST_TOPIC].result()
+                admin.create_topics([topic], request_timeout=REQUEST_SECONDS)[FIRST_TOPIC].result()
                 break
             except KafkaException as error:
                 if error.args[0].code() == KafkaError.TOPIC_ALREADY_EXISTS:
                     break
-                time.sleep(ASK_AGAIN_MS / 1000)
+                time.sleep(RETRY_MS / 1000)
         else:
-            raise RuntimeError("nobody has served")
+            raise RuntimeError("the cluster never became ready")
         first_records(client, FIRST_TOPIC, FIRST_PARTITIONS)
         return time.clock_gettime(time.CLOCK_BOOTTIME)
 
     with ThreadPoolExecutor(1) as pool:
-        answer = pool.submit(ask)
+        future = pool.submit(probe)
         try:
-            yield answer.result
+            yield future.result
         finally:
-            over.set()
+            stop.set()
 
 
 def rss_mib(pid: int) -> float:
-    """Resident memory of a process; 0 when it has ended."""
+    """Return the resident memory of a process, or 0 if it has exited."""
     try:
         status = Path(f"/proc/{pid}/status").read_text(encoding="ascii")
     except FileNotFoundError:
@@ -270,7 +273,7 @@ def rss_mib(pid: int) -> float:
 
 
 def cpu_seconds(pid: int) -> float:
-    """User and system time that a process has used."""
+    """Return the user and system time of a process."""
     try:
         stat = Path(f"/proc/{pid}/stat").read_text(encoding="ascii")
     except FileNotFoundError:
@@ -283,91 +286,96 @@ def _used_seconds(stat: str) -> float:
     return (int(fields[11]) + int(fields[12])) / CLOCK_TICKS
 
 
-def _compiling_seconds(pid: int) -> float:
-    found = 0.0
+def _jit_seconds(pid: int) -> float:
+    seconds = 0.0
     for thread in Path(f"/proc/{pid}/task").iterdir():
-        # Threads may end meanwhile.
+        # Threads may exit during the scan.
         with contextlib.suppress(FileNotFoundError, ProcessLookupError):
             stat = (thread / "stat").read_text(encoding="ascii")
-            # "C1 CompilerThread0", as far as the kernel keeps names.
+            # The kernel truncates names such as "C1 CompilerThread0".
             if " CompilerThre" in stat:
-                found += _used_seconds(stat)
-    return found
+                seconds += _used_seconds(stat)
+    return seconds
 
 
-def born(pid: int) -> float:
-    """When a process was started (CLOCK_BOOTTIME, seconds)."""
+def start_time(pid: int) -> float:
+    """Return the start time of a process in CLOCK_BOOTTIME seconds."""
     stat = Path(f"/proc/{pid}/stat").read_text(encoding="ascii")
     return int(stat.rsplit(")", 1)[1].split()[19]) / CLOCK_TICKS
 
 
 @contextlib.contextmanager
 def running(
-    system: str, folder: Path, nodes: int = 3, *, keep: bool = False, beside: bool = False
+    system: str, folder: Path, nodes: int = 3, *, keep: bool = False, secondary: bool = False
 ) -> Iterator[Cluster]:
-    """A cluster in `folder`: fresh, or with `keep` on the data that it finds and leaves there.
+    """Run a cluster in `folder`.
 
-    `beside` others that stand still, it has ports of its own.
+    `keep` reuses and preserves its data. `secondary` selects ports that do not conflict with the
+    suspended main clusters.
     """
-    start = _kafka if system == "kafka" else partial(_ours, system)
-    with start(folder, nodes, keep, NEWBORN_PORTS if beside else 0) as cluster:
+    start = _kafka if system == "kafka" else partial(_headrace, system)
+    with start(folder, nodes, keep, SECONDARY_PORT_OFFSET if secondary else 0) as cluster:
         yield cluster
 
 
 @contextlib.contextmanager
-def _ours(system: str, folder: Path, nodes: int, keep: bool, ports: int) -> Iterator[Cluster]:
-    checkout, base_port = Path(__file__).parents[1], HEADRACE_BASE_PORT + ports
+def _headrace(
+    system: str, folder: Path, nodes: int, keep: bool, port_offset: int
+) -> Iterator[Cluster]:
+    checkout, base_port = Path(__file__).parents[1], HEADRACE_BASE_PORT + port_offset
     if system == "before":
         checkout = Path(os.environ[BEFORE_VARIABLE]).resolve()
-        base_port = BEFORE_BASE_PORT + ports
+        base_port = BEFORE_BASE_PORT + port_offset
     command = [sys.executable, "-m", "headrace", "dev"]
-    code = os.environ | {"PYTHONPATH": str(checkout / "broker")}
+    env = os.environ | {"PYTHONPATH": str(checkout / "broker")}
     up = ["up", "--dir", str(folder)]
     if not (folder / "cluster.json").exists():
         up += ["--nodes", str(nodes), "--base-port", str(base_port)]
         for key, value in (HEADRACE_SETTINGS | encryption.headrace_settings()).items():
             up += ["--set", f"{key}={value}"]
     try:
-        with served([port.kafka for port in port_plan(base_port, nodes)]) as first_served:
-            made = subprocess.run(
+        with readiness_probe(
+            [port.kafka for port in port_plan(base_port, nodes)]
+        ) as wait_until_ready:
+            process = subprocess.run(
                 [*command, *up, "--format", "json"],
-                check=True, stdout=subprocess.PIPE, text=True, env=code,
+                check=True, stdout=subprocess.PIPE, text=True, env=env,
             )  # fmt: skip
-            served_at = first_served()
-        told = json.loads(made.stdout)
-        found = told["nodes"]
+            ready_at = wait_until_ready()
+        info = json.loads(process.stdout)
+        members = info["nodes"]
         yield Cluster(
             system,
-            told["bootstrap"],
-            [node["pid"] for node in found],
-            [Path(node["dir"]) / "data" for node in found],
-            [node["id"] for node in found],
-            served_at - min(born(node["pid"]) for node in found),
+            info["bootstrap"],
+            [node["pid"] for node in members],
+            [Path(node["dir"]) / "data" for node in members],
+            [node["id"] for node in members],
+            ready_at - min(start_time(node["pid"]) for node in members),
         )
     finally:
         down = [*command, "down", "--dir", str(folder), *([] if keep else ["--wipe"])]
-        # Ended while it was made, there may be nothing yet.
+        # If startup was interrupted, there may be nothing to stop.
         if (folder / "cluster.json").exists():
-            subprocess.run(down, check=True, stdout=subprocess.DEVNULL, env=code)
+            subprocess.run(down, check=True, stdout=subprocess.DEVNULL, env=env)
 
 
 @contextlib.contextmanager
-def _kafka(folder: Path, nodes: int, keep: bool, ports: int) -> Iterator[Cluster]:
+def _kafka(folder: Path, nodes: int, keep: bool, port_offset: int) -> Iterator[Cluster]:
     cluster = peer.KafkaPeer(folder, peer.assemble(peer.cache_folder()), nodes)
-    cluster.base_port += ports
+    cluster.base_port += port_offset
     if not (keep and folder.exists()):
         cluster.format()
     try:
-        with served(cluster.ports) as first_served:
+        with readiness_probe(cluster.ports) as wait_until_ready:
             cluster.launch()
-            served_at = first_served()
+            ready_at = wait_until_ready()
         yield Cluster(
             "kafka",
             cluster.bootstrap,
             cluster.pids,
             [folder / f"node{position}" / "data" for position in range(nodes)],
             [position + 1 for position in range(nodes)],
-            served_at - min(map(born, cluster.pids)),
+            ready_at - min(map(start_time, cluster.pids)),
         )
     finally:
         cluster.stop()
@@ -375,12 +383,11 @@ def _kafka(folder: Path, nodes: int, keep: bool, ports: int) -> Iterator[Cluster
             cluster.wipe()
 
 
-def end_nodes_when_told() -> None:
-    """SIGTERM and Ctrl-C unwind: nodes end, and the machine's settings are put back."""
+def exit_on_signals() -> None:
+    """Exit cleanly on SIGTERM and SIGINT, stopping nodes and restoring kernel settings."""
     for number in (signal.SIGTERM, signal.SIGINT):
-        signal.signal(number, lambda told, _: sys.exit(128 + told))
+        signal.signal(number, lambda signum, _: sys.exit(128 + signum))
 
 
 def kill(pid: int) -> None:
-    """Ends a node that this program started, without a word to it."""
     os.kill(pid, signal.SIGKILL)

@@ -1,6 +1,6 @@
-"""What is measured: each workload runs on one side of a running cluster and returns its figures.
+"""Benchmark workloads. Each runs on one side of a comparison and returns its metrics.
 
-A figure's name ends in its unit. More is better of `_s` rates and `mb_s`; of all others less is.
+Metric names end in their unit. Higher is better for rates, and lower for everything else.
 """
 
 from __future__ import annotations
@@ -10,48 +10,46 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
 import loads
-from machine import forget_cached
+from machine import evict_page_cache
 from systems import Cluster, Side, kill
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
 MORE_IS_BETTER = ("mb_s", "records_s", "transactions_s")
-Figures = dict[str, float]
-# (fraction of records, milliseconds) by the figure that it belongs to
+Metrics = dict[str, float]
+# (quantile, milliseconds) points by metric.
 Curves = dict[str, list[tuple[float, float]]]
 STEP_RECORDS = 20_000
-# Of each of many producers: without a bound, latency is the time in their own queues.
+# The limit per producer. Without one, client-side queueing would dominate latency.
 IN_FLIGHT = 100
-# Records of 100 bytes, no linger, twenty producers.
 SMALL = {"bytes": 100, "linger_ms": 0, "producers": 20, "in_flight": IN_FLIGHT}
-# A JVM compiles what it runs often, at first with half of the CPU time. Three of them on two cores
-# did 7 MB/s in the first round, 27 in the seventh, when a third still went there, and 46 from the
-# ninth on. What is measured before that says how fast they compile.
-WARM_COMPILING = 0.1
+# JIT compilation initially takes half of a JVM's CPU time. Three brokers on two cores went from 7
+# MB/s in the first round to 46 MB/s in the ninth, so earlier results would measure the compiler.
+WARM_JIT_FRACTION = 0.1
 WARM_GAIN = 1.1
 WARM_WINDOW = 3
-MOST_WARM_ROUNDS = 40
-# With its three copies well within what a machine's page cache may hold.
+MAX_WARM_ROUNDS = 40
+# Small enough for three replicas to fit in the page cache.
 BACKLOG_BYTES = 3_000_000_000
 
 
 @dataclass
 class Plan:
-    """How long and how much, and what the calibration has found."""
+    """Workload parameters and calibration results."""
 
     seconds: float = 10
     warm_seconds: float = 3
     record_bytes: int = 1024
     partitions: tuple[int, ...] = (1, 64, 1000)
     loads: tuple[int, ...] = (10, 30, 60, 90)
-    # Records a second that each pair of sides can both do, by the pair's name.
+    # The records per second that both sides sustain, by pair name.
     sustained: dict[str, float] = field(default_factory=dict)
 
 
 @dataclass
 class Run:
-    """One side of a cluster, at work."""
+    """The state of one workload run on one side."""
 
     cluster: Cluster
     side: Side
@@ -60,72 +58,72 @@ class Run:
     topics: list[str] = field(default_factory=list)
 
     def topic(self, name: str, partitions: int, **config: str) -> str:
-        """Makes a topic of this side's kind; it goes when the workload has ended."""
-        full = f"{name}-{self.side.name}"
-        self.cluster.create(full, partitions, {**self.side.topic, **config})
-        self.topics.append(full)
-        return full
+        """Create a topic with this side's configuration; `clean` deletes it."""
+        full_name = f"{name}-{self.side.name}"
+        self.cluster.create(full_name, partitions, {**self.side.topic, **config})
+        self.topics.append(full_name)
+        return full_name
 
-    def load(self, what: str, topic: str, **options: float) -> loads.Told:
-        """Runs a load with this run's record size, unless told another."""
+    def load(self, mode: str, topic: str, **options: float) -> loads.LoadStats:
+        """Run a load, using the plan's record size by default."""
         options.setdefault("bytes", self.plan.record_bytes)
-        return loads.run(what, self.cluster.bootstrap, topic, **options)
+        return loads.run(mode, self.cluster.bootstrap, topic, **options)
 
-    def write(self, topic: str, **options: float) -> loads.Told:
-        """Throughput for the time of the plan."""
+    def write(self, topic: str, **options: float) -> loads.LoadStats:
+        """Produce at maximum throughput for the planned duration."""
         plan = self.plan
         options = {"seconds": plan.seconds, "warm_seconds": plan.warm_seconds, **options}
         return self.load("write", topic, **options)
 
-    def open(self, topic: str, rate: float, **options: float) -> loads.Told:
-        """An open loop for the time of the plan."""
+    def open(self, topic: str, rate: float, **options: float) -> loads.LoadStats:
+        """Produce at a fixed rate for the planned duration."""
         plan = self.plan
         options = {"seconds": plan.seconds, "warm_seconds": plan.warm_seconds, **options}
         return self.load("open", topic, rate=rate, **options)
 
-    def latencies(self, figure: str, told: Any) -> Figures:
-        """A histogram's figures; its curve is kept."""
-        self.curves[figure] = told["curve"]
-        return {f"{figure} {name}_ms": value for name, value in told["ms"].items()}
+    def latencies(self, metric: str, stats: Any) -> Metrics:
+        """Return a histogram's percentiles as metrics, and save its curve."""
+        self.curves[metric] = stats["curve"]
+        return {f"{metric} {name}_ms": value for name, value in stats["ms"].items()}
 
     def clean(self) -> None:
-        """Deletes this workload's topics, and what the page cache holds of them.
+        """Delete the workload's topics.
 
-        Kafka's files stay for a minute.
+        Evict them from the page cache first, because Kafka keeps deleted files for a minute.
         """
-        forget_cached(self.cluster.folders)
+        evict_page_cache(self.cluster.folders)
         while self.topics:
             self.cluster.delete(self.topics.pop())
 
 
-def throughput(run: Run) -> Figures:
-    """(a), (h) 1 KB records as fast as they are acknowledged; memory and CPU meanwhile."""
-    figures: Figures = {}
+def throughput(run: Run) -> Metrics:
+    """Measure maximum throughput with 1 KB records, and the memory and CPU it takes."""
+    metrics: Metrics = {}
     for partitions in run.plan.partitions:
         topic = run.topic(f"a{partitions}", partitions)
-        # So many partitions are long in being filled, the first time.
+        # The first writes to many partitions are slow.
         longer = {"warm_seconds": 10.0} if partitions >= MANY_PARTITIONS else {}
-        with run.cluster.sampled() as used:
-            told = run.write(topic, **longer)
-        at = f"{partitions} partitions"
-        figures[f"{at} mb_s"] = told["mb_s"]
+        with run.cluster.sampled() as usage:
+            stats = run.write(topic, **longer)
+        label = f"{partitions} partitions"
+        metrics[f"{label} mb_s"] = stats["mb_s"]
         if partitions == LADDER_PARTITIONS:
-            figures["loaded rss_mib"] = used["rss_mib"]
-            # The warm-up's bytes count as well: its CPU time does.
-            whole = run.plan.seconds + run.plan.warm_seconds
-            gigabytes = told["mb_s"] * whole / 1000
-            figures["cpu_s_per_gb"] = used["cpu_s"] / gigabytes
-            figures |= java(run, topic, int(told["records_s"] * run.plan.seconds))
+            metrics["loaded rss_mib"] = usage["rss_mib"]
+            # The CPU time includes the warm-up, so the byte count must too.
+            duration = run.plan.seconds + run.plan.warm_seconds
+            gigabytes = stats["mb_s"] * duration / 1000
+            metrics["cpu_s_per_gb"] = usage["cpu_s"] / gigabytes
+            metrics |= java(run, topic, int(stats["records_s"] * run.plan.seconds))
         run.clean()
-    return figures
+    return metrics
 
 
 LADDER_PARTITIONS = 64
 MANY_PARTITIONS = 1000
 
 
-def java(run: Run, topic: str, records: int) -> Figures:
-    """The same by Apache Kafka's own generators, and reading it back."""
+def java(run: Run, topic: str, records: int) -> Metrics:
+    """Measure produce and consume throughput with Apache Kafka's tools."""
     bootstrap, size = run.cluster.bootstrap, run.plan.record_bytes
     records = max(records, STEP_RECORDS)
     return {
@@ -134,70 +132,70 @@ def java(run: Run, topic: str, records: int) -> Figures:
     }
 
 
-def ladder(run: Run) -> Figures:
-    """(b) open loop at parts of what the slower side can do: acknowledgement and end to end."""
-    figures: Figures = {}
+def ladder(run: Run) -> Metrics:
+    """Measure open-loop latency at several fractions of the slower side's throughput."""
+    metrics: Metrics = {}
     topic = run.topic("b", LADDER_PARTITIONS)
     for pair, sustained in run.plan.sustained.items():
         if run.side.name not in pair.split("/"):
             continue
         for percent in run.plan.loads:
-            told = run.open(topic, sustained * percent / 100, groups=1)
-            at = f"{percent}% of {pair}"
-            figures |= run.latencies(f"{at} ack", told["latency"])
-            figures |= run.latencies(f"{at} end to end", told["end_to_end"])
-    return figures
+            stats = run.open(topic, sustained * percent / 100, groups=1)
+            label = f"{percent}% of {pair}"
+            metrics |= run.latencies(f"{label} ack", stats["latency"])
+            metrics |= run.latencies(f"{label} end to end", stats["end_to_end"])
+    return metrics
 
 
-def small(run: Run) -> Figures:
-    """(c) records of 100 bytes, no linger, twenty producers."""
+def small(run: Run) -> Metrics:
+    """Measure 20 producers of 100-byte records without linger."""
     topic = run.topic("c", 12)
-    told = run.write(topic, **SMALL)
-    figures = {"records_s": told["records_s"]}
-    return figures | run.latencies("ack", told["latency"])
+    stats = run.write(topic, **SMALL)
+    metrics = {"records_s": stats["records_s"]}
+    return metrics | run.latencies("ack", stats["latency"])
 
 
-def catch_up(run: Run) -> Figures:
-    """(d) a consumer reads a backlog from the disk while others produce."""
+def catch_up(run: Run) -> Metrics:
+    """Consume a backlog from disk while producing."""
     topic = run.topic("d", 12)
-    told = run.write(topic, seconds=run.plan.seconds * 2, warm_seconds=0)
-    backlog = int(told["records"])
-    forget_cached(run.cluster.folders)
+    stats = run.write(topic, seconds=run.plan.seconds * 2, warm_seconds=0)
+    backlog = int(stats["records"])
+    evict_page_cache(run.cluster.folders)
     rate = STEP_RECORDS / 4
     steady = loads.start(
         *("open", run.cluster.bootstrap, topic),
         bytes=run.plan.record_bytes, rate=rate, seconds=run.plan.seconds, linger_ms=0,
     )  # fmt: skip
     read = run.load("read", topic, records=backlog)
-    figures = {"read mb_s": read["mb_s"]}
-    return figures | run.latencies("ack meanwhile", loads.result(steady)["latency"])
+    metrics = {"read mb_s": read["mb_s"]}
+    return metrics | run.latencies("ack meanwhile", loads.result(steady)["latency"])
 
 
-def fan_out(run: Run) -> Figures:
-    """(e) one to eight groups read along."""
-    figures: Figures = {}
+def fan_out(run: Run) -> Metrics:
+    """Measure end-to-end latency with one to eight consumer groups."""
+    metrics: Metrics = {}
     topic = run.topic("e", 12)
     for groups in (1, 2, 4, 8):
-        told = run.open(topic, 2000, groups=groups, linger_ms=0)
-        figures |= run.latencies(f"{groups} groups end to end", told["end_to_end"])
-    return figures
+        stats = run.open(topic, 2000, groups=groups, linger_ms=0)
+        metrics |= run.latencies(f"{groups} groups end to end", stats["end_to_end"])
+    return metrics
 
 
-def transactions(run: Run) -> Figures:
-    """(f) transactions of ten records, one after the other."""
+def transactions(run: Run) -> Metrics:
+    """Run sequential transactions of ten records."""
     topic = run.topic("f", 12)
-    told = run.load(
+    stats = run.load(
         "transactions", topic, seconds=run.plan.seconds, warm_seconds=run.plan.warm_seconds,
         linger_ms=0,
     )  # fmt: skip
-    figures = {"transactions_s": told["transactions_s"]}
-    return figures | run.latencies("commit", told["latency"])
+    metrics = {"transactions_s": stats["transactions_s"]}
+    return metrics | run.latencies("commit", stats["latency"])
 
 
 def failover_gap_ms(run: Run) -> float:
-    """(g) the leader of the only partition is killed: the longest time without acknowledgement.
+    """Kill a partition's leader and return the longest gap between acknowledgments.
 
-    The cluster is one node short afterwards.
+    The node is not restarted.
     """
     topic = run.topic("g", 1)
     process = loads.start(
@@ -210,45 +208,45 @@ def failover_gap_ms(run: Run) -> float:
     return gap_ms
 
 
-def many_producers(run: Run) -> Figures:
-    """(k) fifty producers, small keyed batches."""
+def many_producers(run: Run) -> Metrics:
+    """Measure 50 producers of small keyed batches."""
     topic = run.topic("k", 24)
-    told = run.write(topic, producers=50, keys=10_000, bytes=200, linger_ms=1, in_flight=IN_FLIGHT)
-    figures = {"records_s": told["records_s"]}
-    return figures | run.latencies("ack", told["latency"])
+    stats = run.write(topic, producers=50, keys=10_000, bytes=200, linger_ms=1, in_flight=IN_FLIGHT)
+    metrics = {"records_s": stats["records_s"]}
+    return metrics | run.latencies("ack", stats["latency"])
 
 
-def retention(run: Run) -> Figures:
-    """(k) old segments are deleted while others produce."""
+def retention(run: Run) -> Metrics:
+    """Measure produce latency while retention deletes segments."""
     small_segments = {"segment.bytes": str(4 << 20), "retention.bytes": str(8 << 20)}
     topic = run.topic("r", 12, **small_segments)
-    told = run.open(topic, STEP_RECORDS / 4, seconds=run.plan.seconds * 2, linger_ms=5)
-    return run.latencies("ack", told["latency"])
+    stats = run.open(topic, STEP_RECORDS / 4, seconds=run.plan.seconds * 2, linger_ms=5)
+    return run.latencies("ack", stats["latency"])
 
 
-def partitions_5000(run: Run) -> Figures:
-    """(j) five thousand partitions: time to make them, what they cost at rest."""
-    began = time.monotonic()
+def partitions_5000(run: Run) -> Metrics:
+    """Measure the creation time and idle cost of 5,000 partitions."""
+    started = time.monotonic()
     run.topic("j", 5000)
-    figures = {"create_seconds": time.monotonic() - began}
-    # Until what follows a birth is done.
+    metrics = {"create_seconds": time.monotonic() - started}
+    # Let the new partitions settle.
     time.sleep(30)
-    with run.cluster.sampled() as used:
+    with run.cluster.sampled() as usage:
         time.sleep(20)
     nodes = len(run.cluster.pids)
-    figures["idle rss_mib"] = used["rss_mib"]
-    figures["idle cpu_percent_a_node"] = used["cpu_s"] / 20 / nodes * 100
-    return figures
+    metrics["idle rss_mib"] = usage["rss_mib"]
+    metrics["idle cpu_percent_a_node"] = usage["cpu_s"] / 20 / nodes * 100
+    return metrics
 
 
-def growth(run: Run) -> Figures:
-    """(l) throughput and p99 over partitions, connections and record size."""
-    figures: Figures = {}
+def growth(run: Run) -> Metrics:
+    """Measure how throughput and p99 scale with partitions, connections and record size."""
+    metrics: Metrics = {}
 
-    def point(at: str, topic: str, **options: float) -> None:
-        told = run.write(topic, **options)
-        figures[f"{at} mb_s"] = told["mb_s"]
-        figures[f"{at} p99_ms"] = told["latency"]["ms"]["p99"]
+    def point(label: str, topic: str, **options: float) -> None:
+        stats = run.write(topic, **options)
+        metrics[f"{label} mb_s"] = stats["mb_s"]
+        metrics[f"{label} p99_ms"] = stats["latency"]["ms"]["p99"]
 
     for count in (1, 10, 100, 1000):
         point(f"partitions={count}", run.topic(f"lp{count}", count))
@@ -258,33 +256,33 @@ def growth(run: Run) -> Figures:
         point(f"connections={count}", topic, producers=count, in_flight=IN_FLIGHT)
     for size in (100, 1000, 10_000, 100_000):
         point(f"record_bytes={size}", topic, bytes=size)
-    return figures
+    return metrics
 
 
-def endurance(run: Run) -> Figures:
-    """(k) twenty minutes at a steady rate."""
+def endurance(run: Run) -> Metrics:
+    """Produce at a steady rate for 20 minutes."""
     topic = run.topic("z", 12, **{"retention.bytes": str(128 << 20)})
-    told = run.open(topic, 2000, seconds=1200, linger_ms=0, groups=1)
-    return run.latencies("ack", told["latency"]) | {"end rss_mib": run.cluster.rss_mib()}
+    stats = run.open(topic, 2000, seconds=1200, linger_ms=0, groups=1)
+    return run.latencies("ack", stats["latency"]) | {"end rss_mib": run.cluster.rss_mib()}
 
 
-def backlog(run: Run) -> Figures:
-    """(k) a backlog of several GB is drained while others produce."""
+def backlog(run: Run) -> Metrics:
+    """Consume a backlog of several GB while producing."""
     topic = run.topic("y", 12)
     records = BACKLOG_BYTES // run.plan.record_bytes
     run.write(topic, records=records, seconds=600, warm_seconds=0)
-    forget_cached(run.cluster.folders)
+    evict_page_cache(run.cluster.folders)
     steady = loads.start(
         *("open", run.cluster.bootstrap, topic),
         bytes=run.plan.record_bytes, rate=2000, seconds=60, linger_ms=0,
     )  # fmt: skip
     read = run.load("read", topic, records=records)
-    figures = {"read mb_s": read["mb_s"]}
-    return figures | run.latencies("ack meanwhile", loads.result(steady)["latency"])
+    metrics = {"read mb_s": read["mb_s"]}
+    return metrics | run.latencies("ack meanwhile", loads.result(steady)["latency"])
 
 
-# In the order in which they run.
-EVERYDAY: dict[str, Callable[[Run], Figures]] = {
+# In execution order.
+STANDARD: dict[str, Callable[[Run], Metrics]] = {
     "throughput": throughput,
     "ladder": ladder,
     "small": small,
@@ -294,35 +292,32 @@ EVERYDAY: dict[str, Callable[[Run], Figures]] = {
     "many_producers": many_producers,
     "retention": retention,
 }
-LONG: dict[str, Callable[[Run], Figures]] = {
+LONG: dict[str, Callable[[Run], Metrics]] = {
     "partitions_5000": partitions_5000,
     "growth": growth,
     "backlog": backlog,
     "endurance": endurance,
 }
-# What takes no time that depends on the kind of topic is measured once a system.
-ONCE = {"partitions_5000"}
+# Workloads that do not depend on topic configuration run once per system.
+ONCE_PER_SYSTEM = {"partitions_5000"}
 
 
 @dataclass(frozen=True)
 class Round:
-    """What a round of the warm-up did."""
+    """The result of one warm-up round."""
 
     records_s: float
-    # The part of the nodes' CPU time that went into compiling themselves.
+    # The fraction of CPU time spent on JIT compilation.
     compiling: float
 
 
-def warm_up(cluster: Cluster, plan: Plan, say: Callable[[str], None]) -> float:
-    """Both kinds of load until the nodes are what they will be after hours of work.
-
-    Returns the records a second of the last round.
-    """
+def warm_up(cluster: Cluster, plan: Plan, log: Callable[[str], None]) -> float:
+    """Run loads until performance is stable; return the last round's records per second."""
     cluster.create("warm-up", LADDER_PARTITIONS, {})
     rounds: list[Round] = []
-    while len(rounds) < MOST_WARM_ROUNDS and still_warming(rounds):
-        compiling, used = cluster.compiling_seconds(), cluster.cpu_seconds()
-        told = loads.run(
+    while len(rounds) < MAX_WARM_ROUNDS and still_warming(rounds):
+        compiling, cpu_before = cluster.jit_seconds(), cluster.cpu_seconds()
+        stats = loads.run(
             *("write", cluster.bootstrap, "warm-up"),
             bytes=plan.record_bytes, seconds=6, warm_seconds=1,
         )  # fmt: skip
@@ -330,10 +325,10 @@ def warm_up(cluster: Cluster, plan: Plan, say: Callable[[str], None]) -> float:
             *("open", cluster.bootstrap, "warm-up"),
             bytes=plan.record_bytes, rate=2000, seconds=3, warm_seconds=1, groups=1, linger_ms=0,
         )  # fmt: skip
-        compiling = cluster.compiling_seconds() - compiling
-        rounds.append(Round(told["records_s"], compiling / (cluster.cpu_seconds() - used)))
-        say(f"  {told['records_s']:.0f} records/s, compiling {rounds[-1].compiling:.0%}")
-        forget_cached(cluster.folders)
+        compiling = cluster.jit_seconds() - compiling
+        rounds.append(Round(stats["records_s"], compiling / (cluster.cpu_seconds() - cpu_before)))
+        log(f"  {stats['records_s']:.0f} records/s, compiling {rounds[-1].compiling:.0%}")
+        evict_page_cache(cluster.folders)
     loads.run(
         *("write", cluster.bootstrap, "warm-up"),
         bytes=100, linger_ms=0, producers=10, in_flight=IN_FLIGHT, seconds=4, warm_seconds=1,
@@ -343,16 +338,16 @@ def warm_up(cluster: Cluster, plan: Plan, say: Callable[[str], None]) -> float:
 
 
 def still_warming(rounds: list[Round]) -> bool:
-    """Whether compiling takes its part, or one of the last few beat all before them by a tenth."""
-    if len(rounds) <= WARM_WINDOW or rounds[-1].compiling > WARM_COMPILING:
+    """Return whether the JIT is still busy or recent rounds were over 10% faster than before."""
+    if len(rounds) <= WARM_WINDOW or rounds[-1].compiling > WARM_JIT_FRACTION:
         return True
-    speeds = [each.records_s for each in rounds]
+    speeds = [result.records_s for result in rounds]
     return max(speeds[-WARM_WINDOW:]) > WARM_GAIN * max(speeds[:-WARM_WINDOW])
 
 
 def calibrate(cluster: Cluster, side: Side, plan: Plan) -> float:
-    """Records a second that a side can do."""
+    """Return a side's maximum records per second."""
     run = Run(cluster, side, plan)
-    found: float = run.write(run.topic("calibration", LADDER_PARTITIONS))["records_s"]
+    rate: float = run.write(run.topic("calibration", LADDER_PARTITIONS))["records_s"]
     run.clean()
-    return found
+    return rate

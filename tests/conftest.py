@@ -1,4 +1,4 @@
-"""What several suites share: one dev cluster a run, and topics that clean up after themselves."""
+"""Shared fixtures: dev clusters and temporary topics."""
 
 from __future__ import annotations
 
@@ -29,24 +29,26 @@ ADMIN_SECONDS = 60
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption(
         "--bootstrap",
-        help="run the client tests against this cluster, such as Apache Kafka, and not our own",
+        help="run the client tests against an existing cluster, such as Apache Kafka",
     )
 
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_configure(config: pytest.Config) -> None:
-    # Neither what an earlier run found nor how busy the machine is decides about a test.
-    unhurried = [HealthCheck.too_slow]
-    settings.register_profile("same", database=None, deadline=None, suppress_health_check=unhurried)
-    settings.load_profile("same")
+    # Results must not depend on earlier runs or on machine load.
+    suppressed = [HealthCheck.too_slow]
+    settings.register_profile(
+        "stable", database=None, deadline=None, suppress_health_check=suppressed
+    )
+    settings.load_profile("stable")
     config.option.hypothesis_seed = config.option.hypothesis_seed or SEED
-    # A shell's background job ignores Ctrl-C, and so would all that the tests start.
+    # A shell's background job ignores SIGINT, and child processes would inherit that.
     signal.signal(signal.SIGINT, signal.default_int_handler)
 
 
 @pytest.fixture(scope="session")
 def dev_cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[DevCluster]:
-    """Three nodes of plain processes; a line in their logs that must not be there fails the run."""
+    """Run a three-node cluster for the session; fail if a node logs an error."""
     cluster = DevCluster.up(tmp_path_factory.mktemp("cluster"), 3)
     try:
         yield cluster
@@ -57,7 +59,7 @@ def dev_cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[DevCluster
 
 @pytest.fixture
 def start_cluster(tmp_path: Path) -> Iterator[Callable[..., DevCluster]]:
-    """Starts a cluster by a call: `start_cluster(nodes, "headrace.KEY=VALUE", …)`."""
+    """Yield a cluster factory: `start_cluster(nodes, "headrace.KEY=VALUE", …)`."""
     started = []
 
     def start(nodes: int = 3, *settings: str, within: Path = tmp_path) -> DevCluster:
@@ -72,9 +74,9 @@ def start_cluster(tmp_path: Path) -> Iterator[Callable[..., DevCluster]]:
 
 @pytest.fixture(scope="session")
 def bootstrap(request: pytest.FixtureRequest) -> str:
-    """`HOST:PORT,…` of the cluster under test."""
-    given = request.config.getoption("--bootstrap")
-    return str(given or request.getfixturevalue("dev_cluster").bootstrap)
+    """Return the bootstrap servers of the cluster under test."""
+    external = request.config.getoption("--bootstrap")
+    return str(external or request.getfixturevalue("dev_cluster").bootstrap)
 
 
 @pytest.fixture(scope="session")
@@ -84,11 +86,11 @@ def admin(bootstrap: str) -> AdminClient:
 
 @pytest.fixture
 def unique(request: pytest.FixtureRequest) -> Callable[[str], str]:
-    """Makes names that no other test of the run has."""
+    """Return a factory for names that are unique within the test run."""
     run = int(time.time()) % 1_000_000
 
-    def name(what: str) -> str:
-        return f"{request.node.originalname.removeprefix('test_')}-{what}-{run}-{next(SERIAL)}"
+    def name(kind: str) -> str:
+        return f"{request.node.originalname.removeprefix('test_')}-{kind}-{run}-{next(SERIAL)}"
 
     return name
 
@@ -97,21 +99,21 @@ def unique(request: pytest.FixtureRequest) -> Callable[[str], str]:
 def make_topic(
     admin: AdminClient, bootstrap: str, unique: Callable[[str], str]
 ) -> Iterator[MakeTopic]:
-    """Creates topics by a call, waits until every broker knows them, deletes them afterwards."""
-    made = []
+    """Yield a topic factory that waits for leaders; delete the topics on teardown."""
+    created = []
 
     def make(partitions: int = 1, replicas: int = 3, **config: str) -> str:
         topic = unique("topic")
         settings = {key.replace("_", "."): value for key, value in config.items()}
         new = NewTopic(topic, partitions, replicas, config=settings)
         admin.create_topics([new], operation_timeout=ADMIN_SECONDS)[topic].result(ADMIN_SECONDS)
-        made.append(topic)
+        created.append(topic)
         for address in bootstrap.split(","):
             with RawConnection(address) as broker:
                 for partition in range(partitions):
-                    eventually(partial(broker.leader_of, topic, partition), f"{topic} is led")
+                    eventually(partial(broker.leader_of, topic, partition), f"{topic} has a leader")
         return topic
 
     yield make
-    for deletion in admin.delete_topics(made).values() if made else ():
+    for deletion in admin.delete_topics(created).values() if created else ():
         deletion.exception(ADMIN_SECONDS)

@@ -1,4 +1,4 @@
-"""What tests share that ask by hand, change what holds for the whole cluster, or end its nodes."""
+"""Fixtures for raw protocol, cluster configuration and failover tests."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from devcluster import DevCluster
 
     MakeTopic = Callable[..., str]
-    AtLeader = Callable[[str], RawConnection]
+    ConnectToLeader = Callable[[str], RawConnection]
     SetProperty = Callable[[str, str | None], None]
 
 BROKERS, SET, DELETE = 4, 0, 1
@@ -26,14 +26,14 @@ BROKERS, SET, DELETE = 4, 0, 1
 
 @pytest.fixture(scope="module")
 def secured(tmp_path_factory) -> Iterator[DevCluster]:
-    """A cluster that asks for a login, for the tests of one file."""
+    """Run a secured cluster for one test module."""
     with secured_cluster(tmp_path_factory.mktemp("secured") / "cluster") as cluster:
         yield cluster
 
 
 @pytest.fixture
-def at_leader(bootstrap: str) -> Iterator[AtLeader]:
-    """Opens connections to the leader of a topic's partition 0 by a call."""
+def connect_to_leader(bootstrap: str) -> Iterator[ConnectToLeader]:
+    """Yield a function that connects to the leader of a topic's partition 0."""
     opened: list[RawConnection] = []
 
     def connect(topic: str) -> RawConnection:
@@ -49,7 +49,7 @@ def at_leader(bootstrap: str) -> Iterator[AtLeader]:
 
 @pytest.fixture
 def set_property(bootstrap: str) -> Iterator[SetProperty]:
-    """Sets a property of the whole cluster by a call; all have their defaults again afterwards."""
+    """Yield a function that sets a cluster property; restore the defaults on teardown."""
     changed: set[str] = set()
 
     def alter(key: str, value: str | None) -> None:
@@ -57,8 +57,8 @@ def set_property(bootstrap: str) -> Iterator[SetProperty]:
         resource = {"resource_type": BROKERS, "resource_name": "", "configs": [change]}
         with RawConnection(bootstrap.split(",", maxsplit=1)[0]) as broker:
             fields = {"resources": [resource], "validate_only": False}
-            (done,) = ask(broker, IncrementalAlterConfigsRequest, 1, **fields).responses
-        assert done.error_code == 0, done.error_message
+            (response,) = ask(broker, IncrementalAlterConfigsRequest, 1, **fields).responses
+        assert response.error_code == 0, response.error_message
         changed.add(key)
 
     yield alter
@@ -67,14 +67,14 @@ def set_property(bootstrap: str) -> Iterator[SetProperty]:
 
 
 @pytest.fixture
-def whole(
+def failover_cluster(
     dev_cluster: DevCluster,
-    make_topic: MakeTopic,  # noqa: ARG001  topics go when all nodes are back
+    make_topic: MakeTopic,  # noqa: ARG001  delete topics only after the restart
 ) -> Iterator[DevCluster]:
-    """The cluster; nodes that the test ended are started again, and all replicas catch up.
+    """Yield the shared cluster and restart any killed nodes on teardown.
 
-    librdkafka sends a deletion to the controller that it last heard of and to no other, however
-    long that one is away.
+    This must precede topic deletion: librdkafka sends DeleteTopics only to the last controller it
+    knows, even if that node is down.
     """
     yield dev_cluster
     dev_cluster.restart_ended()

@@ -14,14 +14,14 @@ WAIT_SECONDS = 60
 
 
 async def fetch(consumer, count, seconds=WAIT_SECONDS):
-    found = []
+    records = []
 
     async def collect():
-        while len(found) < count:
-            found.append(await consumer.getone())
+        while len(records) < count:
+            records.append(await consumer.getone())
 
     await asyncio.wait_for(collect(), seconds)
-    return found
+    return records
 
 
 def test_topics(bootstrap, unique):
@@ -33,14 +33,14 @@ def test_topics(bootstrap, unique):
             await admin.create_topics([NewTopic(topic, 2, 3)])
             again = await admin.create_topics([NewTopic(topic, 2, 3)])
             assert again.topic_errors[0][1] == TopicAlreadyExistsError.errno
-            # any node answers, and each hears of the topic a moment after the controller
+            # Any broker may respond, and metadata takes a moment to propagate.
             async with asyncio.timeout(WAIT_SECONDS):
-                while topic not in await admin.list_topics():  # noqa: ASYNC110 - nobody tells
+                while topic not in await admin.list_topics():  # noqa: ASYNC110 - polling
                     await asyncio.sleep(0.05)
-                (found,) = await admin.describe_topics([topic])
-                while len(found["partitions"]) != 2:
+                (description,) = await admin.describe_topics([topic])
+                while len(description["partitions"]) != 2:
                     await asyncio.sleep(0.05)
-                    (found,) = await admin.describe_topics([topic])
+                    (description,) = await admin.describe_topics([topic])
             await admin.delete_topics([topic])
         finally:
             await admin.close()
@@ -75,9 +75,9 @@ def test_records(bootstrap, make_topic, acks, idempotent):
             bootstrap_servers=bootstrap, auto_offset_reset="earliest"
         ) as consumer:
             consumer.assign([TopicPartition(topic, 0)])
-            found = await fetch(consumer, 100)
-        assert [record.value for record in found] == [b"v%d" % n for n in range(100)]
-        assert found[9].headers == (("n", b"9"),)
+            records = await fetch(consumer, 100)
+        assert [record.value for record in records] == [b"v%d" % n for n in range(100)]
+        assert records[9].headers == (("n", b"9"),)
 
     asyncio.run(run())
 
@@ -121,7 +121,7 @@ def test_members_join_leave_and_resume(bootstrap, make_topic, unique):
         seen += await fetch(first, 24)
         await first.commit()
         await first.stop()
-        # Nothing was lost; what was read before the first commit was not read again.
+        # No record is lost, and no committed record is consumed twice.
         assert sorted(int(record.value) for record in seen) == list(range(40))
 
     asyncio.run(run())
@@ -135,12 +135,12 @@ def test_offsets_and_seeking(bootstrap, make_topic):
         # Offsets are listed up to the high watermark: wait until the records are below it.
         async with AIOKafkaProducer(bootstrap_servers=bootstrap, acks="all") as producer:
             for n in range(6):
-                at = RECENT_MS + n * 1000
-                await producer.send_and_wait(topic, b"%d" % n, timestamp_ms=at)
+                timestamp = RECENT_MS + n * 1000
+                await producer.send_and_wait(topic, b"%d" % n, timestamp_ms=timestamp)
         async with AIOKafkaConsumer(bootstrap_servers=bootstrap) as consumer:
             consumer.assign([partition])
-            found = await consumer.offsets_for_times({partition: RECENT_MS + 3001})
-            assert found[partition].offset == 4
+            offsets = await consumer.offsets_for_times({partition: RECENT_MS + 3001})
+            assert offsets[partition].offset == 4
             assert await consumer.beginning_offsets([partition]) == {partition: 0}
             assert await consumer.end_offsets([partition]) == {partition: 6}
             await consumer.seek_to_beginning(partition)

@@ -74,7 +74,7 @@ def requests_of(cluster, user: str) -> list[tuple[str, str, str]]:
 
 def logged_denials(cluster, user: str) -> list[str]:
     lines = Path(cluster.node(0)["dir"], "log").read_text().splitlines()
-    return [line for line in lines if "no rule allows this" in line and f"User:{user} " in line]
+    return [line for line in lines if "denied by ACLs" in line and f"User:{user} " in line]
 
 
 @pytest.mark.parametrize("mode", ["on", "report"])
@@ -180,7 +180,7 @@ def test_http_changes_are_audited_with_resource_and_outcome(secured):
     ]
 
 
-def test_a_change_is_audited_although_its_client_disconnects(secured):
+def test_change_is_audited_even_if_the_client_disconnects(secured):
     create_user(secured, "hasty", f"create {CLUSTER}")
     topic = {"name": "hasty", "num_partitions": 20, "replication_factor": 1}
     with connect(secured, "hasty") as connection, http(secured) as admin:
@@ -195,7 +195,9 @@ def test_a_change_is_audited_although_its_client_disconnects(secured):
 def test_disabling_the_log_is_audited_and_allows_no_forgery(secured):
     def offsets_of_change() -> list[int]:
         change = '"audit.log.enable": ["true", "false"]'
-        return [at for at, event in enumerate(read_log(secured)) if change in json.dumps(event)]
+        return [
+            index for index, event in enumerate(read_log(secured)) if change in json.dumps(event)
+        ]
 
     set_properties(secured, {"audit.log.enable": False})
     (offset,) = eventually(offsets_of_change, "the change is in the log")

@@ -1,4 +1,4 @@
-"""Clients that show a certificate instead of a password, and whom it stands for."""
+"""Mutual TLS authentication and principal mapping."""
 
 from __future__ import annotations
 
@@ -18,19 +18,19 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
 pytestmark = pytest.mark.timeout(300)
-AUTHORITY = Path(__file__).parents[2] / "roles/headrace_tls/files/authority.py"
+CA_SCRIPT = Path(__file__).parents[2] / "roles/headrace_tls/files/authority.py"
 TOPIC = "hers"
 
 
 def run(*command: str, text: str = "") -> str:
-    done = subprocess.run(command, input=text, capture_output=True, text=True, check=True)
-    return done.stdout
+    completed = subprocess.run(command, input=text, capture_output=True, text=True, check=True)
+    return completed.stdout
 
 
-def certify(folder: Path, name: str) -> None:
-    """Makes NAME.key and NAME.crt, signed by the authority in the folder."""
+def issue_certificate(folder: Path, name: str) -> None:
+    """Create NAME.key and NAME.crt, signed by the CA in `folder`."""
     key = str(folder / f"{name}.key")
-    asked = {
+    request = {
         "ca": (folder / "ca.crt").read_text(),
         "ca_key": (folder / "ca.key").read_text(),
         "request": headrace("security", "request", "--key", key, "any.name"),
@@ -39,16 +39,16 @@ def certify(folder: Path, name: str) -> None:
         "cluster": "test",
         "days": 1,
     }
-    signed = run(sys.executable, str(AUTHORITY), "sign", text=json.dumps(asked))
+    signed = run(sys.executable, str(CA_SCRIPT), "sign", text=json.dumps(request))
     (folder / f"{name}.crt").write_text(json.loads(signed)["certificate"])
 
 
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory) -> Iterator[DevCluster]:
     folder = tmp_path_factory.mktemp("certificates")
-    run(sys.executable, str(AUTHORITY), "make", str(folder), "test")
+    run(sys.executable, str(CA_SCRIPT), "make", str(folder), "test")
     for name in ("127.0.0.1", "Ann", "Bob", "1"):
-        certify(folder, name)
+        issue_certificate(folder, name)
     names = {"certificate": "127.0.0.1.crt", "key": "127.0.0.1.key", "ca": "ca.crt"}
     files = {key: str(folder / name) for key, name in names.items()}
     rules = ["RULE:^CN=([A-Za-z]+)$/$1/L"]
@@ -71,8 +71,7 @@ def cluster(tmp_path_factory) -> Iterator[DevCluster]:
         cluster.down()
 
 
-def showing(cluster: DevCluster, name: str) -> dict[str, str]:
-    """Settings of a client with this certificate."""
+def client_config(cluster: DevCluster, name: str) -> dict[str, str]:
     folder = cluster.folder.parent
     return {
         "bootstrap.servers": cluster.bootstrap,
@@ -83,23 +82,25 @@ def showing(cluster: DevCluster, name: str) -> dict[str, str]:
     }
 
 
-def written(cluster: DevCluster, name: str) -> KafkaError | None:
-    """What becomes of a record whose producer shows this certificate."""
+def produce_as(cluster: DevCluster, name: str) -> KafkaError | None:
+    """Produce a record with the named certificate and return its delivery error, if any."""
     outcome: list[KafkaError | None] = []
-    producer = Producer({**showing(cluster, name), "message.timeout.ms": 8000})
+    producer = Producer({**client_config(cluster, name), "message.timeout.ms": 8000})
     producer.produce(TOPIC, b"v", on_delivery=lambda error, _: outcome.append(error))
     assert producer.flush(WAIT_SECONDS) == 0
     return outcome[0]
 
 
-def test_a_certificate_s_subject_is_made_a_user(cluster):
-    admin = AdminClient(showing(cluster, "Ann"))
+def test_certificate_subject_maps_to_a_principal(cluster):
+    admin = AdminClient(client_config(cluster, "Ann"))
     admin.create_topics([NewTopic(TOPIC, 1, 1)])[TOPIC].result(WAIT_SECONDS)
-    assert written(cluster, "Ann") is None
-    assert written(cluster, "Bob").code() == KafkaError.TOPIC_AUTHORIZATION_FAILED
+    assert produce_as(cluster, "Ann") is None
+    assert produce_as(cluster, "Bob").code() == KafkaError.TOPIC_AUTHORIZATION_FAILED
 
 
-def test_whom_no_rule_fits_is_refused(cluster):
-    assert written(cluster, "1").code() == KafkaError._MSG_TIMED_OUT
+def test_subject_without_a_mapping_rule_is_rejected(cluster):
+    assert produce_as(cluster, "1").code() == KafkaError._MSG_TIMED_OUT
     log = Path(cluster.node(0)["dir"]) / "log"
-    eventually(lambda: "no rule of principal_mapping_rules fits CN=1" in log.read_text(), "why")
+    eventually(
+        lambda: "no rule in principal_mapping_rules matches CN=1" in log.read_text(), "the log line"
+    )

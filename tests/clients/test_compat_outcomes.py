@@ -1,4 +1,4 @@
-"""How the runner of foreign suites judges what a test did."""
+"""How the compatibility runner evaluates test outcomes."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ import pytest
 COMPAT = Path(__file__).parents[1] / "clients/compat"
 sys.path.insert(0, str(COMPAT))
 
-from outcomes import Expected, Outcome, judge, read_expected  # noqa: E402
+from outcomes import Expected, Outcome, evaluate, read_expected  # noqa: E402
 
 
 @pytest.mark.parametrize(
@@ -27,21 +27,21 @@ from outcomes import Expected, Outcome, judge, read_expected  # noqa: E402
         ("unsteady", "skip", True),
     ],
 )
-def test_a_listed_test_does_what_is_listed(listed, result, surprises):
+def test_outcome_must_match_its_expected_result(listed, result, surprises):
     entries = [Expected("suite", "TestX", listed, "why", ("headrace",))] if listed else []
     outcomes = [Outcome("TestOther", "pass"), Outcome("TestX", result)]
-    verdict = judge("suite", "headrace", outcomes, entries, whole=True)
+    verdict = evaluate("suite", "headrace", outcomes, entries, full_run=True)
     assert bool(verdict.surprises) == surprises, verdict.surprises
 
 
-def test_an_entry_without_its_test_is_a_surprise():
+def test_stale_entry_fails_a_full_run():
     entry = Expected("suite", "TestGone", "unsteady", "why", ("headrace",))
     outcomes = [Outcome("TestX", "pass")]
-    assert judge("suite", "headrace", outcomes, [entry], whole=True).surprises
-    assert not judge("suite", "headrace", outcomes, [entry], whole=False).surprises
+    assert evaluate("suite", "headrace", outcomes, [entry], full_run=True).surprises
+    assert not evaluate("suite", "headrace", outcomes, [entry], full_run=False).surprises
 
 
-def test_every_entry_has_a_result_that_is_known():
+def test_every_entry_has_a_valid_result_and_a_reason():
     for entry in read_expected(COMPAT / "expected.toml"):
         assert entry.result in ("fail", "skip", "unsteady")
         assert entry.reason

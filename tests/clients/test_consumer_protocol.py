@@ -1,4 +1,4 @@
-"""The newer protocol of consumer groups (KIP-848): librdkafka, the Java client, both at once."""
+"""The KIP-848 consumer group protocol with librdkafka and the Java client."""
 
 from __future__ import annotations
 
@@ -31,13 +31,13 @@ pytestmark = pytest.mark.timeout(300)
 
 @pytest.fixture
 def join(bootstrap) -> Iterator[Callable[..., Consumer]]:
-    """Makes members by a call, and closes those that are left."""
+    """Yield a factory for group members; close them on teardown."""
     with contextlib.ExitStack() as stack:
 
         def make(group: str, topic: str, **config: str) -> Consumer:
-            made = member(bootstrap, group, topic, **config)
-            stack.callback(made.close)
-            return made
+            consumer = member(bootstrap, group, topic, **config)
+            stack.callback(consumer.close)
+            return consumer
 
         yield make
 
@@ -52,12 +52,12 @@ def described(admin):
 
 @pytest.fixture
 def names(make_topic, unique) -> tuple[str, str]:
-    """A new topic, and a name for a group."""
+    """Return a new topic and an unused group ID."""
     return make_topic(partitions=PARTITIONS), unique("group")
 
 
 def fill(bootstrap: str, topic: str, count: int) -> dict[int, list[bytes]]:
-    """Numbers, spread over the partitions; returns what each partition then has."""
+    """Produce numbers round-robin and return the values by partition."""
     producer = Producer({"bootstrap.servers": bootstrap})
     sent: dict[int, list[bytes]] = {number: [] for number in range(PARTITIONS)}
     for n in range(count):
@@ -69,15 +69,15 @@ def fill(bootstrap: str, topic: str, count: int) -> dict[int, list[bytes]]:
 
 @pytest.mark.parametrize("assignor", ["uniform", "range"])
 def test_members_share_partitions_and_hand_over(names, bootstrap, join, described, assignor):
-    """A member commits what it gives away, so each record is read once."""
+    """Members commit on revocation, so each record is consumed once."""
     topic, group = names
     sent = fill(bootstrap, topic, 120)
-    chosen = {**NEW, "group.remote.assignor": assignor, "enable.auto.commit": True}
-    first = join(group, topic, **chosen)
-    found = poll_all([first], lambda seen: len(seen[0]) == 60)
-    second = join(group, topic, **chosen)
+    config = {**NEW, "group.remote.assignor": assignor, "enable.auto.commit": True}
+    first = join(group, topic, **config)
+    before = poll_all([first], lambda seen: len(seen[0]) == 60)
+    second = join(group, topic, **config)
     both = [first, second]
-    more = poll_all(
+    after = poll_all(
         both,
         lambda seen: [len(numbers(c)) for c in both] == [3, 3] and sum(map(len, seen)) >= 60,
     )
@@ -85,7 +85,7 @@ def test_members_share_partitions_and_hand_over(names, bootstrap, join, describe
     if assignor == "range":
         assert sorted(map(min, map(numbers, both))) == [0, 3]
     values: dict[int, list[bytes]] = {number: [] for number in range(PARTITIONS)}
-    for message in [*found[0], *more[0], *more[1]]:
+    for message in [*before[0], *after[0], *after[1]]:
         values[message.partition()].append(message.value())
     assert values == sent, "each record once, in order"
     assert described(group).type == ConsumerGroupType.CONSUMER
@@ -94,32 +94,31 @@ def test_members_share_partitions_and_hand_over(names, bootstrap, join, describe
     poll_all([first], lambda _: len(numbers(first)) == PARTITIONS)
 
 
-def test_a_regular_expression_follows_topics(make_topic, unique, join, admin):
-    """The broker resolves it (RE2J in Apache Kafka): topics made later are assigned, too."""
-    one = make_topic(partitions=2)
-    stem = re.escape(one.rsplit("-", 2)[0])
-    reader = join(unique("group"), f"^{stem}.*", **NEW)
-    poll_all([reader], lambda _: {each.topic for each in reader.assignment()} == {one})
-    two = make_topic(partitions=1)
-    poll_all([reader], lambda _: {each.topic for each in reader.assignment()} == {one, two})
-    admin.delete_topics([one])[one].result(WAIT_SECONDS)
-    poll_all([reader], lambda _: {each.topic for each in reader.assignment()} == {two})
+def test_regex_subscription_tracks_created_and_deleted_topics(make_topic, unique, join, admin):
+    """The broker evaluates the pattern (with RE2J in Apache Kafka)."""
+    first = make_topic(partitions=2)
+    prefix = re.escape(first.rsplit("-", 2)[0])
+    reader = join(unique("group"), f"^{prefix}.*", **NEW)
+    poll_all([reader], lambda _: {tp.topic for tp in reader.assignment()} == {first})
+    second = make_topic(partitions=1)
+    poll_all([reader], lambda _: {tp.topic for tp in reader.assignment()} == {first, second})
+    admin.delete_topics([first])[first].result(WAIT_SECONDS)
+    poll_all([reader], lambda _: {tp.topic for tp in reader.assignment()} == {second})
 
 
-def test_a_static_member_comes_back_to_what_it_had(names, join):
+def test_static_member_keeps_its_assignment(names, join):
     topic, group = names
     first = join(group, topic, **NEW, **{"group.instance.id": "one"})
     other = join(group, topic, **NEW, **{"group.instance.id": "two"})
     poll_all([first, other], lambda _: [len(numbers(c)) for c in (first, other)] == [3, 3])
-    kept, others = numbers(first), numbers(other)
+    assigned, others = numbers(first), numbers(other)
     first.close()
-    again = join(group, topic, **NEW, **{"group.instance.id": "one"})
-    poll_all([again, other], lambda _: len(numbers(again)) == 3)
-    assert (numbers(again), numbers(other)) == (kept, others)
+    rejoined = join(group, topic, **NEW, **{"group.instance.id": "one"})
+    poll_all([rejoined, other], lambda _: len(numbers(rejoined)) == 3)
+    assert (numbers(rejoined), numbers(other)) == (assigned, others)
 
 
-def test_a_group_changes_its_protocol_under_its_members(names, bootstrap, join, described):
-    """Online upgrade and downgrade, as KIP-848 describes them."""
+def test_online_protocol_upgrade_and_downgrade(names, bootstrap, join, described):
     topic, group = names
     fill(bootstrap, topic, 60)
     old = join(group, topic)
@@ -133,27 +132,27 @@ def test_a_group_changes_its_protocol_under_its_members(names, bootstrap, join, 
     assert described(group).type == ConsumerGroupType.CONSUMER
     fill(bootstrap, topic, 60)
     seen = poll_all(both, lambda seen: sum(map(len, seen)) >= 60)
-    assert sum(map(len, seen)) == 60, "what was committed before is not read again"
+    assert sum(map(len, seen)) == 60, "committed records are not consumed again"
     assert all(seen)
-    for each in both:
-        each.commit(asynchronous=False)
+    for consumer in both:
+        consumer.commit(asynchronous=False)
 
     new.close()
     poll_all([old], lambda _: len(numbers(old)) == PARTITIONS)
     eventually(lambda: described(group).type == ConsumerGroupType.CLASSIC, "the downgrade")
-    places = [TopicPartition(topic, number) for number in range(PARTITIONS)]
-    assert [place.offset for place in old.committed(places, WAIT_SECONDS)] == [20] * PARTITIONS
+    partitions = [TopicPartition(topic, number) for number in range(PARTITIONS)]
+    assert [tp.offset for tp in old.committed(partitions, WAIT_SECONDS)] == [20] * PARTITIONS
 
 
-def two_stable(group) -> bool:
+def is_stable_with_two_members(group) -> bool:
     return len(group.members) == 2 and group.state == ConsumerGroupState.STABLE
 
 
 def test_java_and_librdkafka_share_a_group(names, bootstrap, join, described):
     tools = JavaTools.assemble("4.3.1")
     topic, group = names
-    mine = join(group, topic, **NEW)
-    poll_all([mine], lambda _: len(numbers(mine)) == PARTITIONS)
+    consumer = join(group, topic, **NEW)
+    poll_all([consumer], lambda _: len(numbers(consumer)) == PARTITIONS)
     command = [
         *("java", *JVM, "-cp", f"{tools.libs}/*", CONSOLE, "--bootstrap-server", bootstrap),
         *("--topic", topic, "--group", group),
@@ -162,28 +161,28 @@ def test_java_and_librdkafka_share_a_group(names, bootstrap, join, described):
     ]
     with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL) as java:
         try:
-            poll_all([mine], lambda _: two_stable(described(group)))
-            assert len(numbers(mine)) == 3
-            shown = tools.run(
+            poll_all([consumer], lambda _: is_stable_with_two_members(described(group)))
+            assert len(numbers(consumer)) == 3
+            output = tools.run(
                 GROUPS, "--bootstrap-server", bootstrap, "--describe", "--group", group, "--state"
             ).stdout
-            assert re.search(rf"{re.escape(group)}\s.*\buniform\b.*\bStable\b.*\b2\b", shown)
+            assert re.search(rf"{re.escape(group)}\s.*\buniform\b.*\bStable\b.*\b2\b", output)
             sent = fill(bootstrap, topic, 60)
-            kept = numbers(mine)
-            expected = {value for number in kept for value in sent[number]}
-            (seen,) = poll_all([mine], lambda seen: len(seen[0]) >= len(expected))
+            assigned = numbers(consumer)
+            expected = {value for number in assigned for value in sent[number]}
+            (seen,) = poll_all([consumer], lambda seen: len(seen[0]) >= len(expected))
             assert {message.value() for message in seen} == expected
             assert java.stdout is not None
-            theirs = {java.stdout.readline().strip() for _ in range(60 - len(expected))}
-            assert theirs == {v for number in sent for v in sent[number]} - expected
+            java_values = {java.stdout.readline().strip() for _ in range(60 - len(expected))}
+            assert java_values == {v for number in sent for v in sent[number]} - expected
         finally:
-            # It leaves the group: nobody has to wait for the end of its session.
+            # SIGTERM makes it leave the group without waiting for the session timeout.
             java.terminate()
-    poll_all([mine], lambda _: len(numbers(mine)) == PARTITIONS)
+    poll_all([consumer], lambda _: len(numbers(consumer)) == PARTITIONS)
 
 
 def test_the_first_assignment_of_a_new_topic_has_its_partitions(make_topic, unique, bootstrap):
-    """Whoever joins has seen the topic: the coordinator, on whichever node, must know it, too."""
+    """A coordinator on any node must already know a topic that the client has seen."""
     for _ in range(10):
         seen: list[int] = []
         reader = Consumer({"bootstrap.servers": bootstrap, "group.id": unique("group"), **NEW})

@@ -1,7 +1,7 @@
-"""The transaction coordinator dies while transactions are in each of their states.
+"""Transaction coordinator failover in every transaction state.
 
-A prepared transaction is held in its state by a partition whose only replica is away: its marker
-cannot be written, so nothing can complete it before the coordinator dies.
+To hold a transaction in a Prepare state, the only replica of one of its partitions is killed, so
+that its marker cannot be written.
 """
 
 from __future__ import annotations
@@ -21,8 +21,8 @@ from records import WAIT_SECONDS, eventually
 pytestmark = pytest.mark.timeout(300)
 
 TRANSACTION = 1
-# Before and after the fail-over, and whether the first record is committed at the end.
-FATES = {
+# State before failover -> (state after it, whether the first record ends up committed).
+TRANSITIONS = {
     "Empty": ("Empty", False),
     "Ongoing": ("Ongoing", True),
     "PrepareCommit": ("CompleteCommit", True),
@@ -33,44 +33,44 @@ FATES = {
 
 
 def coordinator_of(address, transactional_id):
-    """The address of the node that coordinates the id; None when there is none."""
+    """Return the address of the transaction coordinator, or None if unavailable."""
     with RawConnection(address) as broker:
         fields = {"key_type": TRANSACTION, "coordinator_keys": [transactional_id]}
-        (found,) = ask(broker, FindCoordinatorRequest, 4, **fields).coordinators
-    return f"{found.host}:{found.port}" if found.error_code == 0 else None
+        (coordinator,) = ask(broker, FindCoordinatorRequest, 4, **fields).coordinators
+    return f"{coordinator.host}:{coordinator.port}" if coordinator.error_code == 0 else None
 
 
 def state_of(address, transactional_id):
-    """The state of the id's transaction as its coordinator tells it; None while there is none."""
+    """Return the transaction's state, or None if unavailable."""
     coordinator = coordinator_of(address, transactional_id)
     if coordinator is None:
         return None
     with RawConnection(coordinator) as broker:
         fields = {"transactional_ids": [transactional_id]}
-        (found,) = ask(broker, DescribeTransactionsRequest, 0, **fields).transaction_states
-    return found.transaction_state if found.error_code == 0 else None
+        (description,) = ask(broker, DescribeTransactionsRequest, 0, **fields).transaction_states
+    return description.transaction_state if description.error_code == 0 else None
 
 
-def reaches(address, transactional_id, state):
+def wait_for_state(address, transactional_id, state):
     eventually(
         lambda: state_of(address, transactional_id) == state, f"{transactional_id} is {state}"
     )
 
 
-def instance_of(bootstrap, transactional_id):
+def init_producer(bootstrap, transactional_id):
     producer = Producer({"bootstrap.servers": bootstrap, "transactional.id": transactional_id})
     producer.init_transactions(WAIT_SECONDS)
     return producer
 
 
-def write(producer, value, places):
-    for topic, partition in places:
+def write(producer, value, partitions):
+    for topic, partition in partitions:
         producer.produce(topic, value, partition=partition)
     assert producer.flush(WAIT_SECONDS) == 0
 
 
 def committed(bootstrap, topic, partition):
-    """All that a reader of committed records gets."""
+    """Return all committed values of a partition."""
     settings = {
         "bootstrap.servers": bootstrap,
         "group.id": "unused",
@@ -93,60 +93,60 @@ def committed(bootstrap, topic, partition):
 
 
 @pytest.fixture
-def topics(admin, make_topic, unique, whole):
-    """One topic on all nodes, and one on the first node alone, with a partition for each state."""
-    wide, narrow = make_topic(partitions=len(FATES)), unique("narrow")
-    first = whole.info["nodes"][0]["id"]
-    assignment = [[first]] * len(FATES)
-    new = NewTopic(narrow, len(FATES), replica_assignment=assignment)
-    admin.create_topics([new], operation_timeout=WAIT_SECONDS)[narrow].result(WAIT_SECONDS)
-    yield wide, narrow
-    admin.delete_topics([narrow])[narrow].exception(WAIT_SECONDS)
+def topics(admin, make_topic, unique, failover_cluster):
+    """Yield a replicated topic and one on the first node only, with a partition per state."""
+    replicated, unreplicated = make_topic(partitions=len(TRANSITIONS)), unique("narrow")
+    first = failover_cluster.info["nodes"][0]["id"]
+    assignment = [[first]] * len(TRANSITIONS)
+    new = NewTopic(unreplicated, len(TRANSITIONS), replica_assignment=assignment)
+    admin.create_topics([new], operation_timeout=WAIT_SECONDS)[unreplicated].result(WAIT_SECONDS)
+    yield replicated, unreplicated
+    admin.delete_topics([unreplicated])[unreplicated].exception(WAIT_SECONDS)
 
 
-def test_every_state_outlives_its_coordinator(topics, unique, whole):
-    wide, narrow = topics
-    bootstrap = whole.bootstrap
-    first, *others = whole.info["nodes"]
+def test_every_state_survives_coordinator_failover(topics, unique, failover_cluster):
+    replicated, unreplicated = topics
+    bootstrap = failover_cluster.bootstrap
+    first, *others = failover_cluster.info["nodes"]
     last = others[-1]["kafka"]
-    # Ids whose coordinator is not the first node, all the same one.
+    # Choose transactional IDs that the second node coordinates.
     (victim, _) = others
     names = (unique("id") for _ in itertools.count())
     ids = (name for name in names if coordinator_of(last, name) == victim["kafka"])
-    chosen = dict(zip(FATES, ids, strict=False))
-    producers, places = {}, {}
-    for partition, (state, name) in enumerate(chosen.items()):
-        producers[state] = instance_of(bootstrap, name)
-        places[state] = [(wide, partition)]
+    id_by_state = dict(zip(TRANSITIONS, ids, strict=False))
+    producers, partitions = {}, {}
+    for partition, (state, name) in enumerate(id_by_state.items()):
+        producers[state] = init_producer(bootstrap, name)
+        partitions[state] = [(replicated, partition)]
         if state.startswith("Prepare"):
-            places[state].append((narrow, partition))
+            partitions[state].append((unreplicated, partition))
         if state != "Empty":
             producers[state].begin_transaction()
-            write(producers[state], b"first", places[state])
+            write(producers[state], b"first", partitions[state])
     producers["CompleteCommit"].commit_transaction(WAIT_SECONDS)
     producers["CompleteAbort"].abort_transaction(WAIT_SECONDS)
-    whole.kill(first["id"])
+    failover_cluster.kill(first["id"])
     producers["PrepareCommit"].commit_transaction(WAIT_SECONDS)
     producers["PrepareAbort"].abort_transaction(WAIT_SECONDS)
-    for state, name in chosen.items():
-        reaches(last, name, state)
-    assert {coordinator_of(last, name) for name in chosen.values()} == {victim["kafka"]}
+    for state, name in id_by_state.items():
+        wait_for_state(last, name, state)
+    assert {coordinator_of(last, name) for name in id_by_state.values()} == {victim["kafka"]}
 
-    whole.kill(victim["id"])
-    whole.restart_ended()
-    for state, (then, _) in FATES.items():
-        reaches(last, chosen[state], then)
+    failover_cluster.kill(victim["id"])
+    failover_cluster.restart_ended()
+    for state, (next_state, _) in TRANSITIONS.items():
+        wait_for_state(last, id_by_state[state], next_state)
     for state, producer in producers.items():
         if state != "Ongoing":
             producer.begin_transaction()
-        write(producer, b"next", places[state])
+        write(producer, b"next", partitions[state])
         producer.commit_transaction(WAIT_SECONDS)
-        other = instance_of(bootstrap, chosen[state])
+        other = init_producer(bootstrap, id_by_state[state])
         other.begin_transaction()
-        write(other, b"another's", places[state])
+        write(other, b"another's", partitions[state])
         other.commit_transaction(WAIT_SECONDS)
-    for state, (_, is_committed) in FATES.items():
+    for state, (_, is_committed) in TRANSITIONS.items():
         expected = [b"first"] * is_committed + [b"next", b"another's"]
-        for topic, partition in places[state]:
+        for topic, partition in partitions[state]:
             read = partial(committed, bootstrap, topic, partition)
             eventually(lambda read=read, expected=expected: read() == expected, state)

@@ -1,7 +1,4 @@
-"""Nodes of our own cluster die and come back; clients notice a pause and nothing else.
-
-These tests stop nodes of the session's cluster and leave it whole again.
-"""
+"""Client behavior during broker failover. These tests kill nodes of the shared cluster."""
 
 from __future__ import annotations
 
@@ -32,28 +29,28 @@ def is_stopped(pid):
     return all(task.read_text().rpartition(") ")[2].startswith("T") for task in tasks)
 
 
-def leader_address(bootstrap, topic, seconds=WAIT_SECONDS, but_not=()):
+def leader_address(bootstrap, topic, seconds=WAIT_SECONDS, exclude=()):
     def find():
         for address in bootstrap.split(","):
-            if address in but_not:
+            if address in exclude:
                 continue
             try:
                 with RawConnection(address, timeout=5) as connection:
-                    found = connection.leader_of(topic)
+                    leader = connection.leader_of(topic)
             except OSError:
                 continue
-            if found is not None and found not in but_not:
-                return found
+            if leader is not None and leader not in exclude:
+                return leader
         return None
 
     return eventually(find, f"a leader of {topic}", seconds)
 
 
-def test_a_producer_outlives_the_leader(whole, make_topic):
+def test_producer_survives_leader_failover(failover_cluster, make_topic):
     topic = make_topic(min_insync_replicas="2")
     producer = Producer(
         {
-            "bootstrap.servers": whole.bootstrap,
+            "bootstrap.servers": failover_cluster.bootstrap,
             "enable.idempotence": True,
             "linger.ms": 1,
             "delivery.timeout.ms": 120_000,
@@ -63,7 +60,9 @@ def test_a_producer_outlives_the_leader(whole, make_topic):
     killed = threading.Event()
 
     def kill():
-        whole.kill(broker_on(whole, leader_address(whole.bootstrap, topic)))
+        failover_cluster.kill(
+            broker_on(failover_cluster, leader_address(failover_cluster.bootstrap, topic))
+        )
         killed.set()
 
     thread = threading.Thread(target=kill)
@@ -80,65 +79,65 @@ def test_a_producer_outlives_the_leader(whole, make_topic):
     thread.join()
     assert killed.is_set()
     assert not failed
-    found = read_partition(whole.bootstrap, topic, total)
-    assert [int(message.value()) for message in found] == list(range(total))
+    messages = read_partition(failover_cluster.bootstrap, topic, total)
+    assert [int(message.value()) for message in messages] == list(range(total))
 
 
-def test_writes_wait_for_enough_replicas(whole, make_topic):
+def test_acks_all_requires_min_insync_replicas(failover_cluster, make_topic):
     topic = make_topic(min_insync_replicas="3")
-    address = leader_address(whole.bootstrap, topic)
-    # A leader that was just elected waits for its followers' first answer instead of refusing.
+    address = leader_address(failover_cluster.bootstrap, topic)
+    # Establish the ISR first: a new leader waits for its followers instead of rejecting writes.
     with RawConnection(address) as broker:
         assert broker.produce(topic, batch([b"all three"])).error == 0
-    victim = next(n for n in whole.info["nodes"] if n["kafka"] != address)
-    whole.kill(victim["id"])
-    refusals = {KafkaError.NOT_ENOUGH_REPLICAS, KafkaError.NOT_ENOUGH_REPLICAS_AFTER_APPEND}
+    victim = next(n for n in failover_cluster.info["nodes"] if n["kafka"] != address)
+    failover_cluster.kill(victim["id"])
+    isr_errors = {KafkaError.NOT_ENOUGH_REPLICAS, KafkaError.NOT_ENOUGH_REPLICAS_AFTER_APPEND}
 
-    def refused():
-        leader = leader_address(whole.bootstrap, topic, but_not=(victim["kafka"],))
+    def rejected():
+        leader = leader_address(failover_cluster.bootstrap, topic, exclude=(victim["kafka"],))
         with RawConnection(leader) as broker:
-            return broker.produce(topic, batch([b"two"])).error in refusals
+            return broker.produce(topic, batch([b"two"])).error in isr_errors
 
-    eventually(refused, "acks=all is refused while one replica is away")
-    leader = leader_address(whole.bootstrap, topic, but_not=(victim["kafka"],))
+    eventually(rejected, "acks=all is rejected while one replica is down")
+    leader = leader_address(failover_cluster.bootstrap, topic, exclude=(victim["kafka"],))
     with RawConnection(leader) as broker:
         assert broker.produce(topic, batch([b"one is enough"]), acks=1).error == 0
-    whole.restart_ended()
+    failover_cluster.restart_ended()
 
     def accepted():
-        with RawConnection(leader_address(whole.bootstrap, topic)) as broker:
+        with RawConnection(leader_address(failover_cluster.bootstrap, topic)) as broker:
             return broker.produce(topic, batch([b"three again"])).error == 0
 
     eventually(accepted, "acks=all is accepted again")
 
 
 def end_of_epoch(broker, topic, epoch):
-    """What OffsetForLeaderEpoch says: the epoch that it found, and where that ends."""
+    """Return the epoch and end offset from OffsetForLeaderEpoch."""
     partition = {"partition": 0, "current_leader_epoch": -1, "leader_epoch": epoch}
     topics = [{"topic": topic, "partitions": [partition]}]
-    answer = ask(broker, OffsetForLeaderEpochRequest, 4, replica_id=-1, topics=topics)
-    found = partition_of(answer)
-    assert found.error_code == 0
-    return found.leader_epoch, found.end_offset
+    response = ask(broker, OffsetForLeaderEpochRequest, 4, replica_id=-1, topics=topics)
+    epoch_end = partition_of(response)
+    assert epoch_end.error_code == 0
+    return epoch_end.leader_epoch, epoch_end.end_offset
 
 
 def epoch_of(broker, topic):
     topics = [{"name": topic}]
-    answer = ask(broker, MetadataRequest, 9, topics=topics, allow_auto_topic_creation=False)
-    return partition_of(answer).leader_epoch
+    response = ask(broker, MetadataRequest, 9, topics=topics, allow_auto_topic_creation=False)
+    return partition_of(response).leader_epoch
 
 
-def test_a_new_leader_knows_where_older_epochs_end(whole, make_topic):
-    """KIP-320: so a consumer finds out whether what it has read is still there."""
+def test_new_leader_reports_end_offsets_of_older_epochs(failover_cluster, make_topic):
+    """Consumers rely on this to detect log truncation (KIP-320)."""
     topic = make_topic()
-    old_address = leader_address(whole.bootstrap, topic)
+    old_address = leader_address(failover_cluster.bootstrap, topic)
     with RawConnection(old_address) as broker:
         for _ in range(3):
             assert broker.produce(topic, batch([b"v"])).error == 0
         old = epoch_of(broker, topic)
         assert end_of_epoch(broker, topic, old) == (old, 3)
-    whole.kill(broker_on(whole, old_address))
-    address = leader_address(whole.bootstrap, topic, but_not=(old_address,))
+    failover_cluster.kill(broker_on(failover_cluster, old_address))
+    address = leader_address(failover_cluster.bootstrap, topic, exclude=(old_address,))
     with RawConnection(address) as broker:
         assert broker.produce(topic, batch([b"w"])).error == 0
         new = epoch_of(broker, topic)
@@ -150,7 +149,7 @@ def test_a_new_leader_knows_where_older_epochs_end(whole, make_topic):
         ahead = fetch(broker, topic, 3, current_leader_epoch=new + 1)
         assert ahead.error_code == KafkaError.UNKNOWN_LEADER_EPOCH
         assert fetch(broker, topic, 3, current_leader_epoch=new).error_code == 0
-        # The same when all of the old epoch is deleted: whoever has read it goes on behind it.
+        # Consumers can still resume after all records of the old epoch are deleted.
         partition = {"partition_index": 0, "offset": 3}
         topics = [{"name": topic, "partitions": [partition]}]
         deleted = ask(broker, DeleteRecordsRequest, 2, topics=topics, timeout_ms=30_000)
@@ -169,39 +168,39 @@ def test_a_new_leader_knows_where_older_epochs_end(whole, make_topic):
         consumer.close()
 
 
-def test_what_only_the_leader_has_is_not_read(whole, make_topic):
-    """Below the high watermark is what a majority has, whatever a producer waited for."""
+def test_unreplicated_records_are_not_visible(failover_cluster, make_topic):
+    """The high watermark requires a majority, regardless of the producer's acks."""
     topic = make_topic()
-    address = leader_address(whole.bootstrap, topic)
-    followers = [node["pid"] for node in whole.info["nodes"] if node["kafka"] != address]
+    address = leader_address(failover_cluster.bootstrap, topic)
+    followers = [node["pid"] for node in failover_cluster.info["nodes"] if node["kafka"] != address]
     with RawConnection(address) as broker:
         assert broker.produce(topic, batch([b"everywhere"])).error == 0
         try:
             for pid in followers:
                 os.kill(pid, signal.SIGSTOP)
-            # On a busy machine a thread may go on for a while.
+            # On a busy machine, threads do not stop immediately.
             eventually(lambda: all(map(is_stopped, followers)), "the followers to stop")
             assert broker.produce(topic, batch([b"here alone"]), acks=1) == Produced(0, 1)
-            answer = fetch(broker, topic, 1)
-            assert (answer.error_code, answer.high_watermark) == (0, 1)
-            assert not answer.records
+            response = fetch(broker, topic, 1)
+            assert (response.error_code, response.high_watermark) == (0, 1)
+            assert not response.records
             assert broker.end_offset(topic) == 1
         finally:
             for pid in followers:
                 os.kill(pid, signal.SIGCONT)
-    produce(whole.bootstrap, topic, [b"everywhere again"])
-    assert read_partition(whole.bootstrap, topic, 1)[0].value() == b"everywhere"
+    produce(failover_cluster.bootstrap, topic, [b"everywhere again"])
+    assert read_partition(failover_cluster.bootstrap, topic, 1)[0].value() == b"everywhere"
 
 
-def test_a_group_outlives_its_coordinator(whole, make_topic, unique):
+def test_group_survives_coordinator_failover(failover_cluster, make_topic, unique):
     topic, group = make_topic(partitions=2), unique("group")
     settings = {
-        "bootstrap.servers": whole.bootstrap,
+        "bootstrap.servers": failover_cluster.bootstrap,
         "group.id": group,
         "auto.offset.reset": "earliest",
         "enable.auto.commit": False,
     }
-    producer = Producer({"bootstrap.servers": whole.bootstrap})
+    producer = Producer({"bootstrap.servers": failover_cluster.bootstrap})
     consumer = Consumer(settings)
     consumer.subscribe([topic])
     try:
@@ -222,17 +221,17 @@ def test_a_group_outlives_its_coordinator(whole, make_topic, unique):
 
         read(10)
         consumer.commit(asynchronous=False)
-        # One of the three is the group's coordinator: ending each in turn ends it too.
-        for node in list(whole.info["nodes"]):
-            whole.kill(node["id"])
+        # Killing each node in turn also kills the coordinator.
+        for node in list(failover_cluster.info["nodes"]):
+            failover_cluster.kill(node["id"])
             time.sleep(1)
-            whole.restart_ended()
+            failover_cluster.restart_ended()
 
             def committed():
-                places = [TopicPartition(topic, p) for p in range(2)]
+                partitions = [TopicPartition(topic, p) for p in range(2)]
                 try:
-                    return [p.offset for p in consumer.committed(places, timeout=10)] == [5, 5]
-                except Exception:  # noqa: BLE001  the coordinator may be between two nodes
+                    return [p.offset for p in consumer.committed(partitions, timeout=10)] == [5, 5]
+                except Exception:  # noqa: BLE001  coordinator failover in progress
                     return False
 
             eventually(committed, "the committed offsets are known again")

@@ -1,4 +1,4 @@
-"""The committed messages are what the generator makes of Kafka's descriptions."""
+"""The checked-in protocol code matches what the generator produces from Kafka's schemas."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ GENERATOR = ROOT / "broker/engine/crates/wire/generate.py"
 @pytest.mark.timeout(900)
 def test_the_messages_are_up_to_date():
     cargo = Path.home() / ".cargo/bin"
-    done = subprocess.run(
+    completed = subprocess.run(
         [sys.executable, "-B", str(GENERATOR), "--check"],
         check=False,
         env={**os.environ, "PATH": f"{os.environ['PATH']}:{cargo}"},
@@ -24,4 +24,4 @@ def test_the_messages_are_up_to_date():
         text=True,
         timeout=600,
     )
-    assert done.returncode == 0, done.stderr
+    assert completed.returncode == 0, completed.stderr

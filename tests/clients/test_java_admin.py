@@ -1,4 +1,4 @@
-"""Every method of Java's Admin comes to the same as with Apache Kafka."""
+"""Every Java Admin method has the same outcome as on Apache Kafka."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ import pytest
 sys.path.insert(0, str(Path(__file__).parent / "java"))
 
 from javatools import JavaTools
-from transcript import ADMIN, VERSION, ask_admin, check, listed, read_admin
+from transcript import ADMIN, VERSION, run_admin_check, check, documented_differences, read_admin
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -21,8 +21,8 @@ if TYPE_CHECKING:
 
 @pytest.mark.timeout(600)
 def test_every_method(dev_cluster: DevCluster, unique: Callable[[str], str]) -> None:
-    asked = ask_admin(JavaTools.assemble(VERSION), dev_cluster.bootstrap, unique("java"))
-    ours, theirs = read_admin(asked), read_admin(ADMIN.read_text(encoding="utf-8"))
+    output = run_admin_check(JavaTools.assemble(VERSION), dev_cluster.bootstrap, unique("java"))
+    ours, theirs = read_admin(output), read_admin(ADMIN.read_text(encoding="utf-8"))
     assert [name for name, _ in ours] == [name for name, _ in theirs]
     assert not any("never called" in outcome for _, outcome in ours)
-    check(ours, theirs, listed("Admin"))
+    check(ours, theirs, documented_differences("Admin"))

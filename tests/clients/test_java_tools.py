@@ -1,4 +1,4 @@
-"""The Java client through Kafka's own tools, of an older and of the newest release."""
+"""The Java client and command-line tools of Kafka 3.9 and 4.3."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from rawkafka import batch
 
 sys.path.insert(0, str(Path(__file__).parent / "java"))
 
-from transcript import VERSION, check, listed, read_tools, replay
+from transcript import VERSION, check, documented_differences, read_tools, replay
 
 TOOLS = "org.apache.kafka.tools"
 TOPICS = f"{TOOLS}.TopicCommand"
@@ -25,7 +25,7 @@ TRANSACTIONS = f"{TOOLS}.TransactionsCommand"
 PROGRAM = Path(__file__).parent / "java/TransactionCheck.java"
 CONSUMER = f"{TOOLS}.consumer.ConsoleConsumer"
 PRODUCER = {"3.9.1": "kafka.tools.ConsoleProducer", "4.3.1": f"{TOOLS}.ConsoleProducer"}
-# The codecs' framing has not changed between the releases: the older one shows two of them.
+# Codec framing is the same in both releases, so two codecs suffice for the older one.
 CODECS = {"3.9.1": ["snappy", "lz4"], "4.3.1": ["none", "gzip", "snappy", "lz4", "zstd"]}
 pytestmark = pytest.mark.timeout(600)
 
@@ -36,92 +36,96 @@ def tools(request) -> JavaTools:
 
 
 @pytest.fixture
-def ask(tools, bootstrap):
-    """Runs a tool against the cluster and returns what it printed."""
+def run_tool(tools, bootstrap):
+    """Return a function that runs a tool against the cluster and returns its output."""
 
     def run(tool: str, *args: str, stdin: str = "", status: int | None = 0) -> str:
-        done = tools.run(tool, "--bootstrap-server", bootstrap, *args, stdin=stdin, status=status)
-        return done.stdout + done.stderr
+        completed = tools.run(
+            tool, "--bootstrap-server", bootstrap, *args, stdin=stdin, status=status
+        )
+        return completed.stdout + completed.stderr
 
     return run
 
 
-def test_topic_command(ask, unique):
+def test_topic_command(run_tool, unique):
     topic = unique("topic")
     size = ("--partitions", "3", "--replication-factor", "3")
-    created = ask(TOPICS, "--create", "--topic", topic, *size, "--config", "retention.ms=86400000")
+    created = run_tool(
+        TOPICS, "--create", "--topic", topic, *size, "--config", "retention.ms=86400000"
+    )
     assert f"Created topic {topic}" in created
-    assert topic in ask(TOPICS, "--list").split()
-    described = ask(TOPICS, "--describe", "--topic", topic)
+    assert topic in run_tool(TOPICS, "--list").split()
+    described = run_tool(TOPICS, "--describe", "--topic", topic)
     assert re.search(r"PartitionCount: 3\s+ReplicationFactor: 3", described)
     assert "retention.ms=86400000" in described
     assert len(re.findall(r"Partition: \d\s+Leader: \d", described)) == 3
-    ask(TOPICS, "--alter", "--topic", topic, "--partitions", "4")
-    assert "PartitionCount: 4" in ask(TOPICS, "--describe", "--topic", topic)
-    refused = ask(TOPICS, "--create", "--topic", topic, *size, status=1)
-    assert "already exists" in refused
-    ask(TOPICS, "--delete", "--topic", topic)
-    assert topic not in ask(TOPICS, "--list").split()
+    run_tool(TOPICS, "--alter", "--topic", topic, "--partitions", "4")
+    assert "PartitionCount: 4" in run_tool(TOPICS, "--describe", "--topic", topic)
+    rejected = run_tool(TOPICS, "--create", "--topic", topic, *size, status=1)
+    assert "already exists" in rejected
+    run_tool(TOPICS, "--delete", "--topic", topic)
+    assert topic not in run_tool(TOPICS, "--list").split()
 
 
-def test_config_command(tools, ask, make_topic):
+def test_config_command(tools, run_tool, make_topic):
     topic = make_topic()
     entity = ("--entity-type", "topics", "--entity-name", topic)
     command = CONFIGS[tools.version]
-    ask(
+    run_tool(
         command, *entity, "--alter", "--add-config", "retention.ms=123456,max.message.bytes=2000000"
     )
-    described = ask(command, *entity, "--describe")
+    described = run_tool(command, *entity, "--describe")
     assert "retention.ms=123456" in described
     assert "max.message.bytes=2000000" in described
-    ask(command, *entity, "--alter", "--delete-config", "retention.ms")
-    assert "retention.ms" not in ask(command, *entity, "--describe")
-    everything = ask(command, *entity, "--describe", "--all")
+    run_tool(command, *entity, "--alter", "--delete-config", "retention.ms")
+    assert "retention.ms" not in run_tool(command, *entity, "--describe")
+    everything = run_tool(command, *entity, "--describe", "--all")
     assert re.search(r"min\.insync\.replicas=\d", everything)
 
 
-def test_console_producer_and_consumer(tools, ask, make_topic, unique):
+def test_console_producer_and_consumer(tools, run_tool, make_topic, unique):
     topic, group = make_topic(), unique("group")
     keyed = ("--property", "parse.key=true", "--property", "key.separator==")
     lines = "".join(f"k{n}=value {n}\n" for n in range(20))
-    ask(PRODUCER[tools.version], "--topic", topic, *keyed, stdin=lines)
-    shown = ("--property", "print.key=true", "--property", "key.separator==")
-    some = ("--topic", topic, "--group", group, "--timeout-ms", "60000", *shown)
-    first = ask(CONSUMER, *some, "--from-beginning", "--max-messages", "12").splitlines()
-    second = ask(CONSUMER, *some, "--max-messages", "8").splitlines()
+    run_tool(PRODUCER[tools.version], "--topic", topic, *keyed, stdin=lines)
+    formatting = ("--property", "print.key=true", "--property", "key.separator==")
+    args = ("--topic", topic, "--group", group, "--timeout-ms", "60000", *formatting)
+    first = run_tool(CONSUMER, *args, "--from-beginning", "--max-messages", "12").splitlines()
+    second = run_tool(CONSUMER, *args, "--max-messages", "8").splitlines()
     read = [line for line in first + second if line.startswith("k")]
     assert read == lines.splitlines()
 
 
-def test_consumer_groups_command(ask, make_topic, unique):
+def test_consumer_groups_command(run_tool, make_topic, unique):
     topic, group = make_topic(), unique("group")
-    ask(f"{TOOLS}.consumer.ConsoleConsumer", "--topic", topic, "--group", group,
+    run_tool(f"{TOOLS}.consumer.ConsoleConsumer", "--topic", topic, "--group", group,
         "--timeout-ms", "8000", status=None)  # fmt: skip
-    assert group in ask(GROUPS, "--list").split()
-    state = ask(GROUPS, "--describe", "--group", group, "--state")
+    assert group in run_tool(GROUPS, "--list").split()
+    state = run_tool(GROUPS, "--describe", "--group", group, "--state")
     assert re.search(rf"{re.escape(group)}\s.*\bEmpty\b", state)
-    some = ("--group", group, "--topic", topic)
-    reset = ask(GROUPS, "--reset-offsets", *some, "--to-offset", "0", "--execute")
+    args = ("--group", group, "--topic", topic)
+    reset = run_tool(GROUPS, "--reset-offsets", *args, "--to-offset", "0", "--execute")
     assert re.search(rf"{re.escape(group)}\s+{re.escape(topic)}\s+0\s+0", reset)
-    offsets = ask(GROUPS, "--describe", "--group", group)
+    offsets = run_tool(GROUPS, "--describe", "--group", group)
     assert re.search(rf"{re.escape(group)}\s+{re.escape(topic)}\s+0\s+0\s+0\s+0", offsets)
-    deleted = ask(GROUPS, "--delete", "--group", group)
+    deleted = run_tool(GROUPS, "--delete", "--group", group)
     assert "successful" in deleted
-    assert group not in ask(GROUPS, "--list").split()
+    assert group not in run_tool(GROUPS, "--list").split()
 
 
 def test_performance_tools(tools, bootstrap, make_topic):
-    """One topic gets a load in every codec; a consumer reads them all in one go."""
+    """Produce with each codec to one topic, then consume all of it."""
     topic, records = make_topic(partitions=3), 3000
     load = ("--num-records", str(records), "--record-size", "200", "--throughput", "-1")
     properties = ("--producer-props", f"bootstrap.servers={bootstrap}", "acks=all")
     codecs = CODECS[tools.version]
     for codec in codecs:
-        done = tools.run(
+        completed = tools.run(
             f"{TOOLS}.ProducerPerformance",
             *("--topic", topic, *load, *properties, f"compression.type={codec}"),
         )
-        assert f"{records} records sent" in done.stdout
+        assert f"{records} records sent" in completed.stdout
     count = "--messages" if tools.version.startswith("3.") else "--num-records"
     total = records * len(codecs)
     read = tools.run(
@@ -133,49 +137,49 @@ def test_performance_tools(tools, bootstrap, make_topic):
     assert int(last.split(",")[4]) == total
 
 
-def test_offsets_and_versions_tools(ask, tools, bootstrap, make_topic):
+def test_offsets_and_versions_tools(run_tool, tools, bootstrap, make_topic):
     topic = make_topic(partitions=2)
-    ask(PRODUCER[tools.version], "--topic", topic, stdin="a\nb\nc\n")
-    shown = ask(f"{TOOLS}.GetOffsetShell", "--topic", topic).split()
-    ends = [line.split(":") for line in shown if line.startswith(f"{topic}:")]
+    run_tool(PRODUCER[tools.version], "--topic", topic, stdin="a\nb\nc\n")
+    output = run_tool(f"{TOOLS}.GetOffsetShell", "--topic", topic).split()
+    ends = [line.split(":") for line in output if line.startswith(f"{topic}:")]
     assert sorted(partition for _, partition, _ in ends) == ["0", "1"]
     assert sum(int(end) for _, _, end in ends) == 3
     command = f"{TOOLS}.BrokerApiVersionsCommand"
     if tools.version.startswith("3."):
         command = "kafka.admin.BrokerApiVersionsCommand"
-    versions = ask(command)
+    versions = run_tool(command)
     assert versions.count("(id: ") == len(bootstrap.split(","))
     assert re.search(r"Produce\(0\): 0 to \d+", versions)
 
 
-def test_delete_records_command(tools, ask, make_topic, tmp_path):
+def test_delete_records_command(tools, run_tool, make_topic, tmp_path):
     topic = make_topic()
-    ask(PRODUCER[tools.version], "--topic", topic, stdin="a\nb\nc\n")
-    wanted = {"partitions": [{"topic": topic, "partition": 0, "offset": 2}], "version": 1}
+    run_tool(PRODUCER[tools.version], "--topic", topic, stdin="a\nb\nc\n")
+    offsets = {"partitions": [{"topic": topic, "partition": 0, "offset": 2}], "version": 1}
     file = tmp_path / "offsets.json"
-    file.write_text(json.dumps(wanted))
-    said = ask(f"{TOOLS}.DeleteRecordsCommand", "--offset-json-file", str(file))
-    assert f"partition: {topic}-0\tlow_watermark: 2" in said
-    shown = ask(f"{TOOLS}.GetOffsetShell", "--topic", topic, "--time", "-2")
-    assert f"{topic}:0:2" in shown.split()
+    file.write_text(json.dumps(offsets))
+    deleted = run_tool(f"{TOOLS}.DeleteRecordsCommand", "--offset-json-file", str(file))
+    assert f"partition: {topic}-0\tlow_watermark: 2" in deleted
+    output = run_tool(f"{TOOLS}.GetOffsetShell", "--topic", topic, "--time", "-2")
+    assert f"{topic}:0:2" in output.split()
 
 
-def test_transactions(tools, ask, bootstrap, make_topic, unique):
+def test_transactions(tools, run_tool, bootstrap, make_topic, unique):
     source, target, name = make_topic(), make_topic(), unique("id")
-    done = tools.run(str(PROGRAM), bootstrap, source, target, name)
-    assert done.stdout.split() == ["fine"]
-    listed = ask(TRANSACTIONS, "list")
-    assert re.search(rf"^{name}\s+\d+\s+\d+\s+Empty", listed, re.MULTILINE)
-    described = ask(TRANSACTIONS, "describe", "--transactional-id", name)
+    completed = tools.run(str(PROGRAM), bootstrap, source, target, name)
+    assert completed.stdout.split() == ["fine"]
+    listing = run_tool(TRANSACTIONS, "list")
+    assert re.search(rf"^{name}\s+\d+\s+\d+\s+Empty", listing, re.MULTILINE)
+    described = run_tool(TRANSACTIONS, "describe", "--transactional-id", name)
     assert re.search(rf"{name}\s+\d+\s+\d+\s+Empty", described)
-    producers = ask(TRANSACTIONS, "describe-producers", "--topic", source, "--partition", "0")
+    producers = run_tool(TRANSACTIONS, "describe-producers", "--topic", source, "--partition", "0")
     assert re.search(r"^\d+\s+\d+\s+\d+\s+-?\d+\s+\S+\s+None", producers, re.MULTILINE)
 
 
-def test_every_tool_says_what_it_says_to_kafka(tmp_path):
-    """On a cluster of its own: lists show all that is there."""
+def test_tool_output_matches_apache_kafka(tmp_path):
+    """Use a dedicated cluster, because list commands would show other tests' resources."""
     cluster = DevCluster.up(tmp_path / "cluster", 3)
-    rows = listed("Kafka's tools")
+    rows = documented_differences("Kafka's tools")
     try:
         ours = replay(JavaTools.assemble(VERSION), cluster.bootstrap, rows, tmp_path)
     finally:
@@ -184,11 +188,11 @@ def test_every_tool_says_what_it_says_to_kafka(tmp_path):
     assert not cluster.unexpected_log_lines()
 
 
-def test_replica_verification(bootstrap, at_leader, make_topic):
+def test_replica_verification(bootstrap, connect_to_leader, make_topic):
     topic = make_topic()
-    assert produce(at_leader(topic), topic, batch([b"v"])).error_code == 0
-    asked = ("--broker-list", bootstrap, "--topics-include", topic, "--report-interval-ms", "500")
-    with JavaTools.assemble(VERSION).toolbox() as box:
+    assert produce(connect_to_leader(topic), topic, batch([b"v"])).error_code == 0
+    args = ("--broker-list", bootstrap, "--topics-include", topic, "--report-interval-ms", "500")
+    with JavaTools.assemble(VERSION).toolbox() as toolbox:
         verify = f"{TOOLS}.ReplicaVerificationTool"
-        _, said = box.run(verify, *asked, "--time", "-2", until="max lag")
-    assert f"max lag is 0 for partition {topic}-0 at offset 1 among 1 partitions" in said
+        _, output = toolbox.run(verify, *args, "--time", "-2", until="max lag")
+    assert f"max lag is 0 for partition {topic}-0 at offset 1 among 1 partitions" in output

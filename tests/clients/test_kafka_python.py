@@ -27,13 +27,13 @@ def kp_admin(servers):
 
 
 def read(consumer, count, seconds=WAIT_SECONDS):
-    found = []
+    received = []
     deadline = time.monotonic() + seconds
-    while len(found) < count:
-        assert time.monotonic() < deadline, f"{len(found)} of {count} records"
+    while len(received) < count:
+        assert time.monotonic() < deadline, f"{len(received)} of {count} records"
         for records in consumer.poll(timeout_ms=500).values():
-            found.extend(records)
-    return found
+            received.extend(records)
+    return received
 
 
 def test_topics(kp_admin, unique):
@@ -42,8 +42,8 @@ def test_topics(kp_admin, unique):
     eventually(lambda: topic in kp_admin.list_topics(), "the topic is listed")
 
     def partitions():
-        (found,) = kp_admin.describe_topics([topic])
-        return len(found["partitions"])
+        (description,) = kp_admin.describe_topics([topic])
+        return len(description["partitions"])
 
     eventually(lambda: partitions() == 3, "three partitions")
     with pytest.raises(TopicAlreadyExistsError):
@@ -64,8 +64,8 @@ def test_configs(kp_admin, make_topic):
     kp_admin.alter_configs([change])
 
     def retention():
-        asked = kp_admin.describe_configs([ConfigResource(ConfigResourceType.TOPIC, topic)])
-        return "77000" in str(asked)
+        configs = kp_admin.describe_configs([ConfigResource(ConfigResourceType.TOPIC, topic)])
+        return "77000" in str(configs)
 
     eventually(retention, "the changed retention is shown")
 
@@ -76,13 +76,13 @@ def test_records_are_deleted(kp_admin, servers, make_topic):
     for n in range(5):
         producer.send(topic, b"%d" % n, partition=0)
     producer.close()
-    place = TopicPartition(topic, 0)
-    deleted = kp_admin.delete_records({place: 3}, timeout_ms=WAIT_SECONDS * 1000)
-    assert deleted[place]["low_watermark"] == 3
+    partition = TopicPartition(topic, 0)
+    deleted = kp_admin.delete_records({partition: 3}, timeout_ms=WAIT_SECONDS * 1000)
+    assert deleted[partition]["low_watermark"] == 3
     consumer = KafkaConsumer(bootstrap_servers=servers, auto_offset_reset="earliest")
-    consumer.assign([place])
-    assert consumer.beginning_offsets([place]) == {place: 3}
-    consumer.seek(place, 0)
+    consumer.assign([partition])
+    assert consumer.beginning_offsets([partition]) == {partition: 3}
+    consumer.seek(partition, 0)
     assert [record.value for record in read(consumer, 2)] == [b"3", b"4"]
     consumer.close()
 
@@ -106,11 +106,11 @@ def test_records(servers, make_topic, acks):
     producer.close()
     consumer = KafkaConsumer(bootstrap_servers=servers, auto_offset_reset="earliest")
     consumer.assign([TopicPartition(topic, 0)])
-    found = read(consumer, 51)
+    records = read(consumer, 51)
     consumer.close()
-    assert [record.key for record in found[:50]] == [b"k%d" % n for n in range(50)]
-    assert found[7].headers == [("h", b"7")]
-    assert (found[50].key, found[50].value) == (b"tombstone", None)
+    assert [record.key for record in records[:50]] == [b"k%d" % n for n in range(50)]
+    assert records[7].headers == [("h", b"7")]
+    assert (records[50].key, records[50].value) == (b"tombstone", None)
 
 
 def test_an_idempotent_producer(servers, make_topic):
@@ -150,17 +150,17 @@ def test_a_group_commits_and_resumes(servers, make_topic, unique):
 def test_two_members_and_their_description(servers, kp_admin, make_topic, unique):
     topic, group = make_topic(partitions=4), unique("group")
     settings = {"bootstrap_servers": servers, "group_id": group, "auto_offset_reset": "earliest"}
-    held: dict[int, int] = {}
+    assigned_counts: dict[int, int] = {}
     stop = threading.Event()
 
     def member(number):
-        # A thread each, and long polls: kafka-python 3.0 drops an assignment that arrives when the
-        # poll which asked for it is over.
+        # Use one thread per member and long polls: kafka-python 3.0 drops an assignment that
+        # arrives after the poll that requested it has returned.
         consumer = KafkaConsumer(topic, **settings)
         try:
             while not stop.is_set():
                 consumer.poll(timeout_ms=5000)
-                held[number] = len(consumer.assignment())
+                assigned_counts[number] = len(consumer.assignment())
         finally:
             consumer.close()
 
@@ -168,7 +168,7 @@ def test_two_members_and_their_description(servers, kp_admin, make_topic, unique
     for thread in threads:
         thread.start()
     try:
-        eventually(lambda: held == {0: 2, 1: 2}, "two partitions each")
+        eventually(lambda: assigned_counts == {0: 2, 1: 2}, "two partitions each")
         assert group in str(kp_admin.list_groups())
         assert "Stable" in str(kp_admin.describe_groups([group]))
     finally:
@@ -186,8 +186,8 @@ def test_offsets_by_time(servers, make_topic):
     producer.close()
     consumer = KafkaConsumer(bootstrap_servers=servers)
     partition = TopicPartition(topic, 0)
-    found = consumer.offsets_for_times({partition: RECENT_MS + 2500})[partition]
-    assert (found.offset, found.timestamp) == (3, RECENT_MS + 3000)
+    match = consumer.offsets_for_times({partition: RECENT_MS + 2500})[partition]
+    assert (match.offset, match.timestamp) == (3, RECENT_MS + 3000)
     assert consumer.beginning_offsets([partition]) == {partition: 0}
     assert consumer.end_offsets([partition]) == {partition: 5}
     consumer.close()

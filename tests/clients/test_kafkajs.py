@@ -1,4 +1,4 @@
-"""kafkajs 2: a program of ours (kafkajs/check.js) that checks what it sees, one scenario a test."""
+"""KafkaJS 2, tested through the scenarios in kafkajs/check.js."""
 
 from __future__ import annotations
 
@@ -9,30 +9,29 @@ from pathlib import Path
 import pytest
 from nodetools import node_modules
 
-FOLDER = Path(__file__).parent / "kafkajs"
+PROJECT_DIR = Path(__file__).parent / "kafkajs"
 RUN_SECONDS = 200
 
 
 @pytest.fixture(scope="module")
 def modules() -> Path:
-    """kafkajs as the lock file pins it, installed once into the cache."""
-    return node_modules(FOLDER)
+    return node_modules(PROJECT_DIR)
 
 
 @pytest.fixture
 def check(modules, bootstrap):
-    """Runs a scenario of the program; fails with what it says."""
+    """Return a function that runs a scenario and asserts that it passes."""
 
     def run(scenario: str, *names: str) -> None:
-        done = subprocess.run(
-            ["node", str(FOLDER / "check.js"), bootstrap, scenario, *names],
+        completed = subprocess.run(
+            ["node", str(PROJECT_DIR / "check.js"), bootstrap, scenario, *names],
             check=False,
             env={**os.environ, "NODE_PATH": str(modules), "KAFKAJS_NO_PARTITIONER_WARNING": "1"},
             capture_output=True,
             text=True,
             timeout=RUN_SECONDS,
         )
-        assert done.returncode == 0, done.stdout[-4000:] + done.stderr[-4000:]
+        assert completed.returncode == 0, completed.stdout[-4000:] + completed.stderr[-4000:]
 
     return run
 

@@ -1,4 +1,4 @@
-"""kcat: what people type first to look at a cluster."""
+"""kcat: metadata, produce, consume and offset queries."""
 
 from __future__ import annotations
 
@@ -13,10 +13,10 @@ RUN_SECONDS = 60
 
 @pytest.fixture
 def kcat(bootstrap):
-    """Runs kcat against the cluster; returns what it printed."""
+    """Return a function that runs kcat and returns its stdout."""
 
     def run(*args: str, stdin: str = "") -> str:
-        done = subprocess.run(
+        completed = subprocess.run(
             ["kcat", "-b", bootstrap, *args],
             input=stdin,
             check=False,
@@ -24,37 +24,37 @@ def kcat(bootstrap):
             text=True,
             timeout=RUN_SECONDS,
         )
-        assert done.returncode == 0, done.stderr
-        return done.stdout
+        assert completed.returncode == 0, completed.stderr
+        return completed.stdout
 
     return run
 
 
 def test_the_cluster_is_listed(kcat, make_topic, bootstrap):
     topic = make_topic(partitions=2)
-    listed = json.loads(kcat("-L", "-J"))
-    assert sorted(broker["name"] for broker in listed["brokers"]) == sorted(bootstrap.split(","))
-    assert listed["controllerid"] in {broker["id"] for broker in listed["brokers"]}
+    metadata = json.loads(kcat("-L", "-J"))
+    assert sorted(broker["name"] for broker in metadata["brokers"]) == sorted(bootstrap.split(","))
+    assert metadata["controllerid"] in {broker["id"] for broker in metadata["brokers"]}
 
     def partitions():
-        (found,) = json.loads(kcat("-L", "-J", "-t", topic))["topics"]
-        return found["partitions"]
+        (description,) = json.loads(kcat("-L", "-J", "-t", topic))["topics"]
+        return description["partitions"]
 
-    assert [(one["partition"], len(one["replicas"])) for one in partitions()] == [(0, 3), (1, 3)]
-    eventually(lambda: all(len(one["isrs"]) == 3 for one in partitions()), "all are in sync")
+    assert [(p["partition"], len(p["replicas"])) for p in partitions()] == [(0, 3), (1, 3)]
+    eventually(lambda: all(len(p["isrs"]) == 3 for p in partitions()), "all are in sync")
 
 
 @pytest.mark.parametrize("codec", ["none", "gzip", "snappy", "lz4"])
-def test_records_come_back(kcat, make_topic, codec):
+def test_records_round_trip(kcat, make_topic, codec):
     topic = make_topic()
     lines = [f"key-{number}:value-{number}" for number in range(100)]
-    sent = ("-P", "-t", topic, "-K:", "-z", codec, "-H", "from=kcat")
-    kcat(*sent, stdin="".join(f"{line}\n" for line in lines))
-    whole = ("-C", "-t", topic, "-e", "-q", "-o", "beginning")
-    assert kcat(*whole, "-K:").splitlines() == lines
-    told = kcat(*whole, "-c1", "-f", "%p %o %k %s %h\n")
-    assert told == "0 0 key-0 value-0 from=kcat\n"
-    # The last ten, as one asks for the tail of a topic.
+    produce_args = ("-P", "-t", topic, "-K:", "-z", codec, "-H", "from=kcat")
+    kcat(*produce_args, stdin="".join(f"{line}\n" for line in lines))
+    consume_args = ("-C", "-t", topic, "-e", "-q", "-o", "beginning")
+    assert kcat(*consume_args, "-K:").splitlines() == lines
+    formatted = kcat(*consume_args, "-c1", "-f", "%p %o %k %s %h\n")
+    assert formatted == "0 0 key-0 value-0 from=kcat\n"
+    # A negative offset reads the tail of the topic.
     assert kcat("-C", "-t", topic, "-e", "-q", "-o", "-10", "-K:").splitlines() == lines[-10:]
 
 
@@ -63,11 +63,11 @@ def test_offsets_are_found_by_time(kcat, make_topic):
     kcat("-P", "-t", topic, stdin="one\ntwo\n")
     first = int(kcat("-C", "-t", topic, "-e", "-q", "-c1", "-f", "%T"))
     assert kcat("-Q", "-t", f"{topic}:0:{first}").strip() == f"{topic} [0] offset 0"
-    # There is none so late.
+    # No record has such a late timestamp.
     assert kcat("-Q", "-t", f"{topic}:0:{first + 86_400_000}").strip() == f"{topic} [0] offset -1"
 
 
-def test_a_group_goes_on_where_it_was(kcat, make_topic, unique):
+def test_group_resumes_from_its_committed_offset(kcat, make_topic, unique):
     topic, group = make_topic(), unique("group")
     member = ("-G", group, "-X", "auto.offset.reset=earliest", "-q", "-e", topic)
     kcat("-P", "-t", topic, stdin="one\ntwo\n")

@@ -26,7 +26,7 @@ DAY_MS = 86_400_000
 
 
 def code_of(future) -> int:
-    """The error code that a future fails with; 0 when it does not."""
+    """Return a future's error code, or 0 if it succeeds."""
     error = future.exception(WAIT_SECONDS)
     if error is None:
         return KafkaError.NO_ERROR
@@ -39,14 +39,14 @@ def create(admin, topic, partitions=1, replicas=1, config=None, **options):
     return admin.create_topics([new], **options)[topic]
 
 
-def test_a_topic_from_creation_to_deletion(admin, unique):
+def test_topic_lifecycle(admin, unique):
     topic = unique("topic")
     create(admin, topic, 3, 3, operation_timeout=WAIT_SECONDS).result(WAIT_SECONDS)
 
     def described():
-        found = admin.describe_topics(TopicCollection([topic]))[topic].result(WAIT_SECONDS)
-        led = all(p.leader is not None and len(p.isr) == 3 for p in found.partitions)
-        return found if led else None
+        info = admin.describe_topics(TopicCollection([topic]))[topic].result(WAIT_SECONDS)
+        in_sync = all(p.leader is not None and len(p.isr) == 3 for p in info.partitions)
+        return info if in_sync else None
 
     description = eventually(described, "every replica in sync")
     assert [p.id for p in description.partitions] == [0, 1, 2]
@@ -63,7 +63,7 @@ def test_a_topic_from_creation_to_deletion(admin, unique):
     assert code_of(again) == KafkaError.UNKNOWN_TOPIC_OR_PART
 
 
-def test_a_topic_of_the_same_name_starts_empty(admin, bootstrap, make_topic):
+def test_recreated_topic_starts_empty(admin, bootstrap, make_topic):
     topic = make_topic()
     produce(bootstrap, topic, [b"old"] * 3)
     admin.delete_topics([topic], operation_timeout=WAIT_SECONDS)[topic].result(WAIT_SECONDS)
@@ -72,9 +72,9 @@ def test_a_topic_of_the_same_name_starts_empty(admin, bootstrap, make_topic):
     )
 
     def end():
-        asked = admin.list_offsets({TopicPartition(topic, 0): OffsetSpec.latest()})
-        error = asked[TopicPartition(topic, 0)].exception(WAIT_SECONDS)
-        return None if error else asked[TopicPartition(topic, 0)].result().offset + 1
+        futures = admin.list_offsets({TopicPartition(topic, 0): OffsetSpec.latest()})
+        error = futures[TopicPartition(topic, 0)].exception(WAIT_SECONDS)
+        return None if error else futures[TopicPartition(topic, 0)].result().offset + 1
 
     assert eventually(end, "a leader of the new topic") == 1
 
@@ -93,39 +93,39 @@ def test_a_topic_of_the_same_name_starts_empty(admin, bootstrap, make_topic):
         ({"config": {"cleanup.policy": "burn"}}, KafkaError.INVALID_CONFIG),
     ],
 )
-def test_a_wrong_topic_is_refused_with_kafkas_code(admin, unique, change, code):
+def test_invalid_topic_is_rejected_with_kafka_error_code(admin, unique, change, code):
     topic = change.get("topic") or unique("topic")
     rest = {key: value for key, value in change.items() if key != "topic"}
     assert code_of(create(admin, topic, **rest)) == code
     assert topic not in admin.list_topics(timeout=WAIT_SECONDS).topics
 
 
-def test_a_topic_that_exists_and_one_that_does_not(admin, make_topic, unique):
+def test_duplicate_creation_and_unknown_deletion_fail(admin, make_topic, unique):
     topic = make_topic()
     assert code_of(create(admin, topic)) == KafkaError.TOPIC_ALREADY_EXISTS
     missing = unique("missing")
     assert code_of(admin.delete_topics([missing])[missing]) == KafkaError.UNKNOWN_TOPIC_OR_PART
 
 
-def test_validation_alone_creates_nothing(admin, unique):
+def test_validate_only_creates_nothing(admin, unique):
     topic = unique("topic")
     create(admin, topic, 2, 3, validate_only=True).result(WAIT_SECONDS)
     assert topic not in admin.list_topics(timeout=WAIT_SECONDS).topics
 
 
-def test_replicas_where_they_were_asked_for(admin, unique):
+def test_manual_replica_assignment(admin, unique):
     brokers = sorted(admin.list_topics(timeout=WAIT_SECONDS).brokers)
     topic = unique("topic")
-    wanted = [[brokers[2], brokers[0]], [brokers[1], brokers[2]]]
-    new = NewTopic(topic, num_partitions=2, replica_assignment=wanted)
+    assignment = [[brokers[2], brokers[0]], [brokers[1], brokers[2]]]
+    new = NewTopic(topic, num_partitions=2, replica_assignment=assignment)
     admin.create_topics([new])[topic].result(WAIT_SECONDS)
     try:
 
         def replicas():
-            found = admin.list_topics(topic, timeout=WAIT_SECONDS).topics[topic].partitions
-            return [list(found[p].replicas) for p in sorted(found)]
+            partitions = admin.list_topics(topic, timeout=WAIT_SECONDS).topics[topic].partitions
+            return [list(partitions[p].replicas) for p in sorted(partitions)]
 
-        eventually(lambda: replicas() == wanted, "the asked-for assignment")
+        eventually(lambda: replicas() == assignment, "the requested assignment")
     finally:
         admin.delete_topics([topic])[topic].result(WAIT_SECONDS)
 
@@ -139,12 +139,12 @@ def test_partitions_grow_and_never_shrink(admin, bootstrap, make_topic):
         "five partitions",
     )
     for count in (5, 3):
-        refused = admin.create_partitions([NewPartitions(topic, count)])[topic]
-        assert code_of(refused) == KafkaError.INVALID_PARTITIONS
-    asked = {TopicPartition(topic, p): OffsetSpec.latest() for p in range(5)}
+        rejected = admin.create_partitions([NewPartitions(topic, count)])[topic]
+        assert code_of(rejected) == KafkaError.INVALID_PARTITIONS
+    specs = {TopicPartition(topic, p): OffsetSpec.latest() for p in range(5)}
 
     def ends():
-        futures = admin.list_offsets(asked)
+        futures = admin.list_offsets(specs)
         if any(future.exception(WAIT_SECONDS) for future in futures.values()):
             return None
         return [futures[p].result().offset for p in sorted(futures, key=lambda p: p.partition)]
@@ -163,15 +163,15 @@ def alter(admin, topic, key, value, operation=AlterConfigOpType.SET):
     return admin.incremental_alter_configs([resource])[resource]
 
 
-def test_a_topics_configuration(admin, make_topic):
+def test_describe_and_alter_topic_config(admin, make_topic):
     topic = make_topic(retention_ms=str(DAY_MS))
-    found = configs(admin, topic)
-    assert found["retention.ms"].value == str(DAY_MS)
-    assert found["retention.ms"].source == ConfigSource.DYNAMIC_TOPIC_CONFIG.value
-    assert found["cleanup.policy"].value == "delete"
-    assert found["cleanup.policy"].is_default
+    entries = configs(admin, topic)
+    assert entries["retention.ms"].value == str(DAY_MS)
+    assert entries["retention.ms"].source == ConfigSource.DYNAMIC_TOPIC_CONFIG.value
+    assert entries["cleanup.policy"].value == "delete"
+    assert entries["cleanup.policy"].is_default
     for key in ("segment.bytes", "retention.bytes", "min.insync.replicas", "max.message.bytes"):
-        assert found[key].value is not None, key
+        assert entries[key].value is not None, key
 
     alter(admin, topic, "retention.ms", str(2 * DAY_MS)).result(WAIT_SECONDS)
     alter(admin, topic, "max.message.bytes", "2000000").result(WAIT_SECONDS)
@@ -185,21 +185,21 @@ def test_a_topics_configuration(admin, make_topic):
     eventually(lambda: configs(admin, topic)["retention.ms"].is_default, "the default again")
 
 
-def test_a_wrong_configuration_is_refused(admin, make_topic, unique):
+def test_invalid_config_is_rejected(admin, make_topic, unique):
     topic = make_topic()
     for key, value in [("retention.ms", "-7"), ("no.such.key", "1"), ("segment.bytes", "x")]:
         assert code_of(alter(admin, topic, key, value)) == KafkaError.INVALID_CONFIG, key
     missing = alter(admin, unique("missing"), "retention.ms", "1")
     assert code_of(missing) == KafkaError.UNKNOWN_TOPIC_OR_PART
     resource = ConfigResource(ConfigResource.Type.TOPIC, unique("missing"))
-    asked = admin.describe_configs([resource])[resource]
-    assert code_of(asked) == KafkaError.UNKNOWN_TOPIC_OR_PART
+    future = admin.describe_configs([resource])[resource]
+    assert code_of(future) == KafkaError.UNKNOWN_TOPIC_OR_PART
 
 
-def test_write_caching_is_off_until_it_is_asked_for(admin, make_topic):
+def test_write_caching_is_off_by_default(admin, make_topic):
     topic = make_topic()
-    found = configs(admin, topic)["write.caching"]
-    assert (found.value, found.is_default, found.is_read_only) == ("false", True, False)
+    entry = configs(admin, topic)["write.caching"]
+    assert (entry.value, entry.is_default, entry.is_read_only) == ("false", True, False)
     for value in ("disabled", "1", ""):
         assert code_of(alter(admin, topic, "write.caching", value)) == KafkaError.INVALID_CONFIG
     alter(admin, topic, "write.caching", "true").result(WAIT_SECONDS)
@@ -207,15 +207,15 @@ def test_write_caching_is_off_until_it_is_asked_for(admin, make_topic):
     assert configs(admin, make_topic(write_caching="true"))["write.caching"].value == "true"
 
 
-def test_a_brokers_configuration_can_be_read(admin):
+def test_describe_broker_config(admin):
     broker = next(iter(admin.list_topics(timeout=WAIT_SECONDS).brokers))
     resource = ConfigResource(ConfigResource.Type.BROKER, str(broker))
-    found = admin.describe_configs([resource])[resource].result(WAIT_SECONDS)
+    entries = admin.describe_configs([resource])[resource].result(WAIT_SECONDS)
     for key in ("num.partitions", "default.replication.factor", "message.max.bytes"):
-        assert found[key].value is not None, key
+        assert entries[key].value is not None, key
 
 
-def test_the_cluster_describes_itself(admin, bootstrap):
+def test_describe_cluster(admin, bootstrap):
     cluster = admin.describe_cluster().result(WAIT_SECONDS)
     addresses = {f"{node.host}:{node.port}" for node in cluster.nodes}
     assert addresses == set(bootstrap.split(","))
@@ -223,13 +223,13 @@ def test_the_cluster_describes_itself(admin, bootstrap):
     assert cluster.controller.id in {node.id for node in cluster.nodes}
 
 
-def test_records_are_deleted_from_the_start(admin, bootstrap, make_topic):
+def test_delete_records_advances_the_log_start_offset(admin, bootstrap, make_topic):
     topic = make_topic(partitions=2)
     produce(bootstrap, topic, [b"%d" % n for n in range(10)])
-    asked = [TopicPartition(topic, 0, 7), TopicPartition(topic, 1, -1)]
+    offsets = [TopicPartition(topic, 0, 7), TopicPartition(topic, 1, -1)]
     starts = {
-        place.partition: future.result(WAIT_SECONDS).low_watermark
-        for place, future in admin.delete_records(asked).items()
+        tp.partition: future.result(WAIT_SECONDS).low_watermark
+        for tp, future in admin.delete_records(offsets).items()
     }
     assert starts == {0: 7, 1: 0}
     first = admin.list_offsets({TopicPartition(topic, 0): OffsetSpec.earliest()})
@@ -248,8 +248,8 @@ def test_records_are_deleted_from_the_start(admin, bootstrap, make_topic):
     assert code_of(admin.delete_records([internal])[internal]) == KafkaError.TOPIC_EXCEPTION
 
 
-def joined(bootstrap, group, topic, **config):
-    """A consumer that has its assignment, committed what it read, and stays in the group."""
+def active_member(bootstrap, group, topic, **config):
+    """Return an active group member that has consumed and committed four records."""
     consumer = Consumer(
         {
             "bootstrap.servers": bootstrap,
@@ -269,20 +269,20 @@ def joined(bootstrap, group, topic, **config):
 def test_groups_are_listed_described_and_deleted(admin, bootstrap, make_topic, unique):
     topic, group = make_topic(), unique("group")
     produce(bootstrap, topic, [b"a", b"b", b"c", b"d"])
-    consumer = joined(bootstrap, group, topic)
+    consumer = active_member(bootstrap, group, topic)
     try:
         listed = admin.list_consumer_groups().result(WAIT_SECONDS)
         assert not listed.errors
         assert group in {entry.group_id for entry in listed.valid}
-        found = admin.describe_consumer_groups([group])[group].result(WAIT_SECONDS)
-        assert found.state.name == "STABLE"
-        assert found.partition_assignor == "range"
-        (member,) = found.members
+        description = admin.describe_consumer_groups([group])[group].result(WAIT_SECONDS)
+        assert description.state.name == "STABLE"
+        assert description.partition_assignor == "range"
+        (member,) = description.members
         assert member.client_id == "describer"
         assert member.host.endswith("127.0.0.1")
         assert member.assignment.topic_partitions == [TopicPartition(topic, 0)]
-        refused = admin.delete_consumer_groups([group])[group]
-        assert code_of(refused) == KafkaError.NON_EMPTY_GROUP
+        rejected = admin.delete_consumer_groups([group])[group]
+        assert code_of(rejected) == KafkaError.NON_EMPTY_GROUP
     finally:
         consumer.close()
 
@@ -290,22 +290,24 @@ def test_groups_are_listed_described_and_deleted(admin, bootstrap, make_topic, u
         return admin.describe_consumer_groups([group])[group].result(10).state.name == "EMPTY"
 
     eventually(empty, "the group is empty")
-    asked = admin.list_consumer_group_offsets([ConsumerGroupTopicPartitions(group)])[group]
-    committed = asked.result(WAIT_SECONDS).topic_partitions
+    future = admin.list_consumer_group_offsets([ConsumerGroupTopicPartitions(group)])[group]
+    committed = future.result(WAIT_SECONDS).topic_partitions
     assert [(p.topic, p.partition, p.offset) for p in committed] == [(topic, 0, 4)]
 
     admin.delete_consumer_groups([group])[group].result(WAIT_SECONDS)
     assert code_of(admin.delete_consumer_groups([group])[group]) == KafkaError.GROUP_ID_NOT_FOUND
 
 
-def test_an_admin_moves_a_groups_offsets(admin, bootstrap, make_topic, unique):
+def test_reset_group_offsets(admin, bootstrap, make_topic, unique):
     topic, group = make_topic(), unique("group")
     produce(bootstrap, topic, [b"a", b"b", b"c", b"d"])
-    joined(bootstrap, group, topic).close()
-    moved = ConsumerGroupTopicPartitions(group, [TopicPartition(topic, 0, 1)])
+    active_member(bootstrap, group, topic).close()
+    offsets = ConsumerGroupTopicPartitions(group, [TopicPartition(topic, 0, 1)])
     eventually(
-        lambda: code_of(admin.alter_consumer_group_offsets([moved])[group]) == KafkaError.NO_ERROR,
-        "the offsets of the empty group are moved",
+        lambda: (
+            code_of(admin.alter_consumer_group_offsets([offsets])[group]) == KafkaError.NO_ERROR
+        ),
+        "the offsets of the empty group are reset",
     )
     consumer = Consumer({"bootstrap.servers": bootstrap, "group.id": group})
     consumer.subscribe([topic])

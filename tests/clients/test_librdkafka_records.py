@@ -1,4 +1,4 @@
-"""librdkafka's producer and consumer: what goes in comes out, and groups share the work."""
+"""librdkafka's producer, consumer and classic consumer groups."""
 
 from __future__ import annotations
 
@@ -25,16 +25,16 @@ def test_every_codec_and_acknowledgement(bootstrap, make_topic, acks, codec):
     values = [b"%d:" % n + b"payload " * (n % 50) for n in range(200)]
     delivered = produce(bootstrap, topic, values, acks=acks, compression_type=codec, linger_ms=20)
     assert len(delivered) == len(values)
-    found = read_partition(bootstrap, topic, len(values))
-    assert [message.value() for message in found] == values
-    assert [message.offset() for message in found] == list(range(len(values)))
+    messages = read_partition(bootstrap, topic, len(values))
+    assert [message.value() for message in messages] == values
+    assert [message.offset() for message in messages] == list(range(len(values)))
     if acks != "0":
         assert [message.offset() for message in delivered] == list(range(len(values)))
 
 
 @pytest.mark.parametrize("stored", ["uncompressed", "gzip", "snappy", "lz4", "zstd"])
-def test_a_topic_s_own_compression(admin, bootstrap, make_topic, stored):
-    """Whatever a producer sends, the topic keeps it in its form, and times lead to records."""
+def test_topic_level_compression(admin, bootstrap, make_topic, stored):
+    """Recompression preserves values, offsets and timestamp lookups."""
     topic = make_topic(compression_type=stored, compression_gzip_level="9")
     sent: list[bytes] = []
     for codec in CODECS:
@@ -42,21 +42,21 @@ def test_a_topic_s_own_compression(admin, bootstrap, make_topic, stored):
         producer = Producer(config)
         for n in range(40):
             value = b"%s %d " % (codec.encode(), n) + b"again and " * n
-            at = RECENT_MS + len(sent) * 1000
-            producer.produce(topic, value, key=b"%d" % n, partition=0, timestamp=at)
+            timestamp = RECENT_MS + len(sent) * 1000
+            producer.produce(topic, value, key=b"%d" % n, partition=0, timestamp=timestamp)
             sent.append(value)
         assert producer.flush(WAIT_SECONDS) == 0
-    found = read_partition(bootstrap, topic, len(sent))
-    assert [message.value() for message in found] == sent
-    assert [message.offset() for message in found] == list(range(len(sent)))
-    assert [message.timestamp()[1] for message in found] == [
+    messages = read_partition(bootstrap, topic, len(sent))
+    assert [message.value() for message in messages] == sent
+    assert [message.offset() for message in messages] == list(range(len(sent)))
+    assert [message.timestamp()[1] for message in messages] == [
         RECENT_MS + n * 1000 for n in range(len(sent))
     ]
     partition = TopicPartition(topic, 0)
     for n in (0, 17, 55, 120, 199):
         spec = OffsetSpec.for_timestamp(RECENT_MS + n * 1000 - 1)
-        answer = admin.list_offsets({partition: spec})[partition].result(WAIT_SECONDS)
-        assert answer.offset == n
+        response = admin.list_offsets({partition: spec})[partition].result(WAIT_SECONDS)
+        assert response.offset == n
 
 
 def test_nulls_headers_and_timestamps(bootstrap, make_topic):
@@ -92,26 +92,26 @@ def test_an_idempotent_producer_keeps_order(bootstrap, make_topic):
     assert producer.flush(WAIT_SECONDS) == 0
     assert not failed
     for partition in range(3):
-        found = read_partition(bootstrap, topic, 2000, partition)
-        assert [int(message.value()) for message in found] == list(range(partition, 6000, 3))
+        messages = read_partition(bootstrap, topic, 2000, partition)
+        assert [int(message.value()) for message in messages] == list(range(partition, 6000, 3))
 
 
 def test_keys_choose_partitions(bootstrap, make_topic):
     topic = make_topic(partitions=6)
     producer = Producer({"bootstrap.servers": bootstrap, "partitioner": "murmur2_random"})
-    where: dict[bytes, set[int]] = {}
+    by_key: dict[bytes, set[int]] = {}
     for n in range(300):
         key = b"key-%d" % (n % 30)
         producer.produce(
             topic,
             b"v",
             key=key,
-            on_delivery=lambda _, m: where.setdefault(m.key(), set()).add(m.partition()),
+            on_delivery=lambda _, m: by_key.setdefault(m.key(), set()).add(m.partition()),
         )
     assert producer.flush(WAIT_SECONDS) == 0
-    assert len(where) == 30
-    assert all(len(partitions) == 1 for partitions in where.values())
-    assert len(set.union(*where.values())) > 1
+    assert len(by_key) == 30
+    assert all(len(partitions) == 1 for partitions in by_key.values())
+    assert len(set.union(*by_key.values())) > 1
 
 
 def test_a_record_larger_than_the_topic_allows(bootstrap, make_topic):
@@ -124,7 +124,7 @@ def test_a_record_larger_than_the_topic_allows(bootstrap, make_topic):
     assert [error and error.code() for error in errors] == [KafkaError.MSG_SIZE_TOO_LARGE, None]
 
 
-def test_a_large_record_fits_a_small_fetch(bootstrap, make_topic):
+def test_record_larger_than_the_fetch_limit_is_returned(bootstrap, make_topic):
     topic = make_topic(max_message_bytes="5000000")
     produce(bootstrap, topic, [b"z" * 3_000_000], message_max_bytes=5_000_000)
     consumer = Consumer(
@@ -146,22 +146,22 @@ def test_offsets_by_time(admin, bootstrap, make_topic):
     topic = make_topic()
     producer = Producer({"bootstrap.servers": bootstrap})
     times = [RECENT_MS + step * 1000 for step in range(10)]
-    for at in times:
-        # One record a batch: the time index need not be finer than batches.
-        producer.produce(topic, b"v", partition=0, timestamp=at)
+    for timestamp in times:
+        # One record per batch, because the time index may have only batch granularity.
+        producer.produce(topic, b"v", partition=0, timestamp=timestamp)
         assert producer.flush(WAIT_SECONDS) == 0
     consumer = Consumer({"bootstrap.servers": bootstrap, "group.id": "unused"})
     try:
 
         def offset_at(time_ms: int) -> int:
-            asked = [TopicPartition(topic, 0, time_ms)]
-            return consumer.offsets_for_times(asked, timeout=WAIT_SECONDS)[0].offset
+            query = [TopicPartition(topic, 0, time_ms)]
+            return consumer.offsets_for_times(query, timeout=WAIT_SECONDS)[0].offset
 
         assert offset_at(0) == 0
         assert offset_at(times[4]) == 4
         assert offset_at(times[4] - 1) == 4
         assert offset_at(times[4] + 1) == 5
-        # Past the last record librdkafka says "end of the log".
+        # Past the last record, librdkafka returns OFFSET_END.
         assert offset_at(times[-1] + 1) == OFFSET_INVALID + 1000
         low, high = consumer.get_watermark_offsets(TopicPartition(topic, 0), timeout=WAIT_SECONDS)
         assert (low, high) == (0, 10)
@@ -174,12 +174,12 @@ def test_offsets_by_time(admin, bootstrap, make_topic):
         (OffsetSpec.max_timestamp(), 9),
         (OffsetSpec.for_timestamp(times[7]), 7),
     ]:
-        answer = admin.list_offsets({partition: spec})[partition].result(WAIT_SECONDS)
-        assert answer.offset == offset, spec
+        response = admin.list_offsets({partition: spec})[partition].result(WAIT_SECONDS)
+        assert response.offset == offset, spec
 
 
 def out_of_range(bootstrap, topic, reset):
-    """A consumer that starts where there is nothing."""
+    """Return a consumer positioned beyond the log end offset."""
     consumer = Consumer(
         {"bootstrap.servers": bootstrap, "group.id": "unused", "auto.offset.reset": reset}
     )
@@ -187,7 +187,7 @@ def out_of_range(bootstrap, topic, reset):
     return consumer
 
 
-def test_an_offset_out_of_range_starts_over(bootstrap, make_topic):
+def test_out_of_range_offset_resets_to_earliest(bootstrap, make_topic):
     topic = make_topic()
     produce(bootstrap, topic, [b"only"])
     consumer = out_of_range(bootstrap, topic, "earliest")
@@ -197,23 +197,23 @@ def test_an_offset_out_of_range_starts_over(bootstrap, make_topic):
         consumer.close()
 
 
-def test_an_offset_out_of_range_goes_on_at_the_end(bootstrap, make_topic):
+def test_out_of_range_offset_resets_to_latest(bootstrap, make_topic):
     topic = make_topic()
     produce(bootstrap, topic, [b"old"])
     consumer = out_of_range(bootstrap, topic, "latest")
     try:
 
-        def found():
+        def produce_and_poll():
             produce(bootstrap, topic, [b"new"])
             return consumer.poll(0.5)
 
-        first = eventually(found, "a record that came after the reset")
+        first = eventually(produce_and_poll, "a record that came after the reset")
         assert (first.error(), first.value()) == (None, b"new")
     finally:
         consumer.close()
 
 
-def test_an_offset_out_of_range_is_an_error_when_asked_for(bootstrap, make_topic):
+def test_out_of_range_offset_fails_without_a_reset_policy(bootstrap, make_topic):
     consumer = out_of_range(bootstrap, make_topic(), "error")
     try:
 
@@ -221,16 +221,16 @@ def test_an_offset_out_of_range_is_an_error_when_asked_for(bootstrap, make_topic
             message = consumer.poll(0.5)
             return message and message.error()
 
-        assert eventually(error, "the consumer is told").code() == KafkaError._AUTO_OFFSET_RESET
+        assert eventually(error, "a consumer error").code() == KafkaError._AUTO_OFFSET_RESET
     finally:
         consumer.close()
 
 
-def test_a_consumer_waits_for_what_comes(bootstrap, make_topic):
-    """A long poll ends when there is something: its own time would last longer than the test."""
+def test_long_poll_returns_when_a_record_arrives(bootstrap, make_topic):
+    """The fetch wait time is longer than the test's timeout."""
     topic = make_topic()
-    patience = {"fetch.wait.max.ms": 290_000, "socket.timeout.ms": 300_000}
-    consumer = Consumer({"bootstrap.servers": bootstrap, "group.id": "unused", **patience})
+    timeouts = {"fetch.wait.max.ms": 290_000, "socket.timeout.ms": 300_000}
+    consumer = Consumer({"bootstrap.servers": bootstrap, "group.id": "unused", **timeouts})
     consumer.assign([TopicPartition(topic, 0, 0)])
     try:
         assert consumer.poll(2) is None
@@ -250,24 +250,24 @@ def test_members_share_partitions_and_take_over(bootstrap, make_topic, unique, a
         second = member(bootstrap, group, topic, **strategy)
         both = [first, second]
         poll_all(both, lambda _: [len(c.assignment()) for c in both] == [3, 3])
-        mine = {partition.partition for partition in first.assignment()}
-        yours = {partition.partition for partition in second.assignment()}
-        assert mine | yours == set(range(6))
+        first_partitions = {partition.partition for partition in first.assignment()}
+        second_partitions = {partition.partition for partition in second.assignment()}
+        assert first_partitions | second_partitions == set(range(6))
         second.close()
         poll_all([first], lambda _: len(first.assignment()) == 6)
     finally:
         first.close()
 
 
-def test_a_group_goes_on_where_it_committed(bootstrap, make_topic, unique):
+def test_group_resumes_from_its_committed_offset(bootstrap, make_topic, unique):
     topic, group = make_topic(), unique("group")
     values = [b"%d" % n for n in range(100)]
     produce(bootstrap, topic, values)
     reader = member(bootstrap, group, topic)
     try:
         seen = consume(reader, 40)
-        where = TopicPartition(topic, 0, 40, metadata="note")
-        assert reader.commit(offsets=[where], asynchronous=False)[0].error is None
+        offset = TopicPartition(topic, 0, 40, metadata="note")
+        assert reader.commit(offsets=[offset], asynchronous=False)[0].error is None
         committed = reader.committed([TopicPartition(topic, 0)], timeout=WAIT_SECONDS)[0]
         assert (committed.offset, committed.metadata) == (40, "note")
     finally:
@@ -292,52 +292,51 @@ def test_an_unknown_group_has_no_offsets(bootstrap, make_topic, unique):
 
 def test_a_dead_member_is_replaced_when_its_session_ends(bootstrap, make_topic, unique):
     topic, group = make_topic(partitions=2), unique("group")
-    quick = {"session.timeout.ms": 6000, "heartbeat.interval.ms": 1000}
-    silent = member(bootstrap, group, topic, **quick, **{"max.poll.interval.ms": 6000})
+    short_timeouts = {"session.timeout.ms": 6000, "heartbeat.interval.ms": 1000}
+    silent = member(bootstrap, group, topic, **short_timeouts, **{"max.poll.interval.ms": 6000})
     try:
         poll_all([silent], lambda _: len(silent.assignment()) == 2)
-        heir = member(bootstrap, group, topic, **quick)
+        successor = member(bootstrap, group, topic, **short_timeouts)
         try:
-            # `silent` polls no more: past max.poll.interval.ms it leaves the group by itself.
-            poll_all([heir], lambda _: len(heir.assignment()) == 2)
+            # `silent` stops polling, so it leaves the group after max.poll.interval.ms.
+            poll_all([successor], lambda _: len(successor.assignment()) == 2)
         finally:
-            heir.close()
+            successor.close()
     finally:
         silent.close()
 
 
-def test_a_static_member_comes_back_without_a_rebalance(bootstrap, make_topic, unique):
+def test_static_member_rejoins_without_a_rebalance(bootstrap, make_topic, unique):
     topic, group = make_topic(partitions=4), unique("group")
     static = {"group.instance.id": "one", "session.timeout.ms": 30_000}
     first = member(bootstrap, group, topic, **static)
     other = member(bootstrap, group, topic, **{**static, "group.instance.id": "two"})
     both = [first, other]
     poll_all(both, lambda _: [len(c.assignment()) for c in both] == [2, 2])
-    kept = {partition.partition for partition in first.assignment()}
+    assigned = {partition.partition for partition in first.assignment()}
     first.close()
-    again = member(bootstrap, group, topic, **static)
+    rejoined = member(bootstrap, group, topic, **static)
     try:
-        poll_all([again, other], lambda _: len(again.assignment()) == 2)
-        assert {partition.partition for partition in again.assignment()} == kept
+        poll_all([rejoined, other], lambda _: len(rejoined.assignment()) == 2)
+        assert {partition.partition for partition in rejoined.assignment()} == assigned
         assert len(other.assignment()) == 2
     finally:
-        again.close()
+        rejoined.close()
         other.close()
 
 
-def test_a_commit_of_a_stranger_is_refused(bootstrap, make_topic, unique):
-    """A consumer that is not a member may not commit to a group that has members."""
+def test_commit_from_a_non_member_is_rejected(bootstrap, make_topic, unique):
     topic, group = make_topic(), unique("group")
     produce(bootstrap, topic, [b"v"])
     reader = member(bootstrap, group, topic)
-    stranger = Consumer({"bootstrap.servers": bootstrap, "group.id": group})
+    non_member = Consumer({"bootstrap.servers": bootstrap, "group.id": group})
     try:
         consume(reader, 1)
-        with pytest.raises(KafkaException) as refused:
-            stranger.commit(offsets=[TopicPartition(topic, 0, 1)], asynchronous=False)
-        assert refused.value.args[0].code() == KafkaError.UNKNOWN_MEMBER_ID
+        with pytest.raises(KafkaException) as rejected:
+            non_member.commit(offsets=[TopicPartition(topic, 0, 1)], asynchronous=False)
+        assert rejected.value.args[0].code() == KafkaError.UNKNOWN_MEMBER_ID
     finally:
-        stranger.close()
+        non_member.close()
         reader.close()
 
 
@@ -355,8 +354,7 @@ def test_a_pattern_finds_new_topics(bootstrap, make_topic, unique):
         reader.close()
 
 
-def test_nothing_to_warn_of(bootstrap, make_topic, capfd):
-    """librdkafka writes to its user's terminal what it finds odd about a cluster."""
+def test_librdkafka_logs_no_warnings(bootstrap, make_topic, capfd):
     topic = make_topic()
     produce(bootstrap, topic, [b"v"], acks="all")
     assert len(read_partition(bootstrap, topic, 1)) == 1

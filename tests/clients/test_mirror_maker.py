@@ -1,4 +1,4 @@
-"""MirrorMaker 2 copies topics with every setting of Kafka's from one cluster to another."""
+"""MirrorMaker 2 replicates records and every topic config to Headrace."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from records import eventually
 
 sys.path.insert(0, str(Path(__file__).parent / "compat"))
 
-from clusters import TARGETS, Running, Shape, running
+from clusters import TARGETS, RunningCluster, ClusterSpec, running
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 POM = Path(__file__).parent / "java/mirror.xml"
 SECONDS = 60
 COPIED_SECONDS = 180
-# Each at another value than its default.
+# A non-default value for each key.
 VALUES = {
     "cleanup.policy": "compact",
     "compression.gzip.level": "3",
@@ -58,12 +58,12 @@ VALUES = {
     "segment.jitter.ms": "1000",
     "segment.ms": "86400000",
 }
-# What only one kind of cluster has, or lets be changed: docs/protocol/configuration-keys.md.
-OWN_VALUES = {
+# Keys that only one system supports; see docs/protocol/configuration-keys.md.
+SYSTEM_SPECIFIC_VALUES = {
     "headrace": {"write.caching": "true"},
     "kafka": {"unclean.leader.election.enable": "true"},
 }
-# Without the first line it leaves out more that it takes to be a cluster's own business.
+# The first line overrides MirrorMaker's longer default exclusion list.
 SETTINGS = """
 source->target.config.properties.exclude = unclean.leader.election.enable
 clusters = source, target
@@ -86,26 +86,26 @@ emit.heartbeats.enabled = false
 
 
 @pytest.fixture(params=TARGETS)
-def clusters(request, tmp_path) -> Iterator[tuple[Running, Running]]:
-    """A cluster of either kind, and ours that it shall be copied to."""
+def clusters(request, tmp_path) -> Iterator[tuple[RunningCluster, RunningCluster]]:
+    """Yield a Headrace or Apache Kafka source cluster and a Headrace target."""
     with (
-        running(request.param, Shape(1), tmp_path / "source") as source,
-        running("headrace", Shape(1), tmp_path / "target") as target,
+        running(request.param, ClusterSpec(1), tmp_path / "source") as source,
+        running("headrace", ClusterSpec(1), tmp_path / "target") as target,
     ):
         yield source, target
 
 
 @pytest.fixture
 def mirror(clusters, tmp_path) -> Iterator[subprocess.Popen[bytes]]:
-    """MirrorMaker 2, told to copy everything that is called `copied-…`."""
+    """Run MirrorMaker 2 for the topics named `copied-*`."""
     libs = JavaTools.assemble("4.3.1", POM, "kafka-mirror").libs
     settings = tmp_path / "mirror.properties"
     source, target = (cluster.bootstrap for cluster in clusters)
     settings.write_text(SETTINGS.format(source=source, target=target))
-    maker = "org.apache.kafka.connect.mirror.MirrorMaker"
+    main_class = "org.apache.kafka.connect.mirror.MirrorMaker"
     with (tmp_path / "mirror.log").open("wb") as log:
         process = subprocess.Popen(
-            ["java", *JVM, "-cp", f"{libs}/*", maker, str(settings)],
+            ["java", *JVM, "-cp", f"{libs}/*", main_class, str(settings)],
             stdout=log,
             stderr=subprocess.STDOUT,
             cwd=tmp_path,
@@ -115,24 +115,24 @@ def mirror(clusters, tmp_path) -> Iterator[subprocess.Popen[bytes]]:
     process.wait()
 
 
-def settings_of(admin: AdminClient, topic: str) -> dict[str, tuple[str, bool]]:
-    """Every setting of a topic, and whether that is the default."""
+def topic_configs(admin: AdminClient, topic: str) -> dict[str, tuple[str, bool]]:
+    """Return (value, is_default) for each config of a topic."""
     resource = ConfigResource(ConfigResource.Type.TOPIC, topic)
     described = admin.describe_configs([resource])[resource].result(SECONDS)
     return {name: (entry.value, entry.is_default) for name, entry in described.items()}
 
 
-def copied_of(admin: AdminClient, topic: str) -> dict[str, str]:
-    """The settings of a topic that its copy shall have."""
+def mirrored_configs(admin: AdminClient, topic: str) -> dict[str, str]:
+    """Return the config overrides that MirrorMaker should replicate."""
     return {
         name: value
-        for name, (value, is_default) in settings_of(admin, topic).items()
+        for name, (value, is_default) in topic_configs(admin, topic).items()
         if not is_default and name != "unclean.leader.election.enable"
     }
 
 
-def record_of(bootstrap: str, topic: str) -> tuple[bytes | None, bytes | None] | None:
-    """The first record, if there is one yet."""
+def first_record(bootstrap: str, topic: str) -> tuple[bytes | None, bytes | None] | None:
+    """Return the key and value of the first record, if any."""
     reader = Consumer({"bootstrap.servers": bootstrap, "group.id": "reader"})
     try:
         reader.assign([TopicPartition(topic, 0, 0)])
@@ -144,14 +144,14 @@ def record_of(bootstrap: str, topic: str) -> tuple[bytes | None, bytes | None] |
 
 @pytest.mark.long
 @pytest.mark.timeout(600)
-def test_every_setting_and_record_arrives(clusters, request):
-    source, target = (AdminClient({"bootstrap.servers": one.bootstrap}) for one in clusters)
-    values = VALUES | OWN_VALUES[clusters[0].target]
+def test_all_configs_and_records_are_mirrored(clusters, request):
+    source, target = (AdminClient({"bootstrap.servers": cluster.bootstrap}) for cluster in clusters)
+    values = VALUES | SYSTEM_SPECIFIC_VALUES[clusters[0].target]
     topics = {f"copied-{key}": {key: value} for key, value in values.items()} | {"copied-plain": {}}
     new = [NewTopic(name, 1, 1, config=config) for name, config in topics.items()]
-    for made in source.create_topics(new, operation_timeout=SECONDS).values():
-        made.result(SECONDS)
-    defaults = settings_of(source, "copied-plain")
+    for future in source.create_topics(new, operation_timeout=SECONDS).values():
+        future.result(SECONDS)
+    defaults = topic_configs(source, "copied-plain")
     assert defaults.keys() - values.keys() <= {
         "remote.storage.enable",
         "unclean.leader.election.enable",
@@ -165,12 +165,12 @@ def test_every_setting_and_record_arrives(clusters, request):
     mirror = request.getfixturevalue("mirror")
 
     def copied() -> bool:
-        assert mirror.poll() is None, "MirrorMaker has ended"
+        assert mirror.poll() is None, "MirrorMaker exited"
         return topics.keys() <= target.list_topics(timeout=SECONDS).topics.keys()
 
-    eventually(copied, "all topics are there", COPIED_SECONDS)
-    wanted = {name: copied_of(source, name) for name in topics}
-    assert {name: copied_of(target, name) for name in topics} == wanted
+    eventually(copied, "all topics are mirrored", COPIED_SECONDS)
+    expected = {name: mirrored_configs(source, name) for name in topics}
+    assert {name: mirrored_configs(target, name) for name in topics} == expected
     for name in topics:
-        read = partial(record_of, clusters[1].bootstrap, name)
-        assert eventually(read, f"{name}'s record is there") == (b"key", name.encode())
+        read = partial(first_record, clusters[1].bootstrap, name)
+        assert eventually(read, f"{name}'s record is mirrored") == (b"key", name.encode())

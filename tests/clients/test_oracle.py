@@ -1,4 +1,4 @@
-"""The same requests to Headrace and to Apache Kafka: answers differ only where we say so."""
+"""Headrace's responses differ from Apache Kafka's only as documented."""
 
 from __future__ import annotations
 
@@ -13,8 +13,8 @@ ROOT = Path(__file__).parents[2]
 sys.path[:0] = [str(ROOT / "tests/clients" / folder) for folder in ("compat", "oracle")]
 
 import script_groups  # noqa: E402
-from clusters import Shape, running  # noqa: E402
-from comparison import Difference, differences, read_listed, unexplained  # noqa: E402
+from clusters import ClusterSpec, running  # noqa: E402
+from comparison import Difference, differences, read_documented, unexplained  # noqa: E402
 from conversation import Conversation  # noqa: E402
 from kafkamessages import CLIENTS_JAR, Messages  # noqa: E402
 from wholescript import script  # noqa: E402
@@ -24,60 +24,66 @@ from peer import assemble, cache_folder  # noqa: E402
 if TYPE_CHECKING:
     from conversation import Body
 
-LISTED = ROOT / "docs/protocol/differences.md"
-TABLE = ROOT / "docs/protocol/api-versions.md"
-# Rules (ACLs) are always stored here; Kafka needs somebody who keeps them, and who lets us ask.
-RULES = {
+DIFFERENCES_PAGE = ROOT / "docs/protocol/differences.md"
+VERSIONS_PAGE = ROOT / "docs/protocol/api-versions.md"
+# Headrace always stores ACLs; Kafka needs an authorizer that allows the test's requests.
+AUTHORIZER = {
     "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
     "super.users": "User:ANONYMOUS",
 }
-SHAPES = {"headrace": Shape(1), "kafka": Shape(1, properties=RULES)}
+SPECS = {"headrace": ClusterSpec(1), "kafka": ClusterSpec(1, properties=AUTHORIZER)}
 
 
 def replay(target: str, messages: Messages, folder: Path) -> dict[str, Body | str]:
-    """Asks one broker everything."""
-    with running(target, SHAPES[target], folder) as cluster:
+    """Run the whole script against one broker."""
+    with running(target, SPECS[target], folder) as cluster:
         conversation = Conversation(messages, cluster.addresses[0])
         try:
-            return {step.name: conversation.ask(step) for step in script()}
+            return {step.name: conversation.send(step) for step in script()}
         finally:
             conversation.close()
 
 
 def test_no_two_requests_share_a_name() -> None:
     names = [step.name for step in script()]
-    twice = {name for name in names if names.count(name) > 1}
-    assert twice <= {script_groups.finding()[0].name}
+    duplicates = {name for name in names if names.count(name) > 1}
+    assert duplicates <= {script_groups.find_coordinator_steps()[0].name}
 
 
-# What the script does not ask, and why.
-NOT_ASKED: dict[str, str] = {}
+# API versions that the script skips, with reasons.
+NOT_COVERED: dict[str, str] = {}
 
 
-def test_every_api_is_asked_in_every_version() -> None:
-    """The page's table is held by a cargo test to the code, and to a live broker by another."""
-    rows = re.findall(r"(?m)^\| \d+ \| (\w+) \| .+ \| ([-\d]+) \| [-\d]+ \|$", TABLE.read_text())
+def test_script_covers_every_api_version() -> None:
+    """Other tests check the documented table against the code and a live broker."""
+    rows = re.findall(
+        r"(?m)^\| \d+ \| (\w+) \| .+ \| ([-\d]+) \| [-\d]+ \|$", VERSIONS_PAGE.read_text()
+    )
     assert len(rows) > 70
-    asked = {(step.api, step.version) for step in script()}
+    covered = {(step.api, step.version) for step in script()}
     missing = []
     for api, versions in rows:
         first, _, last = versions.partition("-")
         for version in range(int(first), int(last or first) + 1):
-            missing += [f"{api} v{version}"] * ((api, version) not in asked)
-    assert set(missing) == set(NOT_ASKED)
+            missing += [f"{api} v{version}"] * ((api, version) not in covered)
+    assert set(missing) == set(NOT_COVERED)
 
 
 @pytest.mark.long
 @pytest.mark.timeout(900)
-def test_every_difference_has_a_reason(tmp_path: Path) -> None:
+def test_every_difference_is_documented(tmp_path: Path) -> None:
     messages = Messages(assemble(cache_folder()) / CLIENTS_JAR)
     ours = replay("headrace", messages, tmp_path / "headrace")
     theirs = replay("kafka", messages, tmp_path / "kafka")
-    found: list[Difference] = []
-    for step, answer in ours.items():
-        found += differences(step, answer, theirs[step])
-    open_ones, gone = unexplained(found, read_listed(LISTED.read_text(encoding="utf-8")))
-    assert not open_ones, f"{len(open_ones)} differences without a reason:\n" + "\n".join(open_ones)
-    assert not gone, "listed in differences.md, but there is no such difference:\n" + "\n".join(
-        gone
+    observed: list[Difference] = []
+    for step, response in ours.items():
+        observed += differences(step, response, theirs[step])
+    undocumented, stale = unexplained(
+        observed, read_documented(DIFFERENCES_PAGE.read_text(encoding="utf-8"))
+    )
+    assert not undocumented, f"{len(undocumented)} undocumented differences:\n" + "\n".join(
+        undocumented
+    )
+    assert not stale, "listed in differences.md, but there is no such difference:\n" + "\n".join(
+        stale
     )

@@ -1,4 +1,4 @@
-"""A permission grants nothing beyond itself: cluster properties and pattern subscriptions."""
+"""Privilege escalation through cluster properties and pattern subscriptions."""
 
 from __future__ import annotations
 

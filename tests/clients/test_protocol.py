@@ -1,4 +1,4 @@
-"""Answers as they came on the wire: versions, sequences, epochs, codes that clients hide."""
+"""Wire-level behavior that client libraries hide: versions, sequences, epochs, error codes."""
 
 from __future__ import annotations
 
@@ -22,9 +22,9 @@ from records import RECENT_MS, eventually, read_partition
 
 PAGE = Path(__file__).parents[2] / "docs/protocol/api-versions.md"
 SASL_HANDSHAKE, FIND_COORDINATOR, OFFSET_FOR_LEADER_EPOCH, FETCH = 17, 10, 23, 1
-# Kafka's "debugging consumer", as which kafka-replica-verification asks.
-COMPARES_REPLICAS = -2
-# Named while the cluster has a client-metrics subscription: here it has none.
+# The replica ID that kafka-replica-verification uses.
+DEBUGGING_REPLICA_ID = -2
+# Advertised only while a client metrics subscription exists.
 TELEMETRY = {71, 72}
 UNKNOWN_TOPIC = "there-is-no-such-topic"
 
@@ -37,7 +37,7 @@ def first_broker(bootstrap):
 
 @pytest.fixture
 def leader(bootstrap, make_topic):
-    """A fresh topic of one partition and a connection to its leader."""
+    """Yield a new single-partition topic and a connection to its leader."""
     topic = make_topic()
 
     def find():
@@ -48,13 +48,13 @@ def leader(bootstrap, make_topic):
         yield topic, connection
 
 
-def test_every_node_answers_what_the_document_says(dev_cluster):
-    """Only for our own: Apache Kafka serves more."""
+def test_advertised_api_versions_match_the_documentation(dev_cluster):
+    """Headrace only: Apache Kafka advertises more APIs."""
     row = re.compile(r"^\| (\d+) \| \w+ \| ([\d-]+) \| ([\d-]+) \|", re.MULTILINE)
     documented = {}
-    for key, named, _ in row.findall(PAGE.read_text()):
-        if named != "-" and int(key) not in TELEMETRY:
-            low, _, high = named.partition("-")
+    for key, advertised, _ in row.findall(PAGE.read_text()):
+        if advertised != "-" and int(key) not in TELEMETRY:
+            low, _, high = advertised.partition("-")
             documented[int(key)] = (int(low), int(high or low))
     assert len(documented) > 20
     for node in dev_cluster.info["nodes"]:
@@ -63,41 +63,41 @@ def test_every_node_answers_what_the_document_says(dev_cluster):
 
 
 def test_api_versions_of_an_unknown_version_falls_back(first_broker):
-    answer = first_broker.request(API_VERSIONS, 99, b"\x04raw\x041.0\0", flexible=True)
-    error, count = struct.unpack_from(">hi", answer)
+    response = first_broker.request(API_VERSIONS, 99, b"\x04raw\x041.0\0", flexible=True)
+    error, count = struct.unpack_from(">hi", response)
     assert error == KafkaError.UNSUPPORTED_VERSION
     assert count == 1
-    assert struct.unpack_from(">hhh", answer, 6) == (API_VERSIONS, 0, 4)
-    assert len(answer) == 12
-    # The connection lives on: this is how clients find the version to use.
+    assert struct.unpack_from(">hhh", response, 6) == (API_VERSIONS, 0, 4)
+    assert len(response) == 12
+    # The connection stays open so that the client can retry with a supported version.
     assert first_broker.api_versions()[API_VERSIONS] == (0, 4)
 
 
 def test_api_versions_with_a_malformed_client_name(first_broker):
-    answer = first_broker.request(API_VERSIONS, 3, b"\x05a b!\x041.0\0", flexible=True)
-    assert struct.unpack_from(">h", answer)[0] == KafkaError.INVALID_REQUEST
+    response = first_broker.request(API_VERSIONS, 3, b"\x05a b!\x041.0\0", flexible=True)
+    assert struct.unpack_from(">h", response)[0] == KafkaError.INVALID_REQUEST
 
 
 @pytest.mark.parametrize("version", [3, 4])
 def test_the_flexible_api_versions_has_the_old_header(first_broker, version):
-    answer = first_broker.request(API_VERSIONS, version, b"\x04raw\x041.0\0", flexible=True)
-    error, count = struct.unpack_from(">hB", answer)
+    response = first_broker.request(API_VERSIONS, version, b"\x04raw\x041.0\0", flexible=True)
+    error, count = struct.unpack_from(">hB", response)
     assert error == 0
     assert count > 20
-    assert struct.unpack_from(">hhh", answer, 3) == (PRODUCE, 0, 13)
+    assert struct.unpack_from(">hhh", response, 3) == (PRODUCE, 0, 13)
 
 
 @pytest.mark.parametrize(
     ("key", "version"), [(PRODUCE, 2), (PRODUCE, 99), (FETCH, 3), (999, 0), (-5, 0)]
 )
-def test_other_unknown_versions_and_keys_end_the_connection(first_broker, key, version):
+def test_unknown_api_or_version_closes_the_connection(first_broker, key, version):
     first_broker.send(first_broker.frame(key, version, b"\0" * 32))
     assert first_broker.is_closed_by_broker()
 
 
-def test_sasl_is_refused_with_a_reason(first_broker):
-    answer = first_broker.request(SASL_HANDSHAKE, 1, string("PLAIN"))
-    error = struct.unpack_from(">h", answer)[0]
+def test_sasl_on_a_plaintext_listener_is_rejected(first_broker):
+    response = first_broker.request(SASL_HANDSHAKE, 1, string("PLAIN"))
+    error = struct.unpack_from(">h", response)[0]
     assert error in {KafkaError.UNSUPPORTED_SASL_MECHANISM, KafkaError.ILLEGAL_SASL_STATE}
 
 
@@ -111,7 +111,7 @@ def test_responses_keep_the_order_of_requests(first_broker):
     assert ids == sorted(ids)
 
 
-def test_a_repeated_batch_is_dropped_and_answered_with_its_old_offset(leader, bootstrap):
+def test_duplicate_batch_returns_its_original_offset(leader, bootstrap):
     topic, broker = leader
     producer_id, epoch = broker.init_producer_id()
     sent = []
@@ -123,16 +123,16 @@ def test_a_repeated_batch_is_dropped_and_answered_with_its_old_offset(leader, bo
             sequence=2 * number,
         )
         sent.append((records, broker.produce(topic, records)))
-    assert [answer.error for _, answer in sent] == [0] * 5
-    assert [answer.base_offset for _, answer in sent] == [0, 2, 4, 6, 8]
+    assert [response.error for _, response in sent] == [0] * 5
+    assert [response.base_offset for _, response in sent] == [0, 2, 4, 6, 8]
     for records, first in sent:
         assert broker.produce(topic, records) == first
     assert broker.end_offset(topic) == 10
-    found = [message.value() for message in read_partition(bootstrap, topic, 10)]
-    assert found == [b"%d-%s" % (n, half) for n in range(5) for half in (b"a", b"b")]
+    values = [message.value() for message in read_partition(bootstrap, topic, 10)]
+    assert values == [b"%d-%s" % (n, half) for n in range(5) for half in (b"a", b"b")]
 
 
-def test_a_gap_in_the_sequence_is_refused(leader):
+def test_sequence_gap_is_rejected(leader):
     topic, broker = leader
     producer_id, epoch = broker.init_producer_id()
     ids = {"producer_id": producer_id, "producer_epoch": epoch}
@@ -153,25 +153,25 @@ def test_an_older_epoch_is_fenced(leader):
     assert broker.end_offset(topic) == 1
 
 
-def test_producer_ids_are_never_given_twice(bootstrap):
-    given = []
+def test_producer_ids_are_unique(bootstrap):
+    allocated = []
     for address in bootstrap.split(",") * 3:
         with RawConnection(address) as broker:
-            given.append(broker.init_producer_id())
-    assert len({producer_id for producer_id, _ in given}) == len(given)
-    assert {epoch for _, epoch in given} == {0}
+            allocated.append(broker.init_producer_id())
+    assert len({producer_id for producer_id, _ in allocated}) == len(allocated)
+    assert {epoch for _, epoch in allocated} == {0}
 
 
 def test_an_unknown_topic_or_partition(leader):
     topic, broker = leader
     for name, partition in [(UNKNOWN_TOPIC, 0), (topic, 7)]:
-        answer = broker.produce(name, batch([b"v"]), partition=partition)
-        assert answer.error == KafkaError.UNKNOWN_TOPIC_OR_PART
+        response = broker.produce(name, batch([b"v"]), partition=partition)
+        assert response.error == KafkaError.UNKNOWN_TOPIC_OR_PART
 
 
 @pytest.fixture
 def follower(leader, bootstrap):
-    """The topic of `leader`, and a connection to another of its replicas."""
+    """Yield the same topic as `leader` and a connection to a follower."""
     topic, broker = leader
     host, port = broker.socket.getpeername()
     address = next(other for other in bootstrap.split(",") if other != f"{host}:{port}")
@@ -179,33 +179,32 @@ def follower(leader, bootstrap):
         yield topic, connection
 
 
-def test_only_the_leader_takes_records(follower):
+def test_follower_rejects_produce(follower):
     topic, broker = follower
-    answer = broker.produce(topic, batch([b"v"]))
-    assert answer.error == KafkaError.NOT_LEADER_FOR_PARTITION
+    response = broker.produce(topic, batch([b"v"]))
+    assert response.error == KafkaError.NOT_LEADER_FOR_PARTITION
 
 
-def test_a_follower_is_read_by_whoever_asks_it(follower):
+def test_follower_serves_fetch(follower):
     topic, broker = follower
     assert fetch(broker, topic).error_code == 0
 
 
-def test_a_follower_tells_its_end_to_who_compares_replicas(follower):
+def test_follower_serves_list_offsets_to_the_debugging_replica(follower):
     topic, broker = follower
     partition = {"partition_index": 0, "timestamp": -1, "current_leader_epoch": -1}
     topics = [{"name": topic, "partitions": [partition]}]
-    fields = {"replica_id": COMPARES_REPLICAS, "isolation_level": 0, "topics": topics}
+    fields = {"replica_id": DEBUGGING_REPLICA_ID, "isolation_level": 0, "topics": topics}
     assert partition_of(ask(broker, ListOffsetsRequest, 7, **fields)).error_code == 0
 
 
-def test_acks_that_do_not_exist(leader):
+def test_invalid_acks_is_rejected(leader):
     topic, broker = leader
-    answer = broker.produce(topic, batch([b"v"]), acks=2)
-    assert answer.error == KafkaError.INVALID_REQUIRED_ACKS
+    response = broker.produce(topic, batch([b"v"]), acks=2)
+    assert response.error == KafkaError.INVALID_REQUIRED_ACKS
 
 
-def test_no_more_replicas_are_demanded_than_there_are(bootstrap, make_topic):
-    """Kafka lowers min.insync.replicas to the replication factor when it counts."""
+def test_min_insync_replicas_is_capped_at_the_replication_factor(bootstrap, make_topic):
     topic = make_topic(replicas=1, min_insync_replicas="2")
     with RawConnection(bootstrap.split(",")[0]) as any_broker:
         address = any_broker.leader_of(topic)
@@ -215,13 +214,13 @@ def test_no_more_replicas_are_demanded_than_there_are(bootstrap, make_topic):
 
 
 @pytest.mark.usefixtures("dev_cluster")
-def test_what_is_not_honoured_is_refused(admin, unique):
-    """Only for our own: a key of Kafka's without effect here is refused, not taken and ignored."""
+def test_unclean_leader_election_is_rejected(admin, unique):
+    """Headrace only: the unsupported setting is rejected rather than silently ignored."""
     topic = unique("topic")
     new = NewTopic(topic, 1, 3, config={"unclean.leader.election.enable": "true"})
-    with pytest.raises(KafkaException, match="never made leader") as refused:
+    with pytest.raises(KafkaException, match="never made leader") as rejected:
         admin.create_topics([new])[topic].result(30)
-    assert refused.value.args[0].code() == KafkaError.INVALID_CONFIG
+    assert rejected.value.args[0].code() == KafkaError.INVALID_CONFIG
 
 
 def test_timestamps_set_by_the_broker(bootstrap, make_topic):
@@ -238,66 +237,63 @@ def test_timestamps_set_by_the_broker(bootstrap, make_topic):
     assert timestamp_ms > old
 
 
-def test_both_ends_of_the_log(admin, leader):
-    """What was deleted and what is not there yet is out of range; at the end there is nothing."""
+def test_fetch_at_the_log_boundaries(admin, leader):
+    """Offsets outside the log are out of range; a fetch at the log end offset is empty."""
     topic, broker = leader
     for _ in range(5):
         assert broker.produce(topic, batch([b"v"])).error == 0
     start = TopicPartition(topic, 0, 2)
     assert admin.delete_records([start])[start].result(30).low_watermark == 2
-    answers = {offset: fetch(broker, topic, offset) for offset in (1, 2, 5, 6)}
+    responses = {offset: fetch(broker, topic, offset) for offset in (1, 2, 5, 6)}
     out_of_range = KafkaError.OFFSET_OUT_OF_RANGE
-    assert {at: a.error_code for at, a in answers.items()} == {
+    assert {position: a.error_code for position, a in responses.items()} == {
         1: out_of_range,
         2: 0,
         5: 0,
         6: out_of_range,
     }
-    assert (answers[2].log_start_offset, answers[2].high_watermark) == (2, 5)
-    assert len(answers[2].records) == 3 * len(batch([b"v"]))
-    assert not answers[5].records
+    assert (responses[2].log_start_offset, responses[2].high_watermark) == (2, 5)
+    assert len(responses[2].records) == 3 * len(batch([b"v"]))
+    assert not responses[5].records
 
 
-def test_internal_topics_are_shown_and_closed(admin, at_leader, bootstrap, unique):
-    """Listed as internal and readable; nobody but the cluster writes or makes them."""
+def test_internal_topics_are_listed_and_read_only(admin, connect_to_leader, bootstrap, unique):
     internal = "__consumer_offsets"
     group = Consumer({"bootstrap.servers": bootstrap, "group.id": unique("group")})
     try:
-        # their first use makes them
+        # The topic is created on first use.
         group.committed([TopicPartition(unique("topic"), 0)], timeout=30)
     finally:
         group.close()
     assert internal in admin.list_topics(timeout=30).topics
-    found = admin.describe_topics(TopicCollection([internal]))[internal].result(30)
-    assert found.is_internal
-    broker = at_leader(internal)
+    description = admin.describe_topics(TopicCollection([internal]))[internal].result(30)
+    assert description.is_internal
+    broker = connect_to_leader(internal)
     assert fetch(broker, internal).error_code == 0
     assert produce(broker, internal, batch([b"v"])).error_code == KafkaError.TOPIC_EXCEPTION
-    made = admin.create_topics([NewTopic(internal, 1, 1)])[internal].exception(30)
-    assert made.args[0].code() == KafkaError.TOPIC_ALREADY_EXISTS
+    error = admin.create_topics([NewTopic(internal, 1, 1)])[internal].exception(30)
+    assert error.args[0].code() == KafkaError.TOPIC_ALREADY_EXISTS
 
 
 def test_offsets_of_an_unknown_partition(leader):
     topic, broker = leader
     body = struct.pack(">i", -1) + struct.pack(">i", 1) + string(topic)
-    answer = broker.request(LIST_OFFSETS, 1, body + struct.pack(">iiq", 1, 9, -1))
-    error = struct.unpack_from(">ih", answer, 4 + 2 + len(topic) + 4)[1]
+    response = broker.request(LIST_OFFSETS, 1, body + struct.pack(">iiq", 1, 9, -1))
+    error = struct.unpack_from(">ih", response, 4 + 2 + len(topic) + 4)[1]
     assert error == KafkaError.UNKNOWN_TOPIC_OR_PART
 
 
-def test_the_end_of_an_epoch(leader):
-    """OffsetForLeaderEpoch v2: the epoch that leads now ends at the end of the log."""
+def test_unknown_leader_epoch_has_no_end_offset(leader):
     topic, broker = leader
     assert broker.produce(topic, batch([b"a", b"b"])).error == 0
     body = struct.pack(">i", 1) + string(topic) + struct.pack(">iiii", 1, 0, -1, 1 << 30)
-    answer = broker.request(OFFSET_FOR_LEADER_EPOCH, 2, body)
-    at = 4 + 4 + 2 + len(topic) + 4
-    error, partition, epoch, end = struct.unpack_from(">hiiq", answer, at)
+    response = broker.request(OFFSET_FOR_LEADER_EPOCH, 2, body)
+    position = 4 + 4 + 2 + len(topic) + 4
+    error, partition, epoch, end = struct.unpack_from(">hiiq", response, position)
     assert (error, partition) == (0, 0)
-    # An epoch that was never led has no end.
     assert (epoch, end) == (-1, -1)
 
 
 def test_an_empty_group_id_has_no_coordinator(first_broker):
-    answer = first_broker.request(FIND_COORDINATOR, 1, string("") + b"\0")
-    assert struct.unpack_from(">h", answer, 4)[0] in {0, KafkaError.INVALID_GROUP_ID}
+    response = first_broker.request(FIND_COORDINATOR, 1, string("") + b"\0")
+    assert struct.unpack_from(">h", response, 4)[0] in {0, KafkaError.INVALID_GROUP_ID}

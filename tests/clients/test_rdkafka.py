@@ -1,4 +1,4 @@
-"""rdkafka (Rust): a program of ours (rdkafka/) that checks what it sees, one scenario a test."""
+"""rust-rdkafka, tested through the scenarios in rdkafka/."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 from javatools import cache_folder
 
-FOLDER = Path(__file__).parent / "rdkafka"
+PROJECT_DIR = Path(__file__).parent / "rdkafka"
 BUILD_SECONDS = 600
 RUN_SECONDS = 200
 pytestmark = pytest.mark.timeout(BUILD_SECONDS + RUN_SECONDS)
@@ -17,13 +17,13 @@ pytestmark = pytest.mark.timeout(BUILD_SECONDS + RUN_SECONDS)
 
 @pytest.fixture(scope="module")
 def program() -> Path:
-    """The program, with the librdkafka that its crate brings along."""
+    """Build the test program with the crate's bundled librdkafka."""
     target = cache_folder() / "rdkafka"
     build = ["cargo", "build", "-q", "--release", "--locked"]
     subprocess.run(
         build,
         check=True,
-        cwd=FOLDER,
+        cwd=PROJECT_DIR,
         env={**os.environ, "CARGO_TARGET_DIR": str(target)},
         timeout=BUILD_SECONDS,
     )
@@ -32,17 +32,17 @@ def program() -> Path:
 
 @pytest.fixture
 def check(program, bootstrap):
-    """Runs a scenario of the program; fails with what it says."""
+    """Return a function that runs a scenario and asserts that it passes."""
 
     def run(scenario: str, *names: str) -> None:
-        done = subprocess.run(
+        completed = subprocess.run(
             [str(program), bootstrap, scenario, *names],
             check=False,
             capture_output=True,
             text=True,
             timeout=RUN_SECONDS,
         )
-        assert done.returncode == 0, done.stdout[-4000:] + done.stderr[-4000:]
+        assert completed.returncode == 0, completed.stdout[-4000:] + completed.stderr[-4000:]
 
     return run
 

@@ -1,4 +1,4 @@
-"""TLS, logins and access rules, as librdkafka, kafka-python and Java's tools meet them."""
+"""TLS, SASL and ACLs with librdkafka, kafka-python and the Java tools."""
 
 from __future__ import annotations
 
@@ -34,26 +34,26 @@ from securedcluster import (
 )
 
 pytestmark = pytest.mark.timeout(300)
-STRANGERS = 10_000
-# Half of them have a place at a time; TLS takes some kilobytes of each.
-STRANGERS_MIB = 150
+FLOOD_CONNECTIONS = 10_000
+# The broker keeps half of the connections at a time; TLS costs a few kilobytes each.
+FLOOD_GROWTH_MIB = 150
 
 
-def refusal(cluster, **changes: str) -> str:
-    """What a client that cannot get in hears."""
-    said: list[str] = []
+def authentication_error(cluster, **changes: str) -> str:
+    """Return the errors reported by a client that fails to authenticate."""
+    errors: list[str] = []
     conf = as_ann(cluster, **changes)
-    producer = Producer({**conf, "error_cb": lambda error: said.append(str(error))})
+    producer = Producer({**conf, "error_cb": lambda error: errors.append(str(error))})
 
-    def heard() -> str:
+    def poll_errors() -> str:
         producer.poll(0.1)
-        return " ".join(said)
+        return " ".join(errors)
 
-    return eventually(heard, "an error")
+    return eventually(poll_errors, "an error")
 
 
 def allow(cluster, operation: AclOperation, kind: ResourceType, name: str, user: str = "ann"):
-    rule = AclBinding(
+    acl = AclBinding(
         kind,
         name,
         ResourcePatternType.LITERAL,
@@ -63,23 +63,23 @@ def allow(cluster, operation: AclOperation, kind: ResourceType, name: str, user:
         AclPermissionType.ALLOW,
     )
     admin = AdminClient(settings(cluster))
-    admin.create_acls([rule])[rule].result(WAIT_SECONDS)
+    admin.create_acls([acl])[acl].result(WAIT_SECONDS)
 
 
 @pytest.mark.parametrize("mechanism", ["SCRAM-SHA-256", "SCRAM-SHA-512", "PLAIN"])
 def test_each_mechanism(secured, mechanism):
     admin = AdminClient(as_ann(secured, sasl_mechanism=mechanism))
-    found = admin.describe_cluster().result(WAIT_SECONDS)
-    assert [node.id for node in found.nodes] == [0]
-    assert "Authentication failed" in refusal(
+    description = admin.describe_cluster().result(WAIT_SECONDS)
+    assert [node.id for node in description.nodes] == [0]
+    assert "Authentication failed" in authentication_error(
         secured, sasl_mechanism=mechanism, sasl_password="wrong"
     )
-    assert "Authentication failed" in refusal(
+    assert "Authentication failed" in authentication_error(
         secured, sasl_mechanism=mechanism, sasl_username="nobody"
     )
 
 
-def test_rights_are_needed(secured):
+def test_acls_are_enforced(secured):
     conf = as_ann(secured)
     assert deliver(conf).code() == KafkaError.TOPIC_AUTHORIZATION_FAILED
     allow(secured, AclOperation.WRITE, ResourceType.TOPIC, TOPIC)
@@ -87,8 +87,8 @@ def test_rights_are_needed(secured):
     assert deliver(conf, "other").code() == KafkaError.TOPIC_AUTHORIZATION_FAILED
     reader = Consumer({**conf, "group.id": "g", "auto.offset.reset": "earliest"})
     reader.subscribe([TOPIC])
-    refused = eventually(lambda: reader.poll(1), "an answer")
-    assert refused.error().code() == KafkaError.GROUP_AUTHORIZATION_FAILED
+    denied = eventually(lambda: reader.poll(1), "a consumer error")
+    assert denied.error().code() == KafkaError.GROUP_AUTHORIZATION_FAILED
     reader.close()
     allow(secured, AclOperation.READ, ResourceType.GROUP, "g")
     allow(secured, AclOperation.READ, ResourceType.TOPIC, TOPIC)
@@ -102,14 +102,14 @@ def test_rights_are_needed(secured):
     assert caught.value.args[0].code() == KafkaError.TOPIC_AUTHORIZATION_FAILED
 
 
-def test_a_deleted_user_is_out_at_once(secured):
+def test_deleted_user_is_disconnected_immediately(secured):
     address = secured.node(0)["admin"]
-    made = headrace("user", "create", "bob", "--admin", address)
-    password = made.rsplit(" ", 1)[1].strip()
+    output = headrace("user", "create", "bob", "--admin", address)
+    password = output.rsplit(" ", 1)[1].strip()
     conf = settings(secured, sasl_username="bob", sasl_password=password)
     allow(secured, AclOperation.WRITE, ResourceType.TOPIC, TOPIC, "bob")
-    said: list[str] = []
-    producer = Producer({**conf, "error_cb": lambda error: said.append(str(error))})
+    errors: list[str] = []
+    producer = Producer({**conf, "error_cb": lambda error: errors.append(str(error))})
     outcome: list[KafkaError | None] = []
 
     def write() -> None:
@@ -121,8 +121,8 @@ def test_a_deleted_user_is_out_at_once(secured):
     headrace("user", "delete", "bob", "--admin", address)
     write()
     eventually(
-        lambda: producer.poll(0.1) or any("Authentication failed" in one for one in said),
-        "the connection ends, and a new one is refused",
+        lambda: producer.poll(0.1) or any("Authentication failed" in message for message in errors),
+        "the connection closes and reauthentication fails",
     )
     producer.purge()
     producer.flush(WAIT_SECONDS)
@@ -144,23 +144,23 @@ def test_other_clients(secured, tmp_path):
         client.close()
     superuser = settings(secured)
     name, password = superuser["sasl.username"], superuser["sasl.password"]
-    with JavaTools.assemble("4.3.1").toolbox() as box:
+    with JavaTools.assemble("4.3.1").toolbox() as toolbox:
 
-        def listed(mechanism: str, password: str) -> tuple[int, str]:
+        def list_topics(mechanism: str, password: str) -> tuple[int, str]:
             options = f'username="{name}" password="{password}"'
             config = java_login(secured, tmp_path / "java", mechanism, options)
-            given = ("--command-config", config, "--bootstrap-server", secured.bootstrap)
-            return box.run("org.apache.kafka.tools.TopicCommand", *given, "--list")
+            args = ("--command-config", config, "--bootstrap-server", secured.bootstrap)
+            return toolbox.run("org.apache.kafka.tools.TopicCommand", *args, "--list")
 
         for mechanism in ("SCRAM-SHA-256", "SCRAM-SHA-512", "PLAIN"):
-            status, said = listed(mechanism, password)
-            assert (status, TOPIC in said.split()) == (0, True), said
-            status, said = listed(mechanism, "wrong")
+            status, output = list_topics(mechanism, password)
+            assert (status, TOPIC in output.split()) == (0, True), output
+            status, output = list_topics(mechanism, "wrong")
             assert status != 0
-            assert "Authentication failed" in said
+            assert "Authentication failed" in output
 
 
-def test_a_foreign_authority_and_plain_text(secured):
+def test_untrusted_ca_wrong_hostname_and_plaintext_fail(secured):
     host, port = secured.node(0)["kafka"].split(":")
     with pytest.raises(ssl.SSLCertVerificationError):
         ssl.create_default_context().wrap_socket(
@@ -173,13 +173,13 @@ def test_a_foreign_authority_and_plain_text(secured):
         )
     with socket.create_connection((host, int(port)), timeout=WAIT_SECONDS) as plain:
         plain.sendall(b"\0\0\0\x0a\0\x12\0\0\0\0\0\x01\xff\xff")
-        assert plain.recv(100) == b"", "closed without a word"
+        assert plain.recv(100) == b"", "closed without a response"
     log = Path(secured.node(0)["dir"]) / "log"
-    eventually(lambda: "security.protocol must be SSL" in log.read_text(), "a line that says so")
+    eventually(lambda: "security.protocol must be SSL" in log.read_text(), "the log line")
 
 
-def test_who_does_not_log_in_gets_nothing(secured):
-    """Metadata before a login ends the connection; so does silence, in time."""
+def test_unauthenticated_connections_are_closed(secured):
+    """Both a Metadata request before authentication and a timeout close the connection."""
     host, port = secured.node(0)["kafka"].split(":")
     context = ssl.create_default_context(cafile=Path(secured.info["client"]).with_name("ca.crt"))
     raw = socket.create_connection((host, int(port)), timeout=60)
@@ -188,37 +188,37 @@ def test_who_does_not_log_in_gets_nothing(secured):
         assert connection.recv(100) == b""
     raw = socket.create_connection((host, int(port)), timeout=60)
     with context.wrap_socket(raw, server_hostname=host) as connection:
-        begun = time.monotonic()
+        started = time.monotonic()
         assert connection.recv(100) == b""
-        assert time.monotonic() - begun > 1
+        assert time.monotonic() - started > 1
 
 
-def test_ten_thousand_who_never_log_in_keep_nobody_out(secured):
-    """A third says nothing, a third half of a hello, a third is through with TLS."""
+def test_unauthenticated_connection_flood_does_not_block_clients(secured):
+    """A third send a partial ClientHello, some complete TLS, and the rest send nothing."""
     host, port = secured.node(0)["kafka"].split(":")
     pid = secured.node(0)["pid"]
     context = ssl.create_default_context(cafile=Path(secured.info["client"]).with_name("ca.crt"))
     before = resident_mib(pid)
-    _, most = resource.getrlimit(resource.RLIMIT_NOFILE)
-    resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
-    with contextlib.ExitStack() as open_ones:
-        for at in range(STRANGERS):
-            # an address has as many ports as there are connections here
-            source = (f"127.0.1.{at % 4 + 1}", 0)
-            one = open_ones.enter_context(
+    _, hard_limit = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (hard_limit, hard_limit))
+    with contextlib.ExitStack() as stack:
+        for index in range(FLOOD_CONNECTIONS):
+            # Use several source addresses to avoid running out of ephemeral ports.
+            source = (f"127.0.1.{index % 4 + 1}", 0)
+            connection = stack.enter_context(
                 socket.create_connection((host, int(port)), 30, source_address=source)
             )
-            if at % 3 == 1:
-                one.sendall(b"\x16\x03\x01\x02\x00\x01")
-            elif at % 30 == 2:
-                open_ones.enter_context(context.wrap_socket(one, server_hostname=host))
+            if index % 3 == 1:
+                connection.sendall(b"\x16\x03\x01\x02\x00\x01")
+            elif index % 30 == 2:
+                stack.enter_context(context.wrap_socket(connection, server_hostname=host))
         conf = as_ann(secured)
         assert AdminClient(conf).describe_cluster().result(WAIT_SECONDS).nodes
-        assert resident_mib(pid) - before < STRANGERS_MIB
+        assert resident_mib(pid) - before < FLOOD_GROWTH_MIB
 
 
-def test_a_first_start_that_was_broken_off_is_finished(tmp_path):
-    """As if it had ended before anybody was told the superuser's password."""
+def test_interrupted_first_start_is_completed(tmp_path):
+    """Simulate a crash before the superuser's password was saved."""
     cluster = DevCluster.up(tmp_path / "cluster", 1, secured=True)
     try:
         before = settings(cluster)["sasl.password"]
@@ -231,20 +231,20 @@ def test_a_first_start_that_was_broken_off_is_finished(tmp_path):
         cluster.down()
 
 
-def test_commands_on_the_node_itself_need_no_login(secured, monkeypatch):
-    """As root has them there: the configuration says where, and a file beside it how."""
+def test_local_commands_use_the_node_configuration(secured, monkeypatch):
+    """Admin commands use the Unix socket; Kafka commands use `client.properties`."""
     config = Path(secured.node(0)["dir"]) / "headrace.yaml"
     monkeypatch.delenv("HEADRACE_CLIENT_CONFIG")
     monkeypatch.setenv("HEADRACE_CONFIG", str(config))
-    door = Path(secured.node(0)["dir"]) / "data" / "admin.sock"
-    assert door.stat().st_mode & 0o777 == 0o600
+    admin_socket = Path(secured.node(0)["dir"]) / "data" / "admin.sock"
+    assert admin_socket.stat().st_mode & 0o777 == 0o600
     assert "healthy" in headrace("cluster", "health")
     with pytest.raises(AssertionError, match="HEADRACE_CLIENT_CONFIG"):
         headrace("topic", "list")
-    beside = config.with_name("client.properties")
-    beside.write_text(Path(secured.info["client"]).read_text())
+    client_config = config.with_name("client.properties")
+    client_config.write_text(Path(secured.info["client"]).read_text())
     try:
         assert TOPIC in headrace("topic", "list")
         assert TOPIC in headrace("topic", "list", "--brokers", secured.bootstrap)
     finally:
-        beside.unlink()
+        client_config.unlink()

@@ -45,7 +45,7 @@ class Instance:
 
 
 class Application:
-    """Word counts of a topic, and what they have to be."""
+    """Runs WordCount.java and tracks the expected counts."""
 
     def __init__(self, libs: Path, bootstrap: str, names: tuple[str, str, str], state: Path):
         self.libs, self.bootstrap, self.state = libs, bootstrap, state
@@ -70,7 +70,7 @@ class Application:
         assert producer.flush(60) == 0
 
     def counts(self) -> dict[str, int]:
-        """The last count of every word."""
+        """Return the latest count of each word."""
         consumer = Consumer(
             {
                 "bootstrap.servers": self.bootstrap,
@@ -81,21 +81,21 @@ class Application:
             }
         )
         consumer.assign([TopicPartition(self.target, number, 0) for number in range(2)])
-        found: dict[str, int] = {}
-        ended: set[int] = set()
+        counts: dict[str, int] = {}
+        at_eof: set[int] = set()
         try:
-            while len(ended) < 2:
+            while len(at_eof) < 2:
                 message = consumer.poll(30)
-                assert message is not None, "the topic does not end"
+                assert message is not None, "timed out before the end of the topic"
                 if message.error():
-                    ended.add(message.partition())
+                    at_eof.add(message.partition())
                 else:
-                    found[message.key().decode()] = int(message.value())
+                    counts[message.key().decode()] = int(message.value())
         finally:
             consumer.close()
-        return found
+        return counts
 
-    def counted(self) -> None:
+    def wait_for_counts(self) -> None:
         eventually(lambda: self.counts() == self.expected, "exact counts", SETTLE_SECONDS)
 
 
@@ -105,7 +105,7 @@ def tools() -> JavaTools:
 
 
 @pytest.fixture
-def ask(tools, bootstrap):
+def run_tool(tools, bootstrap):
     def run(*arguments: str, tool: str = GROUPS) -> str:
         return tools.run(tool, "--bootstrap-server", bootstrap, *arguments).stdout
 
@@ -116,48 +116,50 @@ def ask(tools, bootstrap):
 def application(bootstrap, make_topic, unique, tmp_path) -> Iterator[Application]:
     libs = JavaTools.assemble("4.3.1", JAVA / "streams.xml", "kafka-streams").libs
     names = (unique("app"), make_topic(partitions=4), make_topic(partitions=2))
-    running = Application(libs, bootstrap, names, tmp_path)
-    yield running
-    for instance in running.instances:
+    app = Application(libs, bootstrap, names, tmp_path)
+    yield app
+    for instance in app.instances:
         instance.kill()
 
 
-def members(ask, application: Application) -> list[str]:
-    shown = ask("--describe", "--group", application.name, "--members", "--verbose")
-    return [line for line in shown.splitlines() if line.startswith(application.name)]
+def members(run_tool, application: Application) -> list[str]:
+    output = run_tool("--describe", "--group", application.name, "--members", "--verbose")
+    return [line for line in output.splitlines() if line.startswith(application.name)]
 
 
-def stand_by(ask, application: Application) -> bool:
-    both = members(ask, application)
-    return all(re.search(r"(?<!TARGET-)STANDBY: 1:\[", line) for line in both)
+def all_have_standbys(run_tool, application: Application) -> bool:
+    rows = members(run_tool, application)
+    return all(re.search(r"(?<!TARGET-)STANDBY: 1:\[", line) for line in rows)
 
 
-def test_instances_come_and_go_and_every_word_counts_once(application, ask, admin):
+def test_counts_stay_exact_as_instances_join_and_leave(application, run_tool, admin):
     entity = ("--entity-type", "groups", "--entity-name", application.name)
     setting = "streams.num.standby.replicas=1"
-    ask(*entity, "--alter", "--add-config", setting, tool=CONFIGS)
+    run_tool(*entity, "--alter", "--add-config", setting, tool=CONFIGS)
     application.feed(200)
     first = application.start()
-    application.counted()
+    application.wait_for_counts()
     topics = admin.list_topics(timeout=30).topics
     repartition = f"{application.name}-words-repartition"
     changelog = f"{application.name}-counts-changelog"
     assert {len(topics[name].partitions) for name in (repartition, changelog)} == {4}
-    listed = ask("--list", "--state")
+    listed = run_tool("--list", "--state")
     assert re.search(rf"{re.escape(application.name)}\s+Stable", listed)
-    assert len(members(ask, application)) == 1
+    assert len(members(run_tool, application)) == 1
 
     second = application.start()
-    eventually(lambda: len(members(ask, application)) == 2, "two members", SETTLE_SECONDS)
-    eventually(lambda: stand_by(ask, application), "standbys of the counts", SETTLE_SECONDS)
+    eventually(lambda: len(members(run_tool, application)) == 2, "two members", SETTLE_SECONDS)
+    eventually(
+        lambda: all_have_standbys(run_tool, application), "standbys of the counts", SETTLE_SECONDS
+    )
     application.feed(200)
-    application.counted()
+    application.wait_for_counts()
     assert first.leave() == 0
     application.feed(200)
-    application.counted()
-    assert len(members(ask, application)) == 1
+    application.wait_for_counts()
+    assert len(members(run_tool, application)) == 1
 
     second.kill()
     application.start()
     application.feed(200)
-    application.counted()
+    application.wait_for_counts()

@@ -1,4 +1,4 @@
-"""Tokens of an identity provider (OAUTHBEARER), and logins that run out."""
+"""OAUTHBEARER authentication, token expiry and reauthentication."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ TOPIC = "hers"
 REAUTH_MS = 4000
 
 
-def encoded(data: bytes) -> str:
+def base64url(data: bytes) -> str:
     return base64.urlsafe_b64encode(data).rstrip(b"=").decode()
 
 
@@ -50,26 +50,26 @@ class Provider:
             "kid": "one",
             "use": "sig",
             "alg": "RS256",
-            "n": encoded(numbers.n.to_bytes(256)),
-            "e": encoded(numbers.e.to_bytes(3)),
+            "n": base64url(numbers.n.to_bytes(256)),
+            "e": base64url(numbers.e.to_bytes(3)),
         }
         self.keys = {"keys": [{"kty": "unheard of"}, public]}
 
-    def token(self, lasts: float = 600, **changes: object) -> str:
+    def token(self, lifetime: float = 600, **changes: object) -> str:
         now = int(time.time())
         claims = {"iss": ISSUER, "aud": "kafka", "preferred_username": "ann", "iat": now}
-        claims |= {"exp": now + lasts, **changes}
+        claims |= {"exp": now + lifetime, **changes}
         header = {"alg": "RS256", "kid": "one", "typ": "JWT"}
-        text = ".".join(encoded(json.dumps(part).encode()) for part in (header, claims))
+        text = ".".join(base64url(json.dumps(part).encode()) for part in (header, claims))
         signature = self.key.sign(text.encode(), padding.PKCS1v15(), hashes.SHA256())
-        return f"{text}.{encoded(signature)}"
+        return f"{text}.{base64url(signature)}"
 
     @contextmanager
-    def published(self) -> Iterator[str]:
-        """Serves the public key; yields its URL."""
+    def serve_keys(self) -> Iterator[str]:
+        """Serve the JWKS and yield its URL."""
         keys = json.dumps(self.keys).encode()
 
-        class Answer(http.server.BaseHTTPRequestHandler):
+        class JwksHandler(http.server.BaseHTTPRequestHandler):
             def do_GET(self) -> None:
                 self.send_response(200)
                 self.end_headers()
@@ -79,7 +79,7 @@ class Provider:
                 pass
 
         port = free_port()
-        with http.server.ThreadingHTTPServer(("127.0.0.1", port), Answer) as server:
+        with http.server.ThreadingHTTPServer(("127.0.0.1", port), JwksHandler) as server:
             threading.Thread(target=server.serve_forever, daemon=True).start()
             yield f"http://127.0.0.1:{port}/keys"
             server.shutdown()
@@ -92,7 +92,7 @@ def provider() -> Provider:
 
 @pytest.fixture(scope="module")
 def cluster(provider, tmp_path_factory) -> Iterator[DevCluster]:
-    with provider.published() as url:
+    with provider.serve_keys() as url:
         login = {"keys": url, "issuer": ISSUER, "audience": ["kafka"], "clock_skew_s": 0}
         login["user_claim"] = "preferred_username"
         cluster = DevCluster.up(
@@ -104,10 +104,10 @@ def cluster(provider, tmp_path_factory) -> Iterator[DevCluster]:
         )
         try:
             create(settings(cluster), TOPIC)
-            given = ("--admin", cluster.node(0)["admin"])
+            args = ("--admin", cluster.node(0)["admin"])
             with pytest.MonkeyPatch.context() as environment:
                 environment.setenv("HEADRACE_CLIENT_CONFIG", cluster.info["client"])
-                headrace("acl", "create", "ann", "write", f"topic:{TOPIC}", *given)
+                headrace("acl", "create", "ann", "write", f"topic:{TOPIC}", *args)
             yield cluster
             assert not cluster.unexpected_log_lines()
         finally:
@@ -115,13 +115,13 @@ def cluster(provider, tmp_path_factory) -> Iterator[DevCluster]:
 
 
 def with_token(cluster: DevCluster, token) -> dict[str, object]:
-    """librdkafka's settings; `token` is asked for one whenever that is due."""
+    """Return a librdkafka config that calls `token` whenever it needs a new token."""
     shared = {k: v for k, v in settings(cluster).items() if not k.startswith("sasl")}
-    asked = {"sasl.mechanism": "OAUTHBEARER", "oauth_cb": lambda _: token()}
-    return shared | asked
+    oauth = {"sasl.mechanism": "OAUTHBEARER", "oauth_cb": lambda _: token()}
+    return shared | oauth
 
 
-def test_a_token_s_user_may_what_rules_allow(cluster, provider):
+def test_acls_apply_to_the_token_principal(cluster, provider):
     errors = []
     conf = with_token(cluster, lambda: (provider.token(), time.time() + 600))
     producer = Producer(conf)
@@ -140,35 +140,35 @@ def test_a_token_s_user_may_what_rules_allow(cluster, provider):
     ],
     ids=str,
 )
-def test_a_token_that_does_not_count(cluster, provider, changes):
-    said: list[str] = []
+def test_invalid_token_is_rejected(cluster, provider, changes):
+    errors: list[str] = []
     conf = with_token(cluster, lambda: (provider.token(**changes), time.time() + 600))
-    producer = Producer({**conf, "error_cb": lambda error: said.append(str(error))})
-    eventually(lambda: producer.poll(0.1) or said, "an error")
-    assert "invalid_token" in " ".join(said)
+    producer = Producer({**conf, "error_cb": lambda error: errors.append(str(error))})
+    eventually(lambda: producer.poll(0.1) or errors, "an error")
+    assert "invalid_token" in " ".join(errors)
 
 
-def test_a_client_gets_another_token_in_time(cluster, provider):
-    """Its connection stays; one that says nothing more of itself would lose it."""
-    asked = []
+def test_client_refreshes_its_token_before_expiry(cluster, provider):
+    """The broker would close a connection that did not reauthenticate."""
+    refreshes = []
 
     def token() -> tuple[str, float]:
-        asked.append(time.time())
-        return provider.token(lasts=5), time.time() + 5
+        refreshes.append(time.time())
+        return provider.token(lifetime=5), time.time() + 5
 
     errors = []
     producer = Producer(with_token(cluster, token))
-    begun = time.monotonic()
-    while time.monotonic() - begun < 12:
+    started = time.monotonic()
+    while time.monotonic() - started < 12:
         producer.produce(TOPIC, b"v", on_delivery=lambda error, _: errors.append(error))
         producer.poll(0.2)
     assert producer.flush(WAIT_SECONDS) == 0
     assert set(errors) == {None}
-    assert len(asked) > 1
+    assert len(refreshes) > 1
 
 
 def test_other_clients_and_the_admin_api(cluster, provider):
-    class Given(AbstractTokenProvider):
+    class TokenProvider(AbstractTokenProvider):
         def token(self) -> str:
             return provider.token()
 
@@ -177,7 +177,7 @@ def test_other_clients_and_the_admin_api(cluster, provider):
         bootstrap_servers=cluster.bootstrap,
         security_protocol="SASL_SSL",
         sasl_mechanism="OAUTHBEARER",
-        sasl_oauth_token_provider=Given(),
+        sasl_oauth_token_provider=TokenProvider(),
         ssl_cafile=ca,
     )
     assert len(client.describe_cluster()["brokers"]) == 1
@@ -191,39 +191,39 @@ def test_other_clients_and_the_admin_api(cluster, provider):
 
     assert status("x") == 401
     assert status(provider.token(preferred_username="admin")) == 401, "a local superuser"
-    assert status(provider.token()) == 403, "known, without a right to see this"
-    given = ("--admin", cluster.node(0)["admin"])
+    assert status(provider.token()) == 403, "authenticated but not authorized"
+    args = ("--admin", cluster.node(0)["admin"])
     with pytest.MonkeyPatch.context() as environment:
         environment.setenv("HEADRACE_CLIENT_CONFIG", cluster.info["client"])
-        headrace("acl", "create", "ann", "describe", "cluster", *given)
+        headrace("acl", "create", "ann", "describe", "cluster", *args)
     assert status(provider.token()) == 200
 
 
-def test_java_s_client_reads_its_token_from_a_file(cluster, provider, tmp_path, monkeypatch):
+def test_java_client_reads_its_token_from_a_file(cluster, provider, tmp_path, monkeypatch):
     token = tmp_path / "token"
     security = "org.apache.kafka.common.security.oauthbearer"
     handler = f"sasl.login.callback.handler.class={security}.OAuthBearerLoginCallbackHandler"
-    where = f"sasl.oauthbearer.token.endpoint.url={token.as_uri()}"
-    # it looks at the token, too
-    named = "sasl.oauthbearer.sub.claim.name=preferred_username"
-    config = java_login(cluster, tmp_path / "java", "OAUTHBEARER", "", handler, where, named)
+    endpoint = f"sasl.oauthbearer.token.endpoint.url={token.as_uri()}"
+    # The Java client validates the token too.
+    claim = "sasl.oauthbearer.sub.claim.name=preferred_username"
+    config = java_login(cluster, tmp_path / "java", "OAUTHBEARER", "", handler, endpoint, claim)
     allowed = f"-Dorg.apache.kafka.sasl.oauthbearer.allowed.urls={token.as_uri()}"
     monkeypatch.setenv("JAVA_TOOL_OPTIONS", allowed)
-    given = ("--command-config", config, "--bootstrap-server", cluster.bootstrap, "--list")
+    args = ("--command-config", config, "--bootstrap-server", cluster.bootstrap, "--list")
     tools = JavaTools.assemble("4.3.1")
     token.write_text(provider.token())
-    assert TOPIC in tools.run("org.apache.kafka.tools.TopicCommand", *given).stdout.split()
+    assert TOPIC in tools.run("org.apache.kafka.tools.TopicCommand", *args).stdout.split()
     token.write_text(provider.token(aud="other"))
-    refused = tools.run("org.apache.kafka.tools.TopicCommand", *given, status=1)
-    assert "invalid_token" in refused.stdout + refused.stderr
+    rejected = tools.run("org.apache.kafka.tools.TopicCommand", *args, status=1)
+    assert "invalid_token" in rejected.stdout + rejected.stderr
 
 
-def test_a_password_has_to_be_shown_again(cluster):
-    """librdkafka does it by itself, within the time that the node allows."""
+def test_password_client_reauthenticates(cluster):
+    """librdkafka reauthenticates automatically within the session lifetime."""
     errors = []
     producer = Producer(settings(cluster))
-    begun = time.monotonic()
-    while time.monotonic() - begun < 3 * REAUTH_MS / 1000:
+    started = time.monotonic()
+    while time.monotonic() - started < 3 * REAUTH_MS / 1000:
         producer.produce(TOPIC, b"v", on_delivery=lambda error, _: errors.append(error))
         producer.poll(0.2)
     assert producer.flush(WAIT_SECONDS) == 0
@@ -240,12 +240,12 @@ def test_tokens_need_a_provider(tmp_path):
         )
 
 
-def test_without_a_token_nobody_gets_in(cluster):
-    def none() -> tuple[str, float]:
+def test_client_without_a_token_cannot_connect(cluster):
+    def failing_provider() -> tuple[str, float]:
         raise KafkaException("the provider is down")
 
     with pytest.raises(KafkaException):
-        AdminClient(with_token(cluster, none)).list_topics(timeout=3)
+        AdminClient(with_token(cluster, failing_provider)).list_topics(timeout=3)
 
 
 def test_an_event_stream_ends_when_its_token_expires(cluster, provider, monkeypatch):

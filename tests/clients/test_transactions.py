@@ -1,4 +1,4 @@
-"""Transactions through librdkafka: visible when committed, never when aborted, fenced zombies."""
+"""Transactions with librdkafka: isolation, fencing, timeouts and offset commits."""
 
 from __future__ import annotations
 
@@ -19,11 +19,11 @@ pytestmark = pytest.mark.timeout(300)
 
 @pytest.fixture
 def producer(bootstrap):
-    """Makes transactional producers by a call."""
+    """Return a factory for initialized transactional producers."""
 
     def make(transactional_id, **config):
         settings = {key.replace("_", "."): value for key, value in config.items()}
-        made = Producer(
+        client = Producer(
             {
                 "bootstrap.servers": bootstrap,
                 "transactional.id": transactional_id,
@@ -31,16 +31,16 @@ def producer(bootstrap):
                 **settings,
             }
         )
-        made.init_transactions(WAIT_SECONDS)
-        return made
+        client.init_transactions(WAIT_SECONDS)
+        return client
 
     return make
 
 
 @pytest.fixture
 def reader(bootstrap, unique):
-    """Makes consumers of partition 0 from its beginning by a call."""
-    made = []
+    """Yield a factory for consumers that read partition 0 from the beginning."""
+    consumers = []
 
     def make(topic, isolation):
         consumer = Consumer(
@@ -53,11 +53,11 @@ def reader(bootstrap, unique):
             }
         )
         consumer.assign([TopicPartition(topic, 0, OFFSET_BEGINNING)])
-        made.append(consumer)
+        consumers.append(consumer)
         return consumer
 
     yield make
-    for consumer in made:
+    for consumer in consumers:
         consumer.close()
 
 
@@ -86,7 +86,7 @@ def test_committed_records_are_read_and_aborted_ones_are_not(producer, reader, m
     assert len(consume(reader(topic, "read_uncommitted"), 50)) == 50
 
 
-def test_an_open_transaction_holds_back_what_comes_after_it(producer, reader, make_topic, unique):
+def test_open_transaction_holds_back_the_last_stable_offset(producer, reader, make_topic, unique):
     topic = make_topic()
     first, second = producer(unique("first")), producer(unique("second"))
     first.begin_transaction()
@@ -95,8 +95,8 @@ def test_an_open_transaction_holds_back_what_comes_after_it(producer, reader, ma
     write(second, topic, [b"committed"], commit=True)
     committed = reader(topic, "read_committed")
     assert committed.poll(2) is None
-    place = TopicPartition(topic, 0)
-    low, stable = committed.get_watermark_offsets(place, timeout=WAIT_SECONDS)
+    partition = TopicPartition(topic, 0)
+    low, stable = committed.get_watermark_offsets(partition, timeout=WAIT_SECONDS)
     assert (low, stable) == (0, 0), "the last stable offset"
     first.commit_transaction(WAIT_SECONDS)
     assert values(consume(committed, 2)) == [b"open", b"committed"]
@@ -110,9 +110,9 @@ def test_a_zombie_is_fenced(producer, reader, make_topic, unique):
     assert zombie.flush(WAIT_SECONDS) == 0
     successor = producer(transactional_id)
     write(successor, topic, [b"of its successor"], commit=True)
-    with pytest.raises(KafkaException) as refused:
+    with pytest.raises(KafkaException) as rejected:
         zombie.commit_transaction(WAIT_SECONDS)
-    assert refused.value.args[0].code() in {KafkaError._FENCED, KafkaError.PRODUCER_FENCED}
+    assert rejected.value.args[0].code() in {KafkaError._FENCED, KafkaError.PRODUCER_FENCED}
     assert values(consume(reader(topic, "read_committed"), 1)) == [b"of its successor"]
 
 
@@ -129,7 +129,7 @@ def test_a_transaction_that_takes_too_long_is_aborted(producer, reader, make_top
         writer.commit_transaction(WAIT_SECONDS)
 
 
-def test_offsets_are_committed_with_the_records_made_of_them(
+def test_offsets_and_records_are_committed_atomically(
     bootstrap, producer, reader, make_topic, unique
 ):
     source, target, group = make_topic(), make_topic(), unique("group")
@@ -146,17 +146,17 @@ def test_offsets_are_committed_with_the_records_made_of_them(
     }
     writer = producer(unique("id"))
 
-    def move(count, commit):
+    def copy_records(count, commit):
         consumer = Consumer(settings)
         consumer.subscribe([source])
         try:
-            got = consume(consumer, count)[:count]
+            messages = consume(consumer, count)[:count]
             writer.begin_transaction()
-            for message in got:
+            for message in messages:
                 writer.produce(target, message.value(), partition=0)
-            places = [TopicPartition(source, 0, got[-1].offset() + 1)]
+            offsets = [TopicPartition(source, 0, messages[-1].offset() + 1)]
             writer.send_offsets_to_transaction(
-                places, consumer.consumer_group_metadata(), WAIT_SECONDS
+                offsets, consumer.consumer_group_metadata(), WAIT_SECONDS
             )
             if commit:
                 writer.commit_transaction(WAIT_SECONDS)
@@ -166,17 +166,17 @@ def test_offsets_are_committed_with_the_records_made_of_them(
             consumer.close()
 
     def committed():
-        asking = Consumer(settings)
+        consumer = Consumer(settings)
         try:
-            return asking.committed([TopicPartition(source, 0)], WAIT_SECONDS)[0].offset
+            return consumer.committed([TopicPartition(source, 0)], WAIT_SECONDS)[0].offset
         finally:
-            asking.close()
+            consumer.close()
 
-    move(5, commit=False)
+    copy_records(5, commit=False)
     assert committed() < 0
-    move(5, commit=True)
+    copy_records(5, commit=True)
     eventually(lambda: committed() == 5, "the offset that was committed with the records")
-    move(10, commit=True)
+    copy_records(10, commit=True)
     eventually(lambda: committed() == 15, "the next one")
     assert values(consume(reader(target, "read_committed"), 15)) == [b"%d" % n for n in range(15)]
 
@@ -186,13 +186,13 @@ def test_markers_take_offsets_and_are_not_shown(bootstrap, producer, make_topic,
     writer = producer(unique("id"))
     for n in range(3):
         write(writer, topic, [b"%d" % n], commit=True)
-    found = read_partition(bootstrap, topic, 3)
-    assert [message.offset() for message in found] == [0, 2, 4]
+    messages = read_partition(bootstrap, topic, 3)
+    assert [message.offset() for message in messages] == [0, 2, 4]
 
 
 @pytest.mark.parametrize("commit", [True, False], ids=["commit", "abort"])
-def test_a_new_topic_of_the_same_name_gets_no_marker(admin, at_leader, producer, unique, commit):
-    """The marker belongs to the partition that had the records, and that one is gone."""
+def test_recreated_topic_gets_no_marker(admin, connect_to_leader, producer, unique, commit):
+    """The marker belongs to the deleted partition."""
     for attempt in range(5):
         topic = unique("topic")
         new = NewTopic(topic, num_partitions=1, replication_factor=3)
@@ -206,5 +206,5 @@ def test_a_new_topic_of_the_same_name_gets_no_marker(admin, at_leader, producer,
         admin.create_topics([new])[topic].result(WAIT_SECONDS)
         end = writer.commit_transaction if commit else writer.abort_transaction
         end(WAIT_SECONDS)
-        producer(name)  # begins once the markers of the one before it are written
-        assert at_leader(topic).end_offset(topic) == 0, f"attempt {attempt}"
+        producer(name)  # Blocks until the previous transaction's markers are written.
+        assert connect_to_leader(topic).end_offset(topic) == 0, f"attempt {attempt}"

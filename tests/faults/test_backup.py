@@ -1,4 +1,4 @@
-"""What a cluster is set to, saved and brought to another one."""
+"""Backup and restore of cluster metadata, and debug bundles."""
 
 from __future__ import annotations
 
@@ -10,10 +10,10 @@ from confluent_kafka import Consumer, TopicPartition
 from devcluster import headrace
 
 
-def test_a_new_cluster_gets_what_another_one_was_set_to(start_cluster, tmp_path):
+def test_backup_restores_into_a_new_cluster(start_cluster, tmp_path):
     old, new = (start_cluster(1, "headrace.offsets_topic_num_partitions=1") for _ in range(2))
 
-    def at(cluster) -> list[str]:
+    def endpoint_flags(cluster) -> list[str]:
         node = cluster.node(0)
         return [
             f"--admin={node['admin']}",
@@ -21,7 +21,7 @@ def test_a_new_cluster_gets_what_another_one_was_set_to(start_cluster, tmp_path)
             f"--brokers={node['kafka']}",
         ]
 
-    admin, registry, brokers = at(old)
+    admin, registry, brokers = endpoint_flags(old)
     schema = tmp_path / "note.avsc"
     schema.write_text('{"type": "string"}')
     headrace("topic", "create", "notes", "-p", "2", "-r", "1", "-c", "retention.ms=7d", brokers)
@@ -33,12 +33,12 @@ def test_a_new_cluster_gets_what_another_one_was_set_to(start_cluster, tmp_path)
     consumer = Consumer({"bootstrap.servers": old.bootstrap, "group.id": "readers"})
     consumer.commit(offsets=[TopicPartition("notes", 1, 7)], asynchronous=False)
     consumer.close()
-    saved, again = tmp_path / "saved.yaml", tmp_path / "again.yaml"
-    headrace("cluster", "backup", str(saved), *at(old))
-    headrace("cluster", "restore", str(saved), *at(new))
-    headrace("cluster", "restore", str(saved), *at(new))
-    headrace("cluster", "backup", str(again), *at(new))
-    before, after = (yaml.safe_load(file.read_text()) for file in (saved, again))
+    saved, restored = tmp_path / "saved.yaml", tmp_path / "again.yaml"
+    headrace("cluster", "backup", str(saved), *endpoint_flags(old))
+    headrace("cluster", "restore", str(saved), *endpoint_flags(new))
+    headrace("cluster", "restore", str(saved), *endpoint_flags(new))
+    headrace("cluster", "backup", str(restored), *endpoint_flags(new))
+    before, after = (yaml.safe_load(file.read_text()) for file in (saved, restored))
     assert before.pop("cluster") != after.pop("cluster")
     assert after == before
     assert after["topics"]["notes"]["config"] == {"retention.ms": "604800000"}
@@ -47,10 +47,10 @@ def test_a_new_cluster_gets_what_another_one_was_set_to(start_cluster, tmp_path)
         assert after[part], part
 
 
-def test_a_bundle_has_what_a_node_knows_and_says_what_it_lacks(start_cluster, tmp_path):
+def test_debug_bundle_has_diagnostics_and_lists_missing_parts(start_cluster, tmp_path):
     cluster = start_cluster(1)
     file = tmp_path / "bundle.tar.gz"
-    told = json.loads(
+    summary = json.loads(
         headrace(
             "debug", "bundle", "-o", str(file), "--admin", cluster.node(0)["admin"], "--format=json"
         )
@@ -58,7 +58,7 @@ def test_a_bundle_has_what_a_node_knows_and_says_what_it_lacks(start_cluster, tm
     with tarfile.open(file) as bundle:
         names = {name.partition("/")[2] for name in bundle.getnames()}
         health = json.load(bundle.extractfile("headrace-bundle/health.json"))
-    assert names == set(told["parts"])
+    assert names == set(summary["parts"])
     assert {"metrics.txt", "partitions.json", "missing.json"} <= names
     assert health["is_healthy"]
     assert file.stat().st_mode & 0o077 == 0

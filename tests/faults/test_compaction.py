@@ -1,4 +1,4 @@
-"""The cluster's own topics are compacted under load; after a kill of all nodes nothing is amiss."""
+"""Internal topics are compacted under load and survive a crash of all nodes."""
 
 from __future__ import annotations
 
@@ -26,21 +26,21 @@ SETTINGS = {
     "log.cleaner.min.cleanable.ratio": "0.01",
 }
 PARTITIONS = 6
-# A transaction's state names its topics: a long name fills the segments soon.
+# Transaction state records include topic names, so a long name fills segments quickly.
 TOPIC = "tortured".ljust(240, "-")
 WORKERS = 4
 COMMITTERS = 2
-# A commit's record has it, too.
-NOTE = "n" * 2_000
-CLEANED_SECONDS = 240
+# Large commit metadata does the same for the offsets topic.
+COMMIT_METADATA = "n" * 2_000
+COMPACTION_SECONDS = 240
 ADMIN_SECONDS = 60
 
 
 class Committer:
-    """Commits rising offsets for one group as fast as it can until it is told to end."""
+    """Commits increasing offsets for one group in a loop until stopped."""
 
     def __init__(self, bootstrap: str, number: int) -> None:
-        self.tried = self.acked = -1
+        self.attempted = self.acked = -1
         self.stop = threading.Event()
         self._consumer = Consumer(
             {
@@ -55,50 +55,56 @@ class Committer:
 
     def _run(self) -> None:
         while not self.stop.is_set():
-            self.tried += 1
-            places = [TopicPartition(TOPIC, p, self.tried, NOTE) for p in range(PARTITIONS)]
+            self.attempted += 1
+            offsets = [
+                TopicPartition(TOPIC, p, self.attempted, COMMIT_METADATA) for p in range(PARTITIONS)
+            ]
             try:
-                self._consumer.commit(offsets=places, asynchronous=False)
+                self._consumer.commit(offsets=offsets, asynchronous=False)
             except KafkaException:
-                # The nodes have died; whether it arrived is not known.
+                # The nodes were killed, so the outcome of this commit is unknown.
                 return
-            self.acked = self.tried
+            self.acked = self.attempted
 
     def end(self) -> None:
         self.stop.set()
         self._thread.join()
 
     def check(self) -> None:
-        """The group is where the last answer said, or at the commit that got none."""
+        """Assert that the group is at the last acknowledged commit or the one in flight."""
 
         def committed() -> set[int] | None:
             try:
-                found = self._consumer.committed(
+                offsets = self._consumer.committed(
                     [TopicPartition(TOPIC, p) for p in range(PARTITIONS)], timeout=10
                 )
             except KafkaException:
                 return None
-            return None if any(place.error for place in found) else {p.offset for p in found}
+            return (
+                None
+                if any(partition.error for partition in offsets)
+                else {p.offset for p in offsets}
+            )
 
-        found = eventually(committed, "the group's offsets are known")
-        assert found in ({self.acked}, {self.tried})
+        offsets = eventually(committed, "the group's offsets are known")
+        assert offsets in ({self.acked}, {self.attempted})
         self._consumer.close()
 
 
 def configure(bootstrap: str) -> None:
-    """By Java: the other clients have no name for all brokers at once."""
+    """Set the broker defaults with the Java tool; the other clients cannot address them."""
     added = ",".join(f"{key}={value}" for key, value in SETTINGS.items())
-    where = ("--bootstrap-server", bootstrap, "--entity-type", "brokers", "--entity-default")
+    target = ("--bootstrap-server", bootstrap, "--entity-type", "brokers", "--entity-default")
     tools = JavaTools.assemble("4.3.1")
-    tools.run("kafka.admin.ConfigCommand", *where, "--alter", "--add-config", added)
+    tools.run("kafka.admin.ConfigCommand", *target, "--alter", "--add-config", added)
 
 
-def shrunk(cluster: DevCluster, topic: str, segments: int = 2) -> bool:
-    """Whether each node has this many full segments of the topic's partition that became small."""
+def is_compacted(cluster: DevCluster, topic: str, segments: int = 2) -> bool:
+    """Return whether every node has at least `segments` compacted segments of partition 0."""
     admin = cluster.info["nodes"][0]["admin"]
     partition = admin_get(admin, f"/v1/partitions/kafka/{topic}/0")
     if partition is None:
-        # Made when somebody asks for a coordinator for the first time.
+        # The first FindCoordinator request creates the topic.
         return False
     group = partition["group"]
     for node in cluster.info["nodes"]:
@@ -117,19 +123,19 @@ def transactional(bootstrap: str, name: str) -> Producer:
 
 def transact(producer: Producer) -> None:
     producer.begin_transaction()
-    producer.produce("beside", b"v", key=b"k")
+    producer.produce("fencing", b"v", key=b"k")
     producer.commit_transaction(ADMIN_SECONDS)
 
 
 @pytest.mark.timeout(600)
-def test_offsets_and_transactions_survive_their_topics_compaction(start_cluster):
+def test_offsets_and_transactions_survive_compaction(start_cluster):
     cluster = start_cluster(3)
     configure(cluster.bootstrap)
     make_topic(cluster.bootstrap, TOPIC, PARTITIONS)
-    make_topic(cluster.bootstrap, "beside", 1)
-    zombie = transactional(cluster.bootstrap, "beside")
+    make_topic(cluster.bootstrap, "fencing", 1)
+    zombie = transactional(cluster.bootstrap, "fencing")
     transact(zombie)
-    successor = transactional(cluster.bootstrap, "beside")
+    successor = transactional(cluster.bootstrap, "fencing")
     transact(successor)
     load = TransactionLoad(cluster.bootstrap, TOPIC, PARTITIONS, WORKERS)
     load.start()
@@ -137,12 +143,14 @@ def test_offsets_and_transactions_survive_their_topics_compaction(start_cluster)
     try:
         for topic in ("__consumer_offsets", "__transaction_state"):
             eventually(
-                lambda name=topic: shrunk(cluster, name), f"{topic} shrinks", CLEANED_SECONDS
+                lambda name=topic: is_compacted(cluster, name),
+                f"{topic} shrinks",
+                COMPACTION_SECONDS,
             )
         for node in cluster.info["nodes"]:
             cluster.kill(node["id"])
     except BaseException:
-        # The test has failed: nothing of it goes on.
+        # Do not leave workers running after a failure.
         for worker in load.workers:
             worker.end(kill=True)
         raise
@@ -160,5 +168,5 @@ def test_offsets_and_transactions_survive_their_topics_compaction(start_cluster)
         transact(zombie)
     assert fenced.value.args[0].code() in (KafkaError._FENCED, KafkaError.INVALID_PRODUCER_EPOCH)
     transact(successor)
-    transact(transactional(cluster.bootstrap, "beside"))
+    transact(transactional(cluster.bootstrap, "fencing"))
     assert not cluster.unexpected_log_lines()

@@ -1,4 +1,4 @@
-"""Processes die at once and without a word; what was acknowledged is there afterwards, once."""
+"""Acknowledged records survive SIGKILL without loss or duplication."""
 
 from __future__ import annotations
 
@@ -13,12 +13,12 @@ PARTITIONS = 6
 RECORDS_BETWEEN_FAULTS = 4_000
 
 
-def wait_until_whole(cluster) -> None:
+def wait_until_healthy(cluster) -> None:
     for node in cluster.info["nodes"]:
-        eventually(lambda n=node: is_whole(n["admin"]), f"node {node['id']} sees a whole cluster")
+        eventually(lambda n=node: is_whole(n["admin"]), f"node {node['id']} sees a healthy cluster")
 
 
-def test_kill_of_all_nodes_at_once_loses_and_doubles_nothing(start_cluster):
+def test_killing_all_nodes_causes_no_loss_or_duplicates(start_cluster):
     cluster = start_cluster(3)
     make_topic(cluster.bootstrap, TOPIC, PARTITIONS)
     with SteadyLoad(cluster.bootstrap, TOPIC) as load:
@@ -29,11 +29,11 @@ def test_kill_of_all_nodes_at_once_loses_and_doubles_nothing(start_cluster):
             cluster.restart_ended()
         load.wait_for(RECORDS_BETWEEN_FAULTS)
     load.check()
-    wait_until_whole(cluster)
+    wait_until_healthy(cluster)
     assert not cluster.unexpected_log_lines()
 
 
-def test_kill_of_all_nodes_at_once_loses_no_cached_write(start_cluster):
+def test_killing_all_nodes_loses_no_cached_write(start_cluster):
     cluster = start_cluster(3)
     make_topic(cluster.bootstrap, TOPIC, PARTITIONS, write_caching="true")
     with SteadyLoad(cluster.bootstrap, TOPIC) as load:
@@ -44,11 +44,11 @@ def test_kill_of_all_nodes_at_once_loses_no_cached_write(start_cluster):
             cluster.restart_ended()
         load.wait_for(RECORDS_BETWEEN_FAULTS)
     load.check()
-    wait_until_whole(cluster)
+    wait_until_healthy(cluster)
     assert not cluster.unexpected_log_lines()
 
 
-def test_kill_of_the_busiest_leader_is_no_producer_s_business(start_cluster):
+def test_killing_the_busiest_leader_causes_no_producer_errors(start_cluster):
     cluster = start_cluster(3)
     make_topic(cluster.bootstrap, TOPIC, PARTITIONS)
     with SteadyLoad(cluster.bootstrap, TOPIC) as load:
@@ -59,11 +59,11 @@ def test_kill_of_the_busiest_leader_is_no_producer_s_business(start_cluster):
         cluster.restart_ended()
         load.wait_for(RECORDS_BETWEEN_FAULTS)
     load.check()
-    wait_until_whole(cluster)
+    wait_until_healthy(cluster)
     assert not cluster.unexpected_log_lines()
 
 
-def test_nodes_die_one_after_the_other_under_load(start_cluster):
+def test_killing_each_node_in_turn_loses_nothing(start_cluster):
     cluster = start_cluster(3)
     make_topic(cluster.bootstrap, TOPIC, PARTITIONS)
     with SteadyLoad(cluster.bootstrap, TOPIC) as load:
@@ -71,6 +71,6 @@ def test_nodes_die_one_after_the_other_under_load(start_cluster):
             load.wait_for(RECORDS_BETWEEN_FAULTS // 2)
             cluster.kill(node)
             cluster.restart_ended()
-            wait_until_whole(cluster)
+            wait_until_healthy(cluster)
     load.check()
     assert not cluster.unexpected_log_lines()

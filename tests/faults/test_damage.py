@@ -1,4 +1,4 @@
-"""A disk loses what it had: the replica repairs itself from the others or says that it cannot."""
+"""Corrupt segments are repaired from peers, or salvaged if there is no other replica."""
 
 from __future__ import annotations
 
@@ -26,15 +26,15 @@ def test_nothing_acknowledged_is_lost_with_a_damaged_segment(start_cluster, dama
     cluster.restart_ended()
     load.check()
     for node in cluster.info["nodes"]:
-        eventually(lambda n=node: is_whole(n["admin"]), "the damaged replica is whole again")
-    # now the repaired replica must be able to carry the data: the others die one after the other
+        eventually(lambda n=node: is_whole(n["admin"]), "the damaged replica is repaired")
+    # Kill the other nodes in turn so that the repaired replica is needed for a quorum.
     for other in {0, 1, 2} - {victim}:
         cluster.kill(other)
         load.check()
         cluster.restart_ended()
 
 
-def test_two_damaged_replicas_leave_the_third_in_charge(start_cluster):
+def test_two_damaged_replicas_are_repaired_from_the_third(start_cluster):
     cluster = start_cluster(3)
     make_topic(cluster.bootstrap, TOPIC, 1)
     load = stopped_after(cluster, TOPIC, 2_000)
@@ -43,35 +43,34 @@ def test_two_damaged_replicas_leave_the_third_in_charge(start_cluster):
     cluster.restart_ended()
     load.check()
     for node in cluster.info["nodes"]:
-        eventually(lambda n=node: is_whole(n["admin"]), "the damaged replicas are whole again")
+        eventually(lambda n=node: is_whole(n["admin"]), "the damaged replicas are repaired")
 
 
-def test_a_turned_byte_is_mended_while_the_partition_serves(start_cluster):
+def test_bit_flip_is_repaired_online(start_cluster):
     cluster = start_cluster(3)
     make_topic(cluster.bootstrap, TOPIC, 1)
     leader = leaders(cluster.bootstrap, TOPIC)[0]
     load = stopped_after(cluster, TOPIC, 2_000)
     flip(largest_segment(Path(cluster.node(leader)["dir"])))
     cluster.restart_ended()
-    eventually(lambda: leaders(cluster.bootstrap, TOPIC)[0] == leader, "it leads again")
-    load.check()
-    assert (
-        "a damaged segment is whole again"
-        in (Path(cluster.node(leader)["dir"]) / "log").read_text()
+    eventually(
+        lambda: leaders(cluster.bootstrap, TOPIC)[0] == leader, "the node regains leadership"
     )
+    load.check()
+    assert "corrupt segment repaired" in (Path(cluster.node(leader)["dir"]) / "log").read_text()
 
 
-def test_the_only_replica_loses_no_more_than_what_is_damaged(start_cluster):
+def test_single_replica_loses_only_the_damaged_batch(start_cluster):
     cluster = start_cluster(1)
     make_topic(cluster.bootstrap, TOPIC, 1, replicas=1)
     load = stopped_after(cluster, TOPIC, 2_000)
     cut_end(largest_segment(Path(cluster.node(0)["dir"])))
     cluster.restart_ended()
-    found = read_topic(cluster.bootstrap, TOPIC)
-    lost = sorted(offset for _, offset in load.acked.keys() - found.keys())
-    assert 0 < len(lost) < 500, "those of the last batch"
-    assert lost == list(range(lost[0], load.sent)), "and no others"
-    assert all(load.acked[at] == value for at, value in found.items())
+    records = read_topic(cluster.bootstrap, TOPIC)
+    lost = sorted(offset for _, offset in load.acked.keys() - records.keys())
+    assert 0 < len(lost) < 500, "only the last batch is lost"
+    assert lost == list(range(lost[0], load.sent)), "the lost records are at the end"
+    assert all(load.acked[position] == value for position, value in records.items())
     with SteadyLoad(cluster.bootstrap, TOPIC) as later:
         later.wait_for(10)
-    assert min(offset for _, offset in later.acked) >= load.sent, "no offset is given twice"
+    assert min(offset for _, offset in later.acked) >= load.sent, "offsets are not reused"

@@ -1,4 +1,4 @@
-"""A disk that fills up: producers wait, everything else goes on, and room is all that it takes."""
+"""A full disk blocks producers until space is freed; reads and deletes still work."""
 
 from __future__ import annotations
 
@@ -22,13 +22,13 @@ VOLUME_MIB = 320
 RESERVE_MIB = 100
 TOPIC = "growing"
 VALUE = b"x" * 50_000
-# More than fits, three times over.
+# With three replicas, this exceeds the volume's capacity.
 RECORDS_MAX = 3_000
 
 
 @pytest.fixture
 def volume(tmp_path: Path) -> Iterator[Path]:
-    """A small file system of the test's own."""
+    """Mount a small tmpfs."""
     folder = tmp_path / "volume"
     folder.mkdir()
     mount = ("mount", "-t", "tmpfs", "-o", f"size={VOLUME_MIB}m", "headrace-test", str(folder))
@@ -38,30 +38,30 @@ def volume(tmp_path: Path) -> Iterator[Path]:
 
 
 def readiness(admin: str) -> tuple[int, str]:
-    """Status and body of `/v1/status/ready`."""
+    """Return the status and body of `/v1/status/ready`."""
     try:
-        with urllib.request.urlopen(f"http://{admin}/v1/status/ready", timeout=5) as answer:
-            return answer.status, answer.read().decode()
+        with urllib.request.urlopen(f"http://{admin}/v1/status/ready", timeout=5) as response:
+            return response.status, response.read().decode()
     except urllib.error.HTTPError as error:
         return error.code, error.read().decode()
 
 
-def test_producers_wait_until_there_is_room(volume, start_cluster):
+def test_producers_block_until_space_is_freed(volume, start_cluster):
     settings = ("journal_bytes=1048576", "shards=1", f"disk_reserve_bytes={RESERVE_MIB << 20}")
     cluster = start_cluster(3, *(f"headrace.{setting}" for setting in settings), within=volume)
     make_topic(cluster.bootstrap, TOPIC, 1)
     admins = [node["admin"] for node in cluster.info["nodes"]]
-    sent: list[KafkaError | None] = []
+    deliveries: list[KafkaError | None] = []
 
     def on_delivery(error: KafkaError | None, _: Message) -> None:
-        sent.append(error)
+        deliveries.append(error)
 
     producer = Producer({"bootstrap.servers": cluster.bootstrap})
-    made = 0
+    produced = 0
     while readiness(admins[0])[0] == 200:
-        assert made < RECORDS_MAX, "the disk is never full"
+        assert produced < RECORDS_MAX, "the disk did not fill up"
         for _ in range(50):
-            made += 1
+            produced += 1
             producer.produce(TOPIC, VALUE, partition=0, on_delivery=on_delivery)
             producer.poll(0.01)
 
@@ -69,18 +69,18 @@ def test_producers_wait_until_there_is_room(volume, start_cluster):
     assert (status, "nearly full" in body) == (503, True)
     health = admin_get(admins[1], "/v1/cluster/health_overview")
     assert "nodes_out_of_service" in health["unhealthy_reasons"]
-    # The producer is told to come back, and does not give up.
+    # The error is retriable, so the records stay queued.
     waiting = producer.flush(3)
     assert waiting > 0
-    # What is there can be read, and deleted.
+    # Existing records can still be read and deleted.
     assert read_partition(cluster.bootstrap, TOPIC, 100)[-1].value() == VALUE
     admin = AdminClient({"bootstrap.servers": cluster.bootstrap})
     for deleted in admin.delete_records([TopicPartition(TOPIC, 0, -1)]).values():
         deleted.result(60)
 
     assert producer.flush(60) == 0
-    assert len(sent) == made
-    assert not any(sent)
+    assert len(deliveries) == produced
+    assert not any(deliveries)
     for node in admins:
-        eventually(lambda n=node: readiness(n)[0] == 200, "the node serves again")
+        eventually(lambda n=node: readiness(n)[0] == 200, "the node is ready again")
         eventually(lambda n=node: is_whole(n), "all replicas have caught up")

@@ -1,4 +1,4 @@
-"""Consumer groups while brokers die: nothing is skipped, and the group goes on without them."""
+"""Consumer groups survive broker crashes without skipping records."""
 
 from __future__ import annotations
 
@@ -20,50 +20,52 @@ TOPIC = "shared"
 PARTITIONS = 6
 MEMBERS = 3
 RATE = 500
-# What must be read between two faults.
+# Records to consume between faults.
 RECORDS = 1_000
 SECONDS = 90
 
 
 class Readers:
-    """A group's members, and what they have read together."""
+    """The members of a group and the records they have consumed."""
 
     def __init__(self, members: list[Consumer]) -> None:
         self.members = members
-        self.found: dict[tuple[int, int], bytes] = {}
-        self.ends: Counter[int] = Counter()
+        self.records: dict[tuple[int, int], bytes] = {}
+        self.next_offsets: Counter[int] = Counter()
 
     def read_until(self, done: Callable[[], bool]) -> None:
         deadline = time.monotonic() + SECONDS
         while not done():
-            assert time.monotonic() < deadline, f"{len(self.found)} records, then nothing new"
-            for each in self.members:
-                self._take(each)
+            assert time.monotonic() < deadline, f"stalled after {len(self.records)} records"
+            for consumer in self.members:
+                self._poll(consumer)
 
-    def read(self, more: int) -> None:
-        target = len(self.found) + more
-        self.read_until(lambda: len(self.found) >= target)
+    def read(self, count: int) -> None:
+        target = len(self.records) + count
+        self.read_until(lambda: len(self.records) >= target)
 
-    def _take(self, reader: Consumer) -> None:
-        """Who takes a partition over may read again what was not committed, but skips nothing."""
+    def _poll(self, reader: Consumer) -> None:
+        """Poll one member. Uncommitted records may repeat after a rebalance; gaps are errors."""
         for message in reader.consume(500, 0.05):
             if message.error() is not None:
                 continue
             partition, offset = message.partition(), message.offset()
-            assert offset <= self.ends[partition], f"partition {partition} skips to {offset}"
-            self.ends[partition] = max(self.ends[partition], offset + 1)
-            self.found[partition, offset] = message.value()
+            assert offset <= self.next_offsets[partition], (
+                f"partition {partition} skips to {offset}"
+            )
+            self.next_offsets[partition] = max(self.next_offsets[partition], offset + 1)
+            self.records[partition, offset] = message.value()
 
 
 @pytest.mark.parametrize("protocol", ["classic", "consumer"])
-def test_a_group_outlives_each_broker(start_cluster, protocol):
+def test_group_survives_a_crash_of_each_broker(start_cluster, protocol):
     cluster = start_cluster(3)
     make_topic(cluster.bootstrap, TOPIC, PARTITIONS)
     options = {"group.protocol": protocol, "enable.auto.commit": True, "log_level": 2}
     with contextlib.ExitStack() as stack:
         members = [member(cluster.bootstrap, "g", TOPIC, **options) for _ in range(MEMBERS)]
-        for each in members:
-            stack.callback(each.close)
+        for consumer in members:
+            stack.callback(consumer.close)
         readers = Readers(members)
         with SteadyLoad(cluster.bootstrap, TOPIC, RATE) as load:
             readers.read(RECORDS)
@@ -73,9 +75,9 @@ def test_a_group_outlives_each_broker(start_cluster, protocol):
                 cluster.restart_ended()
                 readers.read(RECORDS)
         load.check()
-        readers.read_until(lambda: len(readers.found) >= len(load.acked))
-        readers.read_until(lambda: all(numbers(each) for each in members))
-        shares = [number for each in members for number in numbers(each)]
-    assert sorted(shares) == list(range(PARTITIONS))
-    assert readers.found == load.acked
+        readers.read_until(lambda: len(readers.records) >= len(load.acked))
+        readers.read_until(lambda: all(numbers(consumer) for consumer in members))
+        assigned = [number for consumer in members for number in numbers(consumer)]
+    assert sorted(assigned) == list(range(PARTITIONS))
+    assert readers.records == load.acked
     assert not cluster.unexpected_log_lines()

@@ -1,4 +1,4 @@
-"""A cluster whose nodes know each other, and are known to clients, by IPv6 addresses alone."""
+"""IPv6-only clusters and dual-stack listeners."""
 
 from __future__ import annotations
 
@@ -18,25 +18,27 @@ from freeport import free_port
 from nodeprocess import ROOT, is_whole
 from records import eventually
 
-HERE = "::1"
+LOOPBACK = "::1"
 SERVICES = ("rpc_server", "admin", "schema_registry", "http_proxy")
 
 
 @pytest.fixture
 def nodes(tmp_path):
-    """What each of three nodes is set to."""
+    """Start three nodes and yield their settings."""
     ports = [{name: free_port() for name in (*SERVICES, "kafka")} for _ in range(3)]
-    seeds = [{"host": HERE, "port": one["rpc_server"]} for one in ports]
+    seeds = [{"host": LOOPBACK, "port": node_ports["rpc_server"]} for node_ports in ports]
     env = {**os.environ, "PYTHONPATH": str(ROOT / "broker")}
-    found = []
+    node_settings = []
     with ExitStack() as running:
-        for number, one in enumerate(ports):
+        for number, node_ports in enumerate(ports):
             settings = {
                 "data_directory": str(tmp_path / f"data{number}"),
                 "developer_mode": True,
                 "seed_servers": seeds,
-                "kafka_api": [{"name": "internal", "address": HERE, "port": one["kafka"]}],
-                **{name: {"address": HERE, "port": one[name]} for name in SERVICES},
+                "kafka_api": [
+                    {"name": "internal", "address": LOOPBACK, "port": node_ports["kafka"]}
+                ],
+                **{name: {"address": LOOPBACK, "port": node_ports[name]} for name in SERVICES},
             }
             (tmp_path / f"data{number}").mkdir()
             config = Path(tmp_path / f"{number}.yaml")
@@ -45,20 +47,20 @@ def nodes(tmp_path):
             with (tmp_path / f"{number}.log").open("w") as log:
                 process = running.enter_context(subprocess.Popen(command, env=env, stderr=log))
             running.callback(process.kill)
-            found.append(settings)
-        yield found
+            node_settings.append(settings)
+        yield node_settings
 
 
 def url(node: dict, service: str) -> str:
-    return f"[{HERE}]:{node[service]['port']}"
+    return f"[{LOOPBACK}]:{node[service]['port']}"
 
 
-def test_three_nodes_serve_clients_by_ipv6(nodes):
+def test_cluster_serves_clients_over_ipv6(nodes):
     deadline = time.monotonic() + 120
     while not all(is_whole(url(node, "admin")) for node in nodes):
         assert time.monotonic() < deadline
         time.sleep(0.5)
-    bootstrap = f"[{HERE}]:{nodes[0]['kafka_api'][0]['port']}"
+    bootstrap = f"[{LOOPBACK}]:{nodes[0]['kafka_api'][0]['port']}"
     client = {"bootstrap.servers": bootstrap}
     admin = AdminClient(client)
     admin.create_topics([NewTopic("six", 3, 3)])["six"].result()
@@ -75,7 +77,7 @@ def test_three_nodes_serve_clients_by_ipv6(nodes):
     assert "six" in httpx.get(f"http://{url(nodes[2], 'http_proxy')}/topics").json()
 
 
-def test_who_comes_by_ipv4_is_told_so_by_a_port_for_both(tmp_path):
+def test_dual_stack_listener_reports_ipv4_client_addresses(tmp_path):
     ports = {name: free_port() for name in ("kafka", "rpc", "admin")}
     settings = {
         "data_directory": str(tmp_path / "data"),
@@ -93,14 +95,14 @@ def test_who_comes_by_ipv4_is_told_so_by_a_port_for_both(tmp_path):
         subprocess.Popen(command, env=env, stderr=log) as node,
     ):
         try:
-            eventually(lambda: is_whole(f"127.0.0.1:{ports['admin']}"), "a node", 60)
+            eventually(lambda: is_whole(f"127.0.0.1:{ports['admin']}"), "the node is healthy", 60)
             admin = AdminClient({"bootstrap.servers": f"127.0.0.1:{ports['kafka']}"})
             admin.create_topics([NewTopic("four", 1, 1)])["four"].result()
             consumer = Consumer(
                 {"bootstrap.servers": f"127.0.0.1:{ports['kafka']}", "group.id": "g"}
             )
             consumer.subscribe(["four"])
-            eventually(lambda: consumer.poll(0.1) or consumer.assignment(), "a member", 60)
+            eventually(lambda: consumer.poll(0.1) or consumer.assignment(), "an assignment", 60)
             group = admin.describe_consumer_groups(["g"])["g"].result()
             assert [member.host for member in group.members] == ["/127.0.0.1"]
             consumer.close()

@@ -1,4 +1,4 @@
-"""Resident memory: of idle nodes, and of a node that is told of more than will come."""
+"""Resident memory of idle nodes and of nodes that receive large frame length prefixes."""
 
 from __future__ import annotations
 
@@ -10,8 +10,8 @@ from rawkafka import RawConnection
 
 IDLE_MIB = 120
 SETTLE_SECONDS = 10
-CLAIMING_CONNECTIONS = 200
-CLAIMED_BYTES = 100 * 1024 * 1024
+CONNECTIONS = 200
+DECLARED_BYTES = 100 * 1024 * 1024
 
 
 def test_idle_nodes_stay_small(start_cluster):
@@ -21,15 +21,15 @@ def test_idle_nodes_stay_small(start_cluster):
     assert max(sizes.values()) < IDLE_MIB, sizes
 
 
-def test_claimed_lengths_cost_nothing(start_cluster):
+def test_declared_frame_length_is_not_preallocated(start_cluster):
     cluster = start_cluster(1)
     node = cluster.node(0)
     before = resident_mib(node["pid"])
     open_connections = []
-    for _ in range(CLAIMING_CONNECTIONS):
-        # as long as is allowed, and never sent
+    for _ in range(CONNECTIONS):
+        # Declare the maximum frame size, but never send the rest.
         connection = RawConnection(node["kafka"])
-        connection.send(struct.pack(">ihhi", CLAIMED_BYTES, 0, 9, 1) + b"\xff" * 100)
+        connection.send(struct.pack(">ihhi", DECLARED_BYTES, 0, 9, 1) + b"\xff" * 100)
         open_connections.append(connection)
     for _ in range(20):
         with RawConnection(node["kafka"]) as too_long:
@@ -37,8 +37,8 @@ def test_claimed_lengths_cost_nothing(start_cluster):
             assert too_long.is_closed_by_broker()
     with RawConnection(node["kafka"]) as healthy:
         assert healthy.api_versions()
-    grown = resident_mib(node["pid"]) - before
+    growth_mib = resident_mib(node["pid"]) - before
     for connection in open_connections:
         connection.socket.close()
-    assert grown < 30, f"{grown:.0f} MiB for {CLAIMING_CONNECTIONS} connections"
+    assert growth_mib < 30, f"{growth_mib:.0f} MiB for {CONNECTIONS} connections"
     assert not cluster.unexpected_log_lines()

@@ -1,4 +1,4 @@
-"""`headrace partition recover`: partitions that no rule can save, with the copy that was chosen."""
+"""`headrace partition recover` restores an offline partition from a chosen replica."""
 
 from __future__ import annotations
 
@@ -17,55 +17,55 @@ TOPIC = "numbers"
 CONTROLLER = "headrace/controller"
 
 
-def recover(cluster, node: int, *words: str) -> dict:
+def recover(cluster, node: int, *args: str) -> dict:
     admin = cluster.node(node)["admin"]
-    out = headrace("partition", "recover", *words, "--admin", admin, "--format", "json")
+    out = headrace("partition", "recover", *args, "--admin", admin, "--format", "json")
     return json.loads(out)
 
 
-def test_two_damaged_copies_and_no_third(start_cluster):
+def test_recovery_from_two_damaged_replicas_and_one_lost(start_cluster):
     cluster = start_cluster(3)
     make_topic(cluster.bootstrap, TOPIC, 1)
     load = stopped_after(cluster, TOPIC, 2_000)
     for node in (0, 1):
         cut_end(largest_segment(Path(cluster.node(node)["dir"])))
-    # What the third one had is gone for good.
+    # The third replica is lost entirely.
     shutil.rmtree(largest_segment(Path(cluster.node(2)["dir"])).parent)
     with pytest.raises(AssertionError, match=rf"leaderless_partitions \(kafka/{TOPIC}/0\)"):
         headrace("dev", "up", "--dir", str(cluster.folder), "--timeout", "10")
-    found = recover(cluster, 2, TOPIC, "0")
-    assert found["leader_id"] is None
-    by_node = {copy["node_id"]: copy for copy in found["copies"]}
+    report = recover(cluster, 2, TOPIC, "0")
+    assert report["leader_id"] is None
+    by_node = {replica["node_id"]: replica for replica in report["copies"]}
     assert by_node[0]["log_end"] == load.sent
     lost = by_node[0]["missing"]
     assert len(lost) == 1
-    assert leaders(cluster.bootstrap, TOPIC) == {0: -1}, "a look changes nothing"
+    assert leaders(cluster.bootstrap, TOPIC) == {0: -1}, "inspection changes nothing"
 
-    done = recover(cluster, 2, TOPIC, "0", "--from", "0")
-    assert (done["leader_id"], sorted(done["replicas"])) == (0, [0, 1, 2])
+    recovered = recover(cluster, 2, TOPIC, "0", "--from", "0")
+    assert (recovered["leader_id"], sorted(recovered["replicas"])) == (0, [0, 1, 2])
     for node in cluster.info["nodes"]:
         eventually(lambda n=node: is_whole(n["admin"]), "three replicas again", 60)
     cluster.restart_ended()
     records = read_topic(cluster.bootstrap, TOPIC)
-    gone = sorted(offset for _, offset in load.acked.keys() - records.keys())
-    assert gone == list(range(*lost[0])), "what was said beforehand, and nothing else"
+    missing = sorted(offset for _, offset in load.acked.keys() - records.keys())
+    assert missing == list(range(*lost[0])), "exactly the reported offsets are lost"
     with SteadyLoad(cluster.bootstrap, TOPIC) as later:
         later.wait_for(10)
     cluster.kill(0)
     assert read_topic(cluster.bootstrap, TOPIC).items() >= later.acked.items()
 
 
-def test_two_of_three_nodes_never_come_back(start_cluster):
+def test_recovery_after_losing_two_of_three_nodes(start_cluster):
     cluster = start_cluster(3)
     make_topic(cluster.bootstrap, TOPIC, 2)
     make_topic(cluster.bootstrap, "empty", 1)
     with SteadyLoad(cluster.bootstrap, TOPIC) as load:
         load.wait_for(2_000)
     for node in cluster.info["nodes"]:
-        eventually(lambda n=node: is_whole(n["admin"]), "all replicas have everything")
+        eventually(lambda n=node: is_whole(n["admin"]), "all replicas are in sync")
     cluster.kill(0)
     cluster.kill(1)
-    eventually(lambda: recover(cluster, 2, CONTROLLER)["leader_id"] is None, "nobody controls", 30)
+    eventually(lambda: recover(cluster, 2, CONTROLLER)["leader_id"] is None, "no controller", 30)
     assert recover(cluster, 2, CONTROLLER, "--from", "2")["leader_id"] == 2
     for topic, partition in ((TOPIC, "0"), (TOPIC, "1"), ("empty", "0")):
         assert recover(cluster, 2, topic, partition, "--from", "2")["leader_id"] == 2

@@ -1,4 +1,4 @@
-"""Today's nodes open data that released versions wrote, whole."""
+"""The current version reads all data written by released versions."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ ARCHIVES = sorted(FOLDER.glob("*.tar.xz"))
 
 @pytest.mark.parametrize("cluster_name", NODES)
 @pytest.mark.parametrize("archive", ARCHIVES, ids=lambda archive: archive.name.split(".")[0])
-def test_data_of_a_release_opens_whole(tmp_path, archive, cluster_name):
+def test_released_data_is_intact(tmp_path, archive, cluster_name):
     unpack(archive, tmp_path)
     cluster = DevCluster.resume(tmp_path / cluster_name)
     try:

@@ -1,4 +1,4 @@
-"""Nodes come, leave and are lost for good while clients write."""
+"""Adding, decommissioning and replacing nodes under load."""
 
 from __future__ import annotations
 
@@ -26,8 +26,8 @@ SECONDS = 150
 
 
 @contextmanager
-def newcomer(cluster: DevCluster, folder: Path) -> Iterator[str]:
-    """One more node, which finds the cluster by its seeds; its admin API's address."""
+def extra_node(cluster: DevCluster, folder: Path) -> Iterator[str]:
+    """Start a node that joins through the seed servers; yield its admin address."""
     file = cluster.folder / "node-0" / "headrace.yaml"
     settings = yaml.safe_load(file.read_text())["headrace"]
     del settings["node_id"]
@@ -54,14 +54,14 @@ def newcomer(cluster: DevCluster, folder: Path) -> Iterator[str]:
 
 
 def replicas(admin: str) -> dict[int, int]:
-    """How many of the topic's replicas each node has; empty while some move."""
+    """Return the topic's replica count per node, or {} during a reassignment."""
     partitions = admin_get(admin, f"/v1/partitions/kafka/{TOPIC}") or []
-    held = [node for partition in partitions for node in partition["replicas"]]
-    has_all = len(held) == 3 * PARTITIONS and is_whole(admin)
-    return {node: held.count(node) for node in set(held)} if has_all else {}
+    node_ids = [node for partition in partitions for node in partition["replicas"]]
+    is_settled = len(node_ids) == 3 * PARTITIONS and is_whole(admin)
+    return {node: node_ids.count(node) for node in set(node_ids)} if is_settled else {}
 
 
-def test_nodes_come_leave_and_are_lost_while_clients_write(start_cluster, tmp_path):
+def test_decommission_add_and_replace_nodes_under_load(start_cluster, tmp_path):
     cluster = start_cluster(4)
     admin = cluster.node(0)["admin"]
     make_topic(cluster.bootstrap, TOPIC, PARTITIONS)
@@ -69,22 +69,25 @@ def test_nodes_come_leave_and_are_lost_while_clients_write(start_cluster, tmp_pa
         load.wait_for(500)
         headrace("cluster", "decommission", "3", "--admin", admin)
         assert replicas(admin).keys() == {0, 1, 2}
-        # Its process has nothing left to do, and says so.
+        # The decommissioned node logs why it exits.
         log = cluster.folder / "node-3" / "log"
-        eventually(lambda: "taken out of its cluster" in log.read_text(), "its end", SECONDS)
-        with newcomer(cluster, tmp_path / "new") as new:
-            new_id = admin_get(new, "/v1/cluster/info")["node_id"]
+        eventually(
+            lambda: "this node was decommissioned" in log.read_text(), "node 3 exits", SECONDS
+        )
+        with extra_node(cluster, tmp_path / "new") as new_admin:
+            new_id = admin_get(new_admin, "/v1/cluster/info")["node_id"]
 
-            def is_even() -> bool:
+            def is_balanced() -> bool:
                 return replicas(admin).get(new_id, 0) >= PARTITIONS * 3 // 4 * 0.8
 
-            eventually(is_even, "a share for the new node", SECONDS)
+            eventually(is_balanced, "the new node has its share of replicas", SECONDS)
             load.wait_for(500)
             cluster.kill(2)
-            eventually(lambda: not admin_get(admin, "/v1/brokers/2")["is_alive"], "its death", 60)
+            eventually(
+                lambda: not admin_get(admin, "/v1/brokers/2")["is_alive"], "node 2 is down", 60
+            )
             headrace("cluster", "replace", "2", str(new_id), "--admin", admin)
-            wanted = dict.fromkeys((0, 1, new_id), PARTITIONS)
-            eventually(lambda: replicas(admin) == wanted, "all copies in sync", SECONDS)
+            expected = dict.fromkeys((0, 1, new_id), PARTITIONS)
+            eventually(lambda: replicas(admin) == expected, "all replicas in sync", SECONDS)
             load.wait_for(500)
-            load_ends = load
-    load_ends.check()
+    load.check()

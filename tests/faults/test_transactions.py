@@ -1,6 +1,6 @@
-"""Transactions while producers and brokers die: a reader sees what was committed, once.
+"""Committed records are read exactly once despite producer and broker crashes.
 
-`HEADRACE_TORTURE_SECONDS` changes how long it goes on.
+`HEADRACE_TORTURE_SECONDS` overrides the duration.
 """
 
 from __future__ import annotations
@@ -24,20 +24,20 @@ def torture(cluster, seconds: float) -> None:
     make_topic(cluster.bootstrap, TOPIC, PARTITIONS)
     load = TransactionLoad(cluster.bootstrap, TOPIC, PARTITIONS, WORKERS)
     load.start()
-    end = time.monotonic() + float(os.environ.get("HEADRACE_TORTURE_SECONDS", seconds))
-    dice = random.Random(SEED)
+    deadline = time.monotonic() + float(os.environ.get("HEADRACE_TORTURE_SECONDS", seconds))
+    rng = random.Random(SEED)
     broker = 0
-    while time.monotonic() < end:
+    while time.monotonic() < deadline:
         for _ in range(3):
             time.sleep(SECONDS_BETWEEN_FAULTS)
             load.kill_one()
         cluster.kill(broker)
-        time.sleep(dice.uniform(0, 3))
+        time.sleep(rng.uniform(0, 3))
         cluster.restart_ended()
         broker = (broker + 1) % 3
     load.stop()
     committed = load.check()
-    assert committed > WORKERS, "hardly anything was committed"
+    assert committed > WORKERS, "too few transactions were committed"
     assert not cluster.unexpected_log_lines()
 
 

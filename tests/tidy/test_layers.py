@@ -1,4 +1,4 @@
-"""The layer rules of ARCHITECTURE.md: which crate may use which, and who may touch the outside."""
+"""Enforce the crate dependency and I/O rules of ARCHITECTURE.md."""
 
 import re
 import tomllib
@@ -9,8 +9,8 @@ import pytest
 ROOT = Path(__file__).parents[2]
 CRATES = ROOT / "broker/engine/crates"
 
-# What each crate may take from its neighbours; a crate that is missing here has no owner yet.
-MAY_USE = {
+# Every crate must be listed.
+ALLOWED_DEPENDENCIES = {
     "env": set(),
     "wire": set(),
     "tls": set(),
@@ -25,7 +25,7 @@ MAY_USE = {
     "pybridge": {"cluster", "env", "groups", "server", "tls", "transforms", "wire"},
 }
 PURE = ("wire", "raft", "groups", "txn")
-OUTSIDE = re.compile(
+SIDE_EFFECTS = re.compile(
     r"\b(std::(fs|net|thread)|SystemTime|Instant::now|tokio::|thread_rng|rand::rng\(\))"
 )
 DISK_OR_NET = re.compile(r"\b(std::(fs|net)|tokio::)")
@@ -36,46 +36,48 @@ def manifest(crate: str) -> dict:
 
 
 def sources(crate: str) -> list[tuple[Path, str]]:
-    """The crate's own code, without its tests (from the first `#[cfg(test)] mod` on)."""
-    found = []
+    """Return a crate's source files, without test files and inline test modules."""
+    files = []
     for path in sorted((CRATES / crate / "src").rglob("*.rs")):
         if path.stem.startswith("test") or "tests" in path.relative_to(CRATES).parts:
             continue
         text = re.split(r"#\[cfg\(test\)\]\s*(?:pub )?mod \w+ \{", path.read_text())[0]
-        found.append((path, text))
-    assert found, f"{crate} has no sources"
-    return found
+        files.append((path, text))
+    assert files, f"{crate} has no sources"
+    return files
 
 
 def test_every_crate_has_a_rule():
-    assert {path.name for path in CRATES.iterdir() if path.is_dir()} == set(MAY_USE)
+    assert {path.name for path in CRATES.iterdir() if path.is_dir()} == set(ALLOWED_DEPENDENCIES)
 
 
-@pytest.mark.parametrize("crate", MAY_USE)
-def test_crates_use_only_what_lies_below(crate):
+@pytest.mark.parametrize("crate", ALLOWED_DEPENDENCIES)
+def test_crates_depend_only_on_lower_layers(crate):
     uses = {
         name.removeprefix("headrace-")
         for name in manifest(crate).get("dependencies", {})
         if name.startswith("headrace-")
     }
-    assert uses <= MAY_USE[crate]
+    assert uses <= ALLOWED_DEPENDENCIES[crate]
 
 
-def test_only_the_bridge_knows_python():
-    for crate in MAY_USE:
+def test_only_the_bridge_depends_on_pyo3():
+    for crate in ALLOWED_DEPENDENCIES:
         uses = "pyo3" in manifest(crate).get("dependencies", {})
         assert uses == (crate == "pybridge"), crate
 
 
 @pytest.mark.parametrize("crate", PURE)
-def test_pure_crates_touch_nothing_outside(crate):
+def test_pure_crates_have_no_side_effects(crate):
     for path, text in sources(crate):
         for number, line in enumerate(text.splitlines(), 1):
             code = line.split("//")[0]
-            assert not OUTSIDE.search(code), f"{path.relative_to(ROOT)}:{number}: {line.strip()}"
+            assert not SIDE_EFFECTS.search(code), (
+                f"{path.relative_to(ROOT)}:{number}: {line.strip()}"
+            )
 
 
-def test_the_log_reaches_the_disk_only_through_env():
+def test_log_crate_does_io_only_through_env():
     for path, text in sources("log"):
         for number, line in enumerate(text.splitlines(), 1):
             code = line.split("//")[0]
@@ -84,8 +86,7 @@ def test_the_log_reaches_the_disk_only_through_env():
             )
 
 
-def test_the_engine_is_reached_from_python_in_one_place():
-    """Only headrace.node (and what it hands out) and workers import the compiled module."""
+def test_only_allowed_packages_import_the_engine():
     importing = {
         path.relative_to(ROOT / "broker/headrace").parts[0]
         for path in (ROOT / "broker/headrace").rglob("*.py")

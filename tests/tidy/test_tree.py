@@ -1,4 +1,4 @@
-"""Sizes, owners and things that must never be in the repository."""
+"""Repository hygiene: size limits, READMEs and forbidden content."""
 
 import ast
 import re
@@ -9,12 +9,11 @@ import pytest
 
 ROOT = Path(__file__).parents[2]
 RUST_LINES, PYTHON_LINES, FUNCTION_LINES, COLUMNS = 800, 600, 70, 100
-# Files that may be larger than the rule says, each with its reason. This list only shrinks.
+# Exemptions from the file length limit, with reasons. Do not add entries.
 LARGER_FILES: dict[str, str] = {}
-# Files whose lines may be wider, each with its reason. This list only shrinks.
+# Exemptions from the line width limit, with reasons. Do not add entries.
 WIDER_FILES = {"broker/engine/crates/wire/src/error_code.rs": "a table with one code a row"}
-# A home directory, a workplace's folder, a key, a registry's address. Written so that this file
-# does not match itself.
+# The patterns are split so that this file does not match them.
 FORBIDDEN = {
     "a machine's path": re.compile(r"(?<![\w.~$}-])/(?:ro" + r"ot|ho" + r"me|wo" + r"rk)/[\w{$]"),
     "a private key": re.compile("BEGIN (RSA |EC |OPENSSH )?PRIVATE" + " KEY"),
@@ -41,7 +40,7 @@ def generated(path: Path) -> bool:
     return "generated" in path.relative_to(ROOT).parts
 
 
-def test_files_stay_readable():
+def test_file_length_limit():
     too_long = {}
     for path in tracked(".rs", ".py"):
         lines = len(path.read_text().splitlines())
@@ -52,7 +51,7 @@ def test_files_stay_readable():
     assert not too_long
 
 
-def test_python_functions_stay_readable():
+def test_python_function_length_limit():
     too_long = {}
     for path in tracked(".py"):
         for node in ast.walk(ast.parse(path.read_text())):
@@ -63,7 +62,7 @@ def test_python_functions_stay_readable():
     assert not too_long
 
 
-def test_lines_fit():
+def test_line_width_limit():
     too_wide = [
         f"{path.relative_to(ROOT)}:{number}"
         for path in tracked(".rs", ".py")
@@ -74,48 +73,52 @@ def test_lines_fit():
     assert not too_wide
 
 
-@pytest.mark.parametrize("what", FORBIDDEN)
-def test_nothing_of_the_machine_is_in_the_repository(what):
-    found = []
+@pytest.mark.parametrize("kind", FORBIDDEN)
+def test_no_machine_specific_content(kind):
+    matches = []
     for path in tracked(""):
         try:
             text = path.read_text()
         except UnicodeDecodeError:
             continue
-        found += [
+        matches += [
             f"{path.relative_to(ROOT)}:{number}"
             for number, line in enumerate(text.splitlines(), 1)
-            if FORBIDDEN[what].search(line)
+            if FORBIDDEN[kind].search(line)
         ]
-    assert not found
+    assert not matches
 
 
-def test_root_folders_named_like_packages_stay_plain_folders():
+def test_top_level_directories_are_not_python_packages():
     """An __init__.py there would hide the installed package of the same name."""
     for name in ("pulumi", "ansible", "molecule", "tests"):
         assert not (ROOT / name / "__init__.py").exists()
 
 
-def folders_with_an_owner() -> list[Path]:
+def component_directories() -> list[Path]:
     top = [p for p in ROOT.iterdir() if p.is_dir() and not p.name.startswith(".")]
-    owned = [p for p in top if p.name not in {"build", "dist", "requirements"}]
-    owned += [p for p in (ROOT / "broker/engine/crates").iterdir() if p.is_dir()]
-    owned += [p for p in (ROOT / "broker/headrace").iterdir() if (p / "__init__.py").exists()]
-    return sorted(owned)
+    components = [p for p in top if p.name not in {"build", "dist", "requirements"}]
+    components += [p for p in (ROOT / "broker/engine/crates").iterdir() if p.is_dir()]
+    components += [p for p in (ROOT / "broker/headrace").iterdir() if (p / "__init__.py").exists()]
+    return sorted(components)
 
 
-@pytest.mark.parametrize("folder", folders_with_an_owner(), ids=lambda p: str(p.relative_to(ROOT)))
-def test_every_folder_says_what_it_is(folder):
-    is_python = (folder / "__init__.py").exists()
+@pytest.mark.parametrize(
+    "directory", component_directories(), ids=lambda p: str(p.relative_to(ROOT))
+)
+def test_every_component_is_documented(directory):
+    is_python = (directory / "__init__.py").exists()
     if is_python:
-        first = ast.get_docstring(ast.parse((folder / "__init__.py").read_text()))
-        assert first, f"{folder} has no docstring"
+        docstring = ast.get_docstring(ast.parse((directory / "__init__.py").read_text()))
+        assert docstring, f"{directory} has no docstring"
         return
-    readme = folder / "README.md"
-    assert readme.exists(), f"{folder.relative_to(ROOT)} has no README.md"
-    assert len(readme.read_text().splitlines()[0].strip("# ")) > len(folder.name)
+    readme = directory / "README.md"
+    assert readme.exists(), f"{directory.relative_to(ROOT)} has no README.md"
+    assert len(readme.read_text().splitlines()[0].strip("# ")) > len(directory.name)
 
 
-@pytest.mark.parametrize("folder", folders_with_an_owner(), ids=lambda p: str(p.relative_to(ROOT)))
-def test_the_map_names_every_folder(folder):
-    assert re.search(rf"\b{re.escape(folder.name)}\b", (ROOT / "ARCHITECTURE.md").read_text())
+@pytest.mark.parametrize(
+    "directory", component_directories(), ids=lambda p: str(p.relative_to(ROOT))
+)
+def test_architecture_page_lists_every_component(directory):
+    assert re.search(rf"\b{re.escape(directory.name)}\b", (ROOT / "ARCHITECTURE.md").read_text())

@@ -1,4 +1,4 @@
-//! Producers and consumers as somebody who cares for the records configures them.
+//! Client configuration, record generation and delivery statistics.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
@@ -15,50 +15,49 @@ use crate::latency::Latency;
 use crate::Target;
 
 /// A client that makes no progress for this long gives up.
-pub const STALL: Duration = Duration::from_secs(60);
-/// Bytes that wait in a producer: enough for full batches, and little to throw away at the end.
+pub const STALL_TIMEOUT: Duration = Duration::from_secs(60);
+/// Producer queue size: enough for full batches, with little to purge at the end.
 const QUEUE_KBYTES: &str = "32768";
 
-/// What acknowledgements have told.
+/// Statistics collected from delivery reports.
 #[derive(Default)]
-pub struct Seen {
-    /// Records that were due in the time that counts.
+pub struct DeliveryStats {
+    /// Acknowledged records that were due within the measurement window.
     pub acknowledged: AtomicU64,
-    /// Acknowledgements in the time that counts, of records that were due before, too: a slow
-    /// system may still be at those that waited when it began.
+    /// Acknowledgments received within the window. Includes records due earlier, because a slow
+    /// system may still be working through its warm-up backlog.
     pub arrived: AtomicU64,
     pub failed: AtomicU64,
-    /// Why the first one failed.
-    pub why: Mutex<Option<String>>,
-    /// From when a record was due until it was acknowledged.
+    pub first_error: Mutex<Option<String>>,
+    /// Time from when a record was due until its acknowledgment.
     pub latency: Mutex<Latency>,
-    /// Nanoseconds after the start; acknowledgements of records due before do not count.
+    /// The start of the measurement window, in nanoseconds since the start of the run.
     pub from_ns: AtomicU64,
-    /// The last acknowledgement, and the longest time without one.
-    pub pauses: Mutex<(u64, u64)>,
+    /// The time of the last acknowledgment and the longest gap between two, in nanoseconds.
+    pub gaps: Mutex<(u64, u64)>,
 }
 
-impl Seen {
+impl DeliveryStats {
     /// # Errors
-    /// When records failed: how many, and why the first did.
+    /// Returns the failure count and the first error if any record failed.
     pub fn check(&self) -> Result<(), String> {
         match (
             self.failed.load(Ordering::Relaxed),
-            &*self.why.lock().expect("no panic"),
+            &*self.first_error.lock().expect("lock poisoned"),
         ) {
             (0, _) => Ok(()),
-            (count, why) => Err(format!(
+            (count, first_error) => Err(format!(
                 "{count} records failed: {}",
-                why.as_deref().unwrap_or("")
+                first_error.as_deref().unwrap_or("")
             )),
         }
     }
 }
 
-/// Takes acknowledgements in. A record's opaque value is when it was due, in ns after `start`.
+/// Handles delivery reports. A record's opaque value is its due time in ns after `start`.
 pub struct Acks {
     pub start: Instant,
-    pub seen: Arc<Seen>,
+    pub stats: Arc<DeliveryStats>,
 }
 
 impl ClientContext for Acks {}
@@ -68,61 +67,61 @@ impl ProducerContext for Acks {
 
     fn delivery(&self, result: &DeliveryResult<'_>, due_ns: usize) {
         if let Err((error, _)) = result {
-            // What waits at the end is thrown away.
+            // Records purged at the end of the run are not failures.
             use RDKafkaErrorCode::{PurgeInflight, PurgeQueue};
             if !matches!(error.rdkafka_error_code(), Some(PurgeQueue | PurgeInflight)) {
-                self.seen.failed.fetch_add(1, Ordering::Relaxed);
-                self.seen
-                    .why
+                self.stats.failed.fetch_add(1, Ordering::Relaxed);
+                self.stats
+                    .first_error
                     .lock()
-                    .expect("no panic")
+                    .expect("lock poisoned")
                     .get_or_insert(error.to_string());
             }
             return;
         }
         let (now_ns, due_ns) = (self.start.elapsed().as_nanos() as u64, due_ns as u64);
-        let from_ns = self.seen.from_ns.load(Ordering::Relaxed);
+        let from_ns = self.stats.from_ns.load(Ordering::Relaxed);
         if now_ns >= from_ns {
-            self.seen.arrived.fetch_add(1, Ordering::Relaxed);
+            self.stats.arrived.fetch_add(1, Ordering::Relaxed);
         }
         if due_ns < from_ns {
             return;
         }
-        self.seen.acknowledged.fetch_add(1, Ordering::Relaxed);
-        self.seen
+        self.stats.acknowledged.fetch_add(1, Ordering::Relaxed);
+        self.stats
             .latency
             .lock()
-            .expect("no panic")
+            .expect("lock poisoned")
             .record(now_ns.saturating_sub(due_ns));
-        let mut pauses = self.seen.pauses.lock().expect("no panic");
-        let (last, longest) = *pauses;
-        let pause = if last == 0 {
+        let mut gaps = self.stats.gaps.lock().expect("lock poisoned");
+        let (last, longest) = *gaps;
+        let gap = if last == 0 {
             0
         } else {
             now_ns.saturating_sub(last)
         };
-        *pauses = (now_ns, longest.max(pause));
+        *gaps = (now_ns, longest.max(gap));
     }
 }
 
 pub type LoadProducer = ThreadedProducer<Acks>;
 
-fn base(bootstrap: &str) -> ClientConfig {
+fn base_config(bootstrap: &str) -> ClientConfig {
     let mut config = ClientConfig::new();
     config
         .set("bootstrap.servers", bootstrap)
         .set("log_level", "3");
     config.set("socket.nagle.disable", "true");
-    // how to get in, a line each
-    let more = std::env::var("HEADRACE_LOAD_CLIENT").unwrap_or_default();
-    for (name, value) in more.lines().filter_map(|line| line.split_once('=')) {
+    // Extra librdkafka properties such as TLS settings, one per line.
+    let extra = std::env::var("HEADRACE_LOAD_CLIENT").unwrap_or_default();
+    for (name, value) in extra.lines().filter_map(|line| line.split_once('=')) {
         config.set(name, value);
     }
     config
 }
 
-fn producing(target: &Target) -> ClientConfig {
-    let mut config = base(&target.bootstrap);
+fn producer_config(target: &Target) -> ClientConfig {
+    let mut config = base_config(&target.bootstrap);
     config
         .set("acks", "all")
         .set("enable.idempotence", "true")
@@ -133,53 +132,57 @@ fn producing(target: &Target) -> ClientConfig {
     config
 }
 
-/// acks=all and idempotent.
-pub fn producer(target: &Target, start: Instant, seen: &Arc<Seen>) -> Result<LoadProducer, String> {
+/// Creates an idempotent producer with acks=all.
+pub fn producer(
+    target: &Target,
+    start: Instant,
+    stats: &Arc<DeliveryStats>,
+) -> Result<LoadProducer, String> {
     let context = Acks {
         start,
-        seen: seen.clone(),
+        stats: stats.clone(),
     };
-    producing(target)
+    producer_config(target)
         .create_with_context(context)
         .map_err(|e| e.to_string())
 }
 
-/// The same, with a transactional id.
+/// Creates a transactional producer.
 pub fn transactional(
     target: &Target,
     id: &str,
     start: Instant,
-    seen: &Arc<Seen>,
+    stats: &Arc<DeliveryStats>,
 ) -> Result<LoadProducer, String> {
     let context = Acks {
         start,
-        seen: seen.clone(),
+        stats: stats.clone(),
     };
-    let mut config = producing(target);
+    let mut config = producer_config(target);
     config.set("transactional.id", id);
     config
         .create_with_context(context)
         .map_err(|e| e.to_string())
 }
 
-/// A member of a group that reads all that is there, and commits nothing.
-pub fn consumer(target: &Target, group: &str, from: &str) -> Result<BaseConsumer, String> {
-    base(&target.bootstrap)
+/// Creates a group consumer that never commits.
+pub fn consumer(target: &Target, group: &str, offset_reset: &str) -> Result<BaseConsumer, String> {
+    base_config(&target.bootstrap)
         .set("group.id", group)
-        .set("auto.offset.reset", from)
+        .set("auto.offset.reset", offset_reset)
         .set("enable.auto.commit", "false")
-        // As it comes, a client that got ahead of its reader asks for nothing for a whole second.
+        // By default, librdkafka stops fetching for a full second when its queue is full.
         .set("fetch.queue.backoff.ms", "5")
         .create()
         .map_err(|e| e.to_string())
 }
 
-/// A name that no other run has.
-pub fn unique(what: &str) -> String {
-    format!("{what}-{:016x}", rand::rng().next_u64())
+/// Appends a random suffix to `prefix`.
+pub fn unique(prefix: &str) -> String {
+    format!("{prefix}-{:016x}", rand::rng().next_u64())
 }
 
-/// Values that do not compress, and keys.
+/// Generates records with random values and optional keys.
 pub struct Records {
     payload: Vec<u8>,
     keys: u64,
@@ -197,28 +200,33 @@ impl Records {
         }
     }
 
-    /// Sends one, due at `due_ns`; waits while the producer's queue is full. The value begins with
-    /// `due_ns`. Returns false when the queue stays full for too long.
-    pub fn send(&mut self, to: &LoadProducer, topic: &str, due_ns: u64) -> Result<(), String> {
+    /// Sends a record whose value starts with `due_ns`. Blocks while the producer queue is full,
+    /// and fails if it stays full past the stall timeout.
+    pub fn send(
+        &mut self,
+        producer: &LoadProducer,
+        topic: &str,
+        due_ns: u64,
+    ) -> Result<(), String> {
         self.payload[..8].copy_from_slice(&due_ns.to_le_bytes());
         let key = (self.keys > 0).then(|| {
-            // Neighbours in time shall not be neighbours in the key space.
+            // Scatter consecutive records across the key space.
             let key = self.sent.wrapping_mul(0x9e37_79b9_7f4a_7c15) % self.keys;
             key.to_le_bytes()
         });
         self.sent += 1;
-        let since = Instant::now();
+        let started = Instant::now();
         loop {
             let record = BaseRecord::with_opaque_to(topic, due_ns as usize).payload(&self.payload);
             let sent = match &key {
-                Some(key) => to.send(record.key(key)),
-                None => to.send::<[u8; 8], Vec<u8>>(record),
+                Some(key) => producer.send(record.key(key)),
+                None => producer.send::<[u8; 8], Vec<u8>>(record),
             };
             match sent {
                 Ok(()) => return Ok(()),
                 Err((KafkaError::MessageProduction(RDKafkaErrorCode::QueueFull), _)) => {
-                    if since.elapsed() > STALL {
-                        return Err("no room in the producer's queue for a minute".into());
+                    if started.elapsed() > STALL_TIMEOUT {
+                        return Err("the producer queue was full for a minute".into());
                     }
                     std::thread::sleep(Duration::from_millis(1));
                 }

@@ -1,9 +1,8 @@
-//! The physical limit: the same bytes through a bare loop on the loopback and the disk, with no
-//! broker in it. What a broker reaches is told as a part of this.
+//! A hardware baseline: the same bytes over loopback and to disk, without a broker.
 //!
-//! A server thread reads frames (length, payload) from one connection, writes what has arrived
-//! into a file that was zero-filled before, syncs it (`fdatasync`), and answers each frame with
-//! eight bytes. One copy on one disk; a replicated system writes at least as many as it has nodes.
+//! A server thread reads length-prefixed frames from one connection, writes them to a zero-filled
+//! file, calls `fdatasync`, and acknowledges each frame with eight bytes. This writes one copy; a
+//! replicated system writes at least one per replica.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Read, Write};
@@ -17,35 +16,35 @@ use clap::Args;
 
 use crate::latency::Latency;
 
-/// The file's size; writes begin anew when it is full.
+/// Writes wrap around at this size.
 const FILE_BYTES: usize = 256 << 20;
-/// What one sync covers at most.
+/// Maximum bytes per sync.
 const ROUND_BYTES: usize = 4 << 20;
-const ANSWER_BYTES: usize = 8;
-const MOST_FRAME_BYTES: usize = 1 << 20;
+const ACK_BYTES: usize = 8;
+const MAX_FRAME_BYTES: usize = 1 << 20;
 
 #[derive(Args)]
 pub struct Options {
-    /// A folder on the disk that is measured.
+    /// A directory on the disk to measure.
     #[arg(long)]
     folder: PathBuf,
-    /// Bytes of a frame.
+    /// Frame size in bytes.
     #[arg(long, default_value_t = 1024)]
     bytes: usize,
-    /// Frames under way.
+    /// Maximum frames in flight.
     #[arg(long, default_value_t = 64)]
     in_flight: usize,
-    /// Frames a second, open loop; as fast as they are answered when this is not given.
+    /// Frames per second (open loop). Default: as fast as they are acknowledged.
     #[arg(long)]
     rate: Option<f64>,
     #[arg(long, default_value_t = 5.0)]
     seconds: f64,
 }
 
-/// Throughput and latencies of the bare loop.
+/// Measures the baseline's throughput and latency.
 pub fn run(options: &Options) -> Result<serde_json::Value, String> {
-    if options.bytes > MOST_FRAME_BYTES {
-        return Err(format!("--bytes is at most {MOST_FRAME_BYTES}"));
+    if options.bytes > MAX_FRAME_BYTES {
+        return Err(format!("--bytes must be at most {MAX_FRAME_BYTES}"));
     }
     let path = options.folder.join("floor");
     let outcome = measure(options, &path).map_err(|error| format!("{}: {error}", path.display()));
@@ -60,8 +59,8 @@ fn measure(options: &Options, path: &Path) -> io::Result<serde_json::Value> {
         .truncate(true)
         .open(path)?;
     let zeros = vec![0; 1 << 20];
-    for at in (0..FILE_BYTES).step_by(zeros.len()) {
-        file.write_all_at(&zeros, at as u64)?;
+    for position in (0..FILE_BYTES).step_by(zeros.len()) {
+        file.write_all_at(&zeros, position as u64)?;
     }
     file.sync_all()?;
     let listener = TcpListener::bind("127.0.0.1:0")?;
@@ -71,19 +70,19 @@ fn measure(options: &Options, path: &Path) -> io::Result<serde_json::Value> {
     server.set_nodelay(true)?;
     std::thread::scope(|scope| {
         let serving = scope.spawn(|| serve(server, &file));
-        let told = drive(options, &client);
+        let stats = drive(options, &client);
         client.shutdown(std::net::Shutdown::Both)?;
         serving
             .join()
             .unwrap_or_else(|_| Err(io::Error::other("the server panicked")))?;
-        told
+        stats
     })
 }
 
-/// Until the connection ends: reads what is there, makes it durable, answers.
+/// Reads, syncs and acknowledges frames until the connection closes.
 fn serve(mut stream: TcpStream, file: &File) -> io::Result<()> {
     let mut buffer = vec![0; ROUND_BYTES];
-    let (mut filled, mut at) = (0, 0);
+    let (mut filled, mut position) = (0, 0);
     loop {
         let count = stream.read(&mut buffer[filled..])?;
         if count == 0 {
@@ -101,26 +100,26 @@ fn serve(mut stream: TcpStream, file: &File) -> io::Result<()> {
         if frames == 0 {
             continue;
         }
-        if at + end > FILE_BYTES {
-            at = 0;
+        if position + end > FILE_BYTES {
+            position = 0;
         }
-        file.write_all_at(&buffer[..end], at as u64)?;
+        file.write_all_at(&buffer[..end], position as u64)?;
         file.sync_data()?;
-        at += end;
-        stream.write_all(&vec![0; frames * ANSWER_BYTES])?;
+        position += end;
+        stream.write_all(&vec![0; frames * ACK_BYTES])?;
         buffer.copy_within(end..filled, 0);
         filled -= end;
     }
 }
 
-/// Sends frames and times their answers.
+/// Sends frames and times their acknowledgments.
 fn drive(options: &Options, stream: &TcpStream) -> io::Result<serde_json::Value> {
     let (sent, due) = mpsc::sync_channel::<Instant>(options.in_flight);
     let start = Instant::now();
     let until = Duration::from_secs_f64(options.seconds);
     let reader = stream.try_clone()?;
     let (latency, count, seconds) = std::thread::scope(|scope| {
-        let answers = scope.spawn(move || answers(reader, &due, start));
+        let acks = scope.spawn(move || read_acks(reader, &due, start));
         let mut stream = stream;
         let mut frame = (options.bytes as u32).to_le_bytes().to_vec();
         frame.resize(4 + options.bytes, 0x5a);
@@ -141,26 +140,25 @@ fn drive(options: &Options, stream: &TcpStream) -> io::Result<serde_json::Value>
             number += 1;
         }
         drop(sent);
-        answers
-            .join()
+        acks.join()
             .unwrap_or_else(|_| Err(io::Error::other("a thread panicked")))
     })?;
     Ok(serde_json::json!({
         "records_s": count as f64 / seconds,
         "mb_s": (count * options.bytes as u64) as f64 / 1e6 / seconds,
-        "latency": latency.told(),
+        "latency": latency.summary(),
     }))
 }
 
-fn answers(
+fn read_acks(
     mut stream: TcpStream,
     due: &mpsc::Receiver<Instant>,
     start: Instant,
 ) -> io::Result<(Latency, u64, f64)> {
     let (mut latency, mut count) = (Latency::default(), 0);
-    let mut answer = [0; ANSWER_BYTES];
+    let mut ack = [0; ACK_BYTES];
     while let Ok(due) = due.recv() {
-        stream.read_exact(&mut answer)?;
+        stream.read_exact(&mut ack)?;
         latency.record(due.elapsed().as_nanos() as u64);
         count += 1;
     }

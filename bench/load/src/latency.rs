@@ -1,10 +1,10 @@
-//! A histogram of latencies, and how it is told.
+//! A latency histogram and its JSON summary.
 
 use hdrhistogram::Histogram;
 use serde::Serialize;
 
-/// The largest latency that is told apart: ten minutes, in µs.
-const MOST_US: u64 = 600_000_000;
+/// Larger latencies are clamped to this value (ten minutes).
+const MAX_US: u64 = 600_000_000;
 const DIGITS: u8 = 3;
 const QUANTILES: [(&str, f64); 5] = [
     ("p50", 0.5),
@@ -19,13 +19,13 @@ pub struct Latency(Histogram<u64>);
 
 impl Default for Latency {
     fn default() -> Self {
-        Latency(Histogram::new_with_bounds(1, MOST_US, DIGITS).expect("sound bounds"))
+        Latency(Histogram::new_with_bounds(1, MAX_US, DIGITS).expect("valid bounds"))
     }
 }
 
-/// Milliseconds at the usual places, and the curve: fraction of records, milliseconds.
+/// Standard percentiles in milliseconds, and the full curve as (quantile, milliseconds).
 #[derive(Serialize)]
-pub struct Told {
+pub struct Summary {
     pub count: u64,
     pub ms: std::collections::BTreeMap<&'static str, f64>,
     pub curve: Vec<(f64, f64)>,
@@ -36,15 +36,15 @@ impl Latency {
         self.0.saturating_record(nanos / 1000);
     }
 
-    pub fn told(&self) -> Told {
+    pub fn summary(&self) -> Summary {
         let ms = |us: u64| us as f64 / 1000.0;
-        let at = |&(name, quantile): &(&'static str, f64)| {
+        let percentile = |&(name, quantile): &(&'static str, f64)| {
             (name, ms(self.0.value_at_quantile(quantile)))
         };
         let curve = self.0.iter_quantiles(2);
-        Told {
+        Summary {
             count: self.0.len(),
-            ms: QUANTILES.iter().map(at).collect(),
+            ms: QUANTILES.iter().map(percentile).collect(),
             curve: curve
                 .map(|step| (step.quantile(), ms(step.value_iterated_to())))
                 .collect(),

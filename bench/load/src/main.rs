@@ -1,9 +1,7 @@
-//! Load on a Kafka cluster through librdkafka, and what it met: one JSON object on standard output.
+//! A Kafka load generator built on librdkafka. Prints its results as one JSON object.
 //!
-//! Times are from one monotonic clock, latencies in HdrHistograms of microseconds. `open` is an
-//! open loop: record i is due at start + i / rate, and its latency counts from then, whether or not
-//! the client could send it in time, so a broker that stalls is charged for every record that it
-//! delays.
+//! All times come from one monotonic clock. `open` avoids coordinated omission: record i is due at
+//! start + i / rate, and its latency is measured from then, even if the client sends it late.
 
 mod clients;
 mod floor;
@@ -18,84 +16,84 @@ use std::time::Duration;
 use clap::{Args, Parser, Subcommand};
 
 #[derive(Parser)]
-#[command(about = "Load on a Kafka cluster; prints one JSON object")]
+#[command(about = "Generate load on a Kafka cluster and print the results as JSON")]
 struct Cli {
     #[command(subcommand)]
-    what: What,
+    mode: Mode,
 }
 
 #[derive(Subcommand)]
-enum What {
-    /// Produces as fast as acknowledgements allow, for a time.
+enum Mode {
+    /// Produce at maximum throughput.
     Write(write::Options),
-    /// Produces at a rate, open loop; latencies to the acknowledgement and to a consumer.
+    /// Produce at a fixed rate and measure acknowledgment and end-to-end latency.
     Open(open::Options),
-    /// Reads what a topic holds, by as many groups as asked for.
+    /// Consume a topic from the beginning with one or more groups.
     Read(read::Options),
-    /// Runs transactions one after the other, for a time.
+    /// Run transactions sequentially.
     Transactions(transactions::Options),
-    /// The same bytes through a bare loop on loopback and disk, without a broker.
+    /// Measure a loopback and disk baseline without a broker.
     Floor(floor::Options),
 }
 
-/// What every load needs to know.
+/// Options shared by all Kafka loads.
 #[derive(Args, Clone)]
 pub struct Target {
     /// host:port,…
     #[arg(long)]
     bootstrap: String,
-    /// The topic; it exists.
+    /// An existing topic.
     #[arg(long)]
     topic: String,
-    /// Bytes of a record's value.
+    /// Record value size in bytes.
     #[arg(long, default_value_t = 1024)]
     bytes: usize,
-    /// Milliseconds that a producer waits for more records before it sends a batch.
+    /// The producer's linger.ms.
     #[arg(long, default_value_t = 5.0)]
     linger_ms: f64,
-    /// Records that a producer has under way at most, those that wait in it counted.
+    /// Maximum unacknowledged records per producer, including queued ones.
     #[arg(long, default_value_t = 1_000_000)]
     in_flight: u64,
-    /// Keys to choose from; 0: records without a key.
+    /// Number of distinct keys, or 0 for no keys.
     #[arg(long, default_value_t = 0)]
     keys: u64,
 }
 
-/// For how long.
+/// The measurement window.
 #[derive(Args, Clone, Copy)]
 pub struct Span {
-    /// Seconds that count.
+    /// Measurement duration in seconds.
     #[arg(long, default_value_t = 10.0)]
     seconds: f64,
-    /// Seconds before, which do not count.
+    /// Warm-up duration in seconds.
     #[arg(long, default_value_t = 3.0)]
     warm_seconds: f64,
 }
 
 impl Span {
-    /// When what counts begins, after the start.
+    /// Returns the start of the window, relative to the start of the run.
     fn from(self) -> Duration {
         Duration::from_secs_f64(self.warm_seconds)
     }
 
-    /// When it ends, after the start.
+    /// Returns the end of the window, relative to the start of the run.
     fn until(self) -> Duration {
         self.from() + Duration::from_secs_f64(self.seconds)
     }
 }
 
 fn main() {
-    let outcome = match Cli::parse().what {
-        What::Write(options) => write::run(&options),
-        What::Open(options) => open::run(&options),
-        What::Read(options) => read::run(&options),
-        What::Transactions(options) => transactions::run(&options),
-        What::Floor(options) => floor::run(&options),
+    let outcome = match Cli::parse().mode {
+        Mode::Write(options) => write::run(&options),
+        Mode::Open(options) => open::run(&options),
+        Mode::Read(options) => read::run(&options),
+        Mode::Transactions(options) => transactions::run(&options),
+        Mode::Floor(options) => floor::run(&options),
     };
     match outcome {
-        Ok(figures) => println!("{figures}"),
-        Err(why) => {
-            eprintln!("load: {why}");
+        Ok(metrics) => println!("{metrics}"),
+        Err(error) => {
+            eprintln!("load: {error}");
             std::process::exit(1);
         }
     }

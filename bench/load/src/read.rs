@@ -6,34 +6,37 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use rdkafka::consumer::Consumer;
 
-use crate::clients::{consumer, unique, STALL};
+use crate::clients::{consumer, unique, STALL_TIMEOUT};
 use crate::Target;
 
 #[derive(Args)]
 pub struct Options {
     #[command(flatten)]
     target: Target,
-    /// Records that each group reads.
+    /// Records to consume per group.
     #[arg(long)]
     records: u64,
-    /// Groups of one consumer each, at the same time.
+    /// Number of concurrent single-consumer groups.
     #[arg(long, default_value_t = 1)]
     groups: usize,
 }
 
-/// Throughput from a group's first record to its last.
+/// Measures throughput from a group's first record to its last.
 pub fn run(options: &Options) -> Result<serde_json::Value, String> {
-    let ended = Mutex::new(Vec::new());
+    let results = Mutex::new(Vec::new());
     std::thread::scope(|scope| {
         for _ in 0..options.groups {
             scope.spawn(|| {
-                let outcome = one(options);
-                ended.lock().expect("no panic").push(outcome);
+                let outcome = consume(options);
+                results.lock().expect("lock poisoned").push(outcome);
             });
         }
     });
-    let outcomes: Result<Vec<(f64, u64)>, String> =
-        ended.into_inner().expect("no panic").into_iter().collect();
+    let outcomes: Result<Vec<(f64, u64)>, String> = results
+        .into_inner()
+        .expect("lock poisoned")
+        .into_iter()
+        .collect();
     let outcomes = outcomes?;
     let slowest = outcomes
         .iter()
@@ -47,8 +50,8 @@ pub fn run(options: &Options) -> Result<serde_json::Value, String> {
     }))
 }
 
-/// Seconds and bytes of values.
-fn one(options: &Options) -> Result<(f64, u64), String> {
+/// Returns the elapsed seconds and the value bytes consumed.
+fn consume(options: &Options) -> Result<(f64, u64), String> {
     let reader = consumer(&options.target, &unique("read"), "earliest")?;
     reader
         .subscribe(&[&options.target.topic])
@@ -57,9 +60,9 @@ fn one(options: &Options) -> Result<(f64, u64), String> {
     let (mut first, mut last) = (None, Instant::now());
     while count < options.records {
         let Some(message) = reader.poll(Duration::from_millis(200)) else {
-            if last.elapsed() > STALL {
+            if last.elapsed() > STALL_TIMEOUT {
                 return Err(format!(
-                    "read {count} of {} records, then nothing",
+                    "stalled after {count} of {} records",
                     options.records
                 ));
             }
@@ -71,6 +74,6 @@ fn one(options: &Options) -> Result<(f64, u64), String> {
         count += 1;
         bytes += message.payload_len() as u64;
     }
-    let first = first.ok_or("no record was asked for")?;
+    let first = first.ok_or("--records must be at least 1")?;
     Ok((first.elapsed().as_secs_f64(), bytes))
 }

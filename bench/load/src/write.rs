@@ -1,4 +1,4 @@
-//! As fast as acknowledgements allow.
+//! A closed-loop load at maximum throughput.
 
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Barrier, Mutex};
@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use rdkafka::producer::{Producer, PurgeConfig};
 
-use crate::clients::{producer, Records, Seen, STALL};
+use crate::clients::{producer, DeliveryStats, Records, STALL_TIMEOUT};
 use crate::latency::Latency;
 use crate::{Span, Target};
 
@@ -17,88 +17,92 @@ pub struct Options {
     target: Target,
     #[command(flatten)]
     span: Span,
-    /// Producers, each with connections of its own.
+    /// Number of producers, each with its own connections.
     #[arg(long, default_value_t = 1)]
     producers: usize,
-    /// Ends sooner, when so many records were sent (each producer its part).
+    /// Stop early after this many records, split evenly between the producers.
     #[arg(long)]
     records: Option<u64>,
 }
 
-/// Throughput of what was acknowledged in the time that counts.
+/// Measures acknowledged throughput within the measurement window.
 pub fn run(options: &Options) -> Result<serde_json::Value, String> {
     let start = Instant::now();
-    let seen = Arc::new(Seen {
+    let stats = Arc::new(DeliveryStats {
         from_ns: u64::MAX.into(),
-        ..Seen::default()
+        ..DeliveryStats::default()
     });
-    let part = options
+    let limit = options
         .records
         .map_or(u64::MAX, |all| all.div_ceil(options.producers as u64));
     let connected = Barrier::new(options.producers);
-    let ended = Mutex::new(Vec::new());
+    let results = Mutex::new(Vec::new());
     std::thread::scope(|scope| {
         for _ in 0..options.producers {
             scope.spawn(|| {
-                let outcome = one(options, start, &connected, part, &seen);
-                ended.lock().expect("no panic").push(outcome);
+                let outcome = produce(options, start, &connected, limit, &stats);
+                results.lock().expect("lock poisoned").push(outcome);
             });
         }
     });
-    let outcomes: Result<Vec<Duration>, String> =
-        ended.into_inner().expect("no panic").into_iter().collect();
+    let outcomes: Result<Vec<Duration>, String> = results
+        .into_inner()
+        .expect("lock poisoned")
+        .into_iter()
+        .collect();
     let last = outcomes?.into_iter().max().unwrap_or_default();
-    seen.check()?;
-    let from = Duration::from_nanos(seen.from_ns.load(Ordering::Relaxed));
+    stats.check()?;
+    let from = Duration::from_nanos(stats.from_ns.load(Ordering::Relaxed));
     let seconds = last
         .saturating_sub(from)
         .as_secs_f64()
         .min(options.span.seconds);
-    let arrived = seen.arrived.load(Ordering::Relaxed);
+    let arrived = stats.arrived.load(Ordering::Relaxed);
     let bytes = arrived as f64 * options.target.bytes as f64;
-    let latency: &Latency = &seen.latency.lock().expect("no panic");
+    let latency: &Latency = &stats.latency.lock().expect("lock poisoned");
     Ok(serde_json::json!({
         "records": arrived,
         "seconds": seconds,
         "records_s": arrived as f64 / seconds,
         "mb_s": bytes / 1e6 / seconds,
-        "latency": latency.told(),
+        "latency": latency.summary(),
     }))
 }
 
-/// One producer; when it ended, after the start. The time begins when all know the topic: fifty
-/// that connect at once take longer than some runs.
-fn one(
+/// Runs one producer and returns its finish time relative to `start`. The warm-up begins once all
+/// producers have metadata, because connecting 50 of them can take longer than a short run.
+fn produce(
     options: &Options,
     start: Instant,
     connected: &Barrier,
-    part: u64,
-    seen: &Arc<Seen>,
+    limit: u64,
+    stats: &Arc<DeliveryStats>,
 ) -> Result<Duration, String> {
     let topic = &options.target.topic;
-    let client = producer(&options.target, start, seen).and_then(|client| {
-        let known = client.client().fetch_metadata(Some(topic), STALL);
-        known.map(|_| client).map_err(|e| e.to_string())
+    let client = producer(&options.target, start, stats).and_then(|client| {
+        let metadata = client.client().fetch_metadata(Some(topic), STALL_TIMEOUT);
+        metadata.map(|_| client).map_err(|e| e.to_string())
     });
     let first = connected.wait().is_leader();
     let began = start.elapsed();
     if first {
         let from = began + options.span.from();
-        seen.from_ns
+        stats
+            .from_ns
             .store(from.as_nanos() as u64, Ordering::Relaxed);
     }
     let client = client?;
     let until = began + options.span.until();
     let mut records = Records::new(&options.target);
     let mut sent = 0;
-    while sent < part && start.elapsed() < until {
+    while sent < limit && start.elapsed() < until {
         records.send(&client, topic, start.elapsed().as_nanos() as u64)?;
         sent += 1;
     }
-    if sent == part {
+    if sent == limit {
         client
-            .flush(STALL)
-            .map_err(|e| format!("not all acknowledged: {e}"))?;
+            .flush(STALL_TIMEOUT)
+            .map_err(|e| format!("flush failed: {e}"))?;
     } else {
         client.purge(PurgeConfig::default().queue().inflight());
     }

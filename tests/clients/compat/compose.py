@@ -1,7 +1,7 @@
-"""`docker compose`, as far as sarama's tests use it, for the nodes of a dev cluster.
+"""Emulate the `docker compose` commands that sarama's tests use, on a dev cluster.
 
-compose.py FOLDER compose stop|start kafka-N
-compose.py FOLDER compose logs --since TIME kafka-N    all that the node has logged
+compose.py DIR compose stop|start kafka-N
+compose.py DIR compose logs --since TIME kafka-N    prints the whole log
 """
 
 from __future__ import annotations
@@ -22,18 +22,17 @@ from devcluster import headrace  # noqa: E402
 STOP_SECONDS = 60
 
 
-def command_in(bin_folder: Path, cluster: Path) -> str:
-    """Writes the command `docker` for this cluster; returns the PATH that finds it first."""
-    bin_folder.mkdir()
-    docker = bin_folder / "docker"
-    words = shlex.join([sys.executable, str(HERE / "compose.py"), str(cluster)])
-    docker.write_text(f'#!/bin/sh\nexec {words} "$@"\n', encoding="utf-8")
+def install_shim(bin_dir: Path, cluster: Path) -> str:
+    """Write a `docker` shim for the cluster and return a PATH that finds it first."""
+    bin_dir.mkdir()
+    docker = bin_dir / "docker"
+    command = shlex.join([sys.executable, str(HERE / "compose.py"), str(cluster)])
+    docker.write_text(f'#!/bin/sh\nexec {command} "$@"\n', encoding="utf-8")
     docker.chmod(0o755)
-    return f"{bin_folder}:{os.environ['PATH']}"
+    return f"{bin_dir}:{os.environ['PATH']}"
 
 
 def main() -> None:
-    """Carries out one of the commands that the tests use."""
     folder, compose, action, *_, service = sys.argv[1:]
     assert compose == "compose", sys.argv
     assert action in ("start", "stop", "logs"), sys.argv
@@ -49,11 +48,11 @@ def main() -> None:
 
 
 def stop(pid: int) -> None:
-    """Asks the process to end, and waits until it has."""
+    """Send SIGTERM and wait for the process to exit."""
     os.kill(pid, signal.SIGTERM)
     deadline = time.monotonic() + STOP_SECONDS
     while Path(f"/proc/{pid}/exe").exists():
-        assert time.monotonic() < deadline, f"process {pid} outlives SIGTERM"
+        assert time.monotonic() < deadline, f"process {pid} survived SIGTERM"
         time.sleep(0.05)
 
 

@@ -1,6 +1,6 @@
-"""A cluster for as long as standard input is open: what the replaced EmbeddedKafkaCluster starts.
+"""Run a cluster for EmbeddedKafkaCluster.java until stdin closes.
 
-embedded.py TARGET NODES FOLDER [KEY=VALUE …]    prints the bootstrap addresses on one line
+embedded.py TARGET NODES DIR [KEY=VALUE …]    prints the bootstrap servers on one line
 """
 
 from __future__ import annotations
@@ -8,14 +8,13 @@ from __future__ import annotations
 import sys
 from pathlib import Path
 
-from clusters import Shape, running
+from clusters import ClusterSpec, running
 
 
 def main() -> None:
-    """Starts the cluster, says where it is, and ends it when the caller ends."""
-    target, nodes, folder, *assigned = sys.argv[1:]
-    properties = dict(word.split("=", 1) for word in assigned)
-    with running(target, Shape(int(nodes), properties=properties), Path(folder)) as cluster:
+    target, nodes, folder, *overrides = sys.argv[1:]
+    properties = dict(override.split("=", 1) for override in overrides)
+    with running(target, ClusterSpec(int(nodes), properties=properties), Path(folder)) as cluster:
         print(cluster.bootstrap, flush=True)
         sys.stdin.read()
 

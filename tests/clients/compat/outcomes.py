@@ -1,9 +1,4 @@
-"""What a suite's tests did, which of it was expected, and how that is told.
-
-`expected.toml` lists the tests that are known not to pass, each with its reason. A test that does
-what is not expected of it, and one that passes though listed, fail the run. A test that now passes
-and now fails, on Apache Kafka as well, is listed as unsteady and may do either.
-"""
+"""Parse third-party test results and compare them with `expected.toml`."""
 
 from __future__ import annotations
 
@@ -26,7 +21,7 @@ OUTPUT_CHARS = 6000
 
 @dataclass
 class Outcome:
-    """What one test did; `output` is kept of a test that did not pass."""
+    """The result of one test; `output` is kept only if it did not pass."""
 
     test: str
     result: str
@@ -45,13 +40,12 @@ class Expected:
     targets: tuple[str, ...]
 
     def allows(self, result: str) -> bool:
-        """Whether a test may do that."""
         return result in (PASS, FAIL) if self.result == UNSTEADY else result == self.result
 
 
 @dataclass
 class Verdict:
-    """A suite's outcomes beside what was expected of them."""
+    """A suite's outcomes and their deviations from `expected.toml`."""
 
     suite: str
     target: str
@@ -59,50 +53,55 @@ class Verdict:
     surprises: list[str] = field(default_factory=list)
 
     def counts(self) -> Counter[str]:
-        """How many tests passed, failed and were skipped."""
+        """Count the tests by result."""
         return Counter(outcome.result for outcome in self.outcomes)
 
     def as_json(self) -> str:
-        """Everything, for other programs."""
         return json.dumps(asdict(self), indent=1)
 
 
 def read_expected(path: Path) -> list[Expected]:
-    """The list of tests that are known not to pass."""
     entries = tomllib.loads(path.read_text(encoding="utf-8"))["test"]
-    read = []
+    expected = []
     for entry in entries:
         targets = tuple(entry.pop("targets", ("headrace", "kafka")))
-        read.append(Expected(targets=targets, **entry))
-    return read
+        expected.append(Expected(targets=targets, **entry))
+    return expected
 
 
-def leaves(outcomes: Iterable[Outcome]) -> list[Outcome]:
-    """Leaves out the tests that only sum up their subtests (Go's `TestX` of `TestX/case`)."""
-    every = list(outcomes)
-    failed = [outcome.test for outcome in every if outcome.result == FAIL]
+def leaf_tests(outcomes: Iterable[Outcome]) -> list[Outcome]:
+    """Drop parent tests that only aggregate their subtests (Go's `TestX` for `TestX/case`)."""
+    all_outcomes = list(outcomes)
+    failed = [outcome.test for outcome in all_outcomes if outcome.result == FAIL]
     kept = []
-    for outcome in every:
-        below = f"{outcome.test}/"
-        has_subtests = any(other.test.startswith(below) for other in every)
-        failed_itself = outcome.result == FAIL and not any(t.startswith(below) for t in failed)
+    for outcome in all_outcomes:
+        prefix = f"{outcome.test}/"
+        has_subtests = any(other.test.startswith(prefix) for other in all_outcomes)
+        failed_itself = outcome.result == FAIL and not any(t.startswith(prefix) for t in failed)
         if not has_subtests or failed_itself:
             kept.append(outcome)
     return kept
 
 
-def judge(
-    suite: str, target: str, outcomes: list[Outcome], expected: Iterable[Expected], *, whole: bool
+def evaluate(
+    suite: str,
+    target: str,
+    outcomes: list[Outcome],
+    expected: Iterable[Expected],
+    *,
+    full_run: bool,
 ) -> Verdict:
-    """Compares. `whole`: all of the suite ran, so an entry that met no test is one too many."""
+    """Compare outcomes with expectations. After a full run, also report stale entries."""
     verdict = Verdict(suite, target, outcomes)
     entries = [e for e in expected if e.suite == suite and target in e.targets]
     for outcome in outcomes:
         entry = next((e for e in entries if fnmatch.fnmatchcase(outcome.test, e.test)), None)
-        wanted = entry.result if entry else PASS
+        expected_result = entry.result if entry else PASS
         if not (entry.allows(outcome.result) if entry else outcome.result == PASS):
-            verdict.surprises.append(f"{outcome.test}: {outcome.result}, expected {wanted}")
-    if whole:
+            verdict.surprises.append(
+                f"{outcome.test}: {outcome.result}, expected {expected_result}"
+            )
+    if full_run:
         verdict.surprises += [
             f"{entry.test}: listed in expected.toml, but there is no such test"
             for entry in entries
@@ -114,8 +113,8 @@ def judge(
 
 
 def from_go(lines: Iterable[str]) -> list[Outcome]:
-    """Reads what `go tool test2json` wrote."""
-    found: dict[str, Outcome] = {}
+    """Parse the output of `go tool test2json`."""
+    outcomes: dict[str, Outcome] = {}
     output: dict[str, list[str]] = {}
     for line in lines:
         event = json.loads(line)
@@ -125,25 +124,25 @@ def from_go(lines: Iterable[str]) -> list[Outcome]:
         if test is None:
             continue
         if action in {PASS, FAIL, SKIP}:
-            found[test] = Outcome(test, action, event.get("Elapsed", 0.0))
+            outcomes[test] = Outcome(test, action, event.get("Elapsed", 0.0))
         elif action == "run":
-            # Unless a later line says otherwise it never ended: the suite's time was over.
-            found[test] = Outcome(test, FAIL)
-    for test, outcome in found.items():
+            # A test that never reports a result was cut off by the suite's timeout.
+            outcomes[test] = Outcome(test, FAIL)
+    for test, outcome in outcomes.items():
         if outcome.result != PASS:
             outcome.output = "".join(output.get(test, []))[-OUTPUT_CHARS:]
-    if not found:
+    if not outcomes:
         text = "".join(output.get("", []))
         return [Outcome("(start of the suite)", FAIL, output=text[-OUTPUT_CHARS:])]
-    return leaves(found.values())
+    return leaf_tests(outcomes.values())
 
 
 def from_junit(path: Path) -> list[Outcome]:
-    """Reads a JUnit report, as pytest and JUnit write it."""
-    found = []
+    """Parse a JUnit XML report."""
+    outcomes = []
     for case in ET.parse(path).iter("testcase"):  # noqa: S314 - written by our own child
-        owner = case.get("classname", "").rpartition(".")[2]
-        outcome = Outcome(f"{owner}::{case.get('name')}", PASS, float(case.get("time") or 0))
+        class_name = case.get("classname", "").rpartition(".")[2]
+        outcome = Outcome(f"{class_name}::{case.get('name')}", PASS, float(case.get("time") or 0))
         for kind, result in (("failure", FAIL), ("error", FAIL), ("skipped", SKIP)):
             node = case.find(kind)
             if node is not None:
@@ -151,18 +150,20 @@ def from_junit(path: Path) -> list[Outcome]:
                 text = f"{node.get('message') or ''}\n{node.text or ''}"
                 outcome.output = text[-OUTPUT_CHARS:]
                 break
-        found.append(outcome)
-    return found
+        outcomes.append(outcome)
+    return outcomes
 
 
 def table(verdicts: Iterable[Verdict]) -> str:
-    """One line a suite, then every surprise."""
+    """Format one row per suite, followed by the unexpected results."""
     rows = [f"{'suite':<18}{'target':<10}{'pass':>6}{'fail':>6}{'skip':>6}  verdict"]
     notes = []
     for verdict in verdicts:
         counts = verdict.counts()
         numbers = "".join(f"{counts[result]:>6}" for result in (PASS, FAIL, SKIP))
-        word = f"{len(verdict.surprises)} not as expected" if verdict.surprises else "as expected"
-        rows.append(f"{verdict.suite:<18}{verdict.target:<10}{numbers}  {word}")
+        summary = (
+            f"{len(verdict.surprises)} not as expected" if verdict.surprises else "as expected"
+        )
+        rows.append(f"{verdict.suite:<18}{verdict.target:<10}{numbers}  {summary}")
         notes += [f"{verdict.suite} on {verdict.target}: {line}" for line in verdict.surprises]
     return "\n".join([*rows, *notes])

@@ -1,4 +1,4 @@
-"""Suites of clients of Confluent's schema registry."""
+"""Test suites of Confluent Schema Registry clients."""
 
 from __future__ import annotations
 
@@ -22,21 +22,21 @@ JEST = "jest@29"
 
 
 def confluent_go(run: Run) -> list[Outcome]:
-    """The client's own test, which finds the registry's address in a file beside its package."""
+    """Run the Go client's test, which reads the registry URL from `testconf.json`."""
     if run.cluster.registry is None:
         return []
     package = go_module(CONFLUENT_GO) / "schemaregistry"
     binary = go_test(run, package)
-    here = run.folder / "schemaregistry"
-    shutil.copytree(package / "test", here / "test")
-    place = run.folder / "kafka/testconf.json"
-    place.parent.mkdir()
-    place.write_text(json.dumps({"SchemaRegistryURL": run.cluster.registry}))
-    return from_go(_lines(run_go(run, binary, here, "^TestClient$", 300)))
+    work_dir = run.folder / "schemaregistry"
+    shutil.copytree(package / "test", work_dir / "test")
+    config = run.folder / "kafka/testconf.json"
+    config.parent.mkdir()
+    config.write_text(json.dumps({"SchemaRegistryURL": run.cluster.registry}))
+    return from_go(_lines(run_go(run, binary, work_dir, "^TestClient$", 300)))
 
 
 def srclient(run: Run) -> list[Outcome]:
-    """The integration tests."""
+    """Run srclient's integration tests."""
     if run.cluster.registry is None:
         return []
     package = go_module(SRCLIENT)
@@ -52,18 +52,18 @@ def _lines(events: Path) -> list[str]:
 
 
 def confluent_js(run: Run) -> list[Outcome]:
-    """The end-to-end tests of the client, which come with its package."""
+    """Run the end-to-end tests shipped in the npm package."""
     if run.cluster.registry is None:
         return []
-    home = run.cache / f"registry-js-{CONFLUENT_JS_VERSION}"
-    package = home / "node_modules" / CONFLUENT_JS
+    install_dir = run.cache / f"registry-js-{CONFLUENT_JS_VERSION}"
+    package = install_dir / "node_modules" / CONFLUENT_JS
     if not package.exists():
-        home.mkdir(exist_ok=True)
-        (home / "package.json").write_text('{"private":true}')
-        wanted = [f"{CONFLUENT_JS}@{CONFLUENT_JS_VERSION}", JEST]
-        fetch = ["npm", "install", "--no-audit", "--no-fund", "--ignore-scripts", *wanted]
-        subprocess.run(fetch, check=True, cwd=home, timeout=BUILD_SECONDS)
-    # the only place where the address can be said
+        install_dir.mkdir(exist_ok=True)
+        (install_dir / "package.json").write_text('{"private":true}')
+        packages = [f"{CONFLUENT_JS}@{CONFLUENT_JS_VERSION}", JEST]
+        fetch = ["npm", "install", "--no-audit", "--no-fund", "--ignore-scripts", *packages]
+        subprocess.run(fetch, check=True, cwd=install_dir, timeout=BUILD_SECONDS)
+    # The URL is hard-coded in this file.
     constants = package / "dist/test/test-constants.js"
     text = constants.read_text()
     url = f"const baseUrls = ['{run.cluster.registry}']"
@@ -74,15 +74,15 @@ def confluent_js(run: Run) -> list[Outcome]:
     command += ["--haste", '{"retainAllFiles":true}']
     command += ["--testMatch", "**/e2e/schemaregistry-client.spec.js"]
     command += ["--testNamePattern", run.only] if run.only else []
-    run.call(command, 300, home, run.folder / "output")
-    found = json.loads(report.read_text())["testResults"]
+    run.call(command, 300, install_dir, run.folder / "output")
+    files = json.loads(report.read_text())["testResults"]
     return [
         Outcome(
             test["fullName"],
             PASS if test["status"] == "passed" else FAIL,
             output="\n".join(test["failureMessages"]),
         )
-        for file in found
+        for file in files
         for test in file["assertionResults"]
         if test["status"] in {"passed", "failed"}
     ]

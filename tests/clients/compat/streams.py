@@ -1,4 +1,4 @@
-"""Kafka Streams' own integration tests, on a cluster of processes instead of an embedded one."""
+"""Run the Kafka Streams integration tests against an external cluster."""
 
 from __future__ import annotations
 
@@ -17,9 +17,9 @@ if TYPE_CHECKING:
 HERE = Path(__file__).parent
 PACKAGE = "org.apache.kafka.streams.integration"
 FETCH_SECONDS = 900
-# EosIntegrationTest has some fifty tests that wait for timeouts.
+# EosIntegrationTest has about 50 tests that wait for timeouts.
 CLASS_SECONDS = 900
-# Exactly-once, repartition topics, changelogs, and what runs under both group protocols.
+# These cover exactly-once, repartition topics, changelogs and both group protocols.
 CLASSES = (
     "EosIntegrationTest",
     "EOSUncleanShutdownIntegrationTest",
@@ -46,32 +46,32 @@ CLASSES = (
 
 
 def run(target: str, cache: Path, folder: Path, only: str | None) -> list[Outcome]:
-    """Runs the classes, one process each, so that none can hold another up."""
+    """Run each test class in its own JVM, so that a hang affects only that class."""
     libs = fetch(cache)
-    replaced = compile_replacement(libs, folder)
-    chosen = [name for name in CLASSES if only is None or only in name]
+    classes = compile_replacement(libs, folder)
+    selected = [name for name in CLASSES if only is None or only in name]
     return [
         outcome
-        for name in chosen
-        for outcome in run_class(name, target, f"{replaced}:{libs}/*", folder / name)
+        for name in selected
+        for outcome in run_class(name, target, f"{classes}:{libs}/*", folder / name)
     ]
 
 
 def fetch(cache: Path) -> Path:
-    """The folder with all jars."""
+    """Download the JARs unless cached, and return their directory."""
     libs = cache / "streams-libs"
-    done = libs / ".complete"
-    if not done.exists() or done.read_text() != (HERE / "streams/pom.xml").read_text():
+    marker = libs / ".complete"
+    if not marker.exists() or marker.read_text() != (HERE / "streams/pom.xml").read_text():
         shutil.rmtree(libs, ignore_errors=True)
         goal = ("dependency:copy-dependencies", f"-DoutputDirectory={libs}")
         pom = str(HERE / "streams/pom.xml")
         subprocess.run(["mvn", "-q", "-B", "-f", pom, *goal], check=True, timeout=FETCH_SECONDS)
-        done.write_text((HERE / "streams/pom.xml").read_text())
+        marker.write_text((HERE / "streams/pom.xml").read_text())
     return libs
 
 
 def compile_replacement(libs: Path, folder: Path) -> Path:
-    """Compiles our embedded cluster; its folder goes before the jars."""
+    """Compile our EmbeddedKafkaCluster; the result must precede the JARs on the classpath."""
     classes = folder / "classes"
     source = HERE / "streams/EmbeddedKafkaCluster.java"
     command = ["javac", "-nowarn", "-cp", f"{libs}/*", "-d", str(classes), str(source)]
@@ -79,13 +79,13 @@ def compile_replacement(libs: Path, folder: Path) -> Path:
     return classes
 
 
-def run_class(name: str, target: str, path: str, folder: Path) -> Iterator[Outcome]:
-    """Runs one test class; each of its tests is an outcome."""
+def run_class(name: str, target: str, classpath: str, folder: Path) -> Iterator[Outcome]:
+    """Run one test class and yield the outcome of each test."""
     folder.mkdir(parents=True)
     start = "\n".join([sys.executable, str(HERE / "embedded.py"), target])
     command = [
         *("java", "-Xmx1g", f"-Dcompat.start={start}", f"-Dcompat.folder={folder}"),
-        *(f"-Djava.io.tmpdir={folder}", "-Dlog4j2.level=WARN", "-cp", path),
+        *(f"-Djava.io.tmpdir={folder}", "-Dlog4j2.level=WARN", "-cp", classpath),
         *("org.junit.platform.console.ConsoleLauncher", "execute", "--disable-banner"),
         *("--details=none", f"--reports-dir={folder}"),
         f"--select-class={PACKAGE}.{name}",
@@ -104,8 +104,8 @@ def run_class(name: str, target: str, path: str, folder: Path) -> Iterator[Outco
         except subprocess.TimeoutExpired:
             yield Outcome(f"{name}::(time limit of {CLASS_SECONDS} s)", FAIL)
             return
-    found = [outcome for report in folder.glob("TEST-*.xml") for outcome in from_junit(report)]
-    if not found:
+    outcomes = [outcome for report in folder.glob("TEST-*.xml") for outcome in from_junit(report)]
+    if not outcomes:
         text = (folder / "output").read_text(errors="replace")
-        found = [Outcome(f"{name}::(start of the class)", FAIL, output=text[-6000:])]
-    yield from found
+        outcomes = [Outcome(f"{name}::(start of the class)", FAIL, output=text[-6000:])]
+    yield from outcomes

@@ -1,4 +1,4 @@
-"""One run of a foreign suite, and how Go's are fetched, compiled and run."""
+"""The context of a suite run, and helpers for Go suites."""
 
 from __future__ import annotations
 
@@ -10,18 +10,18 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
-    from clusters import Running
+    from clusters import RunningCluster
 
 BUILD_SECONDS = 900
-# How long a test may still be heard of after its suite's own limit.
+# Extra time for a suite to report after its own timeout.
 GRACE_SECONDS = 30
 
 
 @dataclass(frozen=True)
 class Run:
-    """One run of one suite: against what, where it may write, and which of its tests."""
+    """The cluster, directories and test filter of one suite run."""
 
-    cluster: Running
+    cluster: RunningCluster
     folder: Path
     cache: Path
     only: str | None
@@ -29,7 +29,7 @@ class Run:
     def call(
         self, command: list[str], seconds: int, cwd: Path, output: Path, **extra: str
     ) -> int | None:
-        """Runs the suite's program with a limit in time. None: the limit ended it."""
+        """Run a command and return its exit status, or None on timeout."""
         environment = {**os.environ, **extra}
         with output.open("wb") as out, (self.folder / "stderr").open("wb") as err:
             try:
@@ -48,9 +48,9 @@ class Run:
 
 
 def go_module(module: tuple[str, str]) -> Path:
-    """The module's folder, read-only, in Go's own cache."""
+    """Download a module and return its read-only directory in the Go module cache."""
     name, version = module
-    done = subprocess.run(
+    completed = subprocess.run(
         ["go", "mod", "download", "-json", f"{name}@{version}"],
         check=True,
         cwd=Path(__file__).parent,
@@ -58,11 +58,11 @@ def go_module(module: tuple[str, str]) -> Path:
         stdout=subprocess.PIPE,
         timeout=BUILD_SECONDS,
     )
-    return Path(json.loads(done.stdout)["Dir"])
+    return Path(json.loads(completed.stdout)["Dir"])
 
 
 def go_test(run: Run, package: Path, *flags: str) -> Path:
-    """Compiles a package's tests, unless that has been done."""
+    """Compile a package's test binary unless it is cached."""
     binary = run.cache / f"{package.parents[0].name}-{package.name}.test".replace("@", "-")
     if not binary.exists():
         subprocess.run(
@@ -75,7 +75,7 @@ def go_test(run: Run, package: Path, *flags: str) -> Path:
 
 
 def run_go(run: Run, binary: Path, package: Path, tests: str, seconds: int, **env: str) -> Path:
-    """Runs a compiled test binary; returns the file with its events."""
+    """Run a test binary and return the path of its test2json events."""
     events = run.folder / "events.json"
     command = ["go", "tool", "test2json", "-t", str(binary), "-test.v=test2json"]
     command += [f"-test.timeout={seconds}s", f"-test.run={run.only or tests}"]

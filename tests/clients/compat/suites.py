@@ -1,8 +1,4 @@
-"""Foreign test suites: how each is fetched, built and run.
-
-Every suite comes through its language's own package client at the version named here, stays in the
-cache, and is judged by `expected.toml`.
-"""
+"""Download, build and run pinned versions of third-party test suites."""
 
 from __future__ import annotations
 
@@ -20,7 +16,7 @@ import compose
 import registries
 import streams
 import toxics
-from clusters import Shape, asking_for_a_login
+from clusters import ClusterSpec, sasl_node
 from outcomes import Outcome, from_go, from_junit
 from suiterun import BUILD_SECONDS, Run, go_module, go_test, run_go
 
@@ -36,15 +32,15 @@ SCRAM_USER = ("ann", "s3cret")
 
 @dataclass(frozen=True)
 class Suite:
-    """A foreign suite: the cluster it wants (None: it starts its own) and how it runs."""
+    """A third-party suite. One without a cluster spec starts its own clusters."""
 
     name: str
-    shape: Shape | None
+    spec: ClusterSpec | None
     run: Callable[[Run], list[Outcome]]
 
 
 def franz_go(run: Run) -> list[Outcome]:
-    """The kgo package's tests, those against kfake and the pure ones among them."""
+    """Run all tests of the kgo package, including its unit and kfake tests."""
     package = go_module(FRANZ_GO) / "pkg/kgo"
     binary = go_test(run, package)
     environment = {
@@ -52,17 +48,17 @@ def franz_go(run: Run) -> list[Outcome]:
         "KGO_TEST_RF": "3",
         "KGO_TEST_RECORDS": os.environ.get("KGO_TEST_RECORDS", "50000"),
     }
-    with contextlib.ExitStack() as beside:
+    with contextlib.ExitStack() as stack:
         if run.cluster.target == "headrace":
-            guarded = asking_for_a_login(run.folder / "guarded", *SCRAM_USER)
-            environment["KGO_TEST_SCRAM_SEEDS"] = beside.enter_context(guarded)
+            sasl = sasl_node(run.folder / "guarded", *SCRAM_USER)
+            environment["KGO_TEST_SCRAM_SEEDS"] = stack.enter_context(sasl)
             environment["KGO_TEST_SCRAM"] = ":".join(SCRAM_USER)
         events = run_go(run, binary, package, "^Test", 900, **environment)
     return from_go(events.read_text(encoding="utf-8").splitlines())
 
 
 def sarama(run: Run) -> list[Outcome]:
-    """The functional tests, with toxiproxy between them and the brokers."""
+    """Run the functional tests, with toxiproxy in front of the brokers."""
     package = go_module(SARAMA)
     binary = go_test(run, package, "-tags", "functional")
     sources = [path.read_text(encoding="utf-8") for path in package.glob("functional*_test.go")]
@@ -73,39 +69,41 @@ def sarama(run: Run) -> list[Outcome]:
             *(run, binary, package, f"^({'|'.join(sorted(names))})$", 900),
             TOXIPROXY_ADDR=address,
             KAFKA_VERSION=KAFKA,
-            PATH=compose.command_in(run.folder / "bin", run.folder / "cluster"),
+            PATH=compose.install_shim(run.folder / "bin", run.folder / "cluster"),
         )
     return from_go(events.read_text(encoding="utf-8").splitlines())
 
 
-def python_with(cache: Path) -> Path:
-    """An interpreter with what kafka-python's tests need, every compression among it."""
-    wanted = Path(__file__).parent / "kafka_python_parts/requirements.txt"
-    home = cache / "kafka-python-venv"
-    python, installed = home / "bin/python", home / "requirements.txt"
-    if not installed.exists() or installed.read_text() != wanted.read_text():
-        subprocess.run([sys.executable, "-m", "venv", "--clear", str(home)], check=True)
-        fetch = [str(python), "-m", "pip", "install", "-q", "-r", str(wanted)]
+def kafka_python_interpreter(cache: Path) -> Path:
+    """Return an interpreter with kafka-python's test dependencies, including all codecs."""
+    requirements = Path(__file__).parent / "kafka_python_parts/requirements.txt"
+    venv = cache / "kafka-python-venv"
+    python, installed = venv / "bin/python", venv / "requirements.txt"
+    if not installed.exists() or installed.read_text() != requirements.read_text():
+        subprocess.run([sys.executable, "-m", "venv", "--clear", str(venv)], check=True)
+        fetch = [str(python), "-m", "pip", "install", "-q", "-r", str(requirements)]
         subprocess.run(fetch, check=True, timeout=BUILD_SECONDS)
-        shutil.copy(wanted, installed)
+        shutil.copy(requirements, installed)
     return python
 
 
 def kafka_python(run: Run) -> list[Outcome]:
-    """The integration tests of the source distribution, with the library beside them."""
+    """Run the integration tests from the source distribution."""
     name = f"kafka_python-{KAFKA_PYTHON}"
     source = run.cache / name
     if not source.exists():
         fetch = ["pip", "download", "-q", "--no-deps", "--no-binary", ":all:", "-d"]
-        wanted = [str(run.cache), f"kafka-python=={KAFKA_PYTHON}"]
-        subprocess.run([sys.executable, "-m", *fetch, *wanted], check=True, timeout=BUILD_SECONDS)
+        arguments = [str(run.cache), f"kafka-python=={KAFKA_PYTHON}"]
+        subprocess.run(
+            [sys.executable, "-m", *fetch, *arguments], check=True, timeout=BUILD_SECONDS
+        )
         shutil.unpack_archive(run.cache / f"{name}.tar.gz", run.cache)
-        # Without it, Python's own package `test` would be found instead.
+        # Otherwise the standard library's `test` package takes precedence.
         (source / "test/__init__.py").touch()
         shutil.copy(Path(__file__).parent / "kafka_python_parts/service.py", source / "test")
     report = run.folder / "junit.xml"
     command = [
-        str(python_with(run.cache)),
+        str(kafka_python_interpreter(run.cache)),
         "-m",
         "pytest",
         "-q",
@@ -129,27 +127,27 @@ def kafka_python(run: Run) -> list[Outcome]:
 
 
 def kafka_streams(run: Run) -> list[Outcome]:
-    """Kafka Streams' own integration tests; each class starts a cluster of its own."""
+    """Run the Kafka Streams integration tests; each class starts its own cluster."""
     return streams.run(run.cluster.target, run.cache, run.folder, run.only)
 
 
 AUTO_CREATED = {"auto.create.topics.enable": "true"}
 SUITES = [
-    Suite("franz-go", Shape(3, properties=AUTO_CREATED), franz_go),
+    Suite("franz-go", ClusterSpec(3, properties=AUTO_CREATED), franz_go),
     Suite(
         "sarama",
-        Shape(
+        ClusterSpec(
             5,
             first_id=1,
             racks=True,
-            advertised_from=29090,
+            advertised_base_port=29090,
             properties={"default.replication.factor": "2", "offsets.topic.replication.factor": "2"},
         ),
         sarama,
     ),
     Suite(
         "kafka-python",
-        Shape(
+        ClusterSpec(
             1,
             properties={
                 **AUTO_CREATED,
@@ -160,7 +158,7 @@ SUITES = [
         kafka_python,
     ),
     Suite("streams", None, kafka_streams),
-    Suite("registry-go", Shape(3, deaths=True), registries.confluent_go),
-    Suite("registry-srclient", Shape(3, deaths=True), registries.srclient),
-    Suite("registry-js", Shape(3, deaths=True), registries.confluent_js),
+    Suite("registry-go", ClusterSpec(3, crash_nodes=True), registries.confluent_go),
+    Suite("registry-srclient", ClusterSpec(3, crash_nodes=True), registries.srclient),
+    Suite("registry-js", ClusterSpec(3, crash_nodes=True), registries.confluent_js),
 ]

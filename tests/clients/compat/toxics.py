@@ -1,4 +1,4 @@
-"""toxiproxy in front of brokers: a Go module, built once, run for the length of a suite."""
+"""Build toxiproxy and run it in front of the brokers."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ START_SECONDS = 20
 
 
 def build(cache: Path) -> Path:
-    """The server's binary; go.mod and go.sum beside this file pin what it is made of."""
+    """Build the server version pinned in toxiproxy/go.mod unless it is cached."""
     binary = cache / "toxiproxy/server"
     if not binary.exists():
         shutil.copytree(Path(__file__).parent / "toxiproxy", binary.parent, dirs_exist_ok=True)
@@ -34,7 +34,7 @@ def build(cache: Path) -> Path:
 
 @contextlib.contextmanager
 def proxies(cache: Path, folder: Path, upstreams: list[str]) -> Iterator[str]:
-    """Proxies kafka1, kafka2 … on the ports from 29091 on. Yields the API's address."""
+    """Run proxies kafka1, kafka2, … on consecutive ports and yield the API address."""
     command = [str(build(cache)), "-host", "127.0.0.1", "-port", str(API_PORT)]
     with (folder / "toxiproxy.log").open("wb") as log:
         process = subprocess.Popen(command, stdout=log, stderr=log, stdin=subprocess.DEVNULL)
@@ -53,8 +53,8 @@ def proxies(cache: Path, folder: Path, upstreams: list[str]) -> Iterator[str]:
         request = urllib.request.Request(  # noqa: S310 - our own child
             f"{address}/populate", json.dumps(body).encode(), {"Content-Type": "application/json"}
         )
-        with urllib.request.urlopen(request, timeout=START_SECONDS) as answer:  # noqa: S310
-            answer.read()
+        with urllib.request.urlopen(request, timeout=START_SECONDS) as response:  # noqa: S310
+            response.read()
         yield address
     finally:
         process.terminate()

@@ -34,20 +34,20 @@ import org.apache.kafka.common.resource.*;
 import org.apache.kafka.common.serialization.StringSerializer;
 
 /**
- * Calls every method of Apache Kafka's Admin, as a program: BOOTSTRAP PREFIX, with three brokers behind
- * the first and new names under the second. Prints a line for each call: what was asked, a tab, and "ok"
- * or the exception's name. A method of the interface that nothing here calls gets a line of its own.
+ * Calls every method of Kafka's Admin client. Usage: BOOTSTRAP PREFIX, for a three-broker cluster and
+ * an unused name prefix. Prints one line per call: its label, a tab, and "ok" or the exception name.
+ * Also prints a line for each method that was never called.
  */
 @SuppressWarnings("removal")
 public class AdminCheck {
-    interface Ask {
-        Object ask() throws Exception;
+    interface Call {
+        Object call() throws Exception;
     }
 
     static final Set<String> called = new TreeSet<>();
 
-    /** The same Admin; remembers which methods were called. */
-    static Admin watched(Admin admin) {
+    /** Wraps an Admin to record which methods are called. */
+    static Admin recording(Admin admin) {
         return (Admin) Proxy.newProxyInstance(
                 AdminCheck.class.getClassLoader(), new Class<?>[] {Admin.class}, (proxy, method, args) -> {
                     called.add(method.getName());
@@ -59,11 +59,11 @@ public class AdminCheck {
                 });
     }
 
-    static void show(String name, Ask ask) {
+    static void show(String name, Call call) {
         String outcome = "ok";
         try {
-            Object got = ask.ask();
-            if (got instanceof KafkaFuture<?> future) {
+            Object result = call.call();
+            if (result instanceof KafkaFuture<?> future) {
                 future.get(40, TimeUnit.SECONDS);
             }
         } catch (ExecutionException error) {
@@ -87,7 +87,7 @@ public class AdminCheck {
         conf.put("bootstrap.servers", args[0]);
         conf.put("default.api.timeout.ms", "30000");
         conf.put("enable.metrics.push", "true");
-        try (Admin admin = watched(Admin.create(conf))) {
+        try (Admin admin = recording(Admin.create(conf))) {
             run(admin, conf, args[1]);
         }
         for (Method method : Admin.class.getMethods()) {
@@ -104,22 +104,22 @@ public class AdminCheck {
         List<Integer> nodes = a.describeCluster().nodes().get().stream().map(Node::id).sorted().toList();
         int node = nodes.get(0);
         String self = String.valueOf(node);
-        var made = new NewTopic(t, Map.of(0, nodes, 1, nodes));
+        var newTopic = new NewTopic(t, Map.of(0, nodes, 1, nodes));
         var topic = ConfigResource.Type.TOPIC;
         var broker = ConfigResource.Type.BROKER;
 
-        show("createTopics", () -> a.createTopics(List.of(made)).all());
-        show("createTopics again", () -> a.createTopics(List.of(made)).all());
+        show("createTopics", () -> a.createTopics(List.of(newTopic)).all());
+        show("createTopics again", () -> a.createTopics(List.of(newTopic)).all());
         show("createTopics dry", () -> a.createTopics(
                 List.of(new NewTopic(none, 2, (short) 1)), new CreateTopicsOptions().validateOnly(true)).all());
         show("createTopics too many replicas",
                 () -> a.createTopics(List.of(new NewTopic(none, 1, (short) 99))).all());
         Uuid uuid = a.describeTopics(List.of(t)).allTopicNames().get().get(t).topicId();
-        var producing = new Properties();
-        producing.putAll(conf);
-        producing.put("transactional.id", id);
+        var producerConfig = new Properties();
+        producerConfig.putAll(conf);
+        producerConfig.put("transactional.id", id);
         long producerId;
-        try (var producer = new KafkaProducer<>(producing, new StringSerializer(), new StringSerializer())) {
+        try (var producer = new KafkaProducer<>(producerConfig, new StringSerializer(), new StringSerializer())) {
             producer.initTransactions();
             producer.beginTransaction();
             producer.send(new ProducerRecord<>(t, 0, "k", "v")).get();
@@ -262,7 +262,7 @@ public class AdminCheck {
                 "no.such", new FeatureUpdate((short) 1, FeatureUpdate.UpgradeType.UPGRADE)),
                 new UpdateFeaturesOptions()).all());
         show("describeMetadataQuorum", () -> a.describeMetadataQuorum().quorumInfo());
-        // A controller calls on whoever wants to vote: here somebody is there, and never answers.
+        // The controller connects to a new voter, so provide a socket that never responds.
         try (var silent = new ServerSocket(0, 1, InetAddress.getByName("127.0.0.1"))) {
             var endpoint = new RaftVoterEndpoint("CONTROLLER", "127.0.0.1", silent.getLocalPort());
             show("addRaftVoter, a stranger",
@@ -278,12 +278,12 @@ public class AdminCheck {
             return null;
         });
 
-        var rule = new AclBinding(
+        var acl = new AclBinding(
                 new ResourcePattern(ResourceType.TOPIC, t, PatternType.LITERAL),
                 new AccessControlEntry("User:" + p, "*", AclOperation.READ, AclPermissionType.ALLOW));
-        show("createAcls", () -> a.createAcls(List.of(rule)).all());
+        show("createAcls", () -> a.createAcls(List.of(acl)).all());
         show("describeAcls", () -> a.describeAcls(AclBindingFilter.ANY).values());
-        show("deleteAcls", () -> a.deleteAcls(List.of(rule.toFilter())).all());
+        show("deleteAcls", () -> a.deleteAcls(List.of(acl.toFilter())).all());
 
         show("deleteTopics", () -> a.deleteTopics(List.of(t)).all());
         show("deleteTopics unknown", () -> a.deleteTopics(List.of(none)).all());

@@ -14,12 +14,12 @@ import java.util.Map;
 import org.apache.kafka.common.utils.Exit;
 
 /**
- * Runs Kafka's tools one after the other in one process. Each line of the input asks for one, as JSON:
- * the class, its arguments, what it reads, and a text after which an endless tool gets a Ctrl-C. Each
- * line of the output answers with the exit status and the text of both streams.
+ * Runs Kafka's tools sequentially in one JVM. Each input line is a JSON request with the class, its
+ * arguments, its stdin, and optional text at which to interrupt it. Each output line is a JSON response
+ * with the exit status and the combined stdout and stderr.
  */
 public class Toolbox {
-    /** Ends a tool where its process would end. */
+    /** Thrown instead of exiting the JVM. */
     static class Exited extends Error {
         Exited() {
             super(null, null, false, false);
@@ -27,42 +27,42 @@ public class Toolbox {
     }
 
     static final List<Runnable> atExit = new ArrayList<>();
-    // Scala keeps the stream that it finds first, so there is only one.
-    static final ByteArrayOutputStream said = new ByteArrayOutputStream();
+    // Scala caches the first System.out it sees, so all tools share one buffer.
+    static final ByteArrayOutputStream output = new ByteArrayOutputStream();
     static volatile Integer status;
     static volatile String text;
 
     public static void main(String[] args) throws Exception {
-        PrintStream answers = System.out;
-        PrintStream heard = new PrintStream(said, true);
-        System.setOut(heard);
-        System.setErr(heard);
+        PrintStream responses = System.out;
+        PrintStream capture = new PrintStream(output, true);
+        System.setOut(capture);
+        System.setErr(capture);
         Exit.Procedure end = (code, message) -> {
-            ended(code);
+            recordExit(code);
             throw new Exited();
         };
         Exit.setExitProcedure(end);
         Exit.setHaltProcedure(end);
         Exit.setShutdownHookAdder((name, hook) -> atExit.add(hook));
         ObjectMapper json = new ObjectMapper();
-        BufferedReader questions = new BufferedReader(new InputStreamReader(System.in));
-        for (String line; (line = questions.readLine()) != null; ) {
-            JsonNode question = json.readTree(line);
+        BufferedReader requests = new BufferedReader(new InputStreamReader(System.in));
+        for (String line; (line = requests.readLine()) != null; ) {
+            JsonNode request = json.readTree(line);
             status = null;
-            said.reset();
+            output.reset();
             atExit.clear();
-            System.setIn(new ByteArrayInputStream(question.get("stdin").asText().getBytes(UTF_8)));
-            String[] words = json.convertValue(question.get("args"), String[].class);
-            run(question.get("tool").asText(), words, question.get("until").asText());
-            answers.println(json.writeValueAsString(Map.of("status", status, "text", text)));
+            System.setIn(new ByteArrayInputStream(request.get("stdin").asText().getBytes(UTF_8)));
+            String[] toolArgs = json.convertValue(request.get("args"), String[].class);
+            run(request.get("tool").asText(), toolArgs, request.get("until").asText());
+            responses.println(json.writeValueAsString(Map.of("status", status, "text", text)));
         }
         Runtime.getRuntime().halt(0);
     }
 
-    /** Keeps the first end: a tool that catches everything goes on after it, and may exit again. */
-    static synchronized void ended(int code) {
+    /** Records only the first exit: a tool that catches Throwable continues and may exit again. */
+    static synchronized void recordExit(int code) {
         if (status == null) {
-            text = said.toString(UTF_8);
+            text = output.toString(UTF_8);
             status = code;
         }
     }
@@ -70,7 +70,7 @@ public class Toolbox {
     static void run(String tool, String[] args, String until) throws Exception {
         Thread running = new Thread(() -> call(tool, args), tool);
         running.start();
-        while (!said.toString(UTF_8).contains(until) && status == null) {
+        while (!output.toString(UTF_8).contains(until) && status == null) {
             running.join(50);
         }
         if (until.isEmpty()) {
@@ -80,7 +80,7 @@ public class Toolbox {
             hook.run();
         }
         running.join();
-        ended(0);
+        recordExit(0);
     }
 
     static void call(String tool, String[] args) {
@@ -89,7 +89,7 @@ public class Toolbox {
         } catch (InvocationTargetException error) {
             if (!(error.getCause() instanceof Exited)) {
                 error.getCause().printStackTrace();
-                ended(1);
+                recordExit(1);
             }
         } catch (ReflectiveOperationException error) {
             throw new IllegalArgumentException(error);

@@ -15,8 +15,8 @@ import org.apache.kafka.common.serialization.StringDeserializer;
 import org.apache.kafka.common.serialization.StringSerializer;
 
 /**
- * Transactions by the Java client, as a program: BOOTSTRAP SOURCE TARGET NAME. Exits with 0 when
- * everything is as it should be, and says what is not.
+ * Checks transactions with the Java client. Usage: BOOTSTRAP SOURCE TARGET NAME. Exits with 0 on
+ * success; otherwise prints the failed check.
  */
 public class TransactionCheck {
     static String bootstrap;
@@ -54,9 +54,9 @@ public class TransactionCheck {
         return values;
     }
 
-    static void expect(Object expected, Object found, String what) {
-        if (!expected.equals(found)) {
-            System.err.println(what + ": " + found + " instead of " + expected);
+    static void expect(Object expected, Object actual, String label) {
+        if (!expected.equals(actual)) {
+            System.err.println(label + ": " + actual + " instead of " + expected);
             System.exit(1);
         }
     }
@@ -82,9 +82,9 @@ public class TransactionCheck {
                 writer.commitTransaction();
             }
         }
-        TopicPartition place = new TopicPartition(source, 0);
+        TopicPartition partition = new TopicPartition(source, 0);
         try (KafkaConsumer<String, String> reader = consumer(name + "-plain", "read_committed")) {
-            reader.assign(List.of(place));
+            reader.assign(List.of(partition));
             expect(committed, read(reader, committed.size()), "committed records");
         }
         move(source, target, name, committed);
@@ -97,7 +97,7 @@ public class TransactionCheck {
     static void move(String source, String target, String name, List<String> values) {
         String group = name + "-group";
         KafkaProducer<String, String> mover = producer(name + "-mover");
-        TopicPartition place = new TopicPartition(source, 0);
+        TopicPartition partition = new TopicPartition(source, 0);
         try (KafkaConsumer<String, String> reader = consumer(group, "read_committed")) {
             reader.subscribe(List.of(source));
             int moved = 0;
@@ -107,13 +107,13 @@ public class TransactionCheck {
                     mover.send(new ProducerRecord<>(target, 0, null, record.value()));
                     moved++;
                 }
-                OffsetAndMetadata at = new OffsetAndMetadata(reader.position(place));
+                OffsetAndMetadata offset = new OffsetAndMetadata(reader.position(partition));
                 ConsumerGroupMetadata metadata = reader.groupMetadata();
-                mover.sendOffsetsToTransaction(Map.of(place, at), metadata);
+                mover.sendOffsetsToTransaction(Map.of(partition, offset), metadata);
                 mover.commitTransaction();
             }
-            long end = reader.position(place);
-            expect(end, reader.committed(java.util.Set.of(place)).get(place).offset(), "offset");
+            long end = reader.position(partition);
+            expect(end, reader.committed(java.util.Set.of(partition)).get(partition).offset(), "offset");
         } catch (IllegalStateException notAssignedYet) {
             mover.abortTransaction();
             mover.close();

@@ -12,9 +12,9 @@ import org.apache.kafka.streams.kstream.Produced;
 import org.apache.kafka.streams.state.Stores;
 
 /**
- * Counts words as a member of a streams group: BOOTSTRAP APPLICATION SOURCE TARGET STATE_DIR. Lines
- * of SOURCE become words by a repartition topic, their counts go to TARGET. Runs until its standard
- * input ends; says each state that it enters.
+ * Counts words as a member of a streams group. Usage: BOOTSTRAP APPLICATION SOURCE TARGET STATE_DIR.
+ * Splits the lines of SOURCE, repartitions by word and writes the counts to TARGET. Prints each state
+ * transition and runs until stdin closes.
  */
 public class WordCount {
     public static void main(String[] args) throws Exception {
@@ -47,7 +47,7 @@ public class WordCount {
             try {
                 while (System.in.read() >= 0) { }
             } catch (java.io.IOException closed) {
-                // ended all the same
+                // Treat this as EOF.
             }
             ended.countDown();
         });

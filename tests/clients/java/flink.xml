@@ -1,5 +1,5 @@
 <?xml version="1.0" encoding="UTF-8"?>
-<!-- Flink's format for records by a schema registry, with all that it needs inside of its jar. -->
+<!-- Flink's Avro format for Confluent Schema Registry, as a shaded JAR. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <groupId>headrace.tests</groupId>

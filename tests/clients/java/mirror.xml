@@ -19,7 +19,7 @@
       <artifactId>connect-mirror</artifactId>
       <version>${kafka.version}</version>
     </dependency>
-    <!-- What it says goes to a file: the release archive brings this, the artifact does not name it. -->
+    <!-- A logging backend, which the artifact above does not declare. -->
     <dependency>
       <groupId>org.slf4j</groupId>
       <artifactId>slf4j-simple</artifactId>

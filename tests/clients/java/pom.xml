@@ -25,7 +25,7 @@
       <artifactId>kafka_2.13</artifactId>
       <version>${kafka.version}</version>
     </dependency>
-    <!-- The release archive brings these; the artifacts above do not name them. -->
+    <!-- Shipped in the Kafka distribution, but not declared by the artifacts above. -->
     <dependency>
       <groupId>org.hdrhistogram</groupId>
       <artifactId>HdrHistogram</artifactId>

@@ -1,10 +1,8 @@
-"""What Java's Admin and Kafka's tools say to Apache Kafka 4.3.1, kept in the files beside this one.
+"""Record and compare the output of the Java Admin client and Kafka's tools.
 
-    python tests/clients/java/transcript.py
-
-asks Apache Kafka again and writes `admin.txt` and `tools.txt` anew. The commands are in
-`tools.txt`: to add one, write its line there. A word that begins with `{` goes into a file whose
-name the tool gets; `< TEXT` is what it reads; `^C TEXT` interrupts it when it has said so.
+Run this file to regenerate `admin.txt` and `tools.txt` from Apache Kafka 4.3.1. To add a command,
+add its line to `tools.txt`. An argument that starts with `{` is passed as a file, `< TEXT` supplies
+stdin, and `^C TEXT` interrupts the tool once it prints TEXT.
 """
 
 from __future__ import annotations
@@ -24,7 +22,7 @@ HERE = Path(__file__).resolve().parent
 ROOT = HERE.parents[2]
 sys.path[:0] = [str(ROOT / "tests" / folder) for folder in ("fixtures", "clients/compat")]
 
-from clusters import Shape, running  # noqa: E402
+from clusters import ClusterSpec, running  # noqa: E402
 from javatools import JavaTools  # noqa: E402
 
 if TYPE_CHECKING:
@@ -34,18 +32,18 @@ if TYPE_CHECKING:
 
 VERSION = "4.3.1"
 ADMIN, TOOLS = HERE / "admin.txt", HERE / "tools.txt"
-LISTED = ROOT / "docs/protocol/differences.md"
-AGAIN = "# Apache Kafka's answers, written by: python tests/clients/java/transcript.py\n"
-# Rules (ACLs) are always kept by Headrace; Apache Kafka needs somebody who keeps them.
-RULES = {
+DIFFERENCES_PAGE = ROOT / "docs/protocol/differences.md"
+HEADER = "# Apache Kafka's answers, written by: python tests/clients/java/transcript.py\n"
+# Headrace always stores ACLs; Apache Kafka needs an authorizer for that.
+AUTHORIZER = {
     "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
     "super.users": "User:ANONYMOUS",
 }
-# Every broker of Apache Kafka hears of a change a little later.
+# Time for metadata to propagate between Apache Kafka brokers.
 SETTLING_SECONDS = 0.5
-LOOK_AGAIN_SECONDS = 10
-MOVES = "is still in progress"
-LOOKS = re.compile(r" (--list|--describe|--verify|list|describe)\b")
+RETRY_SECONDS = 10
+REASSIGNMENT_PENDING = "is still in progress"
+READ_ONLY = re.compile(r" (--list|--describe|--verify|list|describe)\b")
 
 CLASSES = {
     "acls": "AclCommand",
@@ -81,8 +79,8 @@ CLASSES = {
     "verifiable-share-consumer": "VerifiableShareConsumer",
 }
 
-# What each cluster chooses for itself, what a clock says, and the wording of errors.
-OWN = [
+# Mask cluster-specific values, timestamps and error wording.
+MASKS = [
     (r"^(SLF4J|at \S+\(|\.\.\. \d+ more).*", ""),
     (r"127\.0\.0\.1[: ]\d+( \(\d\))?", "HOST"),
     (r"[0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12}", "UUID"),
@@ -94,15 +92,15 @@ OWN = [
     (r'("directoryId": )"[\w-]{22}"', r'\1"ID"'),
     (r'("size"|Epoch): ?\d+', r"\1:N"),
     (r'"offsets": \[[\d, ]+\]', '"offsets": […]'),
-    # Where a setting's value comes from: compared by tests/clients/test_oracle.py.
+    # Config sources are compared by tests/clients/test_oracle.py.
     (r" synonyms=\{.*", ""),
-    # Kafka's formatter writes it for the whole cluster.
+    # Kafka sets this as a cluster-wide default.
     (r"(Configs: ?)?min\.insync\.replicas=1(,|$)", r"\1"),
-    # How fast it went.
+    # Throughput and latency figures.
     (r"\d+\.\d+ (records|MB|ms)|(?<=th = )\d+|\b\d+ ms\b", "N"),
     (r"^(TIME, TIME),.* (\d{3}),.*", r"\1, …, \2, …"),
     (r"^0 \d+\.\d+$", "0 N"),
-    # Columns: coordinators and producers, the quorum.
+    # Table columns with coordinator IDs, producer IDs and quorum state.
     (r"^(tools-\S+) \d+ \d+ ([A-Z]\w+)$", r"\1 N N \2"),
     (r"^\d+ (tools-\S+) \d+ \d+ (.*TIME) \d+", r"N \1 N N \2 N"),
     (r"^\d+( \d+ -?\d+ \d+ TIME)", r"N\1"),
@@ -110,140 +108,142 @@ OWN = [
     (r"^(\d+) [\w-]{22} \d+ \d+ (.*(?:TIME|ago)) \w+$", r"\1 ID N N \2 ROLE"),
 ]
 
-# What was asked, and the lines of the answer.
-Answers = list[tuple[str, list[str]]]
+# Each command with its output lines.
+Transcript = list[tuple[str, list[str]]]
 
 
 @dataclass(frozen=True)
 class Difference:
-    """A row of differences.md: what was asked, what is said here and there (shell wildcards)."""
+    """A row of differences.md: glob patterns for a command and both systems' output."""
 
-    asked: str
-    here: str
-    there: str
+    command: str
+    headrace: str
+    kafka: str
 
-    def covers(self, asked: str, line: str, *, ours: bool) -> bool:
-        pattern = self.here if ours else self.there
-        return fnmatch.fnmatchcase(asked, self.asked) and fnmatch.fnmatchcase(line, pattern)
+    def covers(self, command: str, line: str, *, ours: bool) -> bool:
+        pattern = self.headrace if ours else self.kafka
+        return fnmatch.fnmatchcase(command, self.command) and fnmatch.fnmatchcase(line, pattern)
 
 
-def listed(section: str) -> list[Difference]:
-    """The rows of a section's table: four columns, the first three in backquotes."""
-    _, _, text = LISTED.read_text(encoding="utf-8").partition(f"\n## {section}\n")
+def documented_differences(section: str) -> list[Difference]:
+    """Parse a section's table, which has four columns, the first three in backticks."""
+    _, _, text = DIFFERENCES_PAGE.read_text(encoding="utf-8").partition(f"\n## {section}\n")
     row = r"(?m)^\| `([^|]+)` \| `([^|]+)` \| `([^|]+)` \| [^|]+ \|$"
-    return [Difference(*found) for found in re.findall(row, text.partition("\n## ")[0])]
+    return [Difference(*cells) for cells in re.findall(row, text.partition("\n## ")[0])]
 
 
-def compare(ours: Answers, theirs: Answers, rows: Iterable[Difference]) -> tuple[str, str]:
-    """Lines that no row covers, and rows that cover none."""
-    met, unexplained = set(), []
-    for (asked, answer), (_, expected) in zip(ours, theirs, strict=True):
+def compare(ours: Transcript, theirs: Transcript, rows: Iterable[Difference]) -> tuple[str, str]:
+    """Return the undocumented differences and the rows that match nothing."""
+    matched, unexplained = set(), []
+    for (command, output), (_, expected) in zip(ours, theirs, strict=True):
         for line, is_ours in [
-            *((line, True) for line in answer if line not in expected),
-            *((line, False) for line in expected if line not in answer),
+            *((line, True) for line in output if line not in expected),
+            *((line, False) for line in expected if line not in output),
         ]:
-            covering = [row for row in rows if row.covers(asked, line, ours=is_ours)]
-            met.update(covering)
+            covering = [row for row in rows if row.covers(command, line, ours=is_ours)]
+            matched.update(covering)
             if not covering:
-                unexplained.append(f"{asked}\n  {'here' if is_ours else 'Kafka'}: {line}")
-    return "\n".join(unexplained), "\n".join(str(row) for row in rows if row not in met)
+                unexplained.append(f"{command}\n  {'Headrace' if is_ours else 'Kafka'}: {line}")
+    return "\n".join(unexplained), "\n".join(str(row) for row in rows if row not in matched)
 
 
-def check(ours: Answers, theirs: Answers, rows: Iterable[Difference]) -> None:
-    """Fails for a difference without a row, and for a row without a difference."""
-    unexplained, gone = compare(ours, theirs, rows)
-    assert not unexplained, f"differences without a reason:\n{unexplained}"
-    assert not gone, f"listed in differences.md, but there is no such difference:\n{gone}"
+def check(ours: Transcript, theirs: Transcript, rows: Iterable[Difference]) -> None:
+    """Assert that the differences are exactly the documented ones."""
+    unexplained, stale = compare(ours, theirs, rows)
+    assert not unexplained, f"undocumented differences:\n{unexplained}"
+    assert not stale, f"listed in differences.md, but there is no such difference:\n{stale}"
 
 
-def lines(text: str) -> list[str]:
-    """What a tool said, without what must differ."""
-    found = []
+def normalize(text: str) -> list[str]:
+    """Return a tool's distinct output lines with variable parts masked."""
+    masked = []
     for line in text.splitlines():
-        said = " ".join(line.split())
+        normalized = " ".join(line.split())
         with contextlib.suppress(ValueError):
-            # Java's order of the fields is another one in each process.
-            said = json.dumps(json.loads(said), sort_keys=True)
-        for pattern, instead in OWN:
-            said = re.sub(pattern, instead, said)
-        found.append(said.strip())
-    return [line for line in dict.fromkeys(found) if line]
+            # The field order varies between JVM runs.
+            normalized = json.dumps(json.loads(normalized), sort_keys=True)
+        for pattern, replacement in MASKS:
+            normalized = re.sub(pattern, replacement, normalized)
+        masked.append(normalized.strip())
+    return [line for line in dict.fromkeys(masked) if line]
 
 
-def read_admin(text: str) -> Answers:
-    """Calls of Java's Admin and their outcomes."""
-    rows = [line.split("\t") for line in text.removeprefix(AGAIN).splitlines()]
+def read_admin(text: str) -> Transcript:
+    """Parse the output of AdminCheck.java."""
+    rows = [line.split("\t") for line in text.removeprefix(HEADER).splitlines()]
     return [(name, [outcome]) for name, outcome in rows]
 
 
-def ask_admin(tools: JavaTools, bootstrap: str, prefix: str) -> str:
-    """What AdminCheck.java prints."""
+def run_admin_check(tools: JavaTools, bootstrap: str, prefix: str) -> str:
+    """Run AdminCheck.java and return its output."""
     return tools.run(str(HERE / "AdminCheck.java"), bootstrap, prefix).stdout
 
 
-def read_tools() -> Answers:
-    """Commands and what comes of them."""
+def read_tools() -> Transcript:
+    """Parse `tools.txt`."""
     parts = TOOLS.read_text(encoding="utf-8").split("\n$ ")[1:]
-    return [(command, answer) for command, *answer in map(str.splitlines, parts)]
+    return [(command, output) for command, *output in map(str.splitlines, parts)]
 
 
-def run_command(box: Toolbox, bootstrap: str, command: str, folder: Path) -> list[str]:
-    """Runs a line of `tools.txt`; returns what it said and its exit status."""
+def run_command(toolbox: Toolbox, bootstrap: str, command: str, folder: Path) -> list[str]:
+    """Run a command from `tools.txt` and return its output and exit status."""
     rest, _, until = command.partition(" ^C ")
     rest, _, stdin = rest.partition(" < ")
-    tool, *words = rest.split(" ")
-    if "BOOTSTRAP" not in words:
-        words = ["--bootstrap-server", "BOOTSTRAP", *words]
-    for at, word in enumerate(words):
-        if word == "BOOTSTRAP":
-            words[at] = bootstrap
-        elif word.startswith("{"):
+    tool, *args = rest.split(" ")
+    if "BOOTSTRAP" not in args:
+        args = ["--bootstrap-server", "BOOTSTRAP", *args]
+    for index, arg in enumerate(args):
+        if arg == "BOOTSTRAP":
+            args[index] = bootstrap
+        elif arg.startswith("{"):
             file = folder / "argument.json"
-            file.write_text(word, encoding="utf-8")
-            words[at] = str(file)
+            file.write_text(arg, encoding="utf-8")
+            args[index] = str(file)
     name = CLASSES[tool.removeprefix("kafka-")]
     name = name if name.startswith("kafka.") else f"org.apache.kafka.tools.{name}"
-    status, text = box.run(name, *words, stdin=stdin.replace("\\n", "\n"), until=until)
-    return [*lines(text), f"exit {status}"]
+    status, text = toolbox.run(name, *args, stdin=stdin.replace("\\n", "\n"), until=until)
+    return [*normalize(text), f"exit {status}"]
 
 
-def replay(tools: JavaTools, bootstrap: str, rows: list[Difference], folder: Path) -> Answers:
-    """Gives a new cluster every command of `tools.txt`, in order.
+def replay(tools: JavaTools, bootstrap: str, rows: list[Difference], folder: Path) -> Transcript:
+    """Run all commands of `tools.txt` against a fresh cluster.
 
-    What only looks is asked again for a while until it is told the right thing: moving a partition,
-    for one, takes its time.
+    Read-only commands are retried until their output matches, because changes such as reassignments
+    are asynchronous.
     """
-    answers = []
-    with tools.toolbox() as box:
+    transcript = []
+    with tools.toolbox() as toolbox:
         for command, expected in read_tools():
-            deadline = time.monotonic() + LOOK_AGAIN_SECONDS * bool(LOOKS.search(command))
+            deadline = time.monotonic() + RETRY_SECONDS * bool(READ_ONLY.search(command))
             while True:
-                said = run_command(box, bootstrap, command, folder)
-                unexplained, _ = compare([(command, said)], [(command, expected)], rows)
+                output = run_command(toolbox, bootstrap, command, folder)
+                unexplained, _ = compare([(command, output)], [(command, expected)], rows)
                 if not unexplained or time.monotonic() > deadline:
                     break
                 time.sleep(0.2)
-            answers.append((command, said))
-    return answers
+            transcript.append((command, output))
+    return transcript
 
 
 def record() -> None:
-    """Asks Apache Kafka, and writes both files."""
+    """Regenerate both transcripts from Apache Kafka."""
     tools = JavaTools.assemble(VERSION)
     with (
         tempfile.TemporaryDirectory() as name,
-        running("kafka", Shape(3, properties=RULES), Path(name) / "kafka") as kafka,
-        tools.toolbox() as box,
+        running("kafka", ClusterSpec(3, properties=AUTHORIZER), Path(name) / "kafka") as kafka,
+        tools.toolbox() as toolbox,
     ):
-        said = [AGAIN]
+        sections = [HEADER]
         for command, _ in read_tools():
-            answer = run_command(box, kafka.bootstrap, command, Path(name))
-            while any(MOVES in line for line in answer):
-                answer = run_command(box, kafka.bootstrap, command, Path(name))
-            said.append("\n".join(["", f"$ {command}", *answer]))
+            output = run_command(toolbox, kafka.bootstrap, command, Path(name))
+            while any(REASSIGNMENT_PENDING in line for line in output):
+                output = run_command(toolbox, kafka.bootstrap, command, Path(name))
+            sections.append("\n".join(["", f"$ {command}", *output]))
             time.sleep(SETTLING_SECONDS)
-        TOOLS.write_text("".join(said) + "\n", encoding="utf-8")
-        ADMIN.write_text(AGAIN + ask_admin(tools, kafka.bootstrap, "admin"), encoding="utf-8")
+        TOOLS.write_text("".join(sections) + "\n", encoding="utf-8")
+        ADMIN.write_text(
+            HEADER + run_admin_check(tools, kafka.bootstrap, "admin"), encoding="utf-8"
+        )
 
 
 if __name__ == "__main__":

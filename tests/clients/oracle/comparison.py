@@ -1,4 +1,4 @@
-"""Compares two brokers' answers field by field, after taking out what must differ."""
+"""Compare two brokers' responses field by field, masking cluster-specific values."""
 
 from __future__ import annotations
 
@@ -11,9 +11,8 @@ from typing import TYPE_CHECKING, Any
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
 
-# Chosen by each cluster for itself. A placeholder stays in their place: whether there is a value is
-# compared, its content is not.
-OWN = {
+# These fields are replaced by placeholders, so only their presence is compared.
+MASKED_FIELDS = {
     "ClusterId": "cluster id",
     "TopicId": "topic id",
     "Host": "host",
@@ -36,11 +35,11 @@ OWN = {
     "TotalBytes": "bytes",
     "UsableBytes": "bytes",
 }
-# Counters that begin elsewhere: whether one is known is compared.
+# Epochs start at different values, so only compare whether they are set.
 EPOCHS = {"LeaderEpoch", "CurrentLeaderEpoch", "FinalizedFeaturesEpoch", "CoordinatorEpoch"}
-# Of the newer groups; here 0 is none.
+# For these epochs, 0 also means unset.
 GROUP_EPOCHS = {"MemberEpoch", "GroupEpoch", "AssignmentEpoch"}
-# Lists whose order says nothing, by their field: what to sort them by.
+# Sort keys of the list fields whose order is not significant.
 UNORDERED = {
     "Topics": ("Name", "TopicName", "Topic", "TopicId"),
     "Responses": ("Name", "TopicName", "Topic", "TopicId", "ErrorCode"),
@@ -77,7 +76,7 @@ BATCH = struct.Struct(">qiibIhiqqqhii")
 
 @dataclass(frozen=True)
 class Difference:
-    """Where two answers differ."""
+    """A field in which two responses differ."""
 
     step: str
     path: str
@@ -89,33 +88,32 @@ class Difference:
 
 
 @dataclass(frozen=True)
-class Listed:
-    """A row of differences.md: steps and fields (shell wildcards), and the reason."""
+class DocumentedDifference:
+    """A row of differences.md: glob patterns for steps and fields, and the reason."""
 
     steps: str
     fields: str
     reason: str
 
     def covers(self, difference: Difference) -> bool:
-        """Whether the row speaks of this difference."""
         return any(
             fnmatch.fnmatchcase(difference.step, steps) for steps in self.steps.split(", ")
         ) and any(fnmatch.fnmatchcase(difference.path, path) for path in self.fields.split(", "))
 
 
-def normal(value: Any, name: str = "") -> Any:
-    """The answer with placeholders for what each cluster chooses, unordered lists in order."""
+def normalize(value: Any, name: str = "") -> Any:
+    """Mask cluster-specific values and sort unordered lists."""
     if isinstance(value, dict):
-        return {key: normal(item, key) for key, item in value.items()}
+        return {key: normalize(item, key) for key, item in value.items()}
     if isinstance(value, bytes):
         return batches(value) if name in {"Records", "RecordSet"} else value.hex()
     if isinstance(value, list):
-        return in_order([normal(item, name) for item in value], UNORDERED.get(name))
-    return own(value, name)
+        return sort_unordered([normalize(item, name) for item in value], UNORDERED.get(name))
+    return mask(value, name)
 
 
-def in_order(items: list[Any], by: tuple[str, ...] | None) -> list[Any]:
-    """Sorted by these fields, texts by themselves, if the order says nothing."""
+def sort_unordered(items: list[Any], by: tuple[str, ...] | None) -> list[Any]:
+    """Sort structs by the fields in `by`, or strings by value; None keeps the order."""
     if by is not None and items and isinstance(items[0], dict):
         items.sort(key=lambda item: [str(item.get(key, "")).zfill(12) for key in by])
     elif by is not None and items and isinstance(items[0], str):
@@ -123,14 +121,14 @@ def in_order(items: list[Any], by: tuple[str, ...] | None) -> list[Any]:
     return items
 
 
-def own(value: Any, name: str) -> Any:
-    """A placeholder for what each cluster chooses for itself."""
-    known = isinstance(value, int) and value >= 0
-    if name in OWN and value not in {None, "", -1, 0} and not is_nil(value):
-        return f"<{OWN[name]}>"
+def mask(value: Any, name: str) -> Any:
+    """Replace a cluster-specific value with a placeholder."""
+    is_set = isinstance(value, int) and value >= 0
+    if name in MASKED_FIELDS and value not in {None, "", -1, 0} and not is_nil(value):
+        return f"<{MASKED_FIELDS[name]}>"
     if name == "Key" and isinstance(value, str):
         return re.sub(":[A-Za-z0-9_-]{22}:", ":<topic id>:", value)
-    if (name in EPOCHS and known) or (name in GROUP_EPOCHS and known and value != 0):
+    if (name in EPOCHS and is_set) or (name in GROUP_EPOCHS and is_set and value != 0):
         return "<epoch>"
     return value
 
@@ -140,8 +138,8 @@ def is_nil(value: Any) -> bool:
 
 
 def batches(data: bytes) -> list[dict[str, Any]]:
-    """Record batches: what their header says and what is in them, but for leader epoch and id."""
-    found = []
+    """Decode record batches, masking the leader epoch and producer ID."""
+    decoded = []
     position = 0
     while len(data) - position >= BATCH.size:
         head = BATCH.unpack_from(data, position)
@@ -149,10 +147,10 @@ def batches(data: bytes) -> list[dict[str, Any]]:
         end = position + 12 + length
         records = data[position + BATCH.size : end]
         if attributes & CONTROL:
-            # A marker, of its coordinator's time and in its coordinator's epoch.
+            # Transaction markers contain the coordinator's timestamp and epoch.
             first = last = "<time>"
             records = records[:-5] + b"****" + records[-1:]
-        found.append(
+        decoded.append(
             {
                 "base_offset": base,
                 "magic": magic,
@@ -165,26 +163,28 @@ def batches(data: bytes) -> list[dict[str, Any]]:
             }
         )
         position = end
-    return found
+    return decoded
 
 
 def differences(step: str, ours: Any, theirs: Any) -> list[Difference]:
-    """All differences between two answers to one request."""
-    return list(_walk(step, "", normal(ours), normal(theirs)))
+    """Return all differences between two responses to the same request."""
+    return list(_walk(step, "", normalize(ours), normalize(theirs)))
 
 
 def _walk(step: str, path: str, ours: Any, theirs: Any) -> Iterator[Difference]:
     if isinstance(ours, dict) and isinstance(theirs, dict):
         for key in [*ours, *(key for key in theirs if key not in ours)]:
-            below = f"{path}.{key}" if path else key
-            yield from _walk(step, below, ours.get(key, "(none)"), theirs.get(key, "(none)"))
+            child_path = f"{path}.{key}" if path else key
+            yield from _walk(step, child_path, ours.get(key, "(none)"), theirs.get(key, "(none)"))
     elif isinstance(ours, list) and isinstance(theirs, list):
-        name = keyed(ours, theirs)
+        name = key_field(ours, theirs)
         if name:
-            mine, other = ({item[name]: item for item in each} for each in (ours, theirs))
+            mine, other = ({item[name]: item for item in side} for side in (ours, theirs))
             for key in sorted({*mine, *other}, key=str):
-                below = f"{path}[{key}]"
-                yield from _walk(step, below, mine.get(key, "(none)"), other.get(key, "(none)"))
+                child_path = f"{path}[{key}]"
+                yield from _walk(
+                    step, child_path, mine.get(key, "(none)"), other.get(key, "(none)")
+                )
         elif len(ours) != len(theirs):
             yield Difference(step, path, ours, theirs)
         else:
@@ -194,30 +194,32 @@ def _walk(step: str, path: str, ours: Any, theirs: Any) -> Iterator[Difference]:
         yield Difference(step, path, ours, theirs)
 
 
-def keyed(ours: list[Any], theirs: list[Any]) -> str | None:
-    """The field that tells the items of both lists apart, if there is one."""
+def key_field(ours: list[Any], theirs: list[Any]) -> str | None:
+    """Return a field that uniquely identifies the items within each list, if any."""
     items = [*ours, *theirs]
     for name in ("ApiKey", "Name"):
         if items and all(isinstance(item, dict) and name in item for item in items):
-            unique = all(len({i[name] for i in each}) == len(each) for each in (ours, theirs))
+            unique = all(len({i[name] for i in side}) == len(side) for side in (ours, theirs))
             if unique:
                 return name
     return None
 
 
-def read_listed(text: str) -> list[Listed]:
-    """The rows of the document's tables: three columns, the first two in backquotes."""
+def read_documented(text: str) -> list[DocumentedDifference]:
+    """Parse the table rows that have three columns, the first two in backticks."""
     rows = re.findall(r"(?m)^\| `([^|]+)` \| `([^|]+)` \| ([^|]+?) *\|$", text)
-    return [Listed(*row) for row in rows]
+    return [DocumentedDifference(*row) for row in rows]
 
 
-def unexplained(found: Iterable[Difference], listed: list[Listed]) -> tuple[list[str], list[str]]:
-    """Differences that no row covers, and rows that cover none."""
-    met: set[Listed] = set()
-    open_ones = []
-    for difference in found:
-        rows = [row for row in listed if row.covers(difference)]
-        met.update(rows)
+def unexplained(
+    observed: Iterable[Difference], documented: list[DocumentedDifference]
+) -> tuple[list[str], list[str]]:
+    """Return the undocumented differences and the rows that match nothing."""
+    matched: set[DocumentedDifference] = set()
+    undocumented = []
+    for difference in observed:
+        rows = [row for row in documented if row.covers(difference)]
+        matched.update(rows)
         if not rows:
-            open_ones.append(str(difference))
-    return open_ones, [f"{row.steps} | {row.fields}" for row in listed if row not in met]
+            undocumented.append(str(difference))
+    return undocumented, [f"{row.steps} | {row.fields}" for row in documented if row not in matched]

@@ -1,7 +1,7 @@
-"""Kafka's messages in every version, read from the descriptions in the kafka-clients jar.
+"""A Kafka codec driven by the message schemas in the kafka-clients JAR.
 
-A third codec: neither Headrace's generated code nor Apache Kafka's wrote these bytes. Messages are
-plain dictionaries; a field that is left out takes its default.
+It is independent of both brokers' codecs. Messages are dictionaries; omitted fields take their
+defaults.
 """
 
 from __future__ import annotations
@@ -17,7 +17,6 @@ from typing import TYPE_CHECKING, Any
 if TYPE_CHECKING:
     from pathlib import Path
 
-# With the newest descriptions that we compare with.
 CLIENTS_JAR = "kafka-clients-4.3.1.jar"
 FIXED = {
     "bool": "?",
@@ -34,7 +33,7 @@ NO_UUID = str(uuid.UUID(int=0))
 
 @cache
 def in_range(versions: str | None, version: int) -> bool:
-    """Whether a version is in "3", "3+", "1-4" or "none"."""
+    """Return whether a version is in a range such as "3", "3+", "1-4" or "none"."""
     if versions in (None, "none"):
         return False
     first, dash, last = str(versions).partition("-")
@@ -44,7 +43,7 @@ def in_range(versions: str | None, version: int) -> bool:
 
 
 class Writer:
-    """Bytes of one message."""
+    """Encodes primitive types."""
 
     def __init__(self) -> None:
         self.data = bytearray()
@@ -66,18 +65,18 @@ class Writer:
 
 
 class Reader:
-    """Reads one message; runs out with a struct.error or an IndexError."""
+    """Decodes primitive types; raises ValueError on truncated input."""
 
     def __init__(self, data: bytes) -> None:
         self.data = data
         self.position = 0
 
     def take(self, length: int) -> bytes:
-        piece = self.data[self.position : self.position + length]
-        if len(piece) != length:
-            raise ValueError(f"{length} bytes wanted, {len(piece)} left")
+        chunk = self.data[self.position : self.position + length]
+        if len(chunk) != length:
+            raise ValueError(f"{length} bytes needed, {len(chunk)} left")
         self.position += length
-        return piece
+        return chunk
 
     def fixed(self, kind: str) -> Any:
         layout = ">" + FIXED[kind]
@@ -99,7 +98,7 @@ class Reader:
 
 @dataclass(frozen=True)
 class Message:
-    """One message's description, and its code."""
+    """The schema and codec of one message type."""
 
     name: str
     key: int
@@ -116,14 +115,14 @@ class Message:
         return bytes(out.data)
 
     def decode(self, version: int, data: bytes) -> dict[str, Any]:
-        """Raises ValueError when bytes lack or are left over."""
+        """Decode a message; raise ValueError on missing or trailing bytes."""
         reader = Reader(data)
         body = self._read_struct(reader, list(self.fields), version)
         if reader.position != len(data):
             raise ValueError(f"{len(data) - reader.position} bytes left over")
         return body
 
-    def _below(self, field: dict[str, Any]) -> list[dict[str, Any]]:
+    def _nested_fields(self, field: dict[str, Any]) -> list[dict[str, Any]]:
         kind = field["type"].removeprefix("[]")
         return field.get("fields") or self.structs[kind]
 
@@ -175,7 +174,7 @@ class Message:
         else:
             if in_range(field.get("nullableVersions"), version) and field["type"] == kind:
                 out.fixed("int8", 1)
-            self._write_struct(out, self._below(field), version, value)
+            self._write_struct(out, self._nested_fields(field), version, value)
 
     def _read_struct(
         self, reader: Reader, fields: list[dict[str, Any]], version: int
@@ -215,34 +214,34 @@ class Message:
             return None if count is None else value
         nullable = in_range(field.get("nullableVersions"), version) and field["type"] == kind
         absent = nullable and reader.fixed("int8") < 0
-        return None if absent else self._read_struct(reader, self._below(field), version)
+        return None if absent else self._read_struct(reader, self._nested_fields(field), version)
 
 
 def default_of(field: dict[str, Any]) -> Any:
-    """A field's default, as its description says it."""
-    kind, given = field["type"], field.get("default")
-    of_kind: Any = {}
-    if given == "null":
-        of_kind = None
+    """Return a field's default value according to its schema."""
+    kind, declared = field["type"], field.get("default")
+    default: Any = {}
+    if declared == "null":
+        default = None
     elif kind.startswith("[]"):
-        of_kind = []
+        default = []
     elif kind == "bool":
-        of_kind = str(given).lower() == "true"
+        default = str(declared).lower() == "true"
     elif kind == "float64":
-        of_kind = float(given or 0)
+        default = float(declared or 0)
     elif kind in FIXED:
-        of_kind = int(str(given or 0), 0)
+        default = int(str(declared or 0), 0)
     elif kind == "uuid":
-        of_kind = NO_UUID
+        default = NO_UUID
     elif kind == "string":
-        of_kind = given or ""
+        default = declared or ""
     elif kind in {"bytes", "records"}:
-        of_kind = None if field.get("nullableVersions") else b""
-    return of_kind
+        default = None if field.get("nullableVersions") else b""
+    return default
 
 
 class Messages:
-    """All of a release's messages, by name: `MetadataRequest`, `RequestHeader`."""
+    """All message types of a release, by name, such as `MetadataRequest`."""
 
     def __init__(self, clients_jar: Path) -> None:
         self.by_name: dict[str, Message] = {}
@@ -253,7 +252,7 @@ class Messages:
                     self.by_name[message.name] = message
 
     def frame(self, api: str, version: int, body: dict[str, Any], correlation_id: int) -> bytes:
-        """A request with its header, without the length in front."""
+        """Encode a request with its header but without the length prefix."""
         message = self.by_name[f"{api}Request"]
         header = {
             "RequestApiKey": message.key,
@@ -265,8 +264,8 @@ class Messages:
         start = self.by_name["RequestHeader"].encode(header_version, header)
         return start + message.encode(version, body)
 
-    def answer(self, api: str, version: int, frame: bytes) -> dict[str, Any]:
-        """The body of a response; ApiVersions' header never became flexible."""
+    def decode_response(self, api: str, version: int, frame: bytes) -> dict[str, Any]:
+        """Decode a response body. The ApiVersions response header is never flexible."""
         message = self.by_name[f"{api}Response"]
         skip = 4
         if message.flexible(version) and api != "ApiVersions":
@@ -277,7 +276,7 @@ class Messages:
 
 
 def parse(text: str) -> Message:
-    """Reads one description; whole lines may be comments."""
+    """Parse a JSON message schema, which may contain comment lines."""
     lines = [line for line in text.splitlines() if not line.lstrip().startswith("//")]
     raw = json.loads("\n".join(lines))
     structs: dict[str, list[dict[str, Any]]] = {}

@@ -1,22 +1,22 @@
-"""Requests about the cluster: versions, metadata, topics, configurations, what is refused."""
+"""Oracle steps for API versions, metadata, topics and configuration."""
 
 from __future__ import annotations
 
 import struct
 from typing import TYPE_CHECKING, Any
 
-from conversation import Step, asks
+from conversation import Step, api_step
 
 if TYPE_CHECKING:
     from conversation import Body, State
 
 TOPIC_RESOURCE, BROKER_RESOURCE = 2, 4
-ABSENT = "00000000-0000-0000-0000-00000000beef"
+UNKNOWN_ID = "00000000-0000-0000-0000-00000000beef"
 SET, DELETE, APPEND, SUBTRACT = range(4)
 
 
 def versions() -> list[Step]:
-    """ApiVersions, in good and in bad form."""
+    """Build valid and malformed ApiVersions requests."""
     client = {"ClientSoftwareName": "oracle", "ClientSoftwareVersion": "1.0"}
     script = [Step(f"ApiVersions v{v}: plain", "ApiVersions", v, client) for v in range(5)]
     script += [
@@ -41,7 +41,7 @@ def versions() -> list[Step]:
 
 
 def create(version: int, name: str, topic: str, *, validate: bool = True, **extra: Any) -> Step:
-    """Creates one topic, or asks whether it could be."""
+    """Build a CreateTopics step, which only validates by default."""
     body = {
         "Topics": [{"Name": topic, "NumPartitions": 1, "ReplicationFactor": 1, **extra}],
         "timeoutMs": 10_000,
@@ -51,17 +51,16 @@ def create(version: int, name: str, topic: str, *, validate: bool = True, **extr
 
 
 def config(**values: str | None) -> list[Body]:
-    """A topic's configuration."""
     return [{"Name": key.replace("_", "."), "Value": value} for key, value in values.items()]
 
 
-# The timestamps are of 2023: what is old must not be removed on one side before the other, nor
-# begin a segment, where Kafka ends the answer to a fetch.
-KEPT = config(retention_ms="-1", segment_ms=str(2**63 - 1))
+# The records have timestamps from 2023. Disable retention, which would run at different times on
+# each broker, and time-based rolling, because a Kafka fetch stops at a segment boundary.
+RETAIN_FOREVER = config(retention_ms="-1", segment_ms=str(2**63 - 1))
 
 
-def topics_made() -> list[Step]:
-    """The topics that the other requests are about."""
+def create_test_topics() -> list[Step]:
+    """Create the topics that later steps use."""
     kept = config(retention_ms="-1")
     created = [
         create(7, "records", "records", validate=False, NumPartitions=2, Configs=kept),
@@ -76,30 +75,30 @@ def topics_made() -> list[Step]:
         create(7, "small", "small", validate=False, Configs=config(max_message_bytes="1000")),
     ]
     names = ["records", "compacted", "append-time", "small"]
-    return [*created, made("what was made", names)]
+    return [*created, wait_for_topics("what was made", names)]
 
 
-def made(name: str, topics: list[str]) -> Step:
-    """Waits until topics have leaders, and keeps their ids."""
+def wait_for_topics(name: str, topics: list[str]) -> Step:
+    """Wait until the topics have leaders, and save their IDs."""
 
-    def keep(state: State, answer: Body) -> None:
-        ids = {topic["Name"]: topic["TopicId"] for topic in answer["Topics"]}
+    def keep(state: State, response: Body) -> None:
+        ids = {topic["Name"]: topic["TopicId"] for topic in response["Topics"]}
         state["ids"] = {**state.get("ids", {}), **ids}
 
-    def settled(answer: Body) -> bool:
+    def settled(response: Body) -> bool:
         return all(
             topic["ErrorCode"] == 0 and all(p["LeaderId"] >= 0 for p in topic["Partitions"])
-            for topic in answer["Topics"]
+            for topic in response["Topics"]
         )
 
     body = {"Topics": [{"Name": topic} for topic in topics]}
-    return asks("Metadata", 12, name, body, keep=keep, until=settled)
+    return api_step("Metadata", 12, name, body, keep=keep, until=settled)
 
 
-def creating() -> list[Step]:
-    """Topics that could be made, and those that could not."""
+def create_topic_steps() -> list[Step]:
+    """Build valid and invalid CreateTopics requests."""
     script = [create(v, "fine", "fine") for v in range(2, 8)]
-    wrong: list[tuple[str, str, Body]] = [
+    invalid: list[tuple[str, str, Body]] = [
         ("there already", "records", {}),
         ("an empty name", "", {}),
         ("a dot", ".", {}),
@@ -120,8 +119,8 @@ def creating() -> list[Step]:
         ("a null value", "p", {"Configs": config(retention_ms=None)}),
         ("a collision of names", "append.time", {}),
     ]
-    script += [create(7, name, topic, **extra) for name, topic, extra in wrong]
-    placed = {"NumPartitions": -1, "ReplicationFactor": -1}
+    script += [create(7, name, topic, **extra) for name, topic, extra in invalid]
+    no_counts = {"NumPartitions": -1, "ReplicationFactor": -1}
     for name, assigned in (
         ("placed by hand", [{"PartitionIndex": 0, "BrokerIds": [0]}]),
         ("placed on no broker", [{"PartitionIndex": 0, "BrokerIds": []}]),
@@ -129,19 +128,19 @@ def creating() -> list[Step]:
         ("placed twice on one broker", [{"PartitionIndex": 0, "BrokerIds": [0, 0]}]),
         ("placed with a gap", [{"PartitionIndex": 1, "BrokerIds": [0]}]),
     ):
-        script.append(create(7, name, "placed", Assignments=assigned, **placed))
-    hand = {"NumPartitions": 1, "Assignments": [{"PartitionIndex": 0, "BrokerIds": [0]}]}
-    script.append(create(7, "placed and counted", "placed", **hand))
-    double = {"Topics": [{"Name": "d", "NumPartitions": 1, "ReplicationFactor": 1}] * 2}
-    script.append(Step("CreateTopics v7: twice the same", "CreateTopics", 7, double))
+        script.append(create(7, name, "placed", Assignments=assigned, **no_counts))
+    conflicting = {"NumPartitions": 1, "Assignments": [{"PartitionIndex": 0, "BrokerIds": [0]}]}
+    script.append(create(7, "placed and counted", "placed", **conflicting))
+    duplicate = {"Topics": [{"Name": "d", "NumPartitions": 1, "ReplicationFactor": 1}] * 2}
+    script.append(Step("CreateTopics v7: twice the same", "CreateTopics", 7, duplicate))
     return script
 
 
 def metadata() -> list[Step]:
-    """What there is, and what there is not."""
-    known = {"Topics": [{"Name": "records"}]}
+    """Build Metadata and DescribeCluster requests."""
+    existing = {"Topics": [{"Name": "records"}]}
     absent = {"Topics": [{"Name": "absent"}], "AllowAutoTopicCreation": False}
-    script = [Step(f"Metadata v{v}: one topic", "Metadata", v, known) for v in range(14)]
+    script = [Step(f"Metadata v{v}: one topic", "Metadata", v, existing) for v in range(14)]
     script += [Step(f"Metadata v{v}: all", "Metadata", v, {"Topics": None}) for v in range(1, 14)]
     script += [
         Step("Metadata v0: all", "Metadata", 0),
@@ -152,7 +151,7 @@ def metadata() -> list[Step]:
             for name, topic in (
                 ("a bad name", {"Name": "no good!"}),
                 ("an empty name", {"Name": ""}),
-                ("an unknown id", {"Name": None, "TopicId": ABSENT}),
+                ("an unknown id", {"Name": None, "TopicId": UNKNOWN_ID}),
                 ("neither name nor id", {"Name": None}),
             )
         ),
@@ -166,7 +165,7 @@ def metadata() -> list[Step]:
             "Metadata v13: what may be done",
             "Metadata",
             13,
-            {**known, "IncludeTopicAuthorizedOperations": True},
+            {**existing, "IncludeTopicAuthorizedOperations": True},
         ),
     ]
     script += [Step(f"DescribeCluster v{v}: plain", "DescribeCluster", v) for v in range(3)]
@@ -188,27 +187,30 @@ def resource(kind: int, name: str, **extra: Any) -> Body:
 
 
 def configs() -> list[Step]:
-    """Described and altered."""
-    some = {"ConfigurationKeys": ["retention.ms", "cleanup.policy", "max.message.bytes"]}
+    """Describe and alter configurations."""
+    some_keys = {"ConfigurationKeys": ["retention.ms", "cleanup.policy", "max.message.bytes"]}
     script = [
         Step(
             f"DescribeConfigs v{v}: some of a topic",
             "DescribeConfigs",
             v,
-            {"Resources": [resource(TOPIC_RESOURCE, "small", **some)], "IncludeSynonyms": True},
+            {
+                "Resources": [resource(TOPIC_RESOURCE, "small", **some_keys)],
+                "IncludeSynonyms": True,
+            },
         )
         for v in range(1, 5)
     ]
-    everything = {"ConfigurationKeys": None}
+    all_keys = {"ConfigurationKeys": None}
     script += [
         Step(f"DescribeConfigs v4: {name}", "DescribeConfigs", 4, {"Resources": [described]})
         for name, described in (
-            ("all of a topic", resource(TOPIC_RESOURCE, "small", **everything)),
-            ("no such topic", resource(TOPIC_RESOURCE, "absent", **everything)),
-            ("a bad topic name", resource(TOPIC_RESOURCE, "no good!", **everything)),
-            ("no such broker", resource(BROKER_RESOURCE, "42", **everything)),
-            ("a broker that is no number", resource(BROKER_RESOURCE, "x", **everything)),
-            ("an unknown type", resource(77, "x", **everything)),
+            ("all of a topic", resource(TOPIC_RESOURCE, "small", **all_keys)),
+            ("no such topic", resource(TOPIC_RESOURCE, "absent", **all_keys)),
+            ("a bad topic name", resource(TOPIC_RESOURCE, "no good!", **all_keys)),
+            ("no such broker", resource(BROKER_RESOURCE, "42", **all_keys)),
+            ("a broker that is no number", resource(BROKER_RESOURCE, "x", **all_keys)),
+            ("an unknown type", resource(77, "x", **all_keys)),
             ("no such key", resource(TOPIC_RESOURCE, "small", ConfigurationKeys=["odd"])),
         )
     ]
@@ -228,8 +230,8 @@ def configs() -> list[Step]:
     for name, body in changes:
         for validate in (True, False):
             altered = {"Resources": [resource(TOPIC_RESOURCE, "small", **body)]}
-            how = "validated" if validate else "done"
-            title = f"IncrementalAlterConfigs v1: {name}, {how}"
+            mode = "validated" if validate else "done"
+            title = f"IncrementalAlterConfigs v1: {name}, {mode}"
             body_ = {**altered, "ValidateOnly": validate}
             script.append(Step(title, "IncrementalAlterConfigs", 1, body_))
     script += [
@@ -237,9 +239,9 @@ def configs() -> list[Step]:
             f"IncrementalAlterConfigs v{version}: {name}",
             "IncrementalAlterConfigs",
             version,
-            {"Resources": [resource(kind, at, **change("retention.ms", SET, "1"))]},
+            {"Resources": [resource(kind, resource_name, **change("retention.ms", SET, "1"))]},
         )
-        for name, kind, at in (
+        for name, kind, resource_name in (
             ("no such topic", TOPIC_RESOURCE, "absent"),
             ("no such broker", BROKER_RESOURCE, "42"),
             ("an unknown type", 77, "x"),
@@ -263,8 +265,8 @@ def change(key: str, operation: int, value: str | None) -> Body:
     return {"Configs": [{"Name": key, "ConfigOperation": operation, "Value": value}]}
 
 
-def changing() -> list[Step]:
-    """More partitions, fewer records, no topic."""
+def mutation_steps() -> list[Step]:
+    """Add partitions, delete records and topics, and cover the remaining admin APIs."""
     script = []
     for name, topic, count, assigned in (
         ("fewer", "records", 1, None),
@@ -280,7 +282,7 @@ def changing() -> list[Step]:
             "TimeoutMs": 5000,
             "ValidateOnly": True,
         }
-        script += [asks("CreatePartitions", v, name, body) for v in range(4)]
+        script += [api_step("CreatePartitions", v, name, body) for v in range(4)]
     for name, topic, partition, offset in (
         ("to offset 1", "records", 0, 1),
         ("to the end", "small", 0, -1),
@@ -292,21 +294,21 @@ def changing() -> list[Step]:
     ):
         partitions = [{"PartitionIndex": partition, "Offset": offset}]
         body = {"Topics": [{"Name": topic, "Partitions": partitions}], "TimeoutMs": 5000}
-        script += [asks("DeleteRecords", v, name, body) for v in range(3)]
+        script += [api_step("DeleteRecords", v, name, body) for v in range(3)]
     script += [
-        Step(f"DeleteTopics v{v}: absent", "DeleteTopics", v, deleted("absent", v))
+        Step(f"DeleteTopics v{v}: absent", "DeleteTopics", v, delete_topic_body("absent", v))
         for v in range(1, 7)
     ]
-    unknown = {"Topics": [{"Name": None, "TopicId": ABSENT}], "TimeoutMs": 5000}
+    unknown = {"Topics": [{"Name": None, "TopicId": UNKNOWN_ID}], "TimeoutMs": 5000}
     script.append(Step("DeleteTopics v6: an unknown id", "DeleteTopics", 6, unknown))
-    script.append(Step("DeleteTopics v6: small", "DeleteTopics", 6, deleted("small", 6)))
+    script.append(Step("DeleteTopics v6: small", "DeleteTopics", 6, delete_topic_body("small", 6)))
     script += [
         Step("UnregisterBroker v0: no such broker", "UnregisterBroker", 0, {"BrokerId": 42}),
         Step("ListConfigResources v0: plain", "ListConfigResources", 0),
         Step("DescribeQuorum v2: no such topic", "DescribeQuorum", 2, quorum("absent")),
         Step("InitProducerId v0: idempotent", "InitProducerId", 0, {"TransactionTimeoutMs": 1000}),
-        *(asks("SaslHandshake", v, "no security", {"Mechanism": "PLAIN"}) for v in (0, 1)),
-        *(asks("SaslAuthenticate", v, "no security", {"AuthBytes": b"x"}) for v in (0, 1, 2)),
+        *(api_step("SaslHandshake", v, "no security", {"Mechanism": "PLAIN"}) for v in (0, 1)),
+        *(api_step("SaslAuthenticate", v, "no security", {"AuthBytes": b"x"}) for v in (0, 1, 2)),
     ]
     script += [
         Step(
@@ -329,6 +331,6 @@ def quorum(topic: str) -> Body:
     return {"Topics": [{"TopicName": topic, "Partitions": [{"PartitionIndex": 0}]}]}
 
 
-def deleted(topic: str, version: int) -> Body:
+def delete_topic_body(topic: str, version: int) -> Body:
     names: Body = {"TopicNames": [topic]} if version < 6 else {"Topics": [{"Name": topic}]}
     return {**names, "TimeoutMs": 5000}

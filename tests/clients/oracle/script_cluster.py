@@ -1,12 +1,12 @@
-"""Requests of operators: replicas' places and leaders, folders, features, controllers."""
+"""Oracle steps for log directories, elections, reassignments, features and the quorum."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from conversation import asks
+from conversation import api_step
 from script_admin import (
-    ABSENT,
+    UNKNOWN_ID,
     APPEND,
     BROKER_RESOURCE,
     DELETE,
@@ -25,8 +25,7 @@ PREFERRED, UNCLEAN = 0, 1
 UPGRADE, SAFE_DOWNGRADE, UNSAFE_DOWNGRADE = 1, 2, 3
 
 
-def folders() -> list[Step]:
-    """Where replicas lie."""
+def log_dirs() -> list[Step]:
     script = []
     for version in range(1, 6):
         for name, topics in (
@@ -34,9 +33,9 @@ def folders() -> list[Step]:
             ("no such topic", [{"Topic": "absent", "Partitions": [0]}]),
             ("no topics", []),
         ):
-            script.append(asks("DescribeLogDirs", version, name, {"Topics": topics}))
+            script.append(api_step("DescribeLogDirs", version, name, {"Topics": topics}))
     script.append(
-        asks(
+        api_step(
             "DescribeLogDirs",
             4,
             "no such partition",
@@ -49,14 +48,13 @@ def folders() -> list[Step]:
             ("no such topic", "absent", 0),
             ("no such partition", TOPIC, 99),
         ):
-            place = {"Path": "/nowhere", "Topics": [{"Name": topic, "Partitions": [partition]}]}
-            script.append(asks("AlterReplicaLogDirs", version, name, {"Dirs": [place]}))
-    script.append(asks("AlterReplicaLogDirs", 2, "nothing"))
+            log_dir = {"Path": "/nowhere", "Topics": [{"Name": topic, "Partitions": [partition]}]}
+            script.append(api_step("AlterReplicaLogDirs", version, name, {"Dirs": [log_dir]}))
+    script.append(api_step("AlterReplicaLogDirs", 2, "nothing"))
     return script
 
 
 def elections() -> list[Step]:
-    """Leaders, asked for."""
     script = []
     for version in range(3):
         for name, topics in (
@@ -67,18 +65,17 @@ def elections() -> list[Step]:
             ("all", None),
         ):
             body = {"TopicPartitions": topics, "TimeoutMs": 5000}
-            script.append(asks("ElectLeaders", version, name, body))
+            script.append(api_step("ElectLeaders", version, name, body))
     named = {"TopicPartitions": [{"Topic": TOPIC, "Partitions": [0]}], "TimeoutMs": 5000}
     script += [
-        asks("ElectLeaders", 2, "unclean", {**named, "ElectionType": UNCLEAN}),
-        asks("ElectLeaders", 2, "an unknown kind", {**named, "ElectionType": 9}),
+        api_step("ElectLeaders", 2, "unclean", {**named, "ElectionType": UNCLEAN}),
+        api_step("ElectLeaders", 2, "an unknown kind", {**named, "ElectionType": 9}),
     ]
     return script
 
 
-def moves() -> list[Step]:
-    """Reassignments: to the only broker, to others, of what is not there."""
-    wanted: list[tuple[str, str, int, list[int] | None]] = [
+def reassignments() -> list[Step]:
+    cases: list[tuple[str, str, int, list[int] | None]] = [
         ("where it is", TOPIC, 0, [0]),
         ("cancels what does not move", TOPIC, 0, None),
         ("to an unknown broker", TOPIC, 0, [42]),
@@ -91,18 +88,21 @@ def moves() -> list[Step]:
     ]
     script = []
     for version in (0, 1):
-        for name, topic, partition, replicas in wanted:
-            one = {"PartitionIndex": partition, "Replicas": replicas}
-            body = {"TimeoutMs": 5000, "Topics": [{"Name": topic, "Partitions": [one]}]}
-            script.append(asks("AlterPartitionReassignments", version, name, body))
-    here = [{"PartitionIndex": 0, "Replicas": [0]}]
-    same = {"Topics": [{"Name": TOPIC, "Partitions": here}], "AllowReplicationFactorChange": False}
+        for name, topic, partition, replicas in cases:
+            assignment = {"PartitionIndex": partition, "Replicas": replicas}
+            body = {"TimeoutMs": 5000, "Topics": [{"Name": topic, "Partitions": [assignment]}]}
+            script.append(api_step("AlterPartitionReassignments", version, name, body))
+    current = [{"PartitionIndex": 0, "Replicas": [0]}]
+    same = {
+        "Topics": [{"Name": TOPIC, "Partitions": current}],
+        "AllowReplicationFactorChange": False,
+    }
     script += [
-        asks("AlterPartitionReassignments", 1, "as many replicas", {"TimeoutMs": 5000, **same}),
-        asks("AlterPartitionReassignments", 1, "nothing"),
+        api_step("AlterPartitionReassignments", 1, "as many replicas", {"TimeoutMs": 5000, **same}),
+        api_step("AlterPartitionReassignments", 1, "nothing"),
     ]
     script += [
-        asks("ListPartitionReassignments", 0, name, {"TimeoutMs": 5000, "Topics": topics})
+        api_step("ListPartitionReassignments", 0, name, {"TimeoutMs": 5000, "Topics": topics})
         for name, topics in (
             ("all", None),
             ("none", []),
@@ -115,9 +115,9 @@ def moves() -> list[Step]:
 
 
 def partitions() -> list[Step]:
-    """DescribeTopicPartitions, page by page."""
+    """Exercise DescribeTopicPartitions pagination."""
     both = [{"Name": "records"}, {"Name": "small"}]
-    described: list[tuple[str, Body]] = [
+    cases: list[tuple[str, Body]] = [
         ("two topics", {"Topics": both}),
         ("in the other order", {"Topics": both[::-1]}),
         ("a page of one", {"Topics": both, "ResponsePartitionLimit": 1}),
@@ -133,8 +133,8 @@ def partitions() -> list[Step]:
         ("twice the same", {"Topics": [{"Name": "small"}] * 2}),
     ]
     return [
-        asks("DescribeTopicPartitions", 0, name, {"ResponsePartitionLimit": 100, **body})
-        for name, body in described
+        api_step("DescribeTopicPartitions", 0, name, {"ResponsePartitionLimit": 100, **body})
+        for name, body in cases
     ]
 
 
@@ -143,10 +143,10 @@ def cursor(topic: str, partition: int) -> Body:
 
 
 def features() -> list[Step]:
-    """Levels of features, not changed."""
+    """Build UpdateFeatures requests that change nothing."""
     script = []
     for version in range(3):
-        for name, feature, level, how in (
+        for name, feature, level, upgrade_type in (
             ("an unknown feature", "odd.version", 1, UPGRADE),
             ("a level beyond ours", "group.version", 99, UPGRADE),
             ("a level below 0", "group.version", -1, UPGRADE),
@@ -154,46 +154,48 @@ def features() -> list[Step]:
             ("the level that it has", "transaction.version", 2, UPGRADE),
             ("an unknown kind of change", "transaction.version", 2, 9),
         ):
-            if version == 0 and how == 9:
+            if version == 0 and upgrade_type == 9:
                 continue
             update: Body = {"Feature": feature, "MaxVersionLevel": level}
             if version:
-                update["UpgradeType"] = how
+                update["UpgradeType"] = upgrade_type
             body: Body = {"timeoutMs": 5000, "FeatureUpdates": [update]}
             if version:
                 body["ValidateOnly"] = True
-            script.append(asks("UpdateFeatures", version, name, body))
-        script.append(asks("UpdateFeatures", version, "nothing", {"timeoutMs": 5000}))
+            script.append(api_step("UpdateFeatures", version, name, body))
+        script.append(api_step("UpdateFeatures", version, "nothing", {"timeoutMs": 5000}))
     return script
 
 
 def controllers() -> list[Step]:
-    """The quorum's members, which these calls do not change."""
-    voter = {"VoterId": 42, "VoterDirectoryId": ABSENT}
-    at = [{"Name": "CONTROLLER", "Host": "127.0.0.1", "Port": 1}]
+    """Build quorum requests that leave the voters unchanged."""
+    voter = {"VoterId": 42, "VoterDirectoryId": UNKNOWN_ID}
+    listeners = [{"Name": "CONTROLLER", "Host": "127.0.0.1", "Port": 1}]
     other = {"ClusterId": "another cluster"}
     script = [
-        asks("AddRaftVoter", v, name, {**voter, "TimeoutMs": 1000, "Listeners": at, **more})
+        api_step(
+            "AddRaftVoter", v, name, {**voter, "TimeoutMs": 1000, "Listeners": listeners, **extra}
+        )
         for v in (0, 1)
-        for name, more in (("a node that is none", {}), ("of another cluster", other))
+        for name, extra in (("a node that is none", {}), ("of another cluster", other))
     ]
     script += [
-        asks("RemoveRaftVoter", 0, name, {**voter, **more})
-        for name, more in (("a node that is none", {}), ("of another cluster", other))
+        api_step("RemoveRaftVoter", 0, name, {**voter, **extra})
+        for name, extra in (("a node that is none", {}), ("of another cluster", other))
     ]
     script += [
-        asks("DescribeQuorum", v, name, quorum(topic, partition))
+        api_step("DescribeQuorum", v, name, quorum(topic, partition))
         for v in (0, 1, 2)
         for name, topic, partition in (
             ("of a topic", TOPIC, 0),
             ("partition 7 of the metadata", "__cluster_metadata", 7),
         )
     ]
-    script.append(asks("DescribeQuorum", 2, "nothing"))
+    script.append(api_step("DescribeQuorum", 2, "nothing"))
     script += [
-        asks("UnregisterBroker", 0, "broker -1", {"BrokerId": -1}),
+        api_step("UnregisterBroker", 0, "broker -1", {"BrokerId": -1}),
         *(
-            asks("ListConfigResources", 1, name, {"ResourceTypes": kinds})
+            api_step("ListConfigResources", 1, name, {"ResourceTypes": kinds})
             for name, kinds in (
                 ("brokers", [4]),
                 ("topics", [2]),
@@ -210,78 +212,85 @@ def controllers() -> list[Step]:
 BACKOFF, POLICY = "log.cleaner.backoff.ms", "log.cleanup.policy"
 
 
-def brokers() -> list[Step]:
-    """Properties of one broker, which count before those of all (KIP-226)."""
-    own = "0"
+def broker_configs() -> list[Step]:
+    """Exercise per-broker configs, which override cluster-wide defaults (KIP-226)."""
+    broker = "0"
     changes: list[tuple[str, str, Body]] = [
-        ("a broker", own, change(BACKOFF, SET, "20000")),
-        ("a broker: not a number", own, change(BACKOFF, SET, "soon")),
-        ("a broker: below the least", own, change(BACKOFF, SET, "-1")),
-        ("a broker: a null value", own, change(BACKOFF, SET, None)),
-        ("a broker: appends to a number", own, change(BACKOFF, APPEND, "1")),
-        ("a broker: an unknown key", own, change("odd.key", SET, "1")),
-        ("a broker: deletes an unknown key", own, change("odd.key", DELETE, None)),
-        ("a broker: a key of the file", own, change("log.dirs", SET, "/nowhere")),
-        ("a broker: a key of the whole cluster", own, change("num.partitions", SET, "3")),
-        ("a broker: replicas in sync", own, change("min.insync.replicas", SET, "1")),
-        ("a broker: deletes what is not set", own, change("log.roll.ms", DELETE, None)),
-        ("a broker: appends to a list", own, change(POLICY, APPEND, "compact")),
-        ("a broker: subtracts from a list", own, change(POLICY, SUBTRACT, "delete")),
-        ("a broker: twice", own, {"Configs": change(BACKOFF, SET, "1")["Configs"] * 2}),
+        ("a broker", broker, change(BACKOFF, SET, "20000")),
+        ("a broker: not a number", broker, change(BACKOFF, SET, "soon")),
+        ("a broker: below the least", broker, change(BACKOFF, SET, "-1")),
+        ("a broker: a null value", broker, change(BACKOFF, SET, None)),
+        ("a broker: appends to a number", broker, change(BACKOFF, APPEND, "1")),
+        ("a broker: an unknown key", broker, change("odd.key", SET, "1")),
+        ("a broker: deletes an unknown key", broker, change("odd.key", DELETE, None)),
+        ("a broker: a key of the file", broker, change("log.dirs", SET, "/nowhere")),
+        ("a broker: a key of the whole cluster", broker, change("num.partitions", SET, "3")),
+        ("a broker: replicas in sync", broker, change("min.insync.replicas", SET, "1")),
+        ("a broker: deletes what is not set", broker, change("log.roll.ms", DELETE, None)),
+        ("a broker: appends to a list", broker, change(POLICY, APPEND, "compact")),
+        ("a broker: subtracts from a list", broker, change(POLICY, SUBTRACT, "delete")),
+        ("a broker: twice", broker, {"Configs": change(BACKOFF, SET, "1")["Configs"] * 2}),
         ("a broker that is no number", "x", change(BACKOFF, SET, "1")),
         ("all brokers", "", change(BACKOFF, SET, "10000")),
         ("all brokers: an unknown key", "", change("odd.key", SET, "1")),
         ("all brokers: not a number", "", change(BACKOFF, SET, "soon")),
     ]
     script = [
-        altered("IncrementalAlterConfigs", 1, f"{name}, {how}", at, body, ValidateOnly=validate)
-        for name, at, body in changes
-        for how, validate in (("validated", True), ("done", False))
+        alter(
+            "IncrementalAlterConfigs",
+            1,
+            f"{name}, {mode}",
+            resource_name,
+            body,
+            ValidateOnly=validate,
+        )
+        for name, resource_name, body in changes
+        for mode, validate in (("validated", True), ("done", False))
     ]
     size = {"Configs": [{"Name": "message.max.bytes", "Value": "900000"}]}
     none: Body = {"Configs": []}
     script += [
-        described("of a broker", BROKER_RESOURCE, own, BACKOFF, "20000"),
-        described("of all brokers", BROKER_RESOURCE, "", BACKOFF, "10000"),
-        described("of a broker, a list", BROKER_RESOURCE, own, POLICY, "compact"),
-        altered("IncrementalAlterConfigs", 1, "a broker no more", own, change(BACKOFF, DELETE, "")),
-        described("of a broker that inherits", BROKER_RESOURCE, own, BACKOFF, "10000"),
-        altered("AlterConfigs", 2, "replaces a broker's", own, size),
-        described("of a broker, replaced", BROKER_RESOURCE, own, POLICY, "delete"),
-        described("of a topic that inherits", TOPIC_RESOURCE, TOPIC, "max.message.bytes", "900000"),
-        altered("AlterConfigs", 2, "a broker: an unknown key", own, unknown()),
-        altered("AlterConfigs", 2, "a broker: none", own, none),
-        altered(
-            "IncrementalAlterConfigs", 1, "all brokers no more", "", change(BACKOFF, DELETE, "")
+        describe("of a broker", BROKER_RESOURCE, broker, BACKOFF, "20000"),
+        describe("of all brokers", BROKER_RESOURCE, "", BACKOFF, "10000"),
+        describe("of a broker, a list", BROKER_RESOURCE, broker, POLICY, "compact"),
+        alter(
+            "IncrementalAlterConfigs", 1, "a broker no more", broker, change(BACKOFF, DELETE, "")
         ),
-        described("of all brokers, none", BROKER_RESOURCE, "", BACKOFF, None),
-        described("of a topic, as before", TOPIC_RESOURCE, TOPIC, "max.message.bytes", "1048588"),
+        describe("of a broker that inherits", BROKER_RESOURCE, broker, BACKOFF, "10000"),
+        alter("AlterConfigs", 2, "replaces a broker's", broker, size),
+        describe("of a broker, replaced", BROKER_RESOURCE, broker, POLICY, "delete"),
+        describe("of a topic that inherits", TOPIC_RESOURCE, TOPIC, "max.message.bytes", "900000"),
+        alter("AlterConfigs", 2, "a broker: an unknown key", broker, unknown_config()),
+        alter("AlterConfigs", 2, "a broker: none", broker, none),
+        alter("IncrementalAlterConfigs", 1, "all brokers no more", "", change(BACKOFF, DELETE, "")),
+        describe("of all brokers, none", BROKER_RESOURCE, "", BACKOFF, None),
+        describe("of a topic, as before", TOPIC_RESOURCE, TOPIC, "max.message.bytes", "1048588"),
     ]
     return script
 
 
-def unknown() -> Body:
+def unknown_config() -> Body:
     return {"Configs": [{"Name": "odd.key", "Value": "1"}]}
 
 
-def altered(api: str, version: int, name: str, broker: str, body: Body, **more: Any) -> Step:
-    return asks(
-        api, version, name, {"Resources": [resource(BROKER_RESOURCE, broker, **body)], **more}
+def alter(api: str, version: int, name: str, broker: str, body: Body, **extra: Any) -> Step:
+    return api_step(
+        api, version, name, {"Resources": [resource(BROKER_RESOURCE, broker, **body)], **extra}
     )
 
 
-def described(name: str, kind: int, at: str, key: str, value: str | None) -> Step:
-    """A key's value and where it comes from, once the broker has heard of it."""
+def describe(name: str, kind: int, resource_name: str, key: str, value: str | None) -> Step:
+    """Describe a key and its synonyms, waiting until it has `value`."""
 
-    def told(answer: Body) -> bool:
-        found = [entry["Value"] for entry in answer["Results"][0]["Configs"]]
-        return found == ([] if value is None else [value])
+    def has_value(response: Body) -> bool:
+        values = [entry["Value"] for entry in response["Results"][0]["Configs"]]
+        return values == ([] if value is None else [value])
 
     body = {
-        "Resources": [resource(kind, at, ConfigurationKeys=[key])],
+        "Resources": [resource(kind, resource_name, ConfigurationKeys=[key])],
         "IncludeSynonyms": True,
     }
-    return asks("DescribeConfigs", 4, name, body, until=told)
+    return api_step("DescribeConfigs", 4, name, body, until=has_value)
 
 
 def quorum(topic: str, partition: int) -> Any:
@@ -289,13 +298,12 @@ def quorum(topic: str, partition: int) -> Any:
 
 
 def steps() -> list[Step]:
-    """In the order in which they are asked."""
     return [
-        *folders(),
+        *log_dirs(),
         *elections(),
-        *moves(),
+        *reassignments(),
         *partitions(),
         *features(),
         *controllers(),
-        *brokers(),
+        *broker_configs(),
     ]

@@ -1,10 +1,10 @@
-"""Requests about consumer groups of the classic protocol, and their offsets."""
+"""Oracle steps for classic consumer groups and their offsets."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from conversation import Step, asks
+from conversation import Step, api_step
 
 if TYPE_CHECKING:
     from conversation import Body, State
@@ -16,7 +16,7 @@ NO_SUBSCRIPTION = {"Name": "range", "Metadata": b""}
 
 
 def join(version: int, name: str, **extra: Any) -> Step:
-    """Joins; the member id and the generation are kept."""
+    """Build a JoinGroup step that saves the member ID and generation."""
 
     def body(state: State) -> Body:
         return {
@@ -29,42 +29,42 @@ def join(version: int, name: str, **extra: Any) -> Step:
             **{key: value for key, value in extra.items() if key != "again"},
         }
 
-    def keep(state: State, answer: Body) -> None:
-        if answer["MemberId"]:
-            state["member"] = answer["MemberId"]
-        state["generation"] = answer["GenerationId"]
+    def keep(state: State, response: Body) -> None:
+        if response["MemberId"]:
+            state["member"] = response["MemberId"]
+        state["generation"] = response["GenerationId"]
 
     return Step(f"JoinGroup v{version}: {name}", "JoinGroup", version, body, keep)
 
 
 def member(api: str, version: int, name: str, **extra: Any) -> Step:
-    """A request of the member that has joined."""
+    """Build a request from the member that last joined."""
 
     def body(state: State) -> Body:
         epoch = "GenerationIdOrMemberEpoch" if api == "OffsetCommit" else "GenerationId"
-        own: Body = {"GroupId": GROUP, "MemberId": state["member"]}
+        fields: Body = {"GroupId": GROUP, "MemberId": state["member"]}
         if api != "LeaveGroup":
-            own[epoch] = state["generation"]
+            fields[epoch] = state["generation"]
         if api == "SyncGroup":
-            own["Assignments"] = [{"MemberId": state["member"], "Assignment": b"mine"}]
-            own |= {"ProtocolType": "consumer", "ProtocolName": "range"}
+            fields["Assignments"] = [{"MemberId": state["member"], "Assignment": b"mine"}]
+            fields |= {"ProtocolType": "consumer", "ProtocolName": "range"}
         if api == "LeaveGroup" and version >= 3:
-            own["Members"] = [{"MemberId": state["member"]}]
+            fields["Members"] = [{"MemberId": state["member"]}]
         if api == "OffsetCommit":
-            own["Topics"] = committed(state)
-        return own | extra
+            fields["Topics"] = committed(state)
+        return fields | extra
 
     return Step(f"{api} v{version}: {name}", api, version, body)
 
 
 def committed(state: State, **extra: Any) -> list[Body]:
-    """An offset of one partition, by name or by id."""
+    """Return the topics of a single-partition commit, with both name and ID."""
     partition = {"PartitionIndex": 0, "CommittedOffset": 3, "CommittedMetadata": "note", **extra}
     return [{"Name": TOPIC, "TopicId": state["ids"][TOPIC], "Partitions": [partition]}]
 
 
 def simple_commit(version: int, name: str, group: str = "simple", **extra: Any) -> Step:
-    """A commit of somebody who is no member."""
+    """Build an OffsetCommit from a client that is not a group member."""
 
     def body(state: State) -> Body:
         return {
@@ -78,7 +78,7 @@ def simple_commit(version: int, name: str, group: str = "simple", **extra: Any) 
 
 
 def offset_fetch(version: int, name: str, group: str, partitions: list[int] | None) -> Step:
-    """Asks for a group's offsets, in the layout that the version has."""
+    """Build an OffsetFetch in the layout of the given version."""
 
     def body(state: State) -> Body:
         topics: list[Body] | None = None
@@ -96,8 +96,7 @@ def coordinator(version: int, name: str, **body: Any) -> Step:
     return Step(f"FindCoordinator v{version}: {name}", "FindCoordinator", version, body)
 
 
-def finding() -> list[Step]:
-    """Who coordinates."""
+def find_coordinator_steps() -> list[Step]:
     script = [coordinator(v, "a group", Key=GROUP) for v in range(4)]
     script += [coordinator(v, "two groups", CoordinatorKeys=[GROUP, "other"]) for v in (4, 5, 6)]
     script += [
@@ -111,8 +110,7 @@ def finding() -> list[Step]:
     return script
 
 
-def life() -> list[Step]:
-    """A member's life, from the first request to the last."""
+def member_lifecycle() -> list[Step]:
     script = [
         join(9, "no group id", GroupId=""),
         *(join(v, "session timeout too short", SessionTimeoutMs=1) for v in range(10)),
@@ -123,7 +121,7 @@ def life() -> list[Step]:
         join(9, "an unknown member", MemberId="nobody"),
         join(5, "a new member is told its id"),
         join(5, "and comes with it", again=True),
-        asks("DescribeGroups", 6, "in its first rebalance", {"Groups": [GROUP]}),
+        api_step("DescribeGroups", 6, "in its first rebalance", {"Groups": [GROUP]}),
         member("SyncGroup", 3, "the leader's assignment"),
         member("Heartbeat", 3, "in good health"),
     ]
@@ -153,7 +151,7 @@ def life() -> list[Step]:
             {"GroupId": GROUP, "Topics": [{"Name": TOPIC, "Partitions": [{"PartitionIndex": 0}]}]},
         ),
     ]
-    script += described(GROUP, "with a member")
+    script += describe(GROUP, "with a member")
     script += [
         *(
             member("LeaveGroup", v, "an unknown member", Members=[{"MemberId": "nobody"}])
@@ -177,15 +175,15 @@ def life() -> list[Step]:
     return script
 
 
-def described(group: str, what: str) -> list[Step]:
-    """How a group is told about, in all versions."""
+def describe(group: str, label: str) -> list[Step]:
+    """Describe and list the group in every version."""
     script = [
-        Step(f"DescribeGroups v{v}: {what}", "DescribeGroups", v, {"Groups": [group]})
+        Step(f"DescribeGroups v{v}: {label}", "DescribeGroups", v, {"Groups": [group]})
         for v in range(7)
     ]
-    script += [Step(f"ListGroups v{v}: {what}", "ListGroups", v) for v in range(6)]
+    script += [Step(f"ListGroups v{v}: {label}", "ListGroups", v) for v in range(6)]
     script += [
-        Step(f"ListGroups v5: {what}, {name}", "ListGroups", 5, body)
+        Step(f"ListGroups v5: {label}, {name}", "ListGroups", 5, body)
         for name, body in (
             ("empty ones", {"StatesFilter": ["Empty"]}),
             ("stable ones", {"StatesFilter": ["Stable"]}),
@@ -198,13 +196,13 @@ def described(group: str, what: str) -> list[Step]:
     return script
 
 
-def committing() -> list[Step]:
-    """Offsets without members."""
+def offset_steps() -> list[Step]:
+    """Commit, fetch and delete offsets of a group without members."""
     script = [simple_commit(v, "simple") for v in range(2, 11)]
     script += [
         simple_commit(9, "no group", ""),
-        simple_commit(9, "no such topic", Topics=lambda _: [of("absent", 0)]),
-        simple_commit(9, "no such partition", Topics=lambda _: [of(TOPIC, 99)]),
+        simple_commit(9, "no such topic", Topics=lambda _: [topic_offset("absent", 0)]),
+        simple_commit(9, "no such partition", Topics=lambda _: [topic_offset(TOPIC, 99)]),
         simple_commit(
             9, "note too long", Topics=lambda s: committed(s, CommittedMetadata="n" * 5000)
         ),
@@ -226,8 +224,8 @@ def committing() -> list[Step]:
         offset_fetch(9, "no such partition", "simple", [99]),
         offset_fetch(5, "an empty group id", "", [0]),
     ]
-    script += described("simple", "without members")
-    script += described("nothing", "that is not there")
+    script += describe("simple", "without members")
+    script += describe("nothing", "that is not there")
     script += [
         Step(
             f"OffsetDelete v0: {name}",
@@ -249,11 +247,9 @@ def committing() -> list[Step]:
     return script
 
 
-def of(topic: str, partition: int) -> Body:
-    """An offset of some partition."""
+def topic_offset(topic: str, partition: int) -> Body:
     return {"Name": topic, "Partitions": [{"PartitionIndex": partition, "CommittedOffset": 1}]}
 
 
 def steps() -> list[Step]:
-    """In the order in which they are asked."""
-    return [*finding(), *committing(), *life()]
+    return [*find_coordinator_steps(), *offset_steps(), *member_lifecycle()]

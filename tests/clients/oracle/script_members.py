@@ -1,10 +1,10 @@
-"""Requests about consumer groups of the newer protocol (KIP-848) and streams groups (KIP-1071)."""
+"""Oracle steps for KIP-848 consumer groups and KIP-1071 streams groups."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from conversation import asks
+from conversation import api_step
 from script_groups import committed
 
 if TYPE_CHECKING:
@@ -13,62 +13,74 @@ if TYPE_CHECKING:
 TOPIC = "records"
 CONSUMERS, MEMBER = "new-readers", "AAAAAAAAAAAAAAAAAAAAAg"
 STREAMS, WORKER = "workers", "AAAAAAAAAAAAAAAAAAAAAw"
-JOINS, LEAVES, LEAVES_FOR_NOW = 0, -1, -2
-FIRST: Body = {"RebalanceTimeoutMs": 30_000, "SubscribedTopicNames": [TOPIC], "TopicPartitions": []}
+JOIN, LEAVE, STATIC_LEAVE = 0, -1, -2
+JOIN_FIELDS: Body = {
+    "RebalanceTimeoutMs": 30_000,
+    "SubscribedTopicNames": [TOPIC],
+    "TopicPartitions": [],
+}
 
 
-def heartbeat(version: int, name: str, epoch: int | None = None, **more: Any) -> Step:
-    """A consumer's heartbeat; its epoch is the one that it was told, unless another is given."""
-    until = more.pop("until", None)
+def heartbeat(version: int, name: str, epoch: int | None = None, **extra: Any) -> Step:
+    """Build a consumer heartbeat; `epoch` defaults to the member's current epoch."""
+    until = extra.pop("until", None)
 
     def body(state: State) -> Body:
-        own: Body = {"GroupId": CONSUMERS, "MemberId": MEMBER, "RebalanceTimeoutMs": -1}
-        own |= {"SubscribedTopicNames": None, "TopicPartitions": None}
-        own["MemberEpoch"] = state.get("consumer epoch", 0) if epoch is None else epoch
-        return own | more
+        fields: Body = {"GroupId": CONSUMERS, "MemberId": MEMBER, "RebalanceTimeoutMs": -1}
+        fields |= {"SubscribedTopicNames": None, "TopicPartitions": None}
+        fields["MemberEpoch"] = state.get("consumer epoch", 0) if epoch is None else epoch
+        return fields | extra
 
-    def keep(state: State, answer: Body) -> None:
-        if answer["ErrorCode"] == 0 and not {"GroupId", "MemberId"} & set(more):
-            state["consumer epoch"] = answer["MemberEpoch"]
+    def keep(state: State, response: Body) -> None:
+        if response["ErrorCode"] == 0 and not {"GroupId", "MemberId"} & set(extra):
+            state["consumer epoch"] = response["MemberEpoch"]
 
-    return asks("ConsumerGroupHeartbeat", version, name, body, keep=keep, until=until)
+    return api_step("ConsumerGroupHeartbeat", version, name, body, keep=keep, until=until)
 
 
 def owned(state: State) -> list[Body]:
-    """Both partitions, as the member's own."""
+    """Return an assignment of both partitions."""
     return [{"TopicId": state["ids"][TOPIC], "Partitions": [0, 1]}]
 
 
 def consumers() -> list[Step]:
-    """A consumer's life in a group of the newer protocol."""
-    return [*no_consumers(), *joined(), *with_offsets(), *static(), *left()]
+    return [
+        *invalid_requests(),
+        *join_steps(),
+        *offset_steps(),
+        *static_membership(),
+        *leave_steps(),
+    ]
 
 
-def no_consumers() -> list[Step]:
-    """What no member may say, and groups that are not there."""
-    wrong: list[tuple[str, int, Body]] = [
-        ("no group", JOINS, {"GroupId": ""}),
-        ("no member id", JOINS, {"MemberId": ""}),
+def invalid_requests() -> list[Step]:
+    """Send invalid heartbeats and describe nonexistent groups."""
+    invalid: list[tuple[str, int, Body]] = [
+        ("no group", JOIN, {"GroupId": ""}),
+        ("no member id", JOIN, {"MemberId": ""}),
         ("epoch -3", -3, {}),
-        ("no subscription", JOINS, {"SubscribedTopicNames": None}),
-        ("an empty subscription", JOINS, {"SubscribedTopicNames": []}),
-        ("no rebalance timeout", JOINS, {"RebalanceTimeoutMs": -1}),
-        ("no partitions named", JOINS, {"TopicPartitions": None}),
+        ("no subscription", JOIN, {"SubscribedTopicNames": None}),
+        ("an empty subscription", JOIN, {"SubscribedTopicNames": []}),
+        ("no rebalance timeout", JOIN, {"RebalanceTimeoutMs": -1}),
+        ("no partitions named", JOIN, {"TopicPartitions": None}),
         (
-            *("comes with partitions", JOINS),
+            *("comes with partitions", JOIN),
             {"TopicPartitions": [{"TopicId": "00000000-0000-0000-0000-000000000001"}]},
         ),
-        ("an unknown assignor", JOINS, {"ServerAssignor": "odd"}),
-        ("an empty instance id", JOINS, {"InstanceId": ""}),
-        ("an empty rack", JOINS, {"RackId": ""}),
-        ("a bad regular expression", JOINS, {"SubscribedTopicRegex": "a("}),
-        ("leaves for now without an instance id", LEAVES_FOR_NOW, {}),
+        ("an unknown assignor", JOIN, {"ServerAssignor": "odd"}),
+        ("an empty instance id", JOIN, {"InstanceId": ""}),
+        ("an empty rack", JOIN, {"RackId": ""}),
+        ("a bad regular expression", JOIN, {"SubscribedTopicRegex": "a("}),
+        ("leaves for now without an instance id", STATIC_LEAVE, {}),
         ("an unknown member", 5, {}),
-        ("leaves a group that is not there", LEAVES, {"GroupId": "no-consumers"}),
+        ("leaves a group that is not there", LEAVE, {"GroupId": "no-consumers"}),
     ]
-    script = [heartbeat(1, f"wrong: {name}", at, **{**FIRST, **body}) for name, at, body in wrong]
+    script = [
+        heartbeat(1, f"wrong: {name}", epoch, **{**JOIN_FIELDS, **body})
+        for name, epoch, body in invalid
+    ]
     script += [
-        asks("ConsumerGroupDescribe", version, name, {"GroupIds": groups})
+        api_step("ConsumerGroupDescribe", version, name, {"GroupIds": groups})
         for version in (0, 1)
         for name, groups in (
             ("no such group", ["no-consumers"]),
@@ -80,11 +92,11 @@ def no_consumers() -> list[Step]:
     return script
 
 
-def joined() -> list[Step]:
-    """A member that joins, and what is told of it."""
+def join_steps() -> list[Step]:
+    """Join the group and query it through each group API."""
     return [
-        heartbeat(1, "joins", JOINS, **FIRST),
-        asks(
+        heartbeat(1, "joins", JOIN, **JOIN_FIELDS),
+        api_step(
             *("ConsumerGroupHeartbeat", 1, "owns its partitions"),
             lambda state: {
                 "GroupId": CONSUMERS,
@@ -101,40 +113,39 @@ def joined() -> list[Step]:
         heartbeat(1, "an epoch of the past", 0, TopicPartitions=None),
         heartbeat(1, "another assignor", ServerAssignor="range"),
         heartbeat(1, "has settled"),
-        heartbeat(1, "a classic group's name", JOINS, **FIRST, GroupId="readers"),
-        *described("with a member"),
-        asks("DescribeGroups", 6, "a newer group", {"Groups": [CONSUMERS]}),
-        asks("DescribeGroups", 5, "a newer group", {"Groups": [CONSUMERS]}),
-        asks("DeleteGroups", 2, "a newer group with members", {"GroupsNames": [CONSUMERS]}),
-        asks("ShareGroupDescribe", 1, "a newer group", {"GroupIds": [CONSUMERS]}),
-        asks("StreamsGroupDescribe", 0, "a newer group", {"GroupIds": [CONSUMERS]}),
-        asks(
+        heartbeat(1, "a classic group's name", JOIN, **JOIN_FIELDS, GroupId="readers"),
+        *describe("with a member"),
+        api_step("DescribeGroups", 6, "a newer group", {"Groups": [CONSUMERS]}),
+        api_step("DescribeGroups", 5, "a newer group", {"Groups": [CONSUMERS]}),
+        api_step("DeleteGroups", 2, "a newer group with members", {"GroupsNames": [CONSUMERS]}),
+        api_step("ShareGroupDescribe", 1, "a newer group", {"GroupIds": [CONSUMERS]}),
+        api_step("StreamsGroupDescribe", 0, "a newer group", {"GroupIds": [CONSUMERS]}),
+        api_step(
             *("ShareGroupHeartbeat", 1, "a newer group's name"),
             {"GroupId": CONSUMERS, "MemberId": WORKER, "SubscribedTopicNames": [TOPIC]},
         ),
-        asks("Heartbeat", 4, "in a newer group", {"GroupId": CONSUMERS, "MemberId": MEMBER}),
-        asks(
+        api_step("Heartbeat", 4, "in a newer group", {"GroupId": CONSUMERS, "MemberId": MEMBER}),
+        api_step(
             *("SyncGroup", 5, "in a newer group"),
             {"GroupId": CONSUMERS, "MemberId": MEMBER, "GenerationId": 1},
         ),
-        asks(
+        api_step(
             *("LeaveGroup", 5, "in a newer group"),
             {"GroupId": CONSUMERS, "Members": [{"MemberId": "nobody"}]},
         ),
     ]
 
 
-def described(what: str) -> list[Step]:
-    """How the group is told about."""
+def describe(label: str) -> list[Step]:
     body = {"GroupIds": [CONSUMERS], "IncludeAuthorizedOperations": True}
     return [
-        *(asks("ConsumerGroupDescribe", v, what, body) for v in (0, 1)),
-        asks("ListGroups", 5, f"newer groups, {what}", {"TypesFilter": ["Consumer"]}),
+        *(api_step("ConsumerGroupDescribe", v, label, body) for v in (0, 1)),
+        api_step("ListGroups", 5, f"newer groups, {label}", {"TypesFilter": ["Consumer"]}),
     ]
 
 
-def with_offsets() -> list[Step]:
-    """Commits of the member, of a stranger, and of the past."""
+def offset_steps() -> list[Step]:
+    """Commit and fetch offsets with valid and invalid member IDs and epochs."""
     script = []
     for name, member, epoch in (
         ("of a newer member", MEMBER, None),
@@ -144,61 +155,65 @@ def with_offsets() -> list[Step]:
         ("of no member of a newer group", "", -1),
     ):
 
-        def named(state: State, member: str = member, epoch: int | None = epoch) -> Body:
-            own = state["consumer epoch"] if epoch is None else epoch
-            return {"GroupId": CONSUMERS, "MemberId": member, "GenerationIdOrMemberEpoch": own}
+        def identity(state: State, member: str = member, epoch: int | None = epoch) -> Body:
+            member_epoch = state["consumer epoch"] if epoch is None else epoch
+            return {
+                "GroupId": CONSUMERS,
+                "MemberId": member,
+                "GenerationIdOrMemberEpoch": member_epoch,
+            }
 
-        def commit(state: State, named: Any = named) -> Body:
-            return {**named(state), "Topics": committed(state)}
+        def commit(state: State, identity: Any = identity) -> Body:
+            return {**identity(state), "Topics": committed(state)}
 
-        def fetch(state: State, named: Any = named) -> Body:
-            who = named(state)
+        def fetch(state: State, identity: Any = identity) -> Body:
+            ids = identity(state)
             topic = {"Name": TOPIC, "TopicId": state["ids"][TOPIC], "PartitionIndexes": [0]}
-            own = {"GroupId": CONSUMERS, "MemberId": who["MemberId"], "Topics": [topic]}
-            return {"Groups": [{**own, "MemberEpoch": who["GenerationIdOrMemberEpoch"]}]}
+            fields = {"GroupId": CONSUMERS, "MemberId": ids["MemberId"], "Topics": [topic]}
+            return {"Groups": [{**fields, "MemberEpoch": ids["GenerationIdOrMemberEpoch"]}]}
 
-        script += [asks("OffsetCommit", v, name, commit) for v in (8, 9, 10)]
-        script += [asks("OffsetFetch", v, name, fetch) for v in (9, 10)]
+        script += [api_step("OffsetCommit", v, name, commit) for v in (8, 9, 10)]
+        script += [api_step("OffsetFetch", v, name, fetch) for v in (9, 10)]
     return script
 
 
-def static() -> list[Step]:
-    """A member with an instance id, which comes back under another id."""
+def static_membership() -> list[Step]:
+    """Rejoin as a static member with a new member ID."""
     group = {"GroupId": "fixed-readers"}
-    here = {**FIRST, **group, "InstanceId": "instance"}
+    joining = {**JOIN_FIELDS, **group, "InstanceId": "instance"}
     first, second = {"MemberId": "first"}, {"MemberId": "second"}
-    beats = {"GroupId": "fixed-readers", "InstanceId": "instance"}
+    instance = {"GroupId": "fixed-readers", "InstanceId": "instance"}
     return [
-        heartbeat(1, "a static member joins", JOINS, **here, **first),
-        heartbeat(1, "its instance id is taken", JOINS, **here, **second),
-        heartbeat(1, "a static member's other id", 1, **beats, **second),
-        heartbeat(1, "an unknown instance", 1, **{**beats, "InstanceId": "other"}, **first),
-        heartbeat(1, "leaves for now", LEAVES_FOR_NOW, **beats, **first),
-        heartbeat(1, "a static member comes back", JOINS, **here, **second),
-        heartbeat(1, "the id that it had before", 1, **beats, **first),
-        heartbeat(1, "leaves for good", LEAVES, **beats, **second),
-        asks("DeleteGroups", 2, "static readers", {"GroupsNames": ["fixed-readers"]}),
+        heartbeat(1, "a static member joins", JOIN, **joining, **first),
+        heartbeat(1, "its instance id is taken", JOIN, **joining, **second),
+        heartbeat(1, "a static member's other id", 1, **instance, **second),
+        heartbeat(1, "an unknown instance", 1, **{**instance, "InstanceId": "other"}, **first),
+        heartbeat(1, "leaves for now", STATIC_LEAVE, **instance, **first),
+        heartbeat(1, "a static member comes back", JOIN, **joining, **second),
+        heartbeat(1, "the id that it had before", 1, **instance, **first),
+        heartbeat(1, "leaves for good", LEAVE, **instance, **second),
+        api_step("DeleteGroups", 2, "static readers", {"GroupsNames": ["fixed-readers"]}),
     ]
 
 
-def left() -> list[Step]:
-    """The member goes, and then the group."""
+def leave_steps() -> list[Step]:
+    """Leave and delete the group."""
     return [
         heartbeat(1, "a regular expression", SubscribedTopicRegex="rec.*"),
-        heartbeat(1, "leaves", LEAVES),
-        heartbeat(1, "has left", LEAVES),
-        *described("without a member"),
-        asks("DeleteGroups", 2, "a newer group", {"GroupsNames": [CONSUMERS]}),
+        heartbeat(1, "leaves", LEAVE),
+        heartbeat(1, "has left", LEAVE),
+        *describe("without a member"),
+        api_step("DeleteGroups", 2, "a newer group", {"GroupsNames": [CONSUMERS]}),
     ]
 
 
-def topology(*, epoch: int = 1, **more: Any) -> Body:
-    """One task a partition of the topic, without state."""
-    one = {"SubtopologyId": "0", "SourceTopics": [TOPIC], **more}
-    return {"Epoch": epoch, "Subtopologies": [one]}
+def topology(*, epoch: int = 1, **extra: Any) -> Body:
+    """Return a stateless topology with one task per partition."""
+    subtopology = {"SubtopologyId": "0", "SourceTopics": [TOPIC], **extra}
+    return {"Epoch": epoch, "Subtopologies": [subtopology]}
 
 
-BEGINS: Body = {
+STREAMS_JOIN_FIELDS: Body = {
     "RebalanceTimeoutMs": 30_000,
     "Topology": topology(),
     "ProcessId": "process",
@@ -208,71 +223,70 @@ BEGINS: Body = {
 }
 
 
-def works(name: str, epoch: int | None = None, **more: Any) -> Step:
-    """A streams client's heartbeat."""
-    until = more.pop("until", None)
+def streams_heartbeat(name: str, epoch: int | None = None, **extra: Any) -> Step:
+    until = extra.pop("until", None)
 
     def body(state: State) -> Body:
-        own: Body = {"GroupId": STREAMS, "MemberId": WORKER, "RebalanceTimeoutMs": -1}
-        own["MemberEpoch"] = state.get("streams epoch", 0) if epoch is None else epoch
-        return own | more
+        fields: Body = {"GroupId": STREAMS, "MemberId": WORKER, "RebalanceTimeoutMs": -1}
+        fields["MemberEpoch"] = state.get("streams epoch", 0) if epoch is None else epoch
+        return fields | extra
 
-    def keep(state: State, answer: Body) -> None:
-        if answer["ErrorCode"] == 0 and not {"GroupId", "MemberId"} & set(more):
-            state["streams epoch"] = answer["MemberEpoch"]
+    def keep(state: State, response: Body) -> None:
+        if response["ErrorCode"] == 0 and not {"GroupId", "MemberId"} & set(extra):
+            state["streams epoch"] = response["MemberEpoch"]
 
-    return asks("StreamsGroupHeartbeat", 0, name, body, keep=keep, until=until)
+    return api_step("StreamsGroupHeartbeat", 0, name, body, keep=keep, until=until)
 
 
-def changelog(**more: Any) -> list[Body]:
-    """A topic that keeps a state."""
-    return [{"Name": "changes", "Partitions": 0, "ReplicationFactor": 1, **more}]
+def changelog(**extra: Any) -> list[Body]:
+    return [{"Name": "changes", "Partitions": 0, "ReplicationFactor": 1, **extra}]
 
 
 def streams() -> list[Step]:
-    """A streams client's life."""
-    wrong: list[tuple[str, int, Body]] = [
-        ("no group", JOINS, {"GroupId": ""}),
-        ("no member id", JOINS, {"MemberId": ""}),
+    invalid: list[tuple[str, int, Body]] = [
+        ("no group", JOIN, {"GroupId": ""}),
+        ("no member id", JOIN, {"MemberId": ""}),
         ("epoch -3", -3, {}),
-        ("no topology", JOINS, {"Topology": None}),
-        ("no rebalance timeout", JOINS, {"RebalanceTimeoutMs": -1}),
-        ("no process id", JOINS, {"ProcessId": None}),
-        ("tasks not named", JOINS, {"ActiveTasks": None}),
-        ("comes with tasks", JOINS, {"ActiveTasks": [{"SubtopologyId": "0", "Partitions": [0]}]}),
-        ("an empty instance id", JOINS, {"InstanceId": ""}),
-        ("an instance id", JOINS, {"InstanceId": "i"}),
-        ("an empty rack", JOINS, {"RackId": ""}),
+        ("no topology", JOIN, {"Topology": None}),
+        ("no rebalance timeout", JOIN, {"RebalanceTimeoutMs": -1}),
+        ("no process id", JOIN, {"ProcessId": None}),
+        ("tasks not named", JOIN, {"ActiveTasks": None}),
+        ("comes with tasks", JOIN, {"ActiveTasks": [{"SubtopologyId": "0", "Partitions": [0]}]}),
+        ("an empty instance id", JOIN, {"InstanceId": ""}),
+        ("an instance id", JOIN, {"InstanceId": "i"}),
+        ("an empty rack", JOIN, {"RackId": ""}),
         ("an unknown member", 5, {}),
-        ("leaves a group that is not there", LEAVES, {"GroupId": "no-streams"}),
+        ("leaves a group that is not there", LEAVE, {"GroupId": "no-streams"}),
         (
             "reads an internal topic",
-            JOINS,
+            JOIN,
             {"Topology": topology(SourceTopics=["__consumer_offsets"])},
         ),
         (
             "a changelog with partitions",
-            JOINS,
+            JOIN,
             {"Topology": topology(StateChangelogTopics=changelog(Partitions=3))},
         ),
-        ("a bad name of a source", JOINS, {"Topology": topology(SourceTopics=["no good!"])}),
+        ("a bad name of a source", JOIN, {"Topology": topology(SourceTopics=["no good!"])}),
         (
             "a bad name of a changelog",
-            JOINS,
+            JOIN,
             {"Topology": topology(StateChangelogTopics=changelog(Name="no good!"))},
         ),
-        ("a bad regular expression", JOINS, {"Topology": topology(SourceTopicRegex=["a("])}),
-        ("a pattern", JOINS, {"Topology": topology(SourceTopicRegex=["rec.*"])}),
-        ("no subtopologies", JOINS, {"Topology": {"Epoch": 1, "Subtopologies": []}}),
-        ("process id empty", JOINS, {"ProcessId": ""}),
-        ("a classic group's name", JOINS, {"GroupId": "readers"}),
+        ("a bad regular expression", JOIN, {"Topology": topology(SourceTopicRegex=["a("])}),
+        ("a pattern", JOIN, {"Topology": topology(SourceTopicRegex=["rec.*"])}),
+        ("no subtopologies", JOIN, {"Topology": {"Epoch": 1, "Subtopologies": []}}),
+        ("process id empty", JOIN, {"ProcessId": ""}),
+        ("a classic group's name", JOIN, {"GroupId": "readers"}),
     ]
     script = [
-        works(f"wrong: {name}", at, **{**BEGINS, "GroupId": f"wrong-{number}", **body})
-        for number, (name, at, body) in enumerate(wrong)
+        streams_heartbeat(
+            f"wrong: {name}", epoch, **{**STREAMS_JOIN_FIELDS, "GroupId": f"wrong-{number}", **body}
+        )
+        for number, (name, epoch, body) in enumerate(invalid)
     ]
     script += [
-        asks("StreamsGroupDescribe", 0, name, {"GroupIds": groups})
+        api_step("StreamsGroupDescribe", 0, name, {"GroupIds": groups})
         for name, groups in (
             ("no such group", ["no-streams"]),
             ("a classic group", ["readers"]),
@@ -280,50 +294,53 @@ def streams() -> list[Step]:
             ("no groups", []),
         )
     ]
-    # Who was taken in goes: what becomes of it would depend on the time.
+    # Leave the groups whose join succeeded, because their later state depends on timing.
     script += [
-        works(f"leaves group {number}", LEAVES, GroupId=f"wrong-{number}") for number in (5, 19, 20)
+        streams_heartbeat(f"leaves group {number}", LEAVE, GroupId=f"wrong-{number}")
+        for number in (5, 19, 20)
     ]
-    return script + worker()
+    return script + streams_lifecycle()
 
 
-def has_tasks(answer: Body) -> bool:
-    """Whether a heartbeat brought tasks."""
-    return bool(answer["ActiveTasks"])
+def has_tasks(response: Body) -> bool:
+    return bool(response["ActiveTasks"])
 
 
-def worker() -> list[Step]:
-    """A member that has work, and goes."""
-    everything = [{"SubtopologyId": "0", "Partitions": [0, 1]}]
+def streams_lifecycle() -> list[Step]:
+    """Join a streams group, receive tasks and leave."""
+    all_tasks = [{"SubtopologyId": "0", "Partitions": [0, 1]}]
     missing = topology(SourceTopics=["absent"])
     return [
-        works("joins", JOINS, **BEGINS),
-        works("has work", until=has_tasks),
-        works("owns it", ActiveTasks=everything, StandbyTasks=[], WarmupTasks=[]),
-        works("in good health"),
-        works("an epoch to come", 1000),
-        works("another topology of the same epoch", Topology=topology(SourceTopics=["small"])),
-        works("a topology of the past", Topology=topology(epoch=0)),
-        works("a topology to come", Topology=topology(epoch=2)),
-        works("only some of its tasks", ActiveTasks=everything),
-        works(
-            "a source is missing", JOINS, **{**BEGINS, "GroupId": "missing", "Topology": missing}
+        streams_heartbeat("joins", JOIN, **STREAMS_JOIN_FIELDS),
+        streams_heartbeat("has work", until=has_tasks),
+        streams_heartbeat("owns it", ActiveTasks=all_tasks, StandbyTasks=[], WarmupTasks=[]),
+        streams_heartbeat("in good health"),
+        streams_heartbeat("an epoch to come", 1000),
+        streams_heartbeat(
+            "another topology of the same epoch", Topology=topology(SourceTopics=["small"])
+        ),
+        streams_heartbeat("a topology of the past", Topology=topology(epoch=0)),
+        streams_heartbeat("a topology to come", Topology=topology(epoch=2)),
+        streams_heartbeat("only some of its tasks", ActiveTasks=all_tasks),
+        streams_heartbeat(
+            "a source is missing",
+            JOIN,
+            **{**STREAMS_JOIN_FIELDS, "GroupId": "missing", "Topology": missing},
         ),
         *(
-            asks("StreamsGroupDescribe", 0, f"with a member of {group}", {"GroupIds": [group]})
+            api_step("StreamsGroupDescribe", 0, f"with a member of {group}", {"GroupIds": [group]})
             for group in (STREAMS, "missing")
         ),
-        asks("ListGroups", 5, "streams groups, with a member", {"TypesFilter": ["streams"]}),
-        asks("DescribeGroups", 6, "a streams group", {"Groups": [STREAMS]}),
-        asks("ConsumerGroupDescribe", 1, "a streams group", {"GroupIds": [STREAMS]}),
-        asks("DeleteGroups", 2, "a streams group with members", {"GroupsNames": [STREAMS]}),
-        works("leaves", LEAVES),
-        works("has left", LEAVES),
-        asks("StreamsGroupDescribe", 0, "without a member", {"GroupIds": [STREAMS]}),
-        asks("DeleteGroups", 2, "a streams group", {"GroupsNames": [STREAMS]}),
+        api_step("ListGroups", 5, "streams groups, with a member", {"TypesFilter": ["streams"]}),
+        api_step("DescribeGroups", 6, "a streams group", {"Groups": [STREAMS]}),
+        api_step("ConsumerGroupDescribe", 1, "a streams group", {"GroupIds": [STREAMS]}),
+        api_step("DeleteGroups", 2, "a streams group with members", {"GroupsNames": [STREAMS]}),
+        streams_heartbeat("leaves", LEAVE),
+        streams_heartbeat("has left", LEAVE),
+        api_step("StreamsGroupDescribe", 0, "without a member", {"GroupIds": [STREAMS]}),
+        api_step("DeleteGroups", 2, "a streams group", {"GroupsNames": [STREAMS]}),
     ]
 
 
 def steps() -> list[Step]:
-    """In the order in which they are asked."""
     return [*consumers(), *streams()]

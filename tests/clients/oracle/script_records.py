@@ -1,4 +1,4 @@
-"""Requests about records: produce, fetch, offsets, leader epochs."""
+"""Oracle steps for Produce, Fetch, ListOffsets and OffsetForLeaderEpoch."""
 
 from __future__ import annotations
 
@@ -8,92 +8,91 @@ from typing import TYPE_CHECKING, Any
 
 from conversation import Step
 from rawkafka import batch, crc32c, lz4_frame, repacked
-from script_admin import KEPT, create, made
+from script_admin import RETAIN_FOREVER, create, wait_for_topics
 
 if TYPE_CHECKING:
     from conversation import Body, State
 
 TOPIC = "records"
-STAMP = 1_700_000_000_000
-ABSENT = "00000000-0000-0000-0000-00000000beef"
-ONE = batch([b"value"], timestamp_ms=STAMP)
-THREE = batch([b"a", b"b", b"c"], timestamp_ms=STAMP)
+TIMESTAMP_MS = 1_700_000_000_000
+UNKNOWN_ID = "00000000-0000-0000-0000-00000000beef"
+ONE = batch([b"value"], timestamp_ms=TIMESTAMP_MS)
+THREE = batch([b"a", b"b", b"c"], timestamp_ms=TIMESTAMP_MS)
 
 
-def changed(data: bytes, at: int, new: bytes, *, seal: bool = True) -> bytes:
-    """A batch with some bytes exchanged, and a checksum that fits again."""
-    wrong = bytearray(data)
-    wrong[at : at + len(new)] = new
+def patched(data: bytes, position: int, new: bytes, *, seal: bool = True) -> bytes:
+    """Overwrite bytes in a batch, and recompute its CRC if `seal` is set."""
+    buffer = bytearray(data)
+    buffer[position : position + len(new)] = new
     if seal:
-        wrong[17:21] = struct.pack(">I", crc32c(bytes(wrong[21:])))
-    return bytes(wrong)
+        buffer[17:21] = struct.pack(">I", crc32c(bytes(buffer[21:])))
+    return bytes(buffer)
 
 
 def gzipped(data: bytes) -> bytes:
-    """A batch with its records compressed."""
     return repacked(data, 1, gzip.compress(data[61:], mtime=0))
 
 
 LZ4 = lz4_frame(THREE[61:])
 
 
-def counted(*deltas: int) -> bytes:
-    """A batch of three whose records have these offsets within it."""
-    return batch([b"a", b"b", b"c"], timestamp_ms=STAMP, deltas=list(deltas))
+def with_deltas(*deltas: int) -> bytes:
+    """Build a three-record batch with the given offset deltas."""
+    return batch([b"a", b"b", b"c"], timestamp_ms=TIMESTAMP_MS, deltas=list(deltas))
 
 
-# What no producer should send, each for a partition of its own.
-ODD: list[tuple[str, bytes]] = [
-    ("offsets that count backwards", counted(2, 1, 0)),
-    ("an offset twice", counted(0, 0, 2)),
-    ("offsets beyond the batch", counted(0, 1, 9)),
-    ("compressed offsets that count backwards", gzipped(counted(2, 1, 0))),
-    ("a compressed offset twice", gzipped(counted(0, 0, 2))),
-    ("compressed offsets beyond the batch", gzipped(counted(0, 1, 9))),
+# Unusual and malformed batches; each goes to its own partition.
+UNUSUAL_BATCHES: list[tuple[str, bytes]] = [
+    ("offsets that count backwards", with_deltas(2, 1, 0)),
+    ("an offset twice", with_deltas(0, 0, 2)),
+    ("offsets beyond the batch", with_deltas(0, 1, 9)),
+    ("compressed offsets that count backwards", gzipped(with_deltas(2, 1, 0))),
+    ("a compressed offset twice", gzipped(with_deltas(0, 0, 2))),
+    ("compressed offsets beyond the batch", gzipped(with_deltas(0, 1, 9))),
     ("compressed, offsets that count", gzipped(THREE)),
     ("an LZ4 frame", repacked(THREE, 3, LZ4)),
     ("an LZ4 frame of linked blocks", repacked(THREE, 3, lz4_frame(THREE[61:], linked=True))),
     ("an LZ4 frame without its end", repacked(THREE, 3, LZ4[:-4])),
     ("an LZ4 frame and more", repacked(THREE, 3, LZ4 + b"more")),
     ("gzip without its end", repacked(THREE, 1, gzip.compress(THREE[61:], mtime=0)[:-4])),
-    ("the times are of the append", changed(THREE, 21, b"\0\x08")),
-    ("compressed, the times are of the append", changed(gzipped(THREE), 21, b"\0\x09")),
+    ("the times are of the append", patched(THREE, 21, b"\0\x08")),
+    ("compressed, the times are of the append", patched(gzipped(THREE), 21, b"\0\x09")),
 ]
-# What is produced: name, acks, records.
-PRODUCED: list[tuple[str, int, bytes | None]] = [
+# (name, acks, records)
+PRODUCE_CASES: list[tuple[str, int, bytes | None]] = [
     ("one record, acks all", -1, ONE),
     ("three records, acks 1", 1, THREE),
     ("acks 2", 2, ONE),
     ("no records", -1, b""),
     ("null records", -1, None),
-    ("a wrong checksum", -1, changed(ONE, 61, b"\xff", seal=False)),
+    ("a wrong checksum", -1, patched(ONE, 61, b"\xff", seal=False)),
     ("a truncated batch", -1, ONE[:-3]),
     ("two batches", -1, ONE + ONE),
-    ("magic 1", -1, changed(ONE, 16, b"\x01", seal=False)),
-    ("magic 3", -1, changed(ONE, 16, b"\x03", seal=False)),
-    ("a length beyond the data", -1, changed(ONE, 8, struct.pack(">i", 10_000), seal=False)),
-    ("a negative length", -1, changed(ONE, 8, struct.pack(">i", -5), seal=False)),
-    ("count that does not fit", -1, changed(ONE, 57, struct.pack(">i", 7))),
-    ("last offset delta that does not fit", -1, changed(ONE, 23, struct.pack(">i", 9))),
-    ("a control batch", -1, changed(ONE, 21, b"\x00\x20")),
-    ("a transactional batch without a producer", -1, changed(ONE, 21, b"\x00\x10")),
-    ("an unknown compression", -1, changed(ONE, 21, b"\x00\x07")),
-    ("gzip that is none", -1, changed(ONE, 21, b"\x00\x01")),
-    ("unused attribute bits", -1, changed(ONE, 21, b"\x7f\x00")),
-    ("base offset 5", -1, changed(ONE, 0, struct.pack(">q", 5), seal=False)),
-    ("a producer without a sequence", -1, batch([b"v"], producer_id=9, timestamp_ms=STAMP)),
-    ("a sequence without a producer", -1, batch([b"v"], sequence=0, timestamp_ms=STAMP)),
+    ("magic 1", -1, patched(ONE, 16, b"\x01", seal=False)),
+    ("magic 3", -1, patched(ONE, 16, b"\x03", seal=False)),
+    ("a length beyond the data", -1, patched(ONE, 8, struct.pack(">i", 10_000), seal=False)),
+    ("a negative length", -1, patched(ONE, 8, struct.pack(">i", -5), seal=False)),
+    ("count that does not fit", -1, patched(ONE, 57, struct.pack(">i", 7))),
+    ("last offset delta that does not fit", -1, patched(ONE, 23, struct.pack(">i", 9))),
+    ("a control batch", -1, patched(ONE, 21, b"\x00\x20")),
+    ("a transactional batch without a producer", -1, patched(ONE, 21, b"\x00\x10")),
+    ("an unknown compression", -1, patched(ONE, 21, b"\x00\x07")),
+    ("gzip that is none", -1, patched(ONE, 21, b"\x00\x01")),
+    ("unused attribute bits", -1, patched(ONE, 21, b"\x7f\x00")),
+    ("base offset 5", -1, patched(ONE, 0, struct.pack(">q", 5), seal=False)),
+    ("a producer without a sequence", -1, batch([b"v"], producer_id=9, timestamp_ms=TIMESTAMP_MS)),
+    ("a sequence without a producer", -1, batch([b"v"], sequence=0, timestamp_ms=TIMESTAMP_MS)),
     ("a timestamp in a far future", -1, batch([b"v"], timestamp_ms=4_000_000_000_000)),
     ("a timestamp below 0", -1, batch([b"v"], timestamp_ms=-5)),
-    ("too large", -1, batch([b"x" * 1_100_000], timestamp_ms=STAMP)),
+    ("too large", -1, batch([b"x" * 1_100_000], timestamp_ms=TIMESTAMP_MS)),
 ]
 
 
-def produce(version: int, name: str, records: bytes | None, acks: int = -1, **where: Any) -> Step:
-    """Produces to one partition, by name or by id as the version has it."""
-    partition = where.pop("partition", 0)
-    topic = where.pop("topic", TOPIC)
-    rest = where
+def produce(version: int, name: str, records: bytes | None, acks: int = -1, **target: Any) -> Step:
+    """Produce to one partition, by topic name or ID depending on the version."""
+    partition = target.pop("partition", 0)
+    topic = target.pop("topic", TOPIC)
+    rest = target
 
     def body(state: State) -> Body:
         return {
@@ -102,7 +101,7 @@ def produce(version: int, name: str, records: bytes | None, acks: int = -1, **wh
             "TopicData": [
                 {
                     "Name": topic,
-                    "TopicId": state["ids"].get(topic, ABSENT),
+                    "TopicId": state["ids"].get(topic, UNKNOWN_ID),
                     "PartitionData": [{"Index": partition, "Records": records}],
                 }
             ],
@@ -113,7 +112,7 @@ def produce(version: int, name: str, records: bytes | None, acks: int = -1, **wh
 
 
 def fetch(version: int, name: str, offset: int, **extra: Any) -> Step:
-    """Fetches one partition, by name or by id as the version has it."""
+    """Fetch one partition, by topic name or ID depending on the version."""
     topic, partition = extra.pop("topic", TOPIC), extra.pop("partition", 0)
     inner = extra.pop("inner", {})
 
@@ -126,7 +125,7 @@ def fetch(version: int, name: str, offset: int, **extra: Any) -> Step:
             "Topics": [
                 {
                     "Topic": topic,
-                    "TopicId": state["ids"].get(topic, ABSENT),
+                    "TopicId": state["ids"].get(topic, UNKNOWN_ID),
                     "Partitions": [
                         {
                             "Partition": partition,
@@ -144,7 +143,7 @@ def fetch(version: int, name: str, offset: int, **extra: Any) -> Step:
 
 
 def offsets(version: int, name: str, timestamp: int, **extra: Any) -> Step:
-    """Asks one partition for an offset by time."""
+    """Build a ListOffsets step for one partition."""
     topic, partition = extra.pop("topic", TOPIC), extra.pop("partition", 0)
     inner = extra.pop("inner", {})
     partitions = [{"PartitionIndex": partition, "Timestamp": timestamp, **inner}]
@@ -153,7 +152,7 @@ def offsets(version: int, name: str, timestamp: int, **extra: Any) -> Step:
 
 
 def epochs(version: int, name: str, epoch: int, **extra: Any) -> Step:
-    """Asks where an epoch of one partition ended."""
+    """Build an OffsetForLeaderEpoch step for one partition."""
     topic, partition = extra.pop("topic", TOPIC), extra.pop("partition", 0)
     partitions = [{"Partition": partition, "LeaderEpoch": epoch, **extra}]
     body = {"ReplicaId": -1, "Topics": [{"Topic": topic, "Partitions": partitions}]}
@@ -161,27 +160,33 @@ def epochs(version: int, name: str, epoch: int, **extra: Any) -> Step:
 
 
 def steps() -> list[Step]:
-    """In the order in which they are asked."""
-    return [*produced(), *read()]
+    return [*produce_steps(), *fetch_steps()]
 
 
 def last() -> list[Step]:
-    """What only one of the two takes: the offsets of all that follows would differ."""
+    """Send batches that only one broker may accept. Run last, because the offsets diverge."""
     script = [produce(12, "bytes behind the batch", ONE + b"xyz")]
     script += [
-        create(7, "odd", "odd", validate=False, NumPartitions=len(ODD), Configs=KEPT),
-        made("odd", ["odd"]),
+        create(
+            7,
+            "odd",
+            "odd",
+            validate=False,
+            NumPartitions=len(UNUSUAL_BATCHES),
+            Configs=RETAIN_FOREVER,
+        ),
+        wait_for_topics("odd", ["odd"]),
     ]
-    for partition, (name, records) in enumerate(ODD):
-        where = {"topic": "odd", "partition": partition}
-        script.append(produce(12, f"odd: {name}", records, **where))
-        script.append(fetch(17, f"odd: {name}", 0, **where))
+    for partition, (name, records) in enumerate(UNUSUAL_BATCHES):
+        target = {"topic": "odd", "partition": partition}
+        script.append(produce(12, f"odd: {name}", records, **target))
+        script.append(fetch(17, f"odd: {name}", 0, **target))
     return script
 
 
-def produced() -> list[Step]:
-    """Records in good and in bad form."""
-    script = [produce(12, *(name, records, acks)) for name, acks, records in PRODUCED]
+def produce_steps() -> list[Step]:
+    """Produce valid and invalid batches."""
+    script = [produce(12, *(name, records, acks)) for name, acks, records in PRODUCE_CASES]
     script += [produce(v, "one record", ONE) for v in range(3, 14)]
     script += [produce(v, "no such topic", ONE, topic="absent") for v in (3, 9, 12, 13)]
     script += [produce(v, "no such partition", ONE, partition=99) for v in (3, 12, 13)]
@@ -190,26 +195,28 @@ def produced() -> list[Step]:
         produce(12, "an empty topic name", ONE, topic=""),
         produce(12, "a bad topic name", ONE, topic="no good!"),
         produce(12, "no topics", None, TopicData=[]),
-        produce(12, "nothing known of the producer", idempotent(77, 0, 0)),
-        produce(12, "nothing known of the producer, sequence 5", idempotent(78, 0, 5)),
-        produce(12, "in a gap of the sequence", idempotent(77, 0, 9)),
-        produce(12, "a duplicate", idempotent(77, 0, 0)),
-        produce(12, "an old epoch", idempotent(77, -1, 0)),
-        produce(12, "next epoch, sequence 4", idempotent(77, 1, 4)),
-        produce(12, "next epoch, sequence 0", idempotent(77, 1, 0)),
-        produce(12, "the epoch before", idempotent(77, 0, 1)),
+        produce(12, "nothing known of the producer", idempotent_batch(77, 0, 0)),
+        produce(12, "nothing known of the producer, sequence 5", idempotent_batch(78, 0, 5)),
+        produce(12, "in a gap of the sequence", idempotent_batch(77, 0, 9)),
+        produce(12, "a duplicate", idempotent_batch(77, 0, 0)),
+        produce(12, "an old epoch", idempotent_batch(77, -1, 0)),
+        produce(12, "next epoch, sequence 4", idempotent_batch(77, 1, 4)),
+        produce(12, "next epoch, sequence 0", idempotent_batch(77, 1, 0)),
+        produce(12, "the epoch before", idempotent_batch(77, 0, 1)),
         produce(12, "compacted, no key", ONE, topic="compacted"),
         produce(12, "time of append", ONE, topic="append-time"),
         produce(12, "time of append, acks 1", THREE, 1, topic="append-time"),
         produce(12, "small", ONE, topic="small"),
-        produce(12, "small, too large", batch([b"x" * 2000], timestamp_ms=STAMP), topic="small"),
+        produce(
+            12, "small, too large", batch([b"x" * 2000], timestamp_ms=TIMESTAMP_MS), topic="small"
+        ),
         produce(12, "an internal topic", ONE, topic="__consumer_offsets"),
     ]
     return script
 
 
-def read() -> list[Step]:
-    """What was produced, read again, and where it begins and ends."""
+def fetch_steps() -> list[Step]:
+    """Fetch the produced records and query their offsets and epochs."""
     script = [fetch(v, "from the start", 0) for v in range(4, 19)]
     script += [fetch(v, "no such topic", 0, topic="absent") for v in (4, 12, 13, 18)]
     script += [fetch(v, "no such partition", 0, partition=99) for v in (4, 12, 13, 18)]
@@ -234,7 +241,11 @@ def read() -> list[Step]:
     script += [
         offsets(v, f"at {name}", time)
         for v in (1, 6, 11)
-        for name, time in (("the record's time", STAMP), ("later", STAMP * 2), ("0", 0))
+        for name, time in (
+            ("the record's time", TIMESTAMP_MS),
+            ("later", TIMESTAMP_MS * 2),
+            ("0", 0),
+        )
     ]
     script += [
         offsets(11, "special -7", -7),
@@ -243,7 +254,7 @@ def read() -> list[Step]:
         offsets(11, "no such partition", -1, partition=99),
         offsets(11, "an epoch to come", -1, inner={"CurrentLeaderEpoch": 1000}),
         offsets(11, "read committed, the end", -1, IsolationLevel=1),
-        offsets(11, "twice the same partition", -1, Topics=twice()),
+        offsets(11, "twice the same partition", -1, Topics=duplicate_partition()),
         offsets(11, "an empty partition, its end", -1, partition=1),
         offsets(11, "an empty partition, by time", 5, partition=1),
         offsets(11, "an empty partition, largest time", -3, partition=1),
@@ -259,18 +270,16 @@ def read() -> list[Step]:
     return script
 
 
-def idempotent(producer_id: int, epoch: int, sequence: int) -> bytes:
-    """A batch of an idempotent producer."""
+def idempotent_batch(producer_id: int, epoch: int, sequence: int) -> bytes:
     return batch(
         [b"v"],
         producer_id=producer_id,
         producer_epoch=epoch,
         sequence=sequence,
-        timestamp_ms=STAMP,
+        timestamp_ms=TIMESTAMP_MS,
     )
 
 
-def twice() -> list[Body]:
-    """One partition, asked for two times."""
+def duplicate_partition() -> list[Body]:
     partition = {"PartitionIndex": 0, "Timestamp": -1}
     return [{"Name": TOPIC, "Partitions": [partition, partition]}]

@@ -1,11 +1,11 @@
-"""Requests about what may be done: rules, quotas, credentials, tokens; and clients' telemetry."""
+"""Oracle steps for ACLs, quotas, SCRAM credentials, delegation tokens and telemetry."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from conversation import asks
-from script_admin import ABSENT
+from conversation import api_step
+from script_admin import UNKNOWN_ID
 
 if TYPE_CHECKING:
     from conversation import Body, Step
@@ -19,8 +19,7 @@ EXACT, DEFAULT, ANY_ENTITY = 0, 1, 2
 SHA_256, SHA_512 = 1, 2
 
 
-def rule(**more: Any) -> Body:
-    """A rule for somebody about a topic."""
+def acl(**extra: Any) -> Body:
     return {
         "ResourceType": TOPIC,
         "ResourceName": "orders",
@@ -29,12 +28,12 @@ def rule(**more: Any) -> Body:
         "Host": "*",
         "Operation": READ,
         "PermissionType": ALLOW,
-        **more,
+        **extra,
     }
 
 
-def pattern(**more: Any) -> Body:
-    """A filter that fits all rules, unless it is narrowed."""
+def acl_filter(**extra: Any) -> Body:
+    """Return an ACL filter that matches everything by default."""
     return {
         "ResourceTypeFilter": ANY,
         "ResourceNameFilter": None,
@@ -43,43 +42,43 @@ def pattern(**more: Any) -> Body:
         "HostFilter": None,
         "Operation": ANY,
         "PermissionType": ANY,
-        **more,
+        **extra,
     }
 
 
-RULES: list[tuple[str, Body]] = [
-    ("a rule", rule()),
-    ("the same rule", rule()),
-    ("by prefix", rule(ResourceName="ord", ResourcePatternType=PREFIXED, Operation=WRITE)),
-    ("denied", rule(PermissionType=DENY, Host="127.0.0.1")),
+ACLS: list[tuple[str, Body]] = [
+    ("a rule", acl()),
+    ("the same rule", acl()),
+    ("by prefix", acl(ResourceName="ord", ResourcePatternType=PREFIXED, Operation=WRITE)),
+    ("denied", acl(PermissionType=DENY, Host="127.0.0.1")),
     (
         "about the cluster",
-        rule(ResourceType=CLUSTER, ResourceName="kafka-cluster", Operation=DESCRIBE),
+        acl(ResourceType=CLUSTER, ResourceName="kafka-cluster", Operation=DESCRIBE),
     ),
     (
         "about the cluster under another name",
-        rule(ResourceType=CLUSTER, ResourceName="other", Operation=DESCRIBE),
+        acl(ResourceType=CLUSTER, ResourceName="other", Operation=DESCRIBE),
     ),
-    ("about all topics", rule(ResourceName="*")),
-    ("no name", rule(ResourceName="")),
-    ("no principal", rule(Principal="")),
-    ("a principal without a type", rule(Principal="anna")),
-    ("a principal of another type", rule(Principal="Group:anna")),
-    ("no host", rule(Host="")),
-    ("a host's name", rule(Host="example.org")),
-    ("an unknown type", rule(ResourceType=77)),
-    ("any type", rule(ResourceType=ANY)),
-    ("an unknown pattern", rule(ResourcePatternType=77)),
-    ("any pattern", rule(ResourcePatternType=ANY)),
-    ("pattern match", rule(ResourcePatternType=MATCH)),
-    ("an unknown operation", rule(Operation=77)),
-    ("any operation", rule(Operation=ANY)),
-    ("an operation that topics do not know", rule(Operation=9)),
-    ("an unknown permission", rule(PermissionType=77)),
-    ("any permission", rule(PermissionType=ANY)),
-    ("about a group", rule(ResourceType=GROUP_TYPE, ResourceName="readers")),
-    ("about a transactional id", rule(ResourceType=TRANSACTIONAL_ID, Operation=WRITE)),
-    ("about a user", rule(ResourceType=USER, ResourceName="User:bob", Operation=13)),
+    ("about all topics", acl(ResourceName="*")),
+    ("no name", acl(ResourceName="")),
+    ("no principal", acl(Principal="")),
+    ("a principal without a type", acl(Principal="anna")),
+    ("a principal of another type", acl(Principal="Group:anna")),
+    ("no host", acl(Host="")),
+    ("a host's name", acl(Host="example.org")),
+    ("an unknown type", acl(ResourceType=77)),
+    ("any type", acl(ResourceType=ANY)),
+    ("an unknown pattern", acl(ResourcePatternType=77)),
+    ("any pattern", acl(ResourcePatternType=ANY)),
+    ("pattern match", acl(ResourcePatternType=MATCH)),
+    ("an unknown operation", acl(Operation=77)),
+    ("any operation", acl(Operation=ANY)),
+    ("an operation that topics do not know", acl(Operation=9)),
+    ("an unknown permission", acl(PermissionType=77)),
+    ("any permission", acl(PermissionType=ANY)),
+    ("about a group", acl(ResourceType=GROUP_TYPE, ResourceName="readers")),
+    ("about a transactional id", acl(ResourceType=TRANSACTIONAL_ID, Operation=WRITE)),
+    ("about a user", acl(ResourceType=USER, ResourceName="User:bob", Operation=13)),
 ]
 FILTERS: list[tuple[str, Body]] = [
     ("all", {}),
@@ -104,14 +103,16 @@ FILTERS: list[tuple[str, Body]] = [
 
 
 def acls() -> list[Step]:
-    """Rules are made, told of and deleted."""
-    script = [asks("CreateAcls", 3, name, {"Creations": [one]}) for name, one in RULES]
-    script += [asks("CreateAcls", v, "the same rule", {"Creations": [rule()]}) for v in (1, 2)]
-    script += [asks("CreateAcls", 3, "none")]
-    script += [asks("DescribeAcls", 3, name, pattern(**narrow)) for name, narrow in FILTERS]
-    script += [asks("DescribeAcls", v, "all", pattern()) for v in (1, 2)]
+    """Create, describe and delete ACLs."""
+    script = [api_step("CreateAcls", 3, name, {"Creations": [fields]}) for name, fields in ACLS]
+    script += [api_step("CreateAcls", v, "the same rule", {"Creations": [acl()]}) for v in (1, 2)]
+    script += [api_step("CreateAcls", 3, "none")]
+    script += [api_step("DescribeAcls", 3, name, acl_filter(**fields)) for name, fields in FILTERS]
+    script += [api_step("DescribeAcls", v, "all", acl_filter()) for v in (1, 2)]
     script += [
-        asks("DeleteAcls", version, name, {"Filters": [pattern(**one) for one in filters]})
+        api_step(
+            "DeleteAcls", version, name, {"Filters": [acl_filter(**fields) for fields in filters]}
+        )
         for version, name, filters in (
             (3, "none", []),
             (3, "of nobody", [{"PrincipalFilter": "User:nobody"}]),
@@ -121,21 +122,21 @@ def acls() -> list[Step]:
             (1, "all", [{}]),
         )
     ]
-    script.append(asks("DescribeAcls", 3, "all are gone", pattern()))
+    script.append(api_step("DescribeAcls", 3, "all are gone", acl_filter()))
     return script
 
 
 def quota(name: str, *entity: tuple[str, str | None], validate: bool = False, **op: Any) -> Step:
-    """Sets or removes one quota."""
+    """Set or remove one quota."""
     entry = {
-        "Entity": [{"EntityType": kind, "EntityName": who} for kind, who in entity],
+        "Entity": [{"EntityType": kind, "EntityName": entity_name} for kind, entity_name in entity],
         "Ops": [{"Key": "producer_byte_rate", "Value": 1024.0, **op}],
     }
-    return asks("AlterClientQuotas", 1, name, {"Entries": [entry], "ValidateOnly": validate})
+    return api_step("AlterClientQuotas", 1, name, {"Entries": [entry], "ValidateOnly": validate})
 
 
 def quotas() -> list[Step]:
-    """Quotas are set, told of and removed."""
+    """Set, describe and remove quotas."""
     anna = ("user", "anna")
     script = [
         quota("validated only", anna, validate=True),
@@ -158,8 +159,8 @@ def quotas() -> list[Step]:
         quota("removes what is not set", ("user", "nobody"), Remove=True),
         quota("an empty name", ("user", "")),
     ]
-    script += [asks("AlterClientQuotas", v, "nothing") for v in (0, 1)]
-    some: list[tuple[str, list[tuple[str, int, str | None]], bool]] = [
+    script += [api_step("AlterClientQuotas", v, "nothing") for v in (0, 1)]
+    filters: list[tuple[str, list[tuple[str, int, str | None]], bool]] = [
         ("all", [], False),
         ("of users", [("user", ANY_ENTITY, None)], False),
         ("of users only", [("user", ANY_ENTITY, None)], True),
@@ -174,39 +175,41 @@ def quotas() -> list[Step]:
         ("an unknown kind of match", [("user", 9, None)], False),
         ("an empty type", [("", ANY_ENTITY, None)], False),
     ]
-    for name, parts, strict in some:
-        components = [{"EntityType": t, "MatchType": m, "Match": who} for t, m, who in parts]
+    for name, parts, strict in filters:
+        components = [
+            {"EntityType": t, "MatchType": m, "Match": entity_name} for t, m, entity_name in parts
+        ]
         body = {"Components": components, "Strict": strict}
-        script.append(asks("DescribeClientQuotas", 1, name, body))
-    script.append(asks("DescribeClientQuotas", 0, "all"))
+        script.append(api_step("DescribeClientQuotas", 1, name, body))
+    script.append(api_step("DescribeClientQuotas", 0, "all"))
     script += [
-        quota(f"removes {who}", ("user", who), Remove=True) for who in ("anna", None, "nil", "half")
+        quota(f"removes {entity_name}", ("user", entity_name), Remove=True)
+        for entity_name in ("anna", None, "nil", "half")
     ]
     return script
 
 
 def scram(name: str, body: Body) -> Step:
-    return asks("AlterUserScramCredentials", 0, name, body)
+    return api_step("AlterUserScramCredentials", 0, name, body)
 
 
-def credential(**more: Any) -> Body:
-    """A credential of somebody."""
+def credential(**extra: Any) -> Body:
     return {
         "Name": "anna",
         "Mechanism": SHA_256,
         "Iterations": 4096,
         "Salt": b"salt",
         "SaltedPassword": b"password",
-        **more,
+        **extra,
     }
 
 
 def credentials() -> list[Step]:
-    """SCRAM credentials are made, told of and deleted."""
+    """Create, describe and delete SCRAM credentials."""
     bob = {"Name": "bob", "Mechanism": SHA_256}
     script = [
-        scram(name, {"Upsertions": [credential(**more)]})
-        for name, more in (
+        scram(name, {"Upsertions": [credential(**extra)]})
+        for name, extra in (
             ("one", {}),
             ("one of the other mechanism", {"Mechanism": SHA_512, "Iterations": 8192}),
             ("few iterations", {"Iterations": 100}),
@@ -226,7 +229,7 @@ def credentials() -> list[Step]:
         ),
     ]
     script += [
-        asks("DescribeUserScramCredentials", 0, name, {"Users": users})
+        api_step("DescribeUserScramCredentials", 0, name, {"Users": users})
         for name, users in (
             ("all", None),
             ("none named", []),
@@ -238,26 +241,26 @@ def credentials() -> list[Step]:
     ]
     script += [
         scram("deletes one", {"Deletions": [{"Name": "anna", "Mechanism": SHA_256}]}),
-        asks("DescribeUserScramCredentials", 0, "one is left", {"Users": [{"Name": "anna"}]}),
+        api_step("DescribeUserScramCredentials", 0, "one is left", {"Users": [{"Name": "anna"}]}),
         scram("deletes the other", {"Deletions": [{"Name": "anna", "Mechanism": SHA_512}]}),
-        asks("DescribeUserScramCredentials", 0, "all are gone"),
+        api_step("DescribeUserScramCredentials", 0, "all are gone"),
     ]
     return script
 
 
 def tokens() -> list[Step]:
-    """Delegation tokens, which nobody gets at a listener where nobody logs in."""
+    """Request delegation tokens, which an unauthenticated listener must reject."""
     anna = {"PrincipalType": "User", "PrincipalName": "anna"}
     script = [
-        asks("CreateDelegationToken", v, "plaintext", {"Renewers": [anna], "MaxLifetimeMs": -1})
+        api_step("CreateDelegationToken", v, "plaintext", {"Renewers": [anna], "MaxLifetimeMs": -1})
         for v in (1, 2, 3)
     ]
     script += [
-        asks(
+        api_step(
             *("CreateDelegationToken", 3, "for somebody else"),
             {"OwnerPrincipalType": "User", "OwnerPrincipalName": "bob", "MaxLifetimeMs": 1000},
         ),
-        asks(
+        api_step(
             "CreateDelegationToken",
             3,
             "an odd renewer",
@@ -267,31 +270,34 @@ def tokens() -> list[Step]:
     for version in (1, 2):
         renewal = {"Hmac": b"hmac", "RenewPeriodMs": 1000}
         expiry = {"Hmac": b"hmac", "ExpiryTimePeriodMs": -1}
-        script.append(asks("RenewDelegationToken", version, "plaintext", renewal))
-        script.append(asks("ExpireDelegationToken", version, "plaintext", expiry))
+        script.append(api_step("RenewDelegationToken", version, "plaintext", renewal))
+        script.append(api_step("ExpireDelegationToken", version, "plaintext", expiry))
     for version in (1, 2, 3):
         script += [
-            asks("DescribeDelegationToken", version, name, {"Owners": owners})
+            api_step("DescribeDelegationToken", version, name, {"Owners": owners})
             for name, owners in (("all", None), ("none", []), ("of anna", [anna]))
         ]
     return script
 
 
 def telemetry() -> list[Step]:
-    """Clients' metrics (KIP-714)."""
+    """Exercise client telemetry (KIP-714)."""
     pushed = {"SubscriptionId": 1, "Metrics": b"metrics"}
     return [
-        asks("GetTelemetrySubscriptions", 0, "a new client"),
-        asks("GetTelemetrySubscriptions", 0, "a client with an id", {"ClientInstanceId": ABSENT}),
-        asks("PushTelemetry", 0, "no id", pushed),
-        asks("PushTelemetry", 0, "another subscription", {**pushed, "ClientInstanceId": ABSENT}),
-        asks(
+        api_step("GetTelemetrySubscriptions", 0, "a new client"),
+        api_step(
+            "GetTelemetrySubscriptions", 0, "a client with an id", {"ClientInstanceId": UNKNOWN_ID}
+        ),
+        api_step("PushTelemetry", 0, "no id", pushed),
+        api_step(
+            "PushTelemetry", 0, "another subscription", {**pushed, "ClientInstanceId": UNKNOWN_ID}
+        ),
+        api_step(
             *("PushTelemetry", 0, "an unknown compression"),
-            {**pushed, "ClientInstanceId": ABSENT, "CompressionType": 9},
+            {**pushed, "ClientInstanceId": UNKNOWN_ID, "CompressionType": 9},
         ),
     ]
 
 
 def steps() -> list[Step]:
-    """In the order in which they are asked."""
     return [*acls(), *quotas(), *credentials(), *tokens(), *telemetry()]

@@ -1,4 +1,4 @@
-"""Requests about share groups (KIP-932): members, records, acknowledgements, offsets, states."""
+"""Oracle steps for share groups (KIP-932)."""
 
 from __future__ import annotations
 
@@ -6,10 +6,10 @@ import base64
 import uuid
 from typing import TYPE_CHECKING, Any
 
-from conversation import asks
+from conversation import api_step
 from rawkafka import batch
-from script_admin import ABSENT, KEPT, SET, create, made, resource
-from script_records import STAMP, produce
+from script_admin import UNKNOWN_ID, RETAIN_FOREVER, SET, create, wait_for_topics, resource
+from script_records import TIMESTAMP_MS, produce
 
 if TYPE_CHECKING:
     from conversation import Body, State, Step
@@ -17,148 +17,151 @@ if TYPE_CHECKING:
 GROUP, TOPIC, MEMBER = "sharers", "shared", "AAAAAAAAAAAAAAAAAAAAAQ"
 GROUP_RESOURCE = 32
 GAP, ACCEPT, RELEASE, REJECT, RENEW = range(5)
-JOINS, LEAVES = 0, -1
+JOIN, LEAVE = 0, -1
 OPEN, CLOSE = 0, -1
 
 
-def heartbeat(name: str, epoch: int | None = None, **more: Any) -> Step:
-    """A member's heartbeat; its epoch is the one that it was told, unless another is given."""
-    until = more.pop("until", None)
+def heartbeat(name: str, epoch: int | None = None, **extra: Any) -> Step:
+    """Build a heartbeat; `epoch` defaults to the member's current epoch."""
+    until = extra.pop("until", None)
 
     def body(state: State) -> Body:
-        own = {"GroupId": GROUP, "MemberId": MEMBER}
-        own["MemberEpoch"] = state.get("share epoch", 0) if epoch is None else epoch
-        return own | more
+        fields = {"GroupId": GROUP, "MemberId": MEMBER}
+        fields["MemberEpoch"] = state.get("share epoch", 0) if epoch is None else epoch
+        return fields | extra
 
-    def keep(state: State, answer: Body) -> None:
-        if answer["ErrorCode"] == 0 and not {"GroupId", "MemberId"} & set(more):
-            state["share epoch"] = answer["MemberEpoch"]
+    def keep(state: State, response: Body) -> None:
+        if response["ErrorCode"] == 0 and not {"GroupId", "MemberId"} & set(extra):
+            state["share epoch"] = response["MemberEpoch"]
 
-    return asks("ShareGroupHeartbeat", 1, name, body, keep=keep, until=until)
+    return api_step("ShareGroupHeartbeat", 1, name, body, keep=keep, until=until)
 
 
-def topics(state: State, partition: int = 0, topic: str = TOPIC, **more: Any) -> list[Body]:
-    """One partition, by its topic's id."""
+def topics(state: State, partition: int = 0, topic: str = TOPIC, **extra: Any) -> list[Body]:
+    """Return a topic list with one partition, addressed by topic ID."""
     return [
         {
-            "TopicId": state["ids"].get(topic, ABSENT),
-            "Partitions": [{"PartitionIndex": partition, **more}],
+            "TopicId": state["ids"].get(topic, UNKNOWN_ID),
+            "Partitions": [{"PartitionIndex": partition, **extra}],
         }
     ]
 
 
 def acknowledged(first: int, last: int, *kinds: int) -> dict[str, list[Body]]:
-    """What became of some records."""
-    one = {"FirstOffset": first, "LastOffset": last, "AcknowledgeTypes": list(kinds)}
-    return {"AcknowledgementBatches": [one]}
+    """Return an acknowledgment of an offset range."""
+    ack_batch = {"FirstOffset": first, "LastOffset": last, "AcknowledgeTypes": list(kinds)}
+    return {"AcknowledgementBatches": [ack_batch]}
 
 
-def session(api: str, version: int, name: str, where: Body | None, **more: Any) -> Step:
-    """A request in the member's session, whose epoch counts on with each that is answered."""
-    until = more.pop("until", None)
-    own_names = {"GroupId", "MemberId", "ShareSessionEpoch"}
+def session(api: str, version: int, name: str, target: Body | None, **extra: Any) -> Step:
+    """Build a share session request; each success increments the session epoch."""
+    until = extra.pop("until", None)
+    session_fields = {"GroupId", "MemberId", "ShareSessionEpoch"}
 
     def body(state: State) -> Body:
-        own: Body = {
+        fields: Body = {
             "GroupId": GROUP,
             "MemberId": MEMBER,
             "ShareSessionEpoch": state.get("share session", 0),
-            "Topics": [] if where is None else topics(state, **where),
+            "Topics": [] if target is None else topics(state, **target),
         }
         if api == "ShareFetch":
-            own |= {"MaxWaitMs": 300, "MinBytes": 1, "MaxBytes": 1_000_000}
-            own |= {"MaxRecords": 500, "BatchSize": 500}
-        return own | more
+            fields |= {"MaxWaitMs": 300, "MinBytes": 1, "MaxBytes": 1_000_000}
+            fields |= {"MaxRecords": 500, "BatchSize": 500}
+        return fields | extra
 
-    def keep(state: State, answer: Body) -> None:
-        if answer["ErrorCode"] == 0 and not own_names & set(more):
+    def keep(state: State, response: Body) -> None:
+        if response["ErrorCode"] == 0 and not session_fields & set(extra):
             state["share session"] = state.get("share session", 0) + 1
 
-    return asks(api, version, name, body, keep=keep, until=until)
+    return api_step(api, version, name, body, keep=keep, until=until)
 
 
-def fetch(version: int, name: str, where: Body | None = None, **more: Any) -> Step:
-    """Fetches in the member's session."""
-    return session("ShareFetch", version, name, where, **more)
+def fetch(version: int, name: str, target: Body | None = None, **extra: Any) -> Step:
+    return session("ShareFetch", version, name, target, **extra)
 
 
-def acknowledge(version: int, name: str, where: Body | None, **more: Any) -> Step:
-    """Acknowledges in the member's session."""
-    return session("ShareAcknowledge", version, name, where, **more)
+def acknowledge(version: int, name: str, target: Body | None, **extra: Any) -> Step:
+    return session("ShareAcknowledge", version, name, target, **extra)
 
 
-def has_records(answer: Body) -> bool:
-    """Whether a fetch brought something."""
-    partitions = [part for topic in answer["Responses"] for part in topic["Partitions"]]
+def has_records(response: Body) -> bool:
+    partitions = [part for topic in response["Responses"] for part in topic["Partitions"]]
     return any(part["AcquiredRecords"] for part in partitions)
 
 
-def is_assigned(answer: Body) -> bool:
-    """Whether a heartbeat brought partitions."""
-    return bool(answer["Assignment"] and answer["Assignment"]["TopicPartitions"])
+def is_assigned(response: Body) -> bool:
+    return bool(response["Assignment"] and response["Assignment"]["TopicPartitions"])
 
 
-def prepared() -> list[Step]:
-    """A topic with a few records, and groups that read it from its start."""
+def setup_steps() -> list[Step]:
+    """Create and fill a topic, and configure the group to start at the earliest offset."""
     earliest = [{"Name": "share.auto.offset.reset", "Value": "earliest", "ConfigOperation": SET}]
     change = {"Resources": [resource(GROUP_RESOURCE, GROUP, Configs=earliest)]}
     values = [b"a", b"b", b"c", b"d", b"e"]
     return [
-        create(7, "shared", TOPIC, validate=False, Configs=KEPT),
-        made("what is shared", [TOPIC]),
-        produce(12, "five to share", batch(values, timestamp_ms=STAMP), topic=TOPIC),
-        produce(12, "one to share", batch([b"f"], timestamp_ms=STAMP), topic=TOPIC),
-        asks("IncrementalAlterConfigs", 1, "a share group reads all", change),
+        create(7, "shared", TOPIC, validate=False, Configs=RETAIN_FOREVER),
+        wait_for_topics("what is shared", [TOPIC]),
+        produce(12, "five to share", batch(values, timestamp_ms=TIMESTAMP_MS), topic=TOPIC),
+        produce(12, "one to share", batch([b"f"], timestamp_ms=TIMESTAMP_MS), topic=TOPIC),
+        api_step("IncrementalAlterConfigs", 1, "a share group reads all", change),
     ]
 
 
-def nobody() -> list[Step]:
-    """Of groups that are not there, and what no member may say."""
+def invalid_requests() -> list[Step]:
+    """Send invalid keys and heartbeats, and describe nonexistent groups."""
     ids = {"GroupIds": ["no-sharers"]}
     topic = "A" * 21 + "g"
     keys = [f"{GROUP}:{topic}:0", "no key", f"{GROUP}:no-id:0", f"{GROUP}:{topic}:x"]
-    keys += [f"{GROUP}:{topic}:-1", f":{topic}:0", f"{GROUP}:{ABSENT}:0", f"a:{GROUP}:{topic}:0"]
+    keys += [
+        f"{GROUP}:{topic}:-1",
+        f":{topic}:0",
+        f"{GROUP}:{UNKNOWN_ID}:0",
+        f"a:{GROUP}:{topic}:0",
+    ]
     script = [
-        asks("FindCoordinator", 6, f"share key {at}", {"KeyType": 2, "CoordinatorKeys": [key]})
-        for at, key in enumerate(keys)
+        api_step(
+            "FindCoordinator", 6, f"share key {index}", {"KeyType": 2, "CoordinatorKeys": [key]}
+        )
+        for index, key in enumerate(keys)
     ]
-    wrong: list[tuple[str, int, Body]] = [
-        ("no group", JOINS, {"GroupId": ""}),
-        ("no member id", JOINS, {"MemberId": ""}),
-        ("a short member id", JOINS, {"MemberId": "m"}),
+    invalid: list[tuple[str, int, Body]] = [
+        ("no group", JOIN, {"GroupId": ""}),
+        ("no member id", JOIN, {"MemberId": ""}),
+        ("a short member id", JOIN, {"MemberId": "m"}),
         ("epoch -2", -2, {}),
-        ("an empty rack", JOINS, {"RackId": ""}),
-        ("joins without a subscription", JOINS, {}),
-        ("joins with an empty subscription", JOINS, {"SubscribedTopicNames": []}),
+        ("an empty rack", JOIN, {"RackId": ""}),
+        ("joins without a subscription", JOIN, {}),
+        ("joins with an empty subscription", JOIN, {"SubscribedTopicNames": []}),
         ("a member nobody knows", 5, {"SubscribedTopicNames": [TOPIC]}),
-        ("leaves a group that is not there", LEAVES, {"GroupId": "no-sharers"}),
+        ("leaves a group that is not there", LEAVE, {"GroupId": "no-sharers"}),
     ]
-    script += [heartbeat(name, epoch, **body) for name, epoch, body in wrong]
+    script += [heartbeat(name, epoch, **body) for name, epoch, body in invalid]
     script += [
-        asks("ShareGroupDescribe", 1, "no such group", ids),
-        asks("ShareGroupDescribe", 1, "an empty id", {"GroupIds": [""]}),
-        asks("ShareGroupDescribe", 1, "no groups"),
-        asks("ShareGroupDescribe", 1, "of a classic group", {"GroupIds": ["readers"]}),
+        api_step("ShareGroupDescribe", 1, "no such group", ids),
+        api_step("ShareGroupDescribe", 1, "an empty id", {"GroupIds": [""]}),
+        api_step("ShareGroupDescribe", 1, "no groups"),
+        api_step("ShareGroupDescribe", 1, "of a classic group", {"GroupIds": ["readers"]}),
     ]
     return script
 
 
-def joined() -> list[Step]:
-    """A member, and what other kinds of groups' requests say of its group."""
+def join_steps() -> list[Step]:
+    """Join the group and query it through each group API."""
     return [
-        heartbeat("joins", JOINS, SubscribedTopicNames=[TOPIC]),
-        heartbeat("joins again", JOINS, SubscribedTopicNames=[TOPIC], until=is_assigned),
+        heartbeat("joins", JOIN, SubscribedTopicNames=[TOPIC]),
+        heartbeat("joins again", JOIN, SubscribedTopicNames=[TOPIC], until=is_assigned),
         heartbeat("in good health"),
         heartbeat("an epoch to come", 1000),
         heartbeat("another subscription", SubscribedTopicNames=[TOPIC, "absent"]),
         heartbeat("has settled again"),
-        heartbeat("a classic group's name", JOINS, GroupId="readers", SubscribedTopicNames=[TOPIC]),
-        *described("with a member"),
-        asks("DescribeGroups", 6, "a share group", {"Groups": [GROUP]}),
-        asks("ConsumerGroupDescribe", 1, "a share group", {"GroupIds": [GROUP]}),
-        asks("StreamsGroupDescribe", 0, "a share group", {"GroupIds": [GROUP]}),
-        asks("DeleteGroups", 2, "a share group with members", {"GroupsNames": [GROUP]}),
-        asks(
+        heartbeat("a classic group's name", JOIN, GroupId="readers", SubscribedTopicNames=[TOPIC]),
+        *describe("with a member"),
+        api_step("DescribeGroups", 6, "a share group", {"Groups": [GROUP]}),
+        api_step("ConsumerGroupDescribe", 1, "a share group", {"GroupIds": [GROUP]}),
+        api_step("StreamsGroupDescribe", 0, "a share group", {"GroupIds": [GROUP]}),
+        api_step("DeleteGroups", 2, "a share group with members", {"GroupsNames": [GROUP]}),
+        api_step(
             *("ConsumerGroupHeartbeat", 1, "a share group's name"),
             {
                 "GroupId": GROUP,
@@ -171,20 +174,19 @@ def joined() -> list[Step]:
     ]
 
 
-def described(what: str) -> list[Step]:
-    """How the group is told about."""
+def describe(label: str) -> list[Step]:
     body = {"GroupIds": [GROUP], "IncludeAuthorizedOperations": True}
     return [
-        asks("ShareGroupDescribe", 1, what, body),
-        asks("ListGroups", 5, f"share groups, {what}", {"TypesFilter": ["share"]}),
+        api_step("ShareGroupDescribe", 1, label, body),
+        api_step("ListGroups", 5, f"share groups, {label}", {"TypesFilter": ["share"]}),
     ]
 
 
-def read() -> list[Step]:
-    """Records for the member, and what it says of them."""
-    here: Body = {}
+def fetch_steps() -> list[Step]:
+    """Open a share session, then fetch and acknowledge records."""
+    target: Body = {}
     script = [
-        fetch(2, f"wrong: {name}", here, **body)
+        fetch(2, f"wrong: {name}", target, **body)
         for name, body in (
             ("no group", {"GroupId": None}),
             ("an empty group", {"GroupId": "", "ShareSessionEpoch": 7}),
@@ -203,16 +205,16 @@ def read() -> list[Step]:
         acknowledge(2, "wrong: opens", acknowledged(0, 0, ACCEPT), ShareSessionEpoch=OPEN),
         acknowledge(2, "wrong: no group", acknowledged(0, 0, ACCEPT), GroupId=None),
         acknowledge(2, "wrong: no member id", acknowledged(0, 0, ACCEPT), MemberId=""),
-        fetch(2, "opens", here, MaxRecords=2, BatchSize=1, until=has_records),
-        fetch(1, "nothing is left of the first batch", here, MaxRecords=1),
-        fetch(2, "a session's epoch of the past", here, ShareSessionEpoch=1),
+        fetch(2, "opens", target, MaxRecords=2, BatchSize=1, until=has_records),
+        fetch(1, "nothing is left of the first batch", target, MaxRecords=1),
+        fetch(2, "a session's epoch of the past", target, ShareSessionEpoch=1),
     ]
-    return script + acknowledging()
+    return script + acknowledge_steps()
 
 
-def acknowledging() -> list[Step]:
-    """Good and bad acknowledgements, in a session over the partition."""
-    said: list[tuple[str, Body]] = [
+def acknowledge_steps() -> list[Step]:
+    """Send valid and invalid acknowledgments."""
+    cases: list[tuple[str, Body]] = [
         ("accepts one", acknowledged(0, 0, ACCEPT)),
         ("accepts it again", acknowledged(0, 0, ACCEPT)),
         ("releases one", acknowledged(1, 1, RELEASE)),
@@ -228,7 +230,7 @@ def acknowledging() -> list[Step]:
         ("beyond the end", acknowledged(100, 101, ACCEPT)),
         ("an unknown partition", {"partition": 99, **acknowledged(0, 0, ACCEPT)}),
     ]
-    script = [acknowledge(2, name, where) for name, where in said]
+    script = [acknowledge(2, name, target) for name, target in cases]
     script += [
         acknowledge(2, "nothing", None),
         acknowledge(2, "more time", acknowledged(4, 4, RENEW), IsRenewAck=True),
@@ -249,138 +251,149 @@ def acknowledging() -> list[Step]:
     return script
 
 
-def offsets_of(
-    version: int, name: str, group: str, partitions: list[int] | None, **more: Any
+def describe_offsets(
+    version: int, name: str, group: str, partitions: list[int] | None, **extra: Any
 ) -> Step:
-    """Where a group's reading stands."""
-    named = None
+    topic_list = None
     if partitions is not None:
-        named = [{"TopicName": more.pop("topic", TOPIC), "Partitions": partitions}]
-    body = {"Groups": [{"GroupId": group, "Topics": named}]}
-    return asks("DescribeShareGroupOffsets", version, name, body, **more)
+        topic_list = [{"TopicName": extra.pop("topic", TOPIC), "Partitions": partitions}]
+    body = {"Groups": [{"GroupId": group, "Topics": topic_list}]}
+    return api_step("DescribeShareGroupOffsets", version, name, body, **extra)
 
 
-def altered(
-    name: str, group: str = GROUP, topic: str = TOPIC, at: tuple[int, int] = (0, 1)
+def alter_offsets(
+    name: str, group: str = GROUP, topic: str = TOPIC, position: tuple[int, int] = (0, 1)
 ) -> Step:
-    """Sets where a group begins to read."""
-    partition, offset = at
+    partition, offset = position
     partitions = [{"PartitionIndex": partition, "StartOffset": offset}]
     body = {"GroupId": group, "Topics": [{"TopicName": topic, "Partitions": partitions}]}
-    return asks("AlterShareGroupOffsets", 0, name, body)
+    return api_step("AlterShareGroupOffsets", 0, name, body)
 
 
-def deleted(name: str, group: str = GROUP, topic: str = TOPIC) -> Step:
-    """Forgets where a group reads."""
+def delete_offsets(name: str, group: str = GROUP, topic: str = TOPIC) -> Step:
     body = {"GroupId": group, "Topics": [{"TopicName": topic}]}
-    return asks("DeleteShareGroupOffsets", 0, name, body)
+    return api_step("DeleteShareGroupOffsets", 0, name, body)
 
 
 def offsets() -> list[Step]:
-    """Offsets of a group with and without members."""
+    """Describe, alter and delete offsets, with and without members."""
     script = [
-        altered("with a member"),
-        deleted("with a member"),
-        *(offsets_of(v, "with a member", GROUP, [0]) for v in (0, 1)),
-        heartbeat("leaves", LEAVES),
-        heartbeat("has left", LEAVES),
-        *described("without a member"),
-        offsets_of(1, "all", GROUP, None),
-        offsets_of(1, "no such group", "no-sharers", [0]),
-        offsets_of(1, "no such group, all", "no-sharers", None),
-        offsets_of(1, "an empty group id", "", [0]),
-        offsets_of(1, "no such partition", GROUP, [99]),
-        offsets_of(1, "no such topic", GROUP, [0], topic="absent"),
-        offsets_of(1, "a topic that it does not read", GROUP, [0], topic="records"),
-        offsets_of(1, "a classic group", "readers", [0]),
-        asks("DescribeShareGroupOffsets", 1, "no groups"),
-        altered("to offset 1"),
-        offsets_of(1, "altered", GROUP, [0]),
-        altered("beyond the end", at=(0, 1_000)),
-        altered("a negative offset", at=(0, -5)),
-        altered("no such partition", at=(99, 0)),
-        altered("no such topic", topic="absent"),
-        altered("an empty group id", ""),
-        altered("of a classic group", "readers"),
-        altered("of a group that is not there", "new-sharers"),
-        asks("AlterShareGroupOffsets", 0, "no topics", {"GroupId": GROUP}),
-        deleted("no such topic", topic="absent"),
-        deleted("a topic that it does not read", topic="records"),
-        deleted("no such group", "no-sharers"),
-        deleted("an empty group id", ""),
-        deleted("of a classic group", "readers"),
-        asks("DeleteShareGroupOffsets", 0, "no topics", {"GroupId": GROUP}),
-        deleted("one topic"),
-        offsets_of(1, "deleted", GROUP, [0]),
-        deleted("it is gone"),
+        alter_offsets("with a member"),
+        delete_offsets("with a member"),
+        *(describe_offsets(v, "with a member", GROUP, [0]) for v in (0, 1)),
+        heartbeat("leaves", LEAVE),
+        heartbeat("has left", LEAVE),
+        *describe("without a member"),
+        describe_offsets(1, "all", GROUP, None),
+        describe_offsets(1, "no such group", "no-sharers", [0]),
+        describe_offsets(1, "no such group, all", "no-sharers", None),
+        describe_offsets(1, "an empty group id", "", [0]),
+        describe_offsets(1, "no such partition", GROUP, [99]),
+        describe_offsets(1, "no such topic", GROUP, [0], topic="absent"),
+        describe_offsets(1, "a topic that it does not read", GROUP, [0], topic="records"),
+        describe_offsets(1, "a classic group", "readers", [0]),
+        api_step("DescribeShareGroupOffsets", 1, "no groups"),
+        alter_offsets("to offset 1"),
+        describe_offsets(1, "altered", GROUP, [0]),
+        alter_offsets("beyond the end", position=(0, 1_000)),
+        alter_offsets("a negative offset", position=(0, -5)),
+        alter_offsets("no such partition", position=(99, 0)),
+        alter_offsets("no such topic", topic="absent"),
+        alter_offsets("an empty group id", ""),
+        alter_offsets("of a classic group", "readers"),
+        alter_offsets("of a group that is not there", "new-sharers"),
+        api_step("AlterShareGroupOffsets", 0, "no topics", {"GroupId": GROUP}),
+        delete_offsets("no such topic", topic="absent"),
+        delete_offsets("a topic that it does not read", topic="records"),
+        delete_offsets("no such group", "no-sharers"),
+        delete_offsets("an empty group id", ""),
+        delete_offsets("of a classic group", "readers"),
+        api_step("DeleteShareGroupOffsets", 0, "no topics", {"GroupId": GROUP}),
+        delete_offsets("one topic"),
+        describe_offsets(1, "deleted", GROUP, [0]),
+        delete_offsets("it is gone"),
     ]
     script += [
-        asks("DeleteGroups", 2, f"the share group {group}", {"GroupsNames": [group]})
+        api_step("DeleteGroups", 2, f"the share group {group}", {"GroupsNames": [group]})
         for group in (GROUP, "new-sharers")
     ]
     return script
 
 
-def stored(api: str, version: int, name: str, group: str = "states", **more: Any) -> Step:
-    """A request between brokers about a share partition's state."""
-    topic = more.pop("topic", TOPIC)
+def state_request(api: str, version: int, name: str, group: str = "states", **extra: Any) -> Step:
+    """Build an inter-broker request for a share partition's state."""
+    topic = extra.pop("topic", TOPIC)
 
     def body(state: State) -> Body:
-        partition = {"Partition": 0, **more}
-        one = {"TopicId": state["ids"].get(topic, ABSENT), "Partitions": [partition]}
-        return {"GroupId": group, "Topics": [one]}
+        partition = {"Partition": 0, **extra}
+        topic_data = {"TopicId": state["ids"].get(topic, UNKNOWN_ID), "Partitions": [partition]}
+        return {"GroupId": group, "Topics": [topic_data]}
 
-    return asks(api, version, name, body)
+    return api_step(api, version, name, body)
 
 
 def states() -> list[Step]:
-    """What share partitions' leaders ask the coordinator of their states."""
-    kept = [{"FirstOffset": 2, "LastOffset": 3, "DeliveryState": 0, "DeliveryCount": 1}]
+    """Exercise the share coordinator APIs that partition leaders call."""
+    batches = [{"FirstOffset": 2, "LastOffset": 3, "DeliveryState": 0, "DeliveryCount": 1}]
     script = [
-        asks("FindCoordinator", 6, "of a state", coordinator),
-        stored("ReadShareGroupStateSummary", 1, "before it begins", LeaderEpoch=0),
-        stored("ReadShareGroupState", 0, "before it begins", LeaderEpoch=0),
-        stored("InitializeShareGroupState", 0, "begins", StateEpoch=1, StartOffset=2),
-        stored("InitializeShareGroupState", 0, "an older epoch", StateEpoch=0, StartOffset=9),
-        *(stored("ReadShareGroupStateSummary", v, "began", LeaderEpoch=0) for v in (0, 1)),
-        stored("ReadShareGroupState", 0, "began", LeaderEpoch=0),
+        api_step("FindCoordinator", 6, "of a state", coordinator),
+        state_request("ReadShareGroupStateSummary", 1, "before it begins", LeaderEpoch=0),
+        state_request("ReadShareGroupState", 0, "before it begins", LeaderEpoch=0),
+        state_request("InitializeShareGroupState", 0, "begins", StateEpoch=1, StartOffset=2),
+        state_request(
+            "InitializeShareGroupState", 0, "an older epoch", StateEpoch=0, StartOffset=9
+        ),
+        *(state_request("ReadShareGroupStateSummary", v, "began", LeaderEpoch=0) for v in (0, 1)),
+        state_request("ReadShareGroupState", 0, "began", LeaderEpoch=0),
     ]
     for version in (0, 1):
-        more = {"DeliveryCompleteCount": 1} if version else {}
-        said = {"StateEpoch": 1, "LeaderEpoch": 0, "StartOffset": 2, "StateBatches": kept, **more}
-        script.append(stored("WriteShareGroupState", version, "goes on", **said))
-        fenced = {**said, "StateEpoch": 0}
-        script.append(stored("WriteShareGroupState", version, "an older epoch", **fenced))
+        extra = {"DeliveryCompleteCount": 1} if version else {}
+        fields = {
+            "StateEpoch": 1,
+            "LeaderEpoch": 0,
+            "StartOffset": 2,
+            "StateBatches": batches,
+            **extra,
+        }
+        script.append(state_request("WriteShareGroupState", version, "goes on", **fields))
+        fenced = {**fields, "StateEpoch": 0}
+        script.append(state_request("WriteShareGroupState", version, "an older epoch", **fenced))
     script += [
-        stored("ReadShareGroupState", 0, "went on", LeaderEpoch=1),
-        stored("ReadShareGroupState", 0, "a leader of the past", LeaderEpoch=0),
-        stored("ReadShareGroupStateSummary", 1, "went on", LeaderEpoch=1),
-        stored("DeleteShareGroupState", 0, "ends"),
-        stored("DeleteShareGroupState", 0, "has ended"),
-        stored("ReadShareGroupState", 0, "has ended", LeaderEpoch=1),
+        state_request("ReadShareGroupState", 0, "went on", LeaderEpoch=1),
+        state_request("ReadShareGroupState", 0, "a leader of the past", LeaderEpoch=0),
+        state_request("ReadShareGroupStateSummary", 1, "went on", LeaderEpoch=1),
+        state_request("DeleteShareGroupState", 0, "ends"),
+        state_request("DeleteShareGroupState", 0, "has ended"),
+        state_request("ReadShareGroupState", 0, "has ended", LeaderEpoch=1),
     ]
-    for api, more in (
+    for api, extra in (
         ("InitializeShareGroupState", {"StateEpoch": 1, "StartOffset": 2}),
         ("ReadShareGroupState", {}),
         ("WriteShareGroupState", {}),
         ("ReadShareGroupStateSummary", {}),
         ("DeleteShareGroupState", {}),
     ):
-        script.append(stored(api, 0, "an empty group id", "", **more))
-        script.append(stored(api, 0, "no such topic", topic="absent", **more))
-        script.append(stored(api, 0, "no such partition", **{**more, "Partition": 99}))
-        script.append(stored(api, 0, "partition -1", **{**more, "Partition": -1}))
-        script.append(asks(api, 0, "no topics", {"GroupId": "states"}))
+        script.append(state_request(api, 0, "an empty group id", "", **extra))
+        script.append(state_request(api, 0, "no such topic", topic="absent", **extra))
+        script.append(state_request(api, 0, "no such partition", **{**extra, "Partition": 99}))
+        script.append(state_request(api, 0, "partition -1", **{**extra, "Partition": -1}))
+        script.append(api_step(api, 0, "no topics", {"GroupId": "states"}))
     return script
 
 
 def coordinator(state: State) -> Body:
-    """Who coordinates the state of the shared partition."""
+    """Return a FindCoordinator body for the share partition."""
     topic = uuid.UUID(state["ids"][TOPIC]).bytes
     name = base64.urlsafe_b64encode(topic).decode().rstrip("=")
     return {"KeyType": 2, "CoordinatorKeys": [f"states:{name}:0"]}
 
 
 def steps() -> list[Step]:
-    """In the order in which they are asked."""
-    return [*prepared(), *nobody(), *joined(), *read(), *offsets(), *states()]
+    return [
+        *setup_steps(),
+        *invalid_requests(),
+        *join_steps(),
+        *fetch_steps(),
+        *offsets(),
+        *states(),
+    ]

@@ -1,13 +1,13 @@
-"""Requests about transactions: producers, partitions, offsets, ends, and how they are told of."""
+"""Oracle steps for transactions."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from conversation import asks
+from conversation import api_step
 from rawkafka import batch
-from script_admin import KEPT, create, made
-from script_records import STAMP, produce
+from script_admin import RETAIN_FOREVER, create, wait_for_topics
+from script_records import TIMESTAMP_MS, produce
 
 if TYPE_CHECKING:
     from conversation import Body, State, Step
@@ -17,19 +17,19 @@ TRANSACTIONAL = 0x10
 UNKNOWN_PRODUCER = 987_654
 
 
-def begins(version: int, name: str, **more: Any) -> Step:
-    """InitProducerId with a transactional id; the producer's id and epoch are kept."""
-    body = {"TransactionalId": ID, "TransactionTimeoutMs": 60_000, **more}
+def init_producer(version: int, name: str, **extra: Any) -> Step:
+    """Build a transactional InitProducerId step that saves the producer ID and epoch."""
+    body = {"TransactionalId": ID, "TransactionTimeoutMs": 60_000, **extra}
 
-    def keep(state: State, answer: Body) -> None:
-        if answer["ErrorCode"] == 0:
-            state["producer"] = (answer["ProducerId"], answer["ProducerEpoch"])
+    def keep(state: State, response: Body) -> None:
+        if response["ErrorCode"] == 0:
+            state["producer"] = (response["ProducerId"], response["ProducerEpoch"])
 
-    return asks("InitProducerId", version, name, body, keep=keep)
+    return api_step("InitProducerId", version, name, body, keep=keep)
 
 
 def producer(state: State, api: str, version: int) -> Body:
-    """Who asks, in the words of one API."""
+    """Return the producer's identity under the field names of the given API."""
     producer_id, epoch = state["producer"]
     if api == "AddPartitionsToTxn" and version < 4:
         return {
@@ -40,33 +40,31 @@ def producer(state: State, api: str, version: int) -> Body:
     return {"TransactionalId": ID, "ProducerId": producer_id, "ProducerEpoch": epoch}
 
 
-def request(api: str, version: int, name: str, **more: Any) -> Step:
-    """A request of the producer. A producer's epoch may be counted from its own by `later`."""
-    later = more.pop("later", 0)
-    topics = more.pop("topics", [{"Name": TOPIC, "Partitions": [0]}])
+def request(api: str, version: int, name: str, **extra: Any) -> Step:
+    """Build a request from the producer; `epoch_delta` is added to its current epoch."""
+    epoch_delta = extra.pop("epoch_delta", 0)
+    topics = extra.pop("topics", [{"Name": TOPIC, "Partitions": [0]}])
 
     def body(state: State) -> Body:
-        who = producer(state, api, version)
-        for field in who:
+        identity = producer(state, api, version)
+        for field in identity:
             if field.endswith("ProducerEpoch"):
-                who[field] += later
+                identity[field] += epoch_delta
         if api == "AddPartitionsToTxn":
             if version < 4:
-                return {**who, "V3AndBelowTopics": topics, **more}
-            return {"Transactions": [{**who, "Topics": topics, **more}]}
-        return who | more
+                return {**identity, "V3AndBelowTopics": topics, **extra}
+            return {"Transactions": [{**identity, "Topics": topics, **extra}]}
+        return identity | extra
 
-    def keep(state: State, answer: Body) -> None:
-        # EndTxn tells the next epoch, from version 5 on (KIP-890).
-        if answer.get("ErrorCode") == 0 and answer.get("ProducerEpoch", -1) >= 0:
-            state["producer"] = (answer["ProducerId"], answer["ProducerEpoch"])
+    def keep(state: State, response: Body) -> None:
+        # EndTxn v5 and later return the next epoch (KIP-890).
+        if response.get("ErrorCode") == 0 and response.get("ProducerEpoch", -1) >= 0:
+            state["producer"] = (response["ProducerId"], response["ProducerEpoch"])
 
-    return asks(api, version, name, body, keep=keep)
+    return api_step(api, version, name, body, keep=keep)
 
 
-def sends(version: int, name: str, sequence: int, **more: Any) -> Step:
-    """Produces in the transaction."""
-
+def txn_produce(version: int, name: str, sequence: int, **extra: Any) -> Step:
     def body(state: State) -> Body:
         producer_id, epoch = state["producer"]
         records = batch(
@@ -74,82 +72,83 @@ def sends(version: int, name: str, sequence: int, **more: Any) -> Step:
             producer_id=producer_id,
             producer_epoch=epoch,
             sequence=sequence,
-            timestamp_ms=STAMP,
+            timestamp_ms=TIMESTAMP_MS,
             attributes=TRANSACTIONAL,
         )
         partition = {"Index": 0, "Records": records}
         topic = {"Name": TOPIC, "TopicId": state["ids"][TOPIC], "PartitionData": [partition]}
-        return {"TransactionalId": ID, "Acks": -1, "TimeoutMs": 5000, "TopicData": [topic]} | more
+        return {"TransactionalId": ID, "Acks": -1, "TimeoutMs": 5000, "TopicData": [topic]} | extra
 
-    return asks("Produce", version, name, body)
+    return api_step("Produce", version, name, body)
 
 
-def offsets(version: int, name: str, **more: Any) -> Step:
-    """Commits an offset in the transaction."""
+def commit_offset(version: int, name: str, **extra: Any) -> Step:
     partition = {"PartitionIndex": 0, "CommittedOffset": 1, "CommittedMetadata": None}
-    topics = more.pop("Topics", [{"Name": TOPIC, "Partitions": [partition]}])
-    return request("TxnOffsetCommit", version, name, **{"GroupId": GROUP, "Topics": topics, **more})
+    topics = extra.pop("Topics", [{"Name": TOPIC, "Partitions": [partition]}])
+    return request(
+        "TxnOffsetCommit", version, name, **{"GroupId": GROUP, "Topics": topics, **extra}
+    )
 
 
-def ends(version: int, name: str, *, commits: bool = True, **more: Any) -> Step:
-    """Ends the transaction."""
-    return request("EndTxn", version, name, Committed=commits, **more)
+def end_txn(version: int, name: str, *, commits: bool = True, **extra: Any) -> Step:
+    return request("EndTxn", version, name, Committed=commits, **extra)
 
 
-def told(what: str) -> list[Step]:
-    """How the transaction, its producer and its records are told of."""
+def describe(label: str) -> list[Step]:
+    """Describe the transaction and its producer, and fetch the committed records."""
     fetched = {"IsolationLevel": 1, "topic": TOPIC}
     named = {"Topics": [{"Name": TOPIC, "PartitionIndexes": [0]}]}
     return [
-        asks("DescribeTransactions", 0, what, {"TransactionalIds": [ID]}),
-        *(asks("ListTransactions", v, what) for v in (0, 1, 2)),
-        asks("DescribeProducers", 0, what, named),
-        committed_fetch(f"committed, {what}", **fetched),
+        api_step("DescribeTransactions", 0, label, {"TransactionalIds": [ID]}),
+        *(api_step("ListTransactions", v, label) for v in (0, 1, 2)),
+        api_step("DescribeProducers", 0, label, named),
+        committed_fetch(f"committed, {label}", **fetched),
     ]
 
 
-def committed_fetch(name: str, **more: Any) -> Step:
-    """Reads what is committed."""
-    topic = more.pop("topic")
+def committed_fetch(name: str, **extra: Any) -> Step:
+    """Build a read_committed Fetch step."""
+    topic = extra.pop("topic")
 
     def body(state: State) -> Body:
         partition = {"Partition": 0, "FetchOffset": 0, "PartitionMaxBytes": 1_000_000}
-        one = {"Topic": topic, "TopicId": state["ids"][topic], "Partitions": [partition]}
-        asked = {"MaxWaitMs": 100, "MinBytes": 1, "MaxBytes": 1_000_000, "SessionEpoch": -1}
-        return {**asked, "Topics": [one], **more}
+        topic_data = {"Topic": topic, "TopicId": state["ids"][topic], "Partitions": [partition]}
+        limits = {"MaxWaitMs": 100, "MinBytes": 1, "MaxBytes": 1_000_000, "SessionEpoch": -1}
+        return {**limits, "Topics": [topic_data], **extra}
 
-    return asks("Fetch", 17, name, body)
+    return api_step("Fetch", 17, name, body)
 
 
-def settled(state: str, which: str = "first") -> Step:
-    """Waits until the markers are written."""
+def wait_for_state(state: str, which: str = "first") -> Step:
+    """Wait until the markers are written and the transaction reaches `state`."""
 
-    def is_over(answer: Body) -> bool:
-        return bool(answer["TransactionStates"][0]["TransactionState"] == state)
+    def has_state(response: Body) -> bool:
+        return bool(response["TransactionStates"][0]["TransactionState"] == state)
 
     body = {"TransactionalIds": [ID]}
-    return asks("DescribeTransactions", 0, f"until the {which} is {state}", body, until=is_over)
+    return api_step(
+        "DescribeTransactions", 0, f"until the {which} is {state}", body, until=has_state
+    )
 
 
-def wrong_producers() -> list[Step]:
-    """InitProducerId, in bad form."""
+def invalid_inits() -> list[Step]:
     return [
-        begins(5, "a timeout of 0", TransactionTimeoutMs=0),
-        begins(5, "a timeout below 0", TransactionTimeoutMs=-1),
-        begins(5, "a timeout too long", TransactionTimeoutMs=100_000_000),
-        begins(5, "an unknown producer", ProducerId=UNKNOWN_PRODUCER, ProducerEpoch=3),
-        begins(5, "an id without an epoch", ProducerId=5, ProducerEpoch=-1),
-        begins(5, "an epoch without an id", ProducerId=-1, ProducerEpoch=3),
+        init_producer(5, "a timeout of 0", TransactionTimeoutMs=0),
+        init_producer(5, "a timeout below 0", TransactionTimeoutMs=-1),
+        init_producer(5, "a timeout too long", TransactionTimeoutMs=100_000_000),
+        init_producer(5, "an unknown producer", ProducerId=UNKNOWN_PRODUCER, ProducerEpoch=3),
+        init_producer(5, "an id without an epoch", ProducerId=5, ProducerEpoch=-1),
+        init_producer(5, "an epoch without an id", ProducerId=-1, ProducerEpoch=3),
     ]
 
 
-def wrong() -> list[Step]:
-    """What no producer may ask."""
+def invalid_requests() -> list[Step]:
+    """Send requests with an invalid transactional ID, producer ID or epoch."""
     script = [
         request("EndTxn", v, "an unknown transactional id", TransactionalId="nothing")
         for v in range(4)
     ]
-    for api, version, more in (
+    for api, version, extra in (
         ("AddPartitionsToTxn", 3, {}),
         ("AddOffsetsToTxn", 4, {"GroupId": GROUP}),
         ("EndTxn", 4, {"Committed": True}),
@@ -157,40 +156,40 @@ def wrong() -> list[Step]:
         ("TxnOffsetCommit", 4, {"GroupId": GROUP}),
         ("TxnOffsetCommit", 5, {"GroupId": GROUP}),
     ):
-        old = "V3AndBelow" if api == "AddPartitionsToTxn" else ""
+        prefix = "V3AndBelow" if api == "AddPartitionsToTxn" else ""
         script += [
-            request(api, version, "an epoch of the past", later=-1, **more),
-            request(api, version, "an epoch to come", later=5, **more),
+            request(api, version, "an epoch of the past", epoch_delta=-1, **extra),
+            request(api, version, "an epoch to come", epoch_delta=5, **extra),
             request(
                 *(api, version, "an unknown producer"),
-                **{**more, f"{old}ProducerId": UNKNOWN_PRODUCER},
+                **{**extra, f"{prefix}ProducerId": UNKNOWN_PRODUCER},
             ),
             request(
                 *(api, version, "an unknown transactional id"),
-                **{**more, f"{old}TransactionalId": "nothing"},
+                **{**extra, f"{prefix}TransactionalId": "nothing"},
             ),
             request(
                 *(api, version, "an empty transactional id"),
-                **{**more, f"{old}TransactionalId": ""},
+                **{**extra, f"{prefix}TransactionalId": ""},
             ),
         ]
     return script
 
 
-def first_protocol() -> list[Step]:
-    """Partitions are added by name, then records are sent; committed and aborted."""
-    script = [begins(v, "a transactional id") for v in range(6)]
-    script += wrong()
+def protocol_v1() -> list[Step]:
+    """Run a transaction that adds its partitions explicitly."""
+    script = [init_producer(v, "a transactional id") for v in range(6)]
+    script += invalid_requests()
     absent = [{"Name": "absent", "Partitions": [0]}]
     both = [*absent, {"Name": TOPIC, "Partitions": [0]}]
     outside = [{"Name": TOPIC, "Partitions": [99]}]
     script += [
-        sends(11, "before its partition was added", 0),
+        txn_produce(11, "before its partition was added", 0),
         request("AddPartitionsToTxn", 3, "no such topic", topics=absent),
         request("AddPartitionsToTxn", 3, "one of two topics", topics=both),
         request("AddPartitionsToTxn", 3, "no such partition", topics=outside),
         request("AddPartitionsToTxn", 3, "no topics", topics=[]),
-        ends(4, "nothing was done"),
+        end_txn(4, "nothing was done"),
     ]
     for version in range(4):
         script += [
@@ -198,7 +197,7 @@ def first_protocol() -> list[Step]:
             request("AddPartitionsToTxn", version, "the same again"),
         ]
     script += [
-        sends(11, "in a transaction", 0),
+        txn_produce(11, "in a transaction", 0),
         request("AddPartitionsToTxn", 4, "verified", VerifyOnly=True),
         *(
             request(
@@ -210,57 +209,57 @@ def first_protocol() -> list[Step]:
         ),
         *(request("AddOffsetsToTxn", v, "a group", GroupId=GROUP) for v in range(5)),
         request("AddOffsetsToTxn", 4, "no group", GroupId=""),
-        *(offsets(v, "an offset") for v in range(5)),
-        offsets(
+        *(commit_offset(v, "an offset") for v in range(5)),
+        commit_offset(
             4,
             "no such topic",
             Topics=[{"Name": "absent", "Partitions": [{"CommittedMetadata": None}]}],
         ),
-        offsets(4, "no group", GroupId=""),
-        offsets(4, "an unknown member", MemberId="nobody", GenerationId=3),
-        offsets(4, "no topics", Topics=[]),
-        *told("open"),
-        ends(4, "commits"),
-        settled("CompleteCommit"),
-        ends(4, "commits again"),
-        ends(4, "aborts what is committed", commits=False),
-        *told("committed"),
-        sends(11, "after the end", 1),
+        commit_offset(4, "no group", GroupId=""),
+        commit_offset(4, "an unknown member", MemberId="nobody", GenerationId=3),
+        commit_offset(4, "no topics", Topics=[]),
+        *describe("open"),
+        end_txn(4, "commits"),
+        wait_for_state("CompleteCommit"),
+        end_txn(4, "commits again"),
+        end_txn(4, "aborts what is committed", commits=False),
+        *describe("committed"),
+        txn_produce(11, "after the end", 1),
     ]
     return script
 
 
-def second_protocol() -> list[Step]:
-    """Records and offsets add what they need (KIP-890, second part)."""
+def protocol_v2() -> list[Step]:
+    """Run transactions that add their partitions implicitly (KIP-890 part 2)."""
     return [
-        begins(5, "for the second protocol"),
-        sends(12, "begins a transaction", 0),
-        sends(12, "goes on", 1),
-        sends(12, "in a gap of a transaction", 9),
-        offsets(5, "an offset"),
-        offsets(5, "an unknown member", MemberId="nobody", GenerationId=3),
-        *told("open by itself"),
-        ends(5, "aborts", commits=False),
-        settled("CompleteAbort"),
-        *told("aborted"),
-        ends(5, "aborts what is not open", commits=False),
-        sends(12, "in the next epoch", 0),
-        ends(5, "commits"),
-        settled("CompleteCommit", "second"),
-        ends(5, "commits what is not open"),
-        begins(5, "a successor fences"),
-        ends(5, "an epoch that is fenced", later=-1),
+        init_producer(5, "for the second protocol"),
+        txn_produce(12, "begins a transaction", 0),
+        txn_produce(12, "goes on", 1),
+        txn_produce(12, "in a gap of a transaction", 9),
+        commit_offset(5, "an offset"),
+        commit_offset(5, "an unknown member", MemberId="nobody", GenerationId=3),
+        *describe("open by itself"),
+        end_txn(5, "aborts", commits=False),
+        wait_for_state("CompleteAbort"),
+        *describe("aborted"),
+        end_txn(5, "aborts what is not open", commits=False),
+        txn_produce(12, "in the next epoch", 0),
+        end_txn(5, "commits"),
+        wait_for_state("CompleteCommit", "second"),
+        end_txn(5, "commits what is not open"),
+        init_producer(5, "a successor fences"),
+        end_txn(5, "an epoch that is fenced", epoch_delta=-1),
     ]
 
 
-def listed() -> list[Step]:
-    """Descriptions of what is there and what is not."""
+def list_steps() -> list[Step]:
+    """List and describe existing and unknown transactions and producers."""
     script = [
-        asks("DescribeTransactions", 0, name, {"TransactionalIds": ids})
+        api_step("DescribeTransactions", 0, name, {"TransactionalIds": ids})
         for name, ids in (("unknown", ["nothing"]), ("an empty id", [""]), ("none", []))
     ]
     script += [
-        asks("ListTransactions", 2, name, body)
+        api_step("ListTransactions", 2, name, body)
         for name, body in (
             ("complete ones", {"StateFilters": ["CompleteCommit"]}),
             ("ongoing ones", {"StateFilters": ["Ongoing"]}),
@@ -274,8 +273,13 @@ def listed() -> list[Step]:
         )
     ]
     script += [
-        asks("DescribeProducers", 0, name, {"Topics": [{"Name": topic, "PartitionIndexes": at}]})
-        for name, topic, at in (
+        api_step(
+            "DescribeProducers",
+            0,
+            name,
+            {"Topics": [{"Name": topic, "PartitionIndexes": partitions}]},
+        )
+        for name, topic, partitions in (
             ("no such topic", "absent", [0]),
             ("no such partition", TOPIC, [99]),
             ("no partitions", TOPIC, []),
@@ -287,10 +291,10 @@ def listed() -> list[Step]:
 
 
 def markers() -> list[Step]:
-    """What coordinators ask of partitions' leaders."""
+    """Send WriteTxnMarkers as a coordinator would."""
     script = []
     for version in (1, 2):
-        for name, topic, partition, later in (
+        for name, topic, partition, epoch_delta in (
             ("a producer nobody knows", TOPIC, 0, 0),
             ("the same again", TOPIC, 0, 0),
             ("no such topic", "absent", 0, 0),
@@ -301,23 +305,24 @@ def markers() -> list[Step]:
                 "ProducerId": UNKNOWN_PRODUCER,
                 "ProducerEpoch": 0,
                 "TransactionResult": True,
-                "CoordinatorEpoch": 5 + later,
+                "CoordinatorEpoch": 5 + epoch_delta,
                 "Topics": [{"Name": topic, "PartitionIndexes": [partition]}],
             }
-            script.append(asks("WriteTxnMarkers", version, name, {"Markers": [marker]}))
-    script.append(asks("WriteTxnMarkers", 1, "none"))
+            script.append(api_step("WriteTxnMarkers", version, name, {"Markers": [marker]}))
+    script.append(api_step("WriteTxnMarkers", 1, "none"))
     return script
 
 
 def steps() -> list[Step]:
-    """In the order in which they are asked."""
     return [
-        create(7, "in-transaction", TOPIC, validate=False, Configs=KEPT),
-        made("for transactions", [TOPIC]),
-        produce(12, "outside of a transaction", batch([b"v"], timestamp_ms=STAMP), topic=TOPIC),
-        *wrong_producers(),
-        *first_protocol(),
-        *second_protocol(),
-        *listed(),
+        create(7, "in-transaction", TOPIC, validate=False, Configs=RETAIN_FOREVER),
+        wait_for_topics("for transactions", [TOPIC]),
+        produce(
+            12, "outside of a transaction", batch([b"v"], timestamp_ms=TIMESTAMP_MS), topic=TOPIC
+        ),
+        *invalid_inits(),
+        *protocol_v1(),
+        *protocol_v2(),
+        *list_steps(),
         *markers(),
     ]

@@ -18,12 +18,12 @@ if TYPE_CHECKING:
 
 
 def script() -> list[Step]:
-    """Everything, in order: later requests build on what earlier ones left."""
+    """Return all steps in order; later ones depend on earlier ones."""
     return [
         *script_admin.versions(),
-        *script_admin.topics_made(),
-        *script_groups.finding()[:1],
-        *script_admin.creating(),
+        *script_admin.create_test_topics(),
+        *script_groups.find_coordinator_steps()[:1],
+        *script_admin.create_topic_steps(),
         *script_admin.metadata(),
         *script_records.steps(),
         *script_groups.steps(),
@@ -33,6 +33,6 @@ def script() -> list[Step]:
         *script_security.steps(),
         *script_cluster.steps(),
         *script_admin.configs(),
-        *script_admin.changing(),
+        *script_admin.mutation_steps(),
         *script_records.last(),
     ]

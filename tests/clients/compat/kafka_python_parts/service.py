@@ -1,11 +1,11 @@
-"""`test.service`, which kafka-python's source distribution leaves out.
+"""A stub for `test.service`, which kafka-python's source distribution omits.
 
-Its integration tests need it by name; against a cluster that runs already they start nothing.
+Its integration tests import the module but start no broker when given an external cluster.
 """
 
 
 class ExternalService:
-    """A broker that somebody else started and will end."""
+    """An externally managed broker."""
 
     def __init__(self, host: str, port: int) -> None:
         self.host = host
@@ -15,11 +15,11 @@ class ExternalService:
         """Nothing to start."""
 
     def stop(self) -> None:
-        """Nothing to end."""
+        """Nothing to stop."""
 
 
 class SpawnedService:
     """A broker that the tests would start themselves."""
 
     def __init__(self, *_: object) -> None:
-        raise RuntimeError("these tests run against a cluster that is there")
+        raise RuntimeError("these tests require an external cluster")

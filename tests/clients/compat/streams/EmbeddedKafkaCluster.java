@@ -27,13 +27,11 @@ import org.apache.kafka.common.errors.UnknownTopicOrPartitionException;
 import org.apache.kafka.server.util.MockTime;
 
 /**
- * Stands in for the class of the same name in Kafka Streams' integration tests, which starts Apache
- * Kafka inside the tests' own process. This one asks `embedded.py` for a cluster of processes and
- * does the rest as any administrator would: through the Admin client.
+ * Replaces the class of the same name in the Kafka Streams integration tests. Instead of embedding
+ * Apache Kafka, it starts an external cluster with `embedded.py` and manages it with the Admin client.
  *
- * System properties: compat.start is the command to start a cluster, words separated by a line
- * feed; the number of nodes, a folder and the broker's properties follow. compat.folder is where
- * clusters may write.
+ * System properties: compat.start is the start command, one argument per line; the node count, a
+ * directory and the broker properties are appended. compat.folder is the working directory.
  */
 public class EmbeddedKafkaCluster {
     private static final int REQUEST_SECONDS = 60;
@@ -51,7 +49,7 @@ public class EmbeddedKafkaCluster {
         this(nodes, new Properties());
     }
 
-    public EmbeddedKafkaCluster(final int nodes, final Properties given) {
+    public EmbeddedKafkaCluster(final int nodes, final Properties overrides) {
         this.nodes = nodes;
         properties.put("auto.create.topics.enable", "true");
         properties.put("group.initial.rebalance.delay.ms", "0");
@@ -59,35 +57,35 @@ public class EmbeddedKafkaCluster {
         properties.put("group.streams.min.heartbeat.interval.ms", "100");
         properties.put("group.streams.min.session.timeout.ms", "100");
         properties.put("offsets.topic.num.partitions", "5");
-        given.forEach((key, value) -> properties.put(key.toString(), value.toString()));
-        // A topic's key, which Kafka's brokers pass over, and how soon they look at their logs.
+        overrides.forEach((key, value) -> properties.put(key.toString(), value.toString()));
+        // Drop a topic-level key that Kafka brokers ignore, and the log housekeeping intervals.
         properties.remove("file.delete.delay.ms");
         properties.remove("log.initial.task.delay.ms");
         properties.remove("log.retention.check.interval.ms");
     }
 
     public EmbeddedKafkaCluster(
-            final int nodes, final Properties given, final long mockTimeMillisStart) {
-        this(nodes, given);
+            final int nodes, final Properties overrides, final long mockTimeMillisStart) {
+        this(nodes, overrides);
     }
 
     public EmbeddedKafkaCluster(
             final int nodes,
-            final Properties given,
-            final Map<Integer, Map<String, String>> ofEachNode) {
-        this(nodes, given);
-        if (ofEachNode != null && !ofEachNode.isEmpty()) {
-            throw new UnsupportedOperationException("properties of single nodes: " + ofEachNode);
+            final Properties overrides,
+            final Map<Integer, Map<String, String>> perNodeOverrides) {
+        this(nodes, overrides);
+        if (perNodeOverrides != null && !perNodeOverrides.isEmpty()) {
+            throw new UnsupportedOperationException("per-node properties: " + perNodeOverrides);
         }
     }
 
     public EmbeddedKafkaCluster(
             final int nodes,
-            final Properties given,
-            final Map<Integer, Map<String, String>> ofEachNode,
+            final Properties overrides,
+            final Map<Integer, Map<String, String>> perNodeOverrides,
             final long mockTimeMillisStart,
             final long mockTimeNanoStart) {
-        this(nodes, given, ofEachNode);
+        this(nodes, overrides, perNodeOverrides);
     }
 
     public void start() {
@@ -109,7 +107,7 @@ public class EmbeddedKafkaCluster {
             throw new UncheckedIOException(error);
         }
         if (bootstrap == null) {
-            throw new IllegalStateException("no cluster: see standard error");
+            throw new IllegalStateException("the cluster failed to start; see standard error");
         }
         final Map<String, Object> config = new HashMap<>();
         config.put("bootstrap.servers", bootstrap);
@@ -117,7 +115,7 @@ public class EmbeddedKafkaCluster {
     }
 
     public void verifyClusterReadiness() {
-        done(admin.describeCluster().nodes());
+        await(admin.describeCluster().nodes());
     }
 
     public void stop() {
@@ -131,7 +129,7 @@ public class EmbeddedKafkaCluster {
             helper.getOutputStream().close();
             if (!helper.waitFor(STOP_SECONDS, TimeUnit.SECONDS)) {
                 helper.destroyForcibly();
-                throw new IllegalStateException("the cluster did not end");
+                throw new IllegalStateException("the cluster did not stop");
             }
         } catch (final IOException error) {
             throw new UncheckedIOException(error);
@@ -159,24 +157,24 @@ public class EmbeddedKafkaCluster {
         createTopic(topic, 1, 1);
     }
 
-    public void createTopic(final String topic, final int partitions, final int copies)
+    public void createTopic(final String topic, final int partitions, final int replicas)
             throws InterruptedException {
-        createTopic(topic, partitions, copies, Map.of());
+        createTopic(topic, partitions, replicas, Map.of());
     }
 
     public void createTopic(
             final String topic,
             final int partitions,
-            final int copies,
+            final int replicas,
             final Map<String, String> config)
             throws InterruptedException {
-        final NewTopic wanted = new NewTopic(topic, partitions, (short) copies).configs(config);
+        final NewTopic newTopic = new NewTopic(topic, partitions, (short) replicas).configs(config);
         try {
-            done(admin.createTopics(List.of(wanted)).all());
+            await(admin.createTopics(List.of(newTopic)).all());
         } catch (final TopicExistsException ignored) {
-            // As Kafka's own: classes create the topics of their parameterized tests again.
+            // Like the original: parameterized tests create the same topics repeatedly.
         }
-        for (int left = REQUEST_SECONDS * 10; !knows(topic, partitions); left--) {
+        for (int left = REQUEST_SECONDS * 10; !hasLeaders(topic, partitions); left--) {
             if (left == 0) {
                 throw new IllegalStateException(topic + " has no leaders");
             }
@@ -184,11 +182,11 @@ public class EmbeddedKafkaCluster {
         }
     }
 
-    private boolean knows(final String topic, final int partitions) {
+    private boolean hasLeaders(final String topic, final int partitions) {
         try {
-            final var found = done(admin.describeTopics(List.of(topic)).allTopicNames()).get(topic);
-            return found.partitions().size() == partitions
-                    && found.partitions().stream().allMatch(p -> p.leader() != null);
+            final var info = await(admin.describeTopics(List.of(topic)).allTopicNames()).get(topic);
+            return info.partitions().size() == partitions
+                    && info.partitions().stream().allMatch(p -> p.leader() != null);
         } catch (final UnknownTopicOrPartitionException error) {
             return false;
         }
@@ -201,22 +199,22 @@ public class EmbeddedKafkaCluster {
     public void deleteTopics(final String... topics) throws InterruptedException {
         for (final String topic : topics) {
             try {
-                done(admin.deleteTopics(List.of(topic)).all());
+                await(admin.deleteTopics(List.of(topic)).all());
             } catch (final UnknownTopicOrPartitionException ignored) {
                 continue;
             }
         }
-        for (int left = REQUEST_SECONDS * 10; anyOf(topics); left--) {
+        for (int left = REQUEST_SECONDS * 10; anyExists(topics); left--) {
             if (left == 0) {
-                throw new IllegalStateException("still there: " + Arrays.toString(topics));
+                throw new IllegalStateException("topics not deleted: " + Arrays.toString(topics));
             }
             Thread.sleep(100);
         }
     }
 
-    private boolean anyOf(final String... topics) {
-        final Collection<String> there = getAllTopicsInCluster();
-        return Arrays.stream(topics).anyMatch(there::contains);
+    private boolean anyExists(final String... topics) {
+        final Collection<String> existing = getAllTopicsInCluster();
+        return Arrays.stream(topics).anyMatch(existing::contains);
     }
 
     public void deleteAllTopics() throws InterruptedException {
@@ -225,17 +223,17 @@ public class EmbeddedKafkaCluster {
                 .toArray(String[]::new));
     }
 
-    public void waitForRemainingTopics(final long timeoutMs, final String... wanted)
+    public void waitForRemainingTopics(final long timeoutMs, final String... expected)
             throws InterruptedException {
         final long end = System.currentTimeMillis() + timeoutMs;
         while (true) {
-            final Set<String> there = getAllTopicsInCluster();
-            there.removeIf(topic -> topic.startsWith("__"));
-            if (there.equals(Set.of(wanted))) {
+            final Set<String> existing = getAllTopicsInCluster();
+            existing.removeIf(topic -> topic.startsWith("__"));
+            if (existing.equals(Set.of(expected))) {
                 return;
             }
             if (System.currentTimeMillis() > end) {
-                throw new AssertionError("topics " + there + ", not " + Arrays.toString(wanted));
+                throw new AssertionError("topics " + existing + ", not " + Arrays.toString(expected));
             }
             Thread.sleep(100);
         }
@@ -243,45 +241,45 @@ public class EmbeddedKafkaCluster {
 
     public Set<String> getAllTopicsInCluster() {
         final var options = new org.apache.kafka.clients.admin.ListTopicsOptions();
-        return new java.util.HashSet<>(done(admin.listTopics(options.listInternal(true)).names()));
+        return new java.util.HashSet<>(await(admin.listTopics(options.listInternal(true)).names()));
     }
 
     public Properties getLogConfig(final String topic) {
         final ConfigResource resource = new ConfigResource(ConfigResource.Type.TOPIC, topic);
-        final var config = done(admin.describeConfigs(List.of(resource)).all()).get(resource);
-        final Properties found = new Properties();
+        final var config = await(admin.describeConfigs(List.of(resource)).all()).get(resource);
+        final Properties logConfig = new Properties();
         config.entries().forEach(entry -> {
             if (entry.value() != null) {
-                found.put(entry.name(), entry.value());
+                logConfig.put(entry.name(), entry.value());
             }
         });
-        return found;
+        return logConfig;
     }
 
     public void setGroupSessionTimeout(final String group, final int milliseconds) {
-        setOfGroup(group, "streams.session.timeout.ms", milliseconds);
+        setGroupConfig(group, "streams.session.timeout.ms", milliseconds);
     }
 
     public void setGroupHeartbeatTimeout(final String group, final int milliseconds) {
-        setOfGroup(group, "streams.heartbeat.interval.ms", milliseconds);
+        setGroupConfig(group, "streams.heartbeat.interval.ms", milliseconds);
     }
 
     public void setGroupStandbyReplicas(final String group, final int replicas) {
-        setOfGroup(group, "streams.num.standby.replicas", replicas);
+        setGroupConfig(group, "streams.num.standby.replicas", replicas);
     }
 
     public void setGroupStreamsInitialRebalanceDelay(final String group, final int milliseconds) {
-        setOfGroup(group, "streams.initial.rebalance.delay.ms", milliseconds);
+        setGroupConfig(group, "streams.initial.rebalance.delay.ms", milliseconds);
     }
 
-    private void setOfGroup(final String group, final String key, final int value) {
+    private void setGroupConfig(final String group, final String key, final int value) {
         final ConfigResource resource = new ConfigResource(ConfigResource.Type.GROUP, group);
         final AlterConfigOp change = new AlterConfigOp(
                 new ConfigEntry(key, Integer.toString(value)), AlterConfigOp.OpType.SET);
-        done(admin.incrementalAlterConfigs(Map.of(resource, List.of(change))).all());
+        await(admin.incrementalAlterConfigs(Map.of(resource, List.of(change))).all());
     }
 
-    private static <T> T done(final KafkaFuture<T> future) {
+    private static <T> T await(final KafkaFuture<T> future) {
         try {
             return future.get(REQUEST_SECONDS, TimeUnit.SECONDS);
         } catch (final ExecutionException error) {

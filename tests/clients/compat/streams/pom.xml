@@ -1,5 +1,5 @@
 <?xml version="1.0" encoding="UTF-8"?>
-<!-- What Kafka Streams' own integration tests need to run; copied by dependency:copy-dependencies. -->
+<!-- Dependencies of the Kafka Streams integration tests. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <groupId>headrace</groupId>

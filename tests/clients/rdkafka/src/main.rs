@@ -1,5 +1,5 @@
-//! What a program with rdkafka (Rust) does, checked: `rdkafka-check BOOTSTRAP SCENARIO NAME…`.
-//! Exits with 0 when everything is as it should be; an assertion that fails says what is not.
+//! Checks a rust-rdkafka scenario: `rdkafka-check BOOTSTRAP SCENARIO NAME…`. Exits with 0 on
+//! success; otherwise prints the failed assertion.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -29,7 +29,7 @@ fn producer(bootstrap: &str, settings: &[(&str, &str)]) -> FutureProducer {
     config(bootstrap, settings).create().expect("a producer")
 }
 
-/// A member of the group that has read nothing yet and commits by hand.
+/// Creates a consumer that starts at the earliest offset and commits manually.
 fn consumer(bootstrap: &str, group: &str, settings: &[(&str, &str)]) -> StreamConsumer {
     let mut config = config(bootstrap, settings);
     config
@@ -41,28 +41,28 @@ fn consumer(bootstrap: &str, group: &str, settings: &[(&str, &str)]) -> StreamCo
         .expect("a consumer")
 }
 
-async fn send(to: &FutureProducer, topic: &str, partition: i32, value: &str) -> i64 {
+async fn send(producer: &FutureProducer, topic: &str, partition: i32, value: &str) -> i64 {
     let record = FutureRecord::<(), str>::to(topic)
         .partition(partition)
         .payload(value);
-    let sent = to.send(record, WAIT).await.expect("acknowledged");
+    let sent = producer.send(record, WAIT).await.expect("acknowledged");
     assert_eq!(sent.partition, partition);
     sent.offset
 }
 
-async fn read(from: &StreamConsumer, count: usize) -> Vec<OwnedMessage> {
-    let mut found = Vec::with_capacity(count);
-    while found.len() < count {
-        let next = tokio::time::timeout(WAIT, from.recv()).await;
-        let next = next.unwrap_or_else(|_| panic!("{} of {count} records", found.len()));
+async fn read(consumer: &StreamConsumer, count: usize) -> Vec<OwnedMessage> {
+    let mut messages = Vec::with_capacity(count);
+    while messages.len() < count {
+        let next = tokio::time::timeout(WAIT, consumer.recv()).await;
+        let next = next.unwrap_or_else(|_| panic!("{} of {count} records", messages.len()));
         match next {
-            Ok(message) => found.push(message.detach()),
-            // A topic made a moment ago may not be known to every broker yet.
+            Ok(message) => messages.push(message.detach()),
+            // A new topic may not have propagated to every broker yet.
             Err(KafkaError::MessageConsumption(RDKafkaErrorCode::UnknownTopicOrPartition)) => {}
             Err(error) => panic!("{error}"),
         }
     }
-    found
+    messages
 }
 
 fn text(message: &OwnedMessage) -> String {
@@ -76,15 +76,15 @@ async fn admin(bootstrap: &str, topic: &str) {
         .operation_timeout(Some(WAIT))
         .request_timeout(Some(WAIT));
     let new = NewTopic::new(topic, 2, TopicReplication::Fixed(3)).set("retention.ms", "86400000");
-    let made = admin
+    let created = admin
         .create_topics([&new], &options)
         .await
-        .expect("an answer");
-    assert_eq!(made, [Ok(topic.to_owned())]);
+        .expect("a response");
+    assert_eq!(created, [Ok(topic.to_owned())]);
     let again = admin
         .create_topics([&new], &options)
         .await
-        .expect("an answer");
+        .expect("a response");
     assert_eq!(
         again,
         [Err((
@@ -96,13 +96,13 @@ async fn admin(bootstrap: &str, topic: &str) {
     let grown = admin
         .create_partitions([&more], &options)
         .await
-        .expect("an answer");
+        .expect("a response");
     assert_eq!(grown, [Ok(topic.to_owned())]);
     let described = admin
         .describe_configs([&ResourceSpecifier::Topic(topic)], &options)
         .await;
     let described = described
-        .expect("an answer")
+        .expect("a response")
         .remove(0)
         .expect("the topic's configuration");
     assert_eq!(
@@ -115,15 +115,15 @@ async fn admin(bootstrap: &str, topic: &str) {
     );
     let metadata = admin.inner().fetch_metadata(None, WAIT).expect("metadata");
     assert_eq!(metadata.brokers().len(), bootstrap.split(',').count());
-    assert!(metadata.topics().iter().any(|found| found.name() == topic));
+    assert!(metadata.topics().iter().any(|listed| listed.name() == topic));
     let deleted = admin
         .delete_topics(&[topic], &options)
         .await
-        .expect("an answer");
+        .expect("a response");
     assert_eq!(deleted, [Ok(topic.to_owned())]);
 }
 
-/// Every codec, keys, headers and null values come back as they were sent; the end is known.
+/// Round-trips keys, headers and null values with each codec, and checks the watermarks.
 async fn records(bootstrap: &str, topic: &str, group: &str) {
     for codec in CODECS {
         let producer = producer(
@@ -148,17 +148,17 @@ async fn records(bootstrap: &str, topic: &str, group: &str) {
             .send(record.headers(headers), WAIT)
             .await
             .expect("acknowledged");
-        let marker = FutureRecord::<str, str>::to(topic).partition(1).key(codec);
-        producer.send(marker, WAIT).await.expect("acknowledged");
+        let tombstone = FutureRecord::<str, str>::to(topic).partition(1).key(codec);
+        producer.send(tombstone, WAIT).await.expect("acknowledged");
     }
     let consumer = consumer(bootstrap, group, &[]);
     consumer.subscribe(&[topic]).expect("a subscription");
-    let found = read(&consumer, 2 * CODECS.len()).await;
-    let (first, second): (Vec<_>, Vec<_>) = found.into_iter().partition(|m| m.partition() == 0);
-    for (at, (message, codec)) in (0..).zip(first.iter().zip(CODECS)) {
+    let messages = read(&consumer, 2 * CODECS.len()).await;
+    let (first, second): (Vec<_>, Vec<_>) = messages.into_iter().partition(|m| m.partition() == 0);
+    for (offset, (message, codec)) in (0..).zip(first.iter().zip(CODECS)) {
         assert_eq!(
             (message.offset(), message.key()),
-            (at, Some(codec.as_bytes()))
+            (offset, Some(codec.as_bytes()))
         );
         assert_eq!(text(message), codec.repeat(200));
         let headers = message.headers().expect("headers");
@@ -166,13 +166,13 @@ async fn records(bootstrap: &str, topic: &str, group: &str) {
         assert_eq!(headers.get(1).value, None);
     }
     assert!(second.iter().all(|message| message.payload().is_none()));
-    let ends = consumer
+    let watermarks = consumer
         .fetch_watermarks(topic, 0, WAIT)
         .expect("watermarks");
-    assert_eq!(ends, (0, CODECS.len() as i64));
+    assert_eq!(watermarks, (0, CODECS.len() as i64));
 }
 
-/// A committed offset is where the group's next member begins, by either protocol.
+/// A new member starts at the committed offset, or at the earliest if there is none.
 async fn groups(bootstrap: &str, topic: &str, group: &str) {
     let producer = producer(bootstrap, &[]);
     for value in ["a", "b", "c"] {
@@ -192,12 +192,12 @@ async fn groups(bootstrap: &str, topic: &str, group: &str) {
         }
         let member = consumer(bootstrap, group, &[("group.protocol", protocol)]);
         member.subscribe(&[topic]).expect("a subscription");
-        let found = read(&member, 1).await;
-        assert_eq!(text(&found[0]), expected, "{protocol}");
+        let messages = read(&member, 1).await;
+        assert_eq!(text(&messages[0]), expected, "{protocol}");
     }
 }
 
-/// Records and offsets of a committed transaction are seen, those of an aborted one are not.
+/// Only the records and offsets of committed transactions are visible.
 async fn transactions(bootstrap: &str, source: &str, sink: &str, group: &str) {
     let plain = producer(bootstrap, &[]);
     send(&plain, source, 0, "in").await;
@@ -216,10 +216,10 @@ async fn transactions(bootstrap: &str, source: &str, sink: &str, group: &str) {
     let mut next = TopicPartitionList::new();
     next.add_partition_offset(source, 0, Offset::Offset(1))
         .expect("an offset");
-    let member_of = member.group_metadata().expect("a member");
+    let metadata = member.group_metadata().expect("a member");
     producer
-        .send_offsets_to_transaction(&next, &member_of, WAIT)
-        .expect("taken");
+        .send_offsets_to_transaction(&next, &metadata, WAIT)
+        .expect("offsets sent");
     producer.commit_transaction(WAIT).expect("committed");
 
     for (level, expected) in [
@@ -235,23 +235,23 @@ async fn transactions(bootstrap: &str, source: &str, sink: &str, group: &str) {
         all.add_partition_offset(sink, 0, Offset::Beginning)
             .expect("an offset");
         reader.assign(&all).expect("assigned");
-        let found: Vec<_> = read(&reader, expected.len())
+        let messages: Vec<_> = read(&reader, expected.len())
             .await
             .iter()
             .map(text)
             .collect();
-        assert_eq!(found, expected, "{level}");
+        assert_eq!(messages, expected, "{level}");
     }
-    let asked = TopicPartitionList::from_topic_map(&std::collections::HashMap::from([(
+    let partitions = TopicPartitionList::from_topic_map(&std::collections::HashMap::from([(
         (source.to_owned(), 0),
         Offset::Invalid,
     )]))
     .expect("a list");
-    let committed = member.committed_offsets(asked, WAIT).expect("offsets");
+    let committed = member.committed_offsets(partitions, WAIT).expect("offsets");
     let committed: BTreeMap<_, _> = committed
         .elements()
         .iter()
-        .map(|one| (one.topic().to_owned(), one.offset()))
+        .map(|element| (element.topic().to_owned(), element.offset()))
         .collect();
     assert_eq!(
         committed,

@@ -1,4 +1,4 @@
-"""Password logins: throttling, password changes, and what a login reveals about users."""
+"""Password authentication: throttling, password changes and user enumeration."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ SHA_256, SHA_512 = ScramMechanism.SCRAM_SHA_256, ScramMechanism.SCRAM_SHA_512
 
 
 def accepted(cluster, user: str, password: str) -> set[bool]:
-    """Whether PLAIN and the HTTP ports accept the password: one value if they agree."""
+    """Return the set of authentication results across SASL/PLAIN and the HTTP listeners."""
     with start_login(cluster, "PLAIN", f"\0{user}\0{password}") as connection:
         results = {login_response(connection)[0] == 0}
     for port, path in (("admin", "/v1/brokers"), ("registry", "/subjects"), ("proxy", "/topics")):
