@@ -36,17 +36,17 @@ SETTLE_S = 30
 
 
 @contextmanager
-def cluster(folder: str, nodes: int) -> Iterator[dict[str, str]]:
+def cluster(directory: str, nodes: int) -> Iterator[dict[str, str]]:
     """Run a dev cluster; yield its bootstrap servers and first console and admin addresses."""
     command = [sys.executable, "-m", "headrace", "dev"]
-    options = ("--nodes", str(nodes), "--dir", folder, "--base-port", "0", "--format", "json")
+    options = ("--nodes", str(nodes), "--dir", directory, "--base-port", "0", "--format", "json")
     up = subprocess.run([*command, "up", *options], check=True, capture_output=True, text=True)
     info = json.loads(up.stdout)
     try:
         first = info["nodes"][0]
         yield {key: first[key] for key in ("console", "admin")} | {"bootstrap": info["bootstrap"]}
     finally:
-        subprocess.run([*command, "down", "--dir", folder, "--wipe"], check=True, timeout=600)
+        subprocess.run([*command, "down", "--dir", directory, "--wipe"], check=True, timeout=600)
 
 
 def visit(client: httpx.Client, page: str) -> tuple[float, int]:
@@ -99,7 +99,7 @@ def main() -> None:
     parser.add_argument("--partitions", type=int, default=20, help="partitions per topic")
     options = parser.parse_args()
     scratch = tempfile.TemporaryDirectory(prefix="headrace-console-")
-    with scratch as folder, cluster(str(Path(folder) / "nodes"), options.nodes) as addresses:
+    with scratch as directory, cluster(str(Path(directory) / "nodes"), options.nodes) as addresses:
         measure(addresses)
         empty = measure(addresses)
         started = time.monotonic()

@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING
 
 import loads
 import peer
-from machine import prefaulted_memory, autogroup_disabled
+from machine import autogroup_disabled, prefaulted_memory
 from systems import SIDES, exit_on_signals, running
 from workloads import SMALL
 

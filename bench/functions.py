@@ -26,7 +26,7 @@ from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
 import loads
 from headrace.cli.dev.ports import port_plan
 from headrace.cli.transform.project import FUNCTION
-from machine import prefaulted_memory, autogroup_disabled
+from machine import autogroup_disabled, prefaulted_memory
 from scrubber import GROUP
 from systems import HEADRACE_BASE_PORT, SIDES, cpu_seconds, exit_on_signals, rss_mib, running
 
@@ -105,7 +105,7 @@ def children(pids: list[int]) -> list[int]:
 
 
 @contextlib.contextmanager
-def as_transform(_: Cluster, folder: Path, source: str, target: str) -> Iterator[str]:
+def as_transform(_: Cluster, directory: Path, source: str, target: str) -> Iterator[str]:
     """Deploy the function as a transform and yield its group ID."""
     ports = port_plan(HEADRACE_BASE_PORT, 3)[0]
     name = f"scrub-{source}"
@@ -117,7 +117,7 @@ def as_transform(_: Cluster, folder: Path, source: str, target: str) -> Iterator
         subprocess.run([*command, *admin], check=True, env=env, stdout=subprocess.DEVNULL)
 
     options = ["--name", name, "-i", source, "-o", target, "--from-offset", "+0"]
-    run("deploy", str(folder / "transform.py"), *options)
+    run("deploy", str(directory / "transform.py"), *options)
     try:
         yield f"headrace.transform.{name}"
     finally:
@@ -125,11 +125,11 @@ def as_transform(_: Cluster, folder: Path, source: str, target: str) -> Iterator
 
 
 @contextlib.contextmanager
-def as_process(cluster: Cluster, folder: Path, source: str, target: str) -> Iterator[str]:
+def as_process(cluster: Cluster, directory: Path, source: str, target: str) -> Iterator[str]:
     """Run the function in an external process and yield its group ID."""
     program = [sys.executable, str(ROOT / "bench/scrubber.py"), cluster.bootstrap, source, target]
     env = os.environ | {"PYTHONPATH": str(ROOT / "broker")}
-    process = subprocess.Popen([*program, str(folder)], env=env)
+    process = subprocess.Popen([*program, str(directory)], env=env)
     cluster.pids.append(process.pid)
     try:
         yield GROUP
@@ -203,29 +203,29 @@ def latency(cluster: Cluster, source: str, target: str) -> dict[str, float]:
     }
 
 
-def measure(system: str, folder: Path, records: int) -> dict[str, float]:
+def measure(system: str, directory: Path, records: int) -> dict[str, float]:
     """Measure one system, after warming it up with a first backlog."""
     run = as_transform if system == "headrace" else as_process
     metrics: dict[str, float] = {}
-    with running(SIDES[system].system, folder / system) as cluster:
+    with running(SIDES[system].system, directory / system) as cluster:
         for phase in ("warm", "cold"):
             source, target = f"{phase}-orders", f"{phase}-clean"
             for topic in (source, target):
                 cluster.create(topic, PARTITIONS, SIDES[system].topic)
             fill(cluster, source, records)
-            with run(cluster, folder, source, target) as group:
+            with run(cluster, directory, source, target) as group:
                 metrics = throughput(cluster, group, source, records)
                 metrics |= latency(cluster, source, target)
     return metrics
 
 
-def interference(folder: Path, repeat: int) -> float:
+def interference(directory: Path, repeat: int) -> float:
     """Return the ratio of produce p99 with and without a CPU-bound transform."""
-    burn_dir = folder / "burn"
+    burn_dir = directory / "burn"
     burn_dir.mkdir()
     (burn_dir / "transform.py").write_text(BURN)
     baseline, contended = [], []
-    with running("headrace", folder / "neighbours") as cluster:
+    with running("headrace", directory / "neighbours") as cluster:
         for topic in ("load", "burnt", "ashes"):
             cluster.create(topic, PARTITIONS, {})
         fill(cluster, "burnt", 50_000)
@@ -254,12 +254,12 @@ def main() -> None:
     metrics: dict[str, list[float]] = {}
     scratch = tempfile.TemporaryDirectory(prefix="headrace-transforms-")
     with scratch as name, autogroup_disabled(), prefaulted_memory(Path(name)):
-        folder = Path(name)
-        (folder / "transform.py").write_text(SCRUB)
+        directory = Path(name)
+        (directory / "transform.py").write_text(SCRUB)
         if options.only != "neighbours":
             for _ in range(options.repeat):
-                ours = measure("headrace", folder, options.records)
-                theirs = measure("kafka", folder, options.records)
+                ours = measure("headrace", directory, options.records)
+                theirs = measure("kafka", directory, options.records)
                 for metric, value in ours.items():
                     metrics.setdefault(f"{metric}", []).append(value)
                     metrics.setdefault(f"{metric}, relative to Apache Kafka", []).append(
@@ -267,7 +267,7 @@ def main() -> None:
                     )
         if options.only != "function":
             metrics["produce p99, with / without a CPU-bound transform"] = [
-                interference(folder, options.repeat)
+                interference(directory, options.repeat)
             ]
     for metric, values in metrics.items():
         spread = f"({min(values):.3g} to {max(values):.3g})" if len(values) > 1 else ""

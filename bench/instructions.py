@@ -100,7 +100,7 @@ def main() -> int:
     tolerance = TOLERANCE if same_compiler else OTHER_COMPILER_TOLERANCE
     if not same_compiler:
         print(
-            f"the baseline is from rustc {baseline['rustc']}, not {version}; tolerance {tolerance:.0%}"
+            f"baseline is from rustc {baseline['rustc']}, not {version}; tolerance {tolerance:.0%}"
         )
     deviations = compare(counts, baseline["instructions"], tolerance)
     for line in deviations:

@@ -62,10 +62,10 @@ def run(mode: str, bootstrap: str, topic: str, **options: float) -> LoadStats:
     return result(start(mode, bootstrap, topic, **options))
 
 
-def floor(folder: Path, **options: float) -> LoadStats:
-    """Measure the broker-less baseline on the disk that holds `folder`."""
+def floor(directory: Path, **options: float) -> LoadStats:
+    """Measure the broker-less baseline on the disk that holds `directory`."""
     command = [str(peer.cache_folder() / "rdkafka/release/headrace-load"), "floor"]
-    command += ["--folder", str(folder)]
+    command += ["--folder", str(directory)]
     for name, value in options.items():
         command += [f"--{name.replace('_', '-')}", str(value)]
     return result(subprocess.Popen(command, stdout=subprocess.PIPE, text=True))

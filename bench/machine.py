@@ -51,14 +51,14 @@ def _set(parameter: Path, value: str) -> Iterator[None]:
 
 
 @contextlib.contextmanager
-def prefaulted_memory(folder: Path) -> Iterator[bool]:
+def prefaulted_memory(directory: Path) -> Iterator[bool]:
     """Keep working memory backed by the hypervisor, and yield whether that succeeded.
 
     A VM may return free pages to its host within seconds, and faulting them back in is 20 to 100
     times slower (page cache writes at 100 MB/s instead of 2 GB/s). The kernel uses such pages while
     it has any, so run order would dominate the results. To prevent that, this reserves the memory
     beyond `WORKING_BYTES` as unused huge pages, prefaults the rest by reading a sparse file in
-    `folder`, and delays free page reporting by a minute. Requires root and kernel support. The
+    `directory`, and delays free page reporting by a minute. Requires root and kernel support. The
     settings are restored on exit.
     """
     if not REPORTING.is_dir():
@@ -74,7 +74,7 @@ def prefaulted_memory(folder: Path) -> Iterator[bool]:
             # The kernel may allocate fewer than requested.
             reserved = HUGE_PAGES.read_text(encoding="ascii").strip() == pages
         if reserved:
-            _fill_page_cache(folder / "hole")
+            _fill_page_cache(directory / "hole")
         yield reserved
 
 
@@ -104,12 +104,12 @@ def cpu_ticks() -> tuple[int, int]:
     return ticks[7], sum(ticks)
 
 
-def evict_page_cache(folders: list[Path]) -> None:
+def evict_page_cache(data_dirs: list[Path]) -> None:
     """Evict segment files from the page cache, so that reads hit the disk."""
     os.sync()
-    for folder in folders:
+    for directory in data_dirs:
         # Files of deleted topics may disappear during the walk.
-        for base, _, names in os.walk(folder):
+        for base, _, names in os.walk(directory):
             for name in names:
                 with contextlib.suppress(FileNotFoundError):
                     _evict(Path(base) / name)

@@ -23,7 +23,7 @@ import httpx
 
 import loads
 from headrace.cli.dev.ports import port_plan
-from machine import prefaulted_memory, autogroup_disabled
+from machine import autogroup_disabled, prefaulted_memory
 from systems import HEADRACE_BASE_PORT, SIDES, exit_on_signals, running
 
 if TYPE_CHECKING:
@@ -39,11 +39,11 @@ HEALTH_CHECKS = 200
 MS = {"us": 0.001, "ms": 1.0, "s": 1_000.0}
 
 
-def wrk(url: str, folder: Path, records: int, size: int, seconds: float) -> dict[str, float]:
+def wrk(url: str, directory: Path, records: int, size: int, seconds: float) -> dict[str, float]:
     """Produce over HTTP with `records` records per request, one request per connection."""
     value = "x" * (size - 2)
     body = json.dumps({"records": [{"value": value}] * records}, separators=(",", ":"))
-    script = folder / "write.lua"
+    script = directory / "write.lua"
     script.write_text(
         'wrk.method = "POST"\n'
         'wrk.headers["Content-Type"] = "application/vnd.kafka.json.v2+json"\n'
@@ -128,16 +128,16 @@ def main() -> None:
 
     scratch = tempfile.TemporaryDirectory(prefix="headrace-proxy-")
     with scratch as name, autogroup_disabled(), prefaulted_memory(Path(name)):
-        folder = Path(name)
+        directory = Path(name)
         side = SIDES["headrace"]
         ports = port_plan(HEADRACE_BASE_PORT, 3)[0]
         url, admin = f"http://127.0.0.1:{ports.proxy}", f"127.0.0.1:{ports.admin}"
-        with running(side.system, folder / "cluster") as cluster:
+        with running(side.system, directory / "cluster") as cluster:
             cluster.create(TOPIC, 12, side.topic)
             cluster.create(EVENT_TOPIC, 1, side.topic)
-            wrk(url, folder, 1, 100, 2)
+            wrk(url, directory, 1, 100, 2)
             for _ in range(options.repeat):
-                http = wrk(url, folder, 1, 100, options.seconds)
+                http = wrk(url, directory, 1, 100, options.seconds)
                 kafka = native(cluster.bootstrap, options.seconds, **SMALL)
                 record("one record per request: records_s", http["records_s"])
                 record(
@@ -145,7 +145,7 @@ def main() -> None:
                     http["records_s"] / kafka["records_s"],
                 )
                 record("one record per request: p99 / native", http["p99_ms"] / kafka["p99_ms"])
-                http = wrk(url, folder, BATCH, 1024, options.seconds)
+                http = wrk(url, directory, BATCH, 1024, options.seconds)
                 kafka = native(cluster.bootstrap, options.seconds, bytes=1024)
                 record(
                     f"{BATCH} records of 1 KB per request: throughput / native",

@@ -27,12 +27,12 @@ import encryption
 import loads
 import peer
 import report as reports
-from machine import cpu_ticks, prefaulted_memory, autogroup_disabled
+from machine import autogroup_disabled, cpu_ticks, prefaulted_memory
 from systems import BEFORE_VARIABLE, FIRST_TOPIC, SIDES, Cluster, Side, exit_on_signals, running
 from workloads import (
-    STANDARD,
     LONG,
     ONCE_PER_SYSTEM,
+    STANDARD,
     Curves,
     Metrics,
     Plan,
@@ -145,11 +145,11 @@ class Bench:
         metrics = {f"{name}_ms": value for name, value in single["latency"]["ms"].items()}
         return {"mb_s": full["mb_s"]} | metrics
 
-    def start(self, system: str, folder: Path) -> None:
+    def start(self, system: str, directory: Path) -> None:
         """Measure startup and failover of a new cluster, then single-node startup."""
         if FAILOVER in self.names:
             log(f"  {FAILOVER}: {system}")
-            with running(system, folder, secondary=True) as cluster:
+            with running(system, directory, secondary=True) as cluster:
                 time.sleep(SETTLE_SECONDS)
                 startup = {
                     "start_seconds": cluster.start_seconds,
@@ -159,26 +159,26 @@ class Bench:
                 self.add(system, startup | {f"{FAILOVER} gap_ms": gap_ms})
         if START in self.names:
             log(f"  {START}: {system}")
-            with running(system, folder, 1, secondary=True) as node:
+            with running(system, directory, 1, secondary=True) as node:
                 self.add(system, {f"{START} one node seconds": node.start_seconds})
 
-    def restart(self, system: str, folder: Path) -> None:
+    def restart(self, system: str, directory: Path) -> None:
         """Measure how long a single node with a large log takes to restart."""
         if RESTART not in self.names:
             return
         log(f"  {RESTART}: {system}, {self.options.restart_gb:g} GB")
         try:
-            with running(system, folder, 1, keep=True, secondary=True) as node:
+            with running(system, directory, 1, keep=True, secondary=True) as node:
                 # Startup is complete when every partition of this topic accepts a record.
                 records = int(self.options.restart_gb * 1e9 / RESTART_RECORD_BYTES)
                 loads.run(
                     *("write", node.bootstrap, FIRST_TOPIC),
                     bytes=RESTART_RECORD_BYTES, records=records, warm_seconds=0, seconds=1500,
                 )  # fmt: skip
-            with running(system, folder, 1, keep=True, secondary=True) as node:
+            with running(system, directory, 1, keep=True, secondary=True) as node:
                 self.add(system, {f"{RESTART} seconds": node.start_seconds})
         finally:
-            shutil.rmtree(folder, ignore_errors=True)
+            shutil.rmtree(directory, ignore_errors=True)
 
     def add(self, system: str, measured: Metrics) -> None:
         """Add system-wide metrics to the current repetition of each of the system's sides."""

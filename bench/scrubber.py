@@ -22,8 +22,8 @@ RECORDS = 10_000
 
 
 def main() -> None:
-    bootstrap, source, target, folder = sys.argv[1:]
-    sys.path.insert(0, folder)
+    bootstrap, source, target, directory = sys.argv[1:]
+    sys.path.insert(0, directory)
     transform = importlib.import_module("transform").transform
     consumer = Consumer(
         {

@@ -94,7 +94,7 @@ class Cluster:
     system: str
     bootstrap: str
     pids: list[int]
-    folders: list[Path]
+    data_dirs: list[Path]
     node_ids: list[int]
     start_seconds: float
 
@@ -306,21 +306,21 @@ def start_time(pid: int) -> float:
 
 @contextlib.contextmanager
 def running(
-    system: str, folder: Path, nodes: int = 3, *, keep: bool = False, secondary: bool = False
+    system: str, directory: Path, nodes: int = 3, *, keep: bool = False, secondary: bool = False
 ) -> Iterator[Cluster]:
-    """Run a cluster in `folder`.
+    """Run a cluster in `directory`.
 
     `keep` reuses and preserves its data. `secondary` selects ports that do not conflict with the
     suspended main clusters.
     """
     start = _kafka if system == "kafka" else partial(_headrace, system)
-    with start(folder, nodes, keep, SECONDARY_PORT_OFFSET if secondary else 0) as cluster:
+    with start(directory, nodes, keep, SECONDARY_PORT_OFFSET if secondary else 0) as cluster:
         yield cluster
 
 
 @contextlib.contextmanager
 def _headrace(
-    system: str, folder: Path, nodes: int, keep: bool, port_offset: int
+    system: str, directory: Path, nodes: int, keep: bool, port_offset: int
 ) -> Iterator[Cluster]:
     checkout, base_port = Path(__file__).parents[1], HEADRACE_BASE_PORT + port_offset
     if system == "before":
@@ -328,8 +328,8 @@ def _headrace(
         base_port = BEFORE_BASE_PORT + port_offset
     command = [sys.executable, "-m", "headrace", "dev"]
     env = os.environ | {"PYTHONPATH": str(checkout / "broker")}
-    up = ["up", "--dir", str(folder)]
-    if not (folder / "cluster.json").exists():
+    up = ["up", "--dir", str(directory)]
+    if not (directory / "cluster.json").exists():
         up += ["--nodes", str(nodes), "--base-port", str(base_port)]
         for key, value in (HEADRACE_SETTINGS | encryption.headrace_settings()).items():
             up += ["--set", f"{key}={value}"]
@@ -353,17 +353,17 @@ def _headrace(
             ready_at - min(start_time(node["pid"]) for node in members),
         )
     finally:
-        down = [*command, "down", "--dir", str(folder), *([] if keep else ["--wipe"])]
+        down = [*command, "down", "--dir", str(directory), *([] if keep else ["--wipe"])]
         # If startup was interrupted, there may be nothing to stop.
-        if (folder / "cluster.json").exists():
+        if (directory / "cluster.json").exists():
             subprocess.run(down, check=True, stdout=subprocess.DEVNULL, env=env)
 
 
 @contextlib.contextmanager
-def _kafka(folder: Path, nodes: int, keep: bool, port_offset: int) -> Iterator[Cluster]:
-    cluster = peer.KafkaPeer(folder, peer.assemble(peer.cache_folder()), nodes)
+def _kafka(directory: Path, nodes: int, keep: bool, port_offset: int) -> Iterator[Cluster]:
+    cluster = peer.KafkaPeer(directory, peer.assemble(peer.cache_folder()), nodes)
     cluster.base_port += port_offset
-    if not (keep and folder.exists()):
+    if not (keep and directory.exists()):
         cluster.format()
     try:
         with readiness_probe(cluster.ports) as wait_until_ready:
@@ -373,7 +373,7 @@ def _kafka(folder: Path, nodes: int, keep: bool, port_offset: int) -> Iterator[C
             "kafka",
             cluster.bootstrap,
             cluster.pids,
-            [folder / f"node{position}" / "data" for position in range(nodes)],
+            [directory / f"node{position}" / "data" for position in range(nodes)],
             [position + 1 for position in range(nodes)],
             ready_at - min(map(start_time, cluster.pids)),
         )

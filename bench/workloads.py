@@ -91,7 +91,7 @@ class Run:
 
         Evict them from the page cache first, because Kafka keeps deleted files for a minute.
         """
-        evict_page_cache(self.cluster.folders)
+        evict_page_cache(self.cluster.data_dirs)
         while self.topics:
             self.cluster.delete(self.topics.pop())
 
@@ -160,7 +160,7 @@ def catch_up(run: Run) -> Metrics:
     topic = run.topic("d", 12)
     stats = run.write(topic, seconds=run.plan.seconds * 2, warm_seconds=0)
     backlog = int(stats["records"])
-    evict_page_cache(run.cluster.folders)
+    evict_page_cache(run.cluster.data_dirs)
     rate = STEP_RECORDS / 4
     steady = loads.start(
         *("open", run.cluster.bootstrap, topic),
@@ -271,7 +271,7 @@ def backlog(run: Run) -> Metrics:
     topic = run.topic("y", 12)
     records = BACKLOG_BYTES // run.plan.record_bytes
     run.write(topic, records=records, seconds=600, warm_seconds=0)
-    evict_page_cache(run.cluster.folders)
+    evict_page_cache(run.cluster.data_dirs)
     steady = loads.start(
         *("open", run.cluster.bootstrap, topic),
         bytes=run.plan.record_bytes, rate=2000, seconds=60, linger_ms=0,
@@ -328,7 +328,7 @@ def warm_up(cluster: Cluster, plan: Plan, log: Callable[[str], None]) -> float:
         compiling = cluster.jit_seconds() - compiling
         rounds.append(Round(stats["records_s"], compiling / (cluster.cpu_seconds() - cpu_before)))
         log(f"  {stats['records_s']:.0f} records/s, compiling {rounds[-1].compiling:.0%}")
-        evict_page_cache(cluster.folders)
+        evict_page_cache(cluster.data_dirs)
     loads.run(
         *("write", cluster.bootstrap, "warm-up"),
         bytes=100, linger_ms=0, producers=10, in_flight=IN_FLIGHT, seconds=4, warm_seconds=1,

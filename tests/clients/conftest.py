@@ -6,7 +6,7 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 import pytest
-from anyrequest import ask
+from anyrequest import send_request
 from kafka.protocol.admin import IncrementalAlterConfigsRequest
 from rawkafka import RawConnection
 from records import eventually
@@ -57,7 +57,9 @@ def set_property(bootstrap: str) -> Iterator[SetProperty]:
         resource = {"resource_type": BROKERS, "resource_name": "", "configs": [change]}
         with RawConnection(bootstrap.split(",", maxsplit=1)[0]) as broker:
             fields = {"resources": [resource], "validate_only": False}
-            (response,) = ask(broker, IncrementalAlterConfigsRequest, 1, **fields).responses
+            (response,) = send_request(
+                broker, IncrementalAlterConfigsRequest, 1, **fields
+            ).responses
         assert response.error_code == 0, response.error_message
         changed.add(key)
 

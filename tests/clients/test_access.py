@@ -17,7 +17,7 @@ from securedcluster import (
     as_ann,
     create,
     deliver,
-    java_login,
+    java_client_config,
     settings,
 )
 
@@ -129,7 +129,7 @@ def test_role_grants_permissions_to_its_members(secured):
     assert deliver(as_ann(secured)).code() == KafkaError.TOPIC_AUTHORIZATION_FAILED
     headrace("role", "delete", "writers", *flags)
     assert "writers" not in headrace("acl", "list", *flags)
-    with pytest.raises(AssertionError, match="role .writers. not found"):
+    with pytest.raises(AssertionError, match=r"role .writers. not found"):
         headrace("role", "assign", "writers", "ann", *flags)
 
 
@@ -163,11 +163,13 @@ def test_delegation_token_authenticates_as_its_owner(secured, tmp_path):
     def login(user: str, password: str, extra: str = "") -> str:
         """Write a config file for Kafka's tools."""
         options = f'username="{user}" password="{password}"{extra}'
-        return java_login(secured, tmp_path / f"{user}.properties", "SCRAM-SHA-256", options)
+        return java_client_config(
+            secured, tmp_path / f"{user}.properties", "SCRAM-SHA-256", options
+        )
 
     def run_tool(tool: str, config: str, *args: str, status: int | None = 0) -> str:
-        args = ("--bootstrap-server", secured.bootstrap, "--command-config", config)
-        completed = tools.run(f"org.apache.kafka.tools.{tool}", *args, *args, status=status)
+        connection = ("--bootstrap-server", secured.bootstrap, "--command-config", config)
+        completed = tools.run(f"org.apache.kafka.tools.{tool}", *connection, *args, status=status)
         return completed.stdout + completed.stderr
 
     ann = login("ann", PASSWORD)
@@ -177,8 +179,10 @@ def test_delegation_token_authenticates_as_its_owner(secured, tmp_path):
     token, hmac, owner = row.split()[:3]
     assert owner == "User:ann"
     for principal in ("User:ann", "User:bob"):
-        output = ("--describe", "--owner-principal", principal)
-        assert token in run_tool("DelegationTokenCommand", ann, *output), "by owner and by renewer"
+        describe = ("--describe", "--owner-principal", principal)
+        assert token in run_tool("DelegationTokenCommand", ann, *describe), (
+            "by owner and by renewer"
+        )
     assert "tokens : 0" in run_tool("DelegationTokenCommand", ann, "--describe"), "same as Kafka"
     delegate = login(token, hmac, ' tokenauth="true"')
     assert TOPIC in run_tool("TopicCommand", delegate, "--list").split()

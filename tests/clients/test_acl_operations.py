@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 ROOT = Path(__file__).parents[2]
-sys.path[:0] = [str(ROOT / "tests/clients" / folder) for folder in ("compat", "oracle")]
+sys.path[:0] = [str(ROOT / "tests/clients" / directory) for directory in ("compat", "oracle")]
 
 import script_admin  # noqa: E402
 from clusters import ClusterSpec, running  # noqa: E402
@@ -120,10 +120,10 @@ def probe_steps() -> list[Step]:
     ]
 
 
-def replay(target: str, messages: Messages, folder: Path) -> dict[str, Body | str]:
+def replay(target: str, messages: Messages, directory: Path) -> dict[str, Body | str]:
     """Return one broker's responses to a client that has each permission in turn."""
     responses: dict[str, Body | str] = {}
-    with running(target, SPECS[target], folder) as cluster:
+    with running(target, SPECS[target], directory) as cluster:
         operator = Conversation(messages, cluster.addresses[0], OPERATOR)
         client = Conversation(messages, cluster.addresses[0], CLIENT)
         # Create the resources and state that the steps refer to.

@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from anyrequest import ask, fetch, list_offset, produce, send
+from anyrequest import fetch, list_offset, produce, send, send_request
 from confluent_kafka import ConsumerGroupTopicPartitions, KafkaError, TopicPartition
 from confluent_kafka.admin import (
     AclBinding,
@@ -84,8 +84,10 @@ def test_each_denial_is_reported_once(secured, mode):
     set_properties(secured, {"authorization": mode, "auto.create.topics.enable": True})
     with connect(secured, user) as connection:
         topics = [{"name": name} for name in ("a", "b", "a")]
-        ask(connection, MetadataRequest, 9, topics=topics, allow_auto_topic_creation=False)
-        ask(connection, MetadataRequest, 9, topics=[{"name": user}], allow_auto_topic_creation=True)
+        send_request(connection, MetadataRequest, 9, topics=topics, allow_auto_topic_creation=False)
+        send_request(
+            connection, MetadataRequest, 9, topics=[{"name": user}], allow_auto_topic_creation=True
+        )
         produce(connection, TOPIC, batch([b"value"]))
         fetch(connection, TOPIC)
     for port, path in (("admin", "/v1/brokers"), ("console", "/access"), ("registry", "/config/s")):
@@ -123,7 +125,7 @@ def test_requests_that_succeed_report_no_denial(secured, mode):
     all_offsets = [ConsumerGroupTopicPartitions("own")]
     client.list_consumer_group_offsets(all_offsets)["own"].result(WAIT_SECONDS)
     with connect(secured, user) as connection:
-        ask(connection, DescribeTopicPartitionsRequest, 0, topics=[], cursor=None)
+        send_request(connection, DescribeTopicPartitionsRequest, 0, topics=[], cursor=None)
     for port, path in (("proxy", "/topics"), ("registry", "/subjects"), ("console", "/topics")):
         with http(secured, port, user) as web:
             web.get(path).raise_for_status()
@@ -185,7 +187,7 @@ def test_change_is_audited_even_if_the_client_disconnects(secured):
     topic = {"name": "hasty", "num_partitions": 20, "replication_factor": 1}
     with connect(secured, "hasty") as connection, http(secured) as admin:
         send(connection, CreateTopicsRequest, 5, topics=[topic], timeout_ms=30_000)
-        eventually(lambda: admin.get("/v1/topics/hasty").is_success, "the topic exists", every=0)
+        eventually(lambda: admin.get("/v1/topics/hasty").is_success, "the topic exists", interval=0)
         # Reset the connection while the request waits for the partitions' leaders.
         connection.socket.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
     events = eventually(lambda: requests_of(secured, "hasty"), "an event")

@@ -6,7 +6,7 @@ import struct
 import zlib
 
 import pytest
-from anyrequest import ask, partition_of, produce
+from anyrequest import only_partition, produce, send_request
 from confluent_kafka import KafkaError, Producer
 from kafka.protocol.admin import DescribeProducersRequest
 from rawkafka import batch, lz4_frame, repacked, string
@@ -148,7 +148,7 @@ def test_idle_producer_id_expires(connect_to_leader, make_topic, set_property):
 
     def active():
         topics = [{"name": topic, "partition_indexes": [0]}]
-        response = partition_of(ask(broker, DescribeProducersRequest, 0, topics=topics))
+        response = only_partition(send_request(broker, DescribeProducersRequest, 0, topics=topics))
         assert response.error_code == 0
         return [producer.producer_id for producer in response.active_producers]
 

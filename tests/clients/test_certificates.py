@@ -27,12 +27,12 @@ def run(*command: str, text: str = "") -> str:
     return completed.stdout
 
 
-def issue_certificate(folder: Path, name: str) -> None:
-    """Create NAME.key and NAME.crt, signed by the CA in `folder`."""
-    key = str(folder / f"{name}.key")
+def issue_certificate(directory: Path, name: str) -> None:
+    """Create NAME.key and NAME.crt, signed by the CA in `directory`."""
+    key = str(directory / f"{name}.key")
     request = {
-        "ca": (folder / "ca.crt").read_text(),
-        "ca_key": (folder / "ca.key").read_text(),
+        "ca": (directory / "ca.crt").read_text(),
+        "ca_key": (directory / "ca.key").read_text(),
         "request": headrace("security", "request", "--key", key, "any.name"),
         "present": "",
         "names": [name],
@@ -40,27 +40,27 @@ def issue_certificate(folder: Path, name: str) -> None:
         "days": 1,
     }
     signed = run(sys.executable, str(CA_SCRIPT), "sign", text=json.dumps(request))
-    (folder / f"{name}.crt").write_text(json.loads(signed)["certificate"])
+    (directory / f"{name}.crt").write_text(json.loads(signed)["certificate"])
 
 
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory) -> Iterator[DevCluster]:
-    folder = tmp_path_factory.mktemp("certificates")
-    run(sys.executable, str(CA_SCRIPT), "make", str(folder), "test")
+    directory = tmp_path_factory.mktemp("certificates")
+    run(sys.executable, str(CA_SCRIPT), "make", str(directory), "test")
     for name in ("127.0.0.1", "Ann", "Bob", "1"):
-        issue_certificate(folder, name)
+        issue_certificate(directory, name)
     names = {"certificate": "127.0.0.1.crt", "key": "127.0.0.1.key", "ca": "ca.crt"}
-    files = {key: str(folder / name) for key, name in names.items()}
+    files = {key: str(directory / name) for key, name in names.items()}
     rules = ["RULE:^CN=([A-Za-z]+)$/$1/L"]
     cluster = DevCluster.up(
-        folder / "cluster",
+        directory / "cluster",
         1,
         f"headrace.tls={json.dumps({**files, 'principal_mapping_rules': rules})}",
         "headrace.kafka_api.0.security_protocol=ssl",
         "headrace.kafka_api.0.client_certificates=required",
     )
     try:
-        access = folder / "access.yaml"
+        access = directory / "access.yaml"
         access.write_text(
             f"authorization: on\nusers:\n  ann: {{rules: ['all topic:{TOPIC}', create cluster]}}\n"
         )
@@ -72,13 +72,13 @@ def cluster(tmp_path_factory) -> Iterator[DevCluster]:
 
 
 def client_config(cluster: DevCluster, name: str) -> dict[str, str]:
-    folder = cluster.folder.parent
+    directory = cluster.folder.parent
     return {
         "bootstrap.servers": cluster.bootstrap,
         "security.protocol": "SSL",
-        "ssl.ca.location": str(folder / "ca.crt"),
-        "ssl.certificate.location": str(folder / f"{name}.crt"),
-        "ssl.key.location": str(folder / f"{name}.key"),
+        "ssl.ca.location": str(directory / "ca.crt"),
+        "ssl.certificate.location": str(directory / f"{name}.crt"),
+        "ssl.key.location": str(directory / f"{name}.key"),
     }
 
 

@@ -114,7 +114,7 @@ def kp_read(bootstrap: str, topic: str) -> dict[bytes, bytes | None]:
             state[record.key] = record.value
         return consumer.position(partition) >= end
 
-    eventually(at_end, "kafka-python reads to the end", every=0)
+    eventually(at_end, "kafka-python reads to the end", interval=0)
     consumer.close()
     return state
 
@@ -180,7 +180,7 @@ def test_every_client_reads_a_compacted_topic(bootstrap, make_topic):
         return not keys & {b"a-0", b"a-1"}
 
     eventually(
-        tombstones_removed, "deleted keys have no record left", 2 * COMPACTION_SECONDS, every=5
+        tombstones_removed, "deleted keys have no record left", 2 * COMPACTION_SECONDS, interval=5
     )
     expected = {key: value for key, value in newest.items() if value is not None}
     assert {m.key(): m.value() for m in read_to_end(bootstrap, topic)} == expected

@@ -16,7 +16,7 @@ from confluent_kafka import (
     TopicPartition,
 )
 from javatools import JVM, JavaTools
-from members import NEW, member, numbers, poll_all
+from members import CONSUMER_PROTOCOL, assigned_partitions, member, poll_all
 from records import WAIT_SECONDS, eventually
 
 if TYPE_CHECKING:
@@ -72,18 +72,20 @@ def test_members_share_partitions_and_hand_over(names, bootstrap, join, describe
     """Members commit on revocation, so each record is consumed once."""
     topic, group = names
     sent = fill(bootstrap, topic, 120)
-    config = {**NEW, "group.remote.assignor": assignor, "enable.auto.commit": True}
+    config = {**CONSUMER_PROTOCOL, "group.remote.assignor": assignor, "enable.auto.commit": True}
     first = join(group, topic, **config)
     before = poll_all([first], lambda seen: len(seen[0]) == 60)
     second = join(group, topic, **config)
     both = [first, second]
     after = poll_all(
         both,
-        lambda seen: [len(numbers(c)) for c in both] == [3, 3] and sum(map(len, seen)) >= 60,
+        lambda seen: (
+            [len(assigned_partitions(c)) for c in both] == [3, 3] and sum(map(len, seen)) >= 60
+        ),
     )
-    assert numbers(first) | numbers(second) == set(range(PARTITIONS))
+    assert assigned_partitions(first) | assigned_partitions(second) == set(range(PARTITIONS))
     if assignor == "range":
-        assert sorted(map(min, map(numbers, both))) == [0, 3]
+        assert sorted(map(min, map(assigned_partitions, both))) == [0, 3]
     values: dict[int, list[bytes]] = {number: [] for number in range(PARTITIONS)}
     for message in [*before[0], *after[0], *after[1]]:
         values[message.partition()].append(message.value())
@@ -91,14 +93,14 @@ def test_members_share_partitions_and_hand_over(names, bootstrap, join, describe
     assert described(group).type == ConsumerGroupType.CONSUMER
     assert described(group).partition_assignor == assignor
     second.close()
-    poll_all([first], lambda _: len(numbers(first)) == PARTITIONS)
+    poll_all([first], lambda _: len(assigned_partitions(first)) == PARTITIONS)
 
 
 def test_regex_subscription_tracks_created_and_deleted_topics(make_topic, unique, join, admin):
     """The broker evaluates the pattern (with RE2J in Apache Kafka)."""
     first = make_topic(partitions=2)
     prefix = re.escape(first.rsplit("-", 2)[0])
-    reader = join(unique("group"), f"^{prefix}.*", **NEW)
+    reader = join(unique("group"), f"^{prefix}.*", **CONSUMER_PROTOCOL)
     poll_all([reader], lambda _: {tp.topic for tp in reader.assignment()} == {first})
     second = make_topic(partitions=1)
     poll_all([reader], lambda _: {tp.topic for tp in reader.assignment()} == {first, second})
@@ -108,14 +110,16 @@ def test_regex_subscription_tracks_created_and_deleted_topics(make_topic, unique
 
 def test_static_member_keeps_its_assignment(names, join):
     topic, group = names
-    first = join(group, topic, **NEW, **{"group.instance.id": "one"})
-    other = join(group, topic, **NEW, **{"group.instance.id": "two"})
-    poll_all([first, other], lambda _: [len(numbers(c)) for c in (first, other)] == [3, 3])
-    assigned, others = numbers(first), numbers(other)
+    first = join(group, topic, **CONSUMER_PROTOCOL, **{"group.instance.id": "one"})
+    other = join(group, topic, **CONSUMER_PROTOCOL, **{"group.instance.id": "two"})
+    poll_all(
+        [first, other], lambda _: [len(assigned_partitions(c)) for c in (first, other)] == [3, 3]
+    )
+    assigned, others = assigned_partitions(first), assigned_partitions(other)
     first.close()
-    rejoined = join(group, topic, **NEW, **{"group.instance.id": "one"})
-    poll_all([rejoined, other], lambda _: len(numbers(rejoined)) == 3)
-    assert (numbers(rejoined), numbers(other)) == (assigned, others)
+    rejoined = join(group, topic, **CONSUMER_PROTOCOL, **{"group.instance.id": "one"})
+    poll_all([rejoined, other], lambda _: len(assigned_partitions(rejoined)) == 3)
+    assert (assigned_partitions(rejoined), assigned_partitions(other)) == (assigned, others)
 
 
 def test_online_protocol_upgrade_and_downgrade(names, bootstrap, join, described):
@@ -126,9 +130,9 @@ def test_online_protocol_upgrade_and_downgrade(names, bootstrap, join, described
     old.commit(asynchronous=False)
     assert described(group).type == ConsumerGroupType.CLASSIC
 
-    new = join(group, topic, **NEW)
+    new = join(group, topic, **CONSUMER_PROTOCOL)
     both = [old, new]
-    poll_all(both, lambda _: [len(numbers(c)) for c in both] == [3, 3])
+    poll_all(both, lambda _: [len(assigned_partitions(c)) for c in both] == [3, 3])
     assert described(group).type == ConsumerGroupType.CONSUMER
     fill(bootstrap, topic, 60)
     seen = poll_all(both, lambda seen: sum(map(len, seen)) >= 60)
@@ -138,7 +142,7 @@ def test_online_protocol_upgrade_and_downgrade(names, bootstrap, join, described
         consumer.commit(asynchronous=False)
 
     new.close()
-    poll_all([old], lambda _: len(numbers(old)) == PARTITIONS)
+    poll_all([old], lambda _: len(assigned_partitions(old)) == PARTITIONS)
     eventually(lambda: described(group).type == ConsumerGroupType.CLASSIC, "the downgrade")
     partitions = [TopicPartition(topic, number) for number in range(PARTITIONS)]
     assert [tp.offset for tp in old.committed(partitions, WAIT_SECONDS)] == [20] * PARTITIONS
@@ -151,8 +155,8 @@ def is_stable_with_two_members(group) -> bool:
 def test_java_and_librdkafka_share_a_group(names, bootstrap, join, described):
     tools = JavaTools.assemble("4.3.1")
     topic, group = names
-    consumer = join(group, topic, **NEW)
-    poll_all([consumer], lambda _: len(numbers(consumer)) == PARTITIONS)
+    consumer = join(group, topic, **CONSUMER_PROTOCOL)
+    poll_all([consumer], lambda _: len(assigned_partitions(consumer)) == PARTITIONS)
     command = [
         *("java", *JVM, "-cp", f"{tools.libs}/*", CONSOLE, "--bootstrap-server", bootstrap),
         *("--topic", topic, "--group", group),
@@ -162,13 +166,13 @@ def test_java_and_librdkafka_share_a_group(names, bootstrap, join, described):
     with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL) as java:
         try:
             poll_all([consumer], lambda _: is_stable_with_two_members(described(group)))
-            assert len(numbers(consumer)) == 3
+            assert len(assigned_partitions(consumer)) == 3
             output = tools.run(
                 GROUPS, "--bootstrap-server", bootstrap, "--describe", "--group", group, "--state"
             ).stdout
             assert re.search(rf"{re.escape(group)}\s.*\buniform\b.*\bStable\b.*\b2\b", output)
             sent = fill(bootstrap, topic, 60)
-            assigned = numbers(consumer)
+            assigned = assigned_partitions(consumer)
             expected = {value for number in assigned for value in sent[number]}
             (seen,) = poll_all([consumer], lambda seen: len(seen[0]) >= len(expected))
             assert {message.value() for message in seen} == expected
@@ -178,14 +182,16 @@ def test_java_and_librdkafka_share_a_group(names, bootstrap, join, described):
         finally:
             # SIGTERM makes it leave the group without waiting for the session timeout.
             java.terminate()
-    poll_all([consumer], lambda _: len(numbers(consumer)) == PARTITIONS)
+    poll_all([consumer], lambda _: len(assigned_partitions(consumer)) == PARTITIONS)
 
 
 def test_the_first_assignment_of_a_new_topic_has_its_partitions(make_topic, unique, bootstrap):
     """A coordinator on any node must already know a topic that the client has seen."""
     for _ in range(10):
         seen: list[int] = []
-        reader = Consumer({"bootstrap.servers": bootstrap, "group.id": unique("group"), **NEW})
+        reader = Consumer(
+            {"bootstrap.servers": bootstrap, "group.id": unique("group"), **CONSUMER_PROTOCOL}
+        )
         reader.subscribe(
             [make_topic(partitions=PARTITIONS)],
             on_assign=lambda _, partitions, seen=seen: seen.append(len(partitions)),

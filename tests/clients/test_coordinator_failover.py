@@ -10,7 +10,7 @@ import itertools
 from functools import partial
 
 import pytest
-from anyrequest import ask
+from anyrequest import send_request
 from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, Producer, TopicPartition
 from confluent_kafka.admin import NewTopic
 from kafka.protocol.admin import DescribeTransactionsRequest
@@ -36,7 +36,7 @@ def coordinator_of(address, transactional_id):
     """Return the address of the transaction coordinator, or None if unavailable."""
     with RawConnection(address) as broker:
         fields = {"key_type": TRANSACTION, "coordinator_keys": [transactional_id]}
-        (coordinator,) = ask(broker, FindCoordinatorRequest, 4, **fields).coordinators
+        (coordinator,) = send_request(broker, FindCoordinatorRequest, 4, **fields).coordinators
     return f"{coordinator.host}:{coordinator.port}" if coordinator.error_code == 0 else None
 
 
@@ -47,7 +47,9 @@ def state_of(address, transactional_id):
         return None
     with RawConnection(coordinator) as broker:
         fields = {"transactional_ids": [transactional_id]}
-        (description,) = ask(broker, DescribeTransactionsRequest, 0, **fields).transaction_states
+        (description,) = send_request(
+            broker, DescribeTransactionsRequest, 0, **fields
+        ).transaction_states
     return description.transaction_state if description.error_code == 0 else None
 
 
@@ -82,7 +84,7 @@ def committed(bootstrap, topic, partition):
     try:
         consumer.assign([TopicPartition(topic, partition, OFFSET_BEGINNING)])
         while True:
-            message = eventually(lambda: consumer.poll(1), "a record or the end", every=0)
+            message = eventually(lambda: consumer.poll(1), "a record or the end", interval=0)
             if message.error() is None:
                 values.append(message.value())
             else:

@@ -9,7 +9,7 @@ import time
 from pathlib import Path
 
 import pytest
-from anyrequest import ask, fetch, partition_of
+from anyrequest import fetch, only_partition, send_request
 from confluent_kafka import Consumer, KafkaError, Producer, TopicPartition
 from kafka.protocol.admin import DeleteRecordsRequest
 from kafka.protocol.consumer import OffsetForLeaderEpochRequest
@@ -115,16 +115,18 @@ def end_of_epoch(broker, topic, epoch):
     """Return the epoch and end offset from OffsetForLeaderEpoch."""
     partition = {"partition": 0, "current_leader_epoch": -1, "leader_epoch": epoch}
     topics = [{"topic": topic, "partitions": [partition]}]
-    response = ask(broker, OffsetForLeaderEpochRequest, 4, replica_id=-1, topics=topics)
-    epoch_end = partition_of(response)
+    response = send_request(broker, OffsetForLeaderEpochRequest, 4, replica_id=-1, topics=topics)
+    epoch_end = only_partition(response)
     assert epoch_end.error_code == 0
     return epoch_end.leader_epoch, epoch_end.end_offset
 
 
 def epoch_of(broker, topic):
     topics = [{"name": topic}]
-    response = ask(broker, MetadataRequest, 9, topics=topics, allow_auto_topic_creation=False)
-    return partition_of(response).leader_epoch
+    response = send_request(
+        broker, MetadataRequest, 9, topics=topics, allow_auto_topic_creation=False
+    )
+    return only_partition(response).leader_epoch
 
 
 def test_new_leader_reports_end_offsets_of_older_epochs(failover_cluster, make_topic):
@@ -152,8 +154,8 @@ def test_new_leader_reports_end_offsets_of_older_epochs(failover_cluster, make_t
         # Consumers can still resume after all records of the old epoch are deleted.
         partition = {"partition_index": 0, "offset": 3}
         topics = [{"name": topic, "partitions": [partition]}]
-        deleted = ask(broker, DeleteRecordsRequest, 2, topics=topics, timeout_ms=30_000)
-        assert partition_of(deleted).low_watermark == 3
+        deleted = send_request(broker, DeleteRecordsRequest, 2, topics=topics, timeout_ms=30_000)
+        assert only_partition(deleted).low_watermark == 3
         assert end_of_epoch(broker, topic, old) == (old, 3)
         following = fetch(broker, topic, 3, last_fetched_epoch=old)
         assert following.error_code == 0
@@ -217,7 +219,7 @@ def test_group_survives_coordinator_failover(failover_cluster, make_topic, uniqu
                     seen.append((message.partition(), message.offset()))
                 return len(seen) >= count
 
-            eventually(enough, f"{count} records", every=0)
+            eventually(enough, f"{count} records", interval=0)
 
         read(10)
         consumer.commit(asynchronous=False)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import struct
 
 import pytest
-from anyrequest import ask, partition_of
+from anyrequest import only_partition, send_request
 from confluent_kafka import KafkaError
 from kafka.protocol.admin import DescribeGroupsRequest
 from kafka.protocol.consumer import (
@@ -31,7 +31,7 @@ def code_of(response):
     if hasattr(response, "groups"):
         return response.groups[0].error_code
     if hasattr(response, "topics"):
-        return partition_of(response).error_code
+        return only_partition(response).error_code
     return response.error_code
 
 
@@ -53,7 +53,7 @@ class Group:
         def coordinator():
             with RawConnection(self.bootstrap) as broker:
                 fields = {"key_type": GROUP_KEY_TYPE, "coordinator_keys": [self.name]}
-                (node,) = ask(broker, FindCoordinatorRequest, 4, **fields).coordinators
+                (node,) = send_request(broker, FindCoordinatorRequest, 4, **fields).coordinators
             return node if node.error_code == 0 else None
 
         node = eventually(coordinator, f"a coordinator of {self.name}")
@@ -66,7 +66,7 @@ class Group:
 
     def request(self, request_class, version, **fields):
         def attempt():
-            response = ask(self.connection, request_class, version, **fields)
+            response = send_request(self.connection, request_class, version, **fields)
             if code_of(response) in COORDINATOR_ERRORS:
                 self.find_coordinator()
                 return None

@@ -9,7 +9,7 @@ import struct
 
 import pytest
 from confluent_kafka import KafkaError
-from devcluster import forget_peak, peak_mib, resident_mib
+from devcluster import peak_mib, reset_peak, resident_mib
 from rawkafka import API_VERSIONS, METADATA, PRODUCE, RawConnection, batch, crc32c, string
 from records import eventually, produce, read_partition
 from seed import SEED
@@ -27,7 +27,7 @@ def node(dev_cluster):
     """Yield a node, then assert that it still responds and is within the memory limits."""
     broker = dev_cluster.node(0)
     before = resident_mib(broker["pid"])
-    forget_peak(broker["pid"])
+    reset_peak(broker["pid"])
     yield broker
     assert peak_mib(broker["pid"]) < before + PEAK_MIB
     with RawConnection(broker["kafka"]) as connection:

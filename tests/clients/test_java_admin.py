@@ -11,7 +11,7 @@ import pytest
 sys.path.insert(0, str(Path(__file__).parent / "java"))
 
 from javatools import JavaTools
-from transcript import ADMIN, VERSION, run_admin_check, check, documented_differences, read_admin
+from transcript import ADMIN, VERSION, check, documented_differences, read_admin, run_admin_check
 
 if TYPE_CHECKING:
     from collections.abc import Callable

@@ -16,7 +16,7 @@ from records import eventually
 
 sys.path.insert(0, str(Path(__file__).parent / "compat"))
 
-from clusters import TARGETS, RunningCluster, ClusterSpec, running
+from clusters import TARGETS, ClusterSpec, RunningCluster, running
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

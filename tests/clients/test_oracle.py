@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 ROOT = Path(__file__).parents[2]
-sys.path[:0] = [str(ROOT / "tests/clients" / folder) for folder in ("compat", "oracle")]
+sys.path[:0] = [str(ROOT / "tests/clients" / directory) for directory in ("compat", "oracle")]
 
 import script_groups  # noqa: E402
 from clusters import ClusterSpec, running  # noqa: E402
@@ -34,9 +34,9 @@ AUTHORIZER = {
 SPECS = {"headrace": ClusterSpec(1), "kafka": ClusterSpec(1, properties=AUTHORIZER)}
 
 
-def replay(target: str, messages: Messages, folder: Path) -> dict[str, Body | str]:
+def replay(target: str, messages: Messages, directory: Path) -> dict[str, Body | str]:
     """Run the whole script against one broker."""
-    with running(target, SPECS[target], folder) as cluster:
+    with running(target, SPECS[target], directory) as cluster:
         conversation = Conversation(messages, cluster.addresses[0])
         try:
             return {step.name: conversation.send(step) for step in script()}

@@ -5,7 +5,7 @@ from __future__ import annotations
 import time
 
 import pytest
-from anyrequest import ask
+from anyrequest import send_request
 from confluent_kafka import Consumer, KafkaError
 from confluent_kafka.admin import AdminClient
 from kafka.protocol.admin import AlterConfigsRequest, IncrementalAlterConfigsRequest
@@ -46,7 +46,7 @@ def alter(cluster, user, key, value, operation=None, *, broker="") -> int:
         config, request = config | {"config_operation": operation}, IncrementalAlterConfigsRequest
     resource = {"resource_type": BROKER, "resource_name": broker, "configs": [config]}
     with connect(cluster, user) as connection:
-        return ask(connection, request, 1, resources=[resource]).responses[0].error_code
+        return send_request(connection, request, 1, resources=[resource]).responses[0].error_code
 
 
 @pytest.mark.parametrize(("key", "value"), ESCALATIONS.items())

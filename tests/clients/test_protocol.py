@@ -7,7 +7,7 @@ import struct
 from pathlib import Path
 
 import pytest
-from anyrequest import ask, fetch, partition_of, produce
+from anyrequest import fetch, only_partition, produce, send_request
 from confluent_kafka import (
     Consumer,
     KafkaError,
@@ -195,7 +195,7 @@ def test_follower_serves_list_offsets_to_the_debugging_replica(follower):
     partition = {"partition_index": 0, "timestamp": -1, "current_leader_epoch": -1}
     topics = [{"name": topic, "partitions": [partition]}]
     fields = {"replica_id": DEBUGGING_REPLICA_ID, "isolation_level": 0, "topics": topics}
-    assert partition_of(ask(broker, ListOffsetsRequest, 7, **fields)).error_code == 0
+    assert only_partition(send_request(broker, ListOffsetsRequest, 7, **fields)).error_code == 0
 
 
 def test_invalid_acks_is_rejected(leader):

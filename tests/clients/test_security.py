@@ -29,7 +29,7 @@ from securedcluster import (
     as_ann,
     create,
     deliver,
-    java_login,
+    java_client_config,
     settings,
 )
 
@@ -148,7 +148,7 @@ def test_other_clients(secured, tmp_path):
 
         def list_topics(mechanism: str, password: str) -> tuple[int, str]:
             options = f'username="{name}" password="{password}"'
-            config = java_login(secured, tmp_path / "java", mechanism, options)
+            config = java_client_config(secured, tmp_path / "java", mechanism, options)
             args = ("--command-config", config, "--bootstrap-server", secured.bootstrap)
             return toolbox.run("org.apache.kafka.tools.TopicCommand", *args, "--list")
 

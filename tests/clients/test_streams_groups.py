@@ -55,8 +55,8 @@ class Application:
         self.sent = 0
 
     def start(self) -> Instance:
-        folder = str(self.state / str(len(self.instances)))
-        arguments = (self.bootstrap, self.name, self.source, self.target, folder)
+        directory = str(self.state / str(len(self.instances)))
+        arguments = (self.bootstrap, self.name, self.source, self.target, directory)
         self.instances.append(Instance(self.libs, *arguments))
         return self.instances[-1]
 

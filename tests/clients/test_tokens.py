@@ -24,7 +24,7 @@ from javatools import JavaTools
 from kafka import KafkaAdminClient
 from kafka.net.sasl.oauth import AbstractTokenProvider
 from records import WAIT_SECONDS, eventually
-from securedcluster import create, java_login, settings
+from securedcluster import create, java_client_config, settings
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -206,7 +206,9 @@ def test_java_client_reads_its_token_from_a_file(cluster, provider, tmp_path, mo
     endpoint = f"sasl.oauthbearer.token.endpoint.url={token.as_uri()}"
     # The Java client validates the token too.
     claim = "sasl.oauthbearer.sub.claim.name=preferred_username"
-    config = java_login(cluster, tmp_path / "java", "OAUTHBEARER", "", handler, endpoint, claim)
+    config = java_client_config(
+        cluster, tmp_path / "java", "OAUTHBEARER", "", handler, endpoint, claim
+    )
     allowed = f"-Dorg.apache.kafka.sasl.oauthbearer.allowed.urls={token.as_uri()}"
     monkeypatch.setenv("JAVA_TOOL_OPTIONS", allowed)
     args = ("--command-config", config, "--bootstrap-server", cluster.bootstrap, "--list")

@@ -16,10 +16,10 @@ if TYPE_CHECKING:
 SECONDS = 120
 
 
-def addresses(folder: Path, nodes: int) -> list[str]:
+def addresses(directory: Path, nodes: int) -> list[str]:
     """Read the Kafka addresses from the config files, which exist before the nodes start."""
     brokers = []
-    for file in folder.glob("*/node-*/headrace.yaml"):
+    for file in directory.glob("*/node-*/headrace.yaml"):
         listener = yaml.safe_load(file.read_text())["headrace"]["kafka_api"][0]
         brokers.append(f"{listener['address']}:{listener['port']}")
     return brokers if len(brokers) == nodes else []

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 
-from nodeprocess import is_whole
+from nodeprocess import is_healthy
 from records import eventually
 from steadyload import SteadyLoad, leaders, make_topic
 
@@ -15,7 +15,9 @@ RECORDS_BETWEEN_FAULTS = 4_000
 
 def wait_until_healthy(cluster) -> None:
     for node in cluster.info["nodes"]:
-        eventually(lambda n=node: is_whole(n["admin"]), f"node {node['id']} sees a healthy cluster")
+        eventually(
+            lambda n=node: is_healthy(n["admin"]), f"node {node['id']} sees a healthy cluster"
+        )
 
 
 def test_killing_all_nodes_causes_no_loss_or_duplicates(start_cluster):

@@ -5,8 +5,15 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
-from damage import cut, cut_end, flip, largest_segment, overwrite, stopped_after
-from nodeprocess import is_whole
+from damage import (
+    flip_bit,
+    largest_segment,
+    overwrite,
+    produce_and_stop,
+    truncate_half,
+    truncate_tail,
+)
+from nodeprocess import is_healthy
 from records import eventually
 from steadyload import SteadyLoad, leaders, make_topic, read_topic
 
@@ -14,7 +21,7 @@ TOPIC = "numbers"
 RECORDS = 6_000
 
 
-@pytest.mark.parametrize("damage", [cut, overwrite])
+@pytest.mark.parametrize("damage", [truncate_half, overwrite])
 def test_nothing_acknowledged_is_lost_with_a_damaged_segment(start_cluster, damage):
     cluster = start_cluster(3)
     make_topic(cluster.bootstrap, TOPIC, 1)
@@ -26,7 +33,7 @@ def test_nothing_acknowledged_is_lost_with_a_damaged_segment(start_cluster, dama
     cluster.restart_ended()
     load.check()
     for node in cluster.info["nodes"]:
-        eventually(lambda n=node: is_whole(n["admin"]), "the damaged replica is repaired")
+        eventually(lambda n=node: is_healthy(n["admin"]), "the damaged replica is repaired")
     # Kill the other nodes in turn so that the repaired replica is needed for a quorum.
     for other in {0, 1, 2} - {victim}:
         cluster.kill(other)
@@ -37,21 +44,21 @@ def test_nothing_acknowledged_is_lost_with_a_damaged_segment(start_cluster, dama
 def test_two_damaged_replicas_are_repaired_from_the_third(start_cluster):
     cluster = start_cluster(3)
     make_topic(cluster.bootstrap, TOPIC, 1)
-    load = stopped_after(cluster, TOPIC, 2_000)
+    load = produce_and_stop(cluster, TOPIC, 2_000)
     for node in (0, 1):
-        cut_end(largest_segment(Path(cluster.node(node)["dir"])))
+        truncate_tail(largest_segment(Path(cluster.node(node)["dir"])))
     cluster.restart_ended()
     load.check()
     for node in cluster.info["nodes"]:
-        eventually(lambda n=node: is_whole(n["admin"]), "the damaged replicas are repaired")
+        eventually(lambda n=node: is_healthy(n["admin"]), "the damaged replicas are repaired")
 
 
 def test_bit_flip_is_repaired_online(start_cluster):
     cluster = start_cluster(3)
     make_topic(cluster.bootstrap, TOPIC, 1)
     leader = leaders(cluster.bootstrap, TOPIC)[0]
-    load = stopped_after(cluster, TOPIC, 2_000)
-    flip(largest_segment(Path(cluster.node(leader)["dir"])))
+    load = produce_and_stop(cluster, TOPIC, 2_000)
+    flip_bit(largest_segment(Path(cluster.node(leader)["dir"])))
     cluster.restart_ended()
     eventually(
         lambda: leaders(cluster.bootstrap, TOPIC)[0] == leader, "the node regains leadership"
@@ -63,8 +70,8 @@ def test_bit_flip_is_repaired_online(start_cluster):
 def test_single_replica_loses_only_the_damaged_batch(start_cluster):
     cluster = start_cluster(1)
     make_topic(cluster.bootstrap, TOPIC, 1, replicas=1)
-    load = stopped_after(cluster, TOPIC, 2_000)
-    cut_end(largest_segment(Path(cluster.node(0)["dir"])))
+    load = produce_and_stop(cluster, TOPIC, 2_000)
+    truncate_tail(largest_segment(Path(cluster.node(0)["dir"])))
     cluster.restart_ended()
     records = read_topic(cluster.bootstrap, TOPIC)
     lost = sorted(offset for _, offset in load.acked.keys() - records.keys())

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 import pytest
 from confluent_kafka import KafkaError, Message, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient
-from nodeprocess import admin_get, is_whole
+from nodeprocess import admin_get, is_healthy
 from records import eventually, read_partition
 from steadyload import make_topic
 
@@ -29,12 +29,12 @@ RECORDS_MAX = 3_000
 @pytest.fixture
 def volume(tmp_path: Path) -> Iterator[Path]:
     """Mount a small tmpfs."""
-    folder = tmp_path / "volume"
-    folder.mkdir()
-    mount = ("mount", "-t", "tmpfs", "-o", f"size={VOLUME_MIB}m", "headrace-test", str(folder))
+    directory = tmp_path / "volume"
+    directory.mkdir()
+    mount = ("mount", "-t", "tmpfs", "-o", f"size={VOLUME_MIB}m", "headrace-test", str(directory))
     subprocess.run(mount, check=True)
-    yield folder
-    subprocess.run(("umount", "--lazy", str(folder)), check=True)
+    yield directory
+    subprocess.run(("umount", "--lazy", str(directory)), check=True)
 
 
 def readiness(admin: str) -> tuple[int, str]:
@@ -83,4 +83,4 @@ def test_producers_block_until_space_is_freed(volume, start_cluster):
     assert not any(deliveries)
     for node in admins:
         eventually(lambda n=node: readiness(n)[0] == 200, "the node is ready again")
-        eventually(lambda n=node: is_whole(n), "all replicas have caught up")
+        eventually(lambda n=node: is_healthy(n), "all replicas have caught up")

@@ -8,7 +8,7 @@ from collections import Counter
 from typing import TYPE_CHECKING
 
 import pytest
-from members import member, numbers
+from members import assigned_partitions, member
 from steadyload import SteadyLoad, make_topic
 
 if TYPE_CHECKING:
@@ -76,8 +76,8 @@ def test_group_survives_a_crash_of_each_broker(start_cluster, protocol):
                 readers.read(RECORDS)
         load.check()
         readers.read_until(lambda: len(readers.records) >= len(load.acked))
-        readers.read_until(lambda: all(numbers(consumer) for consumer in members))
-        assigned = [number for consumer in members for number in numbers(consumer)]
+        readers.read_until(lambda: all(assigned_partitions(consumer) for consumer in members))
+        assigned = [number for consumer in members for number in assigned_partitions(consumer)]
     assert sorted(assigned) == list(range(PARTITIONS))
     assert readers.records == load.acked
     assert not cluster.unexpected_log_lines()

@@ -15,7 +15,7 @@ import yaml
 from confluent_kafka import Consumer, Producer
 from confluent_kafka.admin import AdminClient, NewTopic
 from freeport import free_port
-from nodeprocess import ROOT, is_whole
+from nodeprocess import ROOT, is_healthy
 from records import eventually
 
 LOOPBACK = "::1"
@@ -57,7 +57,7 @@ def url(node: dict, service: str) -> str:
 
 def test_cluster_serves_clients_over_ipv6(nodes):
     deadline = time.monotonic() + 120
-    while not all(is_whole(url(node, "admin")) for node in nodes):
+    while not all(is_healthy(url(node, "admin")) for node in nodes):
         assert time.monotonic() < deadline
         time.sleep(0.5)
     bootstrap = f"[{LOOPBACK}]:{nodes[0]['kafka_api'][0]['port']}"
@@ -95,7 +95,7 @@ def test_dual_stack_listener_reports_ipv4_client_addresses(tmp_path):
         subprocess.Popen(command, env=env, stderr=log) as node,
     ):
         try:
-            eventually(lambda: is_whole(f"127.0.0.1:{ports['admin']}"), "the node is healthy", 60)
+            eventually(lambda: is_healthy(f"127.0.0.1:{ports['admin']}"), "the node is healthy", 60)
             admin = AdminClient({"bootstrap.servers": f"127.0.0.1:{ports['kafka']}"})
             admin.create_topics([NewTopic("four", 1, 1)])["four"].result()
             consumer = Consumer(

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 from confluent_kafka import KafkaError, KafkaException
 from confluent_kafka.admin import AdminClient, NewPartitions, NewTopic
-from nodeprocess import start_and_expect_end
+from nodeprocess import start_and_expect_exit
 
 USAGE = 2
 
@@ -32,7 +32,7 @@ def replace(file: Path, old: str, new: str) -> None:
 def test_misspelled_key_error_suggests_the_correct_key(stopped_node):
     config = stopped_node / "headrace.yaml"
     replace(config, "data_directory:", "data_directry:")
-    completed = start_and_expect_end(config)
+    completed = start_and_expect_exit(config)
     assert completed.returncode == USAGE
     assert "data_directry" in completed.stderr
     assert "data_directory" in completed.stderr
@@ -46,7 +46,7 @@ def test_port_conflict_error_names_the_port(start_cluster, role, offset):
     node = cluster.node(0)
     port = int(node["kafka"].rsplit(":", 1)[1]) + offset
     with socket.create_server(("127.0.0.1", port)):
-        completed = start_and_expect_end(Path(node["dir"]) / "headrace.yaml")
+        completed = start_and_expect_exit(Path(node["dir"]) / "headrace.yaml")
     assert completed.returncode == 1, completed.stderr
     assert str(port) in completed.stderr, f"{role}: {completed.stderr}"
     assert "in use" in completed.stderr
@@ -61,7 +61,7 @@ def test_data_directory_of_another_cluster_is_rejected(start_cluster):
     data_dir = Path(ours.node(2)["dir"]) / "data"
     backup = data_dir.rename(data_dir.with_name("kept"))
     shutil.copytree(foreign_data, data_dir)
-    completed = start_and_expect_end(Path(ours.node(2)["dir"]) / "headrace.yaml")
+    completed = start_and_expect_exit(Path(ours.node(2)["dir"]) / "headrace.yaml")
     assert completed.returncode == 1, completed.stderr
     assert "cluster" in completed.stderr
     assert str(data_dir) in completed.stderr
@@ -74,15 +74,15 @@ def test_data_directory_of_another_cluster_is_rejected(start_cluster):
 
 def test_data_directory_in_use_is_rejected(start_cluster):
     cluster = start_cluster(1)
-    folder = Path(cluster.node(0)["dir"])
-    text = (folder / "headrace.yaml").read_text()
-    copy = folder / "second.yaml"
+    directory = Path(cluster.node(0)["dir"])
+    text = (directory / "headrace.yaml").read_text()
+    copy = directory / "second.yaml"
     for role, offset in (("kafka", 0), ("rpc", 1), ("admin", 2)):
         port = int(cluster.node(0)["kafka"].rsplit(":", 1)[1]) + offset
         assert str(port) in text, role
         text = text.replace(str(port), str(port + 500))
     copy.write_text(text)
-    completed = start_and_expect_end(copy)
+    completed = start_and_expect_exit(copy)
     assert completed.returncode == 1
     assert "in use by another process" in completed.stderr
     cluster.restart_ended()

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import httpx
 from devcluster import ROOT, headrace
-from nodeprocess import admin_get, is_whole
+from nodeprocess import admin_get, is_healthy
 from records import eventually
 from steadyload import SteadyLoad, make_topic
 
@@ -48,7 +48,7 @@ def test_one_node_at_a_time_may_stop(start_cluster):
     make_topic(cluster.bootstrap, "orders", 12, min_insync_replicas="2")
     make_topic(cluster.bootstrap, "single", 3, replicas=1)
     admin = cluster.node(0)["admin"]
-    eventually(lambda: is_whole(admin), "the cluster is healthy", SECONDS)
+    eventually(lambda: is_healthy(admin), "the cluster is healthy", SECONDS)
     with SteadyLoad(cluster.bootstrap, "orders", rate=500) as load:
         load.wait_for(100)
         first = leave(cluster, 1)

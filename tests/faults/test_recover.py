@@ -7,9 +7,9 @@ import shutil
 from pathlib import Path
 
 import pytest
-from damage import cut_end, largest_segment, stopped_after
+from damage import largest_segment, produce_and_stop, truncate_tail
 from devcluster import headrace
-from nodeprocess import is_whole
+from nodeprocess import is_healthy
 from records import eventually
 from steadyload import SteadyLoad, leaders, make_topic, read_topic
 
@@ -26,9 +26,9 @@ def recover(cluster, node: int, *args: str) -> dict:
 def test_recovery_from_two_damaged_replicas_and_one_lost(start_cluster):
     cluster = start_cluster(3)
     make_topic(cluster.bootstrap, TOPIC, 1)
-    load = stopped_after(cluster, TOPIC, 2_000)
+    load = produce_and_stop(cluster, TOPIC, 2_000)
     for node in (0, 1):
-        cut_end(largest_segment(Path(cluster.node(node)["dir"])))
+        truncate_tail(largest_segment(Path(cluster.node(node)["dir"])))
     # The third replica is lost entirely.
     shutil.rmtree(largest_segment(Path(cluster.node(2)["dir"])).parent)
     with pytest.raises(AssertionError, match=rf"leaderless_partitions \(kafka/{TOPIC}/0\)"):
@@ -44,7 +44,7 @@ def test_recovery_from_two_damaged_replicas_and_one_lost(start_cluster):
     recovered = recover(cluster, 2, TOPIC, "0", "--from", "0")
     assert (recovered["leader_id"], sorted(recovered["replicas"])) == (0, [0, 1, 2])
     for node in cluster.info["nodes"]:
-        eventually(lambda n=node: is_whole(n["admin"]), "three replicas again", 60)
+        eventually(lambda n=node: is_healthy(n["admin"]), "three replicas again", 60)
     cluster.restart_ended()
     records = read_topic(cluster.bootstrap, TOPIC)
     missing = sorted(offset for _, offset in load.acked.keys() - records.keys())
@@ -62,7 +62,7 @@ def test_recovery_after_losing_two_of_three_nodes(start_cluster):
     with SteadyLoad(cluster.bootstrap, TOPIC) as load:
         load.wait_for(2_000)
     for node in cluster.info["nodes"]:
-        eventually(lambda n=node: is_whole(n["admin"]), "all replicas are in sync")
+        eventually(lambda n=node: is_healthy(n["admin"]), "all replicas are in sync")
     cluster.kill(0)
     cluster.kill(1)
     eventually(lambda: recover(cluster, 2, CONTROLLER)["leader_id"] is None, "no controller", 30)

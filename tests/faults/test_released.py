@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 from devcluster import DevCluster
-from releasedarchive import FOLDER, NODES, unpack
+from releasedarchive import ARCHIVE_DIR, NODES, unpack
 from releaseddata import check
 
-ARCHIVES = sorted(FOLDER.glob("*.tar.xz"))
+ARCHIVES = sorted(ARCHIVE_DIR.glob("*.tar.xz"))
 
 
 @pytest.mark.parametrize("cluster_name", NODES)

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 import yaml
 from devcluster import ROOT, headrace
 from freeport import free_port
-from nodeprocess import admin_get, is_whole
+from nodeprocess import admin_get, is_healthy
 from records import eventually
 from steadyload import SteadyLoad, make_topic
 
@@ -26,7 +26,7 @@ SECONDS = 150
 
 
 @contextmanager
-def extra_node(cluster: DevCluster, folder: Path) -> Iterator[str]:
+def extra_node(cluster: DevCluster, directory: Path) -> Iterator[str]:
     """Start a node that joins through the seed servers; yield its admin address."""
     file = cluster.folder / "node-0" / "headrace.yaml"
     settings = yaml.safe_load(file.read_text())["headrace"]
@@ -34,12 +34,12 @@ def extra_node(cluster: DevCluster, folder: Path) -> Iterator[str]:
     for name in ("rpc_server", "admin", "schema_registry", "http_proxy", "console"):
         settings[name]["port"] = free_port()
     settings["kafka_api"][0]["port"] = free_port()
-    settings["data_directory"] = str(folder / "data")
-    folder.mkdir()
-    (folder / "headrace.yaml").write_text(yaml.safe_dump({"headrace": settings}))
-    with (folder / "log").open("wb") as log:
+    settings["data_directory"] = str(directory / "data")
+    directory.mkdir()
+    (directory / "headrace.yaml").write_text(yaml.safe_dump({"headrace": settings}))
+    with (directory / "log").open("wb") as log:
         process = subprocess.Popen(
-            [sys.executable, "-m", "headrace", "start", "--config", folder / "headrace.yaml"],
+            [sys.executable, "-m", "headrace", "start", "--config", directory / "headrace.yaml"],
             env={**os.environ, "PYTHONPATH": str(ROOT / "broker")},
             stdout=log,
             stderr=log,
@@ -57,7 +57,7 @@ def replicas(admin: str) -> dict[int, int]:
     """Return the topic's replica count per node, or {} during a reassignment."""
     partitions = admin_get(admin, f"/v1/partitions/kafka/{TOPIC}") or []
     node_ids = [node for partition in partitions for node in partition["replicas"]]
-    is_settled = len(node_ids) == 3 * PARTITIONS and is_whole(admin)
+    is_settled = len(node_ids) == 3 * PARTITIONS and is_healthy(admin)
     return {node: node_ids.count(node) for node in set(node_ids)} if is_settled else {}
 
 

@@ -9,9 +9,9 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 ROOT = Path(__file__).resolve().parents[3]
-sys.path[:0] = [str(ROOT / folder) for folder in ("bench", "broker", "tests/fixtures")]
+sys.path[:0] = [str(ROOT / directory) for directory in ("bench", "broker", "tests/fixtures")]
 
-from anyrequest import ask  # noqa: E402
+from anyrequest import send_request  # noqa: E402
 from devcluster import DevCluster, headrace  # noqa: E402
 from kafka.protocol.admin import IncrementalAlterConfigsRequest  # noqa: E402
 from rawkafka import RawConnection  # noqa: E402
@@ -57,15 +57,15 @@ class RunningCluster:
 
 
 @contextlib.contextmanager
-def running(target: str, spec: ClusterSpec, folder: Path) -> Iterator[RunningCluster]:
-    """Run a cluster in `folder` for the duration of the context."""
+def running(target: str, spec: ClusterSpec, directory: Path) -> Iterator[RunningCluster]:
+    """Run a cluster in `directory` for the duration of the context."""
     start = {"headrace": _headrace, "kafka": _kafka}[target]
-    with start(spec, folder) as cluster:
+    with start(spec, directory) as cluster:
         yield cluster
 
 
 @contextlib.contextmanager
-def _headrace(spec: ClusterSpec, folder: Path) -> Iterator[RunningCluster]:
+def _headrace(spec: ClusterSpec, directory: Path) -> Iterator[RunningCluster]:
     file_keys = {key: f"headrace.{name}" for name, key in CLUSTER_KEYS.items()}
     settings = {file_keys[key]: v for key, v in spec.properties.items() if key in file_keys}
     if spec.racks:
@@ -77,7 +77,7 @@ def _headrace(spec: ClusterSpec, folder: Path) -> Iterator[RunningCluster]:
             f"[{{name: internal, address: 127.0.0.1, port: {port}}}]"
         )
     overrides = [f"{key}={value}" for key, value in settings.items()]
-    cluster = DevCluster.up(folder, spec.nodes, *overrides, first_id=spec.first_id)
+    cluster = DevCluster.up(directory, spec.nodes, *overrides, first_id=spec.first_id)
     try:
         dynamic = {key: v for key, v in spec.properties.items() if key not in file_keys}
         if dynamic:
@@ -94,11 +94,11 @@ def _headrace(spec: ClusterSpec, folder: Path) -> Iterator[RunningCluster]:
 
 
 @contextlib.contextmanager
-def sasl_node(folder: Path, user: str, password: str) -> Iterator[str]:
+def sasl_node(directory: Path, user: str, password: str) -> Iterator[str]:
     """Run a separate SASL node with one user and yield its address."""
-    cluster = DevCluster.up(folder, 1, "headrace.kafka_api.0.security_protocol=SASL_PLAINTEXT")
+    cluster = DevCluster.up(directory, 1, "headrace.kafka_api.0.security_protocol=SASL_PLAINTEXT")
     try:
-        password_file = folder / "password"
+        password_file = directory / "password"
         password_file.write_text(password, encoding="utf-8")
         options = ("--password-file", str(password_file), "--admin", cluster.node(0)["admin"])
         headrace("user", "create", user, *options)
@@ -114,7 +114,7 @@ def set_properties(address: str, properties: dict[str, str]) -> None:
     ]
     resource = {"resource_type": BROKER, "resource_name": "", "configs": configs}
     with RawConnection(address) as connection:
-        (response,) = ask(
+        (response,) = send_request(
             connection, IncrementalAlterConfigsRequest, 1, resources=[resource]
         ).responses
     assert response.error_code == 0, response
@@ -144,7 +144,8 @@ class Oracle(peer.KafkaPeer):
             "controller.quorum.voters": voters,
             "listeners": f"CLIENTS://127.0.0.1:{port},CONTROLLER://127.0.0.1:{port + 1},"
             f"BROKERS://127.0.0.1:{port + 2}",
-            "advertised.listeners": f"CLIENTS://127.0.0.1:{advertised_port},BROKERS://127.0.0.1:{port + 2}",
+            "advertised.listeners": f"CLIENTS://127.0.0.1:{advertised_port},"
+            f"BROKERS://127.0.0.1:{port + 2}",
             "listener.security.protocol.map": "CLIENTS:PLAINTEXT,CONTROLLER:PLAINTEXT,"
             "BROKERS:PLAINTEXT",
             "inter.broker.listener.name": "BROKERS",
@@ -170,10 +171,10 @@ class Oracle(peer.KafkaPeer):
 
 
 @contextlib.contextmanager
-def _kafka(spec: ClusterSpec, folder: Path) -> Iterator[RunningCluster]:
+def _kafka(spec: ClusterSpec, directory: Path) -> Iterator[RunningCluster]:
     libs = peer.assemble(peer.cache_folder())
     heap = "512m"
-    oracle = Oracle(folder, libs, spec.nodes, ORACLE_BASE_PORT, heap, spec=spec)
+    oracle = Oracle(directory, libs, spec.nodes, ORACLE_BASE_PORT, heap, spec=spec)
     oracle.start()
     try:
         yield RunningCluster("kafka", oracle.bootstrap.split(","))

@@ -33,17 +33,17 @@ def install_shim(bin_dir: Path, cluster: Path) -> str:
 
 
 def main() -> None:
-    folder, compose, action, *_, service = sys.argv[1:]
+    directory, compose, action, *_, service = sys.argv[1:]
     assert compose == "compose", sys.argv
     assert action in ("start", "stop", "logs"), sys.argv
     if action == "start":
-        headrace("dev", "up", "--dir", folder)
+        headrace("dev", "up", "--dir", directory)
         return
     node_id = int(service.removeprefix("kafka-"))
     if action == "logs":
-        sys.stdout.write(Path(folder, f"node-{node_id}", "log").read_text(encoding="utf-8"))
+        sys.stdout.write(Path(directory, f"node-{node_id}", "log").read_text(encoding="utf-8"))
         return
-    state = json.loads(Path(folder, "cluster.json").read_text(encoding="utf-8"))
+    state = json.loads(Path(directory, "cluster.json").read_text(encoding="utf-8"))
     stop(state["nodes"][node_id - state["first_id"]]["pid"])
 
 

@@ -12,9 +12,11 @@ from clusters import ClusterSpec, running
 
 
 def main() -> None:
-    target, nodes, folder, *overrides = sys.argv[1:]
+    target, nodes, directory, *overrides = sys.argv[1:]
     properties = dict(override.split("=", 1) for override in overrides)
-    with running(target, ClusterSpec(int(nodes), properties=properties), Path(folder)) as cluster:
+    with running(
+        target, ClusterSpec(int(nodes), properties=properties), Path(directory)
+    ) as cluster:
         print(cluster.bootstrap, flush=True)
         sys.stdin.read()
 

@@ -27,9 +27,9 @@ def confluent_go(run: Run) -> list[Outcome]:
         return []
     package = go_module(CONFLUENT_GO) / "schemaregistry"
     binary = go_test(run, package)
-    work_dir = run.folder / "schemaregistry"
+    work_dir = run.directory / "schemaregistry"
     shutil.copytree(package / "test", work_dir / "test")
-    config = run.folder / "kafka/testconf.json"
+    config = run.directory / "kafka/testconf.json"
     config.parent.mkdir()
     config.write_text(json.dumps({"SchemaRegistryURL": run.cluster.registry}))
     return from_go(_lines(run_go(run, binary, work_dir, "^TestClient$", 300)))
@@ -68,13 +68,13 @@ def confluent_js(run: Run) -> list[Outcome]:
     text = constants.read_text()
     url = f"const baseUrls = ['{run.cluster.registry}']"
     constants.write_text(re.sub(r"const baseUrls = \[.*?\]", url, text))
-    report = run.folder / "report.json"
+    report = run.directory / "report.json"
     command = ["npx", "jest", "--rootDir", str(package), "--json", f"--outputFile={report}"]
     command += ["--testPathIgnorePatterns", "^$", "--modulePathIgnorePatterns", "^$"]
     command += ["--haste", '{"retainAllFiles":true}']
     command += ["--testMatch", "**/e2e/schemaregistry-client.spec.js"]
     command += ["--testNamePattern", run.only] if run.only else []
-    run.call(command, 300, install_dir, run.folder / "output")
+    run.call(command, 300, install_dir, run.directory / "output")
     files = json.loads(report.read_text())["testResults"]
     return [
         Outcome(

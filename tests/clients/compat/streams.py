@@ -45,15 +45,15 @@ CLASSES = (
 )
 
 
-def run(target: str, cache: Path, folder: Path, only: str | None) -> list[Outcome]:
+def run(target: str, cache: Path, directory: Path, only: str | None) -> list[Outcome]:
     """Run each test class in its own JVM, so that a hang affects only that class."""
     libs = fetch(cache)
-    classes = compile_replacement(libs, folder)
+    classes = compile_replacement(libs, directory)
     selected = [name for name in CLASSES if only is None or only in name]
     return [
         outcome
         for name in selected
-        for outcome in run_class(name, target, f"{classes}:{libs}/*", folder / name)
+        for outcome in run_class(name, target, f"{classes}:{libs}/*", directory / name)
     ]
 
 
@@ -70,27 +70,27 @@ def fetch(cache: Path) -> Path:
     return libs
 
 
-def compile_replacement(libs: Path, folder: Path) -> Path:
+def compile_replacement(libs: Path, directory: Path) -> Path:
     """Compile our EmbeddedKafkaCluster; the result must precede the JARs on the classpath."""
-    classes = folder / "classes"
+    classes = directory / "classes"
     source = HERE / "streams/EmbeddedKafkaCluster.java"
     command = ["javac", "-nowarn", "-cp", f"{libs}/*", "-d", str(classes), str(source)]
     subprocess.run(command, check=True, timeout=FETCH_SECONDS)
     return classes
 
 
-def run_class(name: str, target: str, classpath: str, folder: Path) -> Iterator[Outcome]:
+def run_class(name: str, target: str, classpath: str, directory: Path) -> Iterator[Outcome]:
     """Run one test class and yield the outcome of each test."""
-    folder.mkdir(parents=True)
+    directory.mkdir(parents=True)
     start = "\n".join([sys.executable, str(HERE / "embedded.py"), target])
     command = [
-        *("java", "-Xmx1g", f"-Dcompat.start={start}", f"-Dcompat.folder={folder}"),
-        *(f"-Djava.io.tmpdir={folder}", "-Dlog4j2.level=WARN", "-cp", classpath),
+        *("java", "-Xmx1g", f"-Dcompat.start={start}", f"-Dcompat.folder={directory}"),
+        *(f"-Djava.io.tmpdir={directory}", "-Dlog4j2.level=WARN", "-cp", classpath),
         *("org.junit.platform.console.ConsoleLauncher", "execute", "--disable-banner"),
-        *("--details=none", f"--reports-dir={folder}"),
+        *("--details=none", f"--reports-dir={directory}"),
         f"--select-class={PACKAGE}.{name}",
     ]
-    with (folder / "output").open("wb") as output:
+    with (directory / "output").open("wb") as output:
         try:
             subprocess.run(
                 command,
@@ -104,8 +104,10 @@ def run_class(name: str, target: str, classpath: str, folder: Path) -> Iterator[
         except subprocess.TimeoutExpired:
             yield Outcome(f"{name}::(time limit of {CLASS_SECONDS} s)", FAIL)
             return
-    outcomes = [outcome for report in folder.glob("TEST-*.xml") for outcome in from_junit(report)]
+    outcomes = [
+        outcome for report in directory.glob("TEST-*.xml") for outcome in from_junit(report)
+    ]
     if not outcomes:
-        text = (folder / "output").read_text(errors="replace")
+        text = (directory / "output").read_text(errors="replace")
         outcomes = [Outcome(f"{name}::(start of the class)", FAIL, output=text[-6000:])]
     yield from outcomes

@@ -22,7 +22,7 @@ class Run:
     """The cluster, directories and test filter of one suite run."""
 
     cluster: RunningCluster
-    folder: Path
+    directory: Path
     cache: Path
     only: str | None
 
@@ -31,7 +31,7 @@ class Run:
     ) -> int | None:
         """Run a command and return its exit status, or None on timeout."""
         environment = {**os.environ, **extra}
-        with output.open("wb") as out, (self.folder / "stderr").open("wb") as err:
+        with output.open("wb") as out, (self.directory / "stderr").open("wb") as err:
             try:
                 return subprocess.run(
                     command,
@@ -76,7 +76,7 @@ def go_test(run: Run, package: Path, *flags: str) -> Path:
 
 def run_go(run: Run, binary: Path, package: Path, tests: str, seconds: int, **env: str) -> Path:
     """Run a test binary and return the path of its test2json events."""
-    events = run.folder / "events.json"
+    events = run.directory / "events.json"
     command = ["go", "tool", "test2json", "-t", str(binary), "-test.v=test2json"]
     command += [f"-test.timeout={seconds}s", f"-test.run={run.only or tests}"]
     run.call(command, seconds + GRACE_SECONDS, package, events, **env)

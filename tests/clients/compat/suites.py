@@ -50,7 +50,7 @@ def franz_go(run: Run) -> list[Outcome]:
     }
     with contextlib.ExitStack() as stack:
         if run.cluster.target == "headrace":
-            sasl = sasl_node(run.folder / "guarded", *SCRAM_USER)
+            sasl = sasl_node(run.directory / "guarded", *SCRAM_USER)
             environment["KGO_TEST_SCRAM_SEEDS"] = stack.enter_context(sasl)
             environment["KGO_TEST_SCRAM"] = ":".join(SCRAM_USER)
         events = run_go(run, binary, package, "^Test", 900, **environment)
@@ -64,12 +64,12 @@ def sarama(run: Run) -> list[Outcome]:
     sources = [path.read_text(encoding="utf-8") for path in package.glob("functional*_test.go")]
     names = [name for text in sources for name in re.findall(r"(?m)^func (Test\w+)\(", text)]
     names.remove("TestMain")
-    with toxics.proxies(run.cache, run.folder, run.cluster.addresses) as address:
+    with toxics.proxies(run.cache, run.directory, run.cluster.addresses) as address:
         events = run_go(
             *(run, binary, package, f"^({'|'.join(sorted(names))})$", 900),
             TOXIPROXY_ADDR=address,
             KAFKA_VERSION=KAFKA,
-            PATH=compose.install_shim(run.folder / "bin", run.folder / "cluster"),
+            PATH=compose.install_shim(run.directory / "bin", run.directory / "cluster"),
         )
     return from_go(events.read_text(encoding="utf-8").splitlines())
 
@@ -101,7 +101,7 @@ def kafka_python(run: Run) -> list[Outcome]:
         # Otherwise the standard library's `test` package takes precedence.
         (source / "test/__init__.py").touch()
         shutil.copy(Path(__file__).parent / "kafka_python_parts/service.py", source / "test")
-    report = run.folder / "junit.xml"
+    report = run.directory / "junit.xml"
     command = [
         str(kafka_python_interpreter(run.cache)),
         "-m",
@@ -113,22 +113,22 @@ def kafka_python(run: Run) -> list[Outcome]:
     command += ["-p", "no:cacheprovider", "-o", "log_level=WARNING"]
     command += ["-k", run.only] if run.only else []
     run.call(
-        *(command, 900, source, run.folder / "output"),
+        *(command, 900, source, run.directory / "output"),
         KAFKA_URI=f"kafka://{run.cluster.addresses[0]}",
         KAFKA_VERSION=KAFKA,
-        KAFKA_ROOT=str(run.folder),
+        KAFKA_ROOT=str(run.directory),
         PYTHONPATH=str(source),
         PYTHONDONTWRITEBYTECODE="1",
     )
     if not report.exists():
-        text = (run.folder / "output").read_text(errors="replace")
+        text = (run.directory / "output").read_text(errors="replace")
         return [Outcome("(start of the suite)", "fail", output=text[-6000:])]
     return from_junit(report)
 
 
 def kafka_streams(run: Run) -> list[Outcome]:
     """Run the Kafka Streams integration tests; each class starts its own cluster."""
-    return streams.run(run.cluster.target, run.cache, run.folder, run.only)
+    return streams.run(run.cluster.target, run.cache, run.directory, run.only)
 
 
 AUTO_CREATED = {"auto.create.topics.enable": "true"}

@@ -33,10 +33,10 @@ def build(cache: Path) -> Path:
 
 
 @contextlib.contextmanager
-def proxies(cache: Path, folder: Path, upstreams: list[str]) -> Iterator[str]:
+def proxies(cache: Path, directory: Path, upstreams: list[str]) -> Iterator[str]:
     """Run proxies kafka1, kafka2, … on consecutive ports and yield the API address."""
     command = [str(build(cache)), "-host", "127.0.0.1", "-port", str(API_PORT)]
-    with (folder / "toxiproxy.log").open("wb") as log:
+    with (directory / "toxiproxy.log").open("wb") as log:
         process = subprocess.Popen(command, stdout=log, stderr=log, stdin=subprocess.DEVNULL)
     try:
         _wait_for(API_PORT)

@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING
 
 HERE = Path(__file__).resolve().parent
 ROOT = HERE.parents[2]
-sys.path[:0] = [str(ROOT / "tests" / folder) for folder in ("fixtures", "clients/compat")]
+sys.path[:0] = [str(ROOT / "tests" / directory) for directory in ("fixtures", "clients/compat")]
 
 from clusters import ClusterSpec, running  # noqa: E402
 from javatools import JavaTools  # noqa: E402
@@ -185,7 +185,7 @@ def read_tools() -> Transcript:
     return [(command, output) for command, *output in map(str.splitlines, parts)]
 
 
-def run_command(toolbox: Toolbox, bootstrap: str, command: str, folder: Path) -> list[str]:
+def run_command(toolbox: Toolbox, bootstrap: str, command: str, directory: Path) -> list[str]:
     """Run a command from `tools.txt` and return its output and exit status."""
     rest, _, until = command.partition(" ^C ")
     rest, _, stdin = rest.partition(" < ")
@@ -196,7 +196,7 @@ def run_command(toolbox: Toolbox, bootstrap: str, command: str, folder: Path) ->
         if arg == "BOOTSTRAP":
             args[index] = bootstrap
         elif arg.startswith("{"):
-            file = folder / "argument.json"
+            file = directory / "argument.json"
             file.write_text(arg, encoding="utf-8")
             args[index] = str(file)
     name = CLASSES[tool.removeprefix("kafka-")]
@@ -205,7 +205,7 @@ def run_command(toolbox: Toolbox, bootstrap: str, command: str, folder: Path) ->
     return [*normalize(text), f"exit {status}"]
 
 
-def replay(tools: JavaTools, bootstrap: str, rows: list[Difference], folder: Path) -> Transcript:
+def replay(tools: JavaTools, bootstrap: str, rows: list[Difference], directory: Path) -> Transcript:
     """Run all commands of `tools.txt` against a fresh cluster.
 
     Read-only commands are retried until their output matches, because changes such as reassignments
@@ -216,7 +216,7 @@ def replay(tools: JavaTools, bootstrap: str, rows: list[Difference], folder: Pat
         for command, expected in read_tools():
             deadline = time.monotonic() + RETRY_SECONDS * bool(READ_ONLY.search(command))
             while True:
-                output = run_command(toolbox, bootstrap, command, folder)
+                output = run_command(toolbox, bootstrap, command, directory)
                 unexplained, _ = compare([(command, output)], [(command, expected)], rows)
                 if not unexplained or time.monotonic() > deadline:
                     break

@@ -29,12 +29,10 @@ def versions() -> list[Step]:
     ]
     unknown = struct.pack(">hhihb", 18, 99, 1, -1, 0)
     script += [
-        Step("ApiVersions v0: version 99 asked", "ApiVersions", 0, raw=unknown),
-        Step(
-            "Metadata v0: version 99 asked", "Metadata", 0, raw=struct.pack(">hhih", 3, 99, 1, -1)
-        ),
+        Step("ApiVersions v0: version 99", "ApiVersions", 0, raw=unknown),
+        Step("Metadata v0: version 99", "Metadata", 0, raw=struct.pack(">hhih", 3, 99, 1, -1)),
         Step("Metadata v0: an unknown key", "Metadata", 0, raw=struct.pack(">hhih", 999, 0, 1, -1)),
-        Step("Metadata v1: a body cut off", "Metadata", 1, raw=struct.pack(">hhih", 3, 1, 1, -1)),
+        Step("Metadata v1: a truncated body", "Metadata", 1, raw=struct.pack(">hhih", 3, 1, 1, -1)),
         Step("Metadata v1: no header", "Metadata", 1, raw=b"\0\3"),
     ]
     return script
@@ -75,7 +73,7 @@ def create_test_topics() -> list[Step]:
         create(7, "small", "small", validate=False, Configs=config(max_message_bytes="1000")),
     ]
     names = ["records", "compacted", "append-time", "small"]
-    return [*created, wait_for_topics("what was made", names)]
+    return [*created, wait_for_topics("the created topics", names)]
 
 
 def wait_for_topics(name: str, topics: list[str]) -> Step:
@@ -99,7 +97,7 @@ def create_topic_steps() -> list[Step]:
     """Build valid and invalid CreateTopics requests."""
     script = [create(v, "fine", "fine") for v in range(2, 8)]
     invalid: list[tuple[str, str, Body]] = [
-        ("there already", "records", {}),
+        ("already exists", "records", {}),
         ("an empty name", "", {}),
         ("a dot", ".", {}),
         ("two dots", "..", {}),
@@ -122,15 +120,15 @@ def create_topic_steps() -> list[Step]:
     script += [create(7, name, topic, **extra) for name, topic, extra in invalid]
     no_counts = {"NumPartitions": -1, "ReplicationFactor": -1}
     for name, assigned in (
-        ("placed by hand", [{"PartitionIndex": 0, "BrokerIds": [0]}]),
-        ("placed on no broker", [{"PartitionIndex": 0, "BrokerIds": []}]),
-        ("placed on an unknown broker", [{"PartitionIndex": 0, "BrokerIds": [42]}]),
-        ("placed twice on one broker", [{"PartitionIndex": 0, "BrokerIds": [0, 0]}]),
-        ("placed with a gap", [{"PartitionIndex": 1, "BrokerIds": [0]}]),
+        ("a manual assignment", [{"PartitionIndex": 0, "BrokerIds": [0]}]),
+        ("an empty assignment", [{"PartitionIndex": 0, "BrokerIds": []}]),
+        ("assigned to an unknown broker", [{"PartitionIndex": 0, "BrokerIds": [42]}]),
+        ("duplicate replicas", [{"PartitionIndex": 0, "BrokerIds": [0, 0]}]),
+        ("an assignment with a gap", [{"PartitionIndex": 1, "BrokerIds": [0]}]),
     ):
         script.append(create(7, name, "placed", Assignments=assigned, **no_counts))
     conflicting = {"NumPartitions": 1, "Assignments": [{"PartitionIndex": 0, "BrokerIds": [0]}]}
-    script.append(create(7, "placed and counted", "placed", **conflicting))
+    script.append(create(7, "both assignment and count", "placed", **conflicting))
     duplicate = {"Topics": [{"Name": "d", "NumPartitions": 1, "ReplicationFactor": 1}] * 2}
     script.append(Step("CreateTopics v7: twice the same", "CreateTopics", 7, duplicate))
     return script
@@ -162,7 +160,7 @@ def metadata() -> list[Step]:
             lambda s: {"Topics": [{"Name": None, "TopicId": s["ids"]["records"]}]},
         ),
         Step(
-            "Metadata v13: what may be done",
+            "Metadata v13: authorized operations",
             "Metadata",
             13,
             {**existing, "IncludeTopicAuthorizedOperations": True},
@@ -173,7 +171,7 @@ def metadata() -> list[Step]:
         Step("DescribeCluster v1: controllers", "DescribeCluster", 1, {"EndpointType": 2}),
         Step("DescribeCluster v1: type 9", "DescribeCluster", 1, {"EndpointType": 9}),
         Step(
-            "DescribeCluster v0: what may be done",
+            "DescribeCluster v0: authorized operations",
             "DescribeCluster",
             0,
             {"IncludeClusterAuthorizedOperations": True},
@@ -209,7 +207,7 @@ def configs() -> list[Step]:
             ("no such topic", resource(TOPIC_RESOURCE, "absent", **all_keys)),
             ("a bad topic name", resource(TOPIC_RESOURCE, "no good!", **all_keys)),
             ("no such broker", resource(BROKER_RESOURCE, "42", **all_keys)),
-            ("a broker that is no number", resource(BROKER_RESOURCE, "x", **all_keys)),
+            ("a non-numeric broker", resource(BROKER_RESOURCE, "x", **all_keys)),
             ("an unknown type", resource(77, "x", **all_keys)),
             ("no such key", resource(TOPIC_RESOURCE, "small", ConfigurationKeys=["odd"])),
         )
@@ -225,7 +223,7 @@ def configs() -> list[Step]:
         ("appends to a number", change("retention.ms", APPEND, "5")),
         ("subtracts from a list", change("cleanup.policy", SUBTRACT, "compact")),
         ("an unknown operation", change("retention.ms", 9, "1")),
-        ("twice the same key", {"Configs": [change("retention.ms", SET, "1")["Configs"][0]] * 2}),
+        ("a duplicate key", {"Configs": [change("retention.ms", SET, "1")["Configs"][0]] * 2}),
     ]
     for name, body in changes:
         for validate in (True, False):
@@ -270,11 +268,11 @@ def mutation_steps() -> list[Step]:
     script = []
     for name, topic, count, assigned in (
         ("fewer", "records", 1, None),
-        ("as many", "records", 2, None),
+        ("the same count", "records", 2, None),
         ("more", "records", 3, None),
         ("no such topic", "absent", 3, None),
-        ("placed on an unknown broker", "records", 4, [{"BrokerIds": [42]}]),
-        ("placed wrongly", "records", 4, [{"BrokerIds": [0]}, {"BrokerIds": [0]}]),
+        ("assigned to an unknown broker", "records", 4, [{"BrokerIds": [42]}]),
+        ("too many assignments", "records", 4, [{"BrokerIds": [0]}, {"BrokerIds": [0]}]),
         ("-1", "records", -1, None),
     ):
         body = {

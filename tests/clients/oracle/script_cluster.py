@@ -6,13 +6,13 @@ from typing import TYPE_CHECKING, Any
 
 from conversation import api_step
 from script_admin import (
-    UNKNOWN_ID,
     APPEND,
     BROKER_RESOURCE,
     DELETE,
     SET,
     SUBTRACT,
     TOPIC_RESOURCE,
+    UNKNOWN_ID,
     change,
     resource,
 )
@@ -44,7 +44,7 @@ def log_dirs() -> list[Step]:
     )
     for version in (1, 2):
         for name, topic, partition in (
-            ("a path that is none", TOPIC, 0),
+            ("an unknown path", TOPIC, 0),
             ("no such topic", "absent", 0),
             ("no such partition", TOPIC, 99),
         ):
@@ -58,7 +58,7 @@ def elections() -> list[Step]:
     script = []
     for version in range(3):
         for name, topics in (
-            ("a leader already", [{"Topic": TOPIC, "Partitions": [0]}]),
+            ("election not needed", [{"Topic": TOPIC, "Partitions": [0]}]),
             ("no such topic", [{"Topic": "absent", "Partitions": [0]}]),
             ("no such partition", [{"Topic": TOPIC, "Partitions": [99]}]),
             ("none", []),
@@ -76,10 +76,10 @@ def elections() -> list[Step]:
 
 def reassignments() -> list[Step]:
     cases: list[tuple[str, str, int, list[int] | None]] = [
-        ("where it is", TOPIC, 0, [0]),
+        ("the current assignment", TOPIC, 0, [0]),
         ("cancels what does not move", TOPIC, 0, None),
         ("to an unknown broker", TOPIC, 0, [42]),
-        ("to nobody", TOPIC, 0, []),
+        ("no replicas", TOPIC, 0, []),
         ("twice to one broker", TOPIC, 0, [0, 0]),
         ("to broker -1", TOPIC, 0, [-1]),
         ("no such topic", "absent", 0, [0]),
@@ -98,7 +98,12 @@ def reassignments() -> list[Step]:
         "AllowReplicationFactorChange": False,
     }
     script += [
-        api_step("AlterPartitionReassignments", 1, "as many replicas", {"TimeoutMs": 5000, **same}),
+        api_step(
+            "AlterPartitionReassignments",
+            1,
+            "the same replication factor",
+            {"TimeoutMs": 5000, **same},
+        ),
         api_step("AlterPartitionReassignments", 1, "nothing"),
     ]
     script += [
@@ -130,7 +135,7 @@ def partitions() -> list[Step]:
         ("no such topic", {"Topics": [{"Name": "absent"}]}),
         ("a bad name", {"Topics": [{"Name": "no good!"}]}),
         ("an empty name", {"Topics": [{"Name": ""}]}),
-        ("twice the same", {"Topics": [{"Name": "small"}] * 2}),
+        ("duplicates", {"Topics": [{"Name": "small"}] * 2}),
     ]
     return [
         api_step("DescribeTopicPartitions", 0, name, {"ResponsePartitionLimit": 100, **body})
@@ -148,7 +153,7 @@ def features() -> list[Step]:
     for version in range(3):
         for name, feature, level, upgrade_type in (
             ("an unknown feature", "odd.version", 1, UPGRADE),
-            ("a level beyond ours", "group.version", 99, UPGRADE),
+            ("an unsupported level", "group.version", 99, UPGRADE),
             ("a level below 0", "group.version", -1, UPGRADE),
             ("no downgrade by an upgrade", "transaction.version", 0, UPGRADE),
             ("the level that it has", "transaction.version", 2, UPGRADE),
@@ -177,11 +182,11 @@ def controllers() -> list[Step]:
             "AddRaftVoter", v, name, {**voter, "TimeoutMs": 1000, "Listeners": listeners, **extra}
         )
         for v in (0, 1)
-        for name, extra in (("a node that is none", {}), ("of another cluster", other))
+        for name, extra in (("an unknown node", {}), ("of another cluster", other))
     ]
     script += [
         api_step("RemoveRaftVoter", 0, name, {**voter, **extra})
-        for name, extra in (("a node that is none", {}), ("of another cluster", other))
+        for name, extra in (("an unknown node", {}), ("of another cluster", other))
     ]
     script += [
         api_step("DescribeQuorum", v, name, quorum(topic, partition))
@@ -230,7 +235,7 @@ def broker_configs() -> list[Step]:
         ("a broker: appends to a list", broker, change(POLICY, APPEND, "compact")),
         ("a broker: subtracts from a list", broker, change(POLICY, SUBTRACT, "delete")),
         ("a broker: twice", broker, {"Configs": change(BACKOFF, SET, "1")["Configs"] * 2}),
-        ("a broker that is no number", "x", change(BACKOFF, SET, "1")),
+        ("a non-numeric broker", "x", change(BACKOFF, SET, "1")),
         ("all brokers", "", change(BACKOFF, SET, "10000")),
         ("all brokers: an unknown key", "", change("odd.key", SET, "1")),
         ("all brokers: not a number", "", change(BACKOFF, SET, "soon")),
@@ -254,7 +259,11 @@ def broker_configs() -> list[Step]:
         describe("of all brokers", BROKER_RESOURCE, "", BACKOFF, "10000"),
         describe("of a broker, a list", BROKER_RESOURCE, broker, POLICY, "compact"),
         alter(
-            "IncrementalAlterConfigs", 1, "a broker no more", broker, change(BACKOFF, DELETE, "")
+            "IncrementalAlterConfigs",
+            1,
+            "a broker override is deleted",
+            broker,
+            change(BACKOFF, DELETE, ""),
         ),
         describe("of a broker that inherits", BROKER_RESOURCE, broker, BACKOFF, "10000"),
         alter("AlterConfigs", 2, "replaces a broker's", broker, size),
@@ -262,7 +271,13 @@ def broker_configs() -> list[Step]:
         describe("of a topic that inherits", TOPIC_RESOURCE, TOPIC, "max.message.bytes", "900000"),
         alter("AlterConfigs", 2, "a broker: an unknown key", broker, unknown_config()),
         alter("AlterConfigs", 2, "a broker: none", broker, none),
-        alter("IncrementalAlterConfigs", 1, "all brokers no more", "", change(BACKOFF, DELETE, "")),
+        alter(
+            "IncrementalAlterConfigs",
+            1,
+            "all brokers, default deleted",
+            "",
+            change(BACKOFF, DELETE, ""),
+        ),
         describe("of all brokers, none", BROKER_RESOURCE, "", BACKOFF, None),
         describe("of a topic, as before", TOPIC_RESOURCE, TOPIC, "max.message.bytes", "1048588"),
     ]

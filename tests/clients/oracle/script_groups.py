@@ -117,15 +117,15 @@ def member_lifecycle() -> list[Step]:
         join(9, "session timeout too long", SessionTimeoutMs=10_000_000),
         join(9, "no protocols", Protocols=[]),
         join(9, "no protocol type", ProtocolType=""),
-        join(9, "a subscription that is none", GroupId="odd", Protocols=[NO_SUBSCRIPTION]),
+        join(9, "an invalid subscription", GroupId="odd", Protocols=[NO_SUBSCRIPTION]),
         join(9, "an unknown member", MemberId="nobody"),
-        join(5, "a new member is told its id"),
-        join(5, "and comes with it", again=True),
+        join(5, "a new member gets an id"),
+        join(5, "rejoins with its id", again=True),
         api_step("DescribeGroups", 6, "in its first rebalance", {"Groups": [GROUP]}),
         member("SyncGroup", 3, "the leader's assignment"),
-        member("Heartbeat", 3, "in good health"),
+        member("Heartbeat", 3, "steady state"),
     ]
-    script += [member("Heartbeat", v, "in good health") for v in (0, 1, 2, 4)]
+    script += [member("Heartbeat", v, "steady state") for v in (0, 1, 2, 4)]
     script += [member("Heartbeat", 4, "an old generation", GenerationId=0)]
     script += [member("Heartbeat", 4, "an unknown member", MemberId="nobody")]
     script += [member("Heartbeat", 4, "an unknown group", GroupId="nothing")]
@@ -160,8 +160,8 @@ def member_lifecycle() -> list[Step]:
         *(member("LeaveGroup", v, "an unknown member", MemberId="nobody") for v in (0, 1, 2)),
         member("LeaveGroup", 5, "an unknown instance", Members=[{"GroupInstanceId": "i"}]),
         member("LeaveGroup", 5, "goes"),
-        member("LeaveGroup", 5, "has gone"),
-        member("LeaveGroup", 1, "has gone"),
+        member("LeaveGroup", 5, "has already left"),
+        member("LeaveGroup", 1, "has already left"),
         join(4, "an instance id is for later versions", GroupInstanceId="inst", GroupId="fixed"),
         join(9, "a static member", GroupInstanceId="inst", GroupId="fixed"),
         member("SyncGroup", 5, "a static member", GroupId="fixed", GroupInstanceId="inst"),
@@ -187,7 +187,7 @@ def describe(group: str, label: str) -> list[Step]:
         for name, body in (
             ("empty ones", {"StatesFilter": ["Empty"]}),
             ("stable ones", {"StatesFilter": ["Stable"]}),
-            ("state in small letters", {"StatesFilter": ["stable"]}),
+            ("a lowercase state", {"StatesFilter": ["stable"]}),
             ("no such state", {"StatesFilter": ["Nowhere"]}),
             ("classic ones", {"TypesFilter": ["classic"]}),
             ("no such type", {"TypesFilter": ["odd"]}),
@@ -204,9 +204,9 @@ def offset_steps() -> list[Step]:
         simple_commit(9, "no such topic", Topics=lambda _: [topic_offset("absent", 0)]),
         simple_commit(9, "no such partition", Topics=lambda _: [topic_offset(TOPIC, 99)]),
         simple_commit(
-            9, "note too long", Topics=lambda s: committed(s, CommittedMetadata="n" * 5000)
+            9, "metadata too long", Topics=lambda s: committed(s, CommittedMetadata="n" * 5000)
         ),
-        simple_commit(9, "null note", Topics=lambda s: committed(s, CommittedMetadata=None)),
+        simple_commit(9, "null metadata", Topics=lambda s: committed(s, CommittedMetadata=None)),
         simple_commit(9, "offset -1", Topics=lambda s: committed(s, CommittedOffset=-1)),
         simple_commit(9, "no topics", Topics=lambda _: []),
         simple_commit(9, "a generation without a group", "empty", GenerationIdOrMemberEpoch=5),
@@ -225,7 +225,7 @@ def offset_steps() -> list[Step]:
         offset_fetch(5, "an empty group id", "", [0]),
     ]
     script += describe("simple", "without members")
-    script += describe("nothing", "that is not there")
+    script += describe("nothing", "an unknown group")
     script += [
         Step(
             f"OffsetDelete v0: {name}",

@@ -64,16 +64,16 @@ def invalid_requests() -> list[Step]:
         ("no rebalance timeout", JOIN, {"RebalanceTimeoutMs": -1}),
         ("no partitions named", JOIN, {"TopicPartitions": None}),
         (
-            *("comes with partitions", JOIN),
+            *("joins with partitions", JOIN),
             {"TopicPartitions": [{"TopicId": "00000000-0000-0000-0000-000000000001"}]},
         ),
         ("an unknown assignor", JOIN, {"ServerAssignor": "odd"}),
         ("an empty instance id", JOIN, {"InstanceId": ""}),
         ("an empty rack", JOIN, {"RackId": ""}),
         ("a bad regular expression", JOIN, {"SubscribedTopicRegex": "a("}),
-        ("leaves for now without an instance id", STATIC_LEAVE, {}),
+        ("static leave without an instance id", STATIC_LEAVE, {}),
         ("an unknown member", 5, {}),
-        ("leaves a group that is not there", LEAVE, {"GroupId": "no-consumers"}),
+        ("leaves an unknown group", LEAVE, {"GroupId": "no-consumers"}),
     ]
     script = [
         heartbeat(1, f"wrong: {name}", epoch, **{**JOIN_FIELDS, **body})
@@ -107,21 +107,21 @@ def join_steps() -> list[Step]:
                 "SubscribedTopicNames": None,
             },
         ),
-        heartbeat(0, "in good health"),
-        heartbeat(1, "in good health"),
-        heartbeat(1, "an epoch to come", 1000),
-        heartbeat(1, "an epoch of the past", 0, TopicPartitions=None),
+        heartbeat(0, "steady state"),
+        heartbeat(1, "steady state"),
+        heartbeat(1, "a future epoch", 1000),
+        heartbeat(1, "a stale epoch", 0, TopicPartitions=None),
         heartbeat(1, "another assignor", ServerAssignor="range"),
         heartbeat(1, "has settled"),
         heartbeat(1, "a classic group's name", JOIN, **JOIN_FIELDS, GroupId="readers"),
         *describe("with a member"),
-        api_step("DescribeGroups", 6, "a newer group", {"Groups": [CONSUMERS]}),
-        api_step("DescribeGroups", 5, "a newer group", {"Groups": [CONSUMERS]}),
-        api_step("DeleteGroups", 2, "a newer group with members", {"GroupsNames": [CONSUMERS]}),
-        api_step("ShareGroupDescribe", 1, "a newer group", {"GroupIds": [CONSUMERS]}),
-        api_step("StreamsGroupDescribe", 0, "a newer group", {"GroupIds": [CONSUMERS]}),
+        api_step("DescribeGroups", 6, "a KIP-848 group", {"Groups": [CONSUMERS]}),
+        api_step("DescribeGroups", 5, "a KIP-848 group", {"Groups": [CONSUMERS]}),
+        api_step("DeleteGroups", 2, "a KIP-848 group with members", {"GroupsNames": [CONSUMERS]}),
+        api_step("ShareGroupDescribe", 1, "a KIP-848 group", {"GroupIds": [CONSUMERS]}),
+        api_step("StreamsGroupDescribe", 0, "a KIP-848 group", {"GroupIds": [CONSUMERS]}),
         api_step(
-            *("ShareGroupHeartbeat", 1, "a newer group's name"),
+            *("ShareGroupHeartbeat", 1, "a KIP-848 group's name"),
             {"GroupId": CONSUMERS, "MemberId": WORKER, "SubscribedTopicNames": [TOPIC]},
         ),
         api_step("Heartbeat", 4, "in a newer group", {"GroupId": CONSUMERS, "MemberId": MEMBER}),
@@ -148,11 +148,11 @@ def offset_steps() -> list[Step]:
     """Commit and fetch offsets with valid and invalid member IDs and epochs."""
     script = []
     for name, member, epoch in (
-        ("of a newer member", MEMBER, None),
-        ("of a newer member's past", MEMBER, 0),
-        ("of a newer member's future", MEMBER, 1000),
-        ("of a stranger in a newer group", "nobody", 1),
-        ("of no member of a newer group", "", -1),
+        ("KIP-848, current epoch", MEMBER, None),
+        ("KIP-848, stale epoch", MEMBER, 0),
+        ("KIP-848, future epoch", MEMBER, 1000),
+        ("KIP-848, unknown member", "nobody", 1),
+        ("KIP-848, no member id", "", -1),
     ):
 
         def identity(state: State, member: str = member, epoch: int | None = epoch) -> Body:
@@ -188,10 +188,10 @@ def static_membership() -> list[Step]:
         heartbeat(1, "its instance id is taken", JOIN, **joining, **second),
         heartbeat(1, "a static member's other id", 1, **instance, **second),
         heartbeat(1, "an unknown instance", 1, **{**instance, "InstanceId": "other"}, **first),
-        heartbeat(1, "leaves for now", STATIC_LEAVE, **instance, **first),
+        heartbeat(1, "leaves temporarily", STATIC_LEAVE, **instance, **first),
         heartbeat(1, "a static member comes back", JOIN, **joining, **second),
         heartbeat(1, "the id that it had before", 1, **instance, **first),
-        heartbeat(1, "leaves for good", LEAVE, **instance, **second),
+        heartbeat(1, "leaves permanently", LEAVE, **instance, **second),
         api_step("DeleteGroups", 2, "static readers", {"GroupsNames": ["fixed-readers"]}),
     ]
 
@@ -203,7 +203,7 @@ def leave_steps() -> list[Step]:
         heartbeat(1, "leaves", LEAVE),
         heartbeat(1, "has left", LEAVE),
         *describe("without a member"),
-        api_step("DeleteGroups", 2, "a newer group", {"GroupsNames": [CONSUMERS]}),
+        api_step("DeleteGroups", 2, "a KIP-848 group", {"GroupsNames": [CONSUMERS]}),
     ]
 
 
@@ -251,12 +251,12 @@ def streams() -> list[Step]:
         ("no rebalance timeout", JOIN, {"RebalanceTimeoutMs": -1}),
         ("no process id", JOIN, {"ProcessId": None}),
         ("tasks not named", JOIN, {"ActiveTasks": None}),
-        ("comes with tasks", JOIN, {"ActiveTasks": [{"SubtopologyId": "0", "Partitions": [0]}]}),
+        ("joins with tasks", JOIN, {"ActiveTasks": [{"SubtopologyId": "0", "Partitions": [0]}]}),
         ("an empty instance id", JOIN, {"InstanceId": ""}),
         ("an instance id", JOIN, {"InstanceId": "i"}),
         ("an empty rack", JOIN, {"RackId": ""}),
         ("an unknown member", 5, {}),
-        ("leaves a group that is not there", LEAVE, {"GroupId": "no-streams"}),
+        ("leaves an unknown group", LEAVE, {"GroupId": "no-streams"}),
         (
             "reads an internal topic",
             JOIN,
@@ -312,15 +312,17 @@ def streams_lifecycle() -> list[Step]:
     missing = topology(SourceTopics=["absent"])
     return [
         streams_heartbeat("joins", JOIN, **STREAMS_JOIN_FIELDS),
-        streams_heartbeat("has work", until=has_tasks),
-        streams_heartbeat("owns it", ActiveTasks=all_tasks, StandbyTasks=[], WarmupTasks=[]),
-        streams_heartbeat("in good health"),
-        streams_heartbeat("an epoch to come", 1000),
+        streams_heartbeat("receives tasks", until=has_tasks),
+        streams_heartbeat(
+            "reports its tasks", ActiveTasks=all_tasks, StandbyTasks=[], WarmupTasks=[]
+        ),
+        streams_heartbeat("steady state"),
+        streams_heartbeat("a future epoch", 1000),
         streams_heartbeat(
             "another topology of the same epoch", Topology=topology(SourceTopics=["small"])
         ),
-        streams_heartbeat("a topology of the past", Topology=topology(epoch=0)),
-        streams_heartbeat("a topology to come", Topology=topology(epoch=2)),
+        streams_heartbeat("a stale topology", Topology=topology(epoch=0)),
+        streams_heartbeat("a future topology", Topology=topology(epoch=2)),
         streams_heartbeat("only some of its tasks", ActiveTasks=all_tasks),
         streams_heartbeat(
             "a source is missing",

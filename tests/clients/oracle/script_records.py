@@ -49,16 +49,16 @@ UNUSUAL_BATCHES: list[tuple[str, bytes]] = [
     ("compressed offsets that count backwards", gzipped(with_deltas(2, 1, 0))),
     ("a compressed offset twice", gzipped(with_deltas(0, 0, 2))),
     ("compressed offsets beyond the batch", gzipped(with_deltas(0, 1, 9))),
-    ("compressed, offsets that count", gzipped(THREE)),
+    ("compressed, sequential offsets", gzipped(THREE)),
     ("an LZ4 frame", repacked(THREE, 3, LZ4)),
     ("an LZ4 frame of linked blocks", repacked(THREE, 3, lz4_frame(THREE[61:], linked=True))),
     ("an LZ4 frame without its end", repacked(THREE, 3, LZ4[:-4])),
     ("an LZ4 frame and more", repacked(THREE, 3, LZ4 + b"more")),
     ("gzip without its end", repacked(THREE, 1, gzip.compress(THREE[61:], mtime=0)[:-4])),
-    ("the times are of the append", patched(THREE, 21, b"\0\x08")),
-    ("compressed, the times are of the append", patched(gzipped(THREE), 21, b"\0\x09")),
+    ("LogAppendTime flag", patched(THREE, 21, b"\0\x08")),
+    ("compressed, LogAppendTime flag", patched(gzipped(THREE), 21, b"\0\x09")),
 ]
-# (name, acks, records)
+# Step name, acks and records.
 PRODUCE_CASES: list[tuple[str, int, bytes | None]] = [
     ("one record, acks all", -1, ONE),
     ("three records, acks 1", 1, THREE),
@@ -72,12 +72,12 @@ PRODUCE_CASES: list[tuple[str, int, bytes | None]] = [
     ("magic 3", -1, patched(ONE, 16, b"\x03", seal=False)),
     ("a length beyond the data", -1, patched(ONE, 8, struct.pack(">i", 10_000), seal=False)),
     ("a negative length", -1, patched(ONE, 8, struct.pack(">i", -5), seal=False)),
-    ("count that does not fit", -1, patched(ONE, 57, struct.pack(">i", 7))),
-    ("last offset delta that does not fit", -1, patched(ONE, 23, struct.pack(">i", 9))),
+    ("a wrong record count", -1, patched(ONE, 57, struct.pack(">i", 7))),
+    ("a wrong last offset delta", -1, patched(ONE, 23, struct.pack(">i", 9))),
     ("a control batch", -1, patched(ONE, 21, b"\x00\x20")),
     ("a transactional batch without a producer", -1, patched(ONE, 21, b"\x00\x10")),
     ("an unknown compression", -1, patched(ONE, 21, b"\x00\x07")),
-    ("gzip that is none", -1, patched(ONE, 21, b"\x00\x01")),
+    ("invalid gzip", -1, patched(ONE, 21, b"\x00\x01")),
     ("unused attribute bits", -1, patched(ONE, 21, b"\x7f\x00")),
     ("base offset 5", -1, patched(ONE, 0, struct.pack(">q", 5), seal=False)),
     ("a producer without a sequence", -1, batch([b"v"], producer_id=9, timestamp_ms=TIMESTAMP_MS)),
@@ -195,17 +195,17 @@ def produce_steps() -> list[Step]:
         produce(12, "an empty topic name", ONE, topic=""),
         produce(12, "a bad topic name", ONE, topic="no good!"),
         produce(12, "no topics", None, TopicData=[]),
-        produce(12, "nothing known of the producer", idempotent_batch(77, 0, 0)),
-        produce(12, "nothing known of the producer, sequence 5", idempotent_batch(78, 0, 5)),
-        produce(12, "in a gap of the sequence", idempotent_batch(77, 0, 9)),
+        produce(12, "an unknown producer", idempotent_batch(77, 0, 0)),
+        produce(12, "an unknown producer, sequence 5", idempotent_batch(78, 0, 5)),
+        produce(12, "a sequence gap", idempotent_batch(77, 0, 9)),
         produce(12, "a duplicate", idempotent_batch(77, 0, 0)),
         produce(12, "an old epoch", idempotent_batch(77, -1, 0)),
         produce(12, "next epoch, sequence 4", idempotent_batch(77, 1, 4)),
         produce(12, "next epoch, sequence 0", idempotent_batch(77, 1, 0)),
-        produce(12, "the epoch before", idempotent_batch(77, 0, 1)),
+        produce(12, "the previous epoch", idempotent_batch(77, 0, 1)),
         produce(12, "compacted, no key", ONE, topic="compacted"),
-        produce(12, "time of append", ONE, topic="append-time"),
-        produce(12, "time of append, acks 1", THREE, 1, topic="append-time"),
+        produce(12, "LogAppendTime", ONE, topic="append-time"),
+        produce(12, "LogAppendTime, acks 1", THREE, 1, topic="append-time"),
         produce(12, "small", ONE, topic="small"),
         produce(
             12, "small, too large", batch([b"x" * 2000], timestamp_ms=TIMESTAMP_MS), topic="small"
@@ -227,13 +227,13 @@ def fetch_steps() -> list[Step]:
         fetch(17, "isolation level 7", 0, IsolationLevel=7),
         fetch(17, "no bytes", 0, MaxBytes=0),
         fetch(17, "one byte of the partition", 0, inner={"PartitionMaxBytes": 1}),
-        fetch(17, "an epoch to come", 0, inner={"CurrentLeaderEpoch": 1000}),
+        fetch(17, "a future epoch", 0, inner={"CurrentLeaderEpoch": 1000}),
         fetch(17, "a new session", 0, SessionEpoch=0),
         fetch(17, "no such session", 0, SessionId=12345, SessionEpoch=3),
         fetch(17, "closes a session", 0, SessionId=12345, SessionEpoch=-1),
-        fetch(17, "time of append", 0, topic="small"),
+        fetch(17, "LogAppendTime", 0, topic="small"),
         fetch(12, "no topics", 0, Topics=[]),
-        fetch(12, "min bytes above what there is", 0, MinBytes=900_000),
+        fetch(12, "min bytes not reached", 0, MinBytes=900_000),
     ]
     script += [offsets(v, "the end", -1) for v in range(1, 12)]
     script += [offsets(v, "the start", -2) for v in (1, 6, 11)]
@@ -252,7 +252,7 @@ def fetch_steps() -> list[Step]:
         offsets(11, "no such topic", -1, topic="absent"),
         offsets(1, "no such topic", -1, topic="absent"),
         offsets(11, "no such partition", -1, partition=99),
-        offsets(11, "an epoch to come", -1, inner={"CurrentLeaderEpoch": 1000}),
+        offsets(11, "a future epoch", -1, inner={"CurrentLeaderEpoch": 1000}),
         offsets(11, "read committed, the end", -1, IsolationLevel=1),
         offsets(11, "twice the same partition", -1, Topics=duplicate_partition()),
         offsets(11, "an empty partition, its end", -1, partition=1),
@@ -260,12 +260,12 @@ def fetch_steps() -> list[Step]:
         offsets(11, "an empty partition, largest time", -3, partition=1),
         offsets(11, "no topics", -1, Topics=[]),
     ]
-    script += [epochs(v, "an epoch to come", 1000) for v in (2, 3, 4)]
+    script += [epochs(v, "a future epoch", 1000) for v in (2, 3, 4)]
     script += [
         epochs(4, "epoch -1", -1),
         epochs(4, "no such topic", 0, topic="absent"),
         epochs(4, "no such partition", 0, partition=99),
-        epochs(4, "a current epoch to come", 0, CurrentLeaderEpoch=1000),
+        epochs(4, "a future current epoch", 0, CurrentLeaderEpoch=1000),
     ]
     return script
 

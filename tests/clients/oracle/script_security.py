@@ -47,8 +47,8 @@ def acl_filter(**extra: Any) -> Body:
 
 
 ACLS: list[tuple[str, Body]] = [
-    ("a rule", acl()),
-    ("the same rule", acl()),
+    ("an ACL", acl()),
+    ("the same ACL", acl()),
     ("by prefix", acl(ResourceName="ord", ResourcePatternType=PREFIXED, Operation=WRITE)),
     ("denied", acl(PermissionType=DENY, Host="127.0.0.1")),
     (
@@ -73,7 +73,7 @@ ACLS: list[tuple[str, Body]] = [
     ("pattern match", acl(ResourcePatternType=MATCH)),
     ("an unknown operation", acl(Operation=77)),
     ("any operation", acl(Operation=ANY)),
-    ("an operation that topics do not know", acl(Operation=9)),
+    ("an operation invalid for topics", acl(Operation=9)),
     ("an unknown permission", acl(PermissionType=77)),
     ("any permission", acl(PermissionType=ANY)),
     ("about a group", acl(ResourceType=GROUP_TYPE, ResourceName="readers")),
@@ -85,7 +85,7 @@ FILTERS: list[tuple[str, Body]] = [
     ("of topics", {"ResourceTypeFilter": TOPIC}),
     ("of one name", {"ResourceTypeFilter": TOPIC, "ResourceNameFilter": "orders"}),
     (
-        "of what matches",
+        "of matching patterns",
         {"ResourceTypeFilter": TOPIC, "ResourceNameFilter": "orders", "PatternTypeFilter": MATCH},
     ),
     ("by prefix", {"PatternTypeFilter": PREFIXED}),
@@ -105,7 +105,7 @@ FILTERS: list[tuple[str, Body]] = [
 def acls() -> list[Step]:
     """Create, describe and delete ACLs."""
     script = [api_step("CreateAcls", 3, name, {"Creations": [fields]}) for name, fields in ACLS]
-    script += [api_step("CreateAcls", v, "the same rule", {"Creations": [acl()]}) for v in (1, 2)]
+    script += [api_step("CreateAcls", v, "the same ACL", {"Creations": [acl()]}) for v in (1, 2)]
     script += [api_step("CreateAcls", 3, "none")]
     script += [api_step("DescribeAcls", 3, name, acl_filter(**fields)) for name, fields in FILTERS]
     script += [api_step("DescribeAcls", v, "all", acl_filter()) for v in (1, 2)]
@@ -146,11 +146,11 @@ def quotas() -> list[Step]:
         quota("of an address", ("ip", "127.0.0.1"), Key="connection_creation_rate"),
         quota("of an address, a key for users", ("ip", "127.0.0.1")),
         quota("of a user, a key for addresses", anna, Key="connection_creation_rate"),
-        quota("of an address that is none", ("ip", "no address"), Key="connection_creation_rate"),
+        quota("of an invalid address", ("ip", "no address"), Key="connection_creation_rate"),
         quota("of an address and a user", ("ip", "127.0.0.1"), anna),
         quota("an unknown key", anna, Key="odd"),
         quota("of an unknown entity", ("odd", "x")),
-        quota("of nothing"),
+        quota("of no entity"),
         quota("of twice the same", anna, anna),
         quota("below 0", anna, Value=-1.0),
         quota("0", ("user", "nil"), Value=0.0),
@@ -220,9 +220,9 @@ def credentials() -> list[Step]:
     ]
     script += [
         scram("none", {}),
-        scram("deletes what is not there", {"Deletions": [bob]}),
+        scram("deletes an unknown credential", {"Deletions": [bob]}),
         scram("deletes an unknown mechanism", {"Deletions": [{**bob, "Mechanism": 7}]}),
-        scram("twice the same", {"Upsertions": [credential(Name="carl")] * 2}),
+        scram("duplicates", {"Upsertions": [credential(Name="carl")] * 2}),
         scram(
             "both at once",
             {"Upsertions": [credential(Name="bob")], "Deletions": [bob]},
@@ -235,7 +235,7 @@ def credentials() -> list[Step]:
             ("none named", []),
             ("one", [{"Name": "anna"}]),
             ("nobody", [{"Name": "nobody"}]),
-            ("twice the same", [{"Name": "anna"}] * 2),
+            ("duplicates", [{"Name": "anna"}] * 2),
             ("no name", [{"Name": ""}]),
         )
     ]
@@ -257,7 +257,7 @@ def tokens() -> list[Step]:
     ]
     script += [
         api_step(
-            *("CreateDelegationToken", 3, "for somebody else"),
+            *("CreateDelegationToken", 3, "for another owner"),
             {"OwnerPrincipalType": "User", "OwnerPrincipalName": "bob", "MaxLifetimeMs": 1000},
         ),
         api_step(

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 from conversation import api_step
 from rawkafka import batch
-from script_admin import UNKNOWN_ID, RETAIN_FOREVER, SET, create, wait_for_topics, resource
+from script_admin import RETAIN_FOREVER, SET, UNKNOWN_ID, create, resource, wait_for_topics
 from script_records import TIMESTAMP_MS, produce
 
 if TYPE_CHECKING:
@@ -101,7 +101,7 @@ def setup_steps() -> list[Step]:
     values = [b"a", b"b", b"c", b"d", b"e"]
     return [
         create(7, "shared", TOPIC, validate=False, Configs=RETAIN_FOREVER),
-        wait_for_topics("what is shared", [TOPIC]),
+        wait_for_topics("the share group's topic", [TOPIC]),
         produce(12, "five to share", batch(values, timestamp_ms=TIMESTAMP_MS), topic=TOPIC),
         produce(12, "one to share", batch([b"f"], timestamp_ms=TIMESTAMP_MS), topic=TOPIC),
         api_step("IncrementalAlterConfigs", 1, "a share group reads all", change),
@@ -133,8 +133,8 @@ def invalid_requests() -> list[Step]:
         ("an empty rack", JOIN, {"RackId": ""}),
         ("joins without a subscription", JOIN, {}),
         ("joins with an empty subscription", JOIN, {"SubscribedTopicNames": []}),
-        ("a member nobody knows", 5, {"SubscribedTopicNames": [TOPIC]}),
-        ("leaves a group that is not there", LEAVE, {"GroupId": "no-sharers"}),
+        ("an unknown member", 5, {"SubscribedTopicNames": [TOPIC]}),
+        ("leaves an unknown group", LEAVE, {"GroupId": "no-sharers"}),
     ]
     script += [heartbeat(name, epoch, **body) for name, epoch, body in invalid]
     script += [
@@ -151,8 +151,8 @@ def join_steps() -> list[Step]:
     return [
         heartbeat("joins", JOIN, SubscribedTopicNames=[TOPIC]),
         heartbeat("joins again", JOIN, SubscribedTopicNames=[TOPIC], until=is_assigned),
-        heartbeat("in good health"),
-        heartbeat("an epoch to come", 1000),
+        heartbeat("steady state"),
+        heartbeat("a future epoch", 1000),
         heartbeat("another subscription", SubscribedTopicNames=[TOPIC, "absent"]),
         heartbeat("has settled again"),
         heartbeat("a classic group's name", JOIN, GroupId="readers", SubscribedTopicNames=[TOPIC]),
@@ -192,10 +192,10 @@ def fetch_steps() -> list[Step]:
             ("an empty group", {"GroupId": "", "ShareSessionEpoch": 7}),
             ("no member id", {"MemberId": None}),
             ("an empty member id", {"MemberId": ""}),
-            ("a stranger", {"MemberId": "m", "ShareSessionEpoch": 7}),
+            ("an unknown member", {"MemberId": "m", "ShareSessionEpoch": 7}),
             ("no session yet", {"ShareSessionEpoch": 7}),
-            ("closes what is not open", {"ShareSessionEpoch": CLOSE}),
-            ("renews without being asked", {"IsRenewAck": True}),
+            ("closes an unknown session", {"ShareSessionEpoch": CLOSE}),
+            ("an unexpected renew flag", {"IsRenewAck": True}),
         )
     ]
     opened = fetch(2, "opens and acknowledges", acknowledged(0, 0, ACCEPT), ShareSessionEpoch=OPEN)
@@ -207,7 +207,7 @@ def fetch_steps() -> list[Step]:
         acknowledge(2, "wrong: no member id", acknowledged(0, 0, ACCEPT), MemberId=""),
         fetch(2, "opens", target, MaxRecords=2, BatchSize=1, until=has_records),
         fetch(1, "nothing is left of the first batch", target, MaxRecords=1),
-        fetch(2, "a session's epoch of the past", target, ShareSessionEpoch=1),
+        fetch(2, "a stale session epoch", target, ShareSessionEpoch=1),
     ]
     return script + acknowledge_steps()
 
@@ -220,9 +220,9 @@ def acknowledge_steps() -> list[Step]:
         ("releases one", acknowledged(1, 1, RELEASE)),
         ("rejects one", acknowledged(2, 2, REJECT)),
         ("a gap", acknowledged(3, 3, GAP)),
-        ("a type that is none", acknowledged(3, 3, 9)),
+        ("an unknown type", acknowledged(3, 3, 9)),
         ("a negative type", acknowledged(3, 3, -1)),
-        ("more time without saying so", acknowledged(3, 3, RENEW)),
+        ("renews without the flag", acknowledged(3, 3, RENEW)),
         ("no types", acknowledged(3, 3)),
         ("types that do not fit the range", acknowledged(3, 4, ACCEPT, ACCEPT, ACCEPT)),
         ("a range backwards", acknowledged(4, 3, ACCEPT)),
@@ -233,14 +233,14 @@ def acknowledge_steps() -> list[Step]:
     script = [acknowledge(2, name, target) for name, target in cases]
     script += [
         acknowledge(2, "nothing", None),
-        acknowledge(2, "more time", acknowledged(4, 4, RENEW), IsRenewAck=True),
-        acknowledge(1, "the version before", acknowledged(4, 4, ACCEPT)),
-        fetch(2, "what was released comes again", {}, until=has_records),
+        acknowledge(2, "renews", acknowledged(4, 4, RENEW), IsRenewAck=True),
+        acknowledge(1, "the previous version", acknowledged(4, 4, ACCEPT)),
+        fetch(2, "released records are redelivered", {}, until=has_records),
         fetch(2, "acknowledges and closes", acknowledged(1, 1, ACCEPT), ShareSessionEpoch=CLOSE),
         fetch(2, "the session is over", {}),
         acknowledge(2, "the session is over", None, ShareSessionEpoch=CLOSE),
         fetch(2, "begins with an unknown partition", {"partition": 99}, ShareSessionEpoch=OPEN),
-        fetch(2, "begins anew", {}, ShareSessionEpoch=OPEN),
+        fetch(2, "reopens the session", {}, ShareSessionEpoch=OPEN),
         acknowledge(
             *(2, "an unknown topic", {"topic": "absent", **acknowledged(0, 0, ACCEPT)}),
             ShareSessionEpoch=1,
@@ -337,8 +337,8 @@ def states() -> list[Step]:
     batches = [{"FirstOffset": 2, "LastOffset": 3, "DeliveryState": 0, "DeliveryCount": 1}]
     script = [
         api_step("FindCoordinator", 6, "of a state", coordinator),
-        state_request("ReadShareGroupStateSummary", 1, "before it begins", LeaderEpoch=0),
-        state_request("ReadShareGroupState", 0, "before it begins", LeaderEpoch=0),
+        state_request("ReadShareGroupStateSummary", 1, "uninitialized", LeaderEpoch=0),
+        state_request("ReadShareGroupState", 0, "uninitialized", LeaderEpoch=0),
         state_request("InitializeShareGroupState", 0, "begins", StateEpoch=1, StartOffset=2),
         state_request(
             "InitializeShareGroupState", 0, "an older epoch", StateEpoch=0, StartOffset=9
@@ -355,13 +355,13 @@ def states() -> list[Step]:
             "StateBatches": batches,
             **extra,
         }
-        script.append(state_request("WriteShareGroupState", version, "goes on", **fields))
+        script.append(state_request("WriteShareGroupState", version, "the next write", **fields))
         fenced = {**fields, "StateEpoch": 0}
         script.append(state_request("WriteShareGroupState", version, "an older epoch", **fenced))
     script += [
-        state_request("ReadShareGroupState", 0, "went on", LeaderEpoch=1),
-        state_request("ReadShareGroupState", 0, "a leader of the past", LeaderEpoch=0),
-        state_request("ReadShareGroupStateSummary", 1, "went on", LeaderEpoch=1),
+        state_request("ReadShareGroupState", 0, "after a write", LeaderEpoch=1),
+        state_request("ReadShareGroupState", 0, "a stale leader epoch", LeaderEpoch=0),
+        state_request("ReadShareGroupStateSummary", 1, "after a write", LeaderEpoch=1),
         state_request("DeleteShareGroupState", 0, "ends"),
         state_request("DeleteShareGroupState", 0, "has ended"),
         state_request("ReadShareGroupState", 0, "has ended", LeaderEpoch=1),

@@ -158,8 +158,8 @@ def invalid_requests() -> list[Step]:
     ):
         prefix = "V3AndBelow" if api == "AddPartitionsToTxn" else ""
         script += [
-            request(api, version, "an epoch of the past", epoch_delta=-1, **extra),
-            request(api, version, "an epoch to come", epoch_delta=5, **extra),
+            request(api, version, "a stale epoch", epoch_delta=-1, **extra),
+            request(api, version, "a future epoch", epoch_delta=5, **extra),
             request(
                 *(api, version, "an unknown producer"),
                 **{**extra, f"{prefix}ProducerId": UNKNOWN_PRODUCER},
@@ -232,13 +232,13 @@ def protocol_v1() -> list[Step]:
 def protocol_v2() -> list[Step]:
     """Run transactions that add their partitions implicitly (KIP-890 part 2)."""
     return [
-        init_producer(5, "for the second protocol"),
+        init_producer(5, "for transaction version 2"),
         txn_produce(12, "begins a transaction", 0),
-        txn_produce(12, "goes on", 1),
-        txn_produce(12, "in a gap of a transaction", 9),
+        txn_produce(12, "the next write", 1),
+        txn_produce(12, "a sequence gap in a transaction", 9),
         commit_offset(5, "an offset"),
         commit_offset(5, "an unknown member", MemberId="nobody", GenerationId=3),
-        *describe("open by itself"),
+        *describe("opened implicitly"),
         end_txn(5, "aborts", commits=False),
         wait_for_state("CompleteAbort"),
         *describe("aborted"),
@@ -267,8 +267,8 @@ def list_steps() -> list[Step]:
             ("no such producer", {"ProducerIdFilters": [UNKNOWN_PRODUCER]}),
             ("long ones", {"DurationFilter": 1_000_000}),
             ("by a pattern", {"TransactionalIdPattern": "trans.*"}),
-            ("by a pattern that fits none", {"TransactionalIdPattern": "odd"}),
-            ("by a pattern that is none", {"TransactionalIdPattern": "a("}),
+            ("by a pattern without matches", {"TransactionalIdPattern": "odd"}),
+            ("by an invalid pattern", {"TransactionalIdPattern": "a("}),
             ("by an empty pattern", {"TransactionalIdPattern": ""}),
         )
     ]
@@ -283,7 +283,7 @@ def list_steps() -> list[Step]:
             ("no such topic", "absent", [0]),
             ("no such partition", TOPIC, [99]),
             ("no partitions", TOPIC, []),
-            ("nobody's", "small", [0]),
+            ("no producers", "small", [0]),
             ("idempotent ones", "records", [0]),
         )
     ]
@@ -295,11 +295,11 @@ def markers() -> list[Step]:
     script = []
     for version in (1, 2):
         for name, topic, partition, epoch_delta in (
-            ("a producer nobody knows", TOPIC, 0, 0),
+            ("an unknown producer", TOPIC, 0, 0),
             ("the same again", TOPIC, 0, 0),
             ("no such topic", "absent", 0, 0),
             ("no such partition", TOPIC, 99, 0),
-            ("a coordinator of the past", TOPIC, 0, -1),
+            ("a stale coordinator epoch", TOPIC, 0, -1),
         ):
             marker = {
                 "ProducerId": UNKNOWN_PRODUCER,
