@@ -100,7 +100,6 @@ fn is_zero(number: &u64) -> bool {
 
 /// The exclusive permit to restart nodes, one at a time.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[schemars(rename = "RestartPermit")]
 pub struct RestartPermit {
     /// A human-readable name, such as `ann@ops1, rolling restart at 12:30`.
     pub holder: String,

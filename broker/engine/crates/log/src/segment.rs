@@ -1,8 +1,8 @@
 //! A segment file and its sparse index.
 //!
-//! The file holds a [`Header`] followed by contiguous batches. Batch `n` has Raft index `base_index
-//! + n`. The index file (`.idx`) covers a synced prefix; if it is missing or corrupt, the segment
-//! is scanned.
+//! The file holds a [`Header`] followed by contiguous batches. Batch `n` has Raft index
+//! `base_index + n`. The index file (`.idx`) covers a synced prefix; if it is missing or
+//! corrupt, the segment is scanned.
 
 use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};

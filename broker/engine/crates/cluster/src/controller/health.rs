@@ -37,7 +37,6 @@ pub trait ClusterView {
 
 /// A node that is running but degraded.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
-#[schemars(rename = "DegradedNode")]
 pub struct DegradedNode {
     pub node_id: NodeId,
     /// The problem and its remedy.
@@ -148,7 +147,6 @@ impl TruncatedList {
 
 /// The cluster's health.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
-#[schemars(rename = "HealthOverview")]
 pub struct HealthOverview {
     pub is_healthy: bool,
     /// Any of `nodes_down`, `nodes_out_of_service`, `no_elected_controller`,

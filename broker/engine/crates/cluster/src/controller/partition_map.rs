@@ -43,7 +43,6 @@ pub struct Column {
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, JsonSchema)]
-#[schemars(rename = "PartitionMap")]
 pub struct PartitionMap {
     /// All nodes, by ID.
     pub nodes: Vec<NodeId>,

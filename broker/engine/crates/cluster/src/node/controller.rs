@@ -71,7 +71,9 @@ async fn attempt(inner: &Arc<Inner>, command: &ControllerCommand) -> Result<Outc
     let request = Request::Controller(Box::new(command.clone()));
     let response = tokio::select! {
         response = inner.client.request(&address, &hello, &request, TIMEOUT) => response,
-        () = superseded(inner, leader) => return Err(AttemptError::Final(ControllerError::TimedOut)),
+        () = superseded(inner, leader) => {
+            return Err(AttemptError::Final(ControllerError::TimedOut));
+        }
     };
     match response {
         Ok(Response::Applied { index, reply }) => Ok((index, reply)),

@@ -88,7 +88,7 @@ pub async fn session_keys(context: &Context, _: NoArgs) -> Outcome {
 pub async fn set_password(context: &Context, args: SetPassword) -> Outcome {
     let existing = mechanisms_of(context, &args.user);
     let chosen = select_mechanisms(args.mechanism.as_deref())?;
-    if existing == chosen && password_matches(context, &args) {
+    if existing == chosen && check_password(context, &args) {
         return to_json(&serde_json::json!({ "changed": false }));
     }
     match (args.new, existing.is_empty()) {
