@@ -40,7 +40,7 @@ LOADS: dict[str, tuple[str, dict[str, float]]] = {
 
 def inferno() -> Path:
     """Install inferno into the cache if needed and return its bin directory."""
-    install_dir = peer.cache_folder() / "inferno"
+    install_dir = peer.cache_dir() / "inferno"
     marker = install_dir / f".{INFERNO}"
     if not marker.exists():
         subprocess.run(

@@ -25,7 +25,7 @@ from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
 
 import loads
 from headrace.cli.dev.ports import port_plan
-from headrace.cli.transform.project import FUNCTION
+from headrace.cli.transform.project import FUNCTION_TEMPLATE
 from machine import autogroup_disabled, prefaulted_memory
 from scrubber import GROUP
 from systems import HEADRACE_BASE_PORT, SIDES, cpu_seconds, exit_on_signals, rss_mib, running
@@ -46,7 +46,9 @@ ORDER = {
 }
 # Skip the all-zero record that `Cluster.create` writes to each partition.
 PARSE = "    order = record.json()\n"
-SCRUB = FUNCTION.replace(PARSE, f"    if record.value == bytes(8):\n        return None\n{PARSE}")
+SCRUB = FUNCTION_TEMPLATE.replace(
+    PARSE, f"    if record.value == bytes(8):\n        return None\n{PARSE}"
+)
 # Start measuring after this fraction of the backlog, to exclude startup.
 WARM_UP_FRACTION = 0.2
 WAIT_SECONDS = 600

@@ -44,7 +44,7 @@ def count() -> dict[str, int]:
             **os.environ,
             # In an empty directory there is no previous run, so each summary holds one result.
             "GUNGRAUN_HOME": home,
-            "GUNGRAUN_RUNNER": str(peer.cache_folder() / "gungraun/bin/gungraun-runner"),
+            "GUNGRAUN_RUNNER": str(peer.cache_dir() / "gungraun/bin/gungraun-runner"),
             "GUNGRAUN_SAVE_SUMMARY": "json",
         }
         completed = subprocess.run(

@@ -20,7 +20,7 @@ LoadStats = dict[str, Any]
 
 def build(*, tls: bool = False) -> Path:
     """Build the load generator in the cache and return its path."""
-    target = peer.cache_folder() / "rdkafka"
+    target = peer.cache_dir() / "rdkafka"
     # TLS is optional because compiling OpenSSL takes minutes.
     features = ["--features", "tls"] if tls else []
     subprocess.run(
@@ -35,7 +35,7 @@ def build(*, tls: bool = False) -> Path:
 
 def start(mode: str, bootstrap: str, topic: str, **options: float) -> subprocess.Popen[str]:
     """Start the load generator; `options` become its flags, with `_` replaced by `-`."""
-    command = [str(peer.cache_folder() / "rdkafka/release/headrace-load"), mode]
+    command = [str(peer.cache_dir() / "rdkafka/release/headrace-load"), mode]
     command += ["--bootstrap", bootstrap, "--topic", topic]
     for name, value in options.items():
         command += [f"--{name.replace('_', '-')}", str(value)]
@@ -64,7 +64,7 @@ def run(mode: str, bootstrap: str, topic: str, **options: float) -> LoadStats:
 
 def floor(directory: Path, **options: float) -> LoadStats:
     """Measure the broker-less baseline on the disk that holds `directory`."""
-    command = [str(peer.cache_folder() / "rdkafka/release/headrace-load"), "floor"]
+    command = [str(peer.cache_dir() / "rdkafka/release/headrace-load"), "floor"]
     command += ["--folder", str(directory)]
     for name, value in options.items():
         command += [f"--{name.replace('_', '-')}", str(value)]
@@ -101,7 +101,7 @@ def java_consume(bootstrap: str, topic: str, records: int) -> float:
 
 
 def _tool(name: str, *arguments: str) -> str:
-    libs = peer.assemble(peer.cache_folder())
+    libs = peer.assemble(peer.cache_dir())
     command = ["java", "-Xmx512m", *peer.JVM_FLAGS, "-Dlog4j2.level=ERROR", "-cp", f"{libs}/*"]
     completed = subprocess.run(
         [*command, name, *arguments],

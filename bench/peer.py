@@ -222,7 +222,7 @@ def _addresses(listeners: dict[str, int]) -> str:
     return ",".join(f"{name}://127.0.0.1:{port}" for name, port in listeners.items())
 
 
-def cache_folder() -> Path:
+def cache_dir() -> Path:
     """Return the download cache directory, which is outside the checkout."""
     base = os.environ.get("HEADRACE_CACHE")
     if base:

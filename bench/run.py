@@ -300,7 +300,7 @@ def main() -> None:
     bench = Bench(options)
     log("building the load generator")
     loads.build(tls=options.tls)
-    peer.assemble(peer.cache_folder())
+    peer.assemble(peer.cache_dir())
     report = report_metadata(bench)
     stem = ROOT / "bench/results" / report["began"].replace(":", "").split("+")[0]
 

@@ -361,7 +361,7 @@ def _headrace(
 
 @contextlib.contextmanager
 def _kafka(directory: Path, nodes: int, keep: bool, port_offset: int) -> Iterator[Cluster]:
-    cluster = peer.KafkaPeer(directory, peer.assemble(peer.cache_folder()), nodes)
+    cluster = peer.KafkaPeer(directory, peer.assemble(peer.cache_dir()), nodes)
     cluster.base_port += port_offset
     if not (keep and directory.exists()):
         cluster.format()

@@ -8,23 +8,26 @@ import tempfile
 from pathlib import Path
 
 
-def write_atomically(file: Path, content: str | bytes, *, new_file_mode: int = 0o640) -> None:
+def write_atomically(
+    file: Path, content: str | bytes, *, new_file_mode: int = 0o640, inherit: bool = True
+) -> None:
     """Replace a file's content atomically and durably. Raises OSError.
 
-    An existing file keeps its mode, owner and group. Symbolic links are followed.
+    With `inherit`, symbolic links are followed and an existing file keeps its mode, owner and
+    group. Turn it off if another user may have created the file or link.
     """
     try:
-        _replace(file.resolve(), content, new_file_mode)
+        target = file.resolve() if inherit else file
+        existing = target.stat() if inherit and target.exists() else None
+        _replace(target, content, existing, new_file_mode)
     except OSError as error:
         # Report the caller's file rather than the temporary one.
         raise OSError(error.errno, error.strerror, str(file)) from error
 
 
-def _replace(target: Path, content: str | bytes, new_file_mode: int) -> None:
-    try:
-        existing: os.stat_result | None = target.stat()
-    except FileNotFoundError:
-        existing = None
+def _replace(
+    target: Path, content: str | bytes, existing: os.stat_result | None, new_file_mode: int
+) -> None:
     descriptor, name = tempfile.mkstemp(prefix=f".{target.name}.", dir=target.parent)
     temporary = Path(name)
     try:

@@ -41,6 +41,3 @@ def format_entity(entity: dict[str, Any]) -> str:
     """Format an entity in the syntax that `parse_entity` accepts."""
     labels = {"user": "user", "client_id": "client", "ip": "ip"}
     return " ".join(f"{label}:{entity[key]}" for key, label in labels.items() if entity.get(key))
-
-
-who, limits = parse_entity, parse_limits

@@ -12,7 +12,7 @@ import pytest
 import schemathesis
 from confluent_kafka import Consumer, TopicPartition
 from devcluster import DevCluster
-from fuzzing import beyond_description
+from fuzzing import excluded_checks
 from hypothesis import given, settings
 from rawkafka import RawConnection
 from records import produce
@@ -45,7 +45,7 @@ def test_node_conforms_to_its_openapi_schema(single_node):
         @given(operation.as_strategy())
         @settings(max_examples=EXAMPLES)
         def conforms(case: schemathesis.Case) -> None:
-            case.call_and_validate(excluded_checks=beyond_description(case))
+            case.call_and_validate(excluded_checks=excluded_checks(case))
 
         conforms()
 

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 import schemathesis
 from fakeengine import FakeEngine
-from fuzzing import beyond_description
+from fuzzing import excluded_checks
 from seed import SEED
 
 from headrace.admin import AdminState, create_app
@@ -21,7 +21,7 @@ schema = schemathesis.openapi.from_asgi("/openapi.json", app, config=schemathesi
 @pytest.mark.random
 @schema.parametrize()
 def test_responses_match_the_schema(case):
-    case.call_and_validate(excluded_checks=beyond_description(case))
+    case.call_and_validate(excluded_checks=excluded_checks(case))
 
 
 def operations():

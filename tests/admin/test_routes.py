@@ -252,7 +252,7 @@ def test_metrics_support_both_text_formats(send):
     assert "# UNIT" not in plain.text
     assert "# EOF" not in plain.text
     assert "\nheadrace_ready 1\n" in plain.text
-    assert "\nprocess_resident_memory_bytes " in plain.text
+    assert plain.text.split("\nprocess_resident_memory_bytes ")[1].split()[0].isdigit()
     openmetrics = send("GET", "/metrics", headers={"accept": "application/openmetrics-text"})
     assert openmetrics.headers["content-type"].startswith("application/openmetrics-text")
     assert "# TYPE headrace_bytes counter\n" in openmetrics.text

@@ -62,7 +62,7 @@ def cluster(tmp_path_factory):
     (directory / "ca.crt").unlink()
     run(sys.executable, CA_SCRIPT, "make", directory, "test")
     issue(directory, "node", "node")
-    cluster.restart_ended()
+    cluster.restart_stopped()
     yield cluster
     cluster.down()
 
@@ -127,7 +127,7 @@ def test_a_foreign_server_never_gets_the_cluster_credentials(cluster, api):
     assert api.get(USERS)
     address = cluster.node(0)["admin"]
     wrong = address.replace("://", "://admin:top-secret@")
-    for target in (Target([address], is_foreign=True), Target([wrong])):
+    for target in (Target([address], is_external=True), Target([wrong])):
         with pytest.raises(CliError, match="password") as caught:
             AdminApi(target, 30).get(USERS)
         assert "top-secret" not in str(caught.value)

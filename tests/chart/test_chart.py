@@ -12,7 +12,7 @@ import yaml
 from kubeschema import problems
 
 from headrace import __version__
-from headrace.cli.cluster.kube import size
+from headrace.cli.cluster.kube import parse_quantity
 from headrace.node.engine_config import INITIAL_AUTHORIZATION
 from headrace.settings import check, parse
 
@@ -168,7 +168,7 @@ def test_pod_template_overrides_are_merged(helm):
 
 def test_kubernetes_quantities_are_parsed():
     sizes = {"50Gi": 50 * 2**30, "1.5Ti": 3 * 2**39, "20G": 20 * 10**9, "5k": 5_000, "4096": 4096}
-    assert {text: size(text) for text in sizes} == sizes
+    assert {text: parse_quantity(text) for text in sizes} == sizes
 
 
 @pytest.mark.parametrize(

@@ -79,4 +79,4 @@ def failover_cluster(
     knows, even if that node is down.
     """
     yield dev_cluster
-    dev_cluster.restart_ended()
+    dev_cluster.restart_stopped()

@@ -22,7 +22,7 @@ from conversation import Conversation, api_step, codes  # noqa: E402
 from kafkamessages import CLIENTS_JAR, Messages  # noqa: E402
 from wholescript import script  # noqa: E402
 
-from peer import assemble, cache_folder  # noqa: E402
+from peer import assemble, cache_dir  # noqa: E402
 
 if TYPE_CHECKING:
     from conversation import Body, Step
@@ -157,7 +157,7 @@ def denials(response: Body | str) -> list[int] | str:
 @pytest.mark.long
 @pytest.mark.timeout(900)
 def test_each_permission_matches_apache_kafka(tmp_path: Path) -> None:
-    messages = Messages(assemble(cache_folder()) / CLIENTS_JAR)
+    messages = Messages(assemble(cache_dir()) / CLIENTS_JAR)
     ours = replay("headrace", messages, tmp_path / "headrace")
     theirs = replay("kafka", messages, tmp_path / "kafka")
     denied = [step for step, response in ours.items() if denials(response)]

@@ -135,7 +135,7 @@ def test_every_state_survives_coordinator_failover(topics, unique, failover_clus
     assert {coordinator_of(last, name) for name in id_by_state.values()} == {victim["kafka"]}
 
     failover_cluster.kill(victim["id"])
-    failover_cluster.restart_ended()
+    failover_cluster.restart_stopped()
     for state, (next_state, _) in TRANSITIONS.items():
         wait_for_state(last, id_by_state[state], next_state)
     for state, producer in producers.items():

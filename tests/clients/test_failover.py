@@ -102,7 +102,7 @@ def test_acks_all_requires_min_insync_replicas(failover_cluster, make_topic):
     leader = leader_address(failover_cluster.bootstrap, topic, exclude=(victim["kafka"],))
     with RawConnection(leader) as broker:
         assert broker.produce(topic, batch([b"one is enough"]), acks=1).error == 0
-    failover_cluster.restart_ended()
+    failover_cluster.restart_stopped()
 
     def accepted():
         with RawConnection(leader_address(failover_cluster.bootstrap, topic)) as broker:
@@ -227,7 +227,7 @@ def test_group_survives_coordinator_failover(failover_cluster, make_topic, uniqu
         for node in list(failover_cluster.info["nodes"]):
             failover_cluster.kill(node["id"])
             time.sleep(1)
-            failover_cluster.restart_ended()
+            failover_cluster.restart_stopped()
 
             def committed():
                 partitions = [TopicPartition(topic, p) for p in range(2)]

@@ -19,7 +19,7 @@ from conversation import Conversation  # noqa: E402
 from kafkamessages import CLIENTS_JAR, Messages  # noqa: E402
 from wholescript import script  # noqa: E402
 
-from peer import assemble, cache_folder  # noqa: E402
+from peer import assemble, cache_dir  # noqa: E402
 
 if TYPE_CHECKING:
     from conversation import Body
@@ -72,7 +72,7 @@ def test_script_covers_every_api_version() -> None:
 @pytest.mark.long
 @pytest.mark.timeout(900)
 def test_every_difference_is_documented(tmp_path: Path) -> None:
-    messages = Messages(assemble(cache_folder()) / CLIENTS_JAR)
+    messages = Messages(assemble(cache_dir()) / CLIENTS_JAR)
     ours = replay("headrace", messages, tmp_path / "headrace")
     theirs = replay("kafka", messages, tmp_path / "kafka")
     observed: list[Difference] = []

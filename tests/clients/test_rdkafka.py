@@ -7,7 +7,7 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from javatools import cache_folder
+from javatools import cache_dir
 
 PROJECT_DIR = Path(__file__).parent / "rdkafka"
 BUILD_SECONDS = 600
@@ -18,7 +18,7 @@ pytestmark = pytest.mark.timeout(BUILD_SECONDS + RUN_SECONDS)
 @pytest.fixture(scope="module")
 def program() -> Path:
     """Build the test program with the crate's bundled librdkafka."""
-    target = cache_folder() / "rdkafka"
+    target = cache_dir() / "rdkafka"
     build = ["cargo", "build", "-q", "--release", "--locked"]
     subprocess.run(
         build,

@@ -139,4 +139,4 @@ def test_nothing_is_lost_when_a_node_dies(tools, dev_cluster, make_topic, group)
                 pending.discard(line.strip())
         finally:
             consumer.kill()
-            dev_cluster.restart_ended()
+            dev_cluster.restart_stopped()

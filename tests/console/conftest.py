@@ -7,7 +7,7 @@ import subprocess
 from typing import TYPE_CHECKING
 
 import pytest
-from javatools import cache_folder, filling
+from javatools import cache_dir, locked_cache_entry
 from playwright.sync_api import sync_playwright
 
 if TYPE_CHECKING:
@@ -23,8 +23,8 @@ TAGS = ["wcag2a", "wcag2aa", "wcag21a", "wcag21aa", "wcag22aa"]
 @pytest.fixture(scope="session")
 def axe() -> str:
     """Return the source of axe-core, which checks pages against WCAG."""
-    home: Path = cache_folder() / f"axe-core-{AXE}"
-    with filling(home) as done:
+    home: Path = cache_dir() / f"axe-core-{AXE}"
+    with locked_cache_entry(home) as done:
         if not done.exists():
             shutil.rmtree(home, ignore_errors=True)
             home.mkdir(parents=True)

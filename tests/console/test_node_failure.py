@@ -30,7 +30,7 @@ def test_overview_reports_a_node_failure_and_its_recovery(browser, cluster):
             assert page.goto(path, timeout=3000).status == 200
         assert page.locator("figure path.line").first.get_attribute("d")
         expect(page.locator("main")).to_contain_text("This node is down")
-        cluster.restart_ended()
+        cluster.restart_stopped()
         page.goto("/")
         expect(page.locator("h1")).to_have_text("Cluster healthy", timeout=60_000)
         expect(page.locator("main")).to_contain_text("Resolved: Node 2 is down")

@@ -90,7 +90,7 @@ def test_a_sign_out_survives_restarts_and_reaches_a_node_that_was_down(cluster, 
         first.post("/sign-out")
     cluster.kill(0)
     cluster.kill(1)
-    cluster.restart_ended()
+    cluster.restart_stopped()
     for node in (2, 1, 0):
         eventually(lambda node=node: status(node, active) == 200, "the other session continues")
         assert status(node, ended) == 303

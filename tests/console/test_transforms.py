@@ -10,7 +10,7 @@ from playwright.sync_api import expect
 from records import eventually
 from transforms import Commands
 
-FUNCTION = """
+FUNCTION_TEMPLATE = """
 def transform(record):
     print("saw", record.text())
     order = record.json()
@@ -23,7 +23,7 @@ def stopped(dev_cluster, make_topic, bootstrap, tmp_path):
     """Deploy a transform that fails on its second record. Yield its name and topics."""
     source, target = make_topic(), make_topic()
     commands, name = Commands(dev_cluster, tmp_path), "totals"
-    commands.deploy(name, FUNCTION, "-i", source, "-o", target)
+    commands.deploy(name, FUNCTION_TEMPLATE, "-i", source, "-o", target)
     producer = Producer({"bootstrap.servers": bootstrap})
     for value in ('{"total": 1}', "<script>not JSON</script>", '{"total": 3}'):
         producer.produce(source, value)

@@ -12,7 +12,7 @@ from typing import Any
 
 import httpx
 import pytest
-from playbooks import Played, play
+from playbooks import PlaybookResult, play
 
 from headrace_infra.local import podman
 
@@ -35,7 +35,7 @@ class Hosts:
     def names(self) -> list[str]:
         return [node["host"] for node in self.cluster["nodes"]]
 
-    def play(self, playbook: str, *options: str) -> Played:
+    def play(self, playbook: str, *options: str) -> PlaybookResult:
         return play(playbook, ROOT / "inventories/e2e/hosts.yml", *options)
 
     def run(self, host: str, command: str) -> str:

@@ -54,7 +54,7 @@ def test_flights_survive_the_loss_of_the_busiest_host(hosts):
     reader = flights.GroupReader(hosts.bootstrap, "flights", "flights-readers")
     reader.read(FLIGHTS)
     assert reader.seen.count == FLIGHTS
-    assert len(reader.places) == FLIGHTS
+    assert len(reader.positions) == FLIGHTS
     assert reader.seen.result() == sent.result()
     assert len(reader.members) == flights.GROUP_SIZE, "a group member consumed no records"
 

@@ -104,11 +104,11 @@ def test_rolling_restart_does_not_begin_while_a_node_is_down(hosts):
     hosts.run(down, "systemctl stop headrace.service")
     try:
         run = hosts.play("roll-restart.yml", SHORT_HEALTH_TIMEOUT).must_fail()
-        assert f"fatal: [{down}]" in run.said
+        assert f"fatal: [{down}]" in run.one_line
         others = f"--limit=headrace:!{down}"
         run = hosts.play("roll-restart.yml", SHORT_HEALTH_TIMEOUT, others).must_fail()
-        assert "the cluster is not healthy after 6 s" in run.said
-        assert "nodes_down" in run.said
+        assert "the cluster is not healthy after 6 s" in run.one_line
+        assert "nodes_down" in run.one_line
     finally:
         hosts.run(down, "systemctl start headrace.service")
     hosts.wait_healthy()
@@ -123,8 +123,8 @@ def test_restart_that_takes_a_topic_offline_requires_opt_in(hosts):
     leader = steadyload.leaders(hosts.bootstrap, "single")[0]
     host, started = hosts.node(leader)["host"], hosts.started()
     run = hosts.play("roll-restart.yml", f"--limit={host}", SHORT_HEALTH_TIMEOUT).must_fail()
-    assert "would make 1 partitions unavailable: kafka/single/0" in run.said
-    assert "The node was not touched." in run.said
+    assert "would make 1 partitions unavailable: kafka/single/0" in run.one_line
+    assert "The node was not touched." in run.one_line
     assert hosts.started() == started
     assert hosts.wait_healthy()["nodes_in_maintenance"] == []
     accepted = '--extra-vars={"headrace_roll_accept_unavailable_topics": ["single"]}'
@@ -145,19 +145,19 @@ def test_failed_rolling_restart_resumes_at_the_failed_node(hosts):
         load.wait_for(RATE)
         with unable_to_start(hosts, broken):
             run = hosts.play("roll-restart.yml", f"--limit={broken}").must_fail()
-            assert f'{broken}: "Start the broker" failed' in run.said
-            assert "still in maintenance mode" in run.said
+            assert f'{broken}: "Start the broker" failed' in run.one_line
+            assert "still in maintenance mode" in run.one_line
             assert hosts_with_marker(hosts) == [broken]
             load.wait_for(RATE)
 
             # While that node is broken, the others must not restart despite pending changes.
             run = hosts.play("site.yml", config, SHORT_READY_TIMEOUT).must_fail()
-            assert "the broker is not ready after 10 s" in run.said
+            assert "the broker is not ready after 10 s" in run.one_line
             others = {node["id"] for node in hosts.cluster["nodes"] if node["host"] != broken}
             assert {node: hosts.started()[node] for node in others}.items() <= started.items()
             load.wait_for(RATE)
         run = hosts.play("site.yml", config).must_pass()
-        assert "an earlier restart was interrupted" in run.said
+        assert "an earlier restart was interrupted" in run.one_line
         load.wait_for(RATE)
     restarted = hosts.started()
     assert all(restarted[node] != started[node] for node in started)
@@ -196,13 +196,13 @@ def test_cluster_configuration_and_topics_are_applied_without_a_restart(hosts):
     }
     options = ("--tags=cluster", f"--extra-vars={json.dumps(variables)}")
     dry_run = hosts.play("site.yml", "--check", *options).must_pass()
-    assert "log.retention.ms=172800000" in dry_run.said
-    assert "created topic declared" in dry_run.said
+    assert "log.retention.ms=172800000" in dry_run.one_line
+    assert "created topic declared" in dry_run.one_line
     assert hosts.admin("/v1/cluster_config")["log.retention.ms"] != "172800000"
     hosts.play("site.yml", *options).must_pass()
     assert hosts.admin("/v1/cluster_config")["log.retention.ms"] == "172800000"
     assert hosts.admin("/v1/topics/declared")["partitions"] == 4
-    assert "created topic" not in hosts.play("site.yml", *options).must_pass().said
+    assert "created topic" not in hosts.play("site.yml", *options).must_pass().one_line
     assert hosts.started() == started
 
 
@@ -216,7 +216,7 @@ def test_rolling_upgrade_causes_no_produce_errors(hosts, newer):
         load.wait_for(RATE)
         run = hosts.play("site.yml", package_option).must_pass()
         load.wait_for(RATE)
-    assert run.said.count("the package differs, the configuration differs") == len(hosts.names)
+    assert run.one_line.count("the package differs, the configuration differs") == len(hosts.names)
     assert versions(hosts) == [version] * len(hosts.names)
     for name in hosts.names:
         assert hosts.exists(name, "/opt/headrace/later")
@@ -236,7 +236,7 @@ def test_package_that_fails_to_start_is_rolled_back(hosts, broken):
         load.wait_for(RATE)
         options = f"--extra-vars=headrace_package_file={broken[1]}"
         run = hosts.play("roll-upgrade.yml", options).must_fail()
-        assert "The node was rolled back to its previous package" in run.said
+        assert "The node was rolled back to its previous package" in run.one_line
         hosts.wait_healthy()
         load.wait_for(RATE)
     load.check()
@@ -248,7 +248,7 @@ def test_removal_requires_confirmation_and_keeps_the_data(hosts):
     records = steadyload.read_topic(hosts.bootstrap, UPGRADED)
     assert records
     run = hosts.play("remove.yml").must_fail()
-    assert "-e headrace_remove_confirm=e2e" in run.said
+    assert "-e headrace_remove_confirm=e2e" in run.one_line
     confirm = "--extra-vars=headrace_remove_confirm=e2e"
     hosts.play("remove.yml", confirm, "--check").must_pass()
     assert hosts.wait_healthy()
@@ -282,6 +282,6 @@ def test_a_mistake_in_a_first_install_is_corrected_by_the_next_run(hosts):
     }
     variables = json.dumps({"headrace_node_properties": bad_seeds})
     run = hosts.play("site.yml", f"--extra-vars={variables}", SHORT_READY_TIMEOUT).must_fail()
-    assert "the broker is not ready after 10 s" in run.said
+    assert "the broker is not ready after 10 s" in run.one_line
     hosts.play("site.yml").must_pass()
     hosts.wait_healthy()

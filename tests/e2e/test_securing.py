@@ -45,7 +45,7 @@ def serials(hosts) -> list[str]:
 def test_tls_cannot_be_disabled_in_one_step(hosts):
     hosts.play("site.yml").must_pass()
     run = hosts.play("site.yml", OPEN).must_fail()
-    assert "rpc_tls is required and would become off" in run.said
+    assert "rpc_tls is required and would become off" in run.one_line
 
 
 def test_securing_a_cluster_causes_no_produce_errors(hosts):

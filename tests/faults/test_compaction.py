@@ -157,7 +157,7 @@ def test_offsets_and_transactions_survive_compaction(start_cluster):
     finally:
         for committer in committers:
             committer.stop.set()
-    cluster.restart_ended()
+    cluster.restart_stopped()
     for committer in committers:
         committer.end()
         assert committer.acked > 0

@@ -28,7 +28,7 @@ def test_killing_all_nodes_causes_no_loss_or_duplicates(start_cluster):
             load.wait_for(RECORDS_BETWEEN_FAULTS)
             for node in cluster.info["nodes"]:
                 cluster.kill(node["id"])
-            cluster.restart_ended()
+            cluster.restart_stopped()
         load.wait_for(RECORDS_BETWEEN_FAULTS)
     load.check()
     wait_until_healthy(cluster)
@@ -43,7 +43,7 @@ def test_killing_all_nodes_loses_no_cached_write(start_cluster):
             load.wait_for(RECORDS_BETWEEN_FAULTS)
             for node in cluster.info["nodes"]:
                 cluster.kill(node["id"])
-            cluster.restart_ended()
+            cluster.restart_stopped()
         load.wait_for(RECORDS_BETWEEN_FAULTS)
     load.check()
     wait_until_healthy(cluster)
@@ -58,7 +58,7 @@ def test_killing_the_busiest_leader_causes_no_producer_errors(start_cluster):
         ((busiest, _),) = Counter(leaders(cluster.bootstrap, TOPIC).values()).most_common(1)
         cluster.kill(busiest)
         load.wait_for(RECORDS_BETWEEN_FAULTS)
-        cluster.restart_ended()
+        cluster.restart_stopped()
         load.wait_for(RECORDS_BETWEEN_FAULTS)
     load.check()
     wait_until_healthy(cluster)
@@ -72,7 +72,7 @@ def test_killing_each_node_in_turn_loses_nothing(start_cluster):
         for node in (0, 1, 2):
             load.wait_for(RECORDS_BETWEEN_FAULTS // 2)
             cluster.kill(node)
-            cluster.restart_ended()
+            cluster.restart_stopped()
             wait_until_healthy(cluster)
     load.check()
     assert not cluster.unexpected_log_lines()

@@ -30,7 +30,7 @@ def test_nothing_acknowledged_is_lost_with_a_damaged_segment(start_cluster, dama
     victim = leaders(cluster.bootstrap, TOPIC)[0]
     cluster.kill(victim)
     damage(largest_segment(Path(cluster.node(victim)["dir"])))
-    cluster.restart_ended()
+    cluster.restart_stopped()
     load.check()
     for node in cluster.info["nodes"]:
         eventually(lambda n=node: is_healthy(n["admin"]), "the damaged replica is repaired")
@@ -38,7 +38,7 @@ def test_nothing_acknowledged_is_lost_with_a_damaged_segment(start_cluster, dama
     for other in {0, 1, 2} - {victim}:
         cluster.kill(other)
         load.check()
-        cluster.restart_ended()
+        cluster.restart_stopped()
 
 
 def test_two_damaged_replicas_are_repaired_from_the_third(start_cluster):
@@ -47,7 +47,7 @@ def test_two_damaged_replicas_are_repaired_from_the_third(start_cluster):
     load = produce_and_stop(cluster, TOPIC, 2_000)
     for node in (0, 1):
         truncate_tail(largest_segment(Path(cluster.node(node)["dir"])))
-    cluster.restart_ended()
+    cluster.restart_stopped()
     load.check()
     for node in cluster.info["nodes"]:
         eventually(lambda n=node: is_healthy(n["admin"]), "the damaged replicas are repaired")
@@ -59,7 +59,7 @@ def test_bit_flip_is_repaired_online(start_cluster):
     leader = leaders(cluster.bootstrap, TOPIC)[0]
     load = produce_and_stop(cluster, TOPIC, 2_000)
     flip_bit(largest_segment(Path(cluster.node(leader)["dir"])))
-    cluster.restart_ended()
+    cluster.restart_stopped()
     eventually(
         lambda: leaders(cluster.bootstrap, TOPIC)[0] == leader, "the node regains leadership"
     )
@@ -72,7 +72,7 @@ def test_single_replica_loses_only_the_damaged_batch(start_cluster):
     make_topic(cluster.bootstrap, TOPIC, 1, replicas=1)
     load = produce_and_stop(cluster, TOPIC, 2_000)
     truncate_tail(largest_segment(Path(cluster.node(0)["dir"])))
-    cluster.restart_ended()
+    cluster.restart_stopped()
     records = read_topic(cluster.bootstrap, TOPIC)
     lost = sorted(offset for _, offset in load.acked.keys() - records.keys())
     assert 0 < len(lost) < 500, "only the last batch is lost"

@@ -72,7 +72,7 @@ def test_group_survives_a_crash_of_each_broker(start_cluster, protocol):
             for broker in range(3):
                 cluster.kill(broker)
                 readers.read(RECORDS)
-                cluster.restart_ended()
+                cluster.restart_stopped()
                 readers.read(RECORDS)
         load.check()
         readers.read_until(lambda: len(readers.records) >= len(load.acked))

@@ -69,7 +69,7 @@ def test_data_directory_of_another_cluster_is_rejected(start_cluster):
     # The node starts again with its own data.
     shutil.rmtree(data_dir)
     backup.rename(data_dir)
-    ours.restart_ended()
+    ours.restart_stopped()
 
 
 def test_data_directory_in_use_is_rejected(start_cluster):
@@ -85,7 +85,7 @@ def test_data_directory_in_use_is_rejected(start_cluster):
     completed = start_and_expect_exit(copy)
     assert completed.returncode == 1
     assert "in use by another process" in completed.stderr
-    cluster.restart_ended()
+    cluster.restart_stopped()
 
 
 def test_topic_exceeding_the_open_file_limit_is_rejected(start_cluster):

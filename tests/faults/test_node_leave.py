@@ -70,7 +70,7 @@ def test_one_node_at_a_time_may_stop(start_cluster):
         second = leave(cluster, 2)
         time.sleep(3)
         assert second.poll() is None, second.communicate()
-        cluster.restart_ended()
+        cluster.restart_stopped()
         stdout, stderr = second.communicate(timeout=SECONDS)
         assert second.returncode == 0, stderr
         assert permit(cluster, 0)["node_id"] == 2
@@ -81,7 +81,7 @@ def test_one_node_at_a_time_may_stop(start_cluster):
         third = leave(cluster, 1, timeout=10)
         _, stderr = third.communicate(timeout=SECONDS)
         assert third.returncode == 3, stderr
-        cluster.restart_ended()
+        cluster.restart_stopped()
         load.wait_for(500)
     load.check()
 

@@ -45,7 +45,7 @@ def test_recovery_from_two_damaged_replicas_and_one_lost(start_cluster):
     assert (recovered["leader_id"], sorted(recovered["replicas"])) == (0, [0, 1, 2])
     for node in cluster.info["nodes"]:
         eventually(lambda n=node: is_healthy(n["admin"]), "three replicas again", 60)
-    cluster.restart_ended()
+    cluster.restart_stopped()
     records = read_topic(cluster.bootstrap, TOPIC)
     missing = sorted(offset for _, offset in load.acked.keys() - records.keys())
     assert missing == list(range(*lost[0])), "exactly the reported offsets are lost"

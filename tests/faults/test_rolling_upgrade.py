@@ -45,7 +45,7 @@ def upgrade(cluster, node_id):
     pid = cluster.node(node_id)["pid"]
     os.kill(pid, signal.SIGTERM)
     eventually(lambda: not Path(f"/proc/{pid}/exe").exists(), "the old node to stop", SECONDS)
-    cluster.restart_ended()
+    cluster.restart_stopped()
 
 
 def test_no_record_is_lost_or_duplicated(cluster):

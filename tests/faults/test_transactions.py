@@ -33,7 +33,7 @@ def torture(cluster, seconds: float) -> None:
             load.kill_one()
         cluster.kill(broker)
         time.sleep(rng.uniform(0, 3))
-        cluster.restart_ended()
+        cluster.restart_stopped()
         broker = (broker + 1) % 3
     load.stop()
     committed = load.check()

@@ -142,15 +142,15 @@ def test_check_mode_does_not_modify_a_fresh_host(host, disks, inventory):
 def test_unsafe_storage_configuration_is_rejected(host, disks, inventory):
     options = ("--tags=storage", f"--extra-vars=headrace_data_device={disks[1]}")
     run = play("site.yml", inventory, *options).must_fail()
-    assert f"{disks[1]} is not empty: it holds ext4" in run.said
+    assert f"{disks[1]} is not empty: it holds ext4" in run.one_line
     assert signatures(disks[1]) == ["ext4"]
     hiding = "--extra-vars=headrace_data_mount=/home"
     run = play("site.yml", inventory, "--tags=storage", hiding).must_fail()
-    assert "/home holds data on another disk" in run.said
+    assert "/home holds data on another disk" in run.one_line
     missing = "--extra-vars=headrace_data_device=/dev/none"
     run = play("site.yml", inventory, "--tags=storage", missing).must_fail()
-    assert "/dev/none (headrace_data_device) is not a block device" in run.said
-    assert host.ask("findmnt", "--mountpoint", MOUNT) != 0
+    assert "/dev/none (headrace_data_device) is not a block device" in run.one_line
+    assert host.exit_status("findmnt", "--mountpoint", MOUNT) != 0
 
 
 def test_site_installs_a_node_with_its_data_on_the_disk(host, disks, inventory):
@@ -159,7 +159,7 @@ def test_site_installs_a_node_with_its_data_on_the_disk(host, disks, inventory):
                        "--mountpoint", MOUNT).split()  # fmt: skip
     assert mounted[:2] == [disks[0], "xfs"]
     assert "noatime" in mounted[2]
-    assert host.ask("test", "-f", f"{DATA}/identity.json") == 0
+    assert host.exit_status("test", "-f", f"{DATA}/identity.json") == 0
     assert host.run("stat", "-c", "%U %a", DATA).split() == ["headrace", "750"]
 
 
@@ -203,7 +203,7 @@ def test_failed_tuner_is_reported_and_can_be_accepted(host, inventory):
     host.run("sh", "-c", f"printf '[Service]\\nLimitNOFILE=1024\\n' > {drop_in}/low.conf")
     try:
         run = play("tune.yml", inventory).must_fail()
-        assert "not tuned: file_limits;" in run.said
+        assert "not tuned: file_limits;" in run.one_line
         accepted = '--extra-vars={"headrace_accept_untuned": ["file_limits"]}'
         play("tune.yml", inventory, accepted).must_pass()
     finally:
@@ -231,13 +231,13 @@ def test_data_directory_is_not_created_if_its_disk_is_missing(host, inventory):
     host.run("sh", "-c", f"mkdir /lost; echo '{LOST_DISK}' > {unit}; systemctl daemon-reload")
     options = ("--tags=configure", "--extra-vars=headrace_data_directory=/lost/headrace")
     run = play("site.yml", inventory, *options).must_fail()
-    assert "headrace cannot create it: if its disk is mounted" in run.said
+    assert "headrace cannot create it: if its disk is mounted" in run.one_line
     assert host.run("ls", "-A", "/lost") == ""
 
 
 def test_removing_with_the_data_empties_the_disk_and_leaves_it_mounted(host, inventory):
     options = (f"headrace_remove_confirm={NAME}", "headrace_remove_data=true")
     play("remove.yml", inventory, *(f"--extra-vars={option}" for option in options)).must_pass()
-    assert host.ask("findmnt", "--mountpoint", MOUNT) == 0
+    assert host.exit_status("findmnt", "--mountpoint", MOUNT) == 0
     assert host.run("ls", "-A", MOUNT) == ""
-    assert host.ask("test", "-e", "/var/lib/headrace") == 1
+    assert host.exit_status("test", "-e", "/var/lib/headrace") == 1

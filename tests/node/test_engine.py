@@ -33,9 +33,10 @@ from headrace.errors import (
 from headrace.node.engine_config import config_hash, engine_config, engine_config_json
 from headrace.node.logs import JsonFormatter, TextFormatter
 from headrace.node.main import explain
-from headrace.node.properties import CLUSTER_KEYS, file_values, warn_about_overrides
+from headrace.node.properties import file_values, warn_about_overrides
 from headrace.node.systemd import Notifier
 from headrace.settings import Settings, check, parse
+from headrace.settings.cluster_keys import CLUSTER_KEYS
 from headrace.settings.table import REPLICATED_BATCH_MAX_BYTES, SHARDS_BY_DEFAULT_MAX, NodeSettings
 from headrace.web.listener import bind
 

@@ -39,9 +39,12 @@ def host():
 def test_installing_needs_no_network_and_starts_nothing(host):
     host.run("apt-get", "install", "-y", "/srv/headrace.deb")
     for unit in ("headrace.service", "headrace-tuner.service"):
-        assert host.ask("systemctl", "is-active", unit) != 0
-        assert host.ask("systemctl", "is-enabled", unit) != 0
-        assert host.ask("systemd-analyze", "verify", "--man=no", f"/lib/systemd/system/{unit}") == 0
+        assert host.exit_status("systemctl", "is-active", unit) != 0
+        assert host.exit_status("systemctl", "is-enabled", unit) != 0
+        assert (
+            host.exit_status("systemd-analyze", "verify", "--man=no", f"/lib/systemd/system/{unit}")
+            == 0
+        )
     assert "headrace" in host.run("headrace", "version")
     assert (
         host.run("stat", "-c", "%U:%G %a", "/var/lib/headrace").strip() == "headrace:headrace 750"
@@ -69,7 +72,7 @@ def test_the_shipped_configuration_is_valid_and_edits_keep_its_comments(host):
 
 def test_the_unit_starts_serves_and_stops(host):
     host.run("systemctl", "start", "headrace.service")
-    assert host.ask("systemctl", "is-active", "headrace.service") == 0
+    assert host.exit_status("systemctl", "is-active", "headrace.service") == 0
     broker = ("-b", "127.0.0.1:9092")
     host.run("headrace", "topic", "create", "first", "-p", "1", "-r", "1", *broker)
     assert "first" in host.run("headrace", "topic", "list", *broker)
@@ -77,7 +80,7 @@ def test_the_unit_starts_serves_and_stops(host):
     assert "User=headrace" in properties
     assert "NRestarts=0" in properties
     host.run("systemctl", "stop", "headrace.service")
-    assert host.ask("systemctl", "is-failed", "headrace.service") != 0
+    assert host.exit_status("systemctl", "is-failed", "headrace.service") != 0
 
 
 def test_data_transforms_are_sandboxed_under_the_unit(host):
@@ -115,10 +118,10 @@ def set_data_directory(host, directory: str) -> None:
 def startup_errors(host) -> tuple[str, str]:
     """Return the `config lint` errors and the log of a failed start."""
     lint = host.run("sh", "-c", "! headrace config lint 2>&1")
-    assert host.ask("systemctl", "start", "headrace.service") != 0
+    assert host.exit_status("systemctl", "start", "headrace.service") != 0
     # Stop automatic restarts before they hit the start limit.
     host.run("systemctl", "stop", "headrace.service")
-    host.ask("systemctl", "reset-failed", "headrace.service")
+    host.exit_status("systemctl", "reset-failed", "headrace.service")
     return lint, host.run("journalctl", "--unit=headrace.service", "--lines=10", "--output=cat")
 
 
@@ -132,7 +135,7 @@ def test_data_directory_can_be_on_any_disk(host, directory):
     host.run("sh", "-c", command)
     host.run("headrace", "config", "lint")
     host.run("systemctl", "start", "headrace.service")
-    assert host.ask("test", "-f", f"{directory}/identity.json") == 0
+    assert host.exit_status("test", "-f", f"{directory}/identity.json") == 0
     host.run("systemctl", "stop", "headrace.service")
 
 
@@ -145,12 +148,12 @@ def test_lint_and_log_explain_paths_blocked_by_the_sandbox(host):
 
 def test_remove_keeps_the_data_and_purge_deletes_it(host):
     host.run("apt-get", "remove", "-y", "headrace")
-    assert host.ask("test", "-d", "/var/lib/headrace/data") == 0
-    assert host.ask("test", "-f", CONFIG) == 0
-    assert host.ask("test", "-e", "/opt/headrace/bin/headrace") == 1
+    assert host.exit_status("test", "-d", "/var/lib/headrace/data") == 0
+    assert host.exit_status("test", "-f", CONFIG) == 0
+    assert host.exit_status("test", "-e", "/opt/headrace/bin/headrace") == 1
     host.run("env", "DEBIAN_FRONTEND=noninteractive", "dpkg", "--purge", "headrace")
     for path in ("/var/lib/headrace", "/etc/headrace"):
-        assert host.ask("test", "-e", path) == 1
+        assert host.exit_status("test", "-e", path) == 1
 
 
 def test_upgrade_keeps_edited_configuration_without_prompting(host):
@@ -180,7 +183,7 @@ def test_purge_skips_mounts_under_the_data_directory(host):
         "/var/lib/headrace/bound [1]/stays",
         "/var/lib/headrace/data/disk/stays",
     ]
-    assert host.ask("test", "-e", "/var/lib/headrace/data/gone") == 1
+    assert host.exit_status("test", "-e", "/var/lib/headrace/data/gone") == 1
 
 
 def test_purge_skips_a_mounted_data_directory(host):

@@ -41,4 +41,4 @@ def test_the_rpm_works_without_any_python():
         host.run("rpm", "--install", "--nodeps", "/srv/headrace.rpm")
         smoke_test(host)
         host.run("rpm", "--erase", "headrace")
-        assert host.ask("test", "-d", "/var/lib/headrace/data") == 0
+        assert host.exit_status("test", "-d", "/var/lib/headrace/data") == 0

@@ -49,7 +49,7 @@ def test_a_host_gets_headrace_from_the_repository(repository):
     fetch = f"curl -fsSLO {host.url}/setup.sh"
     output = host.run("sh", "-c", f"{fetch} && sh setup.sh --dry-run")
     assert "would write /etc/apt/sources.list.d/headrace.sources" in output
-    assert host.ask("test", "-e", "/etc/apt/sources.list.d/headrace.sources") != 0
+    assert host.exit_status("test", "-e", "/etc/apt/sources.list.d/headrace.sources") != 0
     output = host.run("sh", "-c", "sh setup.sh")
     assert "apt-get install headrace" in output
     host.run("apt-get", "update")
@@ -60,7 +60,7 @@ def test_a_host_gets_headrace_from_the_repository(repository):
 def test_unexpected_signing_key_is_rejected(repository):
     host = repository
     host.run("sh", "-c", "sed 's/^checksum=.*/checksum=00/' setup.sh > other.sh")
-    assert host.ask("sh", "-c", "sh other.sh 2> errors") == 1
+    assert host.exit_status("sh", "-c", "sh other.sh 2> errors") == 1
     assert "nothing was changed" in host.run("cat", "errors")
 
 
@@ -98,18 +98,18 @@ def site(repository, tmp_path_factory):
 
 def test_site_takes_the_package_from_a_repository_through_a_proxy(repository, site):
     play("site.yml", site.inventory, "--check").must_pass()
-    assert site.ask("test", "-e", "/var/cache/headrace-install") != 0
+    assert site.exit_status("test", "-e", "/var/cache/headrace-install") != 0
     play("site.yml", site.inventory).must_pass()
     site.run("headrace", "cluster", "health")
     assert "headrace_" in repository.run("cat", "/srv/proxy.log")
     # The repository is not an apt source, so system upgrades cannot touch the broker.
-    assert site.ask("grep", "--recursive", repository.url, "/etc/apt") == 1
+    assert site.exit_status("grep", "--recursive", repository.url, "/etc/apt") == 1
     assert play("site.yml", site.inventory).must_pass().changed == {site.name: 0}
 
 
 def test_a_version_that_the_repository_lacks_changes_nothing(site):
     before = site.run("headrace", "version")
     run = play("site.yml", site.inventory, "-e", "headrace_package_version=99.0").must_fail()
-    assert "99.0" in run.said, run.text
-    assert "was not found" in run.said, run.text
+    assert "99.0" in run.one_line, run.text
+    assert "was not found" in run.one_line, run.text
     assert site.run("headrace", "version") == before

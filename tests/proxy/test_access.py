@@ -48,8 +48,8 @@ def test_authentication_is_required(as_user):
     for auth in (None, ("ann", "wrong")):
         client = as_user(auth)
         for path in ("/topics", f"/events?topic={TOPIC}", "/v3/clusters"):
-            assert client.refusal("GET", path)[0] == 40101
-        assert client.refusal("POST", f"/topics/{TOPIC}", {"records": [{}]})[0] == 40101
+            assert client.expect_error("GET", path)[0] == 40101
+        assert client.expect_error("POST", f"/topics/{TOPIC}", {"records": [{}]})[0] == 40101
         assert client.get("/status/ready") == {}
 
 
@@ -59,22 +59,22 @@ def test_acls_are_enforced(secured, as_user):
     record = {"records": [{"value": "QQ=="}]}
 
     def status(method: str, path: str, body=None) -> int:
-        return ann.ask(method, path, body).status_code
+        return ann.request(method, path, body).status_code
 
     def allow(*acl: str) -> None:
         headrace("acl", "create", "ann", *acl, "--admin", admin)
 
     assert ann.get("/topics") == []
-    assert ann.refusal("POST", f"/topics/{TOPIC}", record)[0] == 40301
-    assert ann.refusal("GET", f"/topics/{TOPIC}")[0] == 40301
-    assert ann.refusal("GET", f"/events?topic={TOPIC}")[0] == 40301
-    assert ann.refusal("POST", f"{cluster}/topics", {"topic_name": "own"})[0] == 40301
-    assert ann.refusal("GET", f"{cluster}/acls")[0] == 40301
+    assert ann.expect_error("POST", f"/topics/{TOPIC}", record)[0] == 40301
+    assert ann.expect_error("GET", f"/topics/{TOPIC}")[0] == 40301
+    assert ann.expect_error("GET", f"/events?topic={TOPIC}")[0] == 40301
+    assert ann.expect_error("POST", f"{cluster}/topics", {"topic_name": "own"})[0] == 40301
+    assert ann.expect_error("GET", f"{cluster}/acls")[0] == 40301
     allow("write", f"topic:{TOPIC}")
     eventually(lambda: status("POST", f"/topics/{TOPIC}", record) == 200, "ann writes")
     assert ann.get("/topics") == [TOPIC]
     path = f"/topics/{TOPIC}/partitions/0/records?offset=0"
-    assert ann.refusal("GET", path)[0] == 40301
+    assert ann.expect_error("GET", path)[0] == 40301
     allow("read", f"topic:{TOPIC}")
     eventually(lambda: status("GET", path) == 200, "ann reads")
     # The group needs its own ACL.
@@ -85,8 +85,8 @@ def test_acls_are_enforced(secured, as_user):
 def test_consumer_is_visible_only_to_its_creator(superuser, as_user):
     consumer = superuser.consumer(ADMIN_GROUP, TOPIC)
     assert superuser.get(f"{consumer}/subscription") == {"topics": [TOPIC]}
-    assert as_user(("ann", PASSWORD)).refusal("GET", f"{consumer}/records")[0] == 40403
-    superuser.done("DELETE", consumer)
+    assert as_user(("ann", PASSWORD)).expect_error("GET", f"{consumer}/records")[0] == 40403
+    superuser.expect_no_content("DELETE", consumer)
 
 
 def test_produce_quota_throttles_http_clients(secured, as_user):
@@ -123,7 +123,7 @@ def test_streams_and_consumers_end_with_their_credentials(secured, superuser, as
     consumers = [user.consumer(name, TOPIC) for _ in range(2)]
 
     def members() -> int:
-        response = superuser.ask("GET", f"{cluster}/consumer-groups/{name}/consumers")
+        response = superuser.request("GET", f"{cluster}/consumer-groups/{name}/consumers")
         return len(response.json().get("data", []))
 
     eventually(lambda: members() == 2, "both consumers join")
@@ -151,4 +151,4 @@ def test_streams_and_consumers_end_with_their_credentials(secured, superuser, as
     remaining = 0 if change == "delete" else 1
     eventually(lambda: members() == remaining, "consumers with revoked credentials leave")
     if remaining:
-        rotated.done("DELETE", consumers[0])
+        rotated.expect_no_content("DELETE", consumers[0])

@@ -30,7 +30,7 @@ def test_a_rebalance_commits_only_records_before_the_latest_poll(proxy, make_top
     second = proxy.consumer(group, topic)
     assert [record["value"] for record in proxy.read(second, 1)] == ["in progress"]
     for consumer in (first, second):
-        proxy.done("DELETE", consumer)
+        proxy.expect_no_content("DELETE", consumer)
 
 
 def test_auto_commit_follows_a_seek_backwards(proxy, topic, group):
@@ -38,16 +38,16 @@ def test_auto_commit_follows_a_seek_backwards(proxy, topic, group):
     first = proxy.consumer(group, topic)
     proxy.read(first, 3)
     seek = {"offsets": [{"topic": topic, "partition": 0, "offset": 1}]}
-    proxy.done("POST", f"{first}/positions", seek)
-    proxy.done("DELETE", first)
+    proxy.expect_no_content("POST", f"{first}/positions", seek)
+    proxy.expect_no_content("DELETE", first)
     second = proxy.consumer(group, topic)
     assert [record["value"] for record in proxy.read(second, 2)] == [1, 2]
-    proxy.done("DELETE", second)
+    proxy.expect_no_content("DELETE", second)
 
 
 def test_records_of_an_abandoned_poll_are_returned_again(proxy, topic, group):
     consumer = proxy.consumer(group, **{"consumer.request.timeout.ms": 5_000})
-    proxy.done("POST", f"{consumer}/assignments", partitions(topic, 1))
+    proxy.expect_no_content("POST", f"{consumer}/assignments", partitions(topic, 1))
     url = urlsplit(consumer)
     with socket.create_connection((url.hostname, url.port), 60) as connection:
         connection.sendall(
@@ -59,7 +59,7 @@ def test_records_of_an_abandoned_poll_are_returned_again(proxy, topic, group):
     proxy.write(topic, {"value": 1})
     records = eventually(lambda: proxy.get(f"{consumer}/records?timeout=100"), "the record arrives")
     assert [record["value"] for record in records] == [1]
-    proxy.done("DELETE", consumer)
+    proxy.expect_no_content("DELETE", consumer)
 
 
 def test_commit_metadata_is_stored_through_every_node(proxy, topic, group):
@@ -68,9 +68,9 @@ def test_commit_metadata_is_stored_through_every_node(proxy, topic, group):
         entry = {"topic": topic, "partition": 0, "offset": offset, "metadata": url}
         path = f"{urlsplit(consumer).path}/offsets"
         assert proxy.http.post(url + path, json={"offsets": [entry]}).status_code == 200
-        stored = proxy.ask("GET", path, partitions(topic, 1)).json()
+        stored = proxy.request("GET", path, partitions(topic, 1)).json()
         assert stored == {"offsets": [entry | {"offset": offset + 1}]}
-    proxy.done("DELETE", consumer)
+    proxy.expect_no_content("DELETE", consumer)
 
 
 def test_an_added_partition_is_read_from_its_start(proxy, admin, topic, group):
@@ -81,7 +81,7 @@ def test_an_added_partition_is_read_from_its_start(proxy, admin, topic, group):
     proxy.wait_for_partitions(topic, 2)
     proxy.write(topic, {"value": "new", "partition": 1})
     assert [record["value"] for record in proxy.read(consumer, 1)] == ["new"]
-    proxy.done("DELETE", consumer)
+    proxy.expect_no_content("DELETE", consumer)
 
 
 @pytest.mark.parametrize("replicas", [1, 3])
@@ -89,7 +89,7 @@ def test_a_backlog_starves_no_partition(proxy, make_topic, group, replicas):
     topic, backlog = make_topic(partitions=6, replicas=replicas), 200
     proxy.write(topic, *({"value": n, "partition": n % 6} for n in range(6 * backlog)))
     consumer = proxy.consumer(group)
-    proxy.done("POST", f"{consumer}/assignments", partitions(topic, 6))
+    proxy.expect_no_content("POST", f"{consumer}/assignments", partitions(topic, 6))
     waiting = set(range(6))
     for _ in range(backlog):
         records = proxy.get(f"{consumer}/records?max_bytes=1")
@@ -98,18 +98,18 @@ def test_a_backlog_starves_no_partition(proxy, make_topic, group, replicas):
         if not waiting:
             break
     assert not waiting
-    proxy.done("DELETE", consumer)
+    proxy.expect_no_content("DELETE", consumer)
 
 
 def test_out_of_range_partitions_are_reset(proxy, admin, make_topic, group):
     topic = make_topic(partitions=6, replicas=1)
     proxy.write(topic, *({"value": n, "partition": n % 6} for n in range(12)))
     consumer = proxy.consumer(group)
-    proxy.done("POST", f"{consumer}/assignments", partitions(topic, 6))
+    proxy.expect_no_content("POST", f"{consumer}/assignments", partitions(topic, 6))
     for deletion in admin.delete_records([TopicPartition(topic, n, 1) for n in range(5)]).values():
         deletion.result(60)
     assert sorted(record["value"] for record in proxy.read(consumer, 7)) == list(range(5, 12))
-    proxy.done("DELETE", consumer)
+    proxy.expect_no_content("DELETE", consumer)
 
 
 @pytest.mark.parametrize("name", ["worker", None])
@@ -130,4 +130,4 @@ def test_exactly_one_concurrent_creation_succeeds(proxy, group):
     with ThreadPoolExecutor(6) as pool:
         for _ in range(10):
             assert sorted(pool.map(create, proxy.urls * 2)) == [200] + [409] * 5
-            proxy.done("DELETE", f"/consumers/{group}/instances/worker")
+            proxy.expect_no_content("DELETE", f"/consumers/{group}/instances/worker")

@@ -80,11 +80,11 @@ def test_topic_deletion_ends_the_stream_with_an_error_event(proxy, make_topic, a
 
 
 def test_invalid_parameters_are_rejected(proxy, topic):
-    assert proxy.refusal("GET", "/events")[0] == 422
-    assert proxy.refusal("GET", "/events?topic=none")[0] == 40401
-    assert proxy.refusal("GET", f"/events?topic={topic}&from=yesterday")[0] == 422
+    assert proxy.expect_error("GET", "/events")[0] == 422
+    assert proxy.expect_error("GET", "/events?topic=none")[0] == 40401
+    assert proxy.expect_error("GET", f"/events?topic={topic}&from=yesterday")[0] == 422
     headers = {"last-event-id": "7"}
-    assert proxy.refusal("GET", f"/events?topic={topic}", headers=headers)[0] == 40002
+    assert proxy.expect_error("GET", f"/events?topic={topic}", headers=headers)[0] == 40002
 
 
 def test_streams_read_added_partitions_and_end_with_their_topic(dev_cluster, proxy, admin, topic):

@@ -67,7 +67,7 @@ def test_node_failure_loses_no_acknowledged_record(cluster, client):
     cluster.kill(victim["id"])
     for writer in writers:
         writer.join()
-    assert surviving_nodes.refusal("GET", f"{lost_consumer}/records")[0] == 40403
+    assert surviving_nodes.expect_error("GET", f"{lost_consumer}/records")[0] == 40403
     assert len(acknowledged) > 2_000
     while missing := set(acknowledged) - set(seen):
         records = surviving_nodes.read(surviving_consumer, 1)

@@ -45,11 +45,11 @@ def metric(client: ProxyClient, name: str) -> float:
 def test_consumer_limit_is_enforced(limited):
     consumers = [limited.consumer("g") for _ in range(2)]
     assert consumers[0].startswith("https://e.org/kafka/consumers/g/instances/")
-    response = limited.ask("POST", "/consumers/g", {})
+    response = limited.request("POST", "/consumers/g", {})
     assert (response.status_code, response.headers["retry-after"]) == (429, "1")
     assert metric(limited, "headrace_http_proxy_consumers") == 2
     for consumer in consumers:
-        limited.done("DELETE", consumer.replace("/kafka", ""))
+        limited.expect_no_content("DELETE", consumer.replace("/kafka", ""))
     assert metric(limited, "headrace_http_proxy_consumers") == 0
 
 
@@ -74,13 +74,13 @@ def test_idle_consumers_expire_and_leave_their_group(tmp_path):
 
 def test_cors_allows_only_configured_origins(limited):
     preflight = {"origin": SHOP, "access-control-request-method": "POST"}
-    allowed = limited.ask("OPTIONS", "/topics/t", headers=preflight)
+    allowed = limited.request("OPTIONS", "/topics/t", headers=preflight)
     assert allowed.headers["access-control-allow-origin"] == SHOP
-    response = limited.ask("POST", "/topics/t", {"records": [{}]}, headers={"origin": SHOP})
+    response = limited.request("POST", "/topics/t", {"records": [{}]}, headers={"origin": SHOP})
     assert response.status_code == 200
     assert response.headers["access-control-allow-origin"] == SHOP
     other = {**preflight, "origin": "https://other.example.com"}
-    rejected = limited.ask("OPTIONS", "/topics/t", headers=other)
+    rejected = limited.request("OPTIONS", "/topics/t", headers=other)
     assert "access-control-allow-origin" not in rejected.headers
 
 
@@ -88,7 +88,7 @@ def test_stream_limit_is_enforced(limited):
     url = f"{limited.urls[0]}/events?topic=t"
     with httpx.stream("GET", url), httpx.stream("GET", url):
         eventually(lambda: metric(limited, "headrace_http_proxy_streams") == 2, "both are open")
-        code, message = limited.refusal("GET", "/events?topic=t")
+        code, message = limited.expect_error("GET", "/events?topic=t")
         assert (code, "2 event streams" in message) == (429, True)
     eventually(lambda: metric(limited, "headrace_http_proxy_streams") == 0, "both are closed")
 
@@ -96,22 +96,22 @@ def test_stream_limit_is_enforced(limited):
 def test_oversized_body_is_rejected(limited):
     body = json.dumps({"records": [{"value": "x" * (17 << 20)}]}).encode()
     options = {"headers": {"content-type": media("json")}}
-    assert limited.refusal("POST", "/topics/t", content=body, **options)[0] == 413
+    assert limited.expect_error("POST", "/topics/t", content=body, **options)[0] == 413
     # Chunked, without Content-Length.
     parts = (body[start : start + 100_000] for start in range(0, len(body), 100_000))
-    assert limited.refusal("POST", "/topics/t", content=parts, **options)[0] == 413
+    assert limited.expect_error("POST", "/topics/t", content=parts, **options)[0] == 413
 
 
 def test_a_body_without_records_has_a_bounded_number_of_values(limited):
-    code, message = limited.refusal("POST", "/consumers/g", {"name": [[]] * 300_000})
+    code, message = limited.expect_error("POST", "/consumers/g", {"name": [[]] * 300_000})
     assert (code, "524288 JSON values" in message) == (413, True)
 
 
 def test_rate_limit_is_enforced(limited):
     """This test must run last because it exhausts the rate limit."""
-    responses = [limited.ask("GET", "/") for _ in range(200)]
+    responses = [limited.request("GET", "/") for _ in range(200)]
     rejected = [response for response in responses if response.status_code == 429]
     assert rejected
     assert rejected[0].headers["retry-after"] == "1"
     assert "requests per second" in rejected[0].json()["message"]
-    eventually(lambda: limited.ask("GET", "/").status_code == 200, "the token bucket refills")
+    eventually(lambda: limited.request("GET", "/").status_code == 200, "the token bucket refills")

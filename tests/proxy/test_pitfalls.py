@@ -26,9 +26,9 @@ def test_a_consumer_is_reached_through_every_node(proxy, topic, group):
     named = proxy.consumer(group, topic, name="mine")
     for _ in proxy.urls:
         assert proxy.get(f"{named}/subscription") == {"topics": [topic]}
-        assert proxy.refusal("POST", f"/consumers/{group}", {"name": "mine"})[0] == 40902
+        assert proxy.expect_error("POST", f"/consumers/{group}", {"name": "mine"})[0] == 40902
     for consumer in (generated, named):
-        proxy.done("DELETE", consumer)
+        proxy.expect_no_content("DELETE", consumer)
 
 
 def test_first_poll_returns_records(proxy, topic, group):
@@ -55,14 +55,14 @@ def test_the_second_consumer_of_a_group_gets_its_share(proxy, make_topic, group)
         ),
         "each consumer has two partitions",
     )
-    proxy.done("DELETE", first)
+    proxy.expect_no_content("DELETE", first)
     eventually(lambda: len(proxy.get(f"{second}/assignments")["partitions"]) == 4, "rebalanced")
 
 
 def test_new_consumer_has_no_subscription(proxy, group):
     consumer = proxy.consumer(group)
     assert proxy.get(f"{consumer}/subscription") == {"topics": []}
-    code, message = proxy.refusal("GET", f"{consumer}/records")
+    code, message = proxy.expect_error("GET", f"{consumer}/records")
     assert (code, "subscribed" in message) == (40903, True)
 
 
@@ -74,11 +74,11 @@ def test_unreadable_record_is_reported_and_can_be_skipped(dev_cluster, proxy, to
     consumer = proxy.consumer(group, topic)
     assert [record["value"] for record in proxy.read(consumer, 1)] == [1]
     for _ in range(2):
-        code, message = proxy.refusal("GET", f"{consumer}/records")
+        code, message = proxy.expect_error("GET", f"{consumer}/records")
         assert code == 40801
         assert f"{topic}-0, offset 1" in message
     next_position = {"topic": topic, "partition": 0, "offset": 2}
-    proxy.done("POST", f"{consumer}/positions", {"offsets": [next_position]})
+    proxy.expect_no_content("POST", f"{consumer}/positions", {"offsets": [next_position]})
     assert [record["value"] for record in proxy.read(consumer, 1)] == [3]
 
 
@@ -91,8 +91,8 @@ def test_concurrent_single_record_requests_get_distinct_offsets(proxy, topic):
 def test_deleted_consumer_leaves_its_group(proxy, topic, group):
     consumer = proxy.consumer(group, topic)
     eventually(lambda: proxy.get(f"{consumer}/assignments")["partitions"], "the consumer joins")
-    proxy.done("DELETE", consumer)
-    assert proxy.refusal("GET", f"{consumer}/records")[0] == 40403
+    proxy.expect_no_content("DELETE", consumer)
+    assert proxy.expect_error("GET", f"{consumer}/records")[0] == 40403
     cluster = proxy.get("/v3/clusters")["data"][0]["metadata"]["self"]
     assert proxy.get(f"{cluster}/consumer-groups/{group}/consumers")["data"] == []
 
@@ -108,10 +108,12 @@ def test_deleted_consumer_leaves_its_group(proxy, topic, group):
     ],
 )
 def test_validation_error_names_the_field(proxy, group, body, named):
-    code, message = proxy.refusal("POST", f"/consumers/{group}", body)
+    code, message = proxy.expect_error("POST", f"/consumers/{group}", body)
     assert code == 42204
     assert named in message
-    code, message = proxy.refusal("GET", f"/consumers/{group}/instances/x/records?timeout=soon")
+    code, message = proxy.expect_error(
+        "GET", f"/consumers/{group}/instances/x/records?timeout=soon"
+    )
     assert code == 422
     assert "timeout" in message
 
@@ -138,14 +140,14 @@ def test_new_consumer_resumes_from_the_committed_offset(proxy, topic, group):
     first = proxy.consumer(group, topic, **{"auto.commit.enable": "false"})
     assert len(proxy.read(first, 10)) == 10
     offsets = [{"topic": topic, "partition": 0, "offset": 3}]
-    assert proxy.ask("POST", f"{first}/offsets", {"offsets": offsets}).status_code == 200
-    proxy.done("DELETE", first)
+    assert proxy.request("POST", f"{first}/offsets", {"offsets": offsets}).status_code == 200
+    proxy.expect_no_content("DELETE", first)
     second = proxy.consumer(group, topic)
     assert [record["value"] for record in proxy.read(second, 6)] == [4, 5, 6, 7, 8, 9]
 
 
 def test_produce_does_not_create_topics(proxy):
-    code, message = proxy.refusal("POST", "/topics/tpyo", {"records": [{"value": "QQ=="}]})
+    code, message = proxy.expect_error("POST", "/topics/tpyo", {"records": [{"value": "QQ=="}]})
     assert (code, "tpyo" in message) == (40401, True)
     assert "tpyo" not in proxy.get("/topics")
 
@@ -162,12 +164,12 @@ def test_record_larger_than_max_bytes_is_returned(proxy, topic, group):
 def test_commit_without_a_body_covers_only_returned_records(proxy, topic, group):
     proxy.write(topic, *({"value": "x" * 1_000} for _ in range(10)))
     consumer = proxy.consumer(group, topic, **{"auto.commit.enable": "false"})
-    assert proxy.ask("POST", f"{consumer}/offsets").status_code == 200, "nothing was read yet"
+    assert proxy.request("POST", f"{consumer}/offsets").status_code == 200, "nothing was read yet"
     records = proxy.get(f"{consumer}/records?max_bytes=3500", headers={"accept": media("json")})
     while not records:
         records = proxy.get(f"{consumer}/records?max_bytes=3500", headers={"accept": media("json")})
     assert len(records) < 10
-    assert proxy.ask("POST", f"{consumer}/offsets").status_code == 200
+    assert proxy.request("POST", f"{consumer}/offsets").status_code == 200
     request = {"partitions": [{"topic": topic, "partition": 0}]}
     committed = proxy.get(f"{consumer}/offsets", json=request)["offsets"]
     assert [entry["offset"] for entry in committed] == [len(records)]

@@ -87,14 +87,14 @@ def console_shows(node, topic):
 
 
 def post(proxy, topic, form, body):
-    return proxy.ask(
+    return proxy.request(
         "POST", f"/topics/{topic}", content=body, headers={"content-type": media(form)}
     )
 
 
 def fetch(proxy, topic, form, offset=0):
     path = f"/topics/{topic}/partitions/0/records?offset={offset}&timeout=20000"
-    return proxy.ask("GET", path, headers={"accept": media(form)})
+    return proxy.request("GET", path, headers={"accept": media(form)})
 
 
 def stored(proxy, topic, count):
@@ -108,7 +108,7 @@ def stored(proxy, topic, count):
 
 def reports(proxy, v3, *records):
     lines = [record if isinstance(record, str) else json.dumps(record) for record in records]
-    response = proxy.ask("POST", v3, content="\n".join(lines))
+    response = proxy.request("POST", v3, content="\n".join(lines))
     return [json.loads(line) for line in response.text.splitlines()]
 
 
@@ -118,7 +118,7 @@ def test_every_produce_route_stores_json_as_sent(proxy, topic, v3, padding):
     post(proxy, topic, "json", f'{{"records":[{{"value":{value}}}]}}').raise_for_status()
     field = f'"value":{{"type":"JSON","data":{value}}}'
     assert reports(proxy, v3, f"{{{field}}}")[0]["value"]["size"] == len(value)
-    proxy.ask("POST", f"{v3}:batch", content=f'{{"entries":[{{"id":"a",{field}}}]}}')
+    proxy.request("POST", f"{v3}:batch", content=f'{{"entries":[{{"id":"a",{field}}}]}}')
     assert stored(proxy, topic, 3) == [value.encode()] * 3
     assert value in fetch(proxy, topic, "json").text
 
@@ -127,14 +127,14 @@ def test_every_reader_returns_json_as_stored(proxy, topic, group, produce, conso
     produce(TRICKY_JSON.replace(",", ",\r\n"))
     consumer = proxy.consumer(group)
     partition = {"partitions": [{"topic": topic, "partition": 0}]}
-    proxy.done("POST", f"{consumer}/assignments", partition)
+    proxy.expect_no_content("POST", f"{consumer}/assignments", partition)
     for url in proxy.urls:
-        proxy.done("POST", f"{consumer}/positions/beginning", partition)
+        proxy.expect_no_content("POST", f"{consumer}/positions/beginning", partition)
         records = f"{url}{httpx.URL(consumer).path}/records"
         eventually(
             lambda path=records: TRICKY_JSON in proxy.http.get(path).text, f"{url} returns it"
         )
-    proxy.done("DELETE", consumer)
+    proxy.expect_no_content("DELETE", consumer)
     with proxy.http.stream("GET", f"{proxy.urls[0]}/events?topic={topic}&from=earliest") as events:
         assert TRICKY_JSON in next(line for line in events.iter_lines() if line.startswith("data:"))
     console_shows("", TRICKY_JSON, q="value.n = 2")

@@ -102,7 +102,7 @@ def test_records_are_serialized_with_a_schema(proxy, topic, form):
     assert (good["offset"], bad["offset"], bad["error_code"]) == (1, None, 50002)
     records = proxy.get(fetch_path(topic, offset=1), headers={"accept": media(form)})
     assert [record["value"] for record in records] == [value]
-    code, _ = proxy.refusal(
+    code, _ = proxy.expect_error(
         "POST", f"/topics/{topic}", {"records": [{"value": value}]},
         headers={"content-type": media(form)},
     )  # fmt: skip
@@ -140,7 +140,7 @@ def test_invalid_records_do_not_fail_the_batch(proxy, make_topic):
     ],
 )
 def test_invalid_body_is_rejected_with_a_reason(proxy, topic, body, code, named):
-    actual, message = proxy.refusal("POST", f"/topics/{topic}", content=body)
+    actual, message = proxy.expect_error("POST", f"/topics/{topic}", content=body)
     assert actual == code
     assert named in message
 
@@ -168,17 +168,21 @@ def test_topics_and_partitions(proxy, make_topic):
     proxy.write(topic, {"value": 1, "partition": 1})
     offsets = proxy.get(f"/topics/{topic}/partitions/1/offsets")
     assert offsets == {"beginning_offset": 0, "end_offset": 1}
-    assert proxy.refusal("GET", "/topics/none")[0] == 40401
-    assert proxy.refusal("GET", f"/topics/{topic}/partitions/2")[0] == 40402
+    assert proxy.expect_error("GET", "/topics/none")[0] == 40401
+    assert proxy.expect_error("GET", f"/topics/{topic}/partitions/2")[0] == 40402
 
 
 def test_cross_origin_post_is_rejected(proxy, topic):
     """A browser can send cross-site requests even to a node that listens on loopback."""
     body = {"records": [{"value": "QQ=="}]}
     for origin in ("https://evil.example.com", "null"):
-        code, message = proxy.refusal("POST", f"/topics/{topic}", body, headers={"origin": origin})
+        code, message = proxy.expect_error(
+            "POST", f"/topics/{topic}", body, headers={"origin": origin}
+        )
         assert (code, "allow_origins" in message) == (40301, True)
-        assert proxy.refusal("POST", "/consumers/g", {}, headers={"origin": origin})[0] == 40301
+        assert (
+            proxy.expect_error("POST", "/consumers/g", {}, headers={"origin": origin})[0] == 40301
+        )
     for url in proxy.urls:
         same_origin = proxy.http.post(f"{url}/topics/{topic}", json=body, headers={"origin": url})
         assert same_origin.status_code == 200
@@ -186,16 +190,19 @@ def test_cross_origin_post_is_rejected(proxy, topic):
 
 def test_media_types(proxy, topic):
     """Plain JSON implies the binary format. Unsupported types are rejected."""
-    response = proxy.ask("POST", f"/topics/{topic}", {"records": [{"value": "QQ=="}]})
+    response = proxy.request("POST", f"/topics/{topic}", {"records": [{"value": "QQ=="}]})
     assert response.headers["content-type"] == "application/vnd.kafka.v2+json"
     # curl's default content type.
     headers = {"content-type": "application/x-www-form-urlencoded"}
     record = {"records": [{"value": "QQ=="}]}
     for path in (f"/topics/{topic}", f"/topics/{topic}/partitions/0", "/consumers/g"):
         body = {} if path == "/consumers/g" else record
-        assert proxy.ask("POST", path, body, headers=headers).status_code == 200
+        assert proxy.request("POST", path, body, headers=headers).status_code == 200
     headers = {"content-type": "text/csv"}
-    assert proxy.refusal("POST", f"/topics/{topic}", {}, headers=headers)[0] == 415
-    assert proxy.refusal("GET", "/topics", headers={"accept": "image/png"})[0] == 406
+    assert proxy.expect_error("POST", f"/topics/{topic}", {}, headers=headers)[0] == 415
+    assert proxy.expect_error("GET", "/topics", headers={"accept": "image/png"})[0] == 406
     accept = {"accept": "image/png, application/json;q=0.5"}
-    assert proxy.ask("GET", "/topics", headers=accept).headers["content-type"] == "application/json"
+    assert (
+        proxy.request("GET", "/topics", headers=accept).headers["content-type"]
+        == "application/json"
+    )

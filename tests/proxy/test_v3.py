@@ -23,7 +23,7 @@ def test_all_links_resolve(proxy, cluster, topic, group):
     proxy.write(topic, {"value": 1})
     consumer = proxy.consumer(group, topic)
     proxy.read(consumer, 1)
-    assert proxy.ask("POST", f"{consumer}/offsets").status_code == 200
+    assert proxy.request("POST", f"{consumer}/offsets").status_code == 200
     discovered, visited = {cluster}, set()
 
     def links(node):
@@ -45,7 +45,7 @@ def test_all_links_resolve(proxy, cluster, topic, group):
             visited.add(url)
     kinds = {url.split("/")[6] for url in visited if len(url.split("/")) > 6}
     assert kinds >= {"topics", "brokers", "consumer-groups", "acls", "broker-configs"}
-    proxy.done("DELETE", consumer)
+    proxy.expect_no_content("DELETE", consumer)
 
 
 def test_topic_lifecycle(proxy, cluster, unique):
@@ -56,30 +56,30 @@ def test_topic_lifecycle(proxy, cluster, unique):
         "replication_factor": 3,
         "configs": [{"name": "retention.ms", "value": 60000}],
     }
-    validated = proxy.ask("POST", f"{cluster}/topics", {**body, "validate_only": True})
+    validated = proxy.request("POST", f"{cluster}/topics", {**body, "validate_only": True})
     assert (validated.status_code, validated.json()["partitions_count"]) == (200, 2)
-    assert proxy.refusal("GET", f"{cluster}/topics/{name}")[0] == 40401
-    created = proxy.ask("POST", f"{cluster}/topics", body)
+    assert proxy.expect_error("GET", f"{cluster}/topics/{name}")[0] == 40401
+    created = proxy.request("POST", f"{cluster}/topics", body)
     assert (created.status_code, created.json()["replication_factor"]) == (201, 3)
     url = created.headers["location"]
-    eventually(lambda: proxy.ask("GET", url).status_code == 200, "the topic exists")
-    assert proxy.refusal("POST", f"{cluster}/topics", body)[0] == 40002
+    eventually(lambda: proxy.request("GET", url).status_code == 200, "the topic exists")
+    assert proxy.expect_error("POST", f"{cluster}/topics", body)[0] == 40002
     config_url = f"{url}/configs/retention.ms"
     assert proxy.get(config_url)["value"] == "60000"
-    proxy.done("PUT", config_url, {"value": "70000"})
+    proxy.expect_no_content("PUT", config_url, {"value": "70000"})
     eventually(lambda: proxy.get(config_url)["value"] == "70000", "the config is updated")
     changes = [{"name": "retention.ms", "operation": "DELETE"}, {"name": "nonsense", "value": 1}]
-    assert proxy.refusal("POST", f"{url}/configs:alter", {"data": changes})[0] == 40002
+    assert proxy.expect_error("POST", f"{url}/configs:alter", {"data": changes})[0] == 40002
     assert proxy.get(config_url)["value"] == "70000", "the alteration is atomic"
-    proxy.done("POST", f"{url}/configs:alter", {"data": changes[:1]})
+    proxy.expect_no_content("POST", f"{url}/configs:alter", {"data": changes[:1]})
     eventually(lambda: proxy.get(config_url)["is_default"], "the config is reset")
-    grown = proxy.ask("PATCH", url, {"partitions_count": 4})
+    grown = proxy.request("PATCH", url, {"partitions_count": 4})
     assert grown.status_code == 200
     eventually(lambda: len(proxy.get(f"{url}/partitions")["data"]) == 4, "partitions are added")
     replicas = proxy.get(f"{url}/partitions/3/replicas")["data"]
     assert sorted(replica["broker_id"] for replica in replicas) == [0, 1, 2]
-    proxy.done("DELETE", url)
-    eventually(lambda: proxy.ask("GET", url).status_code == 404, "the deletion is visible")
+    proxy.expect_no_content("DELETE", url)
+    eventually(lambda: proxy.request("GET", url).status_code == 404, "the deletion is visible")
 
 
 def test_lag(proxy, cluster, topic, group):
@@ -87,7 +87,7 @@ def test_lag(proxy, cluster, topic, group):
     consumer = proxy.consumer(group, topic)
     proxy.read(consumer, 10)
     offsets = [{"topic": topic, "partition": 0, "offset": 3}]
-    proxy.ask("POST", f"{consumer}/offsets", {"offsets": offsets})
+    proxy.request("POST", f"{consumer}/offsets", {"offsets": offsets})
     url = f"{cluster}/consumer-groups/{group}"
     lag = proxy.get(f"{url}/lags")["data"][0]
     assert (lag["current_offset"], lag["log_end_offset"], lag["lag"]) == (4, 10, 6)
@@ -97,8 +97,8 @@ def test_lag(proxy, cluster, topic, group):
     assigned = proxy.get(member["assignments"]["related"])["data"]
     assert [entry["topic_name"] for entry in assigned] == [topic]
     assert proxy.get(url)["state"] == "STABLE"
-    proxy.done("DELETE", consumer)
-    assert proxy.refusal("GET", f"{cluster}/consumer-groups/none")[0] == 40405
+    proxy.expect_no_content("DELETE", consumer)
+    assert proxy.expect_error("GET", f"{cluster}/consumer-groups/none")[0] == 40405
 
 
 def test_acl_lifecycle(proxy, cluster, unique):
@@ -112,15 +112,15 @@ def test_acl_lifecycle(proxy, cluster, unique):
         "operation": "READ",
         "permission": "ALLOW",
     }
-    assert proxy.ask("POST", f"{cluster}/acls", acl).status_code == 201
+    assert proxy.request("POST", f"{cluster}/acls", acl).status_code == 201
     search_url = f"{cluster}/acls?resource_type=TOPIC&resource_name={name}"
     eventually(lambda: len(proxy.get(search_url)["data"]) == 1, "the ACL exists")
     listed = proxy.get(search_url)["data"][0]
     assert {key: listed[key] for key in acl} == {**acl, "resource_type": "TOPIC"}
-    code, message = proxy.refusal("DELETE", f"{cluster}/acls?resource_name={name}")
+    code, message = proxy.expect_error("DELETE", f"{cluster}/acls?resource_name={name}")
     assert (code, "permission" in message) == (422, True)
     filters = f"&pattern_type=ANY&operation=ANY&permission=ANY&resource_name={name}"
-    deleted = proxy.ask("DELETE", f"{cluster}/acls?resource_type=ANY{filters}")
+    deleted = proxy.request("DELETE", f"{cluster}/acls?resource_type=ANY{filters}")
     assert [entry["resource_name"] for entry in deleted.json()["data"]] == [name]
     eventually(lambda: proxy.get(search_url)["data"] == [], "the deletion is visible")
 
@@ -166,32 +166,32 @@ def test_batch_reports_each_entry(proxy, cluster, topic):
         {"id": "b", "partition_id": 9, "value": {"type": "STRING", "data": "x"}},
     ]
     url = f"{cluster}/topics/{topic}/records:batch"
-    response = proxy.ask("POST", url, {"entries": entries})
+    response = proxy.request("POST", url, {"entries": entries})
     assert response.status_code == 207
     assert [entry["id"] for entry in response.json()["successes"]] == ["a"]
     assert [entry["id"] for entry in response.json()["failures"]] == ["b"]
-    assert proxy.refusal("POST", url, {"entries": entries[:1] * 2})[0] == 40002
-    assert proxy.refusal("POST", url, {"entries": []})[0] == 422
+    assert proxy.expect_error("POST", url, {"entries": entries[:1] * 2})[0] == 40002
+    assert proxy.expect_error("POST", url, {"entries": []})[0] == 422
 
 
 def test_another_cluster_is_not_found(proxy, cluster):
     other = f"{cluster.rpartition('/')[0]}/other/topics"
-    assert proxy.refusal("GET", other)[0] == 404
+    assert proxy.expect_error("GET", other)[0] == 404
 
 
 def test_lags_and_assignments_link_to_themselves(proxy, cluster, topic, group):
     proxy.write(topic, {"value": 1})
     consumer = proxy.consumer(group, topic)
     proxy.read(consumer, 1)
-    assert proxy.ask("POST", f"{consumer}/offsets").status_code == 200
+    assert proxy.request("POST", f"{consumer}/offsets").status_code == 200
     base = f"{cluster}/consumer-groups/{group}"
     (member,) = proxy.get(f"{base}/consumers")["data"]
     for collection in (f"{base}/lags", member["assignments"]["related"]):
         (item,) = proxy.get(collection)["data"]
         assert item["metadata"]["self"].endswith(f"/{topic}/partitions/0")
         assert proxy.http.get(item["metadata"]["self"]).json() == item
-        assert proxy.refusal("GET", f"{collection}/{topic}/partitions/1")[0] == 404
-    proxy.done("DELETE", consumer)
+        assert proxy.expect_error("GET", f"{collection}/{topic}/partitions/1")[0] == 404
+    proxy.expect_no_content("DELETE", consumer)
 
 
 def test_configs_of_several_resources(proxy, cluster, topic):
@@ -202,9 +202,11 @@ def test_configs_of_several_resources(proxy, cluster, topic):
     def change(name: str, config: str) -> dict:
         return {"topic_name": name, "configs": [{"name": config, "value": "7654321"}]}
 
-    proxy.done("POST", path, {"data": [change(topic, "retention.bytes")], "validate_only": True})
+    proxy.expect_no_content(
+        "POST", path, {"data": [change(topic, "retention.bytes")], "validate_only": True}
+    )
     changes = [change("missing", "retention.ms"), change(topic, "retention.ms")]
-    response = proxy.ask("POST", path, {"data": changes})
+    response = proxy.request("POST", path, {"data": changes})
     assert response.status_code == 207
     assert [failure["topic_name"] for failure in response.json()["failures"]] == ["missing"]
 
@@ -221,11 +223,11 @@ def test_records_are_stored_in_request_order(proxy, cluster, topic):
     types = [{"type": "AVRO", "schema": '"int"'}, {"type": "JSON"}]
     records = [{"value": {**types[n % 2], "data": n}} for n in range(2_500)]
     body = "".join(map(json.dumps, records)) + "}"
-    *reports, last = map(json.loads, proxy.ask("POST", path, content=body).text.splitlines())
+    *reports, last = map(json.loads, proxy.request("POST", path, content=body).text.splitlines())
     assert last["error_code"] == 400
     entries = [{"id": str(n), **records[n]} for n in range(10)]
     for _ in range(10):
-        reports += proxy.ask("POST", f"{path}:batch", {"entries": entries}).json()["successes"]
+        reports += proxy.request("POST", f"{path}:batch", {"entries": entries}).json()["successes"]
     assert [report["offset"] for report in reports] == list(range(2_600))
 
 
@@ -234,4 +236,4 @@ def test_a_trailing_slash_is_ignored(proxy, cluster, topic):
         proxy.get(path)
     assert proxy.write(f"{topic}/", {"value": 1})["offsets"][0]["offset"] == 0
     record = {"value": {"type": "JSON", "data": 2}}
-    assert proxy.ask("POST", f"{cluster}/topics/{topic}/records/", record).json()["offset"] == 1
+    assert proxy.request("POST", f"{cluster}/topics/{topic}/records/", record).json()["offset"] == 1

@@ -55,8 +55,8 @@ def test_import_preserves_schema_ids(registry, subject, tmp_path, dev_cluster):
     references = [{"name": "User", "subject": names[0], "version": 1}]
     team = registry.register(names[1], outer, references=references)
     deleted = registry.register(names[2], '"string"')
-    registry.ask("DELETE", f"/subjects/{names[2]}")
-    registry.ask("PUT", f"/config/{names[0]}", {"compatibility": "FULL"})
+    registry.request("DELETE", f"/subjects/{names[2]}")
+    registry.request("PUT", f"/config/{names[0]}", {"compatibility": "FULL"})
     target = DevCluster.up(tmp_path / "other", 1)
     try:
         url = target.info["nodes"][0]["registry"]

@@ -82,7 +82,7 @@ def test_client_survives_node_failures(tmp_path):
             data = AvroSerializer(client, schema)({"name": "ann"}, context)
             assert AvroDeserializer(SchemaRegistryClient({"url": urls}))(data, context)
             if number % 4 == 3:
-                cluster.restart_ended()
+                cluster.restart_stopped()
     finally:
         cluster.down()
 
@@ -93,7 +93,7 @@ def test_flink_uses_the_registry_during_node_failures(tmp_path):
     cluster = DevCluster.up(tmp_path / "cluster", 3)
     try:
         url = cluster.info["nodes"][-1]["registry"]
-        with cluster.deaths():
+        with cluster.crashing_nodes():
             process = tools.run(str(JAVA / "FlinkRegistryCheck.java"), url, "users-value", AVRO)
         with RegistryClient([url]) as registry:
             id_ = registry.get("/subjects/users-value/versions/latest")["id"]

@@ -25,16 +25,16 @@ def test_references_resolve_in_the_context_of_each_referring_subject(registry, s
     resolved = registry.get(f"/subjects/{subject}-top/versions/1/schema?format=resolved")
     assert resolved == avro("Top", avro("Middle", avro("Leaf", "double")))
     assert registry.get(f"/subjects/{leaf}/versions/1/referencedby") == [user["id"]]
-    assert registry.refusal("DELETE", f"/subjects/{leaf}")[0] == 42206
+    assert registry.expect_error("DELETE", f"/subjects/{leaf}")[0] == 42206
     assert registry.call("DELETE", f"/subjects/{subject}") == [1]
 
 
 def test_new_reference_needs_the_same_context_and_type(registry, subject):
     registry.register(subject, avro("Leaf"))
     body = {"schema": '{"type":"string"}', "references": [reference("Leaf", subject)]}
-    assert registry.refusal("POST", f"/subjects/:.{subject}:a/versions", body)[0] == 42201
+    assert registry.expect_error("POST", f"/subjects/:.{subject}:a/versions", body)[0] == 42201
     body["schemaType"] = "JSON"
-    assert registry.refusal("POST", f"/subjects/{subject}-json/versions", body)[0] == 42201
+    assert registry.expect_error("POST", f"/subjects/{subject}-json/versions", body)[0] == 42201
 
 
 def test_first_version_of_a_referenced_name_wins(registry, subject):
@@ -57,8 +57,8 @@ def test_unqualified_subject_is_found_in_another_context(registry, subject, reco
     assert registry.get(f"/subjects/{subject}/versions/latest")["guid"] == stored["guid"]
     body = {"schema": json.dumps(record("a"))}
     assert registry.call("POST", f"/subjects/{subject}", body)["guid"] == stored["guid"]
-    assert registry.refusal("GET", f"/subjects/:.other:{subject}/versions/1")[0] == 40401
-    assert registry.refusal("DELETE", f"/subjects/{subject}")[0] == 40401
+    assert registry.expect_error("GET", f"/subjects/:.other:{subject}/versions/1")[0] == 40401
+    assert registry.expect_error("DELETE", f"/subjects/{subject}")[0] == 40401
 
 
 @pytest.mark.parametrize(
@@ -89,13 +89,16 @@ def test_readonly_override_applies_everywhere(own_registry):
     own_registry.call("PUT", "/mode/:.x:b", {"mode": "READWRITE"})
     own_registry.call("PUT", "/mode", {"mode": "READONLY_OVERRIDE"})
     assert own_registry.get("/mode") == {"mode": "READONLY_OVERRIDE"}
-    assert own_registry.refusal("POST", "/subjects/:.x:b/versions", {"schema": '"int"'})[0] == 42205
+    assert (
+        own_registry.expect_error("POST", "/subjects/:.x:b/versions", {"schema": '"int"'})[0]
+        == 42205
+    )
     own_registry.call("DELETE", "/mode")
 
 
 def test_global_context_holds_no_schemas(registry):
     path = "/subjects/:.__GLOBAL:a/versions"
-    assert registry.refusal("POST", path, {"schema": '"int"'})[0] == 42208
+    assert registry.expect_error("POST", path, {"schema": '"int"'})[0] == 42208
 
 
 def test_settings_are_deleted_with_the_last_version(registry, subject):
@@ -107,7 +110,7 @@ def test_settings_are_deleted_with_the_last_version(registry, subject):
     for version, status in ((1, 200), (2, 404)):
         registry.call("DELETE", f"/subjects/{subject}/versions/{version}?permanent=true")
         for setting in ("config", "mode"):
-            assert registry.ask("GET", f"/{setting}/{subject}").status_code == status
+            assert registry.request("GET", f"/{setting}/{subject}").status_code == status
 
 
 def test_empty_values_in_requests(registry, subject):
@@ -117,5 +120,5 @@ def test_empty_values_in_requests(registry, subject):
     registry.call("PUT", f"/config/{subject}", {"alias": ""})
     assert registry.get(f"/subjects/{subject}/versions?limit=0") == [1]
     for body in ({}, {"schema": ""}):
-        assert registry.refusal("POST", f"/subjects/{subject}", body)[0] == 40403
-        assert registry.refusal("POST", f"/subjects/{subject}/versions", body)[0] == 42201
+        assert registry.expect_error("POST", f"/subjects/{subject}", body)[0] == 40403
+        assert registry.expect_error("POST", f"/subjects/{subject}/versions", body)[0] == 42201

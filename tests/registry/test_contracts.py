@@ -12,7 +12,7 @@ RULES = {"domainRules": [RULE]}
 
 def test_contract_changes_without_a_schema(registry, subject):
     path = f"/subjects/{subject}/versions"
-    assert registry.refusal("POST", path, {"ruleSet": RULES})[0] == 42201
+    assert registry.expect_error("POST", path, {"ruleSet": RULES})[0] == 42201
     first = registry.register(subject, {"title": subject}, schemaType="JSON")
     second = registry.call("POST", path, {"ruleSet": RULES})
     assert (second["version"], second["ruleSet"]) == (2, RULES)
@@ -26,7 +26,7 @@ def test_enable_at_is_part_of_the_schema_and_inherited(registry, subject, record
     rules = {**RULES, "enableAt": "GATEWAY"}
     first = registry.register(subject, record("a"), ruleSet=RULES)
     body = {"schema": first["schema"], "ruleSet": rules}
-    assert registry.refusal("POST", f"/subjects/{subject}", body)[0] == 40403
+    assert registry.expect_error("POST", f"/subjects/{subject}", body)[0] == 40403
     assert registry.register(subject, record("a"), ruleSet=rules)["guid"] != first["guid"]
     assert registry.register(subject, record("a", b=0))["ruleSet"] == rules
 
@@ -39,7 +39,7 @@ def test_version_property_follows_the_version_and_is_ignored_by_lookups(registry
     assert second["metadata"] == {"properties": {"confluent:version": "2"}}
     assert registry.register(subject, record("a")) == first
     body = {"schema": json.dumps(record("a")), "metadata": second["metadata"]}
-    assert registry.refusal("POST", f"/subjects/{subject}", body)[0] == 40403
+    assert registry.expect_error("POST", f"/subjects/{subject}", body)[0] == 40403
 
 
 @pytest.mark.parametrize(
@@ -56,6 +56,6 @@ def test_version_property_follows_the_version_and_is_ignored_by_lookups(registry
 )
 def test_invalid_rules_are_rejected_in_schemas_and_settings(registry, subject, rules):
     body = {"schema": '"int"', "ruleSet": rules}
-    assert registry.refusal("POST", f"/subjects/{subject}/versions", body)[0] == 42210
+    assert registry.expect_error("POST", f"/subjects/{subject}/versions", body)[0] == 42210
     for key in ("defaultRuleSet", "overrideRuleSet"):
-        assert registry.refusal("PUT", f"/config/{subject}", {key: rules})[0] == 42210
+        assert registry.expect_error("PUT", f"/config/{subject}", {key: rules})[0] == 42210

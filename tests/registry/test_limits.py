@@ -65,7 +65,7 @@ def test_backtracking_pattern_ends_at_its_cpu_limit(registry, subject):
     registry.register(subject, patterns, schemaType="JSON")
     schema = {"properties": {"a" * 80 + "!": {"type": "string"}}}
     body = {"schema": json.dumps(schema), "schemaType": "JSON"}
-    code, message = registry.refusal("POST", f"/subjects/{subject}/versions", body)
+    code, message = registry.expect_error("POST", f"/subjects/{subject}/versions", body)
     assert code == 409
     assert "CPU time" in message
 
@@ -74,6 +74,6 @@ def test_pattern_that_exhausts_the_worker_is_rejected(registry, subject):
     patterns = {"patternProperties": {"(((a{999}b){999}c){999}d){999}": {"type": "string"}}}
     registry.register(subject, patterns, schemaType="JSON")
     body = {"schema": '{"properties":{"a":{"type":"string"}}}', "schemaType": "JSON"}
-    code, message = registry.refusal("POST", f"/subjects/{subject}/versions", body)
+    code, message = registry.expect_error("POST", f"/subjects/{subject}/versions", body)
     assert code == 409
     assert "exceeded the limit" in message

@@ -36,7 +36,7 @@ def test_memory_stays_bounded_with_twenty_thousand_subjects(tmp_path):
             )
             assert len({response["id"] for response in responses}) == SUBJECTS
         cluster.kill(0)
-        cluster.restart_ended()
+        cluster.restart_stopped()
         with RegistryClient([url]) as client:
             eventually(lambda: len(client.get("/subjects")) == SUBJECTS, "all subjects are loaded")
             pid = cluster.node(0)["pid"]

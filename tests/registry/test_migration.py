@@ -78,7 +78,7 @@ def test_existing_schema_keeps_id_and_guid_in_any_spelling(
 def test_subject_with_an_invalid_schema_takes_a_next_version(registry, mirror, name):
     mirror(name, RECORD % ("my-app.Größe", "int", '"0"'))
     invalid = {"schema": RECORD % ("my-app.Größe", "long", '"0"')}
-    assert registry.refusal("POST", f"/subjects/{name}/versions", invalid)[0] == 42201
+    assert registry.expect_error("POST", f"/subjects/{name}/versions", invalid)[0] == 42201
     assert registry.register(name, RECORD % ("my-app.Größe", "double", '"NaN"'))["version"] == 2
 
 
@@ -102,7 +102,7 @@ def test_options_dropped_by_release_0_2_are_ignored_only_for_its_records(registr
     plain = registry.register(f"{name}new", text % "", schemaType="PROTOBUF")
     mirror(name, plain["schema"], schemaType="PROTOBUF")
     body = {"schema": text % "option (pii) = true;", "schemaType": "PROTOBUF"}
-    assert registry.refusal("POST", f"/subjects/{name}new", body)[0] == 40403
+    assert registry.expect_error("POST", f"/subjects/{name}new", body)[0] == 40403
     assert registry.call("POST", f"/subjects/{name}", body)["id"] == 7
     assert registry.call("POST", f"/subjects/{name}/versions", body)["version"] == 2
 
@@ -123,8 +123,8 @@ def test_stored_reference_into_the_default_context_still_resolves(
         assert client.get(f"/subjects/{name}/versions/1/schema?format=resolved")[0]["name"] == "R"
         assert client.call("POST", f"/subjects/{name}?normalize=true", body)["id"] == 7
         assert Codec(client.urls[0], 60).encoder(name)(b'{"a":1}') == b"\0\0\0\0\7\0\2"
-        assert client.refusal("DELETE", f"/subjects/{target}")[0] == 42206
-        assert client.refusal("POST", f"/subjects/{name}new/versions", body)[0] == 42201
+        assert client.expect_error("DELETE", f"/subjects/{target}")[0] == 42206
+        assert client.expect_error("POST", f"/subjects/{name}new/versions", body)[0] == 42201
         qualified = [references[0] | {"subject": f":.:{target}"}]
         assert client.register(name, body["schema"], references=qualified)["version"] == 2
 
@@ -172,7 +172,7 @@ def test_import_continues_after_a_rejected_schema(
     deleted = own_registry.get(f"/subjects?subjectPrefix={name}&deletedOnly=true")
     assert deleted == [f"{name}b", f"{name}c"]
     assert own_registry.get(f"/config/{name}b") == {"compatibilityLevel": "FULL"}
-    assert own_registry.refusal("GET", f"/mode/{name}a")[0] == 40409
+    assert own_registry.expect_error("GET", f"/mode/{name}a")[0] == 40409
 
 
 def test_import_mode_never_removes_a_referenced_version(registry, name):
@@ -181,10 +181,10 @@ def test_import_mode_never_removes_a_referenced_version(registry, name):
     registry.register(f"{name}user", '["R"]', references=references)
     registry.call("DELETE", f"/subjects/{name}user")
     registry.call("DELETE", f"/subjects/{name}")
-    assert registry.refusal("PUT", f"/mode/{name}", {"mode": "IMPORT"})[0] == 42206
+    assert registry.expect_error("PUT", f"/mode/{name}", {"mode": "IMPORT"})[0] == 42206
     registry.call("PUT", f"/mode/{name}?force=true", {"mode": "IMPORT"})
     replacement = {"schema": '"int"', "id": 9, "version": 1}
-    assert registry.refusal("POST", f"/subjects/{name}/versions", replacement)[0] == 42206
+    assert registry.expect_error("POST", f"/subjects/{name}/versions", replacement)[0] == 42206
     # Without force, this purges the soft-deleted referrer.
     registry.call("PUT", f"/mode/{name}user", {"mode": "IMPORT"})
     assert registry.call("POST", f"/subjects/{name}/versions", replacement)["id"] == 9

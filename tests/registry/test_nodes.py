@@ -47,7 +47,7 @@ def test_concurrent_registrations_get_the_same_id(registry, subject):
 
 
 def test_concurrent_versions_are_all_stored(registry, subject):
-    registry.ask("PUT", f"/config/{subject}", {"compatibility": "NONE"})
+    registry.request("PUT", f"/config/{subject}", {"compatibility": "NONE"})
     with ThreadPoolExecutor(12) as threads:
         responses = list(threads.map(lambda n: registry.register(subject, schema(n)), range(30)))
     assert sorted(response["version"] for response in responses) == list(range(1, 31))
@@ -114,7 +114,7 @@ def test_registry_survives_the_loss_of_any_node(cluster):
         cluster.kill(node["id"])
         with RegistryClient([other for other in urls if other != url]) as client:
             register(client, 10)
-        cluster.restart_ended()
+        cluster.restart_stopped()
         eventually(lambda url=url: is_ready(url), "the node that was killed serves again")
     assert len(set(ids.values())) == len(ids)
     for url in urls:

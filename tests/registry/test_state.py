@@ -114,15 +114,15 @@ def test_malformed_records_are_logged_and_skipped(caplog):
 def test_id_is_removed_with_its_last_version():
     tombstone = (schema("a", 1, 1)[0], None)
     state = replay(schema("a", 1, 1), schema("b", 1, 1), tombstone)
-    assert [version.subject for version in state.holders(".", 1)] == ["b"]
+    assert [version.subject for version in state.versions_by_id(".", 1)] == ["b"]
     state.apply(9, schema("b", 1, 1)[0], None)
-    assert not state.holders(".", 1)
+    assert not state.versions_by_id(".", 1)
     assert not state.subjects
 
 
 def test_contexts_have_separate_ids():
     state = replay(schema("a", 1, 1), schema(":.x:a", 1, 1, '"long"'))
-    assert state.holders(".", 1)[0].content.text == '"int"'
-    assert state.holders(".x", 1)[0].content.text == '"long"'
+    assert state.versions_by_id(".", 1)[0].content.text == '"int"'
+    assert state.versions_by_id(".x", 1)[0].content.text == '"long"'
     assert state.scopes(":.x:a") == [":.x:a", ":.x:", ":.__GLOBAL:"]
     assert state.scopes("a") == ["a", "", ":.__GLOBAL:"]

@@ -49,7 +49,7 @@ def test_value_schema_must_be_registered_for_the_topic(setting, make_topic, regi
     header = [("__value_schema_id", b"\1" + UUID(registered["guid"]).bytes)]
     assert send(topic, b"\x02", headers=header) is None
     assert send(topic, None, key=b"k") is None, "a tombstone has no schema"
-    registry.ask("DELETE", f"/subjects/{topic}-value")
+    registry.request("DELETE", f"/subjects/{topic}-value")
     eventually(lambda: send(topic, framed(registered["id"])) == REJECTED, "the schema was deleted")
 
 

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 import pytest
 
 from headrace import _engine
-from headrace.cli.transform.project import code_of
+from headrace.cli.transform.project import build_artifact
 from headrace.transforms import worker
 from headrace.transforms.code import language_of, unpack
 
@@ -39,7 +39,7 @@ def run(tmp_path: Path) -> Callable[..., list[Outcome]]:
             project = tmp_path / "project"
             project.mkdir(exist_ok=True)
             (project / "transform.py").write_text(code, encoding="utf-8")
-        packed = code_of(Path(project))
+        packed = build_artifact(Path(project))
         directory = tmp_path / f"code-{len(list(tmp_path.iterdir()))}"
         unpack(packed, directory)
         spec = {

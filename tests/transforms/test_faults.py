@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 PARTITIONS = 4
 KILL_INTERVAL_S = 0.7
 # Drops a third of the records and duplicates another third.
-FUNCTION = """
+FUNCTION_TEMPLATE = """
 def transform(record):
     kind = sum(record.value) % 3
     for copy in range(kind):
@@ -49,7 +49,7 @@ def run_with_crashes(cluster: DevCluster, directory: Path, records: int) -> None
     for topic in ("input", "by-function", "by-module"):
         make_topic(cluster.bootstrap, topic, PARTITIONS)
     transform = Commands(cluster, directory)
-    transform.deploy("function", FUNCTION, "-i", "input", "-o", "by-function")
+    transform.deploy("function", FUNCTION_TEMPLATE, "-i", "input", "-o", "by-function")
     transform.deploy("module", GUESTS / "identity.wasm", "-i", "input", "-o", "by-module")
     finished = threading.Event()
 
@@ -60,7 +60,7 @@ def run_with_crashes(cluster: DevCluster, directory: Path, records: int) -> None
     killer = threading.Thread(target=kill)
     killer.start()
     try:
-        with SteadyLoad(cluster.bootstrap, "input") as load, cluster.deaths():
+        with SteadyLoad(cluster.bootstrap, "input") as load, cluster.crashing_nodes():
             load.wait_for(records)
     finally:
         finished.set()

@@ -435,3 +435,13 @@ def test_every_tuner_is_documented() -> None:
         assert len(tuner.explain()) > 150
         assert tuner.summary
         assert tuner.switch == f"tune_{tuner.name}"
+
+
+@pytest.mark.parametrize("link", [Path.symlink_to, Path.hardlink_to])
+def test_report_inherits_nothing_from_an_existing_path(machine, tmp_path, link):
+    other, file = tmp_path / "other", tmp_path / "report.json"
+    other.touch(0o600)
+    link(file, other)
+    write(run([], machine.host(), Action.APPLY), file)
+    assert file.lstat().st_mode & 0o777 == 0o644
+    assert not other.read_text()

@@ -38,8 +38,9 @@ def render(state: AdminState, accept: str) -> tuple[str, str]:
 
 
 def _decode(exposition: bytes) -> str:
-    """Write whole numbers without a fraction, as the engine does: `headrace_ready 1`."""
-    return exposition.decode().replace(".0\n", "\n")
+    """Write whole numbers without a fraction or exponent, for scripts that parse integers."""
+    text = re.sub(r"(?m) [\d.]+e\+\d+$", lambda match: f" {float(match[0])}", exposition.decode())
+    return text.replace(".0\n", "\n")
 
 
 @dataclass
@@ -58,7 +59,7 @@ class _NodeCollector:
         if state.registry is not None:
             subjects = len(state.registry.log.state.subjects)
             yield Gauge("headrace_schema_registry_subjects", "Registered subjects.", subjects)
-            yield _responses("headrace_schema_registry_answers", state.registry.answers)
+            yield _responses("headrace_schema_registry_answers", state.registry.responses)
         if state.proxy is not None:
             yield from _proxy(state.proxy)
         if state.lags is not None:
@@ -83,7 +84,7 @@ def _proxy(proxy: Proxy) -> Iterator[Metric]:
     yield Counter(f"{prefix}_records", "Records received.", counts["records"])
     description = "Records rejected, including those in responses with status 200."
     yield Counter(f"{prefix}_failed_records", description, counts["failed_records"])
-    yield _responses(f"{prefix}_answers", proxy.answers)
+    yield _responses(f"{prefix}_answers", proxy.responses)
 
 
 def _consumer_lag(lags: GroupLags) -> tuple[Metric, Metric]:

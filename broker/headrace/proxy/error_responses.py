@@ -11,7 +11,7 @@ from headrace.cluster.errors import INVALID, NOT_REACHABLE, RequestError
 from headrace.errors import CodedError, DeadlineError, EngineError, UnavailableError
 from headrace.proxy.errors import UNAUTHENTICATED
 from headrace.proxy.formats import worker_error
-from headrace.web.errors import Problem, confluent_error, to_problem
+from headrace.web.errors import Problem, confluent_error, internal_problem, to_problem
 from headrace.workers import WorkerError
 
 if TYPE_CHECKING:
@@ -33,8 +33,11 @@ def render_problem(problem: Problem) -> Response:
             code, headers = error.code, {"retry-after": str(error.retry_after_s or 1)}
         case CodedError():
             code = error.code
+        case EngineError(http_status=HTTPStatus.INTERNAL_SERVER_ERROR):
+            # The message may contain local paths, and the client may not be authenticated.
+            message = internal_problem(error).message
         case EngineError():
-            code = INVALID if code < HTTPStatus.INTERNAL_SERVER_ERROR else 500
+            code = INVALID
         case HTTPException():
             message = f"HTTP {code} {message}"
             code = UNAUTHENTICATED if code == HTTPStatus.UNAUTHORIZED else code

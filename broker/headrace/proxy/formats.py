@@ -75,7 +75,7 @@ class Schemas:
     async def _version(
         self, registry: Registry, topic: str, part: str, selector: Selector
     ) -> Version:
-        subject = names.normal(selector.subject or f"{topic}-{part}")
+        subject = names.normalize(selector.subject or f"{topic}-{part}")
         if selector.text is not None:
             await self._caller.check("write", subject)
             schema_type = SCHEMA_TYPES.get(selector.format)
@@ -103,18 +103,19 @@ class Schemas:
     ) -> Version:
         """Return the schema with this ID if a subject name strategy connects it to the topic."""
         await _refresh_if_ambiguous(registry, subject, schema_id)
-        state, (version, *_) = await self._caller.holders(
-            registry, schema_id, lambda state: state.holders_for(subject, schema_id)
+        state, (version, *_) = await self._caller.readable_versions(
+            registry, schema_id, lambda state: state.resolve_id(subject, schema_id)
         )
         subjects = {
-            names.split(candidate)[1] for candidate in (subject, settings.target(state, subject))
+            names.split(candidate)[1]
+            for candidate in (subject, settings.resolve_alias(state, subject))
         }
 
         def is_registered(state: State) -> bool:
             return any(
                 names.split(holder.subject)[1] in subjects
                 and holder.content.digest == version.content.digest
-                for holder in state.holders_for(subject, schema_id)
+                for holder in state.resolve_id(subject, schema_id)
             )
 
         if is_registered(state):
@@ -142,24 +143,24 @@ class Schemas:
         if (registry := self._registry) is None:
             raise RequestError(INVALID_SCHEMA, NO_REGISTRY)
 
-        def holders(state: State) -> list[Version]:
+        def find(state: State) -> list[Version]:
             if not isinstance(identifier, UUID):
-                return state.holders_for(subject, identifier)
+                return state.resolve_id(subject, identifier)
             matches = state.by_guid(identifier.bytes)
             return [
                 version
                 for context, first in matches
-                for version in state.holders(context, first.id)
+                for version in state.versions_by_id(context, first.id)
             ]
 
         try:
             await _refresh_if_ambiguous(registry, subject, identifier)
-            versions = holders(registry.log.state)
+            versions = find(registry.log.state)
             if catch_up and not versions:
-                versions = holders(await registry.state())
+                versions = find(await registry.state())
             if not versions:
                 return None
-            state, versions = await self._caller.holders(registry, versions[0].id, holders)
+            state, versions = await self._caller.readable_versions(registry, versions[0].id, find)
             schema = Schema(versions[0].id, source_of(state, versions[0]))
         except RegistryError as error:
             if error.http_status == UNAVAILABLE:
@@ -175,7 +176,7 @@ async def _refresh_if_ambiguous(registry: Registry, subject: str, schema_id: int
     """Read the log if the ID may just have been assigned to the subject in some context."""
     if isinstance(schema_id, UUID):
         return
-    versions = registry.log.state.holders_for(subject, schema_id)
+    versions = registry.log.state.resolve_id(subject, schema_id)
     if versions and versions[0].subject != subject:
         await registry.log.refresh()
 

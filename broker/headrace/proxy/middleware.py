@@ -72,7 +72,7 @@ class ProduceFastPath:
             extra_headers = [
                 header for header in response.raw_headers if not header[0].startswith(b"content-")
             ]
-        self._proxy.answers[status // 100] += 1
+        self._proxy.responses[status // 100] += 1
         content_headers = [
             (b"content-type", content_type.encode()),
             (b"content-length", str(len(body)).encode()),
@@ -111,7 +111,7 @@ def with_middleware(app: FastAPI, proxy: Proxy) -> ASGIApp:
             scope["path"].startswith("/v3/") and scope["path"].endswith("/records")
         ),
     )
-    protocol = ProtocolMiddleware(inner, proxy.answers, proxy.settings)
+    protocol = ProtocolMiddleware(inner, proxy.responses, proxy.settings)
     outer: ASGIApp = OriginGuard(
         ProduceFastPath(protocol, proxy),
         proxy.settings,

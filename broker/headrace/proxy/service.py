@@ -38,7 +38,7 @@ class Proxy:
         self.event_fetcher = EventFetcher(engine, self.decoder)
         self.credential_checks: SingleFlight[User] = SingleFlight()
         # Response counts by status class.
-        self.answers: Counter[int] = Counter()
+        self.responses: Counter[int] = Counter()
         self.counts: Counter[str] = Counter()
         # Set at shutdown to end the event streams.
         self.stopping = asyncio.Event()

@@ -77,13 +77,13 @@ class Caller:
             ACCESS_DENIED, f"{self._user.principal} is denied operation {operation} on {resource}"
         )
 
-    async def among(self, operation: str, subjects: Iterable[str]) -> set[str]:
+    async def filter_allowed(self, operation: str, subjects: Iterable[str]) -> set[str]:
         """Return the subjects on which the operation is allowed."""
         unique = list(dict.fromkeys(subjects))
         allowed = await self._allowed(operation, "subject", unique)
         return {subject for subject, is_allowed in zip(unique, allowed, strict=True) if is_allowed}
 
-    async def holders(
+    async def readable_versions(
         self, registry: Registry, id_: int, find: Callable[[State], list[Version]]
     ) -> tuple[State, list[Version]]:
         """Return the readable versions that have this schema ID. Raise RegistryError if none."""
@@ -99,6 +99,6 @@ class Caller:
                 raise self._denial("read", subjects[0])
         raise schema_not_found(id_)
 
-    async def note(self) -> None:
+    async def audit(self) -> None:
         """Record the request in the audit log."""
         await self._access.audit(self._user, self._request)

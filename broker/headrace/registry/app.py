@@ -60,7 +60,7 @@ def create_app(registry: Registry, engine: EngineApi, *, login: bool) -> FastAPI
     for module in (subjects, schemas, settings_routes):
         app.include_router(module.router)
     install_error_handlers(app, _render_error)
-    app.add_middleware(RegistryMiddleware, responses=registry.answers)
+    app.add_middleware(RegistryMiddleware, responses=registry.responses)
     app.add_middleware(
         BodyLimit,
         max_bytes=BODY_MAX_BYTES,

@@ -41,7 +41,7 @@ async def look_up(registry: Registry, request: dict[str, Any]) -> dict[str, Any]
 
 def _find(state: State, request: dict[str, Any]) -> Version | None:
     if "id" in request:
-        return next(iter(state.holders(names.DEFAULT, request["id"])), None)
+        return next(iter(state.versions_by_id(names.DEFAULT, request["id"])), None)
     subject, number = request["version"]
-    subject = names.normal(subject)
+    subject = names.normalize(subject)
     return state.latest(subject) if number == LATEST else state.version(subject, number)

@@ -27,7 +27,7 @@ def split(subject: str) -> tuple[str, str]:
 def join(context: str, name: str) -> str:
     """Qualify a name with a context, unless it already has one."""
     if context == DEFAULT or name.startswith((":.", ALL_CONTEXTS)):
-        return normal(name)
+        return normalize(name)
     return f":{context}:{name}"
 
 
@@ -36,7 +36,7 @@ def relative_to(parent: str, subject: str) -> str:
     return join(split(parent)[0], subject)
 
 
-def normal(subject: str) -> str:
+def normalize(subject: str) -> str:
     """Drop an explicit default context: `:.:orders` becomes `orders`."""
     context, name = split(subject)
     return name if context == DEFAULT else f":{context}:{name}"
@@ -50,7 +50,7 @@ def check(subject: str) -> str:
         raise RegistryError(
             INVALID_SUBJECT, f"The specified subject '{subject[:200]}' is not valid."
         )
-    return normal(subject)
+    return normalize(subject)
 
 
 def matches(subject: str, prefix: str) -> bool:

@@ -51,7 +51,7 @@ class Registry:
         self.log = SchemaLog(engine)
         self.reader = Reader()
         # Response counts by status class.
-        self.answers: Counter[int] = Counter()
+        self.responses: Counter[int] = Counter()
 
     async def state(self) -> State:
         """Return the state, including every write that completed before this call."""
@@ -195,7 +195,7 @@ class Registry:
             raise RegistryError(NOT_PERMITTED, reason)
         submission = Submission(self.reader, state, subject, body, normalize=False)
         content = await _imported_content(submission)
-        if same_id := state.holders(names.split(subject)[0], body.id)[:1]:
+        if same_id := state.versions_by_id(names.split(subject)[0], body.id)[:1]:
             if same_id[0].content.digest != content.digest and not await submission.find(same_id):
                 reason = f"Overwrite new schema with id {body.id} is not permitted."
                 raise RegistryError(NOT_PERMITTED, reason)

@@ -75,7 +75,7 @@ def _ordered(value: dict[str, Any]) -> dict[str, Any]:
     return fields
 
 
-def target(state: State, subject: str) -> str:
+def resolve_alias(state: State, subject: str) -> str:
     """Return the target if the subject is an alias, or else the subject itself."""
     alias = state.configs.get(subject, {}).get("alias")
     return names.join(names.split(subject)[0], alias) if alias else subject

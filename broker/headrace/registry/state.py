@@ -82,7 +82,7 @@ class State:
             )
 
     def _apply(self, key: Key, value: dict[str, Any] | None) -> None:
-        subject = names.normal(key.subject)
+        subject = names.normalize(key.subject)
         if key.kind == records.SCHEMA:
             self._apply_schema(Key(key.kind, subject, key.version), value)
         elif value is None:
@@ -171,7 +171,7 @@ class State:
         versions = reversed(self.subjects.get(subject, ()))
         return next((version for version in versions if not version.deleted), None)
 
-    def holders(self, context: str, id_: int) -> list[Version]:
+    def versions_by_id(self, context: str, id_: int) -> list[Version]:
         """Return all versions that have this schema ID."""
         index = self.contexts.get(context)
         return index.by_id.get(id_, []) if index is not None else []
@@ -184,7 +184,7 @@ class State:
 
     def legacy_referenced(self, reference: Reference) -> Version | None:
         """Return the target according to release 0.2, which ignored the referrer's context."""
-        return self.version(names.normal(reference.subject), reference.version)
+        return self.version(names.normalize(reference.subject), reference.version)
 
     def legacy_referrers(self, version: Version) -> Iterator[Version]:
         """Yield the versions that refer to `version` according to release 0.2."""
@@ -203,19 +203,21 @@ class State:
         qualified = (names.join(context, subject) for context in sorted(self.contexts))
         return [other for other in qualified if other != subject and other in self.subjects]
 
-    def holders_for(self, subject: str, id_: int, *, anywhere: bool = False) -> list[Version]:
+    def resolve_id(self, subject: str, id_: int, *, anywhere: bool = False) -> list[Version]:
         """Return the versions with this id in the context that `subject` implies, its own first.
 
         With `anywhere`, an unqualified subject falls back to any context that has the id.
         """
         for candidate in (subject, *self.in_other_contexts(subject)):
-            same_id = self.holders(names.split(candidate)[0], id_)
+            same_id = self.versions_by_id(names.split(candidate)[0], id_)
             if any(version.subject == candidate for version in same_id):
                 return sorted(same_id, key=lambda version: version.subject != candidate)
         context, name = names.split(subject)
         searches_all = anywhere and name and context == names.DEFAULT
         contexts = [context, *self.contexts] if searches_all else [context]
-        return next((list(self.holders(c, id_)) for c in contexts if self.holders(c, id_)), [])
+        return next(
+            (list(self.versions_by_id(c, id_)) for c in contexts if self.versions_by_id(c, id_)), []
+        )
 
     def by_guid(self, digest: bytes) -> Iterator[tuple[str, Version]]:
         """Yield one version of the schema from each context that contains it."""

@@ -85,7 +85,7 @@ async def _verdict(registry: Registry, state: State, request: dict[str, Any]) ->
 
 def _find(state: State, schema: dict[str, Any]) -> Version | None:
     if "id" in schema:
-        return next(iter(state.holders(names.DEFAULT, schema["id"])), None)
+        return next(iter(state.versions_by_id(names.DEFAULT, schema["id"])), None)
     return next((version for _, version in state.by_guid(bytes.fromhex(schema["guid"]))), None)
 
 

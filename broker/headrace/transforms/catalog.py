@@ -107,7 +107,7 @@ class Catalog:
         outputs: dict[str, list[str]] = {}
         others = (deployment.revision.definition for deployment in self.transforms.values())
         for definition in (new, *(other for other in others if other.name != new.name)):
-            outputs.setdefault(definition.input_topic, []).extend(definition.written())
+            outputs.setdefault(definition.input_topic, []).extend(definition.destination_topics())
         paths = [[new.input_topic]]
         seen: set[str] = set()
         while paths:

@@ -78,6 +78,6 @@ class Definition(BaseModel):
             raise ValueError("dead_letter_topic must not be one of output_topics")
         return self
 
-    def written(self) -> list[str]:
+    def destination_topics(self) -> list[str]:
         """Return the output topics and the dead-letter topic."""
         return [*self.output_topics, *filter(None, [self.dead_letter_topic])]

@@ -6,7 +6,7 @@ import json
 from dataclasses import dataclass
 
 # The topic that Redpanda's tools read. Records are keyed by transform name.
-LOGS = "_redpanda.transform_logs"
+LOGS_TOPIC = "_redpanda.transform_logs"
 # OpenTelemetry's severity number for warnings.
 WARNING = 13
 
@@ -28,7 +28,7 @@ class Line:
         return self.severity >= WARNING
 
 
-def line_of(value: bytes) -> Line:
+def parse_line(value: bytes) -> Line:
     """Parse a record's value. Raise ValueError, KeyError or TypeError if it is malformed."""
     entry = json.loads(value)
     attributes = {pair["key"]: pair["value"].get("intValue") for pair in entry["attributes"]}

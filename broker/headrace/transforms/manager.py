@@ -115,7 +115,7 @@ class Transforms:
         user = User((owner.principal, *owner.groups), owner.host)
         for operation, topics in (
             ("read", [definition.input_topic]),
-            ("write", definition.written()),
+            ("write", definition.destination_topics()),
         ):
             allowed = await self._cluster.access.are_allowed(user, operation, "topic", topics)
             for topic, is_allowed in zip(topics, allowed, strict=True):
@@ -287,7 +287,7 @@ class Transforms:
 
     async def _check(self, definition: Definition, owner: Owner | None) -> None:
         """Raise EngineError if the cluster cannot run the transform."""
-        topics = [definition.input_topic, *definition.written()]
+        topics = [definition.input_topic, *definition.destination_topics()]
         existing = await self.partitions()
         if missing := [topic for topic in dict.fromkeys(topics) if topic not in existing]:
             command = f"headrace topic create {' '.join(missing)}"
@@ -407,7 +407,7 @@ class Transforms:
         )
         return skipped
 
-    async def go_back(self, name: str, number: int) -> int:
+    async def roll_back(self, name: str, number: int) -> int:
         """Redeploy an earlier revision, and return the new revision number."""
 
         async def decide(state: Catalog) -> tuple[list[Change], int]:

@@ -31,26 +31,28 @@ class PartitionProgress:
 @dataclass(frozen=True)
 class TransformStatus:
     deployed: Deployment
-    lanes: list[PartitionProgress]
+    partitions: list[PartitionProgress]
     # The startup error of each node that still runs an earlier revision.
-    refused: dict[int, str]
+    startup_errors: dict[int, str]
 
     @property
     def state(self) -> str:
         """The worst state of any partition."""
         return min(
-            (partition.state for partition in self.lanes), key=STATES.index, default="running"
+            (partition.state for partition in self.partitions), key=STATES.index, default="running"
         )
 
     @property
     def halted(self) -> list[PartitionProgress]:
         """The partitions that are stopped or keep failing."""
-        return [partition for partition in self.lanes if partition.state in {"stopped", "failing"}]
+        return [
+            partition for partition in self.partitions if partition.state in {"stopped", "failing"}
+        ]
 
     @property
     def lag(self) -> int:
         """The total lag of the partitions that report one."""
-        return sum(partition.lag or 0 for partition in self.lanes)
+        return sum(partition.lag or 0 for partition in self.partitions)
 
 
 async def statuses(transforms: Transforms) -> dict[str, TransformStatus]:

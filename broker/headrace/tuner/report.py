@@ -120,7 +120,5 @@ def undo(host: Host) -> dict[str, str]:
 def write(report: Report, file: Path) -> None:
     """Write the report atomically to a world-readable file. Raise OSError."""
     file.parent.mkdir(parents=True, exist_ok=True)
-    # This runs as root, so a symbolic link is replaced rather than followed.
-    if file.is_symlink():
-        file.unlink()
-    write_atomically(file, json.dumps(report.as_json(), indent=2) + "\n", new_file_mode=0o644)
+    text = json.dumps(report.as_json(), indent=2) + "\n"
+    write_atomically(file, text, new_file_mode=0o644, inherit=False)

@@ -46,6 +46,10 @@ def to_problem(error: Exception, request: str = "request") -> Problem:
             return Problem(error, error.http_status, error.message)
         case HeadraceError() if error.http_status != HeadraceError.http_status:
             return Problem(error, error.http_status, str(error))
+    return internal_problem(error, request)
+
+
+def internal_problem(error: Exception, request: str = "request") -> Problem:
     log.error("%s failed", request, exc_info=error)
     return Problem(error, 500, INTERNAL_ERROR)
 

@@ -77,7 +77,7 @@ class Recipe:
         return paths.cache() / "images" / f"headrace-host-{self.digest}.tar"
 
 
-def let_in(container: str, public_key: str) -> None:
+def authorize_key(container: str, public_key: str) -> None:
     """Install the only authorized SSH key of USER. Raises PodmanError."""
     ownership = f"-o {USER} -g {USER}"
     script = (

@@ -233,6 +233,6 @@ class HostProvider(_Provider):
     def _prepare(name: str, props: Mapping[str, Any]) -> dict[str, Any]:
         """Wait for the host to boot, authorize the SSH key, and read the host key."""
         podman.wait_for_systemd(name)
-        image.let_in(name, str(props["authorized_key"]))
+        image.authorize_key(name, str(props["authorized_key"]))
         host_key = " ".join(podman.exec_in(name, ["cat", _HOST_KEY]).split()[:2])
         return {**props, "running": True, "host_key": host_key}

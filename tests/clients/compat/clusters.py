@@ -17,7 +17,7 @@ from kafka.protocol.admin import IncrementalAlterConfigsRequest  # noqa: E402
 from rawkafka import RawConnection  # noqa: E402
 
 import peer  # noqa: E402
-from headrace.node.properties import CLUSTER_KEYS  # noqa: E402
+from headrace.settings.cluster_keys import CLUSTER_KEYS  # noqa: E402
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -83,7 +83,7 @@ def _headrace(spec: ClusterSpec, directory: Path) -> Iterator[RunningCluster]:
         if dynamic:
             set_properties(cluster.info["nodes"][0]["kafka"], dynamic)
         nodes = cluster.info["nodes"]
-        with cluster.deaths() if spec.crash_nodes else contextlib.nullcontext():
+        with cluster.crashing_nodes() if spec.crash_nodes else contextlib.nullcontext():
             yield RunningCluster(
                 "headrace", [node["kafka"] for node in nodes], nodes[-1]["registry"]
             )
@@ -172,7 +172,7 @@ class Oracle(peer.KafkaPeer):
 
 @contextlib.contextmanager
 def _kafka(spec: ClusterSpec, directory: Path) -> Iterator[RunningCluster]:
-    libs = peer.assemble(peer.cache_folder())
+    libs = peer.assemble(peer.cache_dir())
     heap = "512m"
     oracle = Oracle(directory, libs, spec.nodes, ORACLE_BASE_PORT, heap, spec=spec)
     oracle.start()

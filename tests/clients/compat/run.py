@@ -18,7 +18,7 @@ from clusters import ROOT, TARGETS, RunningCluster, running
 from outcomes import FAIL, Verdict, evaluate, read_expected, table
 from suites import SUITES, Run, Suite
 
-from peer import cache_folder
+from peer import cache_dir
 
 EXPECTED = Path(__file__).with_name("expected.toml")
 
@@ -41,7 +41,7 @@ def parse_args() -> argparse.Namespace:
 
 def run_suite(suite: Suite, target: str, only: str | None, out: Path) -> Verdict:
     """Run a suite on a fresh cluster and keep its output in `out`."""
-    cache = cache_folder() / "compat"
+    cache = cache_dir() / "compat"
     cache.mkdir(parents=True, exist_ok=True)
     shutil.rmtree(out, ignore_errors=True)
     out.mkdir(parents=True)

@@ -198,8 +198,8 @@ async def list_transforms(request: Request, state: State) -> list[Transform]:
             revision=transform.deployed.revision.number,
             language=transform.deployed.revision.language,
             is_paused=transform.deployed.is_paused,
-            status=[_status(progress) for progress in transform.lanes],
-            refused=transform.refused,
+            status=[_status(progress) for progress in transform.partitions],
+            refused=transform.startup_errors,
         )
         for transform in transforms.values()
     ]
@@ -247,4 +247,4 @@ async def resume_transform(name: Name, options: Resume, state: State) -> Resumed
 @router.post("/{name}/revert", responses=NOT_FOUND | CONFLICT)
 async def revert_transform(name: Name, target: Revert, state: State) -> Revised:
     """Redeploy an earlier revision."""
-    return Revised(revision=await state.transforms.go_back(name, target.revision))
+    return Revised(revision=await state.transforms.roll_back(name, target.revision))

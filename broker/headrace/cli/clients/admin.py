@@ -31,7 +31,7 @@ class Target:
     # Data directory of the local node, whose Unix socket requires no authentication.
     local: Path | None = None
     # An external server never receives this cluster's credentials.
-    is_foreign: bool = False
+    is_external: bool = False
 
 
 def admin_addresses(addresses: str | None) -> Target:
@@ -97,7 +97,7 @@ class AdminApi:
         properties = client_settings(target.addresses)
         ca_file = properties.get("ssl.ca.location")
         context = trust(ca_file or None)
-        if (user := properties.get("sasl.username")) and not target.is_foreign:
+        if (user := properties.get("sasl.username")) and not target.is_external:
             self._credentials = (user, properties.get("sasl.password", ""))
             self._credentials_need_tls = requires_tls(properties)
         self._client = httpx.Client(timeout=timeout_s, trust_env=False, verify=context)

@@ -43,7 +43,7 @@ def read(text: str, name: str) -> ClusterManifest:
 
 def property_name(name: str) -> str:
     """Translate a headrace.yaml key to its Kafka property name; other names pass through."""
-    from headrace.node.properties import CLUSTER_KEYS
+    from headrace.settings.cluster_keys import CLUSTER_KEYS
 
     return CLUSTER_KEYS.get(name, name)
 

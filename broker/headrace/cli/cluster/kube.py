@@ -24,7 +24,7 @@ MULTIPLIERS = {"": 1, "k": 10**3, **{unit: 1000 ** (i + 2) for i, unit in enumer
 MULTIPLIERS |= {f"{unit}i": 1024 ** (i + 1) for i, unit in enumerate("KMGTPE")}
 
 
-def size(text: str) -> int:
+def parse_quantity(text: str) -> int:
     """Convert a Kubernetes quantity such as `50Gi` to bytes."""
     number = text.rstrip("kKMGTPEi")
     return int(float(number) * MULTIPLIERS[text.removeprefix(number)])
@@ -97,11 +97,11 @@ def prepare(
         return
     (claim,) = stateful_set["spec"]["volumeClaimTemplates"]
     current_storage = claim["spec"]["resources"]["requests"]["storage"]
-    if size(storage) < size(current_storage):
+    if parse_quantity(storage) < parse_quantity(current_storage):
         raise CliError(f"volumes cannot shrink from {current_storage} to {storage}", REJECTED)
     for ordinal in reversed(range(replicas, stateful_set["spec"]["replicas"])):
         _decommission_pod(kubernetes, f"{name}-{ordinal}", admin)
-    if size(storage) > size(current_storage):
+    if parse_quantity(storage) > parse_quantity(current_storage):
         _expand_volumes(kubernetes, name, min(replicas, stateful_set["spec"]["replicas"]), storage)
     emit(fmt, {"nodes": replicas}, "the cluster is ready for the update")
 

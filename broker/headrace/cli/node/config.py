@@ -295,7 +295,8 @@ def lint(config: ConfigOption = None, fmt: FormatOption = Format.TEXT) -> None:
 def _overridden(node: "NodeSettings") -> list[str]:
     """List the settings that the cluster overrides, or none if the cluster is unreachable."""
     from headrace.cli.clients.admin import AdminApi, node_target
-    from headrace.node.properties import CLUSTER_KEYS, overridden
+    from headrace.node.properties import overridden
+    from headrace.settings.cluster_keys import CLUSTER_KEYS
 
     if not node.model_fields_set & CLUSTER_KEYS.keys():
         return []

@@ -43,9 +43,7 @@ def tune(
     ] = False,
     report: Annotated[
         Path | None,
-        typer.Option(
-            "--report", help="Also write the result as JSON to this file.", dir_okay=False
-        ),
+        typer.Option(help="Also write the result as JSON to this file.", dir_okay=False),
     ] = None,
     output_script: Annotated[
         Path | None,
@@ -68,28 +66,26 @@ def tune(
     arguments = names or []
     if arguments[:1] == ["list"]:
         _list(arguments, fmt)
-        return
-    if arguments[:1] == ["help"]:
+    elif arguments[:1] == ["help"]:
         _help(arguments, fmt)
-        return
-    if arguments == ["undo"]:
+    elif arguments == ["undo"]:
         _undo(fmt)
-        return
-    if check and dry_run:
+    elif check and dry_run:
         raise CliError("--check and --dry-run are mutually exclusive", USAGE)
-    if bool(arguments) == from_config:
+    elif bool(arguments) == from_config:
         raise CliError(
             "specify either tuner names, `all` or --from-config (see `headrace tune list`)", USAGE
         )
-    _run(
-        arguments,
-        config,
-        fmt,
-        check=check,
-        dry_run=dry_run,
-        report_file=report,
-        script_file=output_script,
-    )
+    else:
+        _run(
+            arguments,
+            config,
+            fmt,
+            check=check,
+            dry_run=dry_run,
+            report_file=report,
+            script_file=output_script,
+        )
 
 
 def _undo(fmt: Format) -> None:

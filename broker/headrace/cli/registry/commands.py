@@ -401,7 +401,7 @@ def import_from(
     if "://" not in source:
         raise CliError("--from: expected http://HOST:PORT", USAGE)
     source_registry = AdminApi(
-        Target([source.rstrip("/")], is_foreign=True), timeout, "the source registry"
+        Target([source.rstrip("/")], is_external=True), timeout, "the source registry"
     )
     counts = copy(source_registry, registry_client(registry, timeout), prefix)
     text = (

@@ -21,17 +21,17 @@ from headrace.cli.options import (
 )
 from headrace.cli.output import emit, note, table
 from headrace.cli.transform.project import (
-    FUNCTION,
+    FUNCTION_TEMPLATE,
     SAMPLE_RECORDS,
     SETTINGS_FILE,
     SOURCE_FILE,
     TEST_TEMPLATE,
-    code_of,
+    build_artifact,
     environment_entries,
     read_settings,
     settings_text,
 )
-from headrace.transforms.logs import LOGS, WARNING
+from headrace.transforms.logs import LOGS_TOPIC, WARNING
 from headrace.transforms.status import STATES
 from headrace.words import plural
 
@@ -74,7 +74,7 @@ def init(
     except FileExistsError as error:
         raise CliError(f"{directory} already exists", USAGE) from error
     files = {
-        SOURCE_FILE: FUNCTION,
+        SOURCE_FILE: FUNCTION_TEMPLATE,
         SETTINGS_FILE: settings_text(name, input_topic, output_topic),
         "samples.jsonl": SAMPLE_RECORDS,
         "test_transform.py": TEST_TEMPLATE,
@@ -127,7 +127,7 @@ def run_locally(
     """
     from headrace.cli.transform.local_run import format_outcomes, last_records, read_samples, run
 
-    settings, code = _project_settings(path), code_of(path)
+    settings, code = _project_settings(path), build_artifact(path)
     if topic is not None:
         records = last_records(brokers, topic, last, timeout)
     else:
@@ -231,7 +231,7 @@ def deploy(
         )
     if from_offset is not None:
         definition["from_offset"] = from_offset
-    _deploy(api, definition, code_of(path), timeout, fmt)
+    _deploy(api, definition, build_artifact(path), timeout, fmt)
 
 
 @app.command("upgrade")
@@ -264,7 +264,7 @@ def upgrade(
         return
     definition = _build_definition(path, name, None, None, assignments)
     _get_transform(api, definition["name"])
-    _deploy(api, definition, code_of(path), timeout, fmt)
+    _deploy(api, definition, build_artifact(path), timeout, fmt)
 
 
 def _deploy(
@@ -393,7 +393,7 @@ def logs(
     from headrace.cli.transform.logs import read_lines
 
     count = 0
-    for line in read_lines(brokers, LOGS, name, last=last, follow=follow, timeout_s=timeout):
+    for line in read_lines(brokers, LOGS_TOPIC, name, last=last, follow=follow, timeout_s=timeout):
         count += 1
         print(
             json.dumps(line, ensure_ascii=False) if fmt is Format.JSON else _format_log_line(line)

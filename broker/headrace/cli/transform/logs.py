@@ -8,7 +8,7 @@ from functools import partial
 from typing import Any
 
 from headrace.cli.clients.kafka import Session
-from headrace.transforms.logs import line_of
+from headrace.transforms.logs import parse_line
 
 POLL_INTERVAL_S = 0.2
 # All transforms share the topic, so limit how far back to scan.
@@ -57,7 +57,7 @@ def read_lines(
 def _matching_lines(message: Any, name: str) -> Iterator[dict[str, Any]]:
     if (message.key() or b"").decode("utf-8", "replace") != name:
         return
-    line = line_of(message.value())
+    line = parse_line(message.value())
     yield {
         "time": datetime.fromtimestamp(line.at_ms / 1000)
         .astimezone()

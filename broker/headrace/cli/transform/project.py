@@ -27,7 +27,7 @@ ZIP_TIMESTAMP = (1980, 1, 1, 0, 0, 0)
 # Keys of transform.yaml that are informational or used only by build tools.
 IGNORED_KEYS = {"description", "language"}
 
-FUNCTION = """\
+FUNCTION_TEMPLATE = """\
 import re
 
 from headrace.transforms import Record
@@ -151,7 +151,7 @@ def _scalar_text(value: Any) -> str:
     return str(value).lower() if isinstance(value, bool) else str(value)
 
 
-def code_of(path: Path) -> bytes:
+def build_artifact(path: Path) -> bytes:
     """Return the artifact to deploy: a WebAssembly module, or a zip of the Python code."""
     if path.suffix == ".wasm":
         return path.read_bytes()

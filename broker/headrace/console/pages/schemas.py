@@ -12,7 +12,7 @@ from headrace.console.context import PAGE_ROWS, RequestContext, paginate, read_f
 from headrace.registry import jobs
 from headrace.registry.errors import RegistryError
 from headrace.registry.models import SchemaBody
-from headrace.registry.routes import opened
+from headrace.registry.routes import authorize_subject
 
 if TYPE_CHECKING:
     from starlette.requests import Request
@@ -36,7 +36,7 @@ async def _subjects(request: Request) -> Response:
     state = await registry.state()
     text = context.query("q").lower()
     names = [name for name in sorted(state.subjects) if text in name.lower()]
-    readable = await context.console.caller(context.user).among("read", names)
+    readable = await context.console.caller(context.user).filter_allowed("read", names)
     # Hide soft-deleted versions.
     subjects = [
         (name, [version for version in state.subjects[name] if not version.deleted])
@@ -99,9 +99,9 @@ async def _change(request: Request) -> Response:
     registry, name = _registry(context), request.path_params["subject"]
     caller, url = context.console.caller(context.user), f"/schemas/{quote(name, safe='')}"
     if "delete" in form:
-        _, subject = await opened(registry, caller, "delete", name)
+        _, subject = await authorize_subject(registry, caller, "delete", name)
         number = await registry.delete_version(subject, form["delete"], permanent=False)
-        await caller.note()
+        await caller.audit()
         versions = registry.versions(await registry.state(), subject, deleted=True)
         all_deleted = all(version.deleted for version in versions)
         message = f"Version {number} deleted. Records that use it can still be decoded."
@@ -117,10 +117,10 @@ async def _change(request: Request) -> Response:
         {"schema": draft, "schemaType": latest.content.type, "references": references}
     )
     operation = "write" if "register" in form else "read"
-    state, subject = await opened(registry, caller, operation, name, body)
+    state, subject = await authorize_subject(registry, caller, operation, name, body)
     if "register" in form:
         version = await registry.register(subject, body, normalize=False)
-        await caller.note()
+        await caller.audit()
         return context.redirect(
             url, f"Registered version {version.number} with schema ID {version.id}."
         )

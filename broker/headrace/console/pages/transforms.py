@@ -12,7 +12,7 @@ from starlette.routing import Route
 from headrace.cluster.errors import RequestError
 from headrace.console.context import RequestContext, read_form
 from headrace.console.pages.records import newest_records
-from headrace.transforms.logs import LOGS, line_of
+from headrace.transforms.logs import LOGS_TOPIC, parse_line
 from headrace.transforms.status import statuses
 from headrace.words import plural
 
@@ -46,7 +46,7 @@ async def _find(context: RequestContext) -> tuple[str, TransformStatus]:
 
 def _failed_records(transform: TransformStatus) -> str:
     """Return the partitions and offsets of the failed records: `0-41800.1-400`."""
-    stopped = (processor for processor in transform.lanes if processor.state == "stopped")
+    stopped = (processor for processor in transform.partitions if processor.state == "stopped")
     return ".".join(f"{processor.partition}-{processor.offset}" for processor in stopped)
 
 
@@ -68,7 +68,7 @@ async def _transform(request: Request) -> Response:
         definition=definition,
         shows_output=shows_output,
         lines=await _log_lines(context, name) if shows_output else None,
-        logs=LOGS,
+        logs=LOGS_TOPIC,
         is_allowed=await context.is_allowed("alter", "cluster"),
     )
 
@@ -76,13 +76,13 @@ async def _transform(request: Request) -> Response:
 async def _log_lines(context: RequestContext, name: str) -> list[Line] | None:
     """Return the latest log lines, or None if the user cannot read them."""
     try:
-        scan = await newest_records(context, LOGS, f'key = "{name}"')
+        scan = await newest_records(context, LOGS_TOPIC, f'key = "{name}"')
     except RequestError:
         return None
     lines = []
     for row in scan.rows if scan else []:
         with contextlib.suppress(ValueError, KeyError, TypeError):
-            lines.append(line_of(b64decode(row.record[3] or "")))
+            lines.append(parse_line(b64decode(row.record[3] or "")))
     return lines
 
 

@@ -84,7 +84,7 @@ Limit = Annotated[
 ]
 
 
-async def opened(
+async def authorize_subject(
     registry: Registry, caller: Caller, operation: str, subject: str, body: SchemaBody | None = None
 ) -> tuple[State, str]:
     """Authorize a request, and return the current state and the subject with its alias resolved.

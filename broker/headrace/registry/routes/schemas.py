@@ -82,7 +82,7 @@ async def schemas(
     state = await registry.state()
     prefix = names.join(context_of(request), subjectPrefix) or ""
     matching = [name for name in sorted(state.subjects) if names.matches(name, prefix)]
-    visible = await caller.among("describe", matching)
+    visible = await caller.filter_allowed("describe", matching)
     selected: list[Version] = []
     for name in matching:
         if name in visible:
@@ -101,14 +101,14 @@ async def _readable_versions(
     target = names.join(context_of(request), subject or "")
 
     def find(state: State) -> list[Version]:
-        return state.holders_for(
-            settings.target(state, target) if subject else target, id_, anywhere=True
+        return state.resolve_id(
+            settings.resolve_alias(state, target) if subject else target, id_, anywhere=True
         )
 
     if subject and not any(version.subject == target for version in find(registry.log.state)):
         # The ID may have just been registered for this subject in another context.
         await registry.log.refresh()
-    return await caller.holders(registry, id_, find)
+    return await caller.readable_versions(registry, id_, find)
 
 
 @router.get("/schemas/ids/{id}", summary="Get a schema by ID")
@@ -161,10 +161,10 @@ async def _visible_versions(
 ) -> list[Version]:
     state = await registry.state()
     target = names.join(context_of(request), subject or "")
-    versions = state.holders_for(target, id_, anywhere=True)
+    versions = state.resolve_id(target, id_, anywhere=True)
     if not versions:
         raise schema_not_found(id_)
-    visible = await caller.among("describe", (version.subject for version in versions))
+    visible = await caller.filter_allowed("describe", (version.subject for version in versions))
     return [
         version
         for version in sorted(versions, key=lambda version: (version.subject, version.number))
@@ -253,7 +253,7 @@ async def delete_context(registry: Service, caller: CurrentCaller, context: Cont
     await caller.check("delete")
     name = context.strip(":")
     await registry.delete_context(name if name.startswith(".") else f".{name}")
-    await caller.note()
+    await caller.audit()
 
 
 @router.get("/v1/metadata/id", summary="Get the cluster ID")

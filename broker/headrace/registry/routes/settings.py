@@ -23,8 +23,8 @@ from headrace.registry.routes import (
     Service,
     Subject,
     VersionText,
+    authorize_subject,
     context_of,
-    opened,
 )
 
 if TYPE_CHECKING:
@@ -90,7 +90,7 @@ async def set_config(
     """Omitted settings are unchanged."""
     await caller.check("alter_configs")
     response = await _change(registry, scope, body)
-    await caller.note()
+    await caller.audit()
     return response
 
 
@@ -101,7 +101,7 @@ async def set_subject_config(
     """The subject need not exist."""
     await caller.check_scope("alter_configs", subject)
     response = await _change(registry, subject, body)
-    await caller.note()
+    await caller.audit()
     return response
 
 
@@ -110,7 +110,7 @@ async def delete_config(registry: Service, caller: CurrentCaller, scope: Scope) 
     """Return the previous configuration."""
     await caller.check("alter_configs")
     previous = await settings.delete(registry.log, CONFIG, scope)
-    await caller.note()
+    await caller.audit()
     return previous or {settings.LEVEL: DEFAULT_LEVEL}
 
 
@@ -123,7 +123,7 @@ async def delete_subject_config(
     previous: dict[str, Any] | None = await settings.delete(registry.log, CONFIG, subject)
     if previous is None:
         raise subject_not_found(subject)
-    await caller.note()
+    await caller.audit()
     return previous
 
 
@@ -159,7 +159,7 @@ async def set_mode(
     """READONLY rejects all changes. IMPORT accepts only schemas with an explicit ID."""
     await caller.check("alter_configs")
     response = {"mode": await settings.set_mode(registry.log, scope, body.mode, force=force)}
-    await caller.note()
+    await caller.audit()
     return response
 
 
@@ -170,7 +170,7 @@ async def set_subject_mode(
     """The subject need not exist."""
     await caller.check_scope("alter_configs", subject)
     response = {"mode": await settings.set_mode(registry.log, subject, body.mode, force=force)}
-    await caller.note()
+    await caller.audit()
     return response
 
 
@@ -179,7 +179,7 @@ async def delete_mode(registry: Service, caller: CurrentCaller, scope: Scope) ->
     """Return the previous mode."""
     await caller.check("alter_configs")
     response = {"mode": await settings.delete(registry.log, MODE, scope) or settings.READWRITE}
-    await caller.note()
+    await caller.audit()
     return response
 
 
@@ -192,7 +192,7 @@ async def delete_subject_mode(
     previous: str | None = await settings.delete(registry.log, MODE, subject)
     if previous is None:
         raise subject_not_found(subject)
-    await caller.note()
+    await caller.audit()
     return {"mode": previous}
 
 
@@ -228,7 +228,7 @@ async def compatible_with(
     verbose: Verbose = False,
 ) -> dict[str, Any]:
     """Use the subject's compatibility level."""
-    resolved = await opened(registry, caller, "read", subject, body)
+    resolved = await authorize_subject(registry, caller, "read", subject, body)
     return await _compare(registry, resolved, body, version, (normalize, verbose))
 
 
@@ -245,5 +245,5 @@ async def compatible(
     verbose: Verbose = False,
 ) -> dict[str, Any]:
     """Check the schema against every version that the subject's compatibility level requires."""
-    resolved = await opened(registry, caller, "read", subject, body)
+    resolved = await authorize_subject(registry, caller, "read", subject, body)
     return await _compare(registry, resolved, body, None, (normalize, verbose))

@@ -23,8 +23,8 @@ from headrace.registry.routes import (
     Service,
     Subject,
     VersionText,
+    authorize_subject,
     context_of,
-    opened,
     page,
     subjects_read,
     version_response,
@@ -51,7 +51,7 @@ async def _in_any_context(
     except RegistryError as error:
         if error.http_status != HTTPStatus.NOT_FOUND:
             raise
-        for other in sorted(await caller.among("read", state.in_other_contexts(subject))):
+        for other in sorted(await caller.filter_allowed("read", state.in_other_contexts(subject))):
             try:
                 return await find(other)
             except RegistryError as other_error:
@@ -63,7 +63,7 @@ async def _in_any_context(
 async def _version(
     registry: Service, caller: CurrentCaller, subject: str, number: str, *, deleted: bool
 ) -> Version:
-    state, target = await opened(registry, caller, "read", subject)
+    state, target = await authorize_subject(registry, caller, "read", subject)
 
     async def find(name: str) -> Version:
         return registry.version(state, name, number, deleted=deleted)
@@ -99,7 +99,7 @@ async def subjects(
         is_active = state.latest(name) is not None
         if is_active != deletedOnly or (deleted and not deletedOnly):
             matching.append(name)
-    visible = await caller.among("describe", matching)
+    visible = await caller.filter_allowed("describe", matching)
     return page((name for name in matching if name in visible), offset, limit)
 
 
@@ -114,7 +114,7 @@ async def look_up(
     deleted: Deleted = False,
 ) -> dict[str, Any]:
     """Return the matching version without registering anything."""
-    state, target = await opened(registry, caller, "read", subject, body)
+    state, target = await authorize_subject(registry, caller, "read", subject, body)
 
     async def find(name: str) -> Version:
         if name != target:
@@ -130,9 +130,9 @@ async def delete_subject(
     registry: Service, caller: CurrentCaller, subject: Subject, permanent: Permanent = False
 ) -> list[int]:
     """Soft-deleted versions remain readable by ID until they are permanently deleted."""
-    _, target = await opened(registry, caller, "delete", subject)
+    _, target = await authorize_subject(registry, caller, "delete", subject)
     deleted = await registry.delete_subject(target, permanent=permanent)
-    await caller.note()
+    await caller.audit()
     return deleted
 
 
@@ -147,7 +147,7 @@ async def with_metadata(
     form: Form = "",
 ) -> dict[str, Any]:
     """Return the latest version whose metadata has all the given properties."""
-    state, target = await opened(registry, caller, "read", subject)
+    state, target = await authorize_subject(registry, caller, "read", subject)
     required = dict(zip(key, value, strict=False)).items()
     versions = registry.versions(state, target, deleted=deleted)
     for version in reversed(versions):
@@ -168,7 +168,7 @@ async def versions(
     limit: Limit = -1,
 ) -> list[int]:
     """Return the version numbers."""
-    state, target = await opened(registry, caller, "describe", subject)
+    state, target = await authorize_subject(registry, caller, "describe", subject)
     matching = registry.versions(state, target, deleted=deleted or deletedOnly)
     if deletedOnly:
         matching = [version for version in matching if version.deleted]
@@ -187,9 +187,9 @@ async def register(
     form: Form = "",
 ) -> dict[str, Any]:
     """Create the subject if necessary. An already registered schema keeps its ID and version."""
-    _, target = await opened(registry, caller, "write", subject, body)
+    _, target = await authorize_subject(registry, caller, "write", subject, body)
     version = await registry.register(target, body, normalize=normalize)
-    await caller.note()
+    await caller.audit()
     response = await version_response(registry, version, form)
     return {key: value for key, value in response.items() if key not in {"subject", "deleted"}}
 
@@ -240,7 +240,7 @@ async def referenced_by(
     limit: Limit = -1,
 ) -> list[int]:
     """Return the IDs of the referencing schemas."""
-    state, target = await opened(registry, caller, "describe", subject)
+    state, target = await authorize_subject(registry, caller, "describe", subject)
     stored = registry.version(state, target, version, deleted=True)
     referrers = state.referrers(stored)
     ids = sorted({other.id for other in referrers if deleted or not other.deleted})
@@ -256,7 +256,7 @@ async def delete_version(
     permanent: Permanent = False,
 ) -> int:
     """Return the number of the deleted version."""
-    _, target = await opened(registry, caller, "delete", subject)
+    _, target = await authorize_subject(registry, caller, "delete", subject)
     number = await registry.delete_version(target, version, permanent=permanent)
-    await caller.note()
+    await caller.audit()
     return number
