@@ -264,7 +264,7 @@ def test_rpk_can_reassign_and_transfer_leadership(node, topic):
 def test_decommission_requires_enough_remaining_nodes(node):
     rejected = node.put("/v1/brokers/1/decommission")
     assert rejected.status_code == 409
-    assert "replicas, and 2 nodes would stay" in rejected.json()["message"]
+    assert "replicas, but only 2 nodes would remain" in rejected.json()["message"]
     assert node.put("/v1/brokers/1/recommission").status_code == 200
     assert node.post("/v1/partitions/rebalance").status_code == 200
 

@@ -37,7 +37,7 @@ TESTED_ELSEWHERE = {
     "README.md: make up": (HOSTS, "e2e/test_cluster.py::test_readme_commands_work"),
     "README.md: make dev": (
         "compiles the engine",
-        "unit/test_dev_cluster.py::test_up_status_down_and_up_again",
+        "cli/test_dev_cluster.py::test_up_status_down_and_up_again",
     ),
     "durability.md: kafka-configs.sh": (
         "needs Apache Kafka",
@@ -49,7 +49,7 @@ TESTED_ELSEWHERE = {
     ),
     "scaling.md: headrace cluster decommission": (
         "needs a cluster of four nodes",
-        "cluster/test_scaling.py::test_nodes_come_leave_and_are_lost_while_clients_write",
+        "faults/test_scaling.py::test_decommission_add_and_replace_nodes_under_load",
     ),
     "install.md: curl -fsSLO https://packages.example.com/setup.sh": (
         "needs a package repository",
@@ -117,19 +117,19 @@ TESTED_ELSEWHERE = {
     ),
     "rolling.md: headrace node drain": (
         HOSTS,
-        "cluster/test_leaving.py::test_one_node_at_a_time_may_stop",
+        "faults/test_node_leave.py::test_one_node_at_a_time_may_stop",
     ),
     "schema-registry.md: headrace registry import": (
         "needs another registry",
-        "registry/test_cli.py::test_schemas_are_copied_with_their_ids",
+        "registry/test_cli.py::test_import_preserves_schema_ids",
     ),
     "security.md: headrace topic consume __audit_log": (
         "the audit log is empty",
-        "clients/test_access.py::test_the_audit_log_says_who_did_what",
+        "clients/test_access.py::test_audit_log_records_principal_and_operation",
     ),
     "tuning.md: sudo headrace tune all": (
         "changes the settings of the host",
-        "unit/test_tuner.py::test_apply_tunes_all_and_a_second_run_changes_nothing",
+        "tuner/test_tuner.py::test_apply_tunes_all_and_a_second_run_changes_nothing",
     ),
 }
 # Commands that affect only the test's directory and cluster.

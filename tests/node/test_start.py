@@ -153,7 +153,7 @@ def test_node_stops_while_waiting_for_its_cluster(node):
     config["headrace"]["empty_seed_starts_cluster"] = False
     node.config.write_text(yaml.safe_dump(config))
     node.start()
-    messages = node.wait_for_notification("no cluster was found yet", START_SECONDS)
+    messages = node.wait_for_notification("no cluster found yet", START_SECONDS)
     assert messages[-1].startswith("STATUS="), "systemctl status tells the operator why"
     response = node.get("/v1/status/ready")
     assert (response.status_code, response.json()) == (503, {"status": "starting"})

@@ -94,7 +94,9 @@ def test_a_bad_record_stops_its_partition_only(transform, make_topic, write, boo
 
     status = eventually(stopped, "partition 0 stops")
     assert (status["partition"], status["offset"], status["lag"]) == (0, 1, 2)
-    message = "ValueError: bad record" if poison == "poison" else "its worker was ended by signal 6"
+    message = (
+        "ValueError: bad record" if poison == "poison" else "the worker was killed by signal 6"
+    )
     assert message in status["error"]
     assert results(bootstrap, target, 0) == [b"a"]
     # A retry fails on the same record.

@@ -45,7 +45,7 @@ def test_return_values(run):
         (b"record.json()", "JSONDecodeError: Expecting value"),
         (b"record.replace(json=float('nan'))", "not JSON compliant"),
         (b"record.replace(value=1)", "a value must be bytes, str or None, not int"),
-        (b"record.replace(value='x' * 2_000_000)", "takes 2000"),
+        (b"record.replace(value='x' * 2_000_000)", "output of 2000"),
         (b"__import__('sys').exit(3)", "SystemExit: 3 (transform.py, line 3)"),
         (b"'x' * (1 << 28)", "MemoryError"),
         (b"[record.replace(value=bytes(10_000_000)) for _ in range(100)]", "MemoryError"),
@@ -62,7 +62,7 @@ def test_infinite_loop_is_stopped(run):
     code = "def transform(record):\n    while record.offset == 1: pass\n    return record"
     # Unsandboxed, so that the worker does not have to wait for an idle CPU.
     before, endless, after = run(code, b"a", b"b", b"c", sandboxed=False)
-    assert endless.error == "it took more than 3 s of a processor"
+    assert endless.error == "processing took more than 3 s of CPU time"
     assert before.values + after.values == [b"a", b"c"]
 
 

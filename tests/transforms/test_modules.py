@@ -38,5 +38,5 @@ def test_a_module_gets_its_memory_limit_and_no_more(run, module, limit_mib, fits
 
     # Each failure starts a new instance, which needs the memory again.
     assert [outcome.values for outcome in hold(fits_mib)] == [[b"a"], [], [], [b"b"]]
-    with pytest.raises(ValueError, match="ends before it asks"):
+    with pytest.raises(ValueError, match="exited before reading a record"):
         hold(limit_mib + 1)

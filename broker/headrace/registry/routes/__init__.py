@@ -13,7 +13,7 @@ from headrace.registry.access import Caller
 from headrace.registry.middleware import CONTEXT
 from headrace.registry.reading import resolved, source_of
 from headrace.registry.service import Registry
-from headrace.registry.settings import target
+from headrace.registry.settings import resolve_alias
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -94,7 +94,7 @@ async def authorize_subject(
     """
     await caller.check(operation, subject)
     state = await registry.state()
-    actual = target(state, subject)
+    actual = resolve_alias(state, subject)
     if actual != subject:
         await caller.check(operation, actual)
     if body is not None:
