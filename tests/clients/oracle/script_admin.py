@@ -212,6 +212,11 @@ def configs() -> list[Step]:
             ("no such key", resource(TOPIC_RESOURCE, "small", ConfigurationKeys=["odd"])),
         )
     ]
+    return script + alter_configs()
+
+
+def alter_configs() -> list[Step]:
+    script = []
     changes: list[tuple[str, Body]] = [
         ("sets", change("retention.ms", SET, "1000")),
         ("a bad value", change("retention.ms", SET, "soon")),
