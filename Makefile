@@ -145,7 +145,7 @@ test-long: build ## run long fault tests and randomized tests with a fresh seed 
 		HEADRACE_SIM_SEEDS=2000 PROPTEST_CASES=2000 cargo test --release --locked --workspace; } || \
 	{ printf '\nTo reproduce: %s\n' "$$rerun" >&2; exit 1; }
 
-compat: build ## download third-party client test suites and run them rerunst Headrace (slow)
+compat: build ## download third-party client test suites and run them against Headrace (slow)
 	@tools/setup test
 	$(PY) tests/clients/compat/run.py --oracle
 

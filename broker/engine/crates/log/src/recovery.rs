@@ -147,7 +147,7 @@ pub(crate) fn recover(disk: &dyn Disk, dir: &Path) -> Result<Recovered, StoreErr
         file.replay(damaged, |changes| replay.round(file_position == 0 || damaged, changes))?;
     }
     if let Some(reason) = &journal.damage {
-        tracing::error!(dir = %dir.display(), reason, "the journal is damaged");
+        tracing::error!(dir = %dir.display(), why = reason, "the journal is damaged");
         replay.mark_ends_unknown(&log_dirs)?;
     }
     let Journal { live, mut spare, broken, .. } = journal;

@@ -67,7 +67,7 @@ impl Broker {
         self.access.audit.record_authentication(actor, Some(reason));
         let Actor { host, listener, .. } = actor;
         if let Some(suppressed) = self.auth_failure_log.allow() {
-            tracing::info!(%host, listener, suppressed, "authentication failed: {reason}");
+            tracing::info!(%host, listener, more = suppressed, "authentication failed: {reason}");
         }
     }
 }

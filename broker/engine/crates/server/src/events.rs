@@ -77,14 +77,18 @@ impl EventWriter {
                     Ok(()) => break,
                     Err(reason) if attempt == MAX_ATTEMPTS => {
                         self.dropped.fetch_add(batch.len() as u64, Ordering::Relaxed);
-                        tracing::warn!(topic, reason, "failed to write events");
+                        tracing::warn!(topic, why = reason, "failed to write events");
                     }
                     Err(_) => tokio::time::sleep(RETRY_BACKOFF).await,
                 }
             }
             let dropped = self.dropped.swap(0, Ordering::Relaxed);
             if dropped > 0 {
-                tracing::warn!(topic, dropped, "events dropped: queue full or write failed");
+                tracing::warn!(
+                    topic,
+                    missed = dropped,
+                    "events dropped: queue full or write failed"
+                );
             }
         }
     }

@@ -199,7 +199,7 @@ async fn bootstrap(inner: &Arc<Inner>, initial_members: Vec<InitialMember>) -> R
     let identity = inner.identity();
     let local = initial_members.iter().find(|f| f.node_uuid == identity.node_uuid);
     let node_id = local.ok_or("this node is not an initial member")?.node_id;
-    tracing::info!(node_id, members = initial_members.len(), "bootstrapping a new cluster");
+    tracing::info!(node_id, founders = initial_members.len(), "bootstrapping a new cluster");
     let identity = Identity { node_id: Some(node_id), initial_members, ..identity };
     activate(inner, identity).await
 }
@@ -234,7 +234,7 @@ async fn join(inner: &Arc<Inner>, seed: &HostPort) -> Result<(), String> {
         inner.config.node_id.filter(|&configured| configured != joined.node_id)
     {
         tracing::warn!(
-            previous_id,
+            lost = previous_id,
             node_id = joined.node_id,
             "node data was lost; rejoined under a new ID and will replicate from peers"
         );

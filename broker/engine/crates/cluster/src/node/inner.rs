@@ -229,7 +229,11 @@ impl Inner {
         let existing = names.iter().filter(|name| name.starts_with("shard-")).count();
         let configured = self.config.shards;
         if existing > 0 && existing != configured {
-            tracing::info!(existing, configured, "keeping the existing shard count");
+            tracing::info!(
+                found = existing,
+                wanted = configured,
+                "keeping the existing shard count"
+            );
         }
         Ok(if existing > 0 { existing } else { configured })
     }

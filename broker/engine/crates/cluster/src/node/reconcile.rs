@@ -231,7 +231,7 @@ async fn reconcile(inner: &Arc<Inner>, image: &Image, registered: bool) -> bool 
         }
         for outcome in opening.join_all().await {
             if let Err(reason) = outcome {
-                tracing::debug!(reason, "cannot open a replica");
+                tracing::debug!(why = reason, "cannot open a replica");
             }
         }
     }

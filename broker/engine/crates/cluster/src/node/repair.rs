@@ -30,7 +30,7 @@ pub(super) async fn fetch(inner: Arc<Inner>, group: ReplicaGroupId, gaps: Vec<Ra
             Ok(entries) => return deliver(&inner, group, entries),
             Err(reason) => {
                 removed_everywhere = false;
-                tracing::debug!(%partition, node, reason, "replica cannot supply the entries");
+                tracing::debug!(%partition, node, why = reason, "replica cannot supply entries");
             }
         }
     }

@@ -81,7 +81,7 @@ async fn main(inner: Arc<Inner>) {
     bootstrap::bootstrap_or_join(&inner).await;
     inner.track_task(inner.rt.spawn(bootstrap::watch_seeds(inner.clone())).abort_handle());
     if let Err(reason) = reconcile::open_controller(&inner).await {
-        tracing::error!(reason, "cannot open the controller replica; this node cannot serve");
+        tracing::error!(why = reason, "cannot open the controller replica; this node cannot serve");
         return;
     }
     inner.track_task(inner.rt.spawn(reconcile::run(inner.clone())).abort_handle());
@@ -486,7 +486,7 @@ impl Inner {
             Some(uuid) if uuid == caller.node_uuid => Ok(()),
             Some(uuid) => {
                 let directory = caller.node_uuid;
-                tracing::warn!(node = id, %directory, expected = %uuid, "rejected a peer link");
+                tracing::warn!(node = id, folder = %directory, known = %uuid, "peer link rejected");
                 Err(permission_denied(format!(
                     "node id {id} belongs to data directory {uuid}, not {directory}; \
                      its data was copied or replaced, so empty the directory and restart that \

@@ -109,7 +109,7 @@ pub(crate) fn start_shard(
                     if catch_unwind(AssertUnwindSafe(|| driver.run())).is_err() {
                         let reason = format!("internal error: shard {index} panicked");
                         tracing::error!(
-                            reason,
+                            why = reason,
                             "shard replicas are offline until the node restarts"
                         );
                         events.event(ShardEvent::StoreFailed { reason });

@@ -81,7 +81,7 @@ impl Changes {
             counter.inc_by(partitions.len() as u64);
             for chunk in partitions.chunks(NAMES_MAX) {
                 let partitions = chunk.join(" ");
-                tracing::info!(partitions, reason, "{event}");
+                tracing::info!(partitions, why = reason, "{event}");
             }
         }
     }

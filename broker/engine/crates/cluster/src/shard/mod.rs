@@ -417,7 +417,7 @@ impl Shard {
     /// Takes a replica out of service until the node is restarted.
     fn fence(&mut self, group: ReplicaGroupId, reason: String) {
         let Some(mut replica) = self.replicas.remove(&group) else { return };
-        tracing::error!(partition = %replica.name, reason, "replica taken out of service");
+        tracing::error!(partition = %replica.name, why = reason, "replica taken out of service");
         self.metrics.fenced_replicas.inc();
         replica.shared.fence(&reason);
         replica.shared.set_leader(None);
@@ -445,7 +445,7 @@ impl Shard {
         if self.poisoned.is_some() {
             return;
         }
-        tracing::error!(reason, "the journal failed; stopping all replicas of this shard");
+        tracing::error!(why = reason, "the journal failed; stopping all replicas of this shard");
         self.outbox = Outbox::default();
         self.boot.mark_failed(self.disk.as_ref());
         self.poisoned = Some(reason.clone());

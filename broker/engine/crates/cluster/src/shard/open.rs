@@ -112,7 +112,7 @@ impl Shard {
         let replica = self.build_replica(new).map_err(|reason| {
             // A provisional attempt is repeated once the node has registered.
             if !provisional {
-                tracing::error!(%partition, reason, "cannot open a replica");
+                tracing::error!(%partition, why = reason, "cannot open a replica");
             }
             PartitionError::Fenced(reason)
         })?;

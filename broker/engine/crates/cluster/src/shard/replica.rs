@@ -326,7 +326,11 @@ impl Replica {
                 Ok(producers) => producers,
                 Err(reason) => {
                     // Let another replica lead while the log is repaired.
-                    tracing::error!(group = self.group, reason, "a leader cannot read its log");
+                    tracing::error!(
+                        group = self.group,
+                        why = reason,
+                        "a leader cannot read its log"
+                    );
                     self.raft.step_down();
                     return Ok(());
                 }

@@ -56,7 +56,7 @@ impl Access {
         let denial = (principal, host, door, api, op as u8, resource.pattern(), enforced);
         let Some(suppressed) = self.denials.due((denial, self.audit.is_enabled())) else { return };
         tracing::info!(
-            %principal, %host, ?op, ?resource, enforced, suppressed, api,
+            %principal, %host, ?op, ?resource, refused = enforced, more = suppressed, api,
             "denied by ACLs"
         );
         let operation = &format!("{op:?}");

@@ -71,7 +71,7 @@ pub(super) enum Entry {
     Transactional {
         producer_id: i64,
         producer_epoch: i16,
-        /// The transaction's verification, see [`headrace_cluster::ProducerRules`].
+        /// The transaction's verification, see [`headrace_cluster::ProducerChecks`].
         verified: Option<u64>,
         records: Vec<KeyValue>,
     },
