@@ -122,7 +122,7 @@ fn acquire_respects_fetch_and_window_limits() {
         acquired.iter().map(|r| (r.first_offset, r.last_offset)).collect::<Vec<_>>()
     };
     let acquire_limits =
-        |records, strict, range| AcquireLimits { max_records: records, strict, range_size: range };
+        |max_records, strict, range_size| AcquireLimits { max_records, strict, range_size };
     assert_eq!(ranges(acquire_limits(7, false, 100)), [(0, 9)], "whole batches");
     assert_eq!(ranges(acquire_limits(7, true, 100)), [(0, 6)], "strict limit");
     assert_eq!(ranges(acquire_limits(100, false, 10)), [(0, 9), (10, 19)], "window limit");
@@ -132,8 +132,8 @@ fn acquire_respects_fetch_and_window_limits() {
 }
 
 /// Returns the ranges delivered to a member that releases every record it gets.
-fn failures(deliveries: i16, batches: &[(i64, i64)]) -> Vec<(i64, i64, i16)> {
-    let limits = SharePartitionLimits { max_deliveries: deliveries, window: 1_000, lock_ms: 1_000 };
+fn failures(max_deliveries: i16, batches: &[(i64, i64)]) -> Vec<(i64, i64, i16)> {
+    let limits = SharePartitionLimits { max_deliveries, window: 1_000, lock_ms: 1_000 };
     let mut window = SharePartition::new(limits, 0, &[]);
     let end = batches.last().map_or(0, |(_, last)| last + 1);
     let mut delivered = Vec::new();
@@ -471,10 +471,10 @@ impl Harness {
         self.window.settle(update, durable);
     }
 
-    fn fetch(&mut self, member: usize, records: usize, strict: bool) {
+    fn fetch(&mut self, member: usize, max_records: usize, strict: bool) {
         let Some(from) = self.window.next_fetch() else { return };
         let read: Vec<_> = self.batches.iter().copied().filter(|(_, l)| *l >= from).collect();
-        let acquire_limits = AcquireLimits { max_records: records, strict, range_size: 4 };
+        let acquire_limits = AcquireLimits { max_records, strict, range_size: 4 };
         let span = (from, self.end());
         let name = format!("m{member}");
         let acquired = self.window.acquire(&name, span, &read, acquire_limits, self.now_ms);
@@ -494,7 +494,7 @@ impl Harness {
                 self.held.insert((member, offset), ());
             }
         }
-        assert!(!strict || count <= records);
+        assert!(!strict || count <= max_records);
         assert!(!is_last || count == 1, "a final attempt must contain one record");
     }
 

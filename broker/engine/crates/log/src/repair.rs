@@ -251,12 +251,12 @@ impl Store {
         };
         let (log_id, segment) = target;
         self.scrub.busy = true;
-        let (disk, cuts) = (self.disk.clone(), segment.generation());
+        let (disk, generation) = (self.disk.clone(), segment.generation());
         Some(RepairJob {
             log_id,
             disk,
             segment,
-            generation: cuts,
+            generation,
             replacement: Replacement::None,
             result: None,
         })

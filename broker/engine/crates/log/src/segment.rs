@@ -404,9 +404,9 @@ impl Segment {
     }
 
     fn new(path: PathBuf, file: Arc<dyn DiskFile>, header: Header, body: SegmentState) -> Segment {
-        let (dirty, cuts, suspect) =
+        let (dirty, generation, suspect) =
             (AtomicBool::new(true), AtomicU64::new(0), AtomicBool::new(false));
-        Segment { path, file, header, body: RwLock::new(body), dirty, generation: cuts, suspect }
+        Segment { path, file, header, body: RwLock::new(body), dirty, generation, suspect }
     }
 
     /// Whether it was written to since the last call.

@@ -87,9 +87,9 @@ impl Engine {
         disable_huge_pages();
         let queue = Queue::new()
             .map_err(|e| Failure::new(Code::Storage, format!("cannot create an eventfd: {e}")))?;
-        let (hurry, _) = watch::channel(false);
+        let (skip_transfer, _) = watch::channel(false);
         let (phase, opening) = (Mutex::new(Phase::Created), AtomicBool::new(false));
-        Ok(Engine { config, phase, opening, queue, skip_transfer: hurry })
+        Ok(Engine { config, phase, opening, queue, skip_transfer })
     }
 
     fn phase(&self) -> MutexGuard<'_, Phase> {
@@ -123,14 +123,9 @@ impl Engine {
         let node = Node::start(self.config.node.clone(), env.clone())?;
         match Server::start(self.config.kafka.clone(), node.clone(), env.clone(), handle) {
             Ok(server) => {
-                let weights = Arc::default();
-                *phase = Phase::Running(Box::new(Running {
-                    runtime,
-                    node,
-                    server,
-                    env,
-                    size_cache: weights,
-                }));
+                let size_cache = Arc::default();
+                *phase =
+                    Phase::Running(Box::new(Running { runtime, node, server, env, size_cache }));
                 Ok(())
             }
             Err(error) => {

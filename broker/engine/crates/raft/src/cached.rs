@@ -148,13 +148,15 @@ impl RaftGroup {
             Body::Cached { index } if is_leader => {
                 self.cached.record(term, from, index.min(last_index))
             }
-            Body::Doubt { incarnation: run } if is_leader => {
-                let body = Body::LogEnd { incarnation: run, last_index };
+            Body::Doubt { incarnation } if is_leader => {
+                let body = Body::LogEnd { incarnation, last_index };
                 self.extension_messages.push((from, RaftMessage { term, body }));
             }
-            Body::LogEnd { incarnation: run, last_index } => {
+            Body::LogEnd { incarnation, last_index } => {
                 // Keep the term's first response: entries appended after it cannot have been lost.
-                if let Some(doubt) = self.doubt.as_mut().filter(|doubt| doubt.incarnation == run) {
+                if let Some(doubt) =
+                    self.doubt.as_mut().filter(|doubt| doubt.incarnation == incarnation)
+                {
                     doubt.upto =
                         doubt.upto.filter(|upto| upto.0 == term).or(Some((term, last_index)));
                 }
@@ -167,9 +169,9 @@ impl RaftGroup {
     pub(crate) fn request_log_end(&mut self, leader: PeerId, term: u64) {
         let is_pending =
             |doubt: &Doubt| doubt.upto.is_none_or(|(response_term, _)| response_term != term);
-        if let Some(Doubt { incarnation: run, .. }) = self.doubt.filter(is_pending) {
+        if let Some(Doubt { incarnation, .. }) = self.doubt.filter(is_pending) {
             self.extension_messages
-                .push((leader, RaftMessage { term, body: Body::Doubt { incarnation: run } }));
+                .push((leader, RaftMessage { term, body: Body::Doubt { incarnation } }));
         }
     }
 

@@ -227,8 +227,10 @@ pub fn encode_message(group: u64, message: &RaftMessage, out: &mut FrameWriter) 
         Body::TimeoutNow => head(kind::TIMEOUT_NOW, &[]),
         Body::LostLog { last_index } => head(kind::LOST_LOG, &[*last_index]),
         Body::Cached { index } => head(kind::CACHED, &[*index]),
-        Body::Doubt { incarnation: run } => head(kind::DOUBT, &[*run]),
-        Body::LogEnd { incarnation: run, last_index } => head(kind::LOG_END, &[*run, *last_index]),
+        Body::Doubt { incarnation } => head(kind::DOUBT, &[*incarnation]),
+        Body::LogEnd { incarnation, last_index } => {
+            head(kind::LOG_END, &[*incarnation, *last_index])
+        }
     }
 }
 

@@ -233,7 +233,7 @@ impl RaftGroup {
         let adapter = Adapter::new(source, hard_state, durable.members);
         let raw = RawNode::new(&raft_config, adapter, &logger::logger(config.name.clone()))?;
         let lost = config.lost_log.map(|log| LogRecovery { log, ..LogRecovery::default() });
-        let doubt = config.doubt.map(|run| Doubt { incarnation: run, upto: None });
+        let doubt = config.doubt.map(|incarnation| Doubt { incarnation, upto: None });
         Ok(RaftGroup {
             raw,
             config,

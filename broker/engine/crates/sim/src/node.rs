@@ -538,20 +538,13 @@ impl SimNode {
         let now = self.now();
         let Some(shard) = &mut self.shard else { return Ok(Vec::new()) };
         let IterationOutput {
-            frames,
-            heartbeats: beats,
-            round,
-            checkpoint,
-            clean,
-            repair: mend,
-            events,
-            ..
+            frames, heartbeats, round, checkpoint, clean, repair, events, ..
         } = shard.run_iteration();
         self.pending_repairs.extend(events.into_iter().filter_map(|event| match event {
             ShardEvent::RepairNeeded { group, gaps } => Some((group, gaps)),
             _ => None,
         }));
-        if let Some(mut job) = mend {
+        if let Some(mut job) = repair {
             job.run();
             shard.handle(Input::RepairDone(Box::new(job)), now);
         }
@@ -582,6 +575,6 @@ impl SimNode {
         }
         let frames = frames.into_iter().map(|(to, parts)| (to, Bytes::from(parts.concat())));
         // An empty frame represents a shard heartbeat.
-        Ok(frames.chain(beats.into_iter().map(|to| (to, Bytes::new()))).collect())
+        Ok(frames.chain(heartbeats.into_iter().map(|to| (to, Bytes::new()))).collect())
     }
 }

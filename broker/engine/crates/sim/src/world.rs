@@ -168,7 +168,7 @@ impl World {
     pub fn new(seed: u64, plan: Plan) -> World {
         let groups: Vec<ReplicaGroupId> = (0..plan.groups).collect();
         let chain = Chain::default();
-        let moves = (plan.reassign_interval_ms > 0).then(|| {
+        let reassignments = (plan.reassign_interval_ms > 0).then(|| {
             Reassignments::new(plan.nodes, plan.groups, plan.reassign_interval_ms)
                 .expect("valid setup commands")
         });
@@ -186,7 +186,7 @@ impl World {
                 seed,
                 write_caching: plan.write_caching,
                 throttle_rate: plan.throttle_rate,
-                image: moves.as_ref().map(Reassignments::image),
+                image: reassignments.as_ref().map(Reassignments::image),
             })
         };
         let by_age_alone = plan.retention_bytes < 0 && plan.delete_interval_ms == 0;
@@ -205,7 +205,7 @@ impl World {
             checks: Checks::new(plan.compact, plan.bit_rot_interval_ms > 0, keep_ms),
             crashes: 0,
             quiescent_ms: 0,
-            reassignments: moves,
+            reassignments,
             lost: 0,
             deletions: Vec::new(),
         }

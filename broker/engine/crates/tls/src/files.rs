@@ -124,13 +124,13 @@ fn versions(minimum: MinVersion) -> &'static [&'static SupportedProtocolVersion]
 
 impl Loaded {
     pub fn read(files: &TlsFiles) -> Result<Loaded, LoadError> {
-        let read = files.paths().map(read).collect::<Result<Vec<_>, _>>()?;
-        let chain = certificates(&files.certificate, &read[0])?;
-        let secret = key(&files.key, &read[1])?;
+        let contents = files.paths().map(contents).collect::<Result<Vec<_>, _>>()?;
+        let chain = certificates(&files.certificate, &contents[0])?;
+        let secret = key(&files.key, &contents[1])?;
         let mut expires = earliest_expiry(&files.certificate, &chain)?;
         let mut trusted = RootCertStore::empty();
         if let Some(path) = &files.ca {
-            let ca = certificates(path, &read[2])?;
+            let ca = certificates(path, &contents[2])?;
             expires = expires.min(earliest_expiry(path, &ca)?);
             for der in ca {
                 trusted.add(der).map_err(|error| invalid(path, error))?;
@@ -144,7 +144,7 @@ impl Loaded {
         let client = client_config(files, &provider, &trusted, (chain.clone(), secret))?;
         let certificate = chain[0].clone();
         Ok(Loaded {
-            contents: read,
+            contents,
             server: Arc::new(server),
             client: Arc::new(client),
             certificate,

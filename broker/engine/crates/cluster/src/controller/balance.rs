@@ -202,14 +202,14 @@ impl<'a> Plan<'a> {
                 // Reassignments in progress are left to finish.
                 if !p.is_reassigning() && (inputs.has_leader)(p.group) {
                     let (topic, replicas) = (&*topic.name, p.replicas.clone());
-                    let by_hand = p.manually_assigned && inputs.preserve_manual;
+                    let manually_assigned = p.manually_assigned && inputs.preserve_manual;
                     let leader_racks = leader_racks.clone();
                     let movable = Movable {
                         topic,
                         partition,
                         replicas,
                         size,
-                        manually_assigned: by_hand,
+                        manually_assigned,
                         leader_racks,
                     };
                     plan.movable.push(movable);

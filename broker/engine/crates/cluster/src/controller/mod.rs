@@ -137,8 +137,8 @@ impl State {
             ControllerCommand::AllocateProducerIds { .. } => self.allocate_producer_ids(),
             ControllerCommand::SetMaintenance { node_id, on } => self.set_maintenance(node_id, on),
             ControllerCommand::Decommission { node_id, on } => self.decommission(node_id, on),
-            ControllerCommand::TakePermit { holder, node_id, now_ms, duration_ms: for_ms } => {
-                self.take_permit(holder, node_id, now_ms, for_ms)
+            ControllerCommand::TakePermit { holder, node_id, now_ms, duration_ms } => {
+                self.take_permit(holder, node_id, now_ms, duration_ms)
             }
             ControllerCommand::EndPermit { now_ms } => Ok(self.end_permit(now_ms)),
             ControllerCommand::ReleasePartitions => Ok(self.release_partitions()),
@@ -150,8 +150,8 @@ impl State {
                 self.finish_reassignment(group, &replicas, version)
             }
             ControllerCommand::Access(command) => self.change_access(command),
-            ControllerCommand::AdvanceSchemaId { context, highest_used: known, allocate: take } => {
-                self.advance_schema_id(context, known, take)
+            ControllerCommand::AdvanceSchemaId { context, highest_used, allocate } => {
+                self.advance_schema_id(context, highest_used, allocate)
             }
         }
     }

@@ -67,8 +67,8 @@ impl State {
         if let Some(id) = next {
             self.set_maintenance(id, true)?;
         }
-        let until_ms = now_ms.saturating_add(duration_ms);
-        let permit = RestartPermit { holder, node_id: next, expires_ms: until_ms };
+        let expires_ms = now_ms.saturating_add(duration_ms);
+        let permit = RestartPermit { holder, node_id: next, expires_ms };
         self.image.permit = (duration_ms > 0).then(|| Arc::new(permit));
         Ok(ControllerReply::Done)
     }

@@ -101,19 +101,9 @@ impl State {
         };
         match existing {
             Some((topic, index, current)) if matches_target(&current) => {
-                let Partition {
-                    initial_members: founders,
-                    target_version,
-                    manually_assigned: by_hand,
-                    ..
-                } = current;
+                let Partition { initial_members, target_version, manually_assigned, .. } = current;
                 let next = Partition::new(group, replicas.to_vec());
-                let next = Partition {
-                    initial_members: founders,
-                    target_version,
-                    manually_assigned: by_hand,
-                    ..next
-                };
+                let next = Partition { initial_members, target_version, manually_assigned, ..next };
                 self.put_partition(&topic, index, next);
                 Ok(ControllerReply::Done)
             }

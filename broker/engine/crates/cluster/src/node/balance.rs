@@ -316,17 +316,11 @@ fn with_inputs<T>(
     preserve_manual: bool,
     planner: impl FnOnce(&BalanceInputs<'_>) -> T,
 ) -> T {
-    let (may_take, is_led) = (|id| can_receive(inner, image, id), |group| has_leader(inner, group));
-    let (may_take, is_led) = (&may_take, &is_led);
+    let (can_receive, has_leader) =
+        (|id| can_receive(inner, image, id), |group| has_leader(inner, group));
+    let (can_receive, has_leader) = (&can_receive, &has_leader);
     let (usage, disks) = (&usage.by_group, &usage.disks);
-    planner(&BalanceInputs {
-        image,
-        sizes: usage,
-        disks,
-        can_receive: may_take,
-        has_leader: is_led,
-        preserve_manual,
-    })
+    planner(&BalanceInputs { image, sizes: usage, disks, can_receive, has_leader, preserve_manual })
 }
 
 /// Runs [`plan_for`] on this node's view of the cluster.

@@ -53,9 +53,9 @@ fn rate(image: &Image, node: NodeId, key: &str) -> Option<u64> {
 
 /// Returns this node's limits. Leaders that send to the same follower share its rate.
 pub(super) fn rates(image: &Image, local_id: NodeId, leaders: &Leaders) -> Rates {
-    let (sent, moved) =
+    let (leader_rate, moved) =
         (rate(image, local_id, LEADER_RATE), image.local_config().partition_move_rate);
-    let mut rates = Rates { leader_rate: sent, reassignment_rate: Some(moved), ..Rates::default() };
+    let mut rates = Rates { leader_rate, reassignment_rate: Some(moved), ..Rates::default() };
     let is_limited = |node: &Arc<NodeInfo>| rate(image, node.id, FOLLOWER_RATE).is_some();
     if rates.leader_rate.is_none() && !image.nodes().any(is_limited) {
         // Common case: no throttle is set, so skip the partition scan.

@@ -215,12 +215,12 @@ impl Replica {
 mod tests {
     use super::*;
 
-    fn rates(sent: Option<u64>, received: &[(NodeId, u64)]) -> Rates {
+    fn rates(leader_rate: Option<u64>, received: &[(NodeId, u64)]) -> Rates {
         let throttled = Throttled { leader: true, followers: [2].into() };
         let partitions = [(7, throttled)].into();
         Rates {
             partitions,
-            leader_rate: sent,
+            leader_rate,
             follower_rates: received.iter().copied().collect(),
             reassignment_rate: None,
         }

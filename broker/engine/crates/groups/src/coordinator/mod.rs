@@ -168,8 +168,8 @@ impl Coordinator {
             Request::OffsetFetch(request) => self.offset_fetch(&caller, &request, false),
             Request::StableOffsetFetch(request) => self.offset_fetch(&caller, &request, true),
             Request::TxnOffsetCommit(commit) => self.txn_offset_commit(now_ms, &caller, commit),
-            Request::EndTransaction { marker, transaction_v2: second_protocol, began_before } => {
-                self.end_transaction(&caller, marker, second_protocol, began_before);
+            Request::EndTransaction { marker, transaction_v2, began_before } => {
+                self.end_transaction(&caller, marker, transaction_v2, began_before);
             }
             Request::List { states, types } => self.list(&caller, &states, &types),
             Request::Describe(group) => self.describe(&caller, &group),

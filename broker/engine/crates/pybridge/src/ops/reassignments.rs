@@ -106,13 +106,10 @@ pub async fn decommission(context: &Context, args: Decommission) -> Outcome {
 
 /// Acquires, renews or releases the restart permit.
 pub async fn permit(context: &Context, args: Permit) -> Outcome {
-    let Permit { holder, node_id, for_ms } = args;
+    let Permit { holder, node_id, for_ms: duration_ms } = args;
     // The active controller fills in the time.
-    execute(
-        context,
-        ControllerCommand::TakePermit { holder, node_id, now_ms: 0, duration_ms: for_ms },
-    )
-    .await
+    execute(context, ControllerCommand::TakePermit { holder, node_id, now_ms: 0, duration_ms })
+        .await
 }
 
 /// Raises the feature level to the highest that all nodes support.

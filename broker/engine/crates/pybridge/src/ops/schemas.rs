@@ -80,10 +80,9 @@ pub struct AllocateId {
 
 pub async fn allocate_id(
     context: &Context,
-    AllocateId { context: name, known, take }: AllocateId,
+    AllocateId { context: name, known: highest_used, take: allocate }: AllocateId,
 ) -> Outcome {
-    let command =
-        ControllerCommand::AdvanceSchemaId { context: name, highest_used: known, allocate: take };
+    let command = ControllerCommand::AdvanceSchemaId { context: name, highest_used, allocate };
     match context.node.controller_request(command).await? {
         ControllerReply::SchemaId(id) => to_json(&serde_json::json!({ "id": id })),
         other => Err(super::changes::unexpected(&other)),

@@ -52,8 +52,8 @@ impl Access {
                 (false, "would be denied by ACLs; allowed because authorization is 'report'")
             }
         };
-        let Actor { name: principal, host, listener: door } = actor;
-        let denial = (principal, host, door, api, op as u8, resource.pattern(), enforced);
+        let Actor { name: principal, host, listener } = actor;
+        let denial = (principal, host, listener, api, op as u8, resource.pattern(), enforced);
         let Some(suppressed) = self.denials.due((denial, self.audit.is_enabled())) else { return };
         tracing::info!(
             %principal, %host, ?op, ?resource, refused = enforced, more = suppressed, api,

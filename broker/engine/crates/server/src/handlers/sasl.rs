@@ -56,9 +56,9 @@ pub(crate) async fn sasl_authenticate(
             let auth_bytes = payload.into();
             (SaslAuthenticateResponse { auth_bytes, ..Default::default() }, true)
         }
-        Some(SaslStep::Done { final_message: last, identity }) => {
+        Some(SaslStep::Done { final_message, identity }) => {
             let (auth_bytes, lifetime) =
-                (last.into(), session_lifetime(&cx.broker, identity.lifetime));
+                (final_message.into(), session_lifetime(&cx.broker, identity.lifetime));
             let session_lifetime_ms =
                 cx.session.sasl.as_ref().map_or(0, |auth| auth.set_lifetime(lifetime));
             let response =

@@ -339,13 +339,13 @@ async fn serve<S: Service>(
     auth_slot: Option<AuthSlot>,
 ) {
     let stop = shared.stop.clone();
-    let (closing, pace) = (stop.clone(), Arc::default());
+    let (closing, send_window) = (stop.clone(), Arc::default());
     let peer = Peer {
         connection: id,
         address,
         listener: Arc::clone(&bound.name),
         closing,
-        send_window: pace,
+        send_window,
         subject: stream.peer_certificate().and_then(subject),
     };
     let connection =

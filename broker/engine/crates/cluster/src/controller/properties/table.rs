@@ -35,20 +35,20 @@ const fn topic(
     broker_key: &'static str,
     kind: ValueKind,
     default: &'static str,
-    honour: Support,
+    support: Support,
     doc: &'static str,
 ) -> Property {
-    Property { name, broker_key: Some(broker_key), kind, default, support: honour, doc }
+    Property { name, broker_key: Some(broker_key), kind, default, support, doc }
 }
 
 const fn cluster(
     name: &'static str,
     kind: ValueKind,
     default: &'static str,
-    honour: Support,
+    support: Support,
     doc: &'static str,
 ) -> Property {
-    Property { name, broker_key: None, kind, default, support: honour, doc }
+    Property { name, broker_key: None, kind, default, support, doc }
 }
 
 /// Defines a topic property that has no cluster-level default.
