@@ -113,7 +113,7 @@ test-rust: build test-tools ## run cargo tests, the default simulation seeds and
 	$(call heading,instructions)
 	$(PY) bench/instructions.py
 
-test-python: build test-tools ## run unit, HTTP, client and cluster tests on loopback processes
+test-python: build test-tools docs ## run unit, HTTP, client and cluster tests on loopback processes
 	$(call heading,pytest)
 	$(PY) -m pytest tests/infra -m 'not long and not hosts'
 	@# Run separately, because Playwright keeps an event loop running.

@@ -2,7 +2,6 @@
 
 import os
 import re
-import shutil
 import subprocess
 
 import pytest
@@ -17,7 +16,6 @@ def test_man_page_is_current():
     assert text == reference.man_page(), "run `python -m headrace.cli.generate_reference`"
 
 
-@pytest.mark.skipif(not shutil.which("lexgrog"), reason="requires man-db")
 def test_man_page_passes_the_checks_that_lintian_runs():
     subprocess.run(["lexgrog", reference.MAN_PAGE], check=True, capture_output=True)
     process = subprocess.run(

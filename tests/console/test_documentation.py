@@ -2,15 +2,12 @@
 
 from __future__ import annotations
 
-import pytest
 from playwright.sync_api import expect
 from starlette.applications import Starlette
 from starlette.routing import Mount
 from starlette.testclient import TestClient
 
-from headrace.console.documentation import MANUAL, Manual
-
-IS_BUILT = (MANUAL / "index.html").is_file()
+from headrace.console.documentation import Manual
 
 
 def test_inline_scripts_are_allowed_only_by_hash(tmp_path):
@@ -30,11 +27,10 @@ def test_inline_scripts_are_allowed_only_by_hash(tmp_path):
 
 def test_link_is_shown_only_if_the_site_is_built(page):
     page.goto("/topics")
-    expect(page.get_by_role("link", name="Documentation", exact=True)).to_have_count(int(IS_BUILT))
-    assert page.request.get("/manual/").status == (200 if IS_BUILT else 404)
+    expect(page.get_by_role("link", name="Documentation", exact=True)).to_have_count(1)
+    assert page.request.get("/manual/").status == 200
 
 
-@pytest.mark.skipif(not IS_BUILT, reason="needs `make docs`")
 def test_search_works_under_the_content_security_policy(page):
     page.goto("/topics")
     page.get_by_role("link", name="Documentation", exact=True).click()
