@@ -9,14 +9,8 @@ HeadraceError
 A test checks that TABLE has exactly the codes in `headrace._engine.ERROR_CODES`.
 """
 
-from __future__ import annotations
-
 import json
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
 
 EXIT_FAILED = 1
 EXIT_USAGE = 2
@@ -168,7 +162,7 @@ def engine_error(failure: Failure) -> EngineError:
 
 def engine_error_from_json(text: str) -> EngineError:
     """Return the exception for a failed completion: {"code", "message", "setting"}."""
-    fields: Mapping[str, Any] = json.loads(text)
+    fields = json.loads(text)
     failure = Failure(
         str(fields.get("code", "internal")),
         str(fields.get("message", "unknown engine error")),

@@ -1,7 +1,5 @@
 """Crash-safe file replacement."""
 
-from __future__ import annotations
-
 import os
 import stat
 import tempfile

@@ -1,11 +1,6 @@
 """Error handling for loops that retry indefinitely."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
+from collections.abc import Callable
 
 
 class LogOnce:

@@ -1,7 +1,5 @@
 """Text helpers for user-facing messages."""
 
-from __future__ import annotations
-
 
 def plural(noun: str, number: int) -> str:
     """Inflect a regular noun for a count: 1 record, 2 records."""

@@ -7,16 +7,14 @@ import typer
 from headrace.cli.clients.kafka import Session, list_offsets
 from headrace.cli.errors import REJECTED, CliError
 from headrace.cli.options import BrokersOption, Format, FormatOption, TimeoutOption, command_group
-from headrace.cli.output import emit, pairs, table
+from headrace.cli.output import dict_table, emit, pairs
 
 app = command_group("Inspect consumer groups.")
 
 
 @app.command("list")
 def list_(
-    brokers: BrokersOption = None,
-    timeout: TimeoutOption = 10,
-    fmt: FormatOption = Format.TEXT,
+    brokers: BrokersOption = None, timeout: TimeoutOption = 10, fmt: FormatOption = Format.TEXT
 ) -> None:
     """List consumer groups and their states."""
     session = Session(brokers, timeout)
@@ -28,8 +26,7 @@ def list_(
         {"group": entry.group_id, "state": entry.state.name.lower()}
         for entry in sorted(listing.valid, key=lambda entry: entry.group_id)
     ]
-    rows = [(entry["group"], entry["state"]) for entry in groups]
-    emit(fmt, {"groups": groups}, table(("GROUP", "STATE"), rows))
+    emit(fmt, {"groups": groups}, dict_table(("GROUP", "STATE"), groups))
 
 
 @app.command("describe")
@@ -81,19 +78,8 @@ def describe(
             ("total lag", total_lag),
         ]
     )
-    rows = [
-        (
-            p["topic"],
-            p["partition"],
-            p["committed_offset"],
-            p["end_offset"],
-            p["lag"],
-            p["member_id"],
-        )
-        for p in partitions
-    ]
     headers = ("TOPIC", "PARTITION", "COMMITTED", "END", "LAG", "MEMBER")
-    emit(fmt, data, f"{summary}\n\n{table(headers, rows)}" if rows else summary)
+    emit(fmt, data, f"{summary}\n\n{dict_table(headers, partitions)}" if partitions else summary)
 
 
 def _partition_lag(
@@ -119,7 +105,7 @@ def _partition_lag(
     end_offsets: dict[tuple[str, int], int | None] = {}
     for topic in {topic for topic, _ in committed}:
         numbers = [number for name, number in committed if name == topic]
-        for number, end in list_offsets(session, admin, topic, numbers, "latest").items():
+        for number, end in list_offsets(session, topic, numbers, "latest").items():
             end_offsets[topic, number] = end
     rows = []
     for topic, number in sorted(committed):

@@ -13,10 +13,7 @@ M = TypeVar("M", bound=BaseModel)
 
 
 def parse_manifest(model: type[M], text: str, name: str) -> M:
-    """Parse and validate a manifest.
-
-    Errors omit values, which may be secret.
-    """
+    """Parse and validate a manifest. Errors omit values, which may be secret."""
     try:
         document = _to_untyped(compose(text))
         return model.model_validate({} if document is None else document)

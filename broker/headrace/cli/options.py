@@ -1,5 +1,6 @@
 """Options shared by many commands, and discovery of the default cluster."""
 
+import sys
 from enum import StrEnum
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
@@ -70,6 +71,28 @@ RegistryOption = Annotated[
         "local node.",
     ),
 ]
+DryRunOption = Annotated[
+    bool, typer.Option("--dry-run", help="Show the changes without applying them.")
+]
+TopicArgument = Annotated[str, typer.Argument(metavar="TOPIC", help="Topic name.")]
+TopicsArgument = Annotated[list[str], typer.Argument(metavar="TOPIC...", help="Topic names.")]
+
+
+def file_argument(description: str, *, dir_okay: bool = False) -> Any:
+    """Declare a FILE argument that also accepts `-`."""
+    return typer.Argument(metavar="FILE", help=description, allow_dash=True, dir_okay=dir_okay)
+
+
+def read_input(file: Path) -> str:
+    """Read a file, or standard input for `-`."""
+    return sys.stdin.read() if str(file) == "-" else file.read_text(encoding="utf-8-sig")
+
+
+def split_assignment(option: str, assignment: str, syntax: str = "KEY=VALUE") -> tuple[str, str]:
+    key, separator, value = assignment.partition("=")
+    if not separator or not key:
+        raise CliError(f"{option} {assignment}: expected {syntax}", USAGE)
+    return key, value
 
 
 def command_group(description: str) -> typer.Typer:
@@ -105,18 +128,11 @@ def local_node_settings(option: str, variable: str) -> "Settings":
     from headrace.settings import find_config, load
 
     file = find_config()
+    message = f"no cluster specified: pass {option} HOST:PORT or set {variable}"
     try:
         file.open("rb").close()
     except FileNotFoundError as error:
-        raise _no_cluster_error(option, variable, f"{file} does not exist") from error
+        raise CliError(f"{message} ({file} does not exist)", USAGE) from error
     except PermissionError as error:
-        raise _no_cluster_error(
-            option, variable, f"permission denied reading {file}; try sudo"
-        ) from error
+        raise CliError(f"{message} (permission denied reading {file}; try sudo)", USAGE) from error
     return load(file)
-
-
-def _no_cluster_error(option: str, variable: str, reason: str) -> CliError:
-    return CliError(
-        f"no cluster specified: pass {option} HOST:PORT or set {variable} ({reason})", USAGE
-    )

@@ -13,6 +13,10 @@ def emit(fmt: Format, data: Any, text: str) -> None:
     print(json.dumps(data, ensure_ascii=False) if fmt is Format.JSON else text)
 
 
+def emit_changes(fmt: Format, changes: list[str]) -> None:
+    emit(fmt, {"changes": changes}, "\n".join(changes) or "nothing to change")
+
+
 def note(message: str) -> None:
     """Print a diagnostic to standard error, so that it never mixes with data."""
     print(message, file=sys.stderr)
@@ -37,6 +41,11 @@ def table(headers: Sequence[str], rows: Sequence[Sequence[Any]]) -> str:
         return "  ".join(padded).rstrip()
 
     return "\n".join([format_row(headers), *(format_row(row) for row in cells)])
+
+
+def dict_table(headers: Sequence[str], entries: Sequence[dict[str, Any]]) -> str:
+    """Format a table from dicts whose values are in column order."""
+    return table(headers, [list(entry.values()) for entry in entries])
 
 
 def pairs(items: Sequence[tuple[str, Any]]) -> str:

@@ -1,21 +1,17 @@
 """Avro's primitive, enum, fixed and logical types."""
 
-from __future__ import annotations
-
 import contextlib
 import math
 import re
 import struct
 from abc import ABC, abstractmethod
-from typing import TYPE_CHECKING, Any, TypeVar
+from decimal import Decimal
+from typing import Any, TypeVar
 from uuid import UUID
 
 from headrace.codec.exactjson import Number, exact, excerpt, is_integral, is_number, loads, utf8
 from headrace.codec.serde import Style
 from headrace.codec.wire import Cursor, sized, varint
-
-if TYPE_CHECKING:
-    from decimal import Decimal
 
 T = TypeVar("T")
 

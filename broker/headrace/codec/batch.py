@@ -17,7 +17,7 @@ T = TypeVar("T")
 # Input without a schema takes linear time: this much takes a few milliseconds on the event loop.
 INLINE_BYTES = 64 << 10
 JOB_BYTES = 256 << 10
-# A job returns what it has after this long, so that other requests get their turn.
+# A job returns what it has after this long, so that other requests can run.
 SLICE_S = 0.2
 JOB_OUTPUT_CHARS = 8 << 20
 CALL_OVERHEAD_BYTES = 64

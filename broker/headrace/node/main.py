@@ -18,13 +18,7 @@ import uvloop
 from headrace import __version__
 from headrace.bridge.client import Engine, load_engine, stall_reason
 from headrace.cluster.lag import GroupLags
-from headrace.errors import (
-    EngineError,
-    Failure,
-    HeadraceError,
-    UnavailableError,
-    engine_error,
-)
+from headrace.errors import EngineError, Failure, HeadraceError, UnavailableError, engine_error
 from headrace.node import logs
 from headrace.node.engine_config import engine_config_json
 from headrace.node.properties import warn_about_overrides
@@ -184,12 +178,9 @@ class _Node:
         self.background_tasks.append(asyncio.create_task(state.peers.run()))
         self.background_tasks.append(asyncio.create_task(state.leaving.release_when_caught_up()))
         self.background_tasks.append(asyncio.create_task(state.transforms.follow()))
-        if self.registry is not None:
-            self.background_tasks.append(asyncio.create_task(self.registry.serve()))
-        if self.proxy is not None:
-            self.background_tasks.append(asyncio.create_task(self.proxy.serve()))
-        if self.console is not None:
-            self.background_tasks.append(asyncio.create_task(self.console.serve()))
+        for server in (self.registry, self.proxy, self.console):
+            if server is not None:
+                self.background_tasks.append(asyncio.create_task(server.serve()))
         identity = engine.status()
         log.info("node %s of cluster %s is ready", identity["node_id"], identity["cluster_uuid"])
         self.notifier.ready(f"node {identity['node_id']} is ready")

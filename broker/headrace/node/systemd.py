@@ -1,15 +1,10 @@
 """systemd service notifications; see sd_notify(3)."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import socket
+from collections.abc import Mapping
 from pathlib import Path
-from typing import TYPE_CHECKING
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
 
 MICROSECONDS = 1_000_000
 # A marker file in the runtime directory, present while the node waits for its peers.
@@ -72,9 +67,7 @@ class Notifier:
             return
         # A leading @ denotes a socket in the abstract namespace.
         address = "\0" + self._address[1:] if self._address.startswith("@") else self._address
-        with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM | socket.SOCK_CLOEXEC) as sender:
-            try:
-                sender.sendto(text.encode(), address)
-            except OSError:
-                # An unreachable service manager must not crash the node.
-                return
+        sender = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM | socket.SOCK_CLOEXEC)
+        # An unreachable service manager must not crash the node.
+        with sender, contextlib.suppress(OSError):
+            sender.sendto(text.encode(), address)

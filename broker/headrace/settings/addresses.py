@@ -227,8 +227,7 @@ class OpenId(Model):
 
 class ConsoleListener(HttpListener):
     login: bool = Field(
-        default=False,
-        description="Require users to sign in, and enforce their ACLs.",
+        default=False, description="Require users to sign in, and enforce their ACLs."
     )
     mode: Literal["full", "read_only", "no_payloads"] = Field(
         default="full",

@@ -2,10 +2,14 @@
 
 from __future__ import annotations
 
-import ipaddress
 from typing import Any
 
-from headrace.settings.addresses import DEFAULT_KAFKA_PORT, DEFAULT_RPC_PORT, is_wildcard
+from headrace.settings.addresses import (
+    DEFAULT_KAFKA_PORT,
+    DEFAULT_RPC_PORT,
+    is_loopback,
+    is_wildcard,
+)
 from headrace.settings.edit import UNSET, ConfigFile
 from headrace.settings.table import DEFAULT_ADMIN_PORT, DEFAULT_PROXY_PORT, DEFAULT_REGISTRY_PORT
 
@@ -31,12 +35,7 @@ def parse_endpoint(text: str, default_port: int) -> tuple[str, int]:
 
 def _is_default_address(host: Any) -> bool:
     """Return whether the host is a placeholder: unset, loopback or wildcard."""
-    if host is UNSET or host == "localhost":
-        return True
-    try:
-        return ipaddress.ip_address(str(host)).is_loopback or is_wildcard(str(host))
-    except ValueError:
-        return False
+    return host is UNSET or is_loopback(str(host)) or is_wildcard(str(host))
 
 
 def bootstrap(
@@ -97,14 +96,12 @@ def _set_kafka_address(
     name = first.get("name", "internal")
     advertised = config.get(("headrace", "advertised_kafka_api"))
     entries = advertised if isinstance(advertised, list) else []
-    index = next(
-        (
-            i
-            for i, entry in enumerate(entries)
-            if isinstance(entry, dict) and entry.get("name", "internal") == name
-        ),
-        len(entries),
+    matches = (
+        i
+        for i, entry in enumerate(entries)
+        if isinstance(entry, dict) and entry.get("name", "internal") == name
     )
+    index = next(matches, len(entries))
     if advertised_kafka is not None:
         host, port = advertised_kafka
     elif index == len(entries) or _is_default_address(entries[index].get("address", UNSET)):

@@ -3,18 +3,13 @@
 Used by `headrace config lint`, and by a node that fails to open its data directory.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import pwd
 import shlex
 import subprocess
+from collections.abc import Iterable, Iterator
 from pathlib import Path
-from typing import TYPE_CHECKING
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
 
 UNIT = "headrace.service"
 # systemd creates this directory and corrects its owner (StateDirectory=).

@@ -1,19 +1,15 @@
 """Metadata about each setting, for `headrace config`, the reference page and error messages."""
 
-from __future__ import annotations
-
 import types
+from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any, Literal, Union, get_args, get_origin
+from typing import Annotated, Any, Literal, Union, get_args, get_origin
 
 from pydantic import BaseModel
 from pydantic.fields import FieldInfo
 
 from headrace.settings.table import Settings
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
 
 
 @dataclass(frozen=True)
@@ -149,21 +145,15 @@ def properties() -> dict[str, Property]:
 
 def template_key(path: tuple[str | int, ...]) -> str:
     """Format a path without its indexes: `headrace.kafka_api[].port`."""
+    return dotted(path, with_indexes=False)
+
+
+def dotted(path: tuple[str | int, ...], *, with_indexes: bool = True) -> str:
+    """Format a path: `headrace.kafka_api[0].port`."""
     text = ""
     for part in path:
         if isinstance(part, int):
-            text += "[]"
-        else:
-            text += f".{part}" if text else part
-    return text
-
-
-def dotted(path: tuple[str | int, ...]) -> str:
-    """Format a path with its indexes: `headrace.kafka_api[0].port`."""
-    text = ""
-    for part in path:
-        if isinstance(part, int):
-            text += f"[{part}]"
+            text += f"[{part}]" if with_indexes else "[]"
         else:
             text += f".{part}" if text else part
     return text

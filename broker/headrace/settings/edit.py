@@ -1,9 +1,8 @@
 """Validated, atomic edits of the configuration file."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any
+from pathlib import Path
+from typing import Any
 
 from headrace import files
 from headrace.settings.describe import dotted, properties, template_key
@@ -11,9 +10,6 @@ from headrace.settings.errors import ConfigError
 from headrace.settings.loader import check, unknown_key_message
 from headrace.settings.source import KeyPath, Source, parse, read
 from headrace.settings.yamltext import EditError, remove, set_value
-
-if TYPE_CHECKING:
-    from pathlib import Path
 
 # Marks a key that is absent from the file.
 UNSET = object()
@@ -28,12 +24,8 @@ class Change:
     after: Any
 
     def as_json(self) -> dict[str, Any]:
-        entry: dict[str, Any] = {"key": self.key}
-        if self.before is not UNSET:
-            entry["before"] = self.before
-        if self.after is not UNSET:
-            entry["after"] = self.after
-        return entry
+        entry = {"key": self.key, "before": self.before, "after": self.after}
+        return {name: value for name, value in entry.items() if value is not UNSET}
 
 
 class ConfigFile:

@@ -3,20 +3,15 @@
 This is for values that are known only at startup, such as the zone of a container's host.
 """
 
-from __future__ import annotations
-
 import os
 import re
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from ruamel.yaml.error import YAMLError
 
 from headrace.settings.describe import dotted, properties, template_key
 from headrace.settings.errors import Problem
-from headrace.settings.source import load_plain
-
-if TYPE_CHECKING:
-    from headrace.settings.source import KeyPath, Source
+from headrace.settings.source import KeyPath, Source, load_plain
 
 REFERENCE = re.compile(r"\$\{env:([^{}]*)\}")
 

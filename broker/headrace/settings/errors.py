@@ -21,8 +21,9 @@ class Problem:
     message: str
 
     def __str__(self) -> str:
-        where = f"{self.file}:{self.line}" if self.line is not None else str(self.file)
-        return f"{where}: {self.key}: {self.message}" if self.key else f"{where}: {self.message}"
+        location = f"{self.file}:{self.line}" if self.line is not None else str(self.file)
+        key = f"{self.key}: " if self.key else ""
+        return f"{location}: {key}{self.message}"
 
 
 class ConfigError(HeadraceError):

@@ -94,10 +94,6 @@ def _format_default(value: Any) -> str:
     return "empty" if value in (None, []) else f"`{flow(value)}`"
 
 
-def main() -> None:
+if __name__ == "__main__":
     PAGE.parent.mkdir(parents=True, exist_ok=True)
     PAGE.write_text(page(), encoding="utf-8")
-
-
-if __name__ == "__main__":
-    main()

@@ -1,14 +1,14 @@
 """Finds and validates the configuration file, and reports errors by line."""
 
-from __future__ import annotations
-
 import difflib
 import os
+from collections.abc import Mapping
 from datetime import date
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from pydantic import ValidationError
+from pydantic_core import ErrorDetails
 from ruamel.yaml.nodes import MappingNode, Node, ScalarNode, SequenceNode
 
 from headrace.settings.describe import dotted, properties, template_key
@@ -16,11 +16,6 @@ from headrace.settings.environment import substitute
 from headrace.settings.errors import ConfigError, Problem
 from headrace.settings.source import KeyPath, Source, child, read
 from headrace.settings.table import Settings
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-
-    from pydantic_core import ErrorDetails
 
 DEFAULT_FILE = Path("/etc/headrace/headrace.yaml")
 ENVIRONMENT = "HEADRACE_CONFIG"

@@ -3,16 +3,11 @@
 Commands on the node's host use it, so they work regardless of users and ACLs.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import socket
+from collections.abc import Iterator
 from pathlib import Path
-from typing import TYPE_CHECKING
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
 
 NAME = "admin.sock"
 BACKLOG = 128

@@ -13,8 +13,6 @@ MODES: tuple[Mode, ...] = ("development", "production")
 
 def parse_mode(text: str) -> Mode | None:
     """Return the mode that starts with `text`, or None."""
-    if not text:
-        return None
     matches = [mode for mode in MODES if mode.startswith(text.lower())]
     return matches[0] if len(matches) == 1 else None
 

@@ -1,18 +1,14 @@
 """Parses a configuration file, keeping the line number of each key."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any
+from pathlib import Path
+from typing import Any
 
 from ruamel.yaml import YAML
 from ruamel.yaml.error import MarkedYAMLError, YAMLError
 from ruamel.yaml.nodes import MappingNode, Node, SequenceNode
 
 from headrace.settings.errors import ConfigError
-
-if TYPE_CHECKING:
-    from pathlib import Path
 
 # Far above the size of any real configuration.
 FILE_MAX_BYTES = 1024 * 1024
@@ -71,11 +67,8 @@ def load_plain(text: str) -> Any:
 def text_value(text: str) -> Any:
     """Parse input for a string setting, interpreting only quotes and null. Raise YAMLError."""
     stripped = text.strip()
-    return (
-        load_plain(stripped)
-        if stripped[:1] in {"", "'", '"', "~"} or stripped == "null"
-        else stripped
-    )
+    is_yaml = stripped[:1] in {"", "'", '"', "~"} or stripped == "null"
+    return load_plain(stripped) if is_yaml else stripped
 
 
 def parse(text: str, file: Path) -> Source:
@@ -87,9 +80,7 @@ def parse(text: str, file: Path) -> Source:
         mark = error.problem_mark or error.context_mark
         detail = " ".join((error.problem or "cannot be parsed").split())
         raise ConfigError.single(
-            file,
-            f"is not valid YAML: {detail}",
-            line=mark.line + 1 if mark is not None else None,
+            file, f"is not valid YAML: {detail}", line=mark.line + 1 if mark is not None else None
         ) from error
     except (YAMLError, ValueError, RecursionError) as error:
         detail = " ".join(str(error).split()) or type(error).__name__

@@ -221,11 +221,7 @@ class NodeSettings(Model):
         le=60_000,
     )
     raft_heartbeat_interval_ms: int = prop(
-        150,
-        "Interval between a leader's heartbeats.",
-        unit="ms",
-        ge=10,
-        le=10_000,
+        150, "Interval between a leader's heartbeats.", unit="ms", ge=10, le=10_000
     )
     shutdown_timeout_ms: int = prop(
         30_000,
@@ -280,12 +276,7 @@ class NodeSettings(Model):
         "Create a topic automatically when a client requests one that does not exist. Unlike in "
         "Apache Kafka, this is disabled by default.",
     )
-    num_partitions: int = prop(
-        1,
-        "Default number of partitions for new topics.",
-        ge=1,
-        le=100_000,
-    )
+    num_partitions: int = prop(1, "Default number of partitions for new topics.", ge=1, le=100_000)
     default_replication_factor: int | None = prop(
         None,
         "Default replication factor for new topics. Empty means 3, or the number of nodes if "
@@ -309,18 +300,10 @@ class NodeSettings(Model):
         le=GIB,
     )
     log_segment_bytes: int = prop(
-        GIB,
-        "Size at which a log segment is rolled.",
-        unit="bytes",
-        ge=MIB,
-        le=INT32_MAX,
+        GIB, "Size at which a log segment is rolled.", unit="bytes", ge=MIB, le=INT32_MAX
     )
     log_segment_ms: int = prop(
-        7 * DAY_MS,
-        "Age at which a log segment is rolled.",
-        unit="ms",
-        ge=1000,
-        le=INT64_MAX,
+        7 * DAY_MS, "Age at which a log segment is rolled.", unit="ms", ge=1000, le=INT64_MAX
     )
     log_retention_ms: int = prop(
         7 * DAY_MS,
@@ -345,10 +328,7 @@ class NodeSettings(Model):
     )
     # -- consumer group settings, which also seed cluster properties --
     offsets_topic_num_partitions: int = prop(
-        50,
-        "Number of partitions that `__consumer_offsets` is created with.",
-        ge=1,
-        le=1000,
+        50, "Number of partitions that `__consumer_offsets` is created with.", ge=1, le=1000
     )
     offsets_topic_replication_factor: int | None = prop(
         None,
@@ -372,11 +352,7 @@ class NodeSettings(Model):
         le=5 * MINUTE_MS,
     )
     group_min_session_timeout_ms: int = prop(
-        6000,
-        "Minimum session timeout that a consumer can request.",
-        unit="ms",
-        ge=1,
-        le=INT32_MAX,
+        6000, "Minimum session timeout that a consumer can request.", unit="ms", ge=1, le=INT32_MAX
     )
     group_max_session_timeout_ms: int = prop(
         30 * MINUTE_MS,

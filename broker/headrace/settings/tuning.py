@@ -29,10 +29,10 @@ class TunerSettings(Model):
     tune_swappiness: bool = switch("Minimize swapping (vm.swappiness).")
     tune_transparent_hugepages: bool = switch("Set transparent huge pages to madvise.")
     tune_disk_scheduler: bool = switch(
-        "Set the I/O scheduler of the data disks to none, or mq-deadline for spinning disks.",
+        "Set the I/O scheduler of the data disks to none, or mq-deadline for spinning disks."
     )
     tune_network: bool = switch(
-        "Raise net.core.somaxconn, net.ipv4.tcp_max_syn_backlog and net.core.netdev_max_backlog.",
+        "Raise net.core.somaxconn, net.ipv4.tcp_max_syn_backlog and net.core.netdev_max_backlog."
     )
     tune_dirty_pages: bool = switch(
         "Start background writeback earlier (vm.dirty_background_ratio)."

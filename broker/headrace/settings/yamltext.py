@@ -44,10 +44,9 @@ def remove(text: str, path: KeyPath) -> str:
     parent = data
     for part in path[:-1]:
         parent = _step(parent, part)
-    last = path[-1]
-    if not _has(parent, last):
+    if not _has(parent, path[-1]):
         raise EditError("is not set")
-    del parent[last]
+    del parent[path[-1]]
     return _verified(_Editor(text).remove(path), data)
 
 
@@ -175,18 +174,12 @@ class _Editor:
             head = self.text
             if head and not head.endswith("\n"):
                 head += self.newline
-            nested: Any = value
-            for part in reversed(path):
-                nested = {part: nested} if isinstance(part, str) else [nested]
-            return head + self._lines(block(nested, 0))
+            return head + self._lines(block(_nest(path, value), 0))
         parent: Node = self.root
         for depth, part in enumerate(path):
             pair = child(parent, part)
             if pair is None:
-                rest: Any = value
-                for missing in reversed(path[depth + 1 :]):
-                    rest = {missing: rest} if isinstance(missing, str) else [rest]
-                return self._insert(path[:depth], parent, part, rest)
+                return self._insert(path[:depth], parent, part, _nest(path[depth + 1 :], value))
             parent = pair[1]
         return self._replace(path, parent, value)
 
@@ -200,8 +193,7 @@ class _Editor:
             return self._update_list(path, node, value)
         if isinstance(node, ScalarNode) and _same(_plain_scalar(self.text, node), value):
             return self.text
-        in_flow = self._in_flow(path)
-        if in_flow or not _is_collection(value):
+        if self._in_flow(path) or not _is_collection(value):
             return self._replace_inline(path, node, flow(value))
         return self._replace_by_block(path, node, value)
 
@@ -294,12 +286,11 @@ class _Editor:
         return head + tail + lines + self.text[line_end + 1 :]
 
     def _insert(self, path: KeyPath, parent: Node, part: str | int, value: Any) -> str:
+        entry = _nest((part,), value)
         if not isinstance(parent, MappingNode | SequenceNode) or not parent.value:
-            entry = {part: value} if isinstance(part, str) else [value]
             if not path:
                 raise EditError("cannot be added to this document")
-            in_flow = self._in_flow(path)
-            if in_flow:
+            if self._in_flow(path):
                 return self._replace_inline(path, parent, flow(entry))
             return self._replace_by_block(path, parent, entry)
         if parent.flow_style:
@@ -309,8 +300,7 @@ class _Editor:
             comma = "" if body.endswith(",") else ","
             piece = f"{scalar(part)}: {flow(value)}" if isinstance(part, str) else flow(value)
             return f"{body}{comma} {piece}{gap}{self.text[end:]}"
-        column = parent.start_mark.column
-        rendered = block({part: value}, column) if isinstance(part, str) else block([value], column)
+        rendered = block(entry, parent.start_mark.column)
         return self._insert_lines_after(_content_end(self.text, parent), rendered)
 
     def _insert_lines_after(self, position: int, lines: list[str]) -> str:
@@ -348,6 +338,13 @@ class _Editor:
             return self.text[:start] + rest.lstrip(" ")
         before = self.text[:start].rstrip()
         return before.removesuffix(",") + after
+
+
+def _nest(path: KeyPath, value: Any) -> Any:
+    """Wrap a value in a mapping or list for each part of `path`."""
+    for part in reversed(path):
+        value = {part: value} if isinstance(part, str) else [value]
+    return value
 
 
 def _drop_to_line_end(text: str, position: int) -> str:

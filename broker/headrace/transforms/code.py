@@ -1,20 +1,16 @@
 """Splits a transform's code into chunks for storage, and unpacks it for workers."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import io
 import shutil
 import zipfile
 import zlib
-from typing import TYPE_CHECKING, Literal
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Literal
 
 from headrace.errors import InvalidArgumentError
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-    from pathlib import Path
 
 MIB = 1024 * 1024
 CODE_BYTES_MAX = 10 * MIB

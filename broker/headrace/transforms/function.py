@@ -73,10 +73,8 @@ def load(
     os.environ.clear()
     os.environ.update(environment)
     sys.stdin = None
-    sys.stdout, sys.stderr = (
-        _LogStream(write_log, is_warning=False),
-        _LogStream(write_log, is_warning=True),
-    )
+    sys.stdout = _LogStream(write_log, is_warning=False)
+    sys.stderr = _LogStream(write_log, is_warning=True)
     logging.basicConfig(handlers=[_LogHandler(write_log)], level=logging.INFO, format="%(message)s")
     directory = str(directory)
     sys.path[:0] = [directory, f"{directory}/lib"]
@@ -127,12 +125,9 @@ def _wrap(
             returned = function(record)
             if returned is None:
                 return []
-            is_iterable = isinstance(returned, Iterable) and not isinstance(
-                returned, str | bytes | dict
-            )
-            return (
-                [to_output(output) for output in returned] if is_iterable else [to_output(returned)]
-            )
+            if isinstance(returned, Iterable) and not isinstance(returned, str | bytes | dict):
+                return [to_output(output) for output in returned]
+            return [to_output(returned)]
         except BaseException as error:  # noqa: BLE001 - fails only this record
             return explain(error, directory)
 

@@ -79,8 +79,9 @@ class Transforms:
             transforms = self._log.state.transforms
             if time.monotonic() - self._authorized_at >= AUTHORIZATION_INTERVAL_S:
                 denials = {
-                    name: await self._reauthorize(deployment)
+                    name: await self._authorization_error(owner, deployment.revision.definition)
                     for name, deployment in transforms.items()
+                    if (owner := deployment.owner)
                 }
                 self._denied = {name: message for name, message in denials.items() if message}
                 self._authorized_at = time.monotonic()
@@ -93,25 +94,16 @@ class Transforms:
                 arguments = {"command": worker.command(), "transforms": specs}
                 await self._engine.call("set_transforms", arguments)
                 self._applied_specs = specs
-                needed = {
-                    deployment.revision.code for deployment in transforms.values()
-                } | self._validating
-                await asyncio.to_thread(self._delete_unused_code, needed)
+                needed = {deployment.revision.code for deployment in transforms.values()}
+                await asyncio.to_thread(self._delete_unused_code, needed | self._validating)
 
     def _delete_unused_code(self, needed: set[str]) -> None:
         for directory in self._directory.glob("*"):
             if directory.name not in needed and directory.suffix != PARTIAL_SUFFIX:
                 shutil.rmtree(directory, ignore_errors=True)
 
-    async def _reauthorize(self, deployment: Deployment) -> str:
-        """Return why the owner is no longer authorized, or an empty string."""
-        return (
-            await self._authorization_error(deployment.owner, deployment.revision.definition)
-            if deployment.owner
-            else ""
-        )
-
     async def _authorization_error(self, owner: Owner, definition: Definition) -> str:
+        """Return why the owner is not authorized, or an empty string."""
         user = User((owner.principal, *owner.groups), owner.host)
         for operation, topics in (
             ("read", [definition.input_topic]),
@@ -244,7 +236,7 @@ class Transforms:
         if current is None or current.revision.definition.input_topic != definition.input_topic:
             start = await self._start_offsets(definition.input_topic, from_offset)
         for number, chunk in enumerate(chunks_of(code)):
-            await self._upload(f"code/{revision.code}/{number}", revision.code, number, chunk)
+            await self._upload(revision.code, number, chunk)
 
         async def decide(state: Catalog) -> tuple[list[Change], int]:
             if not state.has_all_chunks(revision):
@@ -256,10 +248,10 @@ class Transforms:
         log.info("transform deployed: name=%s revision=%d", definition.name, number)
         return number
 
-    async def _upload(self, key: str, digest: str, number: int, chunk: str) -> None:
+    async def _upload(self, digest: str, number: int, chunk: str) -> None:
         async def decide(state: Catalog) -> tuple[list[Change], None]:
             is_stored = number in state.code.get(digest, {})
-            return [] if is_stored else [(key, chunk)], None
+            return [] if is_stored else [(f"code/{digest}/{number}", chunk)], None
 
         await self._log.change(decide)
 
@@ -269,11 +261,7 @@ class Transforms:
         """Return the records that make a revision current, and its number."""
         name = revision.definition.name
         current = state.transforms.get(name)
-        history = (
-            [current.revision, *current.previous][:REVISIONS_RETAINED]
-            if current is not None
-            else []
-        )
+        history = [current.revision, *current.previous][:REVISIONS_RETAINED] if current else []
         number = history[0].number + 1 if history else 1
         new = Deployment(
             revision=revision.model_copy(update={"number": number}),
@@ -346,7 +334,7 @@ class Transforms:
         """Update a deployment without creating a revision. Raise NotFoundError."""
 
         async def decide(state: Catalog) -> tuple[list[Change], None]:
-            current = _require(state, name)
+            current = _require(state.transforms, name)
             new = current.model_copy(update=update)
             return [(f"transform/{name}", new.model_dump_json())] if new != current else [], None
 
@@ -373,7 +361,7 @@ class Transforms:
         """Create a revision with the same code and a new environment or compression."""
 
         async def decide(state: Catalog) -> tuple[list[Change], None]:
-            current = _require(state, name)
+            current = _require(state.transforms, name)
             fields = {"environment": environment, "compression": compression}
             update = {key: value for key, value in fields.items() if value is not None}
             definition = current.revision.definition.model_copy(update=update)
@@ -391,7 +379,7 @@ class Transforms:
         """
         self._check_enabled()
         deployments, nodes = await self.cluster_status()
-        deployment = _require_in(deployments, name)
+        deployment = _require(deployments, name)
         skipped = {
             processor["partition"]: processor["next"]
             for node in nodes.values()
@@ -411,17 +399,13 @@ class Transforms:
         """Redeploy an earlier revision, and return the new revision number."""
 
         async def decide(state: Catalog) -> tuple[list[Change], int]:
-            current = _require(state, name)
-            revision = next(
-                (earlier for earlier in current.previous if earlier.number == number), None
-            )
-            if revision is None:
-                available = ", ".join(str(earlier.number) for earlier in current.previous) or "none"
-                message = (
-                    f"revision {number} of {name} not found (available for rollback: {available})"
-                )
-                raise NotFoundError("not_found", message)
-            return self._add_revision(state, revision, current.start, current.owner)
+            current = _require(state.transforms, name)
+            for revision in current.previous:
+                if revision.number == number:
+                    return self._add_revision(state, revision, current.start, current.owner)
+            available = ", ".join(str(earlier.number) for earlier in current.previous) or "none"
+            message = f"revision {number} of {name} not found (available for rollback: {available})"
+            raise NotFoundError("not_found", message)
 
         self._check_enabled()
         new = await self._log.change(decide)
@@ -432,7 +416,7 @@ class Transforms:
         """Stop a transform and delete its code and offsets, but not its topics."""
 
         async def decide(state: Catalog) -> tuple[list[Change], None]:
-            _require(state, name)
+            _require(state.transforms, name)
             return [(f"transform/{name}", None), *_code_tombstones(state, name, None)], None
 
         self._check_enabled()
@@ -442,11 +426,7 @@ class Transforms:
         log.info("transform deleted: name=%s", name)
 
 
-def _require(state: Catalog, name: str) -> Deployment:
-    return _require_in(state.transforms, name)
-
-
-def _require_in(transforms: dict[str, Deployment], name: str) -> Deployment:
+def _require(transforms: dict[str, Deployment], name: str) -> Deployment:
     if name not in transforms:
         raise NotFoundError("not_found", f"transform '{name}' not found")
     return transforms[name]

@@ -1,17 +1,12 @@
 """The tuner interface and its result types."""
 
-from __future__ import annotations
-
 import errno
-from abc import ABC, abstractmethod
-from dataclasses import dataclass
+from dataclasses import asdict, dataclass, replace
 from enum import StrEnum
-from typing import TYPE_CHECKING, Any
+from pathlib import Path
+from typing import Any
 
-if TYPE_CHECKING:
-    from pathlib import Path
-
-    from headrace.tuner.host import Host
+from headrace.tuner.host import Host
 
 # The reason reported when a write fails with EIO.
 DRIVER_MANAGED = "managed by the device driver"
@@ -39,14 +34,7 @@ class Item:
     changed: bool = False
 
     def as_json(self) -> dict[str, Any]:
-        return {
-            "target": self.target,
-            "current": self.current,
-            "wanted": self.wanted,
-            "state": self.state.value,
-            "reason": self.reason or None,
-            "changed": self.changed,
-        }
+        return asdict(self) | {"state": self.state.value, "reason": self.reason or None}
 
 
 @dataclass(frozen=True)
@@ -127,19 +115,23 @@ class Choice(Setting):
         return current == self.wanted or current in self.also
 
 
-class Tuner(ABC):
+class Tuner:
     """Checks and applies a group of related settings."""
 
     name: str
-    # Name of the switch in the configuration's `tuner` section.
-    switch: str
     summary: str
     # The effect of the settings, the reason for the values, and the trade-off.
     explanation: str
 
-    @abstractmethod
+    @property
+    def switch(self) -> str:
+        """The key that enables this tuner in the configuration's `tuner` section."""
+        return f"tune_{self.name}"
+
     def settings(self, host: Host) -> list[Setting]:
         """Return the settings to tune on this host."""
+        del host
+        return []
 
     def observed(self, host: Host) -> list[Item]:
         """Return the status of anything that is checked but never changed."""
@@ -178,17 +170,13 @@ class Tuner(ABC):
                 continue
             failure = write_errors[item.target]
             if item.state is State.TUNED:
-                items.append(_with_state(item, State.TUNED, "", changed=True))
+                items.append(replace(item, reason="", changed=True))
             elif failure == DRIVER_MANAGED:
-                items.append(_with_state(item, State.UNSUPPORTED, failure, changed=False))
+                items.append(replace(item, state=State.UNSUPPORTED, reason=failure))
             else:
                 reason = failure or "the value was written but reads back unchanged"
-                items.append(_with_state(item, State.FAILED, reason, changed=False))
+                items.append(replace(item, state=State.FAILED, reason=reason))
         return Finding(self.name, tuple(items))
-
-
-def _with_state(item: Item, state: State, reason: str, *, changed: bool) -> Item:
-    return Item(item.target, item.current, item.wanted, state, reason, changed)
 
 
 def _inspect(host: Host, setting: Setting) -> Item:

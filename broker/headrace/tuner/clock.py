@@ -1,13 +1,7 @@
 """Time synchronization check."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
-from headrace.tuner.base import Item, Setting, State, Tuner
-
-if TYPE_CHECKING:
-    from headrace.tuner.host import Host
+from headrace.tuner.base import Item, State, Tuner
+from headrace.tuner.host import Host
 
 # The kernel truncates process names to 15 characters.
 DAEMONS = ("chronyd", "systemd-timesyn", "ntpd", "phc2sys", "openntpd")
@@ -15,17 +9,12 @@ DAEMONS = ("chronyd", "systemd-timesyn", "ntpd", "phc2sys", "openntpd")
 
 class TimeSync(Tuner):
     name = "time_sync"
-    switch = "tune_time_sync"
     summary = "check that a time synchronization daemon is running"
     explanation = (
         "Record timestamps, retention, and the expiry of certificates and tokens all depend on "
         "the clock, so nodes must agree on the time. Use chrony, systemd-timesyncd, ntpd or "
         "linuxptp. This tuner does not install one."
     )
-
-    def settings(self, host: Host) -> list[Setting]:
-        del host
-        return []
 
     def observed(self, host: Host) -> list[Item]:
         daemon = host.runs(*DAEMONS)

@@ -1,14 +1,9 @@
 """Detects settings that the `tuned` daemon also manages and could overwrite."""
 
-from __future__ import annotations
+from pathlib import Path
 
-from typing import TYPE_CHECKING
-
-if TYPE_CHECKING:
-    from pathlib import Path
-
-    from headrace.tuner.base import Finding
-    from headrace.tuner.host import Host
+from headrace.tuner.base import Finding
+from headrace.tuner.host import Host
 
 # The maximum number of profiles to follow through `include`.
 INCLUDES_MAX = 10

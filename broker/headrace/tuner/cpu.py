@@ -1,25 +1,16 @@
 """Tuners for CPU scheduling, power management and the clock source."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+from pathlib import Path
 
 from headrace.tuner.base import Choice, Item, Setting, State, Tuner
-
-if TYPE_CHECKING:
-    from pathlib import Path
-
-    from headrace.tuner.host import Host
+from headrace.tuner.host import Host
 
 # The highest acceptable exit latency of an idle state.
 EXIT_LATENCY_MAX_US = 100
 
 
 class Autogroup(Tuner):
-    """kernel.sched_autogroup_enabled."""
-
     name = "autogroup"
-    switch = "tune_autogroup"
     summary = "disable scheduler autogrouping: kernel.sched_autogroup_enabled = 0"
     explanation = (
         "Autogrouping divides CPU time between sessions first, which suits desktops. A compiler "
@@ -33,10 +24,7 @@ class Autogroup(Tuner):
 
 
 class Governor(Tuner):
-    """cpufreq/scaling_governor of every core."""
-
     name = "cpu_governor"
-    switch = "tune_cpu_governor"
     summary = "set the CPU frequency governor to `performance`"
     explanation = (
         "Other governors slow down an idle core and take milliseconds to speed it up again, "
@@ -57,10 +45,7 @@ class Governor(Tuner):
 
 
 class IdleStates(Tuner):
-    """cpuidle/state*/disable of every core."""
-
     name = "idle_states"
-    switch = "tune_idle_states"
     summary = f"disable CPU idle states with an exit latency above {EXIT_LATENCY_MAX_US} µs"
     explanation = (
         "A core takes up to a millisecond to leave its deepest idle state. A broker waits for "
@@ -85,10 +70,7 @@ class IdleStates(Tuner):
 
 
 class NumaBalancing(Tuner):
-    """kernel.numa_balancing."""
-
     name = "numa_balancing"
-    switch = "tune_numa_balancing"
     summary = "disable automatic NUMA balancing: kernel.numa_balancing = 0"
     explanation = (
         "On NUMA hosts, the kernel periodically unmaps pages to find out which threads use them, "
@@ -107,10 +89,7 @@ class NumaBalancing(Tuner):
 
 
 class ClockSource(Tuner):
-    """clocksource0/current_clocksource."""
-
     name = "clock_source"
-    switch = "tune_clock_source"
     summary = "use a fast clock source: tsc or the hypervisor's equivalent"
     explanation = (
         "A node reads the clock several times per request. That takes 20 ns with `tsc`, "

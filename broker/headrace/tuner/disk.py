@@ -1,15 +1,9 @@
 """Tuners for the disks that hold the data directory."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+from pathlib import Path
 
 from headrace.tuner.base import Choice, Item, Maximum, Setting, State, Tuner
-
-if TYPE_CHECKING:
-    from pathlib import Path
-
-    from headrace.tuner.host import Host
+from headrace.tuner.host import Host
 
 READ_AHEAD_KIB = 128
 # The file systems that the journal's preallocation is designed for.
@@ -19,10 +13,7 @@ LAYERS_MAX = 8
 
 
 class DiskScheduler(Tuner):
-    """queue/scheduler of every data disk."""
-
     name = "disk_scheduler"
-    switch = "tune_disk_scheduler"
     summary = "set the I/O scheduler of the data disks: none, or mq-deadline for spinning disks"
     explanation = (
         "A node writes its journal sequentially and waits for each write, so reordering and fair "
@@ -82,10 +73,7 @@ def _collect_disks(device: Path, disks: dict[Path, None], layers: int) -> None:
 
 
 class DiskWriteCache(Tuner):
-    """queue/write_cache of every data disk, and a check for TRIM."""
-
     name = "disk_write_cache"
-    switch = "tune_disk_write_cache"
     summary = "make the kernel flush disk write caches, and check that TRIM is enabled"
     explanation = (
         "Data in a disk's volatile cache is lost on power failure. The kernel flushes that cache "
@@ -114,9 +102,8 @@ class DiskWriteCache(Tuner):
         current = "fstrim.timer" if timer.is_symlink() else None
         if mount is not None and "discard" in mount[1]:
             current = "discard"
-        state = State.TUNED if current else State.UNSUPPORTED
-        reason = "" if current else "run systemctl enable --now fstrim.timer"
-        return [Item("unused blocks", current, "fstrim.timer or discard", state, reason)]
+        advice = "" if current else "run systemctl enable --now fstrim.timer"
+        return [_observation("unused blocks", current, "fstrim.timer or discard", advice)]
 
     def unsupported(self, host: Host) -> Item | None:
         if self.settings(host) or self.observed(host):
@@ -126,10 +113,7 @@ class DiskWriteCache(Tuner):
 
 
 class DiskReads(Tuner):
-    """queue/read_ahead_kb of every data disk, and a check of the mount."""
-
     name = "disk_reads"
-    switch = "tune_disk_reads"
     summary = "limit read-ahead, and check the file system and its mount options"
     explanation = (
         "Some distributions and `tuned` profiles raise read-ahead to megabytes. A node serves "
@@ -149,23 +133,18 @@ class DiskReads(Tuner):
             return []
         kind, options = mount
         is_supported = kind in SUPPORTED_FILE_SYSTEMS
-        reason = "" if is_supported else f"{kind} is not tested with the journal: use xfs or ext4"
-        state = State.TUNED if is_supported else State.UNSUPPORTED
-        items = [Item("file system", kind, " or ".join(SUPPORTED_FILE_SYSTEMS), state, reason)]
-        atime_options = {"noatime", "relatime"} & set(options)
-        reason = (
-            ""
-            if atime_options
-            else "every read updates the access time: mount the disk with noatime"
-        )
-        state = State.TUNED if atime_options else State.UNSUPPORTED
-        return [
-            *items,
-            Item("mount option", next(iter(atime_options), None), "noatime", state, reason),
-        ]
+        advice = "" if is_supported else f"{kind} is not tested with the journal: use xfs or ext4"
+        file_system = _observation("file system", kind, " or ".join(SUPPORTED_FILE_SYSTEMS), advice)
+        atime = next(iter({"noatime", "relatime"} & set(options)), None)
+        advice = "" if atime else "every read updates the access time: mount the disk with noatime"
+        return [file_system, _observation("mount option", atime, "noatime", advice)]
 
     def unsupported(self, host: Host) -> Item | None:
         if data_disks(host):
             return None
         reason = f"no local disk found for {host.data_directory}"
         return Item("queue/read_ahead_kb", None, str(READ_AHEAD_KIB), State.UNSUPPORTED, reason)
+
+
+def _observation(target: str, current: str | None, desired: str, advice: str) -> Item:
+    return Item(target, current, desired, State.UNSUPPORTED if advice else State.TUNED, advice)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from pathlib import Path
 
 # Kernel settings that belong to a network namespace: a container may have its own.
@@ -18,7 +18,7 @@ class Host:
     root: Path = Path("/")
     data_directory: Path = Path("/var/lib/headrace/data")
     # Lets tests override the device number of the data directory.
-    data_device: tuple[int, int] | None = field(default=None)
+    data_device: tuple[int, int] | None = None
 
     @property
     def proc(self) -> Path:

@@ -1,15 +1,9 @@
 """Tuners that spread network interrupts and packet processing across cores."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+from pathlib import Path
 
 from headrace.tuner.base import Item, Minimum, Setting, State, Tuner
-
-if TYPE_CHECKING:
-    from pathlib import Path
-
-    from headrace.tuner.host import Host
+from headrace.tuner.host import Host
 
 # The size of the RFS flow table.
 FLOWS = 32_768
@@ -52,10 +46,7 @@ class Mask(Setting):
 
 
 class PacketSteering(Tuner):
-    """RPS, RFS and XPS of every network card."""
-
     name = "packet_steering"
-    switch = "tune_packet_steering"
     summary = "spread packet processing across cores: RPS, RFS and XPS"
     explanation = (
         "A network card with fewer queues than cores sends all packets to a few cores, which "
@@ -100,10 +91,7 @@ def interrupts(host: Host, card: Path) -> list[Path]:
 
 
 class InterruptAffinity(Tuner):
-    """smp_affinity_list of every network card's interrupts."""
-
     name = "interrupt_affinity"
-    switch = "tune_interrupt_affinity"
     summary = "distribute network interrupts across cores"
     explanation = (
         "A multi-queue network card has one interrupt per queue. If they all go to one core, "
@@ -121,11 +109,8 @@ class InterruptAffinity(Tuner):
             is_distributed = len(set(affinities)) == min(len(affinities), count) and all(
                 affinity.isdecimal() for affinity in affinities
             )
-            targets = (
-                affinities
-                if is_distributed
-                else [str(index % count) for index in range(len(files))]
-            )
+            round_robin = [str(index % count) for index in range(len(files))]
+            targets = affinities if is_distributed else round_robin
             settings += [Setting(file, core) for file, core in zip(files, targets, strict=True)]
         return settings
 

@@ -1,13 +1,7 @@
 """Limits on open files."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 from headrace.tuner.base import Item, Minimum, Setting, State, Tuner
-
-if TYPE_CHECKING:
-    from headrace.tuner.host import Host
+from headrace.tuner.host import Host
 
 # Far more than a node needs, at two files per segment and one socket per client.
 FILES_MAX = 1_048_576
@@ -23,10 +17,7 @@ UNIT_DIRECTORIES = (
 
 
 class FileLimits(Tuner):
-    """fs.file-max, fs.nr_open and the unit's LimitNOFILE."""
-
     name = "file_limits"
-    switch = "tune_file_limits"
     summary = "raise open file limits (fs.file-max, fs.nr_open) and check the unit's LimitNOFILE"
     explanation = (
         "A node keeps segment files open, plus a socket for every client and peer. Without free "
@@ -38,10 +29,7 @@ class FileLimits(Tuner):
 
     def settings(self, host: Host) -> list[Setting]:
         fs = host.proc / "sys/fs"
-        return [
-            Minimum(fs / "file-max", str(FILES_MAX)),
-            Minimum(fs / "nr_open", str(FILES_MAX)),
-        ]
+        return [Minimum(fs / "file-max", str(FILES_MAX)), Minimum(fs / "nr_open", str(FILES_MAX))]
 
     def observed(self, host: Host) -> list[Item]:
         target, minimum = f"{UNIT} LimitNOFILE", str(NOFILE_MIN)
@@ -81,14 +69,9 @@ class AioEvents(Tuner):
     """A no-op, kept for scripts and configuration files that name it."""
 
     name = "aio_events"
-    switch = "tune_aio_events"
     summary = "no effect: Headrace does not use kernel AIO"
     explanation = (
         "This tuner has no effect. Headrace does not use kernel asynchronous I/O, so "
         "fs.aio-max-nr needs no tuning. The name is accepted for compatibility with existing "
         "scripts."
     )
-
-    def settings(self, host: Host) -> list[Setting]:
-        del host
-        return []

@@ -1,20 +1,11 @@
 """Tuners for swapping, huge pages and writeback."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 from headrace.tuner.base import Choice, Item, Maximum, Setting, State, Tuner
-
-if TYPE_CHECKING:
-    from headrace.tuner.host import Host
+from headrace.tuner.host import Host
 
 
 class Swappiness(Tuner):
-    """vm.swappiness."""
-
     name = "swappiness"
-    switch = "tune_swappiness"
     summary = "minimize swapping: vm.swappiness = 1"
     explanation = (
         "At the default of 60, the kernel swaps out idle memory in favor of the page cache. A "
@@ -28,10 +19,7 @@ class Swappiness(Tuner):
 
 
 class TransparentHugePages(Tuner):
-    """transparent_hugepage/enabled."""
-
     name = "transparent_hugepages"
-    switch = "tune_transparent_hugepages"
     summary = "set transparent huge pages to madvise"
     explanation = (
         "With `always`, the kernel allocates and compacts 2 MiB pages for every program. Memory "
@@ -52,10 +40,7 @@ class TransparentHugePages(Tuner):
 
 
 class DirtyPages(Tuner):
-    """vm.dirty_background_ratio."""
-
     name = "dirty_pages"
-    switch = "tune_dirty_pages"
     summary = "start background writeback earlier: vm.dirty_background_ratio = 5"
     explanation = (
         "By default, writeback starts when 10% of memory is dirty. On a large host that is "

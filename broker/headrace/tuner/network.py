@@ -1,13 +1,7 @@
 """The tuner for network backlogs."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 from headrace.tuner.base import Minimum, Setting, Tuner
-
-if TYPE_CHECKING:
-    from headrace.tuner.host import Host
+from headrace.tuner.host import Host
 
 SOMAXCONN_MIN = 4096
 SYN_BACKLOG_MIN = 4096
@@ -15,10 +9,7 @@ NETDEV_BACKLOG_MIN = 5000
 
 
 class Network(Tuner):
-    """net.core.somaxconn, net.ipv4.tcp_max_syn_backlog, net.core.netdev_max_backlog."""
-
     name = "network"
-    switch = "tune_network"
     summary = "raise the connection and packet backlogs"
     explanation = (
         "After a node restarts, all its clients reconnect at once. Connections that exceed the "

@@ -1,26 +1,19 @@
 """Runs tuners, reports the results and undoes their changes."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import shlex
 import time
 from dataclasses import dataclass
 from enum import StrEnum
-from typing import TYPE_CHECKING, Any
+from pathlib import Path
+from typing import Any
 
 from headrace import __version__
 from headrace.files import write_atomically
-from headrace.tuner.base import Finding, State
+from headrace.tuner.base import Finding, State, Tuner
 from headrace.tuner.conflicts import conflicts
-
-if TYPE_CHECKING:
-    from pathlib import Path
-
-    from headrace.tuner.base import Tuner
-    from headrace.tuner.host import Host
-
+from headrace.tuner.host import Host
 
 # Kept in /run because the tuned values are also reset at boot.
 ORIGINALS_FILE = "run/headrace-tuner/before.json"

@@ -1,20 +1,16 @@
 """The node's handle on one worker process."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import pickle
 import signal
 import subprocess
 import sys
-from typing import IO, TYPE_CHECKING, Any, cast
+from collections.abc import Callable
+from typing import IO, Any, cast
 
 from headrace.workers import child
 from headrace.workers.errors import BusyError, LimitError, WorkerError
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
 
 # The worker imports from the node's module path, however Headrace was installed.
 BOOTSTRAP = (

@@ -5,6 +5,7 @@ import re
 import weakref
 from contextlib import ExitStack
 from dataclasses import dataclass
+from http import HTTPStatus
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -15,7 +16,7 @@ from headrace.cli.options import dev_cluster, local_node_settings
 if TYPE_CHECKING:
     from headrace.settings.table import NodeSettings
 
-UNAUTHORIZED = 401
+CLUSTER_CONFIG = "/v1/cluster_config"
 # OpenSSL errors that mean the server responded to the handshake in plaintext.
 NOT_TLS = re.compile("wrong version number|record layer failure|packet length too long")
 # "." and ".." are valid names of users, roles and subjects, which URL normalization would drop.
@@ -173,7 +174,7 @@ class AdminApi:
             if response.is_success:
                 return response
             detail = _error_detail(response)
-            if response.status_code == UNAUTHORIZED:
+            if response.status_code == HTTPStatus.UNAUTHORIZED:
                 if self._credentials_need_tls and response.url.scheme == "http":
                     raise CliError(
                         f"{address} requires authentication but has no TLS, so the password was "
@@ -191,6 +192,10 @@ class AdminApi:
                 raise CliError(detail, REJECTED)
             raise CliError(f"{address}{path}: {response.status_code} {detail}", REJECTED)
         raise CliError(f"{self._name} is unreachable: {'; '.join(failures)}", FAILED)
+
+
+def admin_client(addresses: str | None, timeout_s: float) -> AdminApi:
+    return AdminApi(admin_addresses(addresses), timeout_s)
 
 
 def _error_detail(response: Any) -> str:

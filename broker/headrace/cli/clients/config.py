@@ -46,11 +46,8 @@ def client_settings(addresses: list[str]) -> dict[str, str]:
         return _without_bootstrap(_read_properties(Path(description["client"])))
     settings = _local_node_properties()
     brokers = settings.get(BOOTSTRAP, "").split(",")
-    return (
-        _without_bootstrap(settings)
-        if all(_belongs_to_cluster(brokers, address) for address in addresses)
-        else {}
-    )
+    is_local = all(_belongs_to_cluster(brokers, address) for address in addresses)
+    return _without_bootstrap(settings) if is_local else {}
 
 
 def requires_tls(settings: dict[str, str]) -> bool:

@@ -108,6 +108,13 @@ class Session:
             )
         )
 
+    def topic_partitions(self, client: Any, topic: str) -> dict[int, Any]:
+        """Return a topic's partition metadata by partition number, or raise CliError."""
+        metadata = self.call(lambda: client.list_topics(topic, timeout=self.timeout_s))
+        if (error := metadata.topics[topic].error) is not None:
+            self.fail(error, topic)
+        return dict(metadata.topics[topic].partitions)
+
     def producer(self, **conf: Any) -> "Producer":
         from confluent_kafka import Producer
 
@@ -140,11 +147,7 @@ class Session:
 
 
 def list_offsets(
-    session: Session,
-    admin: Any,
-    topic: str,
-    partitions: list[int],
-    position: Literal["earliest", "latest"],
+    session: Session, topic: str, partitions: list[int], position: Literal["earliest", "latest"]
 ) -> dict[int, int | None]:
     """Return the earliest or latest offset of each partition, or None if it is unavailable."""
     from confluent_kafka import KafkaException, TopicPartition
@@ -152,6 +155,7 @@ def list_offsets(
 
     if not partitions:
         return {}
+    admin = session.admin()
     spec: Any = getattr(OffsetSpec, position)()
     request = {TopicPartition(topic, number): spec for number in partitions}
     futures = session.call(lambda: admin.list_offsets(request, request_timeout=session.timeout_s))

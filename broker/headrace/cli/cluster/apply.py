@@ -3,27 +3,21 @@
 Anything that the manifest omits is left unchanged. Nothing is deleted.
 """
 
-from pathlib import Path
 from typing import Any
 
-from pydantic import BaseModel, ConfigDict, Field
+from pydantic import BaseModel, Field
 
-from headrace.cli.clients.admin import AdminApi
+from headrace.cli.clients.admin import CLUSTER_CONFIG, AdminApi
 from headrace.cli.clients.kafka import Session
 from headrace.cli.errors import REJECTED, USAGE, CliError
 from headrace.cli.manifest import parse_manifest
 from headrace.cluster.topic_spec import CLUSTER_DEFAULT, TopicSpec
 from headrace.units import config_value
 
-CONFIG = "/v1/cluster_config"
 TOPICS = "/v1/topics"
 
 
-class _Strict(BaseModel):
-    model_config = ConfigDict(extra="forbid")
-
-
-class Topic(_Strict):
+class Topic(BaseModel, extra="forbid"):
     """Desired state of a topic. Omitted fields keep their current or default value."""
 
     partitions: int | None = Field(default=None, ge=1)
@@ -31,7 +25,7 @@ class Topic(_Strict):
     config: dict[str, str] = {}
 
 
-class ClusterManifest(_Strict):
+class ClusterManifest(BaseModel, extra="forbid"):
     properties: dict[str, str] = {}
     topics: dict[str, Topic | None] = {}
 
@@ -48,6 +42,10 @@ def property_name(name: str) -> str:
     return CLUSTER_KEYS.get(name, name)
 
 
+def overrides(entries: list[dict[str, Any]], source: str) -> dict[str, str]:
+    return {entry["name"]: entry["value"] for entry in entries if entry["source"] == source}
+
+
 def _pending_updates(
     desired: dict[str, str], entries: list[dict[str, Any]], source: str
 ) -> dict[str, str]:
@@ -55,8 +53,8 @@ def _pending_updates(
 
     A matching default is not enough, because defaults can change.
     """
-    overrides = {entry["name"]: entry["value"] for entry in entries if entry["source"] == source}
-    return {name: value for name, value in desired.items() if overrides.get(name) != value}
+    current = overrides(entries, source)
+    return {name: value for name, value in desired.items() if current.get(name) != value}
 
 
 class Reconciler:
@@ -95,24 +93,22 @@ class Reconciler:
     def _apply_properties(self, desired: dict[str, str]) -> None:
         if not desired:
             return
-        current = {entry["name"]: entry for entry in self._api.get(f"{CONFIG}/schema")}
+        current = {entry["name"]: entry for entry in self._api.get(f"{CLUSTER_CONFIG}/schema")}
         if unknown := sorted(desired.keys() - current.keys()):
             raise CliError(f"unknown cluster property: {', '.join(unknown)}", USAGE)
         updates = _pending_updates(desired, list(current.values()), "cluster")
         if updates:
             # A dry run still has the cluster validate the values.
             query = "?dry_run=true" if self._dry_run else ""
-            self._api.put(f"{CONFIG}{query}", {"upsert": updates})
+            self._api.put(f"{CLUSTER_CONFIG}{query}", {"upsert": updates})
             self.changes += [
                 f"{name}={value} (was {current[name]['value']})" for name, value in updates.items()
             ]
 
     def _create_topic(self, name: str, topic: Topic, config: dict[str, str]) -> None:
         session = Session(self._brokers, self._timeout)
-        partitions, replicas = (
-            topic.partitions or CLUSTER_DEFAULT,
-            topic.replicas or CLUSTER_DEFAULT,
-        )
+        partitions = topic.partitions or CLUSTER_DEFAULT
+        replicas = topic.replicas or CLUSTER_DEFAULT
         spec = TopicSpec(name, partitions, replicas, list(config.items()))
         futures = session.create_topics([spec], dry_run=self._dry_run)
         session.call(futures[name].result, name)
@@ -169,12 +165,3 @@ class Reconciler:
         session.call(next(iter(futures.values())).result, name)
         text = ", ".join(f"{key}={value}" for key, value in updates.items())
         self.changes.append(f"topic {name}: {text}")
-
-
-def apply(
-    api: AdminApi, brokers: str | None, file: Path, text: str, timeout: float, *, dry_run: bool
-) -> list[str]:
-    """Apply the manifest in `text` and return one line per change."""
-    reconciler = Reconciler(api, brokers, timeout, dry_run=dry_run)
-    reconciler.apply(read(text, str(file)))
-    return reconciler.changes

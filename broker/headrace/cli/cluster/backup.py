@@ -8,12 +8,12 @@ from functools import partial
 from pathlib import Path
 from typing import Any, Literal
 
-from pydantic import BaseModel, ConfigDict
+from pydantic import BaseModel, ValidationError
 from pydantic.types import JsonValue
 
 from headrace.cli.clients.admin import AdminApi
 from headrace.cli.clients.kafka import Session
-from headrace.cli.cluster.apply import ClusterManifest, Reconciler, Topic
+from headrace.cli.cluster.apply import ClusterManifest, Reconciler, Topic, overrides
 from headrace.cli.errors import USAGE, CliError
 from headrace.cli.registry import commands as registry
 from headrace.cli.registry import importer
@@ -24,9 +24,7 @@ from headrace.words import plural
 Json = dict[str, JsonValue]
 
 
-class Backup(BaseModel):
-    model_config = ConfigDict(extra="forbid")
-
+class Backup(BaseModel, extra="forbid"):
     format: Literal[1] = 1
     cluster: str = ""
     properties: dict[str, str] = {}
@@ -40,7 +38,6 @@ class Backup(BaseModel):
 
 
 def read(text: str, name: str) -> Backup:
-    from pydantic import ValidationError
     from ruamel.yaml.error import YAMLError
 
     from headrace.settings.source import load_plain
@@ -59,12 +56,12 @@ def collect(api: AdminApi, registries: str | None, brokers: str | None, timeout:
     names = [role["name"] for role in api.get(ROLES)["roles"]]
     return Backup(
         cluster=api.get("/v1/cluster/uuid")["cluster_uuid"],
-        properties=_overrides(api.get("/v1/cluster_config/schema"), "cluster"),
+        properties=overrides(api.get("/v1/cluster_config/schema"), "cluster"),
         topics={
             topic["name"]: {
                 "partitions": topic["partitions"],
                 "replicas": topic["replication_factor"],
-                "config": _overrides(api.get(f"/v1/topics/{topic['name']}")["configs"], "topic"),
+                "config": overrides(api.get(f"/v1/topics/{topic['name']}")["configs"], "topic"),
             }
             for topic in api.get("/v1/topics")
             if not topic["internal"]
@@ -76,10 +73,6 @@ def collect(api: AdminApi, registries: str | None, brokers: str | None, timeout:
         levels=levels,
         groups=_committed_offsets(Session(brokers, timeout)),
     )
-
-
-def _overrides(entries: list[dict[str, Any]], source: str) -> dict[str, str]:
-    return {entry["name"]: entry["value"] for entry in entries if entry["source"] == source}
 
 
 def _export_schemas(registries: str | None, timeout: float) -> tuple[list[Json], dict[str, Json]]:

@@ -1,25 +1,27 @@
 """`headrace cluster`: status, configuration, backup and restore."""
 
-import sys
 import time
 from pathlib import Path
 from typing import Annotated, Any
 
 import typer
 
-from headrace.cli.clients.admin import AdminApi, admin_addresses
+from headrace.cli.clients.admin import admin_client
 from headrace.cli.cluster import reassignments
 from headrace.cli.errors import REJECTED
 from headrace.cli.options import (
     AdminOption,
     BrokersOption,
+    DryRunOption,
     Format,
     FormatOption,
     RegistryOption,
     TimeoutOption,
     command_group,
+    file_argument,
+    read_input,
 )
-from headrace.cli.output import emit, pairs, table
+from headrace.cli.output import emit, emit_changes, pairs, table
 
 app = command_group("Inspect, configure, resize and back up the cluster.")
 WATCH_INTERVAL_S = 1.0
@@ -32,12 +34,10 @@ reassignments.register(app)
 
 @app.command("info")
 def info(
-    admin: AdminOption = None,
-    timeout: TimeoutOption = 5,
-    fmt: FormatOption = Format.TEXT,
+    admin: AdminOption = None, timeout: TimeoutOption = 5, fmt: FormatOption = Format.TEXT
 ) -> None:
     """Show the cluster ID, controller and nodes."""
-    api = AdminApi(admin_addresses(admin), timeout)
+    api = admin_client(admin, timeout)
     uuid = api.get("/v1/cluster/uuid").get("cluster_uuid")
     nodes = api.get("/v1/brokers")
     health = api.get("/v1/cluster/health_overview")
@@ -83,9 +83,8 @@ def health(
     In a healthy cluster, all nodes are up, every partition has a leader and all replicas are in
     sync.
     """
-    api = AdminApi(admin_addresses(admin), timeout)
-    overview: dict[str, Any] = {}
-    previous: dict[str, Any] | None = None
+    api = admin_client(admin, timeout)
+    previous = None
     while True:
         overview = api.get("/v1/cluster/health_overview")
         if overview != previous:
@@ -102,16 +101,9 @@ def health(
 def apply(
     file: Annotated[
         Path,
-        typer.Argument(
-            metavar="FILE",
-            help="YAML manifest of cluster properties and topics, or - for standard input.",
-            allow_dash=True,
-            dir_okay=False,
-        ),
+        file_argument("YAML manifest of cluster properties and topics, or - for standard input."),
     ],
-    dry_run: Annotated[
-        bool, typer.Option("--dry-run", help="Show the changes without applying them.")
-    ] = False,
+    dry_run: DryRunOption = False,
     admin: AdminOption = None,
     brokers: BrokersOption = None,
     timeout: TimeoutOption = 30,
@@ -121,22 +113,17 @@ def apply(
 
     Anything that the manifest omits is left unchanged.
     """
-    from headrace.cli.cluster import apply as cluster_apply
+    from headrace.cli.cluster.apply import Reconciler, read
 
-    text = sys.stdin.read() if str(file) == "-" else file.read_text(encoding="utf-8-sig")
-    api = AdminApi(admin_addresses(admin), timeout)
-    changes = cluster_apply.apply(api, brokers, file, text, timeout, dry_run=dry_run)
-    emit(fmt, {"changes": changes}, "\n".join(changes) or "nothing to change")
+    text = read_input(file)
+    reconciler = Reconciler(admin_client(admin, timeout), brokers, timeout, dry_run=dry_run)
+    reconciler.apply(read(text, str(file)))
+    emit_changes(fmt, reconciler.changes)
 
 
 @app.command("backup")
 def backup(
-    file: Annotated[
-        Path,
-        typer.Argument(
-            metavar="FILE", help="Output file, or - for standard output.", allow_dash=True
-        ),
-    ],
+    file: Annotated[Path, file_argument("Output file, or - for standard output.", dir_okay=True)],
     admin: AdminOption = None,
     brokers: BrokersOption = None,
     registry: RegistryOption = None,
@@ -150,9 +137,7 @@ def backup(
     """
     from headrace.cli.cluster import backup as backups
 
-    snapshot = backups.collect(
-        AdminApi(admin_addresses(admin), timeout), registry, brokers, timeout
-    )
+    snapshot = backups.collect(admin_client(admin, timeout), registry, brokers, timeout)
     if str(file) == "-":
         print(backups.to_yaml(snapshot), end="")
         return
@@ -168,12 +153,7 @@ def backup(
 
 @app.command("restore")
 def restore(
-    file: Annotated[
-        Path,
-        typer.Argument(
-            metavar="FILE", help="Backup file, or - for standard input.", allow_dash=True
-        ),
-    ],
+    file: Annotated[Path, file_argument("Backup file, or - for standard input.", dir_okay=True)],
     admin: AdminOption = None,
     brokers: BrokersOption = None,
     registry: RegistryOption = None,
@@ -186,11 +166,9 @@ def restore(
     """
     from headrace.cli.cluster import backup as backups
 
-    text = sys.stdin.read() if str(file) == "-" else file.read_text(encoding="utf-8-sig")
-    snapshot = backups.read(text, str(file))
-    api = AdminApi(admin_addresses(admin), timeout)
-    changes = backups.restore(snapshot, api, registry, brokers, timeout)
-    emit(fmt, {"changes": changes}, "\n".join(changes) or "nothing to change")
+    snapshot = backups.read(read_input(file), str(file))
+    api = admin_client(admin, timeout)
+    emit_changes(fmt, backups.restore(snapshot, api, registry, brokers, timeout))
 
 
 @app.command("finalize")
@@ -202,7 +180,7 @@ def finalize(
     Enables the features that all nodes support. Afterward, nodes that run an older release cannot
     join. This happens automatically unless the cluster property feature.level.auto.raise is false.
     """
-    level = AdminApi(admin_addresses(admin), timeout).post("/v1/features/finalize")["level"]
+    level = admin_client(admin, timeout).post("/v1/features/finalize")["level"]
     emit(fmt, {"feature_level": level}, f"the cluster is at feature level {level}")
 
 

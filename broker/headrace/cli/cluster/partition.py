@@ -6,7 +6,7 @@ from urllib.parse import quote
 
 import typer
 
-from headrace.cli.clients.admin import AdminApi, admin_addresses
+from headrace.cli.clients.admin import admin_client
 from headrace.cli.errors import USAGE, CliError
 from headrace.cli.options import AdminOption, Format, FormatOption, TimeoutOption, command_group
 from headrace.cli.output import emit, table
@@ -49,7 +49,7 @@ def recover(
     nodes return.
     """
     name, number = _parse_partition(topic, number)
-    api = AdminApi(admin_addresses(admin), timeout)
+    api = admin_client(admin, timeout)
     path = f"/v1/partitions/{quote(name)}/{number}"
     if source is None:
         status = api.get(f"{path}/copies")
@@ -85,8 +85,7 @@ def _parse_partition(argument: str, number: int | None) -> tuple[str, int]:
         )
     if number is None:
         raise CliError(
-            f"missing partition number; for example: headrace partition recover {topic} 0",
-            USAGE,
+            f"missing partition number; for example: headrace partition recover {topic} 0", USAGE
         )
     return f"kafka/{topic}", number
 

@@ -6,9 +6,16 @@ from urllib.parse import quote
 
 import typer
 
-from headrace.cli.clients.admin import AdminApi, admin_addresses
+from headrace.cli.clients.admin import AdminApi, admin_client
 from headrace.cli.errors import REJECTED, USAGE, CliError
-from headrace.cli.options import AdminOption, Format, FormatOption, TimeoutOption, option_aliases
+from headrace.cli.options import (
+    AdminOption,
+    Format,
+    FormatOption,
+    TimeoutOption,
+    TopicArgument,
+    option_aliases,
+)
 from headrace.cli.output import emit, note, table
 from headrace.units import format_duration, format_size
 from headrace.words import plural
@@ -38,7 +45,7 @@ def decommission(
     The node's replicas are reassigned first, and then its process exits. To cancel, run `headrace
     cluster recommission`.
     """
-    api = AdminApi(admin_addresses(admin), timeout)
+    api = admin_client(admin, timeout)
     _decommission(api, find_node(api, node), wait, fmt)
 
 
@@ -58,14 +65,8 @@ def wait_for_decommission(api: AdminApi, node_id: int) -> None:
     last_remaining, last_progress, last_message = None, time.monotonic(), ""
     baseline: tuple[float, int] | None = None
     while any(node["node_id"] == node_id for node in api.get("/v1/brokers")):
-        state = next(
-            (
-                leaving
-                for leaving in api.get("/v1/moves")["leaving"]
-                if leaving["node_id"] == node_id
-            ),
-            None,
-        )
+        leaving = api.get("/v1/moves")["leaving"]
+        state = next((node for node in leaving if node["node_id"] == node_id), None)
         if state is None:
             time.sleep(POLL_INTERVAL_S / 10)
             if any(node["node_id"] == node_id for node in api.get("/v1/brokers")):
@@ -138,7 +139,7 @@ def recommission(
     fmt: FormatOption = Format.TEXT,
 ) -> None:
     """Cancel the decommissioning of a node."""
-    api = AdminApi(admin_addresses(admin), timeout)
+    api = admin_client(admin, timeout)
     node_id = find_node(api, node)["node_id"]
     api.put(f"/v1/brokers/{node_id}/recommission", None)
     emit(fmt, {"node_id": node_id}, f"recommissioned node {node_id}")
@@ -159,7 +160,7 @@ def replace(
     This is not needed if the replacement has the same address as the failed node. In that case the
     replicas are reassigned automatically.
     """
-    api = AdminApi(admin_addresses(admin), timeout)
+    api = admin_client(admin, timeout)
     failed, replacement = find_node(api, old), find_node(api, new)
     if failed["node_id"] == replacement["node_id"]:
         raise CliError("a node cannot replace itself", USAGE)
@@ -181,12 +182,12 @@ def rebalance(
 
     Automatic balancing skips partitions that were assigned manually. This command includes them.
     """
-    AdminApi(admin_addresses(admin), timeout).post("/v1/partitions/rebalance")
+    admin_client(admin, timeout).post("/v1/partitions/rebalance")
     emit(fmt, {}, "rebalance requested; check progress with `headrace cluster reassignments`")
 
 
 def reassign(
-    topic: Annotated[str, typer.Argument(metavar="TOPIC", help="Topic name.")],
+    topic: TopicArgument,
     partition: Annotated[int, typer.Argument(metavar="PARTITION", help="Partition number.", min=0)],
     nodes: Annotated[
         str, typer.Argument(metavar="NODE,...", help="New replica nodes, preferred leader first.")
@@ -199,17 +200,14 @@ def reassign(
 
     Automatic balancing then skips the partition until you run `headrace cluster rebalance`.
     """
-    api = AdminApi(admin_addresses(admin), timeout)
+    api = admin_client(admin, timeout)
     replicas = [
         find_node(api, node.strip())["node_id"] for node in nodes.split(",") if node.strip()
     ]
     path = f"/v1/partitions/kafka/{quote(topic, safe='')}/{partition}/replicas"
     api.post(path, [{"node_id": node_id} for node_id in replicas])
-    emit(
-        fmt,
-        {"replicas": replicas},
-        f"reassigning {topic}/{partition} to nodes {', '.join(map(str, replicas))}",
-    )
+    text = f"reassigning {topic}/{partition} to nodes {', '.join(map(str, replicas))}"
+    emit(fmt, {"replicas": replicas}, text)
 
 
 def reassignments(
@@ -226,14 +224,11 @@ def reassignments(
     fmt: FormatOption = Format.TEXT,
 ) -> None:
     """Show reassignment and decommissioning progress."""
-    api = AdminApi(admin_addresses(admin), timeout)
+    api = admin_client(admin, timeout)
     if cancel:
         response = api.delete("/v1/moves")
-        emit(
-            fmt,
-            response,
-            f"canceled {response['cancelled']} {plural('reassignment', response['cancelled'])}",
-        )
+        count = response["cancelled"]
+        emit(fmt, response, f"canceled {count} {plural('reassignment', count)}")
         return
     previous = None
     while True:
@@ -283,16 +278,13 @@ def maintenance(
     A node in maintenance mode transfers its partition leadership to other nodes, for example before
     a reboot.
     """
-    api = AdminApi(admin_addresses(admin), timeout)
+    api = admin_client(admin, timeout)
     node_id = find_node(api, node)["node_id"]
     path = f"/v1/brokers/{node_id}/maintenance"
     if exit_mode:
         api.delete(path)
-        emit(
-            fmt,
-            {"node_id": node_id, "maintenance": False},
-            f"node {node_id} exited maintenance mode",
-        )
+        text = f"node {node_id} exited maintenance mode"
+        emit(fmt, {"node_id": node_id, "maintenance": False}, text)
         return
     api.put(path, None)
     deadline = time.monotonic() + timeout
@@ -341,7 +333,7 @@ def restart_permit(
     the node can stop safely and puts it in maintenance mode. If the permit is denied, the command
     prints the reason and exits with status 3.
     """
-    api = AdminApi(admin_addresses(admin), timeout)
+    api = admin_client(admin, timeout)
     if holder is None:
         permit = api.get("/v1/restart_permit")
     elif release:

@@ -59,10 +59,11 @@ class Node:
 
     def describe(self) -> dict[str, Any]:
         """Return the node's entry in the stable JSON output. Disabled services are null."""
+        scheme = "https://" if is_secured(self.dir.parent) else ""
         return {
             "id": self.id,
             "kafka": f"{HOST}:{self.ports.kafka}",
-            "admin": f"{self._scheme()}{HOST}:{self.ports.admin}",
+            "admin": f"{scheme}{HOST}:{self.ports.admin}",
             "registry": self._url("schema_registry"),
             "proxy": self._url("http_proxy"),
             "console": self._url("console"),
@@ -83,9 +84,6 @@ class Node:
             return None
         scheme = "https" if listener.get("tls") else "http"
         return f"{scheme}://{listener['address']}:{listener['port']}"
-
-    def _scheme(self) -> str:
-        return "https://" if is_secured(self.dir.parent) else ""
 
     def get(self, path: str) -> tuple[int, Any]:
         """Return the status and JSON body of an admin API GET, or status 0 if the request fails."""
@@ -129,14 +127,12 @@ class DevCluster:
             raise CliError(
                 f"{directory}/cluster.json: not a valid `headrace dev` state file: {error}"
             ) from error
-        nodes = []
-        for index, (entry, ports) in enumerate(
-            zip(state["nodes"], port_plan(state["base_port"], len(state["nodes"])), strict=True)
-        ):
-            process = ProcessIdentity(entry["pid"], entry["start_ticks"]) if entry["pid"] else None
-            node_id = state.get("first_id", 0) + index
-            nodes.append(Node(node_id, ports, directory / f"node-{node_id}", process))
-        return cls(directory, nodes)
+        entries = state["nodes"]
+        cluster = cls.plan(directory, state["base_port"], len(entries), state.get("first_id", 0))
+        for node, entry in zip(cluster.nodes, entries, strict=True):
+            if entry["pid"]:
+                node.process = ProcessIdentity(entry["pid"], entry["start_ticks"])
+        return cluster
 
     @classmethod
     def plan(cls, directory: Path, base_port: int, nodes: int, first_id: int) -> "DevCluster":
@@ -243,16 +239,10 @@ class DevCluster:
 
     def start(self, node: Node) -> None:
         """Start a node as a detached process in its own session."""
+        config = str(node.dir / "headrace.yaml")
         with (node.dir / "log").open("ab") as log:
             process = subprocess.Popen(
-                [
-                    sys.executable,
-                    "-m",
-                    "headrace",
-                    "start",
-                    "--config",
-                    str(node.dir / "headrace.yaml"),
-                ],
+                [sys.executable, "-m", "headrace", "start", "--config", config],
                 cwd=node.dir,
                 stdin=subprocess.DEVNULL,
                 stdout=log,

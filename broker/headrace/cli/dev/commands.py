@@ -22,7 +22,6 @@ DirOption = Annotated[
 FirstIdOption = Annotated[
     int | None,
     typer.Option(
-        "--first-id",
         min=0,
         max=1_000_000,
         help="ID of the first node; the rest are numbered consecutively. Default: 0.",
@@ -38,10 +37,7 @@ SecuredOption = Annotated[
     ),
 ]
 UpTimeoutOption = Annotated[
-    float,
-    typer.Option(
-        "--timeout", metavar="SECONDS", min=1, max=3600, help="How long to wait for readiness."
-    ),
+    float, typer.Option(metavar="SECONDS", min=1, max=3600, help="How long to wait for readiness.")
 ]
 DEFAULT_DIR = Path(DEV_DIR)
 
@@ -71,8 +67,7 @@ def up(
     base_port: Annotated[
         int | None,
         typer.Option(
-            "--base-port",
-            help="First port; each node uses a block of ten. 0 picks free ports. Default: 19092.",
+            help="First port; each node uses a block of ten. 0 picks free ports. Default: 19092."
         ),
     ] = None,
     assignments: Annotated[
@@ -185,23 +180,16 @@ def _load_or_plan(
 
     cluster = DevCluster.load(directory)
     if cluster is not None:
-        node_count = len(cluster.nodes)
-        if nodes is not None and nodes != node_count:
-            raise CliError(
-                f"{directory} contains a cluster of {node_count} nodes, not {nodes}; "
-                "use another --dir"
-            )
-        first_port = cluster.nodes[0].ports.kafka
-        if base_port not in (None, 0, first_port):
-            raise CliError(
-                f"{directory} contains a cluster on base port {first_port}; use another --dir"
-            )
-        if first_id not in (None, cluster.nodes[0].id):
-            raise CliError(
-                f"{directory} contains a cluster whose first ID is {cluster.nodes[0].id}; "
-                "use another --dir"
-            )
-        return cluster, False
+        first = cluster.nodes[0]
+        if nodes not in (None, len(cluster.nodes)):
+            mismatch = f"of {len(cluster.nodes)} nodes, not {nodes}"
+        elif base_port not in (None, 0, first.ports.kafka):
+            mismatch = f"on base port {first.ports.kafka}"
+        elif first_id not in (None, first.id):
+            mismatch = f"whose first ID is {first.id}"
+        else:
+            return cluster, False
+        raise CliError(f"{directory} contains a cluster {mismatch}; use another --dir")
     count = nodes if nodes is not None else 3
     if base_port == 0:
         base_port = choose_base_port(directory, count)
@@ -236,7 +224,6 @@ def down(
     timeout: Annotated[
         float,
         typer.Option(
-            "--timeout",
             metavar="SECONDS",
             min=0,
             max=600,

@@ -50,9 +50,8 @@ def create_certificates(directory: Path) -> None:
     tls_dir = directory / SECURED_DIR
     tls_dir.mkdir(mode=0o700, parents=True, exist_ok=True)
     certificate, key, ca = make_certificate(["localhost", HOST])
-    _write_private(tls_dir / "node.crt", certificate)
-    _write_private(tls_dir / "node.key", key)
-    _write_private(tls_dir / "ca.crt", ca)
+    for name, pem in (("node.crt", certificate), ("node.key", key), ("ca.crt", ca)):
+        write_atomically(tls_dir / name, pem, new_file_mode=0o600)
 
 
 def bootstrap_superuser(directory: Path, data_directory: Path, brokers: str) -> None:
@@ -68,8 +67,3 @@ def bootstrap_superuser(directory: Path, data_directory: Path, brokers: str) -> 
         api.delete(f"{USERS}/{SUPERUSER}")
     create_superuser(api, SUPERUSER, password)
     write_client_files(directory / SECURED_DIR, brokers, SUPERUSER, password)
-
-
-def _write_private(file: Path, text: str) -> None:
-
-    write_atomically(file, text, new_file_mode=0o600)

@@ -1,6 +1,5 @@
 """`headrace node`: drain the local node before it stops."""
 
-import sys
 import time
 from typing import Annotated
 
@@ -9,7 +8,7 @@ import typer
 from headrace.cli.clients.admin import AdminApi, local_node_target
 from headrace.cli.errors import REJECTED, CliError
 from headrace.cli.options import Format, FormatOption, command_group, option_aliases
-from headrace.cli.output import emit
+from headrace.cli.output import emit, note
 
 app = command_group("Prepare the local node for shutdown.")
 # Must exceed the time that the node needs to query all its peers.
@@ -66,7 +65,7 @@ def drain(
             raise CliError(f"this node cannot stop safely yet: {response['reason']}", REJECTED)
         if response["reason"] != last_reason:
             last_reason = response["reason"]
-            print(last_reason, file=sys.stderr)
+            note(last_reason)
         time.sleep(POLL_INTERVAL_S)
     text = "this node can stop now"
     if response["reason"]:

@@ -12,7 +12,7 @@ from headrace.cli.options import ConfigOption, Format, FormatOption, command_gro
 from headrace.cli.output import emit
 
 if TYPE_CHECKING:
-    from headrace.settings.edit import Change
+    from headrace.settings.edit import Change, ConfigFile
     from headrace.settings.table import NodeSettings
 
 app = command_group("Manage the node configuration file.")
@@ -29,7 +29,16 @@ def format_changes(changes: Sequence["Change"]) -> list[str]:
     return lines or ["  nothing to change"]
 
 
-def _report_changes(fmt: Format, file: Path, changes: Sequence["Change"]) -> None:
+def open_config(config: Path | None) -> "ConfigFile":
+    from headrace.settings import find_config
+    from headrace.settings.edit import ConfigFile
+
+    return ConfigFile(find_config(config))
+
+
+def _save_and_report(config_file: "ConfigFile", fmt: Format) -> None:
+    config_file.save()
+    file, changes = config_file.file, config_file.changes
     data = {"file": str(file), "changes": [change.as_json() for change in changes]}
     emit(fmt, data, "\n".join([str(file), *format_changes(changes)]))
 
@@ -68,7 +77,6 @@ def bootstrap(
     ips: Annotated[
         str | None,
         typer.Option(
-            "--ips",
             metavar="IP,IP,IP",
             help="Seed server addresses or host names, identical on every node. Append :PORT "
             "if the RPC port is not 33145. Default: this node only.",
@@ -77,7 +85,6 @@ def bootstrap(
     advertised_kafka: Annotated[
         str | None,
         typer.Option(
-            "--advertised-kafka",
             metavar="HOST[:PORT]",
             help="Address advertised to Kafka clients, if different from --self.",
         ),
@@ -92,11 +99,9 @@ def bootstrap(
     """
     import ipaddress
 
-    from headrace.settings import find_config
     from headrace.settings.addresses import DEFAULT_KAFKA_PORT, DEFAULT_RPC_PORT
     from headrace.settings.bootstrap import bootstrap as apply_bootstrap
     from headrace.settings.bootstrap import parse_endpoint
-    from headrace.settings.edit import ConfigFile
 
     address = self_address if self_address is not None else _only_private_address()
     try:
@@ -114,11 +119,9 @@ def bootstrap(
         )
     except ValueError as error:
         raise CliError(str(error), USAGE) from error
-    file = find_config(config)
-    config_file = ConfigFile(file)
+    config_file = open_config(config)
     apply_bootstrap(config_file, address, seeds, advertised)
-    config_file.save()
-    _report_changes(fmt, file, config_file.changes)
+    _save_and_report(config_file, fmt)
 
 
 def _only_private_address() -> str:
@@ -195,14 +198,11 @@ def set_(
     """
     from ruamel.yaml.error import YAMLError
 
-    from headrace.settings import find_config
     from headrace.settings.describe import properties, template_key
-    from headrace.settings.edit import ConfigFile
     from headrace.settings.source import load_plain, text_value
 
     assignments = _parse_assignments(arguments)
-    file = find_config(config)
-    config_file = ConfigFile(file)
+    config_file = open_config(config)
     for key, text in assignments:
         path = _parse_key(key)
         entry = properties().get(template_key(path))
@@ -211,8 +211,7 @@ def set_(
         except (YAMLError, ValueError) as error:
             raise CliError(f"{key}: {text!r} is not a YAML value", USAGE) from error
         config_file.set(path, value)
-    config_file.save()
-    _report_changes(fmt, file, config_file.changes)
+    _save_and_report(config_file, fmt)
 
 
 @app.command("unset")
@@ -222,15 +221,10 @@ def unset(
     fmt: FormatOption = Format.TEXT,
 ) -> None:
     """Reset properties to their defaults."""
-    from headrace.settings import find_config
-    from headrace.settings.edit import ConfigFile
-
-    file = find_config(config)
-    config_file = ConfigFile(file)
+    config_file = open_config(config)
     for key in keys:
         config_file.unset(_parse_key(key))
-    config_file.save()
-    _report_changes(fmt, file, config_file.changes)
+    _save_and_report(config_file, fmt)
 
 
 @app.command("get")
@@ -310,15 +304,14 @@ def _overridden(node: "NodeSettings") -> list[str]:
 def print_(
     config: ConfigOption = None,
     defaults: Annotated[
-        bool,
-        typer.Option("--defaults", help="Print the defaults without reading a file."),
+        bool, typer.Option("--defaults", help="Print the defaults without reading a file.")
     ] = False,
     fmt: FormatOption = Format.TEXT,
 ) -> None:
     """Print the effective configuration, including defaults."""
-    from headrace.settings import Settings, find_config, load
+    from headrace.settings import Settings, load
     from headrace.settings.yamltext import block
 
-    settings = Settings() if defaults else load(find_config(config))
+    settings = Settings() if defaults else load(config)
     data = settings.model_dump(mode="json")
     emit(fmt, data, "\n".join(block(data, 0)))

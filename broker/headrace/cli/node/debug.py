@@ -12,7 +12,7 @@ from typing import Annotated, Any
 
 import typer
 
-from headrace.cli.clients.admin import AdminApi, admin_addresses
+from headrace.cli.clients.admin import AdminApi, admin_client
 from headrace.cli.errors import CliError
 from headrace.cli.options import AdminOption, Format, FormatOption, TimeoutOption, command_group
 from headrace.cli.output import emit
@@ -106,7 +106,7 @@ def _collect(
 
     yield from attempt("configuration.yaml", _configuration)
     try:
-        api = AdminApi(admin_addresses(admin), timeout)
+        api = admin_client(admin, timeout)
     except CliError as error:
         missing["admin API"] = str(error)
     else:
@@ -121,10 +121,10 @@ def _collect(
 
 def _configuration() -> str:
     """Return the node's settings as YAML. They contain key file paths but no secrets."""
-    from headrace.settings import find_config, load
+    from headrace.settings import load
     from headrace.settings.yamltext import block
 
-    settings: Any = load(find_config(None)).model_dump(mode="json")
+    settings: Any = load().model_dump(mode="json")
     return "\n".join(block(settings, 0)) + "\n"
 
 

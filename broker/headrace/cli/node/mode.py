@@ -5,6 +5,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 import typer
 
 from headrace.cli.errors import USAGE, CliError
+from headrace.cli.node.config import format_changes, open_config
 from headrace.cli.options import ConfigOption, Format, FormatOption
 from headrace.cli.output import emit
 
@@ -26,21 +27,16 @@ def mode(
     both. Durability is the same in both modes: acknowledged records are on disk. Comments and key
     order in the configuration file are preserved. Restart the node to apply the change.
     """
-    from headrace.settings import find_config
-    from headrace.settings.edit import ConfigFile
+    from headrace.settings import load
     from headrace.settings.modes import MODES, apply_mode, parse_mode
 
     new_mode = parse_mode(name)
     if new_mode is None:
         raise CliError(f"invalid mode {name!r}: expected {' or '.join(MODES)}", USAGE)
-    file = find_config(config)
-    config_file = ConfigFile(file)
+    config_file = open_config(config)
+    file = config_file.file
     apply_mode(config_file, new_mode)
     config_file.save()
-
-    from headrace.cli.node.config import format_changes
-    from headrace.settings import load
-
     settings = load(file)
     data: dict[str, Any] = {
         "file": str(file),

@@ -37,9 +37,7 @@ def start(config: ConfigOption = None, fmt: FormatOption = Format.TEXT) -> None:
         _warn_about_host(settings)
     try:
         from headrace.node import run
-    except ImportError as error:
-        raise engine_error(error) from error
-    try:
+
         status = run(settings, file)
     except ImportError as error:
         raise engine_error(error) from error

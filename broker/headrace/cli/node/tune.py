@@ -2,12 +2,12 @@
 
 import textwrap
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import TYPE_CHECKING, Annotated
 
 import typer
 
 from headrace.cli.errors import FAILED, USAGE, CliError
-from headrace.cli.options import ConfigOption, Format, FormatOption
+from headrace.cli.options import ConfigOption, DryRunOption, Format, FormatOption
 from headrace.cli.output import emit, note, table
 
 if TYPE_CHECKING:
@@ -38,9 +38,7 @@ def tune(
         bool,
         typer.Option("--check", help="Only check; exit with status 1 if a setting is not tuned."),
     ] = False,
-    dry_run: Annotated[
-        bool, typer.Option("--dry-run", help="Show the changes without applying them.")
-    ] = False,
+    dry_run: DryRunOption = False,
     report: Annotated[
         Path | None,
         typer.Option(help="Also write the result as JSON to this file.", dir_okay=False),
@@ -48,9 +46,7 @@ def tune(
     output_script: Annotated[
         Path | None,
         typer.Option(
-            "--output-script",
-            help="Write the changes to a shell script instead of applying them.",
-            dir_okay=False,
+            help="Write the changes to a shell script instead of applying them.", dir_okay=False
         ),
     ] = None,
     config: ConfigOption = None,
@@ -148,20 +144,12 @@ def _select_tuners(arguments: list[str]) -> list["Tuner"]:
         return list(by_name.values())
     for name in arguments:
         if name not in by_name:
-            raise CliError(
-                f"unknown tuner {name!r} (available: {', '.join(by_name)}){_suggestion(name)}",
-                USAGE,
-            )
+            import difflib
+
+            matches = difflib.get_close_matches(name, by_name, n=1)
+            hint = f"; did you mean {matches[0]}?" if matches else ""
+            raise CliError(f"unknown tuner {name!r} (available: {', '.join(by_name)}){hint}", USAGE)
     return [by_name[name] for name in dict.fromkeys(arguments)]
-
-
-def _suggestion(name: str) -> str:
-    import difflib
-
-    from headrace.tuner import tuners
-
-    matches = difflib.get_close_matches(name, [tuner.name for tuner in tuners()], n=1)
-    return f"; did you mean {matches[0]}?" if matches else ""
 
 
 def _format_report(report: "Report") -> str:
@@ -175,16 +163,8 @@ def _format_report(report: "Report") -> str:
                 state = "changed"
             elif report.action is Action.DRY_RUN and setting.state is State.NOT_TUNED:
                 state = "would change"
-            rows.append(
-                (
-                    finding.tuner,
-                    setting.target,
-                    _truncate(setting.current),
-                    setting.wanted,
-                    state,
-                    setting.reason or None,
-                )
-            )
+            current, reason = _truncate(setting.current), setting.reason or None
+            rows.append((finding.tuner, setting.target, current, setting.wanted, state, reason))
     headers = ("TUNER", "SETTING", "CURRENT", "DESIRED", "STATE", "REASON")
     return table(headers, rows) if rows else "nothing to do"
 
@@ -200,10 +180,7 @@ def _list(arguments: list[str], fmt: Format) -> None:
 
     if len(arguments) > 1:
         raise CliError("`tune list` takes no arguments", USAGE)
-    entries: list[dict[str, Any]] = [
-        {"name": tuner.name, "switch": f"tuner.{tuner.switch}", "summary": tuner.summary}
-        for tuner in tuners()
-    ]
+    entries = [_describe(tuner) for tuner in tuners()]
     rows = [(entry["name"], entry["summary"]) for entry in entries]
     emit(fmt, {"tuners": entries}, table(("NAME", "DESCRIPTION"), rows))
 
@@ -213,14 +190,9 @@ def _help(arguments: list[str], fmt: Format) -> None:
         raise CliError("usage: headrace tune help NAME", USAGE)
     tuner = _select_tuners([arguments[1]])[0]
     wrapped = textwrap.fill(tuner.explain(), TEXT_WIDTH)
-    data = {
-        "name": tuner.name,
-        "switch": f"tuner.{tuner.switch}",
-        "summary": tuner.summary,
-        "explanation": tuner.explain(),
-    }
-    emit(
-        fmt,
-        data,
-        f"{tuner.name}: {tuner.summary}\n\n{wrapped}\n\nConfiguration key: tuner.{tuner.switch}",
-    )
+    text = f"{tuner.name}: {tuner.summary}\n\n{wrapped}\n\nConfiguration key: tuner.{tuner.switch}"
+    emit(fmt, {**_describe(tuner), "explanation": tuner.explain()}, text)
+
+
+def _describe(tuner: "Tuner") -> dict[str, str]:
+    return {"name": tuner.name, "switch": f"tuner.{tuner.switch}", "summary": tuner.summary}

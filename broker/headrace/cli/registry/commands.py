@@ -19,6 +19,7 @@ from headrace.cli.options import (
     TimeoutOption,
     command_group,
     dev_cluster,
+    file_argument,
     local_node_settings,
 )
 from headrace.cli.output import emit, table
@@ -63,15 +64,7 @@ ScopeArgument = Annotated[
         "Default: the default context.",
     ),
 ]
-FileArgument = Annotated[
-    Path,
-    typer.Argument(
-        metavar="FILE",
-        help="Schema file, or - for standard input.",
-        allow_dash=True,
-        dir_okay=False,
-    ),
-]
+FileArgument = Annotated[Path, file_argument("Schema file, or - for standard input.")]
 TypeOption = Annotated[
     SchemaType | None,
     typer.Option(
@@ -82,14 +75,11 @@ TypeOption = Annotated[
 ReferenceOption = Annotated[
     list[str] | None,
     typer.Option(
-        "--reference",
         metavar="NAME=SUBJECT[:VERSION]",
         help="Reference to another schema, which this schema calls NAME. Can be repeated.",
     ),
 ]
-VersionOption = Annotated[
-    str, typer.Option("--version", metavar="N|latest", help="Schema version.")
-]
+VersionOption = Annotated[str, typer.Option(metavar="N|latest", help="Schema version.")]
 PermanentOption = Annotated[
     bool,
     typer.Option("--permanent", help="Hard-delete. Affected records can no longer be decoded."),
@@ -190,12 +180,8 @@ def delete_subject(
     """
     client = registry_client(registry, timeout)
     versions = client.delete(subject_path(subject), permanent=permanent)
-    version_list = ", ".join(map(str, versions))
-    emit(
-        fmt,
-        {"subject": subject, "deleted": versions},
-        f"deleted {subject}: versions {version_list}",
-    )
+    text = f"deleted {subject}: versions {', '.join(map(str, versions))}"
+    emit(fmt, {"subject": subject, "deleted": versions}, text)
 
 
 @schemas.command("register")
@@ -217,11 +203,9 @@ def register(
     A schema that is already registered keeps its ID and version.
     """
     body = schema_request(file, type_, reference)
-    query = f"?normalize={str(normalize).lower()}"
+    path = f"{subject_path(subject)}/versions?normalize={str(normalize).lower()}"
     try:
-        response = registry_client(registry, timeout).post(
-            f"{subject_path(subject)}/versions{query}", body
-        )
+        response = registry_client(registry, timeout).post(path, body)
     except CliError as error:
         if "is incompatible with an earlier schema" in str(error):
             raise CliError(
@@ -229,11 +213,8 @@ def register(
             ) from None
         raise
     registered = {"subject": subject, "version": response["version"], "id": response["id"]}
-    emit(
-        fmt,
-        registered,
-        f"registered {subject} version {response['version']} with schema ID {response['id']}",
-    )
+    text = f"registered {subject} version {response['version']} with schema ID {response['id']}"
+    emit(fmt, registered, text)
 
 
 @schemas.command("get")
@@ -271,8 +252,7 @@ def check(
     type_: TypeOption = None,
     reference: ReferenceOption = None,
     version: Annotated[
-        str | None,
-        typer.Option("--version", metavar="N|latest", help="Check against this version only."),
+        str | None, typer.Option(metavar="N|latest", help="Check against this version only.")
     ] = None,
     registry: RegistryOption = None,
     timeout: TimeoutOption = 30,
@@ -383,9 +363,7 @@ def import_from(
             help="Source registry. For basic authentication, use `http://USER:PASSWORD@HOST:PORT`.",
         ),
     ],
-    prefix: Annotated[
-        str, typer.Option("--prefix", help="Import only subjects with this prefix.")
-    ] = "",
+    prefix: Annotated[str, typer.Option(help="Import only subjects with this prefix.")] = "",
     registry: RegistryOption = None,
     timeout: TimeoutOption = 30,
     fmt: FormatOption = Format.TEXT,

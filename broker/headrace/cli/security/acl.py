@@ -5,7 +5,7 @@ from typing import Annotated, Any
 
 import typer
 
-from headrace.cli.clients.admin import AdminApi, admin_addresses
+from headrace.cli.clients.admin import admin_client
 from headrace.cli.errors import REJECTED, USAGE, CliError
 from headrace.cli.options import AdminOption, Format, FormatOption, TimeoutOption, command_group
 from headrace.cli.output import emit, table
@@ -43,9 +43,7 @@ ResourceArgument = Annotated[
         "registry. A trailing * makes NAME a prefix.",
     ),
 ]
-HostOption = Annotated[
-    str, typer.Option("--host", metavar="IP", help="Client address, or * for any.")
-]
+HostOption = Annotated[str, typer.Option(metavar="IP", help="Client address, or * for any.")]
 
 
 @app.command("create")
@@ -66,7 +64,7 @@ def create(
     Example: `headrace acl create ann read topic:orders`
     """
     acl = build_acl(principal, operation, resource, host, deny=deny)
-    AdminApi(admin_addresses(admin), timeout).post(ACLS, {"rules": [acl]})
+    admin_client(admin, timeout).post(ACLS, {"rules": [acl]})
     emit(fmt, acl, _table([acl]))
 
 
@@ -86,7 +84,7 @@ def list_acls(
     """List ACLs."""
     query = {"principal": qualify_principal(principal)} if principal else {}
     query |= _parse_resource(resource) if resource else {}
-    acls = AdminApi(admin_addresses(admin), timeout).get(ACLS, **query)
+    acls = admin_client(admin, timeout).get(ACLS, **query)
     emit(fmt, acls, _table(acls) if acls else "no ACLs")
 
 
@@ -106,7 +104,7 @@ def delete(
     Pass the same arguments that created it.
     """
     acl = build_acl(principal, operation, resource, host, deny=deny)
-    deleted = AdminApi(admin_addresses(admin), timeout).delete(ACLS, **acl)
+    deleted = admin_client(admin, timeout).delete(ACLS, **acl)
     emit(fmt, deleted, f"deleted:\n{_table([deleted])}")
 
 
@@ -115,9 +113,7 @@ def check_access(
     principal: PrincipalArgument,
     operation: OperationArgument,
     resource: ResourceArgument,
-    host: Annotated[
-        str, typer.Option("--host", metavar="IP", help="Client address.")
-    ] = "127.0.0.1",
+    host: Annotated[str, typer.Option(metavar="IP", help="Client address.")] = "127.0.0.1",
     admin: AdminOption = None,
     timeout: TimeoutOption = 30,
     fmt: FormatOption = Format.TEXT,
@@ -135,7 +131,7 @@ def check_access(
         "operation": operation,
         **target,
     }
-    decision = AdminApi(admin_addresses(admin), timeout).post(f"{ACLS}/test", request)
+    decision = admin_client(admin, timeout).post(f"{ACLS}/test", request)
     acl = decision["rule"]
     lines = ["allowed" if decision["allowed"] else "denied"]
     lines.append(f"by this ACL:\n{_table([acl])}" if acl else DECISION_REASONS[decision["because"]])
@@ -169,11 +165,9 @@ def qualify_principal(principal: str) -> str:
 def split_principal(principal: str) -> tuple[str, str]:
     """Split a principal into its type and name. The default type is `User`."""
     kind, colon, name = principal.partition(":")
-    return (
-        (PRINCIPAL_TYPES.get(kind.lower(), kind), name)
-        if colon
-        else (PRINCIPAL_TYPES["user"], principal)
-    )
+    if not colon:
+        return PRINCIPAL_TYPES["user"], principal
+    return PRINCIPAL_TYPES.get(kind.lower(), kind), name
 
 
 def _parse_resource(text: str) -> dict[str, str]:

@@ -2,13 +2,11 @@
 
 import re
 from collections.abc import Callable
-from pathlib import Path
-from typing import Any, Literal, TypeVar
-from urllib.parse import quote
+from typing import Any, Literal
 
-from pydantic import BaseModel, ConfigDict, Field
+from pydantic import BaseModel, Field
 
-from headrace.cli.clients.admin import AdminApi
+from headrace.cli.clients.admin import CLUSTER_CONFIG, AdminApi
 from headrace.cli.errors import USAGE, CliError
 from headrace.cli.manifest import parse_manifest
 from headrace.cli.security.acl import (
@@ -21,29 +19,23 @@ from headrace.cli.security.acl import (
 )
 from headrace.cli.security.quota import QUOTAS
 from headrace.cli.security.role import ROLES, format_member, parse_member, role_path
-from headrace.cli.security.user import USERS
+from headrace.cli.security.user import USERS, user_path
 from headrace.quota_syntax import format_entity, parse_entity, parse_limits
 
-CONFIG = "/v1/cluster_config"
 ACL_SYNTAX = re.compile(r"(?:(allow|deny)\s+)?(\S+)\s+(.+?)(?:\s+from\s+(\S+))?", re.IGNORECASE)
-T = TypeVar("T")
 
 
-class _Strict(BaseModel):
-    model_config = ConfigDict(extra="forbid")
-
-
-class User(_Strict):
+class User(BaseModel, extra="forbid"):
     password: str | None = Field(default=None, min_length=1)
     rules: list[str] | None = None
 
 
-class Role(_Strict):
+class Role(BaseModel, extra="forbid"):
     members: list[str] | None = None
     rules: list[str] | None = None
 
 
-class SecurityManifest(_Strict):
+class SecurityManifest(BaseModel, extra="forbid"):
     """Desired security state. Omitted fields are left unchanged, at every level."""
 
     authorization: Literal["off", "report", "on"] | None = None
@@ -103,12 +95,12 @@ class Reconciler:
             if kind == PRINCIPAL_TYPES["role"] and name in existing_roles:
                 self._change(f"deleted role {name}", self._api.delete, role_path(name))
             elif kind == PRINCIPAL_TYPES["user"] and name in existing_users:
-                self._change(f"deleted {name}", self._api.delete, _user_path(name))
+                self._change(f"deleted {name}", self._api.delete, user_path(name))
         self._apply_quotas(quotas)
         self._apply_properties(manifest)
 
     def _change(
-        self, description: str, action: Callable[..., T], *arguments: Any, **query: Any
+        self, description: str, action: Callable[..., Any], *arguments: Any, **query: Any
     ) -> None:
         if not self._dry_run:
             action(*arguments, **query)
@@ -120,7 +112,7 @@ class Reconciler:
             self._change(f"created {name}", self._api.post, USERS, user)
         # The only way to learn whether a password differs is to set it.
         elif (
-            not self._dry_run and self._api.put(_user_path(name), {"password": password})["changed"]
+            not self._dry_run and self._api.put(user_path(name), {"password": password})["changed"]
         ):
             self.changes.append(f"changed the password of {name}")
 
@@ -181,22 +173,11 @@ class Reconciler:
             updates["authorization"] = manifest.authorization
         if manifest.audit is not None:
             updates["audit.log.enable"] = "true" if manifest.audit == "on" else "false"
-        current = self._api.get(CONFIG) if updates else {}
+        current = self._api.get(CLUSTER_CONFIG) if updates else {}
         updates = {key: value for key, value in updates.items() if current[key] != value}
         if updates:
             text = ", ".join(f"{key}={value}" for key, value in updates.items())
-            self._change(text, self._api.put, CONFIG, {"upsert": updates})
-
-
-def apply(api: AdminApi, file: Path, text: str, *, dry_run: bool) -> list[str]:
-    """Apply the manifest in `text` and return one line per change."""
-    reconciler = Reconciler(api, dry_run=dry_run)
-    reconciler.apply(read(text, str(file)))
-    return reconciler.changes
-
-
-def _user_path(name: str) -> str:
-    return f"{USERS}/{quote(name, safe='')}"
+            self._change(text, self._api.put, CLUSTER_CONFIG, {"upsert": updates})
 
 
 def _active_limits(values: dict[str, Any]) -> dict[str, float]:

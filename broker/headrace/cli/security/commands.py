@@ -1,20 +1,26 @@
 """`headrace security`: set up and check authentication, authorization and certificates."""
 
-import sys
 from pathlib import Path
 from typing import Annotated
 
 import typer
 
-from headrace.cli.clients.admin import AdminApi, admin_addresses
+from headrace.cli.clients.admin import CLUSTER_CONFIG, AdminApi, admin_client
 from headrace.cli.errors import REJECTED, USAGE, CliError
-from headrace.cli.options import AdminOption, Format, FormatOption, TimeoutOption, command_group
-from headrace.cli.output import emit, note
+from headrace.cli.options import (
+    AdminOption,
+    Format,
+    FormatOption,
+    TimeoutOption,
+    command_group,
+    file_argument,
+    read_input,
+)
+from headrace.cli.output import emit, emit_changes, note
 from headrace.cli.security.user import USERS, PasswordOption, read_or_generate_password
 from headrace.files import write_atomically
 
 app = command_group("Set up and check cluster security.")
-CONFIG = "/v1/cluster_config"
 
 
 @app.command("init")
@@ -31,7 +37,7 @@ def init(
     """
     if ";" in user:
         raise CliError("--user must not contain ';', which separates super.users", USAGE)
-    api = AdminApi(admin_addresses(admin), timeout)
+    api = admin_client(admin, timeout)
     password = read_or_generate_password(file)
     changed = create_superuser(api, user, password)
     generated = None if file else password
@@ -49,13 +55,13 @@ def create_superuser(api: AdminApi, user: str, password: str) -> bool:
             raise
         message = f"{error}; the password differs, change it with `headrace user password {user}`"
         raise CliError(message, error.exit_status) from error
-    current = api.get(CONFIG)
+    current = api.get(CLUSTER_CONFIG)
     principal = f"User:{user}"
     superusers = [name for name in current["super.users"].split(";") if name]
     desired = {"authorization": "on", "super.users": ";".join(sorted({*superusers, principal}))}
     if all(current[key] == value for key, value in desired.items()):
         return changed
-    api.put(CONFIG, {"upsert": desired})
+    api.put(CLUSTER_CONFIG, {"upsert": desired})
     return True
 
 
@@ -63,12 +69,7 @@ def create_superuser(api: AdminApi, user: str, password: str) -> bool:
 def apply(
     file: Annotated[
         Path,
-        typer.Argument(
-            metavar="FILE",
-            help="YAML manifest of users, roles, ACLs and quotas, or - for standard input.",
-            allow_dash=True,
-            dir_okay=False,
-        ),
+        file_argument("YAML manifest of users, roles, ACLs and quotas, or - for standard input."),
     ],
     dry_run: Annotated[
         bool,
@@ -84,13 +85,12 @@ def apply(
 
     Anything that the manifest omits is left unchanged.
     """
-    from headrace.cli.security import apply as security_apply
+    from headrace.cli.security.apply import Reconciler, read
 
-    text = sys.stdin.read() if str(file) == "-" else file.read_text(encoding="utf-8-sig")
-    changes = security_apply.apply(
-        AdminApi(admin_addresses(admin), timeout), file, text, dry_run=dry_run
-    )
-    emit(fmt, {"changes": changes}, "\n".join(changes) or "nothing to change")
+    text = read_input(file)
+    reconciler = Reconciler(admin_client(admin, timeout), dry_run=dry_run)
+    reconciler.apply(read(text, str(file)))
+    emit_changes(fmt, reconciler.changes)
 
 
 @app.command("csr")
@@ -101,16 +101,12 @@ def csr(
         typer.Argument(metavar="NAME...", help="Host names and IP addresses for the certificate."),
     ],
     key: Annotated[
-        Path,
-        typer.Option(
-            "--key", help="Private key file. Generated if it does not exist.", dir_okay=False
-        ),
+        Path, typer.Option(help="Private key file. Generated if it does not exist.", dir_okay=False)
     ],
     cluster: Annotated[
         str | None,
         typer.Option(
-            "--cluster",
-            help="Mark the certificate as a node of this cluster. Omit it for client certificates.",
+            help="Mark the certificate as a node of this cluster. Omit it for client certificates."
         ),
     ] = None,
     fmt: FormatOption = Format.TEXT,
@@ -140,7 +136,7 @@ def check(
 
     Lists each finding with its fix, and exits with status 3 if there are any.
     """
-    report = AdminApi(admin_addresses(admin), timeout).get("/v1/security/report")
+    report = admin_client(admin, timeout).get("/v1/security/report")
     findings = list(dict.fromkeys(alert["description"] for alert in report["alerts"]))
     emit(fmt, report, "\n".join(findings) if findings else "no security issues found")
     if findings:

@@ -4,7 +4,7 @@ from typing import Annotated, Any
 
 import typer
 
-from headrace.cli.clients.admin import AdminApi, admin_addresses
+from headrace.cli.clients.admin import admin_client
 from headrace.cli.errors import USAGE, CliError
 from headrace.cli.options import AdminOption, Format, FormatOption, TimeoutOption, command_group
 from headrace.cli.output import emit, table
@@ -46,7 +46,7 @@ def set_quota(
     limits = dict(argument.split("=", 1) for argument in arguments if "=" in argument)
     if not limits:
         raise CliError("specify at least one limit, such as producer_byte_rate=10MiB", USAGE)
-    api = AdminApi(admin_addresses(admin), timeout)
+    api = admin_client(admin, timeout)
     existing = [quota for quota in api.get(QUOTAS) if entity == _entity(quota)]
     merged = {**(existing[0]["limits"] if existing else {}), **parse_limits(limits)}
     quota = api.put(QUOTAS, {**entity, "limits": merged})
@@ -58,7 +58,7 @@ def list_quotas(
     admin: AdminOption = None, timeout: TimeoutOption = 30, fmt: FormatOption = Format.TEXT
 ) -> None:
     """List quotas."""
-    quotas = AdminApi(admin_addresses(admin), timeout).get(QUOTAS)
+    quotas = admin_client(admin, timeout).get(QUOTAS)
     emit(fmt, quotas, _table(quotas) if quotas else "no quotas")
 
 
@@ -71,7 +71,7 @@ def delete(
 ) -> None:
     """Delete all quotas of an entity."""
     entity = parse_entity(components)
-    AdminApi(admin_addresses(admin), timeout).put(QUOTAS, {**entity, "limits": {}})
+    admin_client(admin, timeout).put(QUOTAS, {**entity, "limits": {}})
     emit(fmt, entity, f"deleted the quotas of {format_entity(entity)}")
 
 

@@ -1,11 +1,12 @@
 """`headrace role`: named sets of users and groups, through the admin API."""
 
+from collections.abc import Sequence
 from typing import Annotated, Any
 from urllib.parse import quote
 
 import typer
 
-from headrace.cli.clients.admin import AdminApi, admin_addresses
+from headrace.cli.clients.admin import AdminApi, admin_client
 from headrace.cli.errors import USAGE, CliError
 from headrace.cli.options import AdminOption, Format, FormatOption, TimeoutOption, command_group
 from headrace.cli.output import emit, table
@@ -32,7 +33,7 @@ def create(
 
     Grant it permissions with ACLs, for example: `headrace acl create role:ops all cluster`
     """
-    AdminApi(admin_addresses(admin), timeout).post(ROLES, {"role": name})
+    admin_client(admin, timeout).post(ROLES, {"role": name})
     emit(fmt, {"role": name}, f"created {name}")
 
 
@@ -46,19 +47,14 @@ def list_roles(
     fmt: FormatOption = Format.TEXT,
 ) -> None:
     """List roles and their members."""
-    api = AdminApi(admin_addresses(admin), timeout)
-    principal = parse_member(member) if member else None
-    query = (
-        {"principal": principal["name"], "principal_type": principal["principal_type"]}
-        if principal
-        else {}
-    )
+    api = admin_client(admin, timeout)
+    query = {}
+    if member:
+        principal = parse_member(member)
+        query = {"principal": principal["name"], "principal_type": principal["principal_type"]}
     names = [role["name"] for role in api.get(ROLES, **query)["roles"]]
     roles = [api.get(role_path(name)) for name in names]
-    rows = [
-        (role["name"], " ".join(format_member(member) for member in role["members"]))
-        for role in roles
-    ]
+    rows = [(role["name"], " ".join(map(format_member, role["members"]))) for role in roles]
     emit(fmt, roles, table(("ROLE", "MEMBERS"), rows) if rows else "no roles")
 
 
@@ -71,7 +67,7 @@ def assign(
     fmt: FormatOption = Format.TEXT,
 ) -> None:
     """Assign a role to users or groups."""
-    _update_members(AdminApi(admin_addresses(admin), timeout), name, fmt, add=members)
+    _update_members(admin_client(admin, timeout), name, fmt, add=members)
 
 
 @app.command("unassign")
@@ -83,7 +79,7 @@ def unassign(
     fmt: FormatOption = Format.TEXT,
 ) -> None:
     """Remove users or groups from a role."""
-    _update_members(AdminApi(admin_addresses(admin), timeout), name, fmt, remove=members)
+    _update_members(admin_client(admin, timeout), name, fmt, remove=members)
 
 
 @app.command("delete")
@@ -94,7 +90,7 @@ def delete(
     fmt: FormatOption = Format.TEXT,
 ) -> None:
     """Delete a role and its ACLs."""
-    AdminApi(admin_addresses(admin), timeout).delete(role_path(name))
+    admin_client(admin, timeout).delete(role_path(name))
     emit(fmt, {"deleted": name}, f"deleted {name} and its ACLs")
 
 
@@ -116,16 +112,11 @@ def format_member(member: dict[str, Any]) -> str:
 
 
 def _update_members(
-    api: AdminApi,
-    name: str,
-    fmt: Format,
-    *,
-    add: list[str] | None = None,
-    remove: list[str] | None = None,
+    api: AdminApi, name: str, fmt: Format, *, add: Sequence[str] = (), remove: Sequence[str] = ()
 ) -> None:
     body = {
-        "add": [parse_member(member) for member in add or []],
-        "remove": [parse_member(member) for member in remove or []],
+        "add": [parse_member(member) for member in add],
+        "remove": [parse_member(member) for member in remove],
     }
     response = api.post(f"{role_path(name)}/members", body)
     lines = [f"added {format_member(member)} to role {name}" for member in response["added"]]

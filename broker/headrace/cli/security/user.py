@@ -8,7 +8,7 @@ from urllib.parse import quote
 
 import typer
 
-from headrace.cli.clients.admin import AdminApi, admin_addresses
+from headrace.cli.clients.admin import admin_client
 from headrace.cli.errors import USAGE, CliError
 from headrace.cli.options import AdminOption, Format, FormatOption, TimeoutOption, command_group
 from headrace.cli.output import emit, table
@@ -41,7 +41,7 @@ def create(
 ) -> None:
     """Create a user, with the principal User:NAME."""
     password = read_or_generate_password(file)
-    api = AdminApi(admin_addresses(admin), timeout)
+    api = admin_client(admin, timeout)
     api.post(USERS, {"username": name, "password": password})
     _report(fmt, f"created {name}", name, None if file else password)
 
@@ -59,8 +59,8 @@ def password(
     Existing connections stay open.
     """
     new_password = read_or_generate_password(file)
-    api = AdminApi(admin_addresses(admin), timeout)
-    response = api.put(f"{USERS}/{quote(name, safe='')}", {"password": new_password})
+    api = admin_client(admin, timeout)
+    response = api.put(user_path(name), {"password": new_password})
     text = (
         f"changed the password of {name}"
         if response["changed"]
@@ -74,7 +74,7 @@ def list_users(
     admin: AdminOption = None, timeout: TimeoutOption = 30, fmt: FormatOption = Format.TEXT
 ) -> None:
     """List users."""
-    names = AdminApi(admin_addresses(admin), timeout).get(USERS)
+    names = admin_client(admin, timeout).get(USERS)
     emit(fmt, names, table(("USER",), [(name,) for name in names]) if names else "no users")
 
 
@@ -89,8 +89,12 @@ def delete(
 
     The user's connections are closed on their next request. The user's ACLs are kept.
     """
-    AdminApi(admin_addresses(admin), timeout).delete(f"{USERS}/{quote(name, safe='')}")
+    admin_client(admin, timeout).delete(user_path(name))
     emit(fmt, {"deleted": name}, f"deleted {name}")
+
+
+def user_path(name: str) -> str:
+    return f"{USERS}/{quote(name, safe='')}"
 
 
 def read_or_generate_password(file: Path | None) -> str:

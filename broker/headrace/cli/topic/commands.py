@@ -5,9 +5,18 @@ from typing import Annotated, Any
 import typer
 
 from headrace.cli.clients.kafka import Session, format_broker_error, list_offsets
-from headrace.cli.errors import REJECTED, USAGE, CliError
-from headrace.cli.options import BrokersOption, Format, FormatOption, TimeoutOption, command_group
-from headrace.cli.output import emit, pairs, table
+from headrace.cli.errors import REJECTED, CliError
+from headrace.cli.options import (
+    BrokersOption,
+    Format,
+    FormatOption,
+    TimeoutOption,
+    TopicArgument,
+    TopicsArgument,
+    command_group,
+    split_assignment,
+)
+from headrace.cli.output import dict_table, emit, pairs
 from headrace.cli.topic.consume import consume
 from headrace.cli.topic.produce import produce
 from headrace.cli.topic.trim import trim
@@ -22,18 +31,11 @@ app.command("trim")(trim)
 # The configuration source of topic-level overrides.
 TOPIC_SOURCE = "dynamic_topic"
 
-TopicsArgument = Annotated[list[str], typer.Argument(metavar="TOPIC...", help="Topic names.")]
-
 
 def parse_topic_configs(assignments: list[str]) -> dict[str, str]:
     """Parse assignments such as `retention.ms=7d`, converting units to plain numbers."""
-    configs: dict[str, str] = {}
-    for assignment in assignments:
-        key, separator, value = assignment.partition("=")
-        if not separator or not key:
-            raise CliError(f"--topic-config {assignment}: expected KEY=VALUE", USAGE)
-        configs[key.strip()] = config_value(key.strip(), value)
-    return configs
+    configs = (split_assignment("--topic-config", assignment) for assignment in assignments)
+    return {key.strip(): config_value(key.strip(), value) for key, value in configs}
 
 
 @app.command("create")
@@ -71,7 +73,7 @@ def create(
     fmt: FormatOption = Format.TEXT,
 ) -> None:
     """Create topics."""
-    from confluent_kafka import KafkaError, KafkaException
+    from confluent_kafka import KafkaError
 
     session = Session(brokers, timeout)
     config = parse_topic_configs(configs or [])
@@ -79,20 +81,10 @@ def create(
         TopicSpec(name, partitions, replicas, list(config.items()))
         for name in dict.fromkeys(topics)
     ]
-    futures = session.create_topics(specs, dry_run=dry_run)
-    created: list[str] = []
-    existed: list[str] = []
-    failed: list[tuple[str, KafkaError]] = []
-    for name, future in futures.items():
-        try:
-            future.result()
-            created.append(name)
-        except KafkaException as error:
-            exists = error.args[0].code() == KafkaError.TOPIC_ALREADY_EXISTS
-            if exists and if_not_exists:
-                existed.append(name)
-            else:
-                failed.append((name, error.args[0]))
+    created, errors = _wait_for_topics(session.create_topics(specs, dry_run=dry_run))
+    tolerated = {KafkaError.TOPIC_ALREADY_EXISTS} if if_not_exists else set()
+    existed = [name for name, error in errors.items() if error.code() in tolerated]
+    failed = {name: error for name, error in errors.items() if name not in existed}
     verb = "would create" if dry_run else "created"
     lines = [f"{verb} {name}" for name in created] + [f"{name} already exists" for name in existed]
     if created and config:
@@ -100,12 +92,7 @@ def create(
     if lines or not failed:
         data = {"created": created, "existed": existed, "dry_run": dry_run, "configs": config}
         emit(fmt, data, "\n".join(lines))
-    if len(failed) == 1:
-        session.fail(failed[0][1], failed[0][0])
-    if failed:
-        raise CliError(
-            "\n".join(f"{name}: {format_broker_error(error)}" for name, error in failed), REJECTED
-        )
+    _raise_failures(session, failed)
 
 
 @app.command("list")
@@ -130,13 +117,12 @@ def list_(
         for name, topic in sorted(metadata.topics.items())
         if internal or not name.startswith("__")
     ]
-    rows = [(entry["name"], entry["partitions"], entry["replicas"]) for entry in topics]
-    emit(fmt, {"topics": topics}, table(("NAME", "PARTITIONS", "REPLICAS"), rows))
+    emit(fmt, {"topics": topics}, dict_table(("NAME", "PARTITIONS", "REPLICAS"), topics))
 
 
 @app.command("describe")
 def describe(
-    topic: Annotated[str, typer.Argument(metavar="TOPIC", help="Topic name.")],
+    topic: TopicArgument,
     brokers: BrokersOption = None,
     timeout: TimeoutOption = 10,
     fmt: FormatOption = Format.TEXT,
@@ -144,36 +130,22 @@ def describe(
     """Show a topic's partitions, offsets and configuration."""
     session = Session(brokers, timeout)
     admin = session.admin()
-    metadata = session.call(lambda: admin.list_topics(topic=topic, timeout=timeout))
-    description = metadata.topics[topic]
-    if description.error is not None:
-        session.fail(description.error, topic)
-    numbers = sorted(description.partitions)
-    start_offsets = list_offsets(session, admin, topic, numbers, "earliest")
-    end_offsets = list_offsets(session, admin, topic, numbers, "latest")
+    metadata = session.topic_partitions(admin, topic)
+    numbers = sorted(metadata)
+    start_offsets = list_offsets(session, topic, numbers, "earliest")
+    end_offsets = list_offsets(session, topic, numbers, "latest")
     partitions = [
         {
             "partition": number,
-            "leader": description.partitions[number].leader,
-            "replicas": list(description.partitions[number].replicas),
-            "in_sync": list(description.partitions[number].isrs),
+            "leader": metadata[number].leader,
+            "replicas": list(metadata[number].replicas),
+            "in_sync": list(metadata[number].isrs),
             "start_offset": start_offsets.get(number),
             "end_offset": end_offsets.get(number),
         }
         for number in numbers
     ]
     configs = _describe_configs(session, admin, topic, timeout)
-    rows = [
-        (
-            p["partition"],
-            p["leader"],
-            p["replicas"],
-            p["in_sync"],
-            p["start_offset"],
-            p["end_offset"],
-        )
-        for p in partitions
-    ]
     headers = ("PARTITION", "LEADER", "REPLICAS", "IN-SYNC", "START", "END")
     ignored = _ignored_config_keys()
     overridden = [
@@ -181,7 +153,7 @@ def describe(
         for c in configs
         if c["source"] == TOPIC_SOURCE
     ]
-    text = table(headers, rows) + (f"\n\n{pairs(overridden)}" if overridden else "")
+    text = dict_table(headers, partitions) + (f"\n\n{pairs(overridden)}" if overridden else "")
     emit(fmt, {"name": topic, "partitions": partitions, "configs": configs}, text)
 
 
@@ -195,10 +167,7 @@ def _ignored_config_keys() -> frozenset[str]:
 
 
 def _describe_configs(session: Any, admin: Any, topic: str, timeout: float) -> list[dict[str, Any]]:
-    from confluent_kafka.admin import (  # type: ignore[attr-defined]
-        ConfigResource,
-        ConfigSource,
-    )
+    from confluent_kafka.admin import ConfigResource, ConfigSource  # type: ignore[attr-defined]
 
     resource = ConfigResource(ConfigResource.Type.TOPIC, topic)
     futures = session.call(lambda: admin.describe_configs([resource], request_timeout=timeout))
@@ -221,26 +190,35 @@ def delete(
     fmt: FormatOption = Format.TEXT,
 ) -> None:
     """Permanently delete topics and their records."""
-    from confluent_kafka import KafkaException
-
     session = Session(brokers, timeout)
     futures = session.call(
         lambda: session.admin().delete_topics(
             list(dict.fromkeys(topics)), operation_timeout=timeout, request_timeout=timeout
         )
     )
-    deleted: list[str] = []
-    failed: list[tuple[str, KafkaException]] = []
+    deleted, failed = _wait_for_topics(futures)
+    if deleted:
+        emit(fmt, {"deleted": deleted}, "\n".join(f"deleted {name}" for name in deleted))
+    _raise_failures(session, failed)
+
+
+def _wait_for_topics(futures: dict[str, Any]) -> tuple[list[str], dict[str, Any]]:
+    """Return the topics whose request succeeded, and the KafkaError of each other topic."""
+    from confluent_kafka import KafkaException
+
+    failed = {}
     for name, future in futures.items():
         try:
             future.result()
-            deleted.append(name)
         except KafkaException as error:
-            failed.append((name, error))
-    if deleted:
-        emit(fmt, {"deleted": deleted}, "\n".join(f"deleted {name}" for name in deleted))
+            failed[name] = error.args[0]
+    return [name for name in futures if name not in failed], failed
+
+
+def _raise_failures(session: Session, failed: dict[str, Any]) -> None:
     if len(failed) == 1:
-        session.fail(failed[0][1].args[0], failed[0][0])
+        ((name, error),) = failed.items()
+        session.fail(error, name)
     if failed:
-        lines = [f"{name}: {format_broker_error(error.args[0])}" for name, error in failed]
+        lines = [f"{name}: {format_broker_error(error)}" for name, error in failed.items()]
         raise CliError("\n".join(lines), REJECTED)

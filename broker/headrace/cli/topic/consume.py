@@ -9,7 +9,14 @@ import typer
 
 from headrace.cli.clients.kafka import Session, bytes_to_json
 from headrace.cli.errors import FAILED, REJECTED, USAGE, CliError
-from headrace.cli.options import BrokersOption, Format, FormatOption, RegistryOption, TimeoutOption
+from headrace.cli.options import (
+    BrokersOption,
+    Format,
+    FormatOption,
+    RegistryOption,
+    TimeoutOption,
+    TopicsArgument,
+)
 from headrace.cli.output import note
 from headrace.codec import exactjson, wire
 
@@ -30,12 +37,10 @@ OffsetOption = Annotated[
     ),
 ]
 CountOption = Annotated[
-    int | None,
-    typer.Option("--num", "-n", min=1, help="Stop after this many records."),
+    int | None, typer.Option("--num", "-n", min=1, help="Stop after this many records.")
 ]
 GroupOption = Annotated[
-    str | None,
-    typer.Option("--group", "-g", help="Join this consumer group and commit offsets."),
+    str | None, typer.Option("--group", "-g", help="Join this consumer group and commit offsets.")
 ]
 PartitionsOption = Annotated[
     list[int] | None,
@@ -56,7 +61,7 @@ DecodeOption = Annotated[
 
 
 def consume(
-    topics: Annotated[list[str], typer.Argument(metavar="TOPIC...", help="Topic names.")],
+    topics: TopicsArgument,
     offset: OffsetOption = "start",
     count: CountOption = None,
     group: GroupOption = None,
@@ -76,8 +81,7 @@ def consume(
     """
     if group is not None and (partitions or until_end or offset not in {"start", "end"}):
         raise CliError(
-            "--group cannot be combined with --partition, --until-end or a numeric --offset",
-            USAGE,
+            "--group cannot be combined with --partition, --until-end or a numeric --offset", USAGE
         )
     from_end = group is not None and offset == "end"
     conf = {
@@ -116,14 +120,11 @@ def _assign(
     past_end: list[str] = []
     deadline = time.monotonic() + session.timeout_s
     for topic in topics:
-        metadata = session.call(partial(consumer.list_topics, topic, timeout=session.timeout_s))
-        description = metadata.topics[topic]
-        if description.error is not None:
-            session.fail(description.error, topic)
-        missing = [number for number in partitions if number not in description.partitions]
+        metadata = session.topic_partitions(consumer, topic)
+        missing = [number for number in partitions if number not in metadata]
         if missing:
             raise CliError(f"{topic} has no partition {missing[0]}", REJECTED)
-        for number in partitions or sorted(description.partitions):
+        for number in partitions or sorted(metadata):
             remaining_s = max(0.1, deadline - time.monotonic())
             partition = TopicPartition(topic, number)
             low, high = session.call(

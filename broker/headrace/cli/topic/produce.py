@@ -15,7 +15,15 @@ import typer
 
 from headrace.cli.clients.kafka import Session
 from headrace.cli.errors import FAILED, USAGE, CliError
-from headrace.cli.options import BrokersOption, Format, FormatOption, RegistryOption, TimeoutOption
+from headrace.cli.options import (
+    BrokersOption,
+    Format,
+    FormatOption,
+    RegistryOption,
+    TimeoutOption,
+    TopicArgument,
+    split_assignment,
+)
 from headrace.cli.output import note
 from headrace.words import plural
 
@@ -46,7 +54,7 @@ KeyOption = Annotated[
     ),
 ]
 DelimiterOption = Annotated[
-    str, typer.Option("--delimiter", help="Separator between key and value; empty for no keys.")
+    str, typer.Option(help="Separator between key and value; empty for no keys.")
 ]
 TombstonesOption = Annotated[
     bool,
@@ -72,7 +80,6 @@ PartitionOption = Annotated[
 AcksOption = Annotated[
     str,
     typer.Option(
-        "--acks",
         metavar="all|1|0",
         help="Wait until a record is on disk on a majority of replicas (all) or on the leader "
         "(1), or do not wait (0).",
@@ -89,7 +96,6 @@ CompressionOption = Annotated[
 SchemaOption = Annotated[
     str | None,
     typer.Option(
-        "--schema",
         metavar="SUBJECT|ID",
         help="Parse values as JSON and serialize them with this registry schema: the latest "
         "version of a subject, or a schema ID.",
@@ -98,7 +104,7 @@ SchemaOption = Annotated[
 
 
 def produce(
-    topic: Annotated[str, typer.Argument(metavar="TOPIC", help="Topic name.")],
+    topic: TopicArgument,
     file: FileOption = None,
     key: KeyOption = None,
     delimiter: DelimiterOption = "\\t",
@@ -196,9 +202,8 @@ def _batch_bytes(session: Session, topic: str) -> int:
         if AclOperation.DESCRIBE_CONFIGS not in (description.authorized_operations or ()):
             return BATCH_BYTES
         resource = ConfigResource("topic", topic)
-        configs = admin.describe_configs([resource], request_timeout=LOOKUP_TIMEOUT_S)[
-            resource
-        ].result()
+        futures = admin.describe_configs([resource], request_timeout=LOOKUP_TIMEOUT_S)
+        configs = futures[resource].result()
         return max(1, min(BATCH_BYTES, int(configs["max.message.bytes"].value)))
     except (KafkaException, KeyError):
         return BATCH_BYTES
@@ -257,13 +262,8 @@ def _read_records(
 
 
 def _parse_headers(assignments: list[str]) -> list[tuple[str, bytes]]:
-    headers: list[tuple[str, bytes]] = []
-    for assignment in assignments:
-        name, separator, value = assignment.partition("=")
-        if not separator or not name:
-            raise CliError(f"--header {assignment}: expected NAME=VALUE", USAGE)
-        headers.append((name, os.fsencode(value)))
-    return headers
+    headers = (split_assignment("--header", text, "NAME=VALUE") for text in assignments)
+    return [(name, os.fsencode(value)) for name, value in headers]
 
 
 class _DeliveryTracker:

@@ -9,11 +9,10 @@ from collections.abc import Callable
 from dataclasses import dataclass, replace
 from functools import lru_cache
 from typing import Any
-from urllib.parse import quote
 from uuid import UUID
 
 from headrace.cli.errors import REJECTED, CliError
-from headrace.cli.registry.commands import registry_client
+from headrace.cli.registry.commands import registry_client, subject_path
 from headrace.codec import wire
 from headrace.codec.serde import Schema, Style
 from headrace.registry import names
@@ -72,9 +71,7 @@ class Codec:
         return tuple(references)
 
     def _version(self, subject: str, version: int) -> Any:
-        return self._api.get(
-            f"/subjects/{quote(subject, safe='')}/versions/{version}", deleted=True
-        )
+        return self._api.get(f"{subject_path(subject)}/versions/{version}", deleted=True)
 
     def _find_uncached(self, identifier: int | UUID, subject: str) -> Schema | None:
         try:
@@ -93,10 +90,9 @@ class Codec:
     def encoder(self, subject_or_id: str) -> Callable[[bytes], bytes]:
         """Return the serializer for a schema ID or a subject's latest schema."""
         if subject_or_id.isdecimal():
-            return Schema(
-                int(subject_or_id), self._fetch(f"/schemas/ids/{subject_or_id}").source
-            ).encode
-        return self._fetch(f"/subjects/{quote(subject_or_id, safe='')}/versions/latest").encode
+            source = self._fetch(f"/schemas/ids/{subject_or_id}").source
+            return Schema(int(subject_or_id), source).encode
+        return self._fetch(f"{subject_path(subject_or_id)}/versions/latest").encode
 
     def decoded(self, data: bytes | None, header: bytes | None, subject: str) -> Any:
         """Return a DecodedValue, or `data` unchanged if no registered schema can decode it."""

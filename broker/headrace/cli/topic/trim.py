@@ -6,17 +6,14 @@ import typer
 
 from headrace.cli.clients.kafka import Session, format_broker_error
 from headrace.cli.errors import REJECTED, CliError
-from headrace.cli.options import BrokersOption, Format, FormatOption, TimeoutOption
-from headrace.cli.output import emit, table
+from headrace.cli.options import BrokersOption, Format, FormatOption, TimeoutOption, TopicArgument
+from headrace.cli.output import dict_table, emit
 
 
 def trim(
-    topic: Annotated[str, typer.Argument(metavar="TOPIC", help="Topic name.")],
+    topic: TopicArgument,
     before: Annotated[
-        int,
-        typer.Option(
-            "--before", metavar="OFFSET", help="First offset to keep; -1 deletes all.", min=-1
-        ),
+        int, typer.Option(metavar="OFFSET", help="First offset to keep; -1 deletes all.", min=-1)
     ],
     partitions: Annotated[
         list[int] | None,
@@ -31,14 +28,8 @@ def trim(
 
     session = Session(brokers, timeout)
     admin = session.admin()
-    description = session.call(lambda: admin.list_topics(topic=topic, timeout=timeout)).topics[
-        topic
-    ]
-    if description.error is not None:
-        session.fail(description.error, topic)
-    request = [
-        TopicPartition(topic, number, before) for number in partitions or description.partitions
-    ]
+    metadata = session.topic_partitions(admin, topic)
+    request = [TopicPartition(topic, number, before) for number in partitions or metadata]
     futures = session.call(
         lambda: admin.delete_records(request, operation_timeout=timeout, request_timeout=timeout)
     )
@@ -51,7 +42,7 @@ def trim(
         except KafkaException as error:
             failed.append(f"{topic}/{partition.partition}: {format_broker_error(error.args[0])}")
     if trimmed or not failed:
-        rows = [(entry["partition"], entry["start_offset"]) for entry in trimmed]
-        emit(fmt, {"name": topic, "partitions": trimmed}, table(("PARTITION", "START"), rows))
+        text = dict_table(("PARTITION", "START"), trimmed)
+        emit(fmt, {"name": topic, "partitions": trimmed}, text)
     if failed:
         raise CliError("\n".join(failed), REJECTED)

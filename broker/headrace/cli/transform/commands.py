@@ -9,7 +9,7 @@ from typing import Annotated, Any
 
 import typer
 
-from headrace.cli.clients.admin import AdminApi, admin_addresses
+from headrace.cli.clients.admin import AdminApi, admin_client
 from headrace.cli.errors import FAILED, REJECTED, USAGE, CliError
 from headrace.cli.options import (
     AdminOption,
@@ -18,6 +18,7 @@ from headrace.cli.options import (
     FormatOption,
     TimeoutOption,
     command_group,
+    split_assignment,
 )
 from headrace.cli.output import emit, note, table
 from headrace.cli.transform.project import (
@@ -31,7 +32,7 @@ from headrace.cli.transform.project import (
     read_settings,
     settings_text,
 )
-from headrace.transforms.logs import LOGS_TOPIC, WARNING
+from headrace.transforms.logs import WARNING
 from headrace.transforms.status import STATES
 from headrace.words import plural
 
@@ -143,14 +144,8 @@ def run_locally(
         )
 
 
-NameOption = Annotated[
-    str | None,
-    typer.Option("--name", help="Transform name. Overrides transform.yaml."),
-]
-InputOption = Annotated[
-    str | None,
-    typer.Option("--input-topic", "-i", help="Topic to read from."),
-]
+NameOption = Annotated[str | None, typer.Option(help="Transform name. Overrides transform.yaml.")]
+InputOption = Annotated[str | None, typer.Option("--input-topic", "-i", help="Topic to read from.")]
 OutputOption = Annotated[
     list[str] | None,
     typer.Option("--output-topic", "-o", help="Topic to write to. Can be repeated."),
@@ -175,12 +170,7 @@ def _build_definition(
     settings = _project_settings(path)
     overrides = {"name": name, "input_topic": input_topic, "output_topics": output_topics}
     settings |= {key: value for key, value in overrides.items() if value}
-    cli_variables = {}
-    for assignment in assignments or []:
-        key, separator, value = assignment.partition("=")
-        if not separator or not key:
-            raise CliError(f"--var {assignment}: expected KEY=VALUE", USAGE)
-        cli_variables[key] = value
+    cli_variables = dict(split_assignment("--var", text) for text in assignments or [])
     if cli_variables:
         file_variables = {
             variable["key"]: variable["value"] for variable in settings.get("environment", [])
@@ -188,16 +178,13 @@ def _build_definition(
         settings["environment"] = environment_entries(file_variables | cli_variables)
     if path.suffix in {".wasm", ".py"}:
         settings.setdefault("name", path.stem)
-    for key, option in (("name", "--name"), ("input_topic", "--input-topic")):
+    for key, label, option in (
+        ("name", "name", "--name"),
+        ("input_topic", "input topic", "--input-topic"),
+        ("output_topics", "output topic", "--output-topic"),
+    ):
         if key not in settings:
-            raise CliError(
-                f"missing {key.replace('_', ' ')}: pass {option} or set it in {SETTINGS_FILE}",
-                USAGE,
-            )
-    if "output_topics" not in settings:
-        raise CliError(
-            f"missing output topic: pass --output-topic or set it in {SETTINGS_FILE}", USAGE
-        )
+            raise CliError(f"missing {label}: pass {option} or set it in {SETTINGS_FILE}", USAGE)
     return settings
 
 
@@ -211,7 +198,6 @@ def deploy(
     from_offset: Annotated[
         str | None,
         typer.Option(
-            "--from-offset",
             metavar="+N|-N|@T",
             help="Where to start in each partition: N records after the start (+0 processes "
             "all records), N records before the end, or at Unix time T in milliseconds.",
@@ -224,7 +210,7 @@ def deploy(
 ) -> None:
     """Deploy a transform and wait until it is running."""
     definition = _build_definition(path, name, input_topic, output_topics, assignments)
-    api = AdminApi(admin_addresses(admin), timeout)
+    api = admin_client(admin, timeout)
     if any(transform["name"] == definition["name"] for transform in api.get(TRANSFORMS)):
         raise CliError(
             f"{definition['name']} is already deployed; use `headrace transform upgrade`", REJECTED
@@ -252,15 +238,13 @@ def upgrade(
     The switch happens between transactions, and processing continues from the same offsets. If the
     new revision fails to start, the old one keeps running.
     """
-    api = AdminApi(admin_addresses(admin), timeout)
+    api = admin_client(admin, timeout)
     if to_revision is not None:
         transform_name = name or _project_settings(path).get("name")
         if transform_name is None:
             raise CliError("missing transform name: pass --name", USAGE)
-        revision = api.post(f"{TRANSFORMS}/{transform_name}/revert", {"revision": to_revision})[
-            "revision"
-        ]
-        _wait_until_running(api, transform_name, revision, timeout, fmt)
+        response = api.post(f"{TRANSFORMS}/{transform_name}/revert", {"revision": to_revision})
+        _wait_until_running(api, transform_name, response["revision"], timeout, fmt)
         return
     definition = _build_definition(path, name, None, None, assignments)
     _get_transform(api, definition["name"])
@@ -276,12 +260,10 @@ def _deploy(
 
 
 def _get_transform(api: AdminApi, name: str) -> dict[str, Any]:
-    transform = next(
-        (candidate for candidate in api.get(TRANSFORMS) if candidate["name"] == name), None
-    )
-    if transform is None:
-        raise CliError(f"transform '{name}' not found", REJECTED)
-    return dict(transform)
+    for transform in api.get(TRANSFORMS):
+        if transform["name"] == name:
+            return dict(transform)
+    raise CliError(f"transform '{name}' not found", REJECTED)
 
 
 def _wait_until_running(
@@ -329,20 +311,11 @@ def list_(
     fmt: FormatOption = Format.TEXT,
 ) -> None:
     """List transforms with their state, lag and errors."""
-    api = AdminApi(admin_addresses(admin), timeout)
+    api = admin_client(admin, timeout)
     if name is not None:
         transform = _get_transform(api, name)
-        partition_rows = [
-            (
-                status["partition"],
-                status["node_id"],
-                status["state"],
-                status["offset"],
-                status["lag"],
-                status["error"],
-            )
-            for status in transform["status"]
-        ]
+        keys = ("partition", "node_id", "state", "offset", "lag", "error")
+        partition_rows = [[status[key] for key in keys] for status in transform["status"]]
         columns = ("PARTITION", "NODE", "STATE", "OFFSET", "LAG", "ERROR")
         emit(fmt, transform, table(columns, partition_rows))
         return
@@ -355,19 +328,17 @@ def list_(
             sum(status["lag"] or 0 for status in transform["status"]),
             transform["input_topic"],
             ", ".join(transform["output_topics"]),
-            next(
-                (
-                    _format_partition_status(transform, status)
-                    for status in transform["status"]
-                    if status["error"]
-                ),
-                None,
-            ),
+            _first_error(transform),
         )
         for transform in transforms
     ]
     headers = ("NAME", "REVISION", "STATE", "LAG", "INPUT", "OUTPUT", "ERROR")
     emit(fmt, transforms, table(headers, rows) if rows else "no transforms")
+
+
+def _first_error(transform: dict[str, Any]) -> str | None:
+    failed = [status for status in transform["status"] if status["error"]]
+    return _format_partition_status(transform, failed[0]) if failed else None
 
 
 def _overall_state(transform: dict[str, Any]) -> str:
@@ -393,11 +364,9 @@ def logs(
     from headrace.cli.transform.logs import read_lines
 
     count = 0
-    for line in read_lines(brokers, LOGS_TOPIC, name, last=last, follow=follow, timeout_s=timeout):
+    for line in read_lines(brokers, name, last=last, follow=follow, timeout_s=timeout):
         count += 1
-        print(
-            json.dumps(line, ensure_ascii=False) if fmt is Format.JSON else _format_log_line(line)
-        )
+        emit(fmt, line, _format_log_line(line))
         sys.stdout.flush()
     if not count:
         note(f"no log lines from {name}")
@@ -420,7 +389,7 @@ def pause(
 
     Its offsets are kept for as long as it is paused.
     """
-    AdminApi(admin_addresses(admin), timeout).put(f"{TRANSFORMS}/{name}/meta", {"is_paused": True})
+    admin_client(admin, timeout).put(f"{TRANSFORMS}/{name}/meta", {"is_paused": True})
     emit(fmt, {"name": name, "is_paused": True}, f"{name} is paused")
 
 
@@ -435,16 +404,13 @@ def resume(
     fmt: FormatOption = Format.TEXT,
 ) -> None:
     """Resume a transform that is paused or stopped on an error."""
-    api = AdminApi(admin_addresses(admin), timeout)
+    api = admin_client(admin, timeout)
     skipped = api.post(f"{TRANSFORMS}/{name}/resume", {"skip": skip})["skipped"]
     positions = ", ".join(
         f"partition {number} offset {offset}" for number, offset in skipped.items()
     )
-    emit(
-        fmt,
-        {"name": name, "skipped": skipped},
-        f"resumed {name}" + (f"; skipped {positions}" if positions else ""),
-    )
+    text = f"resumed {name}" + (f"; skipped {positions}" if positions else "")
+    emit(fmt, {"name": name, "skipped": skipped}, text)
 
 
 @app.command("delete")
@@ -459,7 +425,7 @@ def delete(
 
     Records that it has already produced are kept.
     """
-    api = AdminApi(admin_addresses(admin), timeout)
+    api = admin_client(admin, timeout)
     transform = _get_transform(api, name)
     if not yes:
         if not sys.stdin.isatty():

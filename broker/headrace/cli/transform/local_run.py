@@ -85,12 +85,9 @@ def last_records(brokers: str | None, topic: str, count: int, timeout_s: float) 
     session = Session(brokers, timeout_s)
     consumer = session.consumer(**{"group.id": "headrace-cli", "enable.auto.commit": False})
     try:
-        metadata = session.call(partial(consumer.list_topics, topic, timeout=timeout_s))
-        if (error := metadata.topics[topic].error) is not None:
-            session.fail(error, topic)
         end_offsets: dict[int, int] = {}
         assignment = []
-        for number in metadata.topics[topic].partitions:
+        for number in session.topic_partitions(consumer, topic):
             partition = TopicPartition(topic, number)
             low, high = session.call(
                 partial(consumer.get_watermark_offsets, partition, timeout=timeout_s), topic
@@ -152,7 +149,7 @@ def run(code: bytes, settings: dict[str, Any], samples: list[Sample]) -> list[di
             "outputs": settings.get("output_topics", ["output"]),
             "dead_letters": None,
             "environment": {
-                outcome["key"]: outcome["value"] for outcome in settings.get("environment", [])
+                entry["key"]: entry["value"] for entry in settings.get("environment", [])
             },
             "memory_bytes": settings.get("memory_bytes", 128 * 1024 * 1024),
             "on_error": "stop",

@@ -8,7 +8,7 @@ from functools import partial
 from typing import Any
 
 from headrace.cli.clients.kafka import Session
-from headrace.transforms.logs import parse_line
+from headrace.transforms.logs import LOGS_TOPIC, parse_line
 
 POLL_INTERVAL_S = 0.2
 # All transforms share the topic, so limit how far back to scan.
@@ -16,7 +16,7 @@ MAX_SCANNED_RECORDS = 200_000
 
 
 def read_lines(
-    brokers: str | None, topic: str, name: str, *, last: int, follow: bool, timeout_s: float
+    brokers: str | None, name: str, *, last: int, follow: bool, timeout_s: float
 ) -> Iterator[dict[str, Any]]:
     """Yield the last lines of a transform's log and, with `follow`, new lines as they arrive."""
     from confluent_kafka import TopicPartition
@@ -24,15 +24,15 @@ def read_lines(
     session = Session(brokers, timeout_s)
     consumer = session.consumer(**{"group.id": "headrace-cli", "enable.auto.commit": False})
     try:
-        metadata = session.call(partial(consumer.list_topics, topic, timeout=timeout_s))
-        if metadata.topics[topic].error is not None:
+        metadata = session.call(partial(consumer.list_topics, LOGS_TOPIC, timeout=timeout_s))
+        if metadata.topics[LOGS_TOPIC].error is not None:
             # The topic does not exist until a transform logs something.
             return
-        partition = TopicPartition(topic, 0)
+        partition = TopicPartition(LOGS_TOPIC, 0)
         low, high = session.call(
             partial(consumer.get_watermark_offsets, partition, timeout=timeout_s)
         )
-        consumer.assign([TopicPartition(topic, 0, max(low, high - MAX_SCANNED_RECORDS))])
+        consumer.assign([TopicPartition(LOGS_TOPIC, 0, max(low, high - MAX_SCANNED_RECORDS))])
         newest: deque[dict[str, Any]] = deque(maxlen=last)
         deadline = time.monotonic() + timeout_s
         position = low
@@ -41,7 +41,7 @@ def read_lines(
             if message is None:
                 position = max(position, consumer.position([partition])[0].offset)
             elif (error := message.error()) is not None:
-                session.fail(error, topic)
+                session.fail(error, LOGS_TOPIC)
             else:
                 position = (message.offset() or 0) + 1
                 newest.extend(_matching_lines(message, name))
@@ -58,10 +58,9 @@ def _matching_lines(message: Any, name: str) -> Iterator[dict[str, Any]]:
     if (message.key() or b"").decode("utf-8", "replace") != name:
         return
     line = parse_line(message.value())
+    logged_at = datetime.fromtimestamp(line.at_ms / 1000).astimezone()
     yield {
-        "time": datetime.fromtimestamp(line.at_ms / 1000)
-        .astimezone()
-        .isoformat(timespec="milliseconds"),
+        "time": logged_at.isoformat(timespec="milliseconds"),
         "node": line.node,
         "partition": line.partition,
         "offset": line.offset,
